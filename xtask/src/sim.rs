@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::command;
+use crate::{command, rocksdb};
 
 /// What to play; `cargo xtask sim -- --help` tells all there is.
 #[derive(Args)]
@@ -10,8 +10,9 @@ pub struct Options {
     /// Compile with optimisation: slower to start, faster for thousands of seeds. Comes first.
     #[arg(long)]
     release: bool,
-    /// For the player: `--seeds A..B`, `--workload W`, `--replicated`, `--single`, `--steps N`, `--clients N`,
-    /// `--without KINDS`, `--sabotage FAULT`, `--trace [messages]`, `--jobs N`, `--no-shrink`, `--keep-going`.
+    /// For the player: `--seeds A..B`, `--workload W`, `--replicated`, `--single`, `--standalone`, `--steps N`,
+    /// `--clients N`, `--without KINDS`, `--sabotage FAULT`, `--bug BUG`, `--disable-shortcuts NAMES`,
+    /// `--trace [messages]`, `--jobs N`, `--no-shrink`, `--keep-going`.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     player: Vec<String>,
 }
@@ -20,6 +21,8 @@ pub struct Options {
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let mut player = command::cargo();
     player.args(["run", "--quiet", "--package", "tidewater-sim", "--example", "play_seeds"]);
+    // The standalone server links RocksDB, though no run uses it.
+    player.envs(rocksdb::environment(None));
     if options.release {
         player.arg("--release");
     }

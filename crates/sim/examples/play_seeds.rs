@@ -14,7 +14,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
-use tidewater_sim::{Failure, Incident, Options, Report, Sabotage, Tracing, Workload, run, shrink};
+use tidewater_sim::{
+    Failure, Incident, Options, Report, Sabotage, Standalone, StandaloneBug, StandaloneFailure, Tracing,
+    Workload, run, shrink,
+};
+use tidewater_types::internal::Shortcuts;
 use tokio::time::Instant;
 
 /// Plays seeds of the simulated cluster, and checks what its clients saw.
@@ -23,7 +27,8 @@ struct Arguments {
     /// A number of seeds, or a range such as `700..900`.
     #[arg(long, default_value = "100", value_parser = parse_seeds)]
     seeds: Range<u64>,
-    /// Only this workload: bank, lists, registers, readers, raw, index, sql-bank, sql-lists or sql-index.
+    /// Only this workload: bank, lists, registers, readers, raw, index, sql-bank, sql-lists, sql-index, sql-moves or
+    /// sql-cascades.
     #[arg(long, value_parser = parse_workload)]
     workload: Option<Workload>,
     /// Only clusters with replicated regions and a replicated placement driver.
@@ -32,6 +37,15 @@ struct Arguments {
     /// Only clusters with single copies.
     #[arg(long)]
     single: bool,
+    /// Only the standalone server, which runs the SQL workloads.
+    #[arg(long, conflicts_with_all = ["single", "replicated"])]
+    standalone: bool,
+    /// Shortcuts to disable, with commas, or `all`. Without this option, the seed chooses them.
+    #[arg(long, requires = "standalone", value_parser = parse_shortcuts)]
+    disable_shortcuts: Option<Shortcuts>,
+    /// A planted bug of the standalone server, by its name.
+    #[arg(long, requires = "standalone", value_parser = parse_bug)]
+    bug: Option<StandaloneBug>,
     /// How many things each client does.
     #[arg(long)]
     steps: Option<usize>,
@@ -88,19 +102,94 @@ fn parse_sabotage(name: &str) -> Result<Sabotage, String> {
     Sabotage::parse(name).ok_or_else(|| format!("there are {:?}", Sabotage::ALL))
 }
 
+fn parse_bug(name: &str) -> Result<StandaloneBug, String> {
+    StandaloneBug::parse(name).ok_or_else(|| format!("there are {:?}", StandaloneBug::ALL))
+}
+
+fn parse_shortcuts(names: &str) -> Result<Shortcuts, String> {
+    Shortcuts::all_except(names).map_err(|error| error.to_string())
+}
+
+enum Run {
+    Cluster(Options),
+    Standalone(Standalone),
+}
+
+enum Failed {
+    Cluster(Box<Failure>),
+    Standalone(Box<StandaloneFailure>),
+}
+
+impl Run {
+    fn play(&self) -> Result<Report, Failed> {
+        match self {
+            Self::Cluster(options) => run(options).map_err(Failed::Cluster),
+            Self::Standalone(run) => run.run().map(|passed| passed.report).map_err(Failed::Standalone),
+        }
+    }
+
+    /// Its workload and topology.
+    fn kind(&self) -> String {
+        let (options, topology) = match self {
+            Self::Cluster(options) => (options, if options.replicated { "replicated" } else { "single" }),
+            Self::Standalone(run) => (&run.options, "standalone"),
+        };
+        format!("{} {topology}", options.workload.name())
+    }
+}
+
+impl Failed {
+    fn summary(&self) -> String {
+        match self {
+            Self::Cluster(failure) => format!("{}\n{}", failure.options.command(), failure.finding),
+            Self::Standalone(failure) => format!("{}\n{}", failure.run.command(), failure.finding()),
+        }
+    }
+
+    fn details(&self) -> String {
+        match self {
+            Self::Cluster(failure) => failure.to_string(),
+            Self::Standalone(failure) => failure.to_string(),
+        }
+    }
+
+    fn shrink(self) -> (Self, usize) {
+        match self {
+            Self::Cluster(failure) => {
+                let (smallest, count) = shrink(failure);
+                (Self::Cluster(smallest), count)
+            }
+            Self::Standalone(failure) => {
+                let (smallest, count) = failure.shrink();
+                (Self::Standalone(Box::new(smallest)), count)
+            }
+        }
+    }
+}
+
 impl Arguments {
     /// All runs, the workloads of a seed one after the other.
-    fn runs(&self) -> Vec<Options> {
-        let kinds: &[bool] = match (self.single, self.replicated) {
-            (true, _) => &[false],
-            (_, true) => &[true],
-            _ => &[false, true],
-        };
+    fn runs(&self) -> Vec<Run> {
+        let is_any = !(self.single || self.replicated || self.standalone);
         let workloads = self.workload.map_or(Workload::ALL.to_vec(), |workload| vec![workload]);
         let mut runs = Vec::new();
         for seed in self.seeds.clone() {
-            for workload in &workloads {
-                runs.extend(kinds.iter().map(|replicated| self.options(seed, *workload, *replicated)));
+            for &workload in &workloads {
+                for (is_chosen, replicated) in [(self.single, false), (self.replicated, true)] {
+                    if is_chosen || is_any {
+                        runs.push(Run::Cluster(self.options(seed, workload, replicated)));
+                    }
+                }
+                // Most planted bugs of clusters do not exist in a standalone server.
+                if let Workload::Sql(table) = workload
+                    && (self.standalone || (is_any && self.sabotage.is_none()))
+                {
+                    let mut run = Standalone::new(seed, table);
+                    run.options = self.options(seed, workload, false);
+                    run.shortcuts = self.disable_shortcuts.unwrap_or(run.shortcuts);
+                    run.bug = self.bug;
+                    runs.push(Run::Standalone(run));
+                }
             }
         }
         runs
@@ -148,7 +237,7 @@ impl Progress {
         Self { begun: Instant::now(), total, is_terminal, state: Mutex::default() }
     }
 
-    fn note(&self, options: &Options, report: &Report) {
+    fn note(&self, run: &Run, report: &Report) {
         const LINES: usize = 20;
         const WIDTH: usize = 30;
         let mut done = self.state.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
@@ -157,8 +246,7 @@ impl Progress {
         done.acknowledged += report.acknowledged;
         done.unknown += report.unknown;
         done.incidents += report.incidents;
-        let kind = if options.replicated { "replicated" } else { "single" };
-        *done.by_kind.entry(format!("{} {kind}", options.workload.name())).or_default() += 1;
+        *done.by_kind.entry(run.kind()).or_default() += 1;
         let is_due = done.runs.is_multiple_of(self.total.div_ceil(LINES)) || done.runs == self.total;
         if !self.is_terminal && !is_due {
             return;
@@ -194,20 +282,24 @@ impl Progress {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let runs = arguments.runs();
+    if runs.is_empty() {
+        eprintln!("no run matches: the range of seeds is empty, or --standalone has no SQL workload");
+        return ExitCode::FAILURE;
+    }
     let progress = Progress::new(runs.len());
     let (next, stops) = (AtomicUsize::new(0), AtomicBool::new(false));
-    let failures: Mutex<Vec<Box<Failure>>> = Mutex::default();
+    let failures: Mutex<Vec<Failed>> = Mutex::default();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
         for _ in 0..arguments.jobs.unwrap_or(cores).clamp(1, runs.len().max(1)) {
             scope.spawn(|| {
                 while !stops.load(Ordering::Relaxed) {
-                    let Some(options) = runs.get(next.fetch_add(1, Ordering::Relaxed)) else { return };
-                    match run(options) {
-                        Ok(report) => progress.note(options, &report),
+                    let Some(run) = runs.get(next.fetch_add(1, Ordering::Relaxed)) else { return };
+                    match run.play() {
+                        Ok(report) => progress.note(run, &report),
                         Err(found) => {
                             stops.store(!arguments.keep_going, Ordering::Relaxed);
-                            println!("\nFAILED: {}\n{}", found.options.command(), found.finding);
+                            println!("\nFAILED: {}", found.summary());
                             let mut failures =
                                 failures.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
                             failures.push(found);
@@ -224,10 +316,10 @@ fn main() -> ExitCode {
     if arguments.keep_going {
         println!("{count} runs failed");
     } else if arguments.no_shrink {
-        println!("{failure}");
+        println!("{}", failure.details());
     } else {
-        let (smallest, count) = shrink(failure);
-        println!("\nThe smallest of {count} runs that were tried:\n{smallest}");
+        let (smallest, count) = failure.shrink();
+        println!("\nThe smallest of {count} runs that were tried:\n{}", smallest.details());
     }
     ExitCode::FAILURE
 }

@@ -10,6 +10,7 @@ use rand::{RngExt, SeedableRng};
 use tidewater_codec::{Key, StartTs, TimeStamp};
 use tidewater_proto::StoreConnector;
 use tidewater_txn::fault::{FaultyConnector, Trace};
+use tidewater_txn::internal::new_client;
 use tidewater_txn::{
     AsyncCommit, LockOptions, OnePhaseCommit, RawClient, Remedy, ReplicaRead, Snapshot, Transaction,
     TxnClient, TxnConfig, TxnError, TxnKind, TxnOptions,
@@ -17,6 +18,7 @@ use tidewater_txn::{
 use tokio::time::Instant;
 
 use crate::Options;
+use crate::features::cluster_shortcuts;
 use crate::history::{History, Outcome, PointOp, Value};
 use crate::life::{Death, Life};
 use crate::network::Place;
@@ -92,7 +94,8 @@ impl Running {
             },
             ..TxnConfig::default()
         };
-        let client = TxnClient::new(pd.clone(), connector.clone(), config.clone());
+        let client =
+            new_client(pd.clone(), connector.clone(), config.clone(), cluster_shortcuts(stores.seed));
         Self { client, raw: RawClient::new(pd, connector, config).with_atomic_for_cas(), life, death, runs }
     }
 }

@@ -43,6 +43,10 @@ impl Disk {
         self.state.lock().trouble = trouble;
     }
 
+    pub(crate) fn is_healthy(&self) -> bool {
+        self.state.lock().trouble == Trouble::None
+    }
+
     /// Whether a write can be made, or a sync.
     pub(crate) fn write(&self) -> Result<(), String> {
         let mut state = self.state.lock();

@@ -74,6 +74,10 @@ impl SimEngine {
         *self.trap.lock() = Trap { left, spring: Some(spring), survivor: None };
     }
 
+    pub(crate) fn clear_trap(&self) {
+        *self.trap.lock() = Trap::default();
+    }
+
     fn step_on_trap(&self) {
         let spring = {
             let mut trap = self.trap.lock();

@@ -9,6 +9,9 @@ use parking_lot::Mutex;
 use tidewater_txn::TxnKind;
 use tokio::time::Instant;
 
+use crate::coverage::Coverage;
+use crate::workload::documents::{Document, DocumentWrite};
+
 /// Keys and values are text, for people who read a failure.
 pub(crate) type Value = Option<String>;
 
@@ -46,6 +49,9 @@ pub(crate) struct Txn {
     pub(crate) ledger: Option<BTreeSet<usize>>,
     /// It read the past: what was acknowledged before it began may be missing.
     pub(crate) is_stale: bool,
+    /// All rows of the table `documents`, if it read them.
+    pub(crate) documents: Option<Vec<Document>>,
+    pub(crate) document_write: Option<DocumentWrite>,
 }
 
 /// A read of the latest value of one key, or a raw operation on it.
@@ -85,6 +91,7 @@ pub(crate) struct History {
     longest_us: AtomicU64,
     /// What clients saw that cannot be right, whatever the others did.
     accusations: Mutex<Vec<String>>,
+    pub(crate) coverage: Coverage,
 }
 
 impl History {
@@ -97,6 +104,7 @@ impl History {
             points: Mutex::default(),
             longest_us: AtomicU64::new(0),
             accusations: Mutex::default(),
+            coverage: Coverage::default(),
         }
     }
 
@@ -136,6 +144,8 @@ impl History {
             said: String::new(),
             ledger: None,
             is_stale: false,
+            documents: None,
+            document_write: None,
         });
         txns.len() - 1
     }
@@ -189,6 +199,14 @@ impl History {
         let point = &mut self.points.lock()[number];
         point.ended = ended;
         change(&mut point.op);
+    }
+
+    /// The number of the transaction whose commit was acknowledged last.
+    pub(crate) fn last_committed(&self) -> Option<usize> {
+        let txns = self.txns.lock();
+        let committed =
+            txns.iter().enumerate().filter(|(_, txn)| matches!(txn.outcome, Outcome::Committed(_)));
+        committed.max_by_key(|(_, txn)| txn.ended).map(|(number, _)| number)
     }
 
     pub(crate) fn txns(&self) -> Vec<Txn> {

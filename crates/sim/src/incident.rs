@@ -4,18 +4,16 @@ mod leaders;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use tidewater_pd::ReplicaRole;
-use tidewater_session::Database;
 
 use crate::client::wire;
 use crate::disk::Trouble;
 use crate::network::{Place, Way};
-use crate::sql;
+use crate::sql::{self, SqlServer};
 use crate::world::World;
 
 /// Kinds of incidents. Each can be switched off, to find out which of them a failure needs.
@@ -85,7 +83,7 @@ impl Incident {
         }
     }
 
-    fn draw(rng: &mut SmallRng) -> Option<Self> {
+    pub(crate) fn draw(rng: &mut SmallRng) -> Option<Self> {
         const QUIET: u32 = 3;
         let total = Self::ALL.iter().map(|incident| incident.weight()).sum::<u32>() + QUIET;
         let mut dice = rng.random_range(0..total);
@@ -101,16 +99,22 @@ impl Incident {
 
 /// How long a machine is without power, at most; and where others can take a store's place, now and then, for so long
 /// that they do.
-const OUTAGE_MILLIS_MAX: u64 = 400;
+pub(crate) const OUTAGE_MILLIS_MAX: u64 = 400;
 const LONG_OUTAGE_MILLIS: Range<u64> = 4_000..15_000;
 /// How long a partition lasts, at most; now and then one lasts much longer than leases and elections do.
 const PARTITION_MILLIS_MAX: u64 = 1_500;
 const LONG_PARTITION_MILLIS_MAX: u64 = 7_000;
-const DISK_TROUBLE_MILLIS_MAX: u64 = 2_000;
+pub(crate) const DISK_TROUBLE_MILLIS_MAX: u64 = 2_000;
 /// A disk that fails does so within so many writes.
-const DISK_WRITES_MAX: u64 = 40;
+pub(crate) const DISK_WRITES_MAX: u64 = 40;
 
-fn millis(rng: &mut SmallRng, max: u64) -> Duration {
+/// In milliseconds.
+pub(crate) fn draw_clock_jump(rng: &mut SmallRng) -> i64 {
+    let far = if rng.random_bool(0.2) { 3_600_000 } else { 3_000 };
+    rng.random_range(-far..far)
+}
+
+pub(crate) fn millis(rng: &mut SmallRng, max: u64) -> Duration {
     Duration::from_millis(rng.random_range(1..max))
 }
 
@@ -185,8 +189,7 @@ impl World {
     }
 
     fn set_clock(&self, rng: &mut SmallRng) {
-        let far = if rng.random_bool(0.2) { 3_600_000 } else { 3_000 };
-        let by = rng.random_range(-far..far);
+        let by = draw_clock_jump(rng);
         let pds = self.pds.count();
         let index = rng.random_range(0..pds + 1);
         match index < pds {
@@ -262,22 +265,13 @@ impl World {
     fn split(&self, rng: &mut SmallRng) {
         let number = rng.random_range(1..7);
         if let Some(database) = self.sql_nodes.iter().find_map(|host| Some(host.running()?.0)) {
-            return self.split_table(database, number);
+            return sql::split_table(database, &self.network.journal, number);
         }
         let cut = format!("k{number}");
         self.network.journal.note(format_args!("somebody splits at {cut}"));
         let client = self.calm_client();
         // Whether it works out or not is of no interest.
         tokio::spawn(async move { client.split_regions([wire(&cut)]).await });
-    }
-
-    fn split_table(&self, database: Arc<Database>, id: i32) {
-        let journal = self.network.journal.clone();
-        journal.note(format_args!("somebody splits the table at {id}"));
-        tokio::spawn(async move {
-            let Ok(mut session) = sql::connect(&database) else { return };
-            let _ = sql::say(&mut session, &format!("SPLIT TABLE t BY ({id})")).await;
-        });
     }
 
     /// What an operator of the cluster might ask of it, by hand.

@@ -19,6 +19,8 @@
 //! (all of it), `incident` (what befalls it), `journal` (what did); `workload` (what is done), `history` (what was
 //! seen), `check` (whether that can be); `sabotage` (faults of our own, to see the checkers find them); [`shrink`] (a
 //! smaller run that fails, too). `columnar` adds columnar replicas and MPP to every third seed of a SQL workload.
+//! [`Standalone`] runs the SQL workloads on a single process, configured as `tidewater serve` is. `features` chooses
+//! the shortcuts and the optional parts of a workload from the seed.
 //!
 //! ```
 //! use tidewater_sim::{Options, Workload, run};
@@ -32,8 +34,10 @@ mod check;
 mod client;
 mod clock;
 mod columnar;
+mod coverage;
 mod disk;
 mod engine;
+mod features;
 mod gate;
 mod history;
 mod incident;
@@ -47,6 +51,7 @@ mod reader;
 mod sabotage;
 mod shrink;
 mod sql;
+mod standalone;
 mod storage;
 mod store;
 mod workload;
@@ -56,20 +61,26 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tidewater_txn::fault::Trace;
 use tokio::time::Instant;
 
 use check::Finding;
-use history::Outcome;
+use history::{History, Outcome};
+use journal::Journal;
 use world::World;
 
 pub use change_feed::FIRST_CHANGE_FEED_SEED;
+pub use coverage::Path;
+pub use features::FIRST_VARIED_SEED;
 pub use incident::Incident;
 pub use journal::Tracing;
 pub use sabotage::{Habitat, Sabotage};
 pub use shrink::shrink;
+pub use standalone::{Standalone, StandaloneBug, StandaloneFailure, StandaloneReport};
 pub use workload::{SqlTable, Workload};
 
 /// A run that takes longer is stuck.
@@ -91,7 +102,7 @@ pub struct Options {
     /// How many client processes there are, of two workers each.
     pub clients: u64,
     /// Whether five stores keep three replicas of each region, and a placement driver of three members looks after
-    /// them. If not, the seed chooses a standalone store or three stores with one copy, and the driver is alone.
+    /// them. If not, the seed chooses one store or three stores with one copy, and the driver is alone.
     pub replicated: bool,
     /// Incidents that do not happen.
     pub spared: Vec<Incident>,
@@ -123,10 +134,16 @@ impl Options {
 
     /// The command that plays it again.
     pub fn command(&self) -> String {
-        let Self { seed, workload, steps, clients, replicated, spared, sabotage, .. } = self;
-        let mut command =
-            format!("cargo xtask sim --seeds {seed}..{} --workload {}", seed + 1, workload.name());
-        command += if *replicated { " --replicated" } else { " --single" };
+        self.command_for(if self.replicated { "replicated" } else { "single" })
+    }
+
+    fn command_for(&self, topology: &str) -> String {
+        let Self { seed, workload, steps, clients, spared, sabotage, .. } = self;
+        let mut command = format!(
+            "cargo xtask sim --seeds {seed}..{} --workload {} --{topology}",
+            seed + 1,
+            workload.name()
+        );
         if *steps != STEPS {
             command += &format!(" --steps {steps}");
         }
@@ -178,12 +195,23 @@ pub struct Failure {
     pub history: String,
 }
 
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Failure {
+    fn new(options: &Options, finding: Finding, journal: &Journal, history: &History) -> Box<Self> {
+        let (incidents, history) = (journal.tell(), history.tell(&finding.keys));
+        Box::new(Self { options: options.clone(), finding: finding.text, incidents, history })
+    }
+
+    fn write(&self, f: &mut fmt::Formatter<'_>, command: &str) -> fmt::Result {
         let Options { seed, workload, .. } = &self.options;
         writeln!(f, "seed {seed}, workload {}: {}", workload.name(), self.finding)?;
-        writeln!(f, "again: {}", self.options.command())?;
+        writeln!(f, "again: {command}")?;
         write!(f, "what happened:\n{}what was done:\n{}", self.incidents, self.history)
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(f, &self.options.command())
     }
 }
 
@@ -191,6 +219,14 @@ impl std::error::Error for Failure {}
 
 /// Plays one seed. A panic, whoever it is that panics, is a failure.
 pub fn run(options: &Options) -> Result<Report, Box<Failure>> {
+    simulate(options, play(options))
+}
+
+/// Drives a run on a seeded runtime with simulated time.
+fn simulate<T>(
+    options: &Options,
+    play: impl Future<Output = Result<T, Box<Failure>>>,
+) -> Result<T, Box<Failure>> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_time().start_paused(true);
     #[cfg(tokio_unstable)]
@@ -198,7 +234,7 @@ pub fn run(options: &Options) -> Result<Report, Box<Failure>> {
     tidewater_raft::seed_randomness(Some(options.seed));
     let runtime = builder.build().expect("a runtime without sockets needs nothing");
     panics::begin();
-    let played = catch_unwind(AssertUnwindSafe(|| runtime.block_on(play(options))));
+    let played = catch_unwind(AssertUnwindSafe(|| runtime.block_on(play)));
     let failure = |finding: String| {
         Err(Box::new(Failure {
             options: options.clone(),
@@ -221,26 +257,30 @@ pub fn run(options: &Options) -> Result<Report, Box<Failure>> {
 async fn play(options: &Options) -> Result<Report, Box<Failure>> {
     let begun = Instant::now();
     let mut world = World::new(options);
-    let verdict = tokio::time::timeout(SIMULATED_MAX, async {
+    let verdict = supervise(async {
         world.start().await;
         world.open(options.workload).await;
         world.work(options).await;
         judge(&world, options).await
     });
+    let verdict = verdict.await;
+    let (journal, history) = (&world.network.journal, &world.history);
+    verdict.map_err(|finding| Failure::new(options, finding, journal, history))?;
+    Ok(Report {
+        incidents: world.incidents,
+        schema_changes: world.schema_changes.load(Ordering::Relaxed) as u64,
+        ..Report::new(journal, &world.traces(), history, begun.elapsed())
+    })
+}
+
+/// Ends a run when any task panics, or when it is stuck.
+async fn supervise<T>(run: impl Future<Output = Result<T, Finding>>) -> Result<T, Finding> {
+    let verdict = tokio::time::timeout(SIMULATED_MAX, Box::pin(run));
     let simple = |text: &str| Err(Finding { text: text.to_owned(), keys: Vec::new() });
-    let verdict = tokio::select! {
+    tokio::select! {
         biased;
         () = panics::wait() => simple("somebody panicked"),
         verdict = verdict => verdict.unwrap_or_else(|_| simple("it does not come to an end")),
-    };
-    match verdict {
-        Ok(()) => Ok(report(&world, begun.elapsed())),
-        Err(finding) => Err(Box::new(Failure {
-            options: options.clone(),
-            finding: finding.text,
-            incidents: world.network.journal.tell(),
-            history: world.history.tell(&finding.keys),
-        })),
     }
 }
 
@@ -266,23 +306,27 @@ async fn judge(world: &World, options: &Options) -> Result<(), Finding> {
     Ok(())
 }
 
-fn report(world: &World, simulated: Duration) -> Report {
-    let mut digest = DefaultHasher::new();
-    world.network.journal.digest().hash(&mut digest);
-    for trace in world.traces() {
-        trace.digest().hash(&mut digest);
-    }
-    let (txns, points) = (world.history.txns(), world.history.points());
-    format!("{txns:?} {points:?}").hash(&mut digest);
-    let count = |wanted: fn(&Outcome) -> bool| txns.iter().filter(|txn| wanted(&txn.outcome)).count() as u64;
-    Report {
-        digest: digest.finish(),
-        acknowledged: count(|outcome| matches!(outcome, Outcome::Committed(_))) + points.len() as u64,
-        refused: count(|outcome| *outcome == Outcome::Aborted),
-        unknown: count(|outcome| *outcome == Outcome::Unknown),
-        incidents: world.incidents,
-        schema_changes: world.schema_changes.load(Ordering::Relaxed) as u64,
-        longest: world.history.longest(),
-        simulated,
+impl Report {
+    /// The figures of a history. The caller adds those of incidents and schema changes.
+    fn new(journal: &Journal, traces: &[Arc<Trace>], history: &History, simulated: Duration) -> Self {
+        let mut digest = DefaultHasher::new();
+        journal.digest().hash(&mut digest);
+        for trace in traces {
+            trace.digest().hash(&mut digest);
+        }
+        let (txns, points) = (history.txns(), history.points());
+        format!("{txns:?} {points:?}").hash(&mut digest);
+        let count =
+            |wanted: fn(&Outcome) -> bool| txns.iter().filter(|txn| wanted(&txn.outcome)).count() as u64;
+        Self {
+            digest: digest.finish(),
+            acknowledged: count(|outcome| matches!(outcome, Outcome::Committed(_))) + points.len() as u64,
+            refused: count(|outcome| *outcome == Outcome::Aborted),
+            unknown: count(|outcome| *outcome == Outcome::Unknown),
+            incidents: 0,
+            schema_changes: 0,
+            longest: history.longest(),
+            simulated,
+        }
     }
 }

@@ -9,11 +9,19 @@ const RUNS_MAX: usize = 40;
 /// Makes a run that fails smaller for as long as it fails, by whatever: the same fault may show in another way. Returns
 /// the failure of the smallest run that was found, and how many were played.
 pub fn shrink(failure: Box<Failure>) -> (Box<Failure>, usize) {
+    shrink_by(failure, |options| run(options).err())
+}
+
+/// [`shrink`] for runs that `play` plays.
+pub(crate) fn shrink_by(
+    failure: Box<Failure>,
+    play: impl Fn(&Options) -> Option<Box<Failure>>,
+) -> (Box<Failure>, usize) {
     let mut search = Search { smallest: failure, runs: 0 };
     while search.runs < RUNS_MAX {
         let before = search.smallest.options.clone();
         for candidate in candidates(&before) {
-            search.try_out(candidate);
+            search.try_out(candidate, &play);
         }
         if search.smallest.options == before {
             break;
@@ -28,13 +36,13 @@ struct Search {
 }
 
 impl Search {
-    fn try_out(&mut self, step: Step) {
+    fn try_out(&mut self, step: Step, play: &impl Fn(&Options) -> Option<Box<Failure>>) {
         let Some(options) = step(&self.smallest.options) else { return };
         if self.runs == RUNS_MAX {
             return;
         }
         self.runs += 1;
-        if let Err(failure) = run(&options) {
+        if let Some(failure) = play(&options) {
             self.smallest = failure;
         }
     }

@@ -4,28 +4,35 @@
 //! it owns them, its background work. A crash ends it between two messages; another one starts in its place, with
 //! another name. Its clients are connected directly, and lose their connection with it.
 
+mod connection;
 mod ddl;
+mod run;
+mod snapshot;
 mod worker;
 
-use std::fmt::Display;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidewater_proto::StoreConnector;
-use tidewater_session::{Database, DatabaseOptions, Session, SessionOptions, StatementResult, TableSplit};
+use tidewater_session::{
+    Database, DatabaseOptions, ResultCache, Session, SessionOptions, StatementResult, TableSplit,
+};
 use tidewater_txn::fault::{FaultyConnector, Trace};
+use tidewater_txn::internal::new_client;
 use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::SqlError;
 
 use crate::clock::SimClock;
+use crate::features::{Features, cluster_shortcuts};
+use crate::journal::Journal;
 use crate::life::{Death, Life};
 use crate::network::Place;
 use crate::pd::PdLink;
 use crate::store::Stores;
 
-pub(crate) use ddl::SchemaChanger;
-pub(crate) use worker::SqlWorker;
+pub(crate) use run::{SqlRun, failed_at_end};
 
 const SERVER_VERSION: &str = "8.0.11-Tidewater-simulated";
 /// How long a machine takes to start its node again.
@@ -34,6 +41,15 @@ const START_PAUSE: Duration = Duration::from_millis(200);
 const LOOK: Duration = Duration::from_millis(50);
 /// Of calm work: a statement that fails again and again will fail for ever.
 const CALM_TRIES: usize = 60;
+
+/// A machine that clients connect to: a SQL node of a cluster, or a standalone server.
+pub(crate) trait SqlServer: Send + Sync {
+    /// The database and its process, if it is open.
+    fn running(&self) -> Option<(Arc<Database>, Life)>;
+
+    /// Adds an event to the journal, after the name of the machine.
+    fn note(&self, event: fmt::Arguments<'_>);
+}
 
 /// The machine a SQL node runs on.
 pub(crate) struct SqlHost {
@@ -116,7 +132,7 @@ impl SqlHost {
                         return;
                     }
                     Err(error) => {
-                        host.note(format_args!("{} does not open: {error}", host.place));
+                        host.note(format_args!("failed to open: {error}"));
                     }
                 }
                 tokio::time::sleep(START_PAUSE).await;
@@ -131,24 +147,28 @@ impl SqlHost {
         let network = FaultyConnector::new(wire, self.stores.faults.clone(), seed);
         self.traces.lock().push(network.trace());
         let connector: Arc<dyn StoreConnector> = Arc::new(network);
+        let client = new_client(pd, connector, txn_config(seed), cluster_shortcuts(self.stores.seed));
+        let caches_all = Features::of_cluster(self.stores.seed).extended;
         DatabaseOptions {
             clock: self.clock.clone(),
-            ..options(TxnClient::new(pd, connector, txn_config(seed)), seed)
+            result_cache: caches_all.then(|| Arc::new(ResultCache::keeping_from(Duration::ZERO))),
+            ..options(client, seed)
         }
-    }
-
-    pub(crate) fn note(&self, event: impl Display) {
-        self.stores.network.journal.note(event);
-    }
-
-    /// The node, if it runs, and its life.
-    pub(crate) fn running(&self) -> Option<(Arc<Database>, Life)> {
-        let running = self.running.lock();
-        Some((running.database.clone()?, running.life.clone()))
     }
 }
 
-fn txn_config(seed: u64) -> TxnConfig {
+impl SqlServer for SqlHost {
+    fn running(&self) -> Option<(Arc<Database>, Life)> {
+        let running = self.running.lock();
+        Some((running.database.clone()?, running.life.clone()))
+    }
+
+    fn note(&self, event: fmt::Arguments<'_>) {
+        self.stores.network.journal.note(format_args!("{}: {event}", self.place));
+    }
+}
+
+pub(crate) fn txn_config(seed: u64) -> TxnConfig {
     TxnConfig {
         seed,
         lock_ttl: Duration::from_millis(1_500),
@@ -201,7 +221,11 @@ pub(crate) struct Answer {
 
 /// Says a statement and waits for all of its answer.
 pub(crate) async fn say(session: &mut Session, sql: &str) -> Result<Answer, SqlError> {
-    match session.execute(sql).await? {
+    collect(session.execute(sql).await?).await
+}
+
+async fn collect(result: StatementResult) -> Result<Answer, SqlError> {
+    match result {
         StatementResult::Ok(ok) => Ok(Answer { affected: ok.affected_rows, rows: Vec::new() }),
         StatementResult::LocalInfile(_) => Ok(Answer { affected: 0, rows: Vec::new() }),
         StatementResult::Rows(mut set) => {
@@ -220,6 +244,15 @@ pub(crate) async fn say(session: &mut Session, sql: &str) -> Result<Answer, SqlE
             Ok(Answer { affected: 0, rows })
         }
     }
+}
+
+/// Splits the table in the background. It does not matter whether that succeeds.
+pub(crate) fn split_table(database: Arc<Database>, journal: &Journal, id: i32) {
+    journal.note(format_args!("somebody splits the table at {id}"));
+    tokio::spawn(async move {
+        let Ok(mut session) = connect(&database) else { return };
+        let _ = say(&mut session, &format!("SPLIT TABLE t BY ({id})")).await;
+    });
 }
 
 /// Says a statement until it is carried out. For what may be said twice.

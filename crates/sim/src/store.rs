@@ -9,6 +9,7 @@ use prost::Message;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use tidewater_codec::Key;
+use tidewater_kv::internal::open_node;
 use tidewater_kv::{Node, NodeConfig, RaftSettings};
 use tidewater_mpp::{MppConfig, MppStore};
 use tidewater_proto::{
@@ -23,6 +24,7 @@ use crate::clock::SimClock;
 use crate::columnar::Columnar;
 use crate::disk::{Disk, Trouble};
 use crate::engine::SimEngine;
+use crate::features::cluster_shortcuts;
 use crate::gate::Gate;
 use crate::life::{Death, Life};
 use crate::log::{LogFlaw, SimLog};
@@ -31,16 +33,16 @@ use crate::pd::{PdLink, Pds};
 use crate::sabotage::{Meddler, Sabotage};
 
 /// How often stores report, and so get orders to move regions.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 /// Replicas that are equal must never be found to differ, whatever happens meanwhile.
 const CONSISTENCY_INTERVAL: Duration = Duration::from_secs(2);
 /// How long clients wait for an answer: a leader that is cut off has none for a write.
 const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
 const REGION_KEYS_MAX: u64 = 40;
-const SQL_REGION_KEYS_MAX: u64 = 400;
+pub(crate) const SQL_REGION_KEYS_MAX: u64 = 400;
 const REOPEN_PAUSE: Duration = Duration::from_millis(50);
 /// How often stores look whether there is garbage that nobody needs. Only SQL nodes say so.
-const GC_POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const GC_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The machine a store runs on.
 pub(crate) struct StoreHost {
@@ -176,12 +178,8 @@ impl Stores {
                 self.faults.clone(),
                 self.seed ^ (generation << 8) ^ index as u64,
             ));
-            let opening = async {
-                match self.hosts.len() {
-                    1 => Node::open(config, engine, pd.clone()).await,
-                    _ => Node::open_in_cluster(config, engine, pd.clone(), peers.clone()).await,
-                }
-            };
+            let in_cluster = (self.hosts.len() > 1).then(|| peers.clone() as Arc<dyn StoreConnector>);
+            let opening = open_node(config, engine, pd.clone(), in_cluster, cluster_shortcuts(self.seed));
             let opened = tokio::select! {
                 biased;
                 () = life.ended() => return,
@@ -434,7 +432,7 @@ impl StoreService for Line {
 }
 
 /// A request as it goes over a wire.
-fn encode(request: &StoreRequest) -> Vec<u8> {
+pub(crate) fn encode(request: &StoreRequest) -> Vec<u8> {
     macro_rules! encode {
         ($($variant:ident $name:ident $method:ident $request:path => $response:path;)*) => {
             match request {
@@ -446,7 +444,7 @@ fn encode(request: &StoreRequest) -> Vec<u8> {
 }
 
 /// As much of a request as one wants to read.
-fn brief(request: &StoreRequest) -> String {
+pub(crate) fn brief(request: &StoreRequest) -> String {
     const SHOWN: usize = 300;
     let text = format!("{request:?}");
     // What all requests begin with says little.

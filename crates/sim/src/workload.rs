@@ -1,5 +1,6 @@
 //! What the clients do.
 
+pub(crate) mod documents;
 pub(crate) mod index;
 mod sql;
 

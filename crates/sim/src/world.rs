@@ -94,7 +94,7 @@ impl World {
         let count = match options.replicated {
             true => REPLICATED_STORES,
             false if options.seed % 3 == 1 => STORES,
-            // A standalone server, which commits without Raft.
+            // A single store, which commits without Raft.
             false => 1,
         };
         Self::with_stores(count, options)

@@ -1,10 +1,14 @@
 //! Seeds of every workload, and the faults of our own. `cargo xtask sim` plays more.
 
+#[path = "it/standalone.rs"]
+mod standalone;
+
 use std::io::Write;
 use std::time::Duration;
 
 use tidewater_sim::{
-    FIRST_CHANGE_FEED_SEED, Habitat, Incident, Options, Report, Sabotage, SqlTable, Workload, run, shrink,
+    FIRST_CHANGE_FEED_SEED, FIRST_VARIED_SEED, Habitat, Incident, Options, Report, Sabotage, SqlTable,
+    Workload, run, shrink,
 };
 
 /// Seeds of each workload with replicas: five stores and three members of the placement driver. Many short runs meet
@@ -159,6 +163,20 @@ fn play_sql_accounts_while_partitions_and_primary_keys_change() {
 #[test]
 fn play_sql_cascades_that_leave_no_orphan() {
     play_sql(SqlTable::Families);
+}
+
+/// The first seed is odd, so that it disables shortcuts.
+#[test]
+fn clusters_run_with_fewer_shortcuts_prepared_statements_and_large_values() {
+    let first =
+        std::env::var("TIDEWATER_SEED").map_or(FIRST_VARIED_SEED + 5, |seed| seed.parse().expect("a number"));
+    let tables = [SqlTable::Accounts, SqlTable::Items, SqlTable::Moves, SqlTable::Lists];
+    let runs = (first..).zip(tables).map(|(seed, table)| Options {
+        replicated: table == SqlTable::Items,
+        spared: vec![Incident::ClientCrash],
+        ..replicated(seed, Workload::Sql(table))
+    });
+    play("varied", runs);
 }
 
 /// Seeds 2 and 5 have learners on labeled stores. The network is reliable, because one lost message ends an MPP query.
@@ -339,7 +357,7 @@ fn unconfirmed_shared_locks_are_found() {
 fn a_failure_is_made_smaller() {
     let options =
         |seed| Options { sabotage: Some(Sabotage::ReadLatest), ..Options::new(seed, Workload::Bank) };
-    // Shrinking repeats a run many times, so only the seeds with a standalone store are tried.
+    // Shrinking repeats a run many times, so only the seeds with a single store are tried.
     let failure = (0..SABOTAGE_SEEDS)
         .step_by(3)
         .find_map(|seed| run(&options(seed)).err())

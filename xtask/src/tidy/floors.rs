@@ -60,7 +60,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("tidewater-session", 14),
     ("tidewater-server", 15),
     ("tidewater-embedded", 15),
-    ("tidewater-sim", 15),
+    ("tidewater-sim", 16),
     ("tidewater-recovery", 16),
     ("tidewater-dashboard", 16),
     ("tidewater-import", 16),

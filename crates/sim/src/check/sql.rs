@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Finding, check_accounts, lists};
 use crate::history::{Outcome, Txn, Value};
+use crate::workload::documents::{self, Document};
 use crate::workload::{OPENING, SqlTable, Workload, balance};
 
 type Ledger = BTreeSet<usize>;
@@ -24,6 +25,9 @@ pub(super) fn check(table: SqlTable, txns: &[Txn]) -> Result<(), Finding> {
     for (number, txn) in txns.iter().enumerate() {
         if let Some(ledger) = &txn.ledger {
             check_ledger(number, txn, ledger, txns)?;
+            if let Some(documents) = &txn.documents {
+                check_documents(number, documents, ledger, txns)?;
+            }
             txn.reads
                 .iter()
                 .try_for_each(|(key, value)| check_row(table, number, key, value, ledger, txns))?;
@@ -68,6 +72,26 @@ fn check_ledger(number: usize, reader: &Txn, ledger: &Ledger, txns: &[Txn]) -> R
     match txns.iter().enumerate().filter(|_| !reader.is_stale).find(is_missing) {
         Some((other, txn)) => Err(finding(format!(
             "transaction {other} was acknowledged before transaction {number} began, which did not see it: {txn:?}"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Each document counts the updates in the ledger, and has the body of one of those that replaced it.
+fn check_documents(number: usize, found: &[Document], ledger: &Ledger, txns: &[Txn]) -> Result<(), Finding> {
+    let is_right = |id: usize| {
+        let writes = ledger.iter().filter_map(|writer| Some((*writer, txns[*writer].document_write?)));
+        let writes: Vec<_> = writes.filter(|(_, write)| write.id == id).collect();
+        let bodies: Vec<_> =
+            writes.iter().filter(|(_, write)| write.replaces_body).map(|(writer, _)| *writer).collect();
+        found.iter().find(|document| document.id == id).is_some_and(|document| {
+            let is_original = bodies.is_empty() && document.writer == documents::CREATOR;
+            document.updates == writes.len() && (is_original || bodies.contains(&document.writer))
+        })
+    };
+    match (0..documents::COUNT).find(|id| !is_right(*id)) {
+        Some(id) => Err(finding(format!(
+            "transaction {number} saw {found:?}, but document {id} disagrees with its ledger {ledger:?}"
         ))),
         None => Ok(()),
     }

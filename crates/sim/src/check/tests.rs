@@ -5,6 +5,7 @@ use tidewater_txn::TxnKind;
 use super::*;
 use crate::history::{Outcome, Point, PointOp, Txn};
 use crate::workload::SqlTable;
+use crate::workload::documents::{CREATOR, Document, DocumentWrite};
 
 /// A transaction that was acknowledged and did nothing yet; what it does is added to it.
 fn txn() -> Txn {
@@ -23,6 +24,8 @@ fn txn() -> Txn {
         said: String::new(),
         ledger: None,
         is_stale: false,
+        documents: None,
+        document_write: None,
     }
 }
 
@@ -253,4 +256,21 @@ fn a_writer_that_misses_the_holder_of_a_shared_lock_is_found() {
     let read_at = |ts| [sharer(), Txn { strict_ts: Some(ts), ..txn().at(11, 30).wrote("parent", "") }];
     assert_found(shared_locks::check(&read_at(19), &stored), "missed by a later writer");
     shared_locks::check(&read_at(21), &stored).expect("the writer saw the child");
+}
+
+#[test]
+fn documents_have_the_updates_in_the_ledger() {
+    let writer =
+        |replaces_body| Txn { document_write: Some(DocumentWrite { id: 0, replaces_body }), ..txn() };
+    let is_possible = |ledger: &[usize], updates, by| {
+        let rows =
+            vec![Document { id: 0, updates, writer: by }, Document { id: 1, updates: 0, writer: CREATOR }];
+        let reader = Txn { documents: Some(rows), ..txn().refused().saw_in_ledger(ledger) };
+        sql::check(SqlTable::Items, &[writer(true), writer(false), reader]).is_ok()
+    };
+    assert!(is_possible(&[0, 1], 2, 0));
+    assert!(is_possible(&[1], 1, CREATOR));
+    assert!(!is_possible(&[0, 1], 1, 0), "a lost update");
+    assert!(!is_possible(&[0, 1], 2, CREATOR), "an old body");
+    assert!(!is_possible(&[1], 1, 0), "the body of a transaction that is not in the snapshot");
 }

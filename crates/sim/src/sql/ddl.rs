@@ -9,7 +9,7 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 use tidewater_session::Session;
 
-use super::{LOOK, SqlHost, connect, is_wrong, say};
+use super::{LOOK, SqlServer, connect, is_wrong, say};
 use crate::history::History;
 use crate::workload::{IMPOSSIBLE_CHANGE, SqlTable};
 
@@ -29,7 +29,7 @@ const UNFIT_PARTITIONS: [u16; 8] = [1480, 1505, 1507, 1508, 1509, 1510, 1512, 15
 /// Makes one change after the other, at whatever node there is, until everybody else is done; and looks after each
 /// whether table and indexes agree.
 pub(crate) struct SchemaChanger {
-    pub(crate) hosts: Vec<Arc<SqlHost>>,
+    pub(crate) hosts: Vec<Arc<dyn SqlServer>>,
     pub(crate) history: Arc<History>,
     pub(crate) table: SqlTable,
     pub(crate) rng: SmallRng,
@@ -51,13 +51,13 @@ impl SchemaChanger {
             tokio::select! {
                 biased;
                 // The job goes on at whatever node owns the jobs next.
-                () = life.ended() => host.note(format_args!("{}: {sql}: connection lost", host.place)),
-                () = self.change(&host, &mut session, sql) => {}
+                () = life.ended() => host.note(format_args!("{sql}: connection lost")),
+                () = self.change(&*host, &mut session, sql) => {}
             }
         }
     }
 
-    async fn change(&mut self, host: &SqlHost, session: &mut Session, sql: &str) {
+    async fn change(&mut self, host: &dyn SqlServer, session: &mut Session, sql: &str) {
         let killer = self.rng.random_bool(KILL_PROBABILITY).then(|| {
             let pause = Duration::from_millis(self.rng.random_range(KILL_MILLIS));
             let process = session.process().clone();
@@ -71,7 +71,7 @@ impl SchemaChanger {
             killer.abort();
         }
         let said = result.as_ref().map_or_else(ToString::to_string, |_| "done".to_owned());
-        host.note(format_args!("{}: {sql}: {said}", host.place));
+        host.note(format_args!("{sql}: {said}"));
         match result {
             Ok(_) if sql == IMPOSSIBLE_CHANGE => self.history.accuse(format!("{sql}: done")),
             Err(error) if sql == IMPOSSIBLE_CHANGE && error.code == DUPLICATE => {}

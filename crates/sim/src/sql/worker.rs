@@ -1,19 +1,22 @@
 //! Clients of SQL nodes that write down what they do.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod xa;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::SmallRng;
-use tidewater_session::Session;
 use tidewater_txn::TxnKind;
 use tidewater_types::SqlError;
 
-use super::{LOOK, SqlHost, UNDETERMINED, connect, is_wrong, say};
+use super::connection::Connection;
+use super::{Answer, LOOK, SqlRun, SqlServer, UNDETERMINED, connect, is_wrong, snapshot};
 use crate::columnar;
+use crate::features::Features;
 use crate::history::{History, Outcome, Value};
-use crate::life::Life;
+use crate::workload::documents::{self, DocumentWrite};
 use crate::workload::{Change, Plan, SqlTable, Workload, id, row};
 
 /// How often a client looks for a node that runs before it lets a step pass.
@@ -26,25 +29,37 @@ const NOT_YET: [u16; 2] = [1146, 1049];
 const LINGERING_MILLIS: std::ops::Range<u64> = 100..2_000;
 
 /// One who works through its share, one transaction after the other, at whatever node there is.
-pub(crate) struct SqlWorker {
-    pub(crate) hosts: Vec<Arc<SqlHost>>,
-    pub(crate) history: Arc<History>,
-    pub(crate) table: SqlTable,
-    pub(crate) rng: SmallRng,
-    pub(crate) number: usize,
-    pub(crate) has_columns: bool,
-}
-
-/// A connection to a node for as long as that lives.
-struct Connection {
-    session: Session,
-    life: Life,
+pub(super) struct SqlWorker {
+    hosts: Vec<Arc<dyn SqlServer>>,
+    history: Arc<History>,
+    table: SqlTable,
+    features: Features,
+    rng: SmallRng,
+    number: usize,
+    has_columns: bool,
+    /// An XA transaction that must be finished before the next step.
+    branch: Option<xa::Branch>,
 }
 
 impl SqlWorker {
-    pub(crate) async fn work(mut self, steps: usize) {
+    pub(super) fn new(run: &SqlRun, hosts: Vec<Arc<dyn SqlServer>>, number: usize, rng: SmallRng) -> Self {
+        let (history, has_columns) = (run.history.clone(), run.columnar.is_some());
+        Self {
+            hosts,
+            history,
+            table: run.table,
+            features: run.features,
+            rng,
+            number,
+            has_columns,
+            branch: None,
+        }
+    }
+
+    pub(super) async fn work(mut self, mut steps: usize) {
         let mut connection = None;
-        for _ in 0..steps {
+        while steps > 0 || self.branch.is_some() {
+            steps -= usize::from(self.branch.is_none());
             if connection.as_ref().is_none_or(|known: &Connection| known.life.is_over()) {
                 connection = self.connect().await;
             }
@@ -54,7 +69,7 @@ impl SqlWorker {
             let keeps = tokio::select! {
                 biased;
                 () = life.ended() => false,
-                keeps = self.step(&mut known.session) => keeps,
+                keeps = self.step(&mut known) => keeps,
             };
             connection = keeps.then_some(known);
         }
@@ -64,12 +79,14 @@ impl SqlWorker {
         for look in 0..LOOKS {
             let host = &self.hosts[(self.number + look) % self.hosts.len()];
             if let Some((database, life)) = host.running() {
-                let mut session = self.history.expect("a connection", connect(&database))?;
-                if let Some(set) = settings(self.number) {
+                let session = self.history.expect("a connection", connect(&database))?;
+                let prepared = (self.features.extended && self.number % 2 == 1).then(BTreeMap::new);
+                let mut connection = Connection { session, life, history: self.history.clone(), prepared };
+                if let Some(set) = settings(self.number).filter(|_| self.features.follower_reads) {
                     // Nobody else is asked for that.
-                    self.history.expect(set, say(&mut session, set).await)?;
+                    self.history.expect(set, connection.say(set).await)?;
                 }
-                return Some(Connection { session, life });
+                return Some(connection);
             }
             tokio::time::sleep(LOOK).await;
         }
@@ -77,33 +94,43 @@ impl SqlWorker {
     }
 
     /// Gives whether the connection is kept.
-    async fn step(&mut self, session: &mut Session) -> bool {
+    async fn step(&mut self, connection: &mut Connection) -> bool {
+        if self.branch.is_some() {
+            self.finish_branch(connection).await;
+            return true;
+        }
+        if self.features.extended && self.rng.random_bool(0.3) {
+            self.use_autocommit(connection).await;
+        }
         let workload = Workload::Sql(self.table);
         match self.rng.random_range(0..10) {
             0..=2 => {
                 let plan = workload.reading(&mut self.rng);
-                self.read_all(session, plan.kind).await;
+                self.read_all(connection, plan.kind).await;
                 true
             }
             3 => {
                 let is_stale = self.rng.random_bool(0.5);
-                self.read_at_once(session, is_stale).await;
+                self.read_at_once(connection, is_stale).await;
                 true
             }
             _ => {
                 let plan = workload.plan(&mut self.rng);
-                self.transact(session, plan).await
+                match self.features.xa && plan.kind == TxnKind::Pessimistic && self.rng.random_bool(0.4) {
+                    true => self.prepare_branch(connection, &plan).await,
+                    false => self.transact(connection, plan).await,
+                }
             }
         }
     }
 
     /// Reads everything in as many ways as there are, and the ledger, in one snapshot.
-    async fn read_all(&mut self, session: &mut Session, kind: TxnKind) {
+    async fn read_all(&mut self, connection: &mut Connection, kind: TxnKind) {
         let began = self.history.tick();
-        let Some(number) = self.begin(session, kind, began).await else { return };
+        let Some(number) = self.begin(connection, kind, began).await else { return };
         self.linger().await;
         if self.has_columns {
-            match columnar::difference(session).await {
+            match columnar::difference(&mut connection.session).await {
                 Ok(None) => {}
                 Ok(Some(difference)) => self.history.accuse(format!("transaction {number}: {difference}")),
                 Err(error) => self.complain("comparing columns with rows", &error),
@@ -111,32 +138,63 @@ impl SqlWorker {
         }
         let mut ways = vec![self.table.read()];
         ways.extend(self.table.detours());
+        ways.extend(self.features.extended.then(|| self.table.read_range()));
         // The first one reads all there is before the detours do.
         let first = self.rng.random_range(0..ways.len());
         ways.rotate_left(first);
         for sql in ways {
-            match say(session, sql).await {
+            match connection.say(sql).await {
                 Ok(answer) => self.see(number, sql, self.all(&answer.rows)),
                 Err(error) => self.complain(sql, &error),
             }
         }
         for sql in self.table.contradictions() {
-            match say(session, sql).await {
+            match connection.say(sql).await {
                 Ok(answer) if answer.rows.is_empty() => {}
                 Ok(answer) => self.history.accuse(format!("transaction {number}: {sql}: {:?}", answer.rows)),
                 Err(error) => self.complain(sql, &error),
             }
         }
-        let sql = "SELECT number FROM done";
-        match say(session, sql).await {
-            Ok(answer) => {
-                let ledger: BTreeSet<usize> =
-                    answer.rows.iter().flatten().filter_map(|number| number.parse().ok()).collect();
-                self.history.note(number, |txn| txn.ledger = Some(ledger));
+        if let Some(rows) = self.query(connection, snapshot::LEDGER).await {
+            let ledger = snapshot::ledger(&rows);
+            if self.features.extended {
+                // The second result can come from the cache even if the ledger has changed since the last reader.
+                for _ in 0..2 {
+                    if let Some(rows) = self.query(connection, snapshot::AGGREGATE).await {
+                        snapshot::check_aggregate(&self.history, &ledger, &rows);
+                    }
+                }
+                if let Some(rows) = self.query(connection, documents::READ).await {
+                    snapshot::note_documents(&self.history, number, &rows);
+                }
             }
-            Err(error) => self.complain(sql, &error),
+            self.history.note(number, |txn| txn.ledger = Some(ledger));
         }
-        self.end(session, "COMMIT").await;
+        self.end(connection, "COMMIT").await;
+    }
+
+    async fn query(&self, connection: &mut Connection, sql: &str) -> Option<Vec<Vec<String>>> {
+        connection
+            .say(sql)
+            .await
+            .inspect_err(|error| self.complain(sql, error))
+            .ok()
+            .map(|answer| answer.rows)
+    }
+
+    /// Statements on one key outside of a transaction, which have paths of their own.
+    async fn use_autocommit(&mut self, connection: &mut Connection) {
+        if let Some(number) = self.history.last_committed() {
+            let sql = format!("SELECT number FROM done WHERE number = {number}");
+            if self.query(connection, &sql).await.is_some_and(|rows| rows.is_empty()) {
+                self.history.accuse(format!("{sql} does not find an acknowledged transaction"));
+            }
+        }
+        let number = self.history.begin(TxnKind::Optimistic, self.history.tick(), 0);
+        self.history.note(number, |txn| txn.outcome = Outcome::Unknown);
+        let sql = format!("INSERT INTO done VALUES ({number})");
+        let result = connection.say(&sql).await;
+        self.note_outcome(number, &sql, &result);
     }
 
     /// Now and then a transaction takes its time, and the schema changes meanwhile.
@@ -148,13 +206,13 @@ impl SqlWorker {
     }
 
     /// A statement of its own, with a snapshot of its own, or with one that is a second old.
-    async fn read_at_once(&mut self, session: &mut Session, is_stale: bool) {
+    async fn read_at_once(&mut self, connection: &mut Connection, is_stale: bool) {
         let began = self.history.tick();
         let sql = self.table.read();
         if is_stale {
-            self.end(session, "SET tidb_read_staleness = -1").await;
+            self.end(connection, "SET tidb_read_staleness = -1").await;
         }
-        match say(session, sql).await {
+        match connection.say(sql).await {
             // Before there were any, or the table.
             Ok(answer) if is_stale && answer.rows.is_empty() => {}
             Err(error) if is_stale && NOT_YET.contains(&error.code) => {}
@@ -166,7 +224,7 @@ impl SqlWorker {
             Err(error) => self.complain(sql, &error),
         }
         if is_stale {
-            self.end(session, "SET tidb_read_staleness = 0").await;
+            self.end(connection, "SET tidb_read_staleness = 0").await;
         }
     }
 
@@ -192,46 +250,59 @@ impl SqlWorker {
         }
     }
 
-    async fn begin(&self, session: &mut Session, kind: TxnKind, began: u64) -> Option<usize> {
+    async fn begin(&self, connection: &mut Connection, kind: TxnKind, began: u64) -> Option<usize> {
         let sql = match kind {
             TxnKind::Optimistic => "BEGIN OPTIMISTIC",
             TxnKind::Pessimistic => "BEGIN PESSIMISTIC",
         };
-        for sql in [sql, "SELECT 1 FROM done WHERE number = -1"] {
-            if let Err(error) = say(session, sql).await {
+        self.start(connection, sql, kind, began).await
+    }
+
+    /// Begins a transaction with this statement, and takes its snapshot.
+    async fn start(
+        &self,
+        connection: &mut Connection,
+        begin: &str,
+        kind: TxnKind,
+        began: u64,
+    ) -> Option<usize> {
+        for sql in [begin, "SELECT 1 FROM done WHERE number = -1"] {
+            if let Err(error) = connection.say(sql).await {
                 self.complain(sql, &error);
-                self.end(session, "ROLLBACK").await;
+                if !begin.starts_with("XA") {
+                    self.end(connection, "ROLLBACK").await;
+                }
                 return None;
             }
         }
-        let start = say(session, "SELECT @@tidb_current_ts").await.ok()?;
+        let start = connection.say("SELECT @@tidb_current_ts").await.ok()?;
         let start_ts = start.rows.first()?.first()?.parse().ok()?;
         Some(self.history.begin(kind, began, start_ts))
     }
 
     /// Gives whether the connection is kept.
-    async fn transact(&mut self, session: &mut Session, plan: Plan) -> bool {
+    async fn transact(&mut self, connection: &mut Connection, plan: Plan) -> bool {
         let began = self.history.tick();
-        let Some(number) = self.begin(session, plan.kind, began).await else { return true };
-        if let Err((sql, error)) = self.body(session, number, &plan).await {
+        let Some(number) = self.begin(connection, plan.kind, began).await else { return true };
+        if let Err((sql, error)) = self.body(connection, number, &plan).await {
             self.complain(&sql, &error);
             self.history.note(number, |txn| txn.said = format!("{sql}: {error}"));
-            self.end(session, "ROLLBACK").await;
+            self.end(connection, "ROLLBACK").await;
             return true;
         }
-        self.commit(session, number).await
+        self.commit(connection, number).await
     }
 
     async fn body(
         &mut self,
-        session: &mut Session,
+        connection: &mut Connection,
         number: usize,
         plan: &Plan,
     ) -> Result<(), (String, SqlError)> {
         if !plan.reads.is_empty() {
             let ids: Vec<&str> = plan.reads.iter().map(|key| id(key)).collect();
             let sql = format!("{} WHERE id IN ({})", self.table.read(), ids.join(", "));
-            let answer = said(session, sql).await?;
+            let answer = said(connection, sql).await?;
             let mut values: BTreeMap<String, Value> =
                 plan.reads.iter().map(|key| (key.clone(), None)).collect();
             values.extend(found(&answer.rows));
@@ -241,23 +312,28 @@ impl SqlWorker {
         let ledger = format!("INSERT INTO done VALUES ({number})");
         let ledger_first = self.rng.random_bool(0.5);
         if ledger_first {
-            said(session, ledger.clone()).await?;
+            said(connection, ledger.clone()).await?;
         }
         if let Some(sql) = plan.reads.first().and_then(|row| self.table.adoption(number, row)) {
-            said(session, sql).await?;
+            said(connection, sql).await?;
         }
         for change in self.table.changes(number, &plan.updates, &mut self.rng) {
-            self.change(session, number, plan.kind, change).await?;
+            self.change(connection, number, plan.kind, change).await?;
+        }
+        if self.features.extended && self.rng.random_bool(0.3) {
+            let write = DocumentWrite::draw(&mut self.rng);
+            self.history.note(number, |txn| txn.document_write = Some(write));
+            said(connection, write.sql(number)).await?;
         }
         if !ledger_first {
-            said(session, ledger).await?;
+            said(connection, ledger).await?;
         }
         Ok(())
     }
 
     async fn change(
         &mut self,
-        session: &mut Session,
+        connection: &mut Connection,
         number: usize,
         kind: TxnKind,
         change: Change,
@@ -266,11 +342,11 @@ impl SqlWorker {
         let is_first = !self.history.note(number, |txn| txn.writes.contains_key(&row));
         if kind == TxnKind::Pessimistic && is_first && self.rng.random_bool(0.3) {
             let sql = format!("{} WHERE id = {} FOR UPDATE", self.table.read(), id(&row));
-            let answer = said(session, sql).await?;
+            let answer = said(connection, sql).await?;
             let value = found(&answer.rows).remove(&row).flatten();
             self.history.note(number, |txn| txn.locked.insert(row.clone(), value));
         }
-        let answer = said(session, sql).await?;
+        let answer = said(connection, sql).await?;
         if answer.affected == 0 {
             return Ok(());
         }
@@ -285,38 +361,35 @@ impl SqlWorker {
     }
 
     /// Gives whether the connection is kept: who loses patience drops it.
-    async fn commit(&mut self, session: &mut Session, number: usize) -> bool {
+    async fn commit(&mut self, connection: &mut Connection, number: usize) -> bool {
         self.history.note(number, |txn| txn.outcome = Outcome::Unknown);
         let patience = match self.rng.random_bool(0.04) {
             true => Duration::from_millis(self.rng.random_range(1..IMPATIENCE_MILLIS_MAX)),
             false => Duration::from_secs(3_600),
         };
-        let result = tokio::time::timeout(patience, say(session, "COMMIT")).await;
+        let result = tokio::time::timeout(patience, connection.say("COMMIT")).await;
+        result.map(|result| self.note_outcome(number, "COMMIT", &result)).is_ok()
+    }
+
+    /// Records the result of the statement that commits a transaction.
+    fn note_outcome(&self, number: usize, sql: &str, result: &Result<Answer, SqlError>) {
         let ended = self.history.tick();
-        let outcome = match &result {
+        match result {
             // The nodes keep its timestamp to themselves.
-            Ok(Ok(_)) => Outcome::Committed(0),
-            Ok(Err(error)) if error.code != UNDETERMINED => Outcome::Aborted,
-            Ok(Err(_)) | Err(_) => Outcome::Unknown,
-        };
-        if let Ok(Err(error)) = &result {
-            self.complain("COMMIT", error);
+            Ok(_) => {
+                self.history.note(number, |txn| (txn.outcome, txn.ended) = (Outcome::Committed(0), ended))
+            }
+            Err(error) => {
+                self.complain(sql, error);
+                let outcome = if error.code == UNDETERMINED { Outcome::Unknown } else { Outcome::Aborted };
+                self.history.note(number, |txn| (txn.outcome, txn.said) = (outcome, error.to_string()));
+            }
         }
-        self.history.note(number, |txn| {
-            txn.outcome = outcome;
-            if let Ok(Err(error)) = &result {
-                txn.said = error.to_string();
-            }
-            if matches!(outcome, Outcome::Committed(_)) {
-                txn.ended = ended;
-            }
-        });
-        result.is_ok()
     }
 
     /// Says what changes nothing.
-    async fn end(&self, session: &mut Session, sql: &str) {
-        if let Err(error) = say(session, sql).await {
+    async fn end(&self, connection: &mut Connection, sql: &str) {
+        if let Err(error) = connection.say(sql).await {
             self.complain(sql, &error);
         }
     }
@@ -337,8 +410,8 @@ const fn settings(number: usize) -> Option<&'static str> {
     }
 }
 
-async fn said(session: &mut Session, sql: String) -> Result<super::Answer, (String, SqlError)> {
-    say(session, &sql).await.map_err(|error| (sql, error))
+async fn said(connection: &mut Connection, sql: String) -> Result<Answer, (String, SqlError)> {
+    connection.say(&sql).await.map_err(|error| (sql, error))
 }
 
 /// The rows that are there. A value of several columns is one text.

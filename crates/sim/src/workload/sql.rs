@@ -113,6 +113,14 @@ impl SqlTable {
         }
     }
 
+    /// Reads the same as a range that is short enough to be scanned directly.
+    pub(crate) const fn read_range(self) -> &'static str {
+        match self {
+            Self::Accounts | Self::Moves | Self::Lists => "SELECT id, v FROM t WHERE id BETWEEN 0 AND 7",
+            Self::Items | Self::Families => "SELECT id, v, number, size FROM t WHERE id BETWEEN 0 AND 7",
+        }
+    }
+
     /// Other ways to read the same, which need an index that may not be there.
     pub(crate) const fn detours(self) -> &'static [&'static str] {
         match self {

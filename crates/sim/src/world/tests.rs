@@ -7,7 +7,7 @@ use tidewater_pd::OperatorError;
 
 use super::*;
 use crate::sabotage::Sabotage;
-use crate::sql::{calm_database, connect, insist, say};
+use crate::sql::{SqlServer, calm_database, connect, insist, say};
 use crate::workload::SqlTable;
 use crate::{check, columnar};
 

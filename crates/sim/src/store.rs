@@ -187,7 +187,8 @@ impl Stores {
             };
             match opened {
                 Ok(node) => {
-                    let config = MppConfig::new(self.hosts[index].address());
+                    let mut config = MppConfig::new(self.hosts[index].address());
+                    config.shortcuts = cluster_shortcuts(self.seed);
                     let mpp = self.columnar.map(|_| MppStore::new(node.clone(), pd, Some(peers), config));
                     let mut state = self.hosts[index].state.lock();
                     if state.generation == generation

@@ -25,6 +25,12 @@ mod waits;
 #[cfg(test)]
 mod tests;
 
+/// Items for other Tidewater crates. They are not part of the API promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::table_locks::no_table;
+}
+
 pub use cached_tables::{CachedTables, cached_tables};
 pub use node::NodeLocks;
 pub use plan_tables::{TableUse, tables_of, unclaimed_tables};

@@ -28,6 +28,11 @@ pub(crate) fn all_tables() -> TableName {
     Default::default()
 }
 
+/// Returns what a commit claims if only the lock on all tables must hold it back. No table has this name.
+pub fn no_table() -> Tables {
+    Tables::from([(("\0".into(), "".into()), Mode::Write)])
+}
+
 fn is_all(name: &TableName) -> bool {
     name.0.is_empty()
 }

@@ -36,6 +36,7 @@ pub(crate) async fn lock_tables(
     })?;
     let (env, transaction) = session.state();
     transaction.table_locks.lock_tables(&lock_waiter(env), request).await?;
+    on_heap(|| transaction.wait_for_prepared(env, lock_wait_timeout(env))).await?;
     Ok(env.ok())
 }
 
@@ -69,8 +70,11 @@ pub(crate) async fn take_read_lock(
 }
 
 pub(crate) fn lock_waiter(env: &Environment) -> LockWaiter {
-    let timeout = Duration::from_secs(env.vars.by_name("lock_wait_timeout").parse().unwrap_or(1));
-    LockWaiter::new(&env.db.locks, env.process.id, &env.process.interrupt, timeout)
+    LockWaiter::new(&env.db.locks, env.process.id, &env.process.interrupt, lock_wait_timeout(env))
+}
+
+fn lock_wait_timeout(env: &Environment) -> Duration {
+    Duration::from_secs(env.vars.by_name("lock_wait_timeout").parse().unwrap_or(1))
 }
 
 impl TransactionState {

@@ -540,9 +540,6 @@ impl TransactionState {
             let (schema, mut txn) = self.begin_by_schema(env, &options).await?;
             txn.borrow_rows(Arc::clone(&self.temporary.rows));
             txn.use_fair_locking();
-            if self.xa.is_some() {
-                txn.avoid_shared_locks();
-            }
             if !hot.one_phase_commit {
                 txn.disable_one_phase_commit();
             }

@@ -11,13 +11,16 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use tidewater_codec::{CommitTs, TimeStamp};
+use tidewater_codec::{CommitTs, StartTs, TimeStamp};
 use tidewater_ddl::XaNote;
-use tidewater_locks::{Mode, Tables};
+use tidewater_locks::Tables;
+use tidewater_locks::internal::no_table;
 use tidewater_observe::Counter;
 use tidewater_parser::ast::{XaCommand, Xid};
+use tidewater_statement::error::from_exec;
 use tidewater_statement::{Planned, ResultTable, text, text_type};
 use tidewater_txn::{Decision, PreparedTransaction, TxnError};
 use tidewater_types::{Datum, ErrorCode, ErrorDefinition, FieldType, SqlError, on_heap};
@@ -49,6 +52,9 @@ const TEMPORARY_TABLE: ErrorDefinition = ErrorDefinition::new(
     b"HY000",
     "XA: Temporary tables cannot be accessed inside XA transactions when xa_detach_on_prepare=ON",
 );
+
+/// The end of a prepared branch is not signaled, since any node can finish it.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The names of the branches that sessions of this node are working on.
 #[derive(Default)]
@@ -223,6 +229,30 @@ impl TransactionState {
         }
     }
 
+    /// Makes LOCK TABLES wait for the prepared branches that use its tables. The new locks keep others from being
+    /// prepared meanwhile, and are released if the wait fails.
+    pub(crate) async fn wait_for_prepared(
+        &mut self,
+        env: &Environment,
+        timeout: Duration,
+    ) -> Result<(), SqlError> {
+        let Some(tables) = self.table_locks.locked_tables() else { return Ok(()) };
+        let wait = async {
+            let mut blockers = prepared_on(env, tables).await?;
+            while !blockers.is_empty() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                blockers = &blockers & &prepared_on(env, tables).await?;
+            }
+            Ok(())
+        };
+        let waited = match env.process.interrupt.interruptible(tokio::time::timeout(timeout, wait)).await {
+            Ok(Ok(waited)) => waited,
+            Ok(Err(_)) => Err(SqlError::with(ErrorCode::LockWaitTimeout, &[])),
+            Err(error) => Err(from_exec(error)),
+        };
+        waited.inspect_err(|_| self.table_locks.unlock_tables())
+    }
+
     async fn commit_prepared(
         &self,
         env: &Environment,
@@ -230,12 +260,11 @@ impl TransactionState {
         writable: Result<(), SqlError>,
     ) -> Result<(), SqlError> {
         let ((prepared, note), schema) = (find(env, xid).await?, env.db.schema());
-        let located = note.tables.iter().filter_map(|id| schema.located_table(*id));
-        let tables: Tables = located
-            .map(|(database, table)| ((database.lower().into(), table.name.lower().into()), Mode::Write))
-            .collect();
-        if !tables.is_empty() {
+        let mut tables = Tables::new();
+        if note.tables.iter().any(|id| schema.table_by_id(*id).is_some()) {
             writable?;
+            // LOCK TABLES waits for this commit, so only FLUSH TABLES WITH READ LOCK may block it.
+            tables = no_table();
         }
         let _claim = self.enter_tables(env, &tables).await?;
         finish(env, &prepared, Decision::Commit).await?;
@@ -251,6 +280,17 @@ pub(super) fn check_tables(planned: &Planned) -> Result<(), SqlError> {
         planned.schema.table(&used.database, &used.table).is_some_and(|table| table.id.is_of_session())
     });
     if uses_temporary { Err(TEMPORARY_TABLE.with(&[])) } else { Ok(()) }
+}
+
+async fn prepared_on(env: &Environment, tables: &Tables) -> Result<BTreeSet<StartTs>, SqlError> {
+    let all = env.db.client().prepared_transactions().await.map_err(|error| from_txn(&error))?;
+    let schema = env.db.schema();
+    let ids: BTreeSet<_> =
+        tables.keys().filter_map(|(database, name)| Some(schema.table(database, name)?.id)).collect();
+    let uses_tables = |prepared: &&PreparedTransaction| {
+        XaNote::of(prepared).is_some_and(|note| !note.tables.is_disjoint(&ids))
+    };
+    Ok(all.iter().filter(uses_tables).map(|prepared| prepared.start).collect())
 }
 
 async fn find(env: &Environment, xid: &Xid) -> Result<(PreparedTransaction, XaNote), SqlError> {

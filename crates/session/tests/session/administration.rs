@@ -52,6 +52,59 @@ fn a_prepared_branch_outlives_its_node_and_keeps_its_locks() {
 }
 
 #[test]
+fn open_branches_share_a_parent_and_both_commit() {
+    simulate(1, async {
+        let (_cluster, a, b) = two_nodes().await;
+        must(&mut a.session(), "CREATE TABLE c (p INT, FOREIGN KEY (p) REFERENCES t (id))").await;
+        let (on_a, on_b) = (&mut a.session(), &mut b.session());
+        must(on_a, "XA START 'x'; INSERT INTO c VALUES (1); XA END 'x'").await;
+        must(on_b, "XA START 'y'; INSERT INTO c VALUES (1); XA END 'y'").await;
+        must(&mut b.session(), "INSERT INTO c VALUES (1); SELECT * FROM t FOR SHARE").await;
+        assert_eq!(code(&mut b.session(), "DELETE FROM t WHERE id = 1").await, 1205);
+        let codes = tokio::join!(
+            code(on_a, "XA PREPARE 'x'; XA COMMIT 'x'"),
+            code(on_b, "XA PREPARE 'y'; XA COMMIT 'y'")
+        );
+        assert_eq!(codes, (0, 0));
+        assert_eq!(values(on_a, "SELECT COUNT(*) FROM c").await, "3");
+    });
+}
+
+#[test]
+fn preparing_keeps_a_shared_lock_from_a_waiting_writer() {
+    simulate(1, async {
+        let (_cluster, a, b) = two_nodes().await;
+        let on_a = &mut a.session();
+        must(on_a, "XA START 'x'; SELECT * FROM t WHERE id = 1 FOR SHARE; XA END 'x'").await;
+        let writer = b.spawn("SET innodb_lock_wait_timeout = 20; UPDATE t SET v = 7 WHERE id = 1");
+        sleep(Duration::from_secs(1)).await;
+        must(on_a, "XA PREPARE 'x'").await;
+        sleep(Duration::from_secs(1)).await;
+        assert!(!writer.is_finished());
+        must(on_a, "XA COMMIT 'x'").await;
+        writer.await.unwrap().unwrap();
+    });
+}
+
+#[test]
+fn lock_tables_waits_for_a_prepared_branch_and_lets_it_commit() {
+    simulate(1, async {
+        let (_cluster, a, b) = two_nodes().await;
+        let (on_a, on_b) = (&mut a.session(), &mut b.session());
+        must(on_a, "XA START 'x'; UPDATE t SET v = 5 WHERE id = 1; XA END 'x'; XA PREPARE 'x'").await;
+        assert_eq!(code(on_b, "SET lock_wait_timeout = 2; LOCK TABLES t READ").await, 1205);
+        must(on_a, "UPDATE t SET v = 6 WHERE id = 2").await;
+        must(on_b, "SET lock_wait_timeout = 20").await;
+        let commit = async {
+            sleep(Duration::from_secs(3)).await;
+            code(on_a, "XA COMMIT 'x'").await
+        };
+        let read = values(on_b, "LOCK TABLES t READ; SELECT v FROM t ORDER BY id");
+        assert_eq!(tokio::join!(commit, read), (0, "5 6".to_owned()));
+    });
+}
+
+#[test]
 fn a_deadlocked_branch_accepts_only_its_rollback() {
     simulate(1, async {
         let (_cluster, a, b) = two_nodes().await;

@@ -25,17 +25,22 @@ use tidewater_proto::kvrpcpb::{self, Op};
 use tidewater_types::on_heap;
 
 use super::commit::{Mutation, TwoPhase};
+use super::lock::LockOptions;
+use super::shared::Claim;
 use super::{State, Transaction, TxnOptions};
 use crate::backoff::Backoff;
 use crate::cluster::Sent;
 use crate::grouping::{Batch, Done};
 use crate::key_error::{KeyFailure, key, rolled_back};
-use crate::{TxnClient, TxnError};
+use crate::{Isolation, TxnClient, TxnError};
 
 pub use record::{Decision, PreparedTransaction};
 
 /// Twice the range of timestamps, so that the lock outlives even the maximal timestamp, which forces other locks out.
 const PERMANENT_TTL_MS: u64 = 1 << 47;
+
+/// Keys whose old and new values are compared at a time.
+const CHECKED_KEYS_MAX: usize = 256;
 
 /// Whether a lock with this remaining life belongs to a prepared transaction.
 pub(crate) fn is_permanent(remaining: Duration) -> bool {
@@ -45,18 +50,18 @@ pub(crate) fn is_permanent(remaining: Duration) -> bool {
 impl Transaction {
     /// Makes a pessimistic transaction durable without committing it. `note` is stored with it. Drop this handle
     /// afterwards, whatever the result.
-    /// Shared locks must have been [avoided](Self::avoid_shared_locks). The commit gate applies to this step.
+    /// Shared locks become exclusive, which waits for their other holders. The commit gate applies to this step.
     ///
     /// Returns `false`, and rolls back, if the name is in use. After a loss of contact with the stores the transaction
     /// may be prepared in spite of the error.
     pub fn prepare(&mut self, name: Bytes, note: Bytes) -> BoxFuture<'_, Result<bool, TxnError>> {
         Box::pin(async move {
             self.check_active()?;
-            if !self.is_pessimistic() || !self.shared.is_empty() || !self.kept_columns.is_empty() {
-                let reason =
-                    "only a pessimistic transaction without shared locks or placeholders can be prepared";
+            if !self.is_pessimistic() || !self.kept_columns.is_empty() {
+                let reason = "only a pessimistic transaction without placeholders can be prepared";
                 return Err(rolled_back(self.start_ts, reason));
             }
+            on_heap(|| self.upgrade_shared_locks()).await?;
             self.lock_inserts_taken_back().await?;
             if let Some((conflict_ts, _)) = self.conflict {
                 self.advance_for_update_ts(conflict_ts);
@@ -82,6 +87,43 @@ impl Transaction {
             }
             created
         })
+    }
+
+    /// Replaces the shared locks, which exist only in memory, by exclusive ones.
+    async fn upgrade_shared_locks(&mut self) -> Result<(), TxnError> {
+        let claims = self.shared.claims();
+        if !claims.is_empty() {
+            let keys: Vec<Key> = claims.iter().map(|claim| key(&claim.key)).collect();
+            match self.lock_latest(&keys, &LockOptions::default()).await {
+                // Another holder is preparing too. Letting it go first spares both a rollback.
+                Err(TxnError::Deadlock { .. }) => {
+                    self.shared.release().await;
+                    self.lock_latest(&keys, &LockOptions::default()).await?
+                }
+                other => other?,
+            };
+            self.refresh_for_update_ts().await?;
+            self.check_unchanged(claims).await?;
+        }
+        self.shared.release().await;
+        Ok(())
+    }
+
+    /// Fails if a key was written while its shared lock was released or lost.
+    async fn check_unchanged(&self, mut claims: Vec<Claim>) -> Result<(), TxnError> {
+        claims.sort_by_key(|claim| claim.locked_ts);
+        let batches =
+            claims.chunk_by(|a, b| a.locked_ts == b.locked_ts).flat_map(|same| same.chunks(CHECKED_KEYS_MAX));
+        let batches: Vec<(StartTs, Vec<Key>)> = batches
+            .map(|batch| (StartTs(batch[0].locked_ts), batch.iter().map(|claim| key(&claim.key)).collect()))
+            .collect();
+        for (locked_ts, keys) in batches {
+            let before = self.snapshot_at(locked_ts, Isolation::ReadCommitted).batch_get(&keys).await?;
+            if before != self.snapshot_for_update().batch_get(&keys).await? {
+                return Err(rolled_back(self.start_ts, "a shared lock was lost"));
+            }
+        }
+        Ok(())
     }
 
     async fn lock_durably(&self, locks: &TwoPhase, writes: &[Mutation]) -> Result<(), TxnError> {

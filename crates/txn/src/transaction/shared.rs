@@ -44,8 +44,8 @@ struct Lease {
 /// A shared lock that a commit relies on.
 #[derive(Debug, Clone)]
 pub(super) struct Claim {
-    key: Bytes,
-    locked_ts: TimeStamp,
+    pub(super) key: Bytes,
+    pub(super) locked_ts: TimeStamp,
 }
 
 impl SharedLocks {

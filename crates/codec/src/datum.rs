@@ -3,6 +3,7 @@
 //! The **key form** orders as values do; strings hold the collation's sort key, so that the original cannot be read
 //! back. The **value form** is short and keeps the original.
 
+use tidewater_types::internal::local_part;
 use tidewater_types::{Datum, Decimal, Duration, FieldType, Json, JsonRef, MAX_PRECISION, Time, TypeCode};
 
 use crate::{DecodeError, bytes, number};
@@ -53,7 +54,9 @@ pub fn encode_key_datum(value: &Datum, field_type: &FieldType, out: &mut Vec<u8>
             out.push(BYTES_FLAG);
             write_sort_key(text, field_type, out);
         }
-        Datum::Time(value) => write_uint(value.packed(), out),
+        // Keys in memory tell the two passes of a repeated local time apart; stored ones are in UTC.
+        Datum::Time(value) if field_type.code == TypeCode::Timestamp => write_uint(value.packed(), out),
+        Datum::Time(value) => write_uint(local_part(*value).packed(), out),
         Datum::Duration(value) => write_duration(*value, out),
         Datum::Json(_) => return Err(DecodeError::Invalid("key: JSON has no order-preserving encoding")),
     }

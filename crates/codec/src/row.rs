@@ -9,6 +9,7 @@
 //!
 //! **Hot path**: encoding reuses the encoder's buffers, looking at a row copies nothing.
 
+use tidewater_types::internal::local_part;
 use tidewater_types::{Datum, FieldType, TypeCode};
 
 use crate::{ColumnId, DecodeError, datum, number};
@@ -246,7 +247,7 @@ pub fn encode_value(value: &Datum, field_type: &FieldType, out: &mut Vec<u8>) ->
         Datum::Double(value) => number::write_f64(*value, out),
         Datum::Decimal(value) => datum::write_decimal(*value, field_type, out)?,
         Datum::Bytes(bytes) => out.extend_from_slice(bytes),
-        Datum::Time(value) => encode_u64(value.packed(), out),
+        Datum::Time(value) => encode_u64(local_part(*value).packed(), out),
         Datum::Duration(value) => encode_i64(datum::duration_nanos(*value), out),
         Datum::Json(value) => out.extend_from_slice(value.as_bytes()),
     }

@@ -10,9 +10,11 @@ use tidewater_codec::datum;
 use tidewater_columnar::replica::{FLAG_ANY_ORDER, FLAG_COLUMNAR, SEARCH_WIDTH_SHIFT};
 use tidewater_executor::ExecContext;
 use tidewater_expr::internal::Dependencies;
+use tidewater_expr::internal::FLAG_MARKS_PASSES;
 use tidewater_expr::{Expr, pushdown};
 use tidewater_plan::{CopNode, CopOp, IndexScan, PushdownTarget, ScanColumn, SortItem, TableScan};
 use tidewater_proto::tipb;
+use tidewater_types::internal::portable_name;
 use tidewater_types::{
     Collation, ConvertContext, FieldType, SqlMode, TimeZone, TypeCode, TypeFlags, Warnings,
 };
@@ -366,7 +368,8 @@ impl<'a> DagBuilder<'a> {
         let types = if rows_only { vec![self.first.clone()] } else { self.output.clone() };
         let dag = match self.protocol.target {
             PushdownTarget::Tidewater => tipb::DagRequest {
-                time_zone_name: eval.time_zone.name().to_owned(),
+                flags: dag.flags | FLAG_MARKS_PASSES,
+                time_zone_name: portable_name(&eval.time_zone),
                 sql_mode: eval.sql_mode.bits(),
                 // Without it, equal requests of different statements share cached responses.
                 now_micros: if self.reads_date { eval.now_micros } else { 0 },
@@ -463,11 +466,11 @@ fn counts_by_values(protocol: StoreProtocol) -> bool {
 /// A time zone as TiDB tells it: a name of the time zone database, or an offset.
 fn public_zone(zone: &TimeZone, now_micros: i64) -> (String, i64) {
     let offset = i64::from(zone.offset_seconds(now_micros));
-    let name = zone.name();
+    let name = portable_name(zone);
     if name == "SYSTEM" || name.starts_with(['+', '-']) {
         return (String::new(), offset);
     }
-    (name.to_owned(), offset)
+    (name, offset)
 }
 
 /// `sql_mode` as TiDB counts: the modes from STRICT_TRANS_TABLES to ERROR_FOR_DIVISION_BY_ZERO are a bit higher than

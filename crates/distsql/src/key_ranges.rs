@@ -1,5 +1,7 @@
 //! From ranges of values to ranges of keys.
 
+mod timestamps;
+
 use std::ops::Range;
 
 use tidewater_catalog::{HandleKind, IndexInfo, TableInfo};
@@ -145,19 +147,33 @@ fn encoded_ranges(
     let convert = |values: &[Datum]| -> Vec<Datum> {
         values.iter().zip(types).map(|(value, field_type)| stored(value, field_type, time_zone)).collect()
     };
+    let encode = |range: &KeyRange| -> Result<Range<Key>, ReadError> {
+        let (low, high) =
+            KeyRange { low: convert(&range.low), high: convert(&range.high), ..*range }.encode(types)?;
+        let key = |values: &[u8]| Key::new([prefix.as_bytes(), values].concat());
+        Ok(key(&low)..high.map_or_else(|| prefix.prefix_next(), |high| key(&high)))
+    };
     let mut out = KeyRanges::with_capacity(ranges.len());
     for range in ranges {
-        let Some(range) = without_gaps(range, types, time_zone) else { continue };
-        let range = KeyRange { low: convert(&range.low), high: convert(&range.high), ..range };
-        let (low, high) = range.encode(types)?;
-        let start = Key::new([prefix.as_bytes(), &low].concat());
-        let end = match high {
-            Some(high) => Key::new([prefix.as_bytes(), &high].concat()),
-            None => prefix.prefix_next(),
-        };
+        let Some(mut range) = timestamps::without_gaps(range, types, time_zone) else { continue };
+        let holes = timestamps::cover_passes(&mut range, types, time_zone);
+        let mut holes = holes.iter().map(&encode).collect::<Result<Vec<_>, _>>()?;
+        holes.sort_by(|a, b| a.start.cmp(&b.start));
+        let Range { mut start, end } = encode(&range)?;
+        for hole in holes.into_iter().filter(|hole| hole.start < hole.end) {
+            if start < hole.start {
+                out.push(start.clone()..hole.start.min(end.clone()));
+            }
+            start = start.max(hole.end);
+        }
         if start < end {
             out.push(start..end);
         }
+    }
+    // Ranges arrive in the order of local times.
+    if types.iter().any(|own| own.code == TypeCode::Timestamp) {
+        out.retain(|range| range.start < range.end);
+        out.sort_by(|a, b| a.start.cmp(&b.start));
     }
     Ok(out)
 }
@@ -218,33 +234,6 @@ fn integer(value: &Datum) -> Option<i128> {
         Datum::UInt(value) => Some(i128::from(*value)),
         _ => None,
     }
-}
-
-/// A TIMESTAMP that the clocks jumped over lies just before the first time behind the jump, and equals none.
-fn without_gaps(range: &KeyRange, types: &[FieldType], time_zone: &TimeZone) -> Option<KeyRange> {
-    let mut range = range.clone();
-    let skip = |values: &mut Vec<Datum>| {
-        let gap = values.iter().zip(types).enumerate().find_map(|(position, pair)| match pair {
-            (Datum::Time(time), FieldType { code: TypeCode::Timestamp, .. }) => {
-                match time_zone.local_to_timestamp(*time) {
-                    Err(tidewater_types::LocalTimeError::Gap { jump_micros }) => {
-                        Some((position, time_zone.local_time(jump_micros)))
-                    }
-                    _ => None,
-                }
-            }
-            _ => None,
-        });
-        gap.map(|(position, behind)| {
-            values.truncate(position);
-            values.push(Datum::Time(behind));
-        })
-        .is_some()
-    };
-    let (low_moved, high_moved) = (skip(&mut range.low), skip(&mut range.high));
-    range.low_inclusive |= low_moved;
-    range.high_inclusive &= !high_moved;
-    (!high_moved || range.low != range.high).then_some(range)
 }
 
 #[cfg(test)]

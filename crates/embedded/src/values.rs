@@ -1,5 +1,6 @@
 //! SQL values as Rust types.
 
+use tidewater_types::internal::local_part;
 use tidewater_types::{Datum, Decimal, Duration, FieldType, Json, Time};
 
 use crate::{Error, Row};
@@ -140,7 +141,16 @@ macro_rules! exactly {
     };
 }
 
-exactly!(Time => "a Time", Duration => "a Duration", Json => "a Json");
+impl FromValue for Time {
+    fn from_value(value: Datum, _: &FieldType) -> Result<Self, Mismatch> {
+        match value {
+            Datum::Time(time) => Ok(local_part(time)),
+            found => Err(Mismatch { found, wanted: "a Time" }),
+        }
+    }
+}
+
+exactly!(Duration => "a Duration", Json => "a Json");
 
 /// A Rust type that can be read from a whole row: a tuple with a member for each column, or the type of the only
 /// column.

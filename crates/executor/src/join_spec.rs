@@ -5,7 +5,7 @@ use arrow_buffer::NullBuffer;
 use tidewater_chunk::Chunk;
 use tidewater_expr::{ColumnRef, Expr, build_cast};
 pub use tidewater_plan::{BuildSide, JoinKind};
-use tidewater_types::{Collation, EvalType, FieldType};
+use tidewater_types::{Collation, EvalType, FieldType, TypeCode};
 
 use crate::context::ExecContext;
 use crate::error::ExecError;
@@ -85,7 +85,13 @@ pub(crate) fn compile_keys(keys: &[JoinKey]) -> Result<(SideKeys, SideKeys), Exe
 
 /// The planner casts join keys as MySQL's comparison rules want; what still differs is brought together here.
 fn align(key: &JoinKey) -> Result<(Expr, Expr, KeyKind), ExecError> {
-    let (left, right) = (key.left.clone(), key.right.clone());
+    // Two TIMESTAMP keys match as instants; beside another type, a TIMESTAMP is its local time.
+    let is_timestamp = |expr: &Expr| expr.field_type_ref().code == TypeCode::Timestamp;
+    let side = |own: &Expr, other: &Expr| match is_timestamp(own) && !is_timestamp(other) {
+        true => build_cast(own.clone(), FieldType::datetime(own.field_type_ref().fsp())),
+        false => own.clone(),
+    };
+    let (left, right) = (side(&key.left, &key.right), side(&key.right, &key.left));
     if let Some(kind) = KeyKind::of_pair(left.field_type_ref(), right.field_type_ref(), key.collation) {
         return Ok((left, right, kind));
     }

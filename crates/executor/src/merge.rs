@@ -38,7 +38,7 @@ impl Merge {
         children: Vec<BoxedOperator>,
         keys: Vec<SortKey>,
     ) -> Merge {
-        let keys = SortKeys::new(keys);
+        let keys = SortKeys::new(ctx, keys);
         let heads = children.iter().map(|_| Head::Unknown).collect();
         Merge { ctx: ctx.clone(), children, schema, keys, heads }
     }

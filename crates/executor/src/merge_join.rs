@@ -59,11 +59,13 @@ impl MergeJoin {
             });
         }
         let schema = spec.kind.schema(left.schema(), right.schema());
-        let left =
-            (left, SortKeys::new(spec.keys.iter().map(|key| SortKey::ascending(key.left.clone())).collect()));
+        let left = (
+            left,
+            SortKeys::new(ctx, spec.keys.iter().map(|key| SortKey::ascending(key.left.clone())).collect()),
+        );
         let right = (
             right,
-            SortKeys::new(spec.keys.iter().map(|key| SortKey::ascending(key.right.clone())).collect()),
+            SortKeys::new(ctx, spec.keys.iter().map(|key| SortKey::ascending(key.right.clone())).collect()),
         );
         let ((outer, outer_keys), (rows, keys)) =
             if spec.build == BuildSide::Right { (left, right) } else { (right, left) };

@@ -52,7 +52,7 @@ impl Sort {
         Sort {
             ctx: ctx.clone(),
             child,
-            keys: SortKeys::new(keys),
+            keys: SortKeys::new(ctx, keys),
             buffer: ChunkBuffer::new(ctx, "Sort"),
             encoded: EncodedRows::default(),
             runs: Vec::new(),

@@ -7,6 +7,7 @@ use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::{ArrowPrimitiveType, DataType, Decimal128Type, Float64Type, Int64Type, UInt64Type};
 use tidewater_chunk::{Chunk, mask_of};
 use tidewater_expr::Expr;
+use tidewater_expr::internal::{order_keys, sorts_by_instant};
 
 use crate::buffer::HeldRows;
 use crate::context::ExecContext;
@@ -49,13 +50,25 @@ pub(crate) struct SortKeys {
     keys: Vec<SortKey>,
     kinds: Vec<KeyKind>,
     descending: Vec<bool>,
+    /// The keys whose values are local times that must be sorted as instants.
+    by_instant: Vec<bool>,
 }
 
 impl SortKeys {
-    pub(crate) fn new(keys: Vec<SortKey>) -> SortKeys {
+    pub(crate) fn new(ctx: &ExecContext, keys: Vec<SortKey>) -> SortKeys {
         let kinds = keys.iter().map(|key| KeyKind::of(key.expr.field_type_ref())).collect();
         let descending = keys.iter().map(|key| key.order == SortOrder::Descending).collect();
-        SortKeys { keys, kinds, descending }
+        let by_instant = |key: &SortKey| sorts_by_instant(key.expr.field_type_ref(), &ctx.eval.time_zone);
+        let by_instant = keys.iter().map(by_instant).collect();
+        SortKeys { keys, kinds, descending, by_instant }
+    }
+
+    /// The position of the first key, if it is a column whose values can be compared as they are.
+    pub(crate) fn first_column(&self) -> Option<usize> {
+        match self.keys.first()? {
+            SortKey { expr: Expr::Column(column), .. } if !self.by_instant[0] => Some(column.index),
+            _ => None,
+        }
     }
 
     pub(crate) fn items(&self) -> &[SortKey] {
@@ -95,15 +108,15 @@ impl SortKeys {
 
     /// The column of the first key, and its value in the one row of `bar`.
     pub(crate) fn bound_of(&self, bar: &Chunk) -> Option<(usize, SortBound)> {
-        let SortKey { expr: Expr::Column(column), order } = self.keys.first()? else { return None };
-        let value = bar.column(column.index).clone();
-        Some((column.index, SortBound { value, kind: self.kinds[0].clone(), order: *order }))
+        let column = self.first_column()?;
+        let value = bar.column(column).clone();
+        Some((column, SortBound { value, kind: self.kinds[0].clone(), order: self.keys[0].order }))
     }
 
     /// Removes rows that their first key alone puts behind `count` others, where that needs no encoding.
     pub(crate) fn leading(&self, chunk: Chunk, count: usize) -> Chunk {
-        let Some(SortKey { expr: Expr::Column(column), .. }) = self.keys.first() else { return chunk };
-        let Some(words) = ordered_words(chunk.column(column.index)) else { return chunk };
+        let Some(column) = self.first_column() else { return chunk };
+        let Some(words) = ordered_words(chunk.column(column)) else { return chunk };
         let flip = if self.descending[0] { u64::MAX } else { 0 };
         let last = *words.clone().select_nth_unstable_by_key(count - 1, |word| word ^ flip).1 ^ flip;
         chunk.filter(&mask_of(&words, move |word| word ^ flip <= last).into())
@@ -111,8 +124,11 @@ impl SortKeys {
 
     /// The values to sort a chunk by.
     fn columns(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<ArrayRef>, ExecError> {
-        let column = |key: &SortKey| Ok(key.expr.eval(&ctx.eval, chunk)?);
-        self.keys.iter().map(column).collect()
+        let column = |(key, by_instant): (&SortKey, &bool)| {
+            let values = key.expr.eval(&ctx.eval, chunk)?;
+            Ok(if *by_instant { order_keys(&values, &ctx.eval.time_zone) } else { values })
+        };
+        self.keys.iter().zip(&self.by_instant).map(column).collect()
     }
 }
 

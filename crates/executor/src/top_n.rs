@@ -9,7 +9,6 @@ use arrow::array::{AsArray, BooleanArray};
 use arrow::datatypes::{DataType, Int64Type, UInt64Type};
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
-use tidewater_expr::Expr;
 use tidewater_types::FieldType;
 
 use crate::buffer::{ChunkBuffer, OrderedOutput};
@@ -53,7 +52,7 @@ impl TopN {
         TopN {
             ctx: ctx.clone(),
             child,
-            keys: SortKeys::new(keys),
+            keys: SortKeys::new(ctx, keys),
             offset: usize::try_from(offset).unwrap_or(usize::MAX),
             wanted: usize::try_from(wanted).unwrap_or(usize::MAX),
             buffer: ChunkBuffer::new(ctx, "TopN"),
@@ -169,10 +168,10 @@ impl Operator for TopN {
         if self.wanted == 0 {
             return Ok(());
         }
-        if let Some(SortKey { expr: Expr::Column(column), .. }) = self.keys.items().first()
+        if let Some(column) = self.keys.first_column()
             && can_skip_rows(self.keys.items().iter().map(|key| &key.expr))
         {
-            self.child.push_filter(column.index, self.bound.insert(RuntimeFilter::default()));
+            self.child.push_filter(column, self.bound.insert(RuntimeFilter::default()));
         }
         self.child.open().await
     }
@@ -201,6 +200,8 @@ impl Operator for TopN {
 #[cfg(test)]
 mod tests {
     use tidewater_types::{Collation, Datum};
+
+    use tidewater_expr::Expr;
 
     use super::*;
 

@@ -26,7 +26,7 @@ impl WithTies {
         Self {
             ctx: ctx.clone(),
             child,
-            keys: SortKeys::new(keys),
+            keys: SortKeys::new(ctx, keys),
             left: count.max(1),
             last: None,
             is_done: false,

@@ -14,6 +14,7 @@ use crate::dependencies;
 use crate::error::{COLUMN_BYTES_MAX, ExprError};
 use crate::functions;
 use crate::implicit_parameters::parameter_value;
+use crate::instants::{may_be_marked, takes_instants, to_local};
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Kernel};
 use crate::repeats::Repeats;
 use crate::value::{Value, constant_mask, truth};
@@ -207,8 +208,10 @@ impl Expr {
 
     /// Its value for every row of the chunk.
     pub fn eval(&self, ctx: &EvalContext, chunk: &Chunk) -> Result<ArrayRef, ExprError> {
-        let rows = chunk.num_rows();
-        let value = self.eval_value(ctx, chunk)?;
+        self.spread_over(self.eval_value(ctx, chunk)?, chunk.num_rows())
+    }
+
+    fn spread_over(&self, value: Value, rows: usize) -> Result<ArrayRef, ExprError> {
         if let Value::Constant(Datum::Bytes(bytes)) = &value
             && rows > 1
             && bytes.len().saturating_mul(rows) > COLUMN_BYTES_MAX
@@ -237,6 +240,18 @@ impl Expr {
                 Ok(if call.field_type.code == TypeCode::Null { Value::NULL } else { value })
             }
         }
+    }
+
+    /// Evaluates an argument for a kernel that evaluates its own: as [`Expr::eval_value`], but a TIMESTAMP is its local
+    /// time.
+    pub(crate) fn operand_value(&self, ctx: &EvalContext, chunk: &Chunk) -> Result<Value, ExprError> {
+        let value = self.eval_value(ctx, chunk)?;
+        Ok(if may_be_marked(&value, self.field_type_ref()) { to_local(value) } else { value })
+    }
+
+    /// As [`Expr::operand_value`], for every row of the chunk.
+    pub(crate) fn operand(&self, ctx: &EvalContext, chunk: &Chunk) -> Result<ArrayRef, ExprError> {
+        self.spread_over(self.operand_value(ctx, chunk)?, chunk.num_rows())
     }
 
     /// The value of an expression without columns.
@@ -570,6 +585,9 @@ impl FunctionCall {
         match arg.eval_value(ctx, chunk) {
             Ok(mask @ Value::Boolean(_)) if !self.function.traits.contains(FunctionTraits::MASKS) => {
                 Ok(mask.without_mask())
+            }
+            Ok(value) if may_be_marked(&value, arg.field_type_ref()) && !takes_instants(self) => {
+                Ok(to_local(value))
             }
             value => value,
         }

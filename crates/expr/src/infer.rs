@@ -123,7 +123,8 @@ fn is_same_for_evaluation(from: &FieldType, to: &FieldType) -> bool {
         }
         (EvalType::DateTime, EvalType::DateTime) => {
             let date = |ft: &FieldType| ft.code == TypeCode::Date;
-            date(from) == date(to) && (date(to) || from.fsp() == to.fsp())
+            let becomes_local = from.code == TypeCode::Timestamp && to.code != TypeCode::Timestamp;
+            date(from) == date(to) && (date(to) || from.fsp() == to.fsp()) && !becomes_local
         }
         (EvalType::Duration, EvalType::Duration) => from.fsp() == to.fsp(),
         (EvalType::Json, EvalType::Json) => true,

@@ -49,6 +49,7 @@ mod hex;
 mod hidden_digits;
 mod implicit_parameters;
 mod infer;
+mod instants;
 mod json_table;
 mod kernels;
 mod member_numbers;
@@ -94,6 +95,9 @@ pub use window::{Frame, FrameBound, WindowCall};
 pub mod internal {
     pub use crate::dependencies::{Dependencies, Reads, record, unrecorded};
     pub use crate::infer::forced_cast;
+    pub use crate::instants::{
+        FLAG_MARKS_PASSES, current_timestamp, in_pass_of, order_keys, sorts_by_instant,
+    };
     pub use crate::result_type::{
         WIDE_INTEGER_LENGTH, as_result, byte_length, character_length, is_boolean, merged_type, value_type,
     };

@@ -4,17 +4,18 @@ mod groups;
 mod spans;
 mod table;
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use tidewater_codec::ColumnId;
 use tidewater_expr::{AggregateFunction, ColumnRef, EvalContext, Expr};
-use tidewater_plan::{JoinKind, ScanColumn};
+use tidewater_plan::{JoinKind, KeyRange, ScanColumn};
 use tidewater_stats::{
     DEFAULT_SELECTIVITY, JoinedColumn, PSEUDO_EQUAL_RATE, PSEUDO_LESS_RATE, TableStats, equal_share,
 };
-use tidewater_types::deeper;
+use tidewater_types::{Datum, FieldType, TypeCode, deeper};
 
 use crate::expr_tools::{as_call, column_ids, covered_by};
 use crate::logical::{DataSource, Join, Logical};
@@ -456,4 +457,20 @@ fn any_of(alternatives: &[&Expr], share: impl Fn(&Expr) -> f64) -> f64 {
     let looked_at = alternatives.len().min(ALTERNATIVES_MAX);
     let none: f64 = alternatives[..looked_at].iter().map(|alternative| 1.0 - share(alternative)).product();
     1.0 - none.max(0.0).powf(alternatives.len() as f64 / looked_at.max(1) as f64)
+}
+
+/// Converts the TIMESTAMP bounds of ranges to UTC, in which statistics describe them.
+pub(crate) fn as_stored<'r>(
+    mut ranges: Cow<'r, [KeyRange]>,
+    types: &[FieldType],
+    eval: &EvalContext,
+) -> Cow<'r, [KeyRange]> {
+    for (position, _) in types.iter().enumerate().filter(|(_, own)| own.code == TypeCode::Timestamp) {
+        for bound in ranges.to_mut().iter_mut().flat_map(|range| [&mut range.low, &mut range.high]) {
+            if let Some(Datum::Time(time)) = bound.get_mut(position) {
+                *time = eval.time_zone().local_to_timestamp(*time).unwrap_or(*time);
+            }
+        }
+    }
+    ranges
 }

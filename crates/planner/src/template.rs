@@ -19,6 +19,7 @@ use tidewater_stats::{StatsProvider, TableStats};
 use tidewater_types::{Charset, Collation, Datum, EvalType, FieldType, SqlMode, Time, TypeCode, TypeFlags};
 
 use crate::binder::{Binder, is_whole};
+use crate::estimate::as_stored;
 use crate::expr_tools::{as_call, column_ids, correlated_ids, has_parameter, visit};
 use crate::logical::Logical;
 use crate::ranges::{RangeColumn, derive};
@@ -201,6 +202,7 @@ impl ValueDependence {
     pub fn selectivity(&self, stats: &dyn StatsProvider, eval: &EvalContext) -> Vec<u8> {
         let class = |filter: &ColumnFilter| {
             let ranges = derive(std::slice::from_ref(&filter.column), &filter.conditions, eval).ranges;
+            let ranges = as_stored(ranges.into(), std::slice::from_ref(&filter.column.field_type), eval);
             let stats = stats.table_stats(filter.table);
             let rows = stats.column_rows(filter.id, &ranges, &filter.column.field_type, filter.is_handle);
             if ranges.is_empty() { 0 } else { ((rows as u64).max(FEW_ROWS - 1).ilog2() / 2) as u8 }

@@ -13,7 +13,7 @@ use futures::stream::BoxStream;
 use tidewater_catalog::{ROW_ID_NAME, TableInfo, TtlInfo, quote_identifier};
 use tidewater_codec::TableId;
 use tidewater_statement::Services;
-use tidewater_types::{Datum, FieldType, SqlError};
+use tidewater_types::{Datum, FieldType, SqlError, TypeCode};
 use tokio::time::Instant;
 
 /// Values with their types: a row of a query, or the parameters of a statement.
@@ -105,12 +105,16 @@ async fn expire(
         quoted(ttl.column.as_str()),
         ttl.lifetime
     );
+    // The age of an instant must not depend on changes of the clocks.
+    let is_instant =
+        table.column(ttl.column.as_str()).is_some_and(|own| own.field_type.code == TypeCode::Timestamp);
+    let hint = if is_instant { "/*+ SET_VAR(time_zone = '+00:00') */ " } else { "" };
     let batch_rows = services
         .global_variable("tidb_ttl_delete_batch_size")
         .and_then(|size| size.parse().ok())
         .unwrap_or(100);
 
-    let mut rows = host.scan(&format!("SELECT SQL_NO_CACHE {key} {expired}")).await?;
+    let mut rows = host.scan(&format!("SELECT {hint}SQL_NO_CACHE {key} {expired}")).await?;
     while let Some(keys) = rows.try_next().await? {
         for batch in keys.chunks(batch_rows) {
             if !is_wanted(services, table) {
@@ -119,7 +123,7 @@ async fn expire(
             let marks = format!("({})", vec!["?"; batch[0].len()].join(", "));
             // Rows that a foreign key still needs stay.
             let sql = format!(
-                "DELETE IGNORE {expired} AND ({key}) IN ({})",
+                "DELETE {hint}IGNORE {expired} AND ({key}) IN ({})",
                 vec![marks.as_str(); batch.len()].join(", ")
             );
             let deleted = host.delete(&sql, batch.concat()).await?;

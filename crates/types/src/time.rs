@@ -4,6 +4,7 @@
 //! microsecond, so that integers order as times do. MySQL's zero date, dates with a zero month or day, and (under
 //! `ALLOW_INVALID_DATES`) the 31st of any month all survive. Whether a value is a DATE, a DATETIME or a TIMESTAMP, and
 //! how many digits of the second's fraction count, is said by the field type, not by the value.
+//! A TIMESTAMP in memory has one more bit, for the hour that is repeated when clocks are set back.
 //!
 //! **Hot path**: formatting appends to the caller's buffer; nothing here allocates but the functions that return
 //! `String`.
@@ -24,6 +25,9 @@ pub(crate) use parse::{scan_fraction, with_fraction};
 
 pub(crate) const MICROS_PER_SECOND: i64 = 1_000_000;
 pub(crate) const MICROS_PER_DAY: i64 = 86_400 * MICROS_PER_SECOND;
+/// The highest of the 24 bits of the microseconds, which need only 20. See `time_zone::instants`.
+pub(crate) const SECOND_PASS: u64 = 1 << 23;
+const MICRO_BITS: u64 = SECOND_PASS - 1;
 
 /// A DATE, DATETIME or TIMESTAMP, packed so that integers order as times do.
 ///
@@ -149,7 +153,19 @@ impl Time {
 
     /// 0 to 999999.
     pub const fn micro(self) -> u32 {
-        self.0 as u32 & 0xff_ffff
+        (self.0 & MICRO_BITS) as u32
+    }
+
+    pub(crate) const fn is_second_pass(self) -> bool {
+        self.0 & SECOND_PASS != 0
+    }
+
+    pub(crate) const fn in_second_pass(self) -> Self {
+        Self(self.0 | SECOND_PASS)
+    }
+
+    pub(crate) const fn without_pass(self) -> Self {
+        Self(self.0 & !SECOND_PASS)
     }
 
     /// All parts zero?
@@ -217,7 +233,7 @@ impl Time {
         let unit = fraction_unit(fsp);
         let micro = (self.micro() + unit / 2) / unit * unit;
         if micro < 1_000_000 {
-            return Some(Self(self.0 & !0xff_ffff | u64::from(micro)));
+            return Some(Self(self.0 & !MICRO_BITS | u64::from(micro)));
         }
         self.truncate(0).next_second()
     }
@@ -225,7 +241,7 @@ impl Time {
     /// Cuts to `fsp` digits of the second's fraction.
     pub fn truncate(self, fsp: u8) -> Self {
         let unit = fraction_unit(fsp);
-        Self(self.0 & !0xff_ffff | u64::from(self.micro() / unit * unit))
+        Self(self.0 & !MICRO_BITS | u64::from(self.micro() / unit * unit))
     }
 
     /// One second later. A carry into the next day needs a date of the calendar.
@@ -294,7 +310,7 @@ impl fmt::Display for Time {
 
 impl fmt::Debug for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Time({self})")
+        write!(f, "Time({self}{})", if self.is_second_pass() { ", second pass" } else { "" })
     }
 }
 

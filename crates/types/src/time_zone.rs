@@ -1,5 +1,7 @@
 //! Time zones: what `time_zone` may be set to, and the way between local time and UTC.
 
+pub(crate) mod instants;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -7,6 +9,8 @@ use jiff::tz::AmbiguousOffset;
 
 use crate::Time;
 use crate::time::MICROS_PER_SECOND;
+
+const SYSTEM: &str = "SYSTEM";
 
 /// A session's time zone: `SYSTEM`, an offset such as `+08:00`, or a name such as `Europe/Berlin`.
 ///
@@ -21,6 +25,8 @@ use crate::time::MICROS_PER_SECOND;
 pub struct TimeZone {
     name: Arc<str>,
     rules: Rules,
+    /// See [`instants::without_pass_marks`].
+    marks_passes: bool,
 }
 
 #[derive(Clone)]
@@ -50,9 +56,13 @@ pub enum LocalTimeError {
 }
 
 impl TimeZone {
+    fn new(name: impl Into<Arc<str>>, rules: Rules) -> Self {
+        Self { name: name.into(), rules, marks_passes: true }
+    }
+
     /// UTC.
     pub fn utc() -> Self {
-        Self { name: "UTC".into(), rules: Rules::Fixed(0) }
+        Self::new("UTC", Rules::Fixed(0))
     }
 
     /// A constant offset from UTC, called `+08:00`.
@@ -60,19 +70,25 @@ impl TimeZone {
         let sign = if offset_seconds < 0 { '-' } else { '+' };
         let minutes = offset_seconds.unsigned_abs() / 60;
         let name = format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60);
-        Self { name: name.into(), rules: Rules::Fixed(offset_seconds) }
+        Self::new(name, Rules::Fixed(offset_seconds))
     }
 
     /// The operating system's time zone, called `SYSTEM`.
     pub fn system() -> Self {
-        Self { name: "SYSTEM".into(), rules: Rules::Named(jiff::tz::TimeZone::system()) }
+        let zone = jiff::tz::TimeZone::system();
+        // Most servers run in UTC, and can skip the look-up for each value.
+        let rules = match zone.following(jiff::Timestamp::MIN).next() {
+            None => Rules::Fixed(zone.to_offset(jiff::Timestamp::UNIX_EPOCH).seconds()),
+            Some(_) => Rules::Named(zone),
+        };
+        Self::new(SYSTEM, rules)
     }
 
     /// Parses what `SET time_zone = ...` takes: `SYSTEM`, `[+-]H[H]:MM` from -13:59 to +14:00, or a name of the time
     /// zone database in any case.
     pub fn parse(text: &str) -> Result<Self, TimeZoneError> {
         let error = || TimeZoneError(text.to_owned());
-        if text.eq_ignore_ascii_case("SYSTEM") {
+        if text.eq_ignore_ascii_case(SYSTEM) {
             return Ok(Self::system());
         }
         if text.eq_ignore_ascii_case("UTC") {
@@ -93,7 +109,8 @@ impl TimeZone {
             return Ok(Self::fixed(if sign == '-' { -seconds } else { seconds }));
         }
         let zone = jiff::tz::TimeZone::get(text).map_err(|_| error())?;
-        Ok(Self { name: zone.iana_name().unwrap_or(text).into(), rules: Rules::Named(zone) })
+        let name = Arc::<str>::from(zone.iana_name().unwrap_or(text));
+        Ok(Self::new(name, Rules::Named(zone)))
     }
 
     /// As in `@@time_zone`.
@@ -127,7 +144,7 @@ impl TimeZone {
     }
 
     /// The instant of a local time, in microseconds since the epoch. Of two instants with the same local time (when
-    /// clocks are set back) it is the earlier one.
+    /// clocks are set back) it is the earlier one, unless [`Self::timestamp_to_local`] returned it for the later one.
     pub fn utc_micros(&self, local: Time) -> Result<i64, LocalTimeError> {
         let micros = local.micros_since_epoch().ok_or(LocalTimeError::Invalid)?;
         let offset = match &self.rules {
@@ -137,11 +154,12 @@ impl TimeZone {
         Ok(micros - i64::from(offset) * MICROS_PER_SECOND)
     }
 
-    /// A stored TIMESTAMP (UTC) as the session sees it. Zero stays zero.
+    /// A stored TIMESTAMP (UTC) as the session sees it. Zero stays zero. Different instants give unequal values, even
+    /// if their local times are the same, so that [`Self::local_to_timestamp`] restores them.
     pub fn timestamp_to_local(&self, stored: Time) -> Time {
         match (&self.rules, stored.micros_since_epoch()) {
             (Rules::Fixed(0), _) | (_, None) => stored,
-            (_, Some(micros)) => self.local_time(micros),
+            (_, Some(micros)) => instants::timestamp_at(self, micros),
         }
     }
 
@@ -154,8 +172,8 @@ impl TimeZone {
     }
 }
 
-fn named_offset(zone: &jiff::tz::TimeZone, local: Time, micros: i64) -> Result<i32, LocalTimeError> {
-    let civil = jiff::civil::DateTime::new(
+fn civil(local: Time) -> Option<jiff::civil::DateTime> {
+    jiff::civil::DateTime::new(
         local.year() as i16,
         local.month() as i8,
         local.day() as i8,
@@ -164,9 +182,13 @@ fn named_offset(zone: &jiff::tz::TimeZone, local: Time, micros: i64) -> Result<i
         local.second() as i8,
         local.micro() as i32 * 1000,
     )
-    .map_err(|_| LocalTimeError::Invalid)?;
-    match zone.to_ambiguous_timestamp(civil).offset() {
+    .ok()
+}
+
+fn named_offset(zone: &jiff::tz::TimeZone, local: Time, micros: i64) -> Result<i32, LocalTimeError> {
+    match zone.to_ambiguous_timestamp(civil(local).ok_or(LocalTimeError::Invalid)?).offset() {
         AmbiguousOffset::Unambiguous { offset } => Ok(offset.seconds()),
+        AmbiguousOffset::Fold { after, .. } if local.is_second_pass() => Ok(after.seconds()),
         AmbiguousOffset::Fold { before, .. } => Ok(before.seconds()),
         AmbiguousOffset::Gap { before, .. } => {
             // Read with the offset before the jump, the time lies after it: the jump is the last one before.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use arrow::array::{AsArray, BinaryArray};
 use tidewater_chunk::Chunk;
+use tidewater_expr::internal::{in_pass_of, sorts_by_instant};
 use tidewater_expr::{Expr, FrameBound};
 use tidewater_types::FieldType;
 
@@ -70,8 +71,11 @@ impl Bounds {
                 let moved = |at: &Place| (at.row + side as usize).saturating_add_signed(*offset as isize);
                 Ok(places.iter().map(|at| moved(at).clamp(at.partition.start, at.partition.end)).collect())
             }
-            FrameBound::Value { limit, .. } => {
-                let limits = self.ordered(ctx, limit, chunk)?;
+            FrameBound::Value { key, limit, .. } => {
+                let limits = match sorts_by_instant(key.field_type_ref(), &ctx.eval.time_zone) {
+                    true => self.ordered_instants(ctx, key, limit, chunk)?,
+                    false => self.ordered(ctx, limit, chunk)?,
+                };
                 places.iter().enumerate().map(|(row, at)| self.search(at, limits.row(row))).collect()
             }
         }
@@ -99,7 +103,20 @@ impl Bounds {
         Ok(start)
     }
 
+    /// The limits of a TIMESTAMP key are local times. One that occurs twice is taken in the pass of its row.
+    fn ordered_instants(
+        &self,
+        ctx: &ExecContext,
+        key: &Expr,
+        limit: &Expr,
+        chunk: &Chunk,
+    ) -> Result<EncodedRows, ExecError> {
+        let (keys, limits) = (key.eval(&ctx.eval, chunk)?, limit.eval(&ctx.eval, chunk)?);
+        let limits = Chunk::new(vec![in_pass_of(&limits, &keys, &ctx.eval.time_zone)], chunk.num_rows());
+        self.ordered(ctx, &Expr::column(0, key.field_type(), "limit"), &limits)
+    }
+
     fn ordered(&self, ctx: &ExecContext, expr: &Expr, chunk: &Chunk) -> Result<EncodedRows, ExecError> {
-        SortKeys::new(vec![SortKey { expr: expr.clone(), order: self.order }]).encode(ctx, chunk)
+        SortKeys::new(ctx, vec![SortKey { expr: expr.clone(), order: self.order }]).encode(ctx, chunk)
     }
 }

@@ -10,6 +10,7 @@ use crate::error::ExprError;
 use crate::expr::Expr;
 use crate::hidden_digits::keep_hidden_digits;
 use crate::infer::{build_cast, cast_to, numeric_context, text_type_of, to_json};
+use crate::instants::InUtc;
 use crate::result_type::{WIDE_INTEGER_LENGTH, value_type, without_column_traits};
 
 /// The aggregate functions.
@@ -269,6 +270,7 @@ impl AggregateCall {
             | AggregateFunction::VarSamp => variance::aggregator(self),
             AggregateFunction::JsonArrayAgg | AggregateFunction::JsonObjectAgg => json::aggregator(self),
         };
+        let inner = InUtc::if_needed(inner, self, ctx);
         let distinct = self.distinct || self.function == AggregateFunction::ApproxCountDistinct;
         Ok(if distinct { distinct::aggregator(self, inner) } else { inner })
     }

@@ -44,7 +44,7 @@ fn case_value(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError>
         return Err(ExprError::Malformed { what: "CASE" });
     };
     let operand_type = operand.field_type_ref();
-    let operands = operand.eval(call.eval, chunk)?;
+    let operands = operand.operand(call.eval, chunk)?;
     let mut open: Vec<u32> = (0..call.rows as u32).collect();
     let mut merge = Merge::new(call.rows);
     for branch in rest.chunks_exact(2).filter(|_| operands.null_count() < call.rows) {
@@ -52,7 +52,7 @@ fn case_value(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError>
             break;
         }
         let input = narrow(chunk, &open, &branch[0]);
-        let value = branch[0].eval_value(call.eval, &input)?.without_mask();
+        let value = branch[0].operand_value(call.eval, &input)?.without_mask();
         let own = Value::Array(take_array(&operands, &UInt32Array::from(open.clone())));
         let value_type = branch[0].field_type_ref();
         let collation = match operand_type.is_string() {
@@ -66,12 +66,12 @@ fn case_value(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError>
             (0..open.len()).partition(|position| is_taken(*position));
         if !taken.is_empty() {
             let rows: Vec<u32> = taken.iter().map(|position| open[*position]).collect();
-            merge.add(&rows, branch[1].eval(call.eval, &narrow(chunk, &rows, &branch[1]))?);
+            merge.add(&rows, branch[1].operand(call.eval, &narrow(chunk, &rows, &branch[1]))?);
         }
         open = left.into_iter().map(|position| open[position]).collect();
     }
     if let ([otherwise], false) = (rest.chunks_exact(2).remainder(), open.is_empty()) {
-        merge.add(&open, otherwise.eval(call.eval, &narrow(chunk, &open, otherwise))?);
+        merge.add(&open, otherwise.operand(call.eval, &narrow(chunk, &open, otherwise))?);
     }
     Ok(merge.finish(call.field_type()))
 }

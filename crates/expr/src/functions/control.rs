@@ -170,7 +170,7 @@ fn case(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
         }
         let input = narrow(chunk, &open, &branch[0]);
         let condition =
-            truth(&branch[0].eval_value(call.eval, &input)?, branch[0].field_type_ref(), input.num_rows());
+            truth(&branch[0].operand_value(call.eval, &input)?, branch[0].field_type_ref(), input.num_rows());
         let taken = condition
             .nulls()
             .map_or_else(|| condition.values().clone(), |valid| condition.values() & valid.inner());
@@ -179,17 +179,17 @@ fn case(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
             continue;
         }
         if rows.len() == call.rows {
-            return branch[1].eval_value(call.eval, chunk);
+            return branch[1].operand_value(call.eval, chunk);
         }
-        let array = branch[1].eval(call.eval, &narrow(chunk, &rows, &branch[1]))?;
+        let array = branch[1].operand(call.eval, &narrow(chunk, &rows, &branch[1]))?;
         merge.add(&rows, array);
         open = select(&open, &!&taken);
     }
     if let ([otherwise], false) = (otherwise, open.is_empty()) {
         if open.len() == call.rows {
-            return otherwise.eval_value(call.eval, chunk);
+            return otherwise.operand_value(call.eval, chunk);
         }
-        let array = otherwise.eval(call.eval, &narrow(chunk, &open, otherwise))?;
+        let array = otherwise.operand(call.eval, &narrow(chunk, &open, otherwise))?;
         merge.add(&open, array);
     }
     Ok(merge.finish(call.field_type()))
@@ -214,7 +214,7 @@ fn coalesce(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
         if open.is_empty() {
             break;
         }
-        let array = arg.eval(call.eval, &narrow(chunk, &open, arg))?;
+        let array = arg.operand(call.eval, &narrow(chunk, &open, arg))?;
         if open.len() == call.rows && array.null_count() == 0 {
             return Ok(Value::Array(array));
         }

@@ -10,6 +10,7 @@ use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, JsonRef};
 use super::compare::{Op, compare_type, compare_values, prepare, significant};
 use crate::error::ExprError;
 use crate::expr::Expr;
+use crate::instants::local_datum;
 use crate::kernels;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
 use crate::value::{Decimals, Operand, Strings, Value, is_unsigned};
@@ -243,15 +244,17 @@ fn probe_text(
 
 fn in_list(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
     let (probe, items) = call.call.args.split_first().ok_or(ExprError::Malformed { what: "IN" })?;
-    let value = probe.eval_value(call.eval, chunk)?.without_mask();
+    let value = probe.operand_value(call.eval, chunk)?.without_mask();
     if value.is_null_constant() {
         return Ok(Value::NULL);
     }
     let collation = call.call.collation;
     if items.iter().all(Expr::is_constant) {
         let make = || -> Result<Candidates, ExprError> {
-            let items: Vec<Datum> =
-                items.iter().map(|item| item.eval_datum(call.eval)).collect::<Result<_, _>>()?;
+            let items: Vec<Datum> = items
+                .iter()
+                .map(|item| item.eval_datum(call.eval).map(local_datum))
+                .collect::<Result<_, _>>()?;
             Ok(Candidates::new(&items, probe.field_type_ref(), collation))
         };
         let candidates = if items.iter().all(Expr::is_literal_only) {
@@ -264,7 +267,7 @@ fn in_list(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
     let mut yes = BooleanBuffer::new_unset(call.rows);
     let mut unknown = BooleanBuffer::new_unset(call.rows);
     for item in items {
-        let other = item.eval_value(call.eval, chunk)?.without_mask();
+        let other = item.operand_value(call.eval, chunk)?.without_mask();
         let (a, b) = (probe.field_type_ref(), item.field_type_ref());
         let equal = compare_values(&value, a, &other, b, collation, Op::Eq, call.rows);
         match equal.nulls().map(NullBuffer::inner) {

@@ -125,7 +125,7 @@ fn setvar(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
     for row in 0..call.rows {
         call.eval.check_killed()?;
         let value =
-            arg.eval_value(call.eval, &chunk.slice(row, 1))?.without_mask().datum(0, arg.field_type_ref());
+            arg.operand_value(call.eval, &chunk.slice(row, 1))?.without_mask().datum(0, arg.field_type_ref());
         bytes += if let Datum::Bytes(text) = &value { text.len() } else { 0 };
         let mut variables = call.eval.user_vars().lock();
         if bytes > COLUMN_BYTES_MAX && call.rows > 1 {

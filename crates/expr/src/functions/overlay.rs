@@ -61,7 +61,7 @@ fn prepare<'a>(
         DataType::Decimal128(..) => overlay::<Decimal128Type>,
         _ => return None,
     };
-    let results = results.map(|result| match result.eval_value(call.eval, chunk).ok()? {
+    let results = results.map(|result| match result.operand_value(call.eval, chunk).ok()? {
         value if value.is_null_constant() => Some(new_null_array(&data_type, call.rows)),
         value => Some(value.into_array(result.field_type_ref(), call.rows))
             .filter(|array| *array.data_type() == data_type),

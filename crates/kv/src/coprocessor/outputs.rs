@@ -8,6 +8,7 @@ use tidewater_chunk::{ColumnBuilder, IndexDecoder, RowDecoder};
 use tidewater_codec::{ColumnId, HandleRef, physical_key};
 use tidewater_columnar::ColumnName;
 use tidewater_proto::tipb;
+use tidewater_types::internal::marks_passes;
 use tidewater_types::{Datum, FieldType, TimeZone, TypeCode, TypeFlags};
 
 use super::CoprocessorError;
@@ -173,6 +174,7 @@ impl Outputs {
             };
             if self.columns[*column].field_type.code == TypeCode::Timestamp {
                 name.extend(self.time_zone.to_string().bytes());
+                name.push(marks_passes(&self.time_zone).into());
             }
             ColumnName::new(&name)
         };

@@ -9,9 +9,11 @@ use tidewater_executor::{
     BoxedOperator, ExecContext, KeyFilter, KillFlag, MemoryTracker, RuntimeFilter, RuntimeStats, build_step,
     instrument,
 };
+use tidewater_expr::internal::FLAG_MARKS_PASSES;
 use tidewater_expr::{AggregateCall, EvalContext, Expr, pushdown};
 use tidewater_plan::{CopOp, SampleSpec, SortItem};
 use tidewater_proto::tipb;
+use tidewater_types::internal::without_pass_marks;
 use tidewater_types::internal::{Shortcut, Shortcuts};
 use tidewater_types::{EvalType, FieldType, SqlMode, TimeZone};
 
@@ -70,7 +72,8 @@ pub(super) fn context(
     // Others do not tell what NOW() is; their transaction began a little before.
     let now_micros = if dag.now_micros != 0 { dag.now_micros } else { begun_micros(read_ts) };
     let mut eval = EvalContext::new(now_micros);
-    eval.time_zone = time_zone;
+    eval.time_zone =
+        if dag.flags & FLAG_MARKS_PASSES != 0 { time_zone } else { without_pass_marks(time_zone) };
     eval.sql_mode = sql_mode(dag);
     eval.in_dml = dag.flags & (FLAG_IN_INSERT | FLAG_IN_UPDATE_OR_DELETE) != 0;
     eval.ignore_errors = dag.flags & (FLAG_IGNORE_TRUNCATE | FLAG_TRUNCATE_AS_WARNING) != 0;

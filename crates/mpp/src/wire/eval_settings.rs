@@ -2,6 +2,7 @@
 
 use prost::Message;
 use tidewater_expr::EvalContext;
+use tidewater_types::internal::{marks_passes, portable_name, without_pass_marks};
 use tidewater_types::{SqlMode, TimeZone};
 
 use crate::decode::collation;
@@ -31,12 +32,16 @@ pub(crate) struct EvalSettings {
     pub utf8mb4_collation: u32,
     #[prost(uint32, tag = "11")]
     pub default_week_format: u32,
+    /// Whether the SQL node tells the two passes of a repeated local time apart.
+    #[prost(bool, tag = "12")]
+    pub marks_passes: bool,
 }
 
 impl EvalSettings {
     pub(crate) fn of(eval: &EvalContext) -> Self {
         Self {
-            time_zone: eval.time_zone.name().to_owned(),
+            time_zone: portable_name(&eval.time_zone),
+            marks_passes: marks_passes(&eval.time_zone),
             sql_mode: eval.sql_mode.bits(),
             now_micros: eval.now_micros,
             in_dml: eval.in_dml,
@@ -51,8 +56,9 @@ impl EvalSettings {
     }
 
     pub(crate) fn to_context(&self) -> Result<EvalContext, MppError> {
+        let zone = TimeZone::parse(&self.time_zone).map_err(MppError::invalid)?;
         Ok(EvalContext {
-            time_zone: TimeZone::parse(&self.time_zone).map_err(MppError::invalid)?,
+            time_zone: if self.marks_passes { zone } else { without_pass_marks(zone) },
             sql_mode: SqlMode::from_bits_truncate(self.sql_mode),
             in_dml: self.in_dml,
             ignore_errors: self.ignore_errors,

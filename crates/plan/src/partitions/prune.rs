@@ -8,7 +8,8 @@
 use tidewater_catalog::PartitionMap;
 use tidewater_expr::{ColumnRef, EvalContext, Expr};
 use tidewater_stats::KeyRange;
-use tidewater_types::{Datum, Duration, FieldType, TypeCode};
+use tidewater_types::internal::{Passes, passes};
+use tidewater_types::{Datum, Duration, FieldType, Time, TypeCode};
 
 use crate::ranges::{RangeColumn, derive};
 
@@ -16,8 +17,6 @@ use crate::ranges::{RangeColumn, derive};
 const VALUE_COLUMN: u64 = u64::MAX;
 /// More single values than this are not looked at one by one.
 const POINTS_MAX: usize = 4096;
-/// By how much clocks go back at most in one go, and by how much at least, in seconds.
-const CLOCK_CHANGES: [i64; 2] = [1800, 3600];
 
 /// Looks which partitions conditions leave.
 #[derive(Clone, Debug)]
@@ -124,7 +123,8 @@ impl Pruner {
         let (low, low_inclusive) = match range.low.first() {
             None => (Vec::new(), true),
             Some(Datum::Null) => (vec![Datum::Null], range.low_inclusive),
-            Some(bound) => at(bound).map_or((vec![Datum::Null], false), |value| (vec![value], true)),
+            Some(bound) => at(&widest(bound, column, ctx, |passes| passes.first))
+                .map_or((vec![Datum::Null], false), |value| (vec![value], true)),
         };
         let high = match range.high.first() {
             None => Vec::new(),
@@ -132,7 +132,7 @@ impl Pruner {
             Some(bound) => {
                 let last =
                     if range.high_inclusive { bound.clone() } else { before(bound, &column.field_type) };
-                at(&last).map(|value| after_clock_change(value, &last, column, ctx)).into_iter().collect()
+                at(&widest(&last, column, ctx, |passes| passes.second)).into_iter().collect()
             }
         };
         KeyRange { low, low_inclusive, high, high_inclusive: true }
@@ -240,16 +240,14 @@ fn before(bound: &Datum, field_type: &FieldType) -> Datum {
     earlier.unwrap_or_else(|| bound.clone())
 }
 
-/// A time of day that comes twice, because clocks go back, is taken for the later one: the value is seconds.
-fn after_clock_change(value: Datum, time: &Datum, column: &RangeColumn, ctx: &EvalContext) -> Datum {
-    let (Datum::Int(seconds), Datum::Time(local), TypeCode::Timestamp) =
-        (&value, time, column.field_type.code)
-    else {
-        return value;
-    };
-    let later = CLOCK_CHANGES.iter().rev().map(|change| seconds + change);
-    let mut again = later.filter(|later| ctx.time_zone().local_time(later * 1_000_000) <= *local);
-    again.next().map_or(value.clone(), Datum::Int)
+/// A bound is a local time. If that occurs twice, returns the instant that makes the range widest.
+fn widest(bound: &Datum, column: &RangeColumn, ctx: &EvalContext, pick: fn(Passes) -> Time) -> Datum {
+    match bound {
+        Datum::Time(time) if column.field_type.code == TypeCode::Timestamp => {
+            Datum::Time(passes(ctx.time_zone(), *time).map_or(*time, pick))
+        }
+        _ => bound.clone(),
+    }
 }
 
 /// The conditions on the expression that assigns rows, with a column in its place.

@@ -1,6 +1,7 @@
 //! What one condition says about one column: a set of values.
 
 use tidewater_expr::{EvalContext, Expr, FunctionCall};
+use tidewater_types::internal::local_part;
 use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, TypeCode};
 
 use super::RangeColumn;
@@ -343,6 +344,7 @@ fn place(value: &Datum, to: &FieldType) -> Option<Place> {
         }
         (EvalType::String, Datum::Bytes(_)) => Some(Place::Exact(value.clone())),
         (EvalType::DateTime, Datum::Time(time)) => {
+            let time = &if to.code == TypeCode::Timestamp { *time } else { local_part(*time) };
             let cut = match to.code {
                 TypeCode::Date => time.date(),
                 _ => time.truncate(to.fsp()),

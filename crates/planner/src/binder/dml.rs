@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tidewater_catalog::{ColumnInfo, DefaultValue, Storage, TableInfo};
+use tidewater_expr::internal::current_timestamp;
 use tidewater_expr::{Expr, hex_as_number, keep_hidden_digits};
 use tidewater_parser::{ParserOptions, ast, parse_one};
 use tidewater_plan::{Assignment, SortItem, TableSource, WriteTable};
@@ -525,8 +526,7 @@ impl Binder<'_> {
             DefaultValue::Null | DefaultValue::AutoIncrement => Ok(null(field_type)),
             DefaultValue::CurrentTimestamp => {
                 self.cacheable = false;
-                let digits = Expr::int(i64::from(field_type.fsp()));
-                self.call("now", vec![digits])
+                Ok(Expr::literal(Datum::Time(current_timestamp(self.cx.eval, &field_type)), field_type))
             }
             DefaultValue::Literal(text) => {
                 let context = ConvertContext {

@@ -1,5 +1,6 @@
 //! How many rows of one table fulfil conditions, by its histograms.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use tidewater_expr::{EvalContext, Expr};
@@ -7,7 +8,7 @@ use tidewater_plan::ScanColumn;
 use tidewater_stats::{PSEUDO_BETWEEN_RATE, Restriction, TableStats};
 use tidewater_types::deeper;
 
-use super::{Estimator, any_of};
+use super::{Estimator, any_of, as_stored};
 use crate::expr_tools::{as_call, visit};
 use crate::logical::DataSource;
 use crate::ranges::{RangeColumn, derive, is_open_like};
@@ -104,7 +105,13 @@ impl<'s> ColumnRanges<'s> {
             for (position, is_used) in own.iter().zip(&derived.used) {
                 found.used[*position] |= is_used;
             }
-            found.columns.push((source.table.info.columns[*offset].id, derived.ranges, &column.field_type));
+            let ranges =
+                as_stored(Cow::Owned(derived.ranges), std::slice::from_ref(&column.field_type), eval);
+            found.columns.push((
+                source.table.info.columns[*offset].id,
+                ranges.into_owned(),
+                &column.field_type,
+            ));
             found.scales.push(scale);
         }
         found

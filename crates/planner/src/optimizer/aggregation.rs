@@ -208,9 +208,8 @@ pub(super) fn merge_partials(input: Task, merge: Merge, groups: f64, schema: Vec
 
 /// The order of rows in which groups come one after the other, and in the required one.
 pub(super) fn input_order(agg: &LogicalAggregation, required: &Required) -> Option<Required> {
-    // Equal local TIMESTAMPs lie apart in an index where clocks are set back.
     let key = |(expr, shown): &(Expr, ColumnRef)| {
-        let sorts = !matches!(shown.field_type.code, TypeCode::Timestamp | TypeCode::Json);
+        let sorts = shown.field_type.code != TypeCode::Json;
         (sorts && matches!(expr, Expr::Column(own) if own.unique_id == shown.unique_id)).then(|| expr.clone())
     };
     let keys: Vec<Expr> = agg.group_by.iter().map(key).collect::<Option<_>>()?;

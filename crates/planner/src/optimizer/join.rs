@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr, TableFunction};
 use tidewater_plan::*;
-use tidewater_types::{Collation, TypeCode};
+use tidewater_types::Collation;
 
 use super::column_scan::{drops_unmatched, is_filtered_key};
 use super::distribution::join_task;
@@ -324,9 +324,11 @@ fn merged_columns(key: &JoinKey) -> Option<(SortItem, SortItem)> {
     let (Expr::Column(left), Expr::Column(right)) = (&key.left, &key.right) else { return None };
     let (one, other) = (&left.field_type, &right.field_type);
     let sort_alike = (one.is_integer() && other.is_integer() && one.is_unsigned() == other.is_unsigned())
-        || (one.is_string() && other.is_string() && one.collation == key.collation && other.collation == key.collation)
-        // The local order of TIMESTAMPs is not that of their index where clocks are set back.
-        || (matches!(one.code, TypeCode::Date | TypeCode::DateTime) && one.code == other.code && one.fsp() == other.fsp());
+        || (one.is_string()
+            && other.is_string()
+            && one.collation == key.collation
+            && other.collation == key.collation)
+        || (one.is_time() && one.code == other.code && one.fsp() == other.fsp());
     let ascending = |expr: &Expr| SortItem { expr: expr.clone(), desc: false };
     sort_alike.then(|| (ascending(&key.left), ascending(&key.right)))
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use tidewater_plan::*;
-use tidewater_types::TypeCode;
 
 use super::reader::{Node, Task};
 use super::{Optimizer, Required, base, bind_items, can_order, cost};
@@ -116,12 +115,9 @@ impl Optimizer<'_> {
         let all = self.estimator.rows(child);
         for length in (1..by.len().min(PRESORTED_MAX + 1)).rev() {
             let keys: Vec<_> = by[..length].iter().map(|item| &item.expr).collect();
-            // Equal local TIMESTAMPs lie apart in an index where clocks are set back.
-            let sorts = keys.iter().all(|key| key.field_type_ref().code != TypeCode::Timestamp)
-                || self.eval.time_zone().has_one_offset();
             let rows = wanted as f64 + all / self.estimator.group_rows(&keys, all).max(1.0);
             let order = Required::ordered(&by[..length]).map(|order| order.taking(Some(rows)));
-            let Some(order) = order.filter(|order| sorts && can_order(child, order)) else { continue };
+            let Some(order) = order.filter(|order| can_order(child, order)) else { continue };
             let task = self.best(child, &order)?;
             if !has_sort(&task) {
                 let own = cost::top_n(rows, wanted as f64) * self.factor(Priced::TopN);

@@ -8,7 +8,7 @@ use tidewater_types::FieldType;
 
 use super::access::BATCH_POINTS_MAX;
 use super::{Optimizer, Required};
-use crate::estimate::source_selectivity;
+use crate::estimate::{as_stored, source_selectivity};
 use crate::expr_tools::{as_call, column_ids, has_parameter, is_deferred, is_unknown, same};
 use crate::logical::{DataSource, handle_scan_columns};
 use crate::ranges::{DynamicRanges, RangeColumn, Ranges, Shape, derive, shape};
@@ -287,7 +287,7 @@ impl Optimizer<'_> {
         if let Some(index) = index.or_else(clustered)
             && stats.indices.contains_key(&index.id)
         {
-            return stats.index_rows(index.id, ranges, types, unique);
+            return stats.index_rows(index.id, &as_stored(ranges.into(), types, self.eval), types, unique);
         }
         if !used.contains(&false) {
             return source_selectivity(source, &source.conditions, &self.estimator) * stats.row_count;

@@ -2,7 +2,6 @@
 //! Likewise, DISTINCT inside an aggregate is dropped where a group cannot have a value twice.
 
 use tidewater_expr::{AggregateCall, AggregateFunction, EvalContext, Expr};
-use tidewater_types::TypeCode;
 
 use super::{RuleContext, apply_below};
 use crate::PlanError;
@@ -30,9 +29,8 @@ fn drop_distinct(agg: &mut Aggregation) {
     use AggregateFunction::{Avg, Count, Sum};
     for at in 0..agg.aggregates.len() {
         let call = &agg.aggregates[at].0;
-        if let (true, Count | Sum | Avg, [value @ Expr::Column(column)]) = (call.distinct, call.function, &call.args[..])
-            // Different TIMESTAMPs have the same local time when clocks are set back.
-            && column.field_type.code != TypeCode::Timestamp
+        if let (true, Count | Sum | Avg, [value @ Expr::Column(_)]) =
+            (call.distinct, call.function, &call.args[..])
             && is_key(agg, Some(value))
         {
             agg.aggregates[at].0.distinct = false;

@@ -10,7 +10,7 @@ use tidewater_chunk::Chunk;
 use tidewater_executor::MemoryTracker;
 use tidewater_parser::ast::{AnalyzeTable, Statement};
 use tidewater_statement::{Planned, ResultTable, StatementContext};
-use tidewater_types::SqlError;
+use tidewater_types::{SqlError, TimeZone};
 
 use crate::database::Database;
 use crate::session::Session;
@@ -48,7 +48,9 @@ impl<S: DerefMut<Target = Session> + Send> AnalyzeHost for Host<S> {
         planned: Planned,
     ) -> Result<BoxStream<'static, Result<Chunk, SqlError>>, SqlError> {
         let session = &mut *self.0;
-        let context = session.env.statement(&session.transaction, Vec::new());
+        let mut context = session.env.statement(&session.transaction, Vec::new());
+        // Statistics serve sessions in all zones, so they describe TIMESTAMP values as they are stored.
+        context.eval.time_zone = TimeZone::utc();
         let planned = session.env.db.plans.adopt(Arc::unwrap_or_clone(planned.plan), planned.schema).into();
         Ok(session.run_planned(&planned, &context).await?.into_stream())
     }

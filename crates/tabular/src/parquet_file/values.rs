@@ -9,6 +9,7 @@ use num_bigint::BigInt;
 use parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type};
 use parquet::schema::types::ColumnDescriptor;
 use tidewater_types::TimeZone;
+use tidewater_types::internal::passes;
 
 pub(super) const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 
@@ -96,9 +97,14 @@ impl Meaning {
             }
             Self::Timestamp { per_second, is_utc } => {
                 let micros = micros(per_second)?;
-                let offset = if is_utc { i64::from(zone.offset_seconds(micros)) * 1_000_000 } else { 0 };
-                let time = civil(micros.checked_add(offset)?)?;
-                put(out, format_args!("{} {}", time.date(), time.time()))
+                let offset = if is_utc { zone.offset_seconds(micros) } else { 0 };
+                let time = civil(micros.checked_add(i64::from(offset) * 1_000_000)?)?;
+                put(out, format_args!("{} {}", time.date(), time.time()))?;
+                // A local time that occurs twice needs its offset to remain the same instant.
+                if is_utc && offset % 60 == 0 && passes(zone, zone.local_time(micros)).is_some() {
+                    out.extend_from_slice(TimeZone::fixed(offset).name().as_bytes());
+                }
+                Some(())
             }
             _ => put(out, format_args!("{value}")),
         }

@@ -1,6 +1,7 @@
 //! To DATE, DATETIME, TIMESTAMP and TIME.
 
 use super::{ConvertContext, ConvertError, Source, Stored, ValueKind};
+use crate::time_zone::instants::timestamp_at;
 use crate::{
     Datum, Duration, DurationError, FieldType, JsonType, LocalTimeError, SqlMode, Time, TimeError, TypeCode,
     number,
@@ -32,7 +33,10 @@ pub(super) fn to_time(source: &Source<'_>, to: &FieldType, ctx: &ConvertContext)
     // What stands behind a time, such as the Z of ISO 8601, is an error or left out.
     let mut problem =
         found.truncated.then(|| if ctx.strict { source.incorrect(kind) } else { ConvertError::Truncated });
-    let mut time = found.time;
+    let mut time = match found.instant {
+        Some(micros) if to.code == TypeCode::Timestamp => timestamp_at(&ctx.time_zone, micros),
+        _ => found.time,
+    };
     match to.code {
         TypeCode::Date => {
             let lost = time.date() != time;
@@ -52,6 +56,8 @@ pub(super) fn to_time(source: &Source<'_>, to: &FieldType, ctx: &ConvertContext)
 
 struct Found {
     time: Time,
+    /// Microseconds since the epoch, if the source says more than a local time.
+    instant: Option<i64>,
     truncated: bool,
 }
 
@@ -71,26 +77,40 @@ impl From<TimeError> for Problem {
 
 fn parse_time(source: &Source<'_>, fsp: u8, ctx: &ConvertContext) -> Result<Found, Problem> {
     let mode = ctx.sql_mode;
-    let exact = |time: Time| Ok(Found { time, truncated: false });
+    let exact = |time: Time| Ok(Found { time, instant: None, truncated: false });
     let from_text = |text: &[u8]| {
         let text = std::str::from_utf8(text).map_err(|_| Problem::Incorrect)?;
         let parsed = Time::parse(text, fsp, mode)?;
-        let time = match parsed.offset_seconds {
-            None => parsed.time,
-            Some(offset) => {
-                let micros = parsed.time.micros_since_epoch().ok_or(Problem::Incorrect)?;
-                let local = ctx.time_zone.local_time(micros - i64::from(offset) * 1_000_000);
-                if local.is_zero() { Err(Problem::OutOfRange)? } else { local }
-            }
+        let Some(offset) = parsed.offset_seconds else {
+            return Ok(Found { time: parsed.time, instant: None, truncated: parsed.truncated });
         };
-        Ok(Found { time, truncated: parsed.truncated })
+        let micros =
+            parsed.time.micros_since_epoch().ok_or(Problem::Incorrect)? - i64::from(offset) * 1_000_000;
+        let time = Some(ctx.time_zone.local_time(micros)).filter(|local| !local.is_zero());
+        Ok(Found {
+            time: time.ok_or(Problem::OutOfRange)?,
+            instant: Some(micros),
+            truncated: parsed.truncated,
+        })
     };
     match source.value {
         Datum::Null => exact(Time::ZERO),
         Datum::Time(time) => {
             let cut = mode.contains(SqlMode::TIME_TRUNCATE_FRACTIONAL);
             let rounded = if cut { Some(time.truncate(fsp)) } else { time.round(fsp) };
-            exact(rounded.ok_or(Problem::OutOfRange)?.check(mode)?)
+            let rounded = rounded.ok_or(Problem::OutOfRange)?.check(mode)?;
+            let is_instant = time.is_second_pass()
+                || source.field_type.is_some_and(|from| from.code == TypeCode::Timestamp);
+            // Rounding up can cross a change of the clocks.
+            let instant = || {
+                let added = rounded.micros_since_epoch()? - time.micros_since_epoch()?;
+                Some(ctx.time_zone.utc_micros(*time).ok()? + added)
+            };
+            Ok(Found {
+                time: rounded.without_pass(),
+                instant: is_instant.then(instant).flatten(),
+                truncated: false,
+            })
         }
         // A time of day is one of today.
         Datum::Duration(duration) => {

@@ -42,6 +42,10 @@ impl TopRows {
         demand: &mut Demand,
         eval: &EvalContext,
     ) -> Option<KeyFilter> {
+        // The bound would be a local time, which does not sort as the instant does.
+        if outputs.local_zone(self.column).is_some_and(|zone| !zone.has_one_offset()) {
+            return None;
+        }
         let ranking = Ranking { column: self.column, is_descending: self.is_descending };
         let start = ranking.best_block(cursor, outputs, self.count)?;
         if start <= cursor.next_key()? {

@@ -1,0 +1,68 @@
+//! Ranges of local times as ranges of instants.
+//!
+//! Conditions compare local times, and keys hold instants. A bound in the hour that is repeated when clocks are set
+//! back therefore cuts both passes:
+//!
+//! ```text
+//! instants            02:00 ─── 02:10 ─── 02:30 ─── │ 02:00' ─── 02:10' ─── 02:30' ─── 03:00
+//! ts >= '02:10'                   ├─────────────────┤              ├──────────────────────►
+//! ts <= '02:30'       ◄─────────────────────┤       ├─────────────────────────┤
+//! ```
+//!
+//! An equality is a lookup of one instant, as in MySQL: the first pass, unless the value is itself a TIMESTAMP.
+
+use tidewater_plan::KeyRange;
+use tidewater_types::internal::{Passes, passes};
+use tidewater_types::{Datum, FieldType, LocalTimeError, TimeZone, TypeCode};
+
+/// Moves bounds that the clocks skipped. Such a time lies just before the first time after the change, and equals none.
+pub(super) fn without_gaps(range: &KeyRange, types: &[FieldType], time_zone: &TimeZone) -> Option<KeyRange> {
+    let mut range = range.clone();
+    let skip = |values: &mut Vec<Datum>| {
+        let gap = values.iter().zip(types).enumerate().find_map(|(position, pair)| match pair {
+            (Datum::Time(time), FieldType { code: TypeCode::Timestamp, .. }) => {
+                match time_zone.local_to_timestamp(*time) {
+                    Err(LocalTimeError::Gap { jump_micros }) => {
+                        Some((position, time_zone.local_time(jump_micros)))
+                    }
+                    _ => None,
+                }
+            }
+            _ => None,
+        });
+        gap.map(|(position, after)| {
+            values.truncate(position);
+            values.push(Datum::Time(after));
+        })
+        .is_some()
+    };
+    let (low_moved, high_moved) = (skip(&mut range.low), skip(&mut range.high));
+    range.low_inclusive |= low_moved;
+    range.high_inclusive &= !high_moved;
+    (!high_moved || range.low != range.high).then_some(range)
+}
+
+/// Widens a range to both passes of its bounds, and returns the parts of the result that do not belong to it.
+pub(super) fn cover_passes(range: &mut KeyRange, types: &[FieldType], time_zone: &TimeZone) -> Vec<KeyRange> {
+    let mut holes = Vec::new();
+    let Some(last) = range.low.len().max(range.high.len()).checked_sub(1) else { return holes };
+    if types.get(last).is_none_or(|own| own.code != TypeCode::Timestamp) || range.is_point() {
+        return holes;
+    }
+    let passes_of = |bound: &[Datum]| match bound.get(last) {
+        Some(Datum::Time(time)) => passes(time_zone, *time),
+        _ => None,
+    };
+    let ending = |bound: &[Datum], time| [&bound[..last], &[Datum::Time(time)]].concat();
+    if let Some(Passes { first, change, second }) = passes_of(&range.low) {
+        let (low, high) = (ending(&range.low, change), ending(&range.low, second));
+        holes.push(KeyRange { low, low_inclusive: true, high, high_inclusive: !range.low_inclusive });
+        range.low[last] = Datum::Time(first);
+    }
+    if let Some(Passes { first, change, second }) = passes_of(&range.high) {
+        let (low, high) = (ending(&range.high, first), ending(&range.high, change));
+        holes.push(KeyRange { low, low_inclusive: !range.high_inclusive, high, high_inclusive: false });
+        range.high[last] = Datum::Time(second);
+    }
+    holes
+}

@@ -105,6 +105,14 @@ impl LineFormat {
             let field = self.field(data, position, at_end)?;
             position = field.next;
             fields.push(field.value);
+            if fields.len() == wanted && !field.ends_line {
+                // A terminator after the last field does not begin another one.
+                match found(data.get(position..).unwrap_or_default(), &self.line_end, at_end) {
+                    Found::Yes => return Some((fields, position + self.line_end.len())),
+                    Found::Maybe => return None,
+                    Found::No => {}
+                }
+            }
             let is_full = self.line_end.is_empty() && fields.len() == wanted;
             // Behind a field's end at the end of the file there is no field.
             let is_over = at_end && position >= data.len();

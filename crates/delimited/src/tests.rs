@@ -44,6 +44,19 @@ fn write(kind: &str, path: &Path, clauses: &str, rows: &[Vec<Datum>]) -> Result<
 }
 
 #[test]
+fn a_terminator_after_the_last_field_adds_no_field() {
+    let file = b"1,2,\r\n3,4,,\r\n5,6,\"\"\r\n7,8,x\r\n9,\r\n3,\"3\",\r\n".repeat(3000);
+    for piece_bytes in [1, 7, file.len()] {
+        let lines = read(
+            r#"FIELDS TERMINATED BY ',' ENCLOSED BY '"' LINES TERMINATED BY '\r\n'"#,
+            &file,
+            piece_bytes,
+        );
+        assert_eq!(lines.iter().map(Vec::len).collect::<Vec<_>>(), [2, 4, 3, 3, 2, 2].repeat(3000));
+    }
+}
+
+#[test]
 fn written_rows_are_read_back_from_pieces_of_any_size() {
     // More than the reader buffers before it returns the first line.
     let row =

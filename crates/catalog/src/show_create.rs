@@ -161,18 +161,16 @@ impl Printer<'_> {
 
     fn table_options(&self, text: &mut String) {
         let collation = self.table.default_collation();
-        let _ = write!(
-            text,
-            " ENGINE=InnoDB DEFAULT CHARSET={} COLLATE={}",
-            collation.charset().name(),
-            collation.name()
-        );
-        if self.options.next_auto_increment > 1 && self.table.auto_increment_column().is_some() {
-            let next = self.options.next_auto_increment;
-            let _ = match self.table.auto_random() {
-                Some(_) => write!(text, " /*T![auto_rand_base] AUTO_RANDOM_BASE={next} */"),
-                None => write!(text, " AUTO_INCREMENT={next}"),
-            };
+        let next = self.options.next_auto_increment;
+        let shows_next = next > 1 && self.table.auto_increment_column().is_some();
+        text.push_str(" ENGINE=InnoDB");
+        // Schema dumpers remove the counter only where MySQL prints it.
+        if shows_next && self.table.auto_random().is_none() {
+            let _ = write!(text, " AUTO_INCREMENT={next}");
+        }
+        let _ = write!(text, " DEFAULT CHARSET={} COLLATE={}", collation.charset().name(), collation.name());
+        if shows_next && self.table.auto_random().is_some() {
+            let _ = write!(text, " /*T![auto_rand_base] AUTO_RANDOM_BASE={next} */");
         }
         // Tables with hidden row ids have it without being asked.
         let is_implied = self.table.auto_id_cache == 1 && !self.table.is_clustered();

@@ -54,7 +54,7 @@ pub struct TableInfo {
     /// Its comment.
     #[serde(default)]
     pub comment: String,
-    /// The AUTO_INCREMENT given at creation, 0 when none.
+    /// The AUTO_INCREMENT given at creation, 0 when none. As in TiDB, these are the bits of an unsigned number.
     #[serde(default)]
     pub auto_inc_id: i64,
     /// How many AUTO_INCREMENT values a node takes at once, 0 for the default.
@@ -591,10 +591,25 @@ impl TableInfo {
         }
     }
 
+    /// Without a primary key, MySQL reports the first unique index of whole NOT NULL columns as one.
+    fn is_in_implicit_primary_key(&self, column: &ColumnInfo) -> bool {
+        if !column.field_type.is_not_null() || self.pk_is_handle || self.primary_index().is_some() {
+            return false;
+        }
+        let is_eligible = |part: &crate::IndexColumn| {
+            let column = self.columns.get(part.offset);
+            column.is_some_and(|column| column.field_type.is_not_null() && !column.is_virtual_generated())
+        };
+        self.public_indices()
+            .filter(|index| index.unique && index.condition.is_none() && !index.has_prefix_column())
+            .find(|index| index.columns.iter().all(is_eligible))
+            .is_some_and(|index| index.columns.iter().any(|part| part.offset == column.offset))
+    }
+
     /// The word `SHOW COLUMNS` prints under `Key`.
     pub fn key_word(&self, column: &ColumnInfo) -> &'static str {
         let flags = column.field_type.flags;
-        if flags.contains(TypeFlags::PRI_KEY) {
+        if flags.contains(TypeFlags::PRI_KEY) || self.is_in_implicit_primary_key(column) {
             "PRI"
         } else if flags.contains(TypeFlags::UNIQUE_KEY) {
             "UNI"

@@ -178,7 +178,7 @@ impl Difference<'_> {
 
     fn create(&mut self, (database, table): Located<'_>) {
         let options =
-            ShowCreateOptions { next_auto_increment: table.auto_inc_id.unsigned_abs(), ansi_quotes: false };
+            ShowCreateOptions { next_auto_increment: table.auto_inc_id.cast_unsigned(), ansi_quotes: false };
         if table.is_view() {
             self.statement(
                 database,

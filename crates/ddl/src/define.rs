@@ -23,6 +23,7 @@ mod vector_index;
 pub(crate) use auto_random::{SHARD_BITS_MAX, check_auto_random, check_auto_random_change};
 pub use check::build_check;
 pub(crate) use check::{build_check_in_mode, refuse};
+pub use check_text::catalog_text;
 pub(crate) use column::primary_cant_be_null;
 pub use column::{ColumnParts, build_column, set_default};
 pub(crate) use column::{check_identifier, check_place, store_literal};

@@ -30,6 +30,8 @@ pub mod define;
 mod error;
 mod flashback;
 pub mod foreign_keys;
+#[doc(hidden)]
+pub mod internal;
 mod job_locks;
 mod job_metrics;
 mod job_wait;

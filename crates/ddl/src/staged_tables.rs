@@ -41,7 +41,7 @@ impl StagedTable {
         ddl.with_meta(|meta| {
             let record = StagedRecord { node: ddl.node(), database, table: table.clone() };
             Box::pin(async move {
-                if let Ok(first @ 2..) = u64::try_from(record.table.auto_inc_id) {
+                if let first @ 2.. = record.table.auto_inc_id.cast_unsigned() {
                     meta.raise_auto_increment(database, &record.table, first - 1).await?;
                 }
                 meta.put_staged_table(record.table.id, Some(&record))

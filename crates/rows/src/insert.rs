@@ -408,7 +408,7 @@ impl InsertTarget {
                 continue;
             }
             self.counts.found += 1;
-            let id = self.maker.auto_value(&row);
+            let id = self.maker.insert_id(&row);
             if self.write_row(session, &mut existing, row, place).await? {
                 match generated.get(number) {
                     Some(true) => self.counts.generated_id = self.counts.generated_id.or(id),
@@ -671,7 +671,7 @@ impl InsertTarget {
         if let Some((counter, value)) = self.auto_increment.as_ref().zip(self.maker.counted_value(&new_row)) {
             counter.rebase(value).await?;
         }
-        self.counts.explicit_id = self.maker.auto_value(&new_row).or(self.counts.explicit_id);
+        self.counts.explicit_id = self.maker.insert_id(&new_row).or(self.counts.explicit_id);
         Ok(())
     }
 }

@@ -134,7 +134,7 @@ impl RowMaker {
     }
 
     /// The positive AUTO_INCREMENT value of a row.
-    pub(crate) fn auto_value(&self, row: &[Datum]) -> Option<u64> {
+    fn auto_value(&self, row: &[Datum]) -> Option<u64> {
         match &row[self.auto_increment?] {
             Datum::Int(value) => u64::try_from(*value).ok(),
             Datum::UInt(value) => Some(*value),
@@ -145,7 +145,15 @@ impl RowMaker {
         .filter(|value| *value > 0)
     }
 
-    /// The part of it that a counter gives: AUTO_RANDOM has scattered bits above.
+    /// The insert ID that a row reports to the client. The protocol sends a negative value in two's complement.
+    pub(crate) fn insert_id(&self, row: &[Datum]) -> Option<u64> {
+        match row[self.auto_increment?] {
+            Datum::Int(value) => Some(value.cast_unsigned()),
+            _ => self.auto_value(row),
+        }
+    }
+
+    /// The part of the AUTO_INCREMENT value that a counter gives: AUTO_RANDOM has scattered bits above.
     pub(crate) fn counted_value(&self, row: &[Datum]) -> Option<u64> {
         Some(
             self.auto_value(row)?

@@ -49,8 +49,8 @@ fn a_table_with_most_of_the_clauses() {
          'it''s' COMMENT 'who\\nis it',\n  `note` varchar(10) COLLATE utf8mb4_general_ci DEFAULT NULL,\n  `at` \
          datetime(3) DEFAULT CURRENT_TIMESTAMP(3) ON UPDATE CURRENT_TIMESTAMP(3),\n  `bits` bit(4) DEFAULT b'101',\n  \
          `sum` bigint GENERATED ALWAYS AS (`id` + 1) VIRTUAL,\n  PRIMARY KEY (`id`) /*T![clustered_index] CLUSTERED \
-         */,\n  UNIQUE KEY `by_name` (`name`),\n  KEY `by_note` (`note`(4),`id`)\n) ENGINE=InnoDB DEFAULT \
-         CHARSET=utf8mb4 COLLATE=utf8mb4_bin AUTO_INCREMENT=7 COMMENT='all of it'"
+         */,\n  UNIQUE KEY `by_name` (`name`),\n  KEY `by_note` (`note`(4),`id`)\n) ENGINE=InnoDB \
+         AUTO_INCREMENT=7 DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin COMMENT='all of it'"
     );
 }
 

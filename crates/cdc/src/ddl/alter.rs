@@ -77,7 +77,8 @@ impl<'t> Alteration<'t> {
         );
         main.extend((old.comment != new.comment).then(|| new.comment_clause()));
         main.extend(
-            (old.auto_inc_id != new.auto_inc_id).then(|| format!("AUTO_INCREMENT={}", new.auto_inc_id)),
+            (old.auto_inc_id != new.auto_inc_id)
+                .then(|| format!("AUTO_INCREMENT={}", new.auto_inc_id.cast_unsigned())),
         );
         [first, main, last]
     }

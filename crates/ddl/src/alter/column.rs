@@ -356,7 +356,7 @@ impl Planner<'_> {
                 ..SqlError::new(
                     ErrorCode::UnknownError,
                     format!(
-                        "Column '{name}' has an expression index dependency and cannot be dropped or renamed"
+                        "Column '{name}' has a functional index dependency and cannot be dropped or renamed."
                     ),
                 )
             })),

@@ -94,9 +94,7 @@ pub fn plan_copy(
     let mut table = planner.rebuilt(table)?;
     for change in planner.steps.iter().filter_map(Planned::change) {
         match change.clone() {
-            JobKind::RebaseAutoIncrement { next } => {
-                table.auto_inc_id = i64::try_from(next).unwrap_or(i64::MAX)
-            }
+            JobKind::RebaseAutoIncrement { next } => table.auto_inc_id = next.cast_signed(),
             JobKind::AlterTableComment { comment } => table.comment = comment,
             JobKind::AlterTableCharset { charset, collation, .. } => {
                 (table.charset, table.collation) = (charset, collation)

@@ -212,7 +212,7 @@ pub fn set_default(
         if ctx.convert.strict || !matches!(&datum, Datum::Bytes(bytes) if bytes.is_empty()) {
             return Err(reject(
                 ErrorCode::BlobCantHaveDefault,
-                format!("BLOB/TEXT/JSON column '{}' can't have a default value", column.name),
+                format!("BLOB, TEXT, GEOMETRY or JSON column '{}' can't have a default value", column.name),
             ));
         }
     }

@@ -33,7 +33,7 @@ pub(super) fn hide_expressions(
     for (position, part) in definition.parts.iter_mut().enumerate() {
         let IndexPart { key: IndexPartKey::Expr(expr), .. } = part else { continue };
         if definition.kind == IndexKind::Primary {
-            return Err(refused(3756, "The primary key cannot be an expression index"));
+            return Err(refused(3756, "The primary key cannot be a functional index"));
         }
         if definition.kind == IndexKind::Spatial {
             return Err(raise(codes::SPATIAL_FUNCTIONAL_INDEX, &[]));
@@ -69,7 +69,8 @@ fn hidden_column(
         return Err(reject(ErrorCode::DupFieldname, format!("Duplicate column name '{name}'")));
     }
     if matches!(expr, Expr::Column(_)) {
-        let message = "Expression index on a column is not supported. Consider using a regular index instead";
+        let message =
+            "Functional index on a column is not supported. Consider using a regular index instead.";
         return Err(refused(3762, message));
     }
     let (value, element) = match expr {
@@ -131,11 +132,11 @@ fn type_of_last(table: &TableInfo) -> Result<FieldType, DdlError> {
 
 /// The type of the column that keeps an expression's values.
 fn key_type(mut field_type: FieldType, text: &str) -> Result<FieldType, DdlError> {
-    let no_key = || refused(3761, format!("The used storage engine cannot index the expression '{text}'"));
+    let no_key = || refused(3761, format!("The used storage engine cannot index the expression '{text}'."));
     match field_type.code {
         TypeCode::Json | TypeCode::Geometry => {
             let message =
-                "Cannot create an expression index on a function that returns a JSON or GEOMETRY value";
+                "Cannot create a functional index on a function that returns a JSON or GEOMETRY value.";
             return Err(refused(3753, message));
         }
         TypeCode::Null => return Err(no_key()),
@@ -149,8 +150,8 @@ fn key_type(mut field_type: FieldType, text: &str) -> Result<FieldType, DdlError
             }
         }
         _ if field_type.is_blob() => {
-            let message = "Cannot create an expression index on an expression that returns a BLOB or TEXT. \
-                           Please consider using CAST";
+            let message = "Cannot create a functional index on an expression that returns a BLOB or TEXT. \
+                           Please consider using CAST.";
             return Err(refused(3757, message));
         }
         _ => {}
@@ -162,7 +163,7 @@ fn key_type(mut field_type: FieldType, text: &str) -> Result<FieldType, DdlError
 /// Refuses what is not the same for the same row at any time.
 fn check(table: &TableInfo, index: &str, expr: &Expr) -> Result<(), DdlError> {
     let disallowed = || {
-        let message = format!("Expression of expression index '{index}' contains a disallowed function");
+        let message = format!("Expression of functional index '{index}' contains a disallowed function.");
         refused(3758, message)
     };
     super::generated::check_single_row(expr)?;
@@ -170,11 +171,11 @@ fn check(table: &TableInfo, index: &str, expr: &Expr) -> Result<(), DdlError> {
         Expr::Column(name) => {
             let Some(column) = table.public_column(&name.name) else {
                 let name = name.to_string().replace('`', "");
-                let message = format!("Unknown column '{name}' in 'expression index'");
+                let message = format!("Unknown column '{name}' in 'functional index'");
                 return Err(reject(ErrorCode::BadFieldError, message));
             };
             if column.is_auto_increment() {
-                let message = format!("Expression index '{index}' cannot refer to an auto-increment column");
+                let message = format!("Functional index '{index}' cannot refer to an auto-increment column.");
                 return Err(refused(3754, message));
             }
         }
@@ -187,7 +188,7 @@ fn check(table: &TableInfo, index: &str, expr: &Expr) -> Result<(), DdlError> {
         }
         Expr::Cast { array: true, .. } => return Err(stray_array()),
         Expr::Row(_) => {
-            let message = format!("Expression of expression index '{index}' cannot refer to a row value");
+            let message = format!("Expression of functional index '{index}' cannot refer to a row value.");
             return Err(refused(3800, message));
         }
         Expr::UserVariable(_) | Expr::SystemVariable(_) | Expr::Assign { .. } => {

@@ -259,10 +259,7 @@ pub(crate) fn check_indexed_type(
 }
 
 fn json_as_key(column: &ColumnInfo) -> DdlError {
-    reject(
-        ErrorCode::JsonUsedAsKey,
-        format!("JSON column '{}' cannot be used in key specification.", column.name),
-    )
+    super::refuse(ErrorCode::JsonUsedAsKey, &[&column.name])
 }
 
 fn blob_without_length(column: &ColumnInfo) -> DdlError {

@@ -73,6 +73,7 @@ pub(crate) fn check_options(
     options: &[TableOption],
 ) -> Result<(), DdlError> {
     let is_one_of = |value: &str, words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(value));
+    let substituted = || SqlError::with(ErrorCode::WarnUsingOtherHandler, &[&"InnoDB", &table]);
     for option in options {
         match option {
             TableOption::Engine(name) if !is_one_of(name, ENGINES) => {
@@ -81,9 +82,11 @@ pub(crate) fn check_options(
                     return Err(DdlError::Rejected(error));
                 }
                 ctx.convert.warnings.push(error.into());
-                ctx.convert
-                    .warnings
-                    .push(SqlError::with(ErrorCode::WarnUsingOtherHandler, &[&"InnoDB", &table]).into());
+                ctx.convert.warnings.push(substituted().into());
+            }
+            // Not an error under NO_ENGINE_SUBSTITUTION, because MySQL has these engines and their dumps must load.
+            TableOption::Engine(name) if !is_one_of(name, &["innodb", "innobase"]) => {
+                ctx.convert.warnings.push(substituted().into());
             }
             TableOption::Other { name, value }
                 if name == "encryption" && !is_one_of(value, &["", "y", "n"]) =>

@@ -289,7 +289,7 @@ fn apply_options(table: &mut TableInfo, options: &[TableOption]) {
                 table.pre_split_regions = (*bits).min(PRE_SPLIT_BITS_MAX) as u32
             }
             TableOption::AutoIncrement(next) | TableOption::AutoRandomBase(next) => {
-                table.auto_inc_id = i64::try_from(*next).unwrap_or(i64::MAX)
+                table.auto_inc_id = next.cast_signed()
             }
             TableOption::AutoIdCache(size) => table.auto_id_cache = i64::try_from(*size).unwrap_or(0),
             TableOption::PlacementPolicy(name) => {

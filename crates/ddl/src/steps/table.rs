@@ -23,8 +23,8 @@ pub(super) async fn create(
     let mut table = table.clone();
     put(meta, job.schema_id, &mut table)?;
     meta.put_staged_table(table.id, None)?;
-    if table.auto_inc_id > 1 {
-        meta.raise_auto_increment(job.schema_id, &table, table.auto_inc_id as u64 - 1).await?;
+    if let first @ 2.. = table.auto_inc_id.cast_unsigned() {
+        meta.raise_auto_increment(job.schema_id, &table, first - 1).await?;
     }
     let mut changes = finished(job.schema_id, table.id);
     for key in &table.foreign_keys {
@@ -250,7 +250,7 @@ pub(super) fn set_charset(
 pub(super) async fn rebase(meta: &mut Meta<'_>, job: &Job, next: u64) -> Result<Changes, DdlError> {
     let mut table = job_table(meta, job).await?;
     meta.raise_auto_increment(job.schema_id, &table, next.saturating_sub(1)).await?;
-    table.auto_inc_id = i64::try_from(next).unwrap_or(i64::MAX);
+    table.auto_inc_id = next.cast_signed();
     put(meta, job.schema_id, &mut table)?;
     let mut changes = finished(job.schema_id, table.id);
     changes.forget_counters.push(table.id);

@@ -65,7 +65,7 @@ pub(crate) async fn table_rows(source: &Source, only: Option<DbId>) -> Result<Ve
             text(table.type_name()),
             if table.is_view() { Datum::Null } else { text("InnoDB") },
             number(10),
-            if stored { text("Compact") } else { Datum::Null },
+            if stored { text("Dynamic") } else { Datum::Null },
             number(rows),
             number(row_bytes),
             number(rows * row_bytes),

@@ -1,6 +1,7 @@
 //! COLUMNS.
 
 use tidewater_catalog::{ColumnInfo, DefaultValue, TableInfo};
+use tidewater_parser::ast::{Expr, Literal, StringLiteral};
 use tidewater_types::{Datum, FieldType, TimeZone, TypeCode};
 
 use super::{Located, Row, Source, optional, text};
@@ -78,7 +79,7 @@ fn column_row(
         text(extra(column)),
         text(rights.names().join(",").to_lowercase()),
         text(column.comment.as_str()),
-        text(column.generated_expr.as_str()),
+        text(if column.is_generated() { expression_text(&column.generated_expr) } else { String::new() }),
         srid(column),
     ]);
     row
@@ -88,16 +89,40 @@ fn column_row(
 pub(crate) fn default_text(column: &ColumnInfo, zone: &TimeZone) -> Option<String> {
     match column.default() {
         DefaultValue::Missing | DefaultValue::Null | DefaultValue::AutoIncrement => None,
-        DefaultValue::CurrentTimestamp | DefaultValue::Expression(_) => column.default_value.clone(),
+        DefaultValue::CurrentTimestamp => column.default_value.clone(),
+        DefaultValue::Expression(_) if column.default_sequence.is_some() => column.default_value.clone(),
+        DefaultValue::Expression(_) => column.default_value.as_deref().map(expression_text),
+        DefaultValue::Literal(bytes)
+            if has_parenthesized_literal(column) && column.default_bytes.is_none() =>
+        {
+            let literal = Expr::Literal(Literal::String(StringLiteral::new(String::from_utf8_lossy(bytes))));
+            Some(expression_text(&literal.to_string()))
+        }
         DefaultValue::Literal(bytes) if column.field_type.code == TypeCode::Bit => {
             let bits = bytes.iter().fold(0u64, |bits, byte| bits << 8 | u64::from(*byte));
             Some(format!("b'{bits:b}'"))
         }
-        DefaultValue::Literal(bytes) if column.default_bytes.is_some() => {
-            Some(format!("0x{}", hex::encode_upper(bytes)))
+        DefaultValue::Literal(bytes)
+            if column.default_bytes.is_some()
+                || (column.field_type.is_binary_string() && !bytes.is_empty()) =>
+        {
+            let is_padded = column.field_type.code == TypeCode::String;
+            let padding = bytes.iter().rev().take_while(|byte| is_padded && **byte == 0).count();
+            Some(format!("0x{}", hex::encode_upper(&bytes[..bytes.len() - padding])))
         }
         DefaultValue::Literal(bytes) => Some(column.shown_default(&String::from_utf8_lossy(bytes), zone)),
     }
+}
+
+/// BLOB, TEXT and JSON accept a default only as an expression.
+fn has_parenthesized_literal(column: &ColumnInfo) -> bool {
+    (column.field_type.is_blob() || column.field_type.code == TypeCode::Json)
+        && matches!(column.default(), DefaultValue::Literal(bytes) if !bytes.is_empty())
+}
+
+/// A stored expression as MySQL's data dictionary shows it. Clients expect its escaped quotes, and remove the escapes.
+pub(super) fn expression_text(stored: &str) -> String {
+    tidewater_ddl::internal::catalog_text(stored).replace('\\', "\\\\").replace('\'', "\\'")
 }
 
 /// What `SHOW COLUMNS` prints under `Extra`.
@@ -106,7 +131,9 @@ pub(crate) fn extra(column: &ColumnInfo) -> String {
     if column.is_auto_increment() {
         words.push("auto_increment".to_owned());
     }
-    if matches!(column.default(), DefaultValue::CurrentTimestamp | DefaultValue::Expression(_)) {
+    if matches!(column.default(), DefaultValue::CurrentTimestamp | DefaultValue::Expression(_))
+        || has_parenthesized_literal(column)
+    {
         words.push("DEFAULT_GENERATED".to_owned());
     }
     if column.is_on_update_now() {

@@ -5,6 +5,7 @@ use tidewater_codec::IndexId;
 use tidewater_stats::{StatsProvider, TableStats};
 use tidewater_types::Datum;
 
+use super::columns::expression_text;
 use super::{Located, Row, Source, optional, text};
 
 /// One column of a key as listings show it. The integer primary key that is the handle has no index in the catalog,
@@ -98,7 +99,7 @@ pub(crate) fn key_parts(table: &TableInfo) -> Vec<KeyPart> {
                 primary: index.primary,
                 position: position as i64 + 1,
                 column: hidden.is_none().then(|| part.name.to_string()),
-                expression: hidden.map(|column| column.generated_expr.clone()),
+                expression: hidden.map(|column| expression_text(&column.generated_expr)),
                 sub_part: part.declared_prefix(table).map(i64::from),
                 nullable,
                 descending: index.descending.contains(&position),
@@ -214,7 +215,7 @@ pub(super) fn check_constraints(_: &Source, tables: &[Located<'_>]) -> Vec<Row> 
                 text("def"),
                 text(database.name.as_str()),
                 text(check.name.as_str()),
-                text(check.expr.as_str()),
+                text(expression_text(&check.expr)),
             ]);
         }
     }

@@ -5,8 +5,8 @@
 pub enum ParseError {
     /// The text is not a statement of our grammar. Displays as MySQL's error 1064.
     #[error(
-        "You have an error in your SQL syntax; check the manual that corresponds to your Tidewater version for the right \
-         syntax to use near '{near}' at line {line}"
+        "You have an error in your SQL syntax; check the manual that corresponds to your MySQL server version for the \
+         right syntax to use near '{near}' at line {line}"
     )]
     Syntax {
         /// The text from the offending token on, at most 80 bytes of it.

@@ -11,8 +11,8 @@ use tidewater_types::SqlMode;
 use crate::error::ParseError;
 use crate::literal::find_quote_or_escape;
 
-/// `/*!ddddd .. */` is executed up to this version; above it (MariaDB's 10.x and 11.x) it is a comment.
-const EXECUTABLE_COMMENT_VERSION_MAX: u32 = 80_999;
+/// `/*!ddddd .. */` is executed up to the end of the 8.4 series. Above it (MySQL 9, MariaDB 10) it is a comment.
+const EXECUTABLE_COMMENT_VERSION_MAX: u32 = 80_499;
 
 /// Parentheses nested deeper than this are refused.
 pub(crate) const NESTING_MAX: usize = 1_200;

@@ -51,8 +51,8 @@ fn the_message_is_mysqls() {
     let error = parse("selec 1", &ParserOptions::default()).expect_err("no statement");
     assert_eq!(
         error.to_string(),
-        "You have an error in your SQL syntax; check the manual that corresponds to your Tidewater version for the right syntax to \
-         use near 'selec 1' at line 1"
+        "You have an error in your SQL syntax; check the manual that corresponds to your MySQL server version for the \
+         right syntax to use near 'selec 1' at line 1"
     );
     assert_eq!(error.mysql_code(), 1064);
 }

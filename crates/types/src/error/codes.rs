@@ -378,7 +378,7 @@ error_codes! {
     MultipleDefConstInListPartError = 1495, "HY000", "Multiple definition of same constant in list partitioning";
     TooManyPartitionsError = 1499, "HY000", "Too many partitions (including subpartitions) were defined";
     SubpartitionError = 1500, "HY000", "It is only possible to mix RANGE/LIST partitioning with HASH/KEY partitioning for subpartitioning";
-    UniqueKeyNeedAllFieldsInPf = 1503, "HY000", "A %-.192s must include all columns in the table's partitioning function";
+    UniqueKeyNeedAllFieldsInPf = 1503, "HY000", "A %-.192s must include all columns in the table's partitioning function (prefixed columns are not considered).";
     NoPartsError = 1504, "HY000", "Number of %-.64s = 0 is not an allowed value";
     PartitionMgmtOnNonpartitioned = 1505, "HY000", "Partition management on a not partitioned table is not possible";
     ForeignKeyOnPartitioned = 1506, "HY000", "Foreign keys are not yet supported in conjunction with partitioning";
@@ -523,7 +523,7 @@ error_codes! {
     InvalidJsonPathWildcard = 3149, "42000", "In this situation, path expressions may not contain the * and ** tokens or an array range.";
     JsonValueTooBig = 3150, "22032", "The JSON value is too big to be stored in a JSON column.";
     JsonKeyTooBig = 3151, "22032", "The JSON object contains a key name that is too long.";
-    JsonUsedAsKey = 3152, "42000", "JSON column '%-.192s' cannot be used in key specification.";
+    JsonUsedAsKey = 3152, "42000", "JSON column '%-.192s' supports indexing only via generated columns on a specified JSON path.";
     JsonVacuousPath = 3153, "42000", "The path expression '$' is not allowed in this context.";
     JsonBadOneOrAllArg = 3154, "42000", "The oneOrAll argument to %s may take these values: 'one' or 'all'.";
     NumericJsonValueOutOfRange = 3155, "22003", "Out of range JSON value for CAST to %s from column %s at row %d";
@@ -575,10 +575,10 @@ error_codes! {
     LatitudeOutOfRange = 3617, "22S03", "Latitude %s is out of range in function %s. It must be within [-90.000000, 90.000000].";
     NotImplementedForGeographicSrs = 3618, "22S00", "%s(%s) has not been implemented for geographic spatial reference systems.";
     CteMaxRecursionDepth = 3636, "HY000", "Recursive query aborted after %u iterations. Try increasing @@cte_max_recursion_depth to a larger value.";
-    WrongSridForColumn = 3643, "HY000", "The SRID of the geometry does not match the SRID of the column '%s'. The SRID of the geometry is %s, but the SRID of the column is %s.";
+    WrongSridForColumn = 3643, "HY000", "The SRID of the geometry does not match the SRID of the column '%s'. The SRID of the geometry is %s, but the SRID of the column is %s. Consider changing the SRID of the geometry or the SRID property of the column.";
     MissingJsonTableValue = 3665, "22035", "Missing value for JSON_TABLE column '%s'";
     WrongJsonTableValue = 3666, "2203F", "Can't store an array or an object in the scalar JSON_TABLE column '%s'";
-    TfMustHaveAlias = 3667, "42000", "Every table function must have an alias.";
+    TfMustHaveAlias = 3667, "42000", "Every table function must have an alias";
     TfForbiddenJoinType = 3668, "HY000", "INNER or LEFT JOIN must be used for LATERAL references made by '%s'";
     RegexpIllegalArgument = 3685, "HY000", "Illegal argument to a regular expression.";
     RegexpIndexOutOfBounds = 3686, "HY000", "Index out of bounds in regular expression search.";
@@ -587,7 +587,7 @@ error_codes! {
     FunctionalIndexOnJsonOrGeometryFunction = 3753, "HY000", "Cannot create a functional index on a function that returns a JSON or GEOMETRY value.";
     FunctionalIndexPrimaryKey = 3756, "HY000", "The primary key cannot be a functional index";
     DependentByDefaultGeneratedValue = 3766, "HY000", "Column '%s' of table '%s' has a default value expression dependency and cannot be dropped or renamed.";
-    DefValGeneratedNamedFunctionIsNotAllowed = 3770, "HY000", "Default value expression of column '%s' contains a disallowed function: `%s`.";
+    DefValGeneratedNamedFunctionIsNotAllowed = 3770, "HY000", "Default value expression of column '%s' contains a disallowed function: %s.";
     DefaultAsValGenerated = 3773, "HY000", "DEFAULT function cannot be used with default value expressions";
     FkIncompatibleColumns = 3780, "HY000", "Referencing column '%s' and referenced column '%s' in foreign key constraint '%s' are incompatible.";
     NonBooleanExprForCheckConstraint = 3812, "HY000", "An expression of non-boolean type specified to a check constraint '%s'.";
@@ -603,10 +603,10 @@ error_codes! {
     DependentByFunctionalIndex = 3837, "HY000", "Column '%s' has a functional index dependency and cannot be dropped or renamed.";
     InvalidJsonType = 3853, "22032", "Invalid JSON type in argument %d to function %s; an %s is required.";
     CannotConvertString = 3854, "HY000", "Cannot convert string '%.64s' from %.64s to %.64s";
-    DependentByPartitionFunctional = 3855, "HY000", "Column '%s' has a partitioning function dependency and cannot be dropped or renamed";
-    InvalidJsonValueForFuncIndex = 3903, "HY000", "Invalid JSON value for CAST for expression index '%s'";
-    JsonValueOutOfRangeForFuncIndex = 3904, "HY000", "Out of range JSON value for CAST for expression index '%s'";
-    FunctionalIndexDataIsTooLong = 3907, "HY000", "Data too long for expression index '%s'";
+    DependentByPartitionFunctional = 3855, "HY000", "Column '%s' has a partitioning function dependency and cannot be dropped or renamed.";
+    InvalidJsonValueForFuncIndex = 3903, "HY000", "Invalid JSON value for CAST for functional index '%s'.";
+    JsonValueOutOfRangeForFuncIndex = 3904, "HY000", "Out of range JSON value for CAST for functional index '%s'.";
+    FunctionalIndexDataIsTooLong = 3907, "HY000", "Data too long for functional index '%s'.";
     ConstraintNotFound = 3940, "HY000", "Constraint '%s' does not exist.";
     DependentByCheckConstraint = 3959, "HY000", "Check constraint '%s' uses column '%s', hence column cannot be dropped or renamed.";
     MissingJsonValue = 3966, "22035", "No value was found by '%s' on the specified path.";

@@ -30,9 +30,6 @@ pub use frontend::{Frontend, FrontendOptions};
 pub use settings::Settings;
 pub use version::parse_server_version;
 
-/// What `@@version` answers: clients look for MySQL's version in front.
-const SERVER_VERSION: &str = concat!("8.0.11-Tidewater-v", env!("CARGO_PKG_VERSION"));
-
 /// Options of the SQL node; the names are TiDB's.
 #[derive(Debug, Clone, Args)]
 pub struct Options {
@@ -96,7 +93,7 @@ pub fn serve_with(
     Box::pin(async move {
         options.check(&settings).await?;
         let server_version = match settings.server_version.as_str() {
-            "" => SERVER_VERSION.to_owned(),
+            "" => String::new(),
             own => parse_server_version(own).map_err(anyhow::Error::msg)?,
         };
         let metrics = install_metrics();

@@ -26,7 +26,7 @@ pub struct Settings {
     pub mysql_defaults: bool,
     /// The folder that statements may read files from and write them to; empty: any folder, `NULL`: none.
     pub secure_file_priv: String,
-    /// The version that clients are told, such as `8.4.0`; empty: Tidewater's own, which begins with 8.0.11.
+    /// The version reported to clients, such as `8.4.0`. If it is empty, `tidewater_mysql_version` decides.
     pub server_version: String,
     /// Logs.
     pub log: LogSettings,

@@ -65,7 +65,7 @@ pub struct Options {
     /// that is any folder, with NULL none.
     #[arg(long, value_name = "FOLDER", default_value = "", hide_default_value = true)]
     secure_file_priv: String,
-    /// The version that clients are told, such as `8.4.0`, for applications that refuse MySQL 8.0.11.
+    /// The version reported to clients, such as `8.4.0`, instead of the database's `tidewater_mysql_version`.
     #[arg(long, value_name = "VERSION", value_parser = parse_server_version, env = "TIDEWATER_SERVER_VERSION")]
     server_version: Option<String>,
     /// For tests: the caches and fast paths to disable, as a comma-separated list of names or `all`.

@@ -137,6 +137,29 @@ async fn the_statement_of_a_client_that_leaves_is_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_autocommit_write_is_completed_after_its_client_has_left() {
+    const WRITE: &str = "UPDATE test.t SET v = 1 WHERE id = 1";
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let server = ServerProcess::start(folder.path());
+    let (mut holder, mut client) = (server.connect().await, server.connect().await);
+    holder
+        .query_drop("USE test; CREATE TABLE t (id INT PRIMARY KEY, v INT); INSERT INTO t VALUES (1, 0)")
+        .await
+        .expect("a table");
+    holder.query_drop("BEGIN; SELECT * FROM t WHERE id = 1 FOR UPDATE").await.expect("a lock");
+    let task = tokio::spawn(async move { client.query_drop(WRITE).await });
+    until_running(&mut holder, WRITE, true).await;
+    task.abort();
+    // The server notices the closed socket meanwhile.
+    holder.query_drop("DO SLEEP(0.3); COMMIT").await.expect("a commit");
+    until_running(&mut holder, WRITE, false).await;
+    assert_eq!(holder.query_first("SELECT v FROM t").await.expect("a query"), Some(1));
+    let waits: Option<(String, u64)> =
+        holder.query_first("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_waits'").await.expect("a status");
+    assert!(waits.is_some_and(|(_, count)| count >= 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_lock_wait_timeout_counts_within_an_open_transaction() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let server = ServerProcess::start(folder.path());

@@ -17,7 +17,6 @@ use tidewater_types::internal::{Shortcut, Shortcuts};
 use tokio::runtime::Handle;
 
 use crate::direct::DirectConnector;
-use crate::open::SERVER_VERSION;
 use crate::{Database, KeyValueStore, OpenError, OpenOptions};
 
 /// With less free disk space than this, writes that add data are refused.
@@ -109,7 +108,7 @@ pub async fn open_database(
     let seed = if options.seed == 0 { clock.now_micros().unsigned_abs() } else { options.seed };
     let current = Handle::try_current().ok().filter(|runtime| runtime.metrics().num_workers() > 1);
     let compute = options.compute.clone().or(current);
-    let server_version = options.server_version.clone().unwrap_or_else(|| SERVER_VERSION.to_owned());
+    let server_version = options.server_version.clone().unwrap_or_default();
     let (column_cache_bytes, adjust_sql) = (options.store.column_cache_bytes, setup.adjust_sql.take());
     let store = open_store(OpenOptions { seed, ..options }, setup).await?;
     let mut database_options = DatabaseOptions {

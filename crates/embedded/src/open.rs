@@ -14,9 +14,6 @@ use tokio::runtime::Handle;
 use crate::internal::{Setup, open_database, open_store};
 use crate::{Connection, Error};
 
-/// What `@@version` answers: clients look for MySQL's version in front.
-pub(crate) const SERVER_VERSION: &str = concat!("8.0.11-Tidewater-v", env!("CARGO_PKG_VERSION"));
-
 /// Where the data lies and how the parts run.
 #[derive(Default)]
 pub struct OpenOptions {
@@ -26,7 +23,7 @@ pub struct OpenOptions {
     pub compute: Option<Handle>,
     /// Memory for blocks of the data files; `None` is 512 MiB.
     pub cache_bytes: Option<usize>,
-    /// What `@@version` answers; `None` is Tidewater's own, which begins with MySQL's 8.0.11.
+    /// The value of `@@version`. With `None`, it begins with the database's `tidewater_mysql_version`.
     pub server_version: Option<String>,
     /// Seed of everything random that is no secret; 0 takes one from the clock.
     pub seed: u64,

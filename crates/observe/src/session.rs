@@ -100,6 +100,9 @@ impl SessionRecorder {
         counters.add(Counter::SortRange, plan.counts.sort_range);
         counters.add(Counter::SortRows, usage.sorted_rows);
         counters.add(Counter::CreatedTmpTables, plan.counts.temporary_tables);
+        if usage.lock_wait_ns > 0 {
+            self.node.status.lock().note_row_lock_wait(usage.lock_wait_ns);
+        }
         if usage.spill_files > 0 {
             counters.add(Counter::CreatedTmpFiles, usage.spill_files);
             counters.add(Counter::CreatedTmpDiskTables, 1);

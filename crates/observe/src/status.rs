@@ -113,6 +113,15 @@ pub(crate) struct Status {
     connections_max: u64,
     connections_max_micros: i64,
     flushed_micros: i64,
+    row_lock_waits: RowLockWaits,
+}
+
+/// The statements that have waited for row locks.
+#[derive(Default, Clone, Copy)]
+struct RowLockWaits {
+    count: u64,
+    nanos: u64,
+    nanos_max: u64,
 }
 
 impl Status {
@@ -141,6 +150,13 @@ impl Status {
         }
     }
 
+    pub fn note_row_lock_wait(&mut self, nanos: u64) {
+        let waits = &mut self.row_lock_waits;
+        waits.count += 1;
+        waits.nanos = waits.nanos.saturating_add(nanos);
+        waits.nanos_max = waits.nanos_max.max(nanos);
+    }
+
     pub fn note_connections(&mut self, open: u64, now_micros: i64) {
         if open > self.connections_max {
             (self.connections_max, self.connections_max_micros) = (open, now_micros);
@@ -167,7 +183,12 @@ impl Status {
         let names = COUNTERS.iter().map(|(_, name)| (*name).to_owned()).chain(commands);
         let mut numbers: BTreeMap<String, u64> =
             names.zip(values).filter(|(name, _)| name != "Com_error").collect();
+        let waits = self.row_lock_waits;
         let derived = [
+            ("Innodb_row_lock_time", waits.nanos / 1_000_000),
+            ("Innodb_row_lock_time_avg", waits.nanos / waits.count.max(1) / 1_000_000),
+            ("Innodb_row_lock_time_max", waits.nanos_max / 1_000_000),
+            ("Innodb_row_lock_waits", waits.count),
             ("Flush_commands", global[COUNTERS.len() + StatementKind::Flush as usize]),
             ("Max_used_connections", self.connections_max),
             // Each connection gets a new task, and none is kept for reuse.

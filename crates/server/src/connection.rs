@@ -293,13 +293,15 @@ impl Connection {
             Command::StmtClose(id) => self.close_statement(id).await,
             Command::InitDb(name) => {
                 let result = match self.text_of(name) {
+                    Ok(name) if name.is_empty() => Err(SqlError::with(ErrorCode::NoDbError, &[])),
                     Ok(name) => self.session.use_database(&name).await,
                     Err(error) => Err(error),
                 };
                 self.finish(result)?;
             }
             Command::FieldList { table, pattern } => self.field_list(table, pattern).await?,
-            Command::Ping | Command::Debug => {
+            Command::Debug => self.send_end_of_rows(0, self.session.status_flags())?,
+            Command::Ping => {
                 self.send_ok(&OkResult { status: self.session.status_flags(), ..OkResult::default() })?;
             }
             Command::Refresh(flags) => self.query(flush_statement(flags).as_bytes()).await?,
@@ -423,8 +425,9 @@ impl Connection {
         };
         match columns {
             Ok(columns) => {
+                let results = self.session.protocol_settings().results_collation;
                 for column in &columns {
-                    packets::column(&mut self.payload, column, true, self.session.results_charset());
+                    packets::column(&mut self.payload, column, true, results);
                     self.stream.write(&self.payload).await?;
                 }
                 self.send_end_of_rows(0, self.session.status_flags())
@@ -485,8 +488,8 @@ impl Connection {
     }
 }
 
-/// Does a piece of a session's work while watching whether its client is still there: the work of one that left is
-/// killed, and awaited all the same, so that it cleans up behind itself.
+/// Does a piece of a session's work while watching whether its client is still there: work that is useless without the
+/// client is killed, and awaited all the same, so that it cleans up behind itself.
 async fn attended<T>(
     stream: &mut PacketStream,
     process: &Process,
@@ -497,7 +500,7 @@ async fn attended<T>(
         done = &mut work => return done,
         () = stream.gone() => {}
     }
-    process.kill_connection();
+    process.notice_lost_client();
     work.await
 }
 

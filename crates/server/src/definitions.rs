@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::sync::{Arc, Weak};
 
 use tidewater_session::ResultField;
-use tidewater_types::Charset;
+use tidewater_types::Collation;
 
 use crate::packets;
 
@@ -22,7 +22,7 @@ thread_local! {
 struct Definitions {
     /// Keeps the address from being reused.
     fields: Weak<[ResultField]>,
-    results: Charset,
+    results: Option<Collation>,
     bytes: Vec<u8>,
     /// Where each payload ends in `bytes`.
     ends: Vec<usize>,
@@ -31,7 +31,7 @@ struct Definitions {
 /// Passes the payload of each column definition to `send`, for a client that reads text in `results`.
 pub fn for_each<E>(
     fields: &Arc<[ResultField]>,
-    results: Charset,
+    results: Option<Collation>,
     mut send: impl FnMut(&[u8]) -> Result<(), E>,
 ) -> Result<(), E> {
     RECENT.with_borrow_mut(|recent| {
@@ -52,7 +52,7 @@ pub fn for_each<E>(
 
 impl Definitions {
     #[cold]
-    fn encode(fields: &Arc<[ResultField]>, results: Charset) -> Self {
+    fn encode(fields: &Arc<[ResultField]>, results: Option<Collation>) -> Self {
         let (mut bytes, mut payload) = (Vec::with_capacity(64 * fields.len()), Vec::with_capacity(256));
         let encode = |field| {
             packets::column(&mut payload, field, false, results);
@@ -76,7 +76,7 @@ mod tests {
             let name = |column| format!("é{number}_{column}");
             let fields: Arc<[_]> =
                 (0..number).map(|column| ResultField::computed(name(column), FieldType::string())).collect();
-            for results in [Charset::Utf8mb4, Charset::Utf8mb4, Charset::Latin1] {
+            for results in [None, None, Some(Collation::Latin1SwedishCi)] {
                 let (mut rest, mut expected) = (fields.iter(), Vec::new());
                 let compare = |payload: &[u8]| {
                     packets::column(&mut expected, rest.next().unwrap(), false, results);

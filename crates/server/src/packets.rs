@@ -4,7 +4,7 @@ use bytes::BufMut;
 use mysql_common::constants::{CapabilityFlags, SessionStateType};
 use mysql_common::io::BufMutExt;
 use tidewater_session::{OkResult, PreparedInfo, ResultField, StateChange, StatusFlags};
-use tidewater_types::{Charset, Collation, FieldType, SqlError, TypeCode, TypeFlags};
+use tidewater_types::{Charset, Collation, EvalType, FieldType, SqlError, TypeCode, TypeFlags};
 
 const OK_HEADER: u8 = 0x00;
 const EOF_HEADER: u8 = 0xfe;
@@ -130,21 +130,22 @@ pub fn prepared(out: &mut Vec<u8>, info: &PreparedInfo) {
     out.put_u16_le(info.warnings);
 }
 
-/// A column definition (protocol 4.1) for a client that reads text in `results`. `with_default` adds the empty default
-/// value of `COM_FIELD_LIST`.
-pub fn column(out: &mut Vec<u8>, field: &ResultField, with_default: bool, results: Charset) {
+/// A column definition (protocol 4.1) for a client that reads text in `results`, or unconverted if that is `None`.
+/// `with_default` adds the empty default value of `COM_FIELD_LIST`.
+pub fn column(out: &mut Vec<u8>, field: &ResultField, with_default: bool, results: Option<Collation>) {
     out.clear();
     out.put_lenenc_str(CATALOG);
+    let charset = results.map_or(Charset::Binary, Collation::charset);
     for name in [&field.db, &field.table, &field.org_table, &field.name, &field.org_name] {
-        out.put_lenenc_str(&results.encode(name.as_bytes()));
+        out.put_lenenc_str(&charset.encode(name.as_bytes()));
     }
     let field_type = &field.field_type;
     out.put_u8(COLUMN_FIXED_LEN);
-    out.put_u16_le(wire_collation(field_type, results).id());
+    out.put_u16_le(wire_collation(field, results).id());
     out.put_u32_le(wire_length(field_type, results));
     out.put_u8(wire_code(field_type) as u8);
-    out.put_u16_le(wire_flags(field_type).bits() as u16);
-    out.put_u8(wire_decimals(field_type));
+    out.put_u16_le(wire_flags(field).bits() as u16);
+    out.put_u8(wire_decimals(field));
     out.put_u16_le(0);
     if with_default {
         out.put_u8(0xfb);
@@ -165,11 +166,19 @@ pub fn wire_charset(field_type: &FieldType, results: Charset) -> Charset {
     }
 }
 
+fn is_table_column(field: &ResultField) -> bool {
+    !field.org_table.is_empty()
+}
+
 /// Drivers decode text by this number, so it must be one of the charset that the text goes out in.
-fn wire_collation(field_type: &FieldType, results: Charset) -> Collation {
-    match wire_charset(field_type, results) {
-        charset if charset == field_type.charset() => field_type.collation.current(),
-        charset => charset.default_collation(),
+fn wire_collation(field: &ResultField, results: Option<Collation>) -> Collation {
+    let field_type = &field.field_type;
+    match wire_charset(field_type, Charset::Binary) {
+        Charset::Binary => Collation::Binary,
+        // Drivers recognize these by their type.
+        _ if field_type.code == TypeCode::Json && is_table_column(field) => Collation::Binary,
+        own if own == field_type.charset() => results.unwrap_or(field_type.collation.current()),
+        own => results.unwrap_or(own.default_collation()),
     }
 }
 
@@ -183,29 +192,47 @@ fn wire_code(field_type: &FieldType) -> TypeCode {
     }
 }
 
-fn wire_flags(field_type: &FieldType) -> TypeFlags {
-    let mut flags = field_type.flags;
-    match field_type.code {
-        TypeCode::Enum => flags |= TypeFlags::ENUM,
-        TypeCode::Set => flags |= TypeFlags::SET,
-        TypeCode::Timestamp => flags |= TypeFlags::TIMESTAMP,
-        _ => {}
+fn wire_flags(field: &ResultField) -> TypeFlags {
+    let (field_type, is_column) = (&field.field_type, is_table_column(field));
+    // Client libraries set NUM themselves.
+    let mut flags = field_type.flags - TypeFlags::NUM - TypeFlags::TIMESTAMP;
+    if !is_column {
+        flags &= TypeFlags::NOT_NULL | TypeFlags::UNSIGNED | TypeFlags::ZEROFILL;
     }
-    if field_type.is_blob() {
-        flags |= TypeFlags::BLOB;
+    if field_type.code != TypeCode::Timestamp {
+        flags -= TypeFlags::ON_UPDATE_NOW;
     }
-    // MySQL sets the flag for text in a `_bin` collation, too. There that is rare; here such a collation is the
-    // default, and drivers that go by the flag (sqlx) would take all text for bytes.
-    flags.set(
-        TypeFlags::BINARY,
-        field_type.is_integer() || wire_charset(field_type, Charset::Utf8mb4) == Charset::Binary,
-    );
+    flags |= match field_type.code {
+        TypeCode::Enum => TypeFlags::ENUM,
+        TypeCode::Set => TypeFlags::SET,
+        TypeCode::Bit => TypeFlags::UNSIGNED,
+        TypeCode::Year if is_column => TypeFlags::UNSIGNED | TypeFlags::ZEROFILL,
+        TypeCode::Year => TypeFlags::UNSIGNED,
+        TypeCode::Timestamp if is_column => field_type.flags & TypeFlags::TIMESTAMP,
+        _ => TypeFlags::empty(),
+    };
+    flags.set(TypeFlags::BLOB, is_column && (field_type.is_blob() || field_type.code == TypeCode::Json));
+    let is_binary = match field_type.code {
+        TypeCode::Bit => false,
+        TypeCode::Json => true,
+        _ if field_type.is_vector() => false,
+        // The session decides this for the columns of tables. Expressions have a `_bin` collation by default here,
+        // and drivers that go by the flag (sqlx) would take them for bytes.
+        _ if wire_charset(field_type, Charset::Utf8mb4) != Charset::Binary => {
+            flags.contains(TypeFlags::BINARY)
+        }
+        _ => {
+            !is_column
+                || !matches!(field_type.eval_type(), EvalType::Int | EvalType::Real | EvalType::Decimal)
+        }
+    };
+    flags.set(TypeFlags::BINARY, is_binary);
     flags
 }
 
 /// The display length in bytes: characters times the width of the character set for text.
-fn wire_length(field_type: &FieldType, results: Charset) -> u32 {
-    let width = || wire_charset(field_type, results).max_bytes() as u64;
+fn wire_length(field_type: &FieldType, results: Option<Collation>) -> u32 {
+    let width = || results.unwrap_or(field_type.collation).charset().max_bytes() as u64;
     let length = u64::try_from(field_type.length).unwrap_or_else(|_| unspecified_length(field_type.code));
     let bytes = match field_type.code {
         TypeCode::NewDecimal => {
@@ -213,7 +240,10 @@ fn wire_length(field_type: &FieldType, results: Charset) -> u32 {
             let sign = u64::from(!field_type.is_unsigned());
             length + point + sign
         }
-        _ if field_type.is_text() && !field_type.is_blob() => length * width(),
+        // Their lengths do not fit the field of the type.
+        TypeCode::LongBlob | TypeCode::Geometry if field_type.length == i32::MAX => u64::MAX,
+        // The length of TEXT is in bytes, each of which may be a character to convert.
+        _ if field_type.is_text() && (results.is_some() || !field_type.is_blob()) => length * width(),
         TypeCode::Enum | TypeCode::Set => length * width(),
         _ => length,
     };
@@ -244,15 +274,16 @@ fn unspecified_length(code: TypeCode) -> u64 {
     }
 }
 
-fn wire_decimals(field_type: &FieldType) -> u8 {
+fn wire_decimals(field: &ResultField) -> u8 {
+    let field_type = &field.field_type;
     match field_type.code {
         TypeCode::Float | TypeCode::Double => u8::try_from(field_type.decimals).unwrap_or(DECIMALS_NOT_FIXED),
         TypeCode::NewDecimal | TypeCode::DateTime | TypeCode::Timestamp | TypeCode::Duration => {
             u8::try_from(field_type.decimals).unwrap_or(0)
         }
-        _ if field_type.is_string() => {
-            DECIMALS_NOT_FIXED * u8::from(field_type.decimals == i32::from(DECIMALS_NOT_FIXED))
-        }
+        _ if is_table_column(field) => 0,
+        TypeCode::Enum | TypeCode::Set | TypeCode::Json => DECIMALS_NOT_FIXED,
+        _ if field_type.is_string() => DECIMALS_NOT_FIXED,
         _ => 0,
     }
 }
@@ -276,7 +307,7 @@ mod tests {
 
     fn as_client_sees(field_type: FieldType) -> Column {
         let mut out = Vec::new();
-        column(&mut out, &ResultField::computed("c", field_type), false, Charset::Utf8mb4);
+        column(&mut out, &ResultField::computed("c", field_type), false, Some(Collation::Utf8mb4Bin));
         Column::deserialize((), &mut ParseBuf(&out)).expect("a column definition")
     }
 
@@ -288,6 +319,45 @@ mod tests {
         assert_eq!((text.column_type() as u8, text.column_length()), (253, 40));
         let decimal = as_client_sees(FieldType::decimal(15, 2));
         assert_eq!((decimal.column_length(), decimal.decimals()), (17, 2));
+    }
+
+    /// Type, collation, length, flags and decimals.
+    fn described(table: &str, field_type: FieldType, results: Option<Collation>) -> (u8, u16, u32, u16, u8) {
+        let field = ResultField { org_table: table.to_owned(), ..ResultField::computed("c", field_type) };
+        let mut out = Vec::new();
+        column(&mut out, &field, false, results);
+        let seen = Column::deserialize((), &mut ParseBuf(&out)).expect("a column definition");
+        (
+            seen.column_type() as u8,
+            seen.character_set(),
+            seen.column_length(),
+            seen.flags().bits(),
+            seen.decimals(),
+        )
+    }
+
+    #[test]
+    fn table_columns_and_expressions_differ_as_in_mysql() {
+        let (utf8, new) = (Some(Collation::Utf8GeneralCi), FieldType::new);
+        let text = |field_type: FieldType| field_type.with_collation(Collation::Utf8mb4_0900AiCi);
+        let bytes = new(TypeCode::LongBlob).with_collation(Collation::Binary);
+        for (table, field_type, results, expected) in [
+            ("t", new(TypeCode::Long), utf8, (3, 63, 11, 0, 0)),
+            ("", new(TypeCode::Long).with_flags(TypeFlags::PRI_KEY), utf8, (3, 63, 11, 128, 0)),
+            ("t", new(TypeCode::Year), utf8, (13, 63, 4, 96, 0)),
+            ("t", new(TypeCode::Bit), utf8, (16, 63, 1, 32, 0)),
+            ("t", FieldType::timestamp(0), utf8, (7, 63, 19, 128, 0)),
+            ("t", FieldType::json(), utf8, (245, 63, u32::MAX, 144, 0)),
+            ("t", bytes, utf8, (252, 63, u32::MAX, 144, 0)),
+            ("t", text(FieldType::varchar(10)), utf8, (253, 33, 30, 0, 0)),
+            ("", text(FieldType::varchar(10)), utf8, (253, 33, 30, 0, 31)),
+            ("t", text(FieldType::varchar(10)), None, (253, 255, 40, 0, 0)),
+            ("t", text(FieldType::varchar(10)), Some(Collation::Binary), (253, 63, 10, 0, 0)),
+            ("t", text(new(TypeCode::Blob)), utf8, (252, 33, 196_605, 16, 0)),
+            ("t", text(new(TypeCode::Blob)), None, (252, 255, 65_535, 16, 0)),
+        ] {
+            assert_eq!(described(table, field_type.clone(), results), expected, "{table} {field_type:?}");
+        }
     }
 
     #[test]

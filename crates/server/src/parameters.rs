@@ -78,13 +78,17 @@ impl Bindings {
         let mut parameters = Vec::with_capacity(count);
         for (index, declared) in self.types.iter().enumerate() {
             let long = u16::try_from(index).ok().and_then(|index| self.long_data.remove(&index));
+            if long.is_some() && !declared.field_type.is_string() {
+                return Err(wrong_arguments());
+            }
             let is_null = nulls[index / 8] >> (index % 8) & 1 == 1;
             parameters.push(match long.map(Datum::Bytes).or(is_null.then_some(Datum::Null)) {
                 Some(value) => Parameter { value, field_type: declared.field_type.clone() },
                 None => value(reader, declared)?,
             });
         }
-        Ok(parameters)
+        // What remains was sent for a parameter that the statement does not have.
+        if self.long_data.is_empty() { Ok(parameters) } else { Err(wrong_arguments()) }
     }
 
     fn declare(&mut self, encoded: &[u8]) -> Result<(), SqlError> {
@@ -100,9 +104,12 @@ impl Bindings {
 fn declared_type(reader: &mut Reader<'_>) -> Result<DeclaredType, SqlError> {
     /// MySQL 9 clients send the binary form of a vector under this type.
     const MYSQL_TYPE_VECTOR: u8 = 242;
+    /// The decimal type before MySQL 5.0, which some drivers still declare. Its values are text, too.
+    const MYSQL_TYPE_DECIMAL: u8 = 0;
     let code = match reader.u8()? {
+        MYSQL_TYPE_DECIMAL => TypeCode::NewDecimal,
         MYSQL_TYPE_VECTOR => TypeCode::Blob,
-        code => TypeCode::try_from(code).map_err(|_| malformed())?,
+        code => TypeCode::try_from(code).map_err(|_| wrong_arguments())?,
     };
     let unsigned = reader.u8()? & UNSIGNED != 0;
     Ok(DeclaredType { code, unsigned, field_type: field_type(code, unsigned) })
@@ -232,8 +239,14 @@ fn duration(reader: &mut Reader<'_>) -> Result<Duration, SqlError> {
     let (hours, minutes, seconds) =
         (i64::from(reader.u8()?), i64::from(reader.u8()?), i64::from(reader.u8()?));
     let micros = if len == 12 { i64::from(u32::from_le_bytes(reader.array()?)) } else { 0 };
-    let size = (((days * 24 + hours) * 60 + minutes) * 60 + seconds) * 1_000_000 + micros;
+    let seconds = ((days * 24 + hours) * 60 + minutes) * 60 + seconds;
+    let size = seconds.saturating_mul(1_000_000).saturating_add(micros);
     Ok(Duration::from_micros_clamped(if negative { -size } else { size }))
+}
+
+#[cold]
+fn wrong_arguments() -> SqlError {
+    SqlError::with(ErrorCode::WrongArguments, &[&"mysqld_stmt_execute"])
 }
 
 #[cold]
@@ -289,6 +302,31 @@ mod tests {
         assert_eq!(second[0].value, Datum::Int(-1));
         let null = bindings.bind(&[1, 0], 1).expect("a NULL");
         assert_eq!(null[0].value, Datum::Null);
+    }
+
+    #[test]
+    fn both_decimal_types_are_accepted() {
+        for code in [0, 246] {
+            let bound =
+                Bindings::default().bind(&[0, 1, code, 0, 3, b'1', b'.', b'5'], 1).expect("a decimal");
+            assert_eq!(bound[0].value, Datum::Decimal("1.5".parse().expect("a decimal")));
+        }
+    }
+
+    #[test]
+    fn unusable_parameters_are_wrong_arguments() {
+        assert_eq!(Bindings::default().bind(&[0, 1, 17, 0, 0], 1).expect_err("an internal type").code, 1210);
+        for parameter in [0, 1] {
+            let mut bindings = Bindings::default();
+            bindings.add_long_data(parameter, b"ab", 10);
+            assert_eq!(bindings.bind(&[0, 1, 1, 0, 5], 1).expect_err("no string parameter").code, 1210);
+        }
+    }
+
+    #[test]
+    fn a_time_of_too_many_days_is_clamped() {
+        let bound = Bindings::default().bind(&[0, 1, 11, 0, 8, 0, 255, 255, 255, 255, 0, 0, 0], 1);
+        assert_eq!(bound.expect("a time")[0].value, Datum::Duration(Duration::from_micros_clamped(i64::MAX)));
     }
 
     #[test]

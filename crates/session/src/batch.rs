@@ -143,8 +143,8 @@ fn wrong_near(near: &str) -> SqlError {
     sql_error(
         ErrorCode::ParseError,
         format!(
-            "You have an error in your SQL syntax; check the manual that corresponds to your Tidewater version for the \
-             right syntax to use near '{near}' at line 1"
+            "You have an error in your SQL syntax; check the manual that corresponds to your MySQL server version \
+             for the right syntax to use near '{near}' at line 1"
         ),
     )
 }

@@ -180,8 +180,11 @@ async fn make_tables(database: &Arc<Database>) -> Result<(), SqlError> {
 }
 
 /// Settings that follow MySQL in a new database. An upgraded one keeps the behavior that its applications rely on.
-const OFF_AFTER_UPGRADE: &[(&str, &str)] =
-    &[("tidewater_strict_queries", "ON"), ("tidewater_upper_case_metadata", "ON")];
+const OFF_AFTER_UPGRADE: &[(&str, &str)] = &[
+    ("tidewater_mysql_version", "8.4.0"),
+    ("tidewater_strict_queries", "ON"),
+    ("tidewater_upper_case_metadata", "ON"),
+];
 
 /// What a new database has beside its system tables.
 async fn begin(database: &Arc<Database>, new: &NewDatabase) -> Result<(), SqlError> {

@@ -61,7 +61,7 @@ pub struct DatabaseOptions {
     pub compute: Option<Handle>,
     /// Seed of all random numbers (`RAND()`, salts of passwords).
     pub seed: u64,
-    /// `@@version`, also for the handshake.
+    /// `@@version`, also for the handshake. If it is empty, `tidewater_mysql_version` of the database decides.
     pub server_version: String,
     /// How new tables are cut into regions.
     pub split_tables: TableSplit,
@@ -101,6 +101,8 @@ pub struct Database {
     pub(crate) stats: Arc<Statistics>,
     binlog: Arc<Binlog>,
     seeds: AtomicU64,
+    /// `@@version` if the options name none. It is set once the global variables are loaded.
+    default_version: OnceLock<String>,
     was_made: AtomicBool,
     is_closed: AtomicBool,
     has_started_services: AtomicBool,
@@ -173,6 +175,7 @@ impl Database {
                 account_cache: AccountCache::default(),
                 stats,
                 seeds: AtomicU64::new(options.seed),
+                default_version: OnceLock::new(),
                 was_made: AtomicBool::new(false),
                 is_closed: AtomicBool::new(false),
                 has_started_services: AtomicBool::new(false),
@@ -205,6 +208,7 @@ impl Database {
             let made = made || crate::bootstrap::restore_root(self, new).await?;
             self.was_made.store(made, Ordering::Relaxed);
             self.load_global_variables().await?;
+            self.choose_version();
             self.plans.bindings().reload(&self.services).await?;
             self.stats.reload(&self.services).await?;
             self.services.ddl.set_lease_recovery(Arc::<Self>::downgrade(self));
@@ -376,7 +380,18 @@ impl Database {
 
     /// `@@version`.
     pub fn server_version(&self) -> &str {
-        &self.options.server_version
+        self.default_version.get().unwrap_or(&self.options.server_version)
+    }
+
+    /// Libraries choose their SQL by the version, so an upgraded database keeps the one that it was created with.
+    fn choose_version(&self) {
+        let mysql = self.global_variable("tidewater_mysql_version").unwrap_or_default();
+        if self.options.server_version.is_empty() {
+            self.default_version.get_or_init(|| format!("{mysql}-Tidewater-v{}", env!("CARGO_PKG_VERSION")));
+        }
+        let version = self.server_version();
+        self.set_variable_default("version", version);
+        self.set_variable_default("innodb_version", version.split('-').next().unwrap_or(version));
     }
 
     /// Adds to a counter that `SHOW STATUS` lists, such as `Bytes_sent` or `Aborted_clients`; the server counts these.
@@ -498,7 +513,7 @@ fn services(
 impl std::fmt::Debug for Database {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Database")
-            .field("server_version", &self.options.server_version)
+            .field("server_version", &self.server_version())
             .field("sessions", &self.processes.count())
             .finish_non_exhaustive()
     }

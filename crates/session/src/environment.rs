@@ -160,7 +160,7 @@ impl Environment {
             last_insert_id: self.statement.last_insert_id,
             found_rows,
             row_count: self.statement.row_count,
-            version: self.db.options.server_version.clone(),
+            version: self.db.server_version().to_owned(),
             next_last_insert_id: Arc::default(),
         })
     }

@@ -77,7 +77,7 @@ impl FunctionServices for StatementServices {
     fn variable(&self, name: &str) -> Option<Arc<str>> {
         let id = variables::find(name)?;
         Some(match id.definition().scope {
-            Scope::Global => Arc::clone(self.db.0.services.variables.values().get(id)),
+            Scope::Global | Scope::ReadOnly => Arc::clone(self.db.0.services.variables.values().get(id)),
             _ => Arc::clone(self.values.get(id)),
         })
     }

@@ -1,11 +1,17 @@
 //! `LOAD DATA LOCAL INFILE`, `LOAD STATS` and `PLAN REPLAYER LOAD`: the file comes from the client, through the server,
 //! in pieces.
 
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{ErrorDefinition, SqlError};
 
 use crate::environment::Environment;
 use crate::load_data::Loader;
 use crate::result::StatementResult;
+
+const LOCAL_FILES_DISABLED: ErrorDefinition = ErrorDefinition::new(
+    3948,
+    b"42000",
+    "Loading local data is disabled; this must be enabled on both the client and server sides",
+);
 
 /// A load that waits for the client's file. The server asks the client for [`LocalInfile::file_name`], hands every
 /// packet to [`Session::infile_data`](crate::Session::infile_data) and at the empty packet calls
@@ -52,10 +58,7 @@ impl LocalInfile {
                 running: None,
             }));
         }
-        Err(SqlError::new(
-            ErrorCode::NotAllowedCommand,
-            "Loading local data is disabled; this must be enabled on both the client and server sides",
-        ))
+        Err(LOCAL_FILES_DISABLED.with(&[]))
     }
 
     /// The name as written in the statement.

@@ -85,7 +85,7 @@ impl Database {
         let long_ago = now - i64::try_from(INTERVAL.as_micros()).unwrap_or(0);
         self.processes.for_each(|process| {
             if process.busy_since().is_some_and(|since| since < long_ago) && process.is_client_gone() {
-                process.kill_connection();
+                process.notice_lost_client();
             }
         });
     }

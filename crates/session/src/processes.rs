@@ -52,6 +52,8 @@ pub struct Process {
     busy_since: AtomicI64,
     /// Tells whether the client is still there.
     client: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
+    /// Whether the running statement is completed even if the client disconnects.
+    pub(crate) outlives_client: AtomicBool,
     pub(crate) status: AtomicU16,
     pub(crate) found_rows: AtomicU64,
     activity: Mutex<Activity>,
@@ -128,6 +130,15 @@ impl Process {
         let _ = self.client.set(Box::new(is_there));
     }
 
+    /// Ends the running statement of a client that has disconnected, unless it has a lasting effect. As in MySQL, a
+    /// wait for a metadata lock ends in any case.
+    #[doc(hidden)]
+    pub fn notice_lost_client(&self) {
+        if !self.outlives_client.load(Ordering::Relaxed) || self.waits.is_waiting(self.id) {
+            self.kill_connection();
+        }
+    }
+
     pub(crate) fn set_system_user(&self, is_system_user: bool) {
         self.is_system_user.store(is_system_user, Ordering::Relaxed);
     }
@@ -156,6 +167,7 @@ impl Process {
         self.release_query_locks();
         self.meter.release_governor();
         self.busy_since.store(0, Ordering::Relaxed);
+        self.outlives_client.store(false, Ordering::Relaxed);
         self.activity.lock().end_statement(now_micros);
     }
 
@@ -356,6 +368,7 @@ impl ProcessList {
             statement_memory,
             busy_since: AtomicI64::new(0),
             client: OnceLock::new(),
+            outlives_client: AtomicBool::new(false),
             status: AtomicU16::new(StatusFlags::AUTOCOMMIT.bits()),
             found_rows: AtomicU64::new(0),
             activity: Mutex::new(Activity::new(info)),

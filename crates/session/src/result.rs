@@ -67,6 +67,8 @@ bitflags! {
         const NO_BACKSLASH_ESCAPES = 0x0200;
         /// Metadata changed on re-preparation.
         const METADATA_CHANGED = 0x0400;
+        /// The statement took longer than `long_query_time`.
+        const QUERY_WAS_SLOW = 0x0800;
         /// The rows are the OUT parameters of a prepared CALL.
         const PS_OUT_PARAMS = 0x1000;
         /// The open transaction is read only.
@@ -123,6 +125,8 @@ pub struct RecordSet {
     window: Option<Window>,
     /// In place of the flags that `end` knows.
     status: Option<StatusFlags>,
+    /// The flags that describe the statement, not the session.
+    statement_status: StatusFlags,
     /// The number of rows, if they were read into a buffer.
     buffered_rows: u64,
     /// The further results of a CALL.
@@ -180,6 +184,7 @@ impl RecordSet {
             deadline: None,
             window: None,
             status: None,
+            statement_status: StatusFlags::empty(),
             buffered_rows: 0,
             following: Vec::new(),
         }
@@ -230,6 +235,7 @@ impl RecordSet {
 
     /// Makes these rows the result of a statement.
     pub(crate) fn complete_with(&mut self, mut running: Box<RunningStatement>) {
+        self.statement_status = running.execution.status;
         match self.following.last() {
             // A CALL has already run to its end.
             Some(outcome) => {
@@ -402,6 +408,7 @@ impl RecordSet {
     /// Server status for the packet that ends the rows.
     pub fn status(&self) -> StatusFlags {
         self.status.or(self.end.as_ref().map(QueryEnd::status)).unwrap_or(StatusFlags::AUTOCOMMIT)
+            | self.statement_status
     }
 
     fn finish(&mut self, error: Option<&SqlError>) {
@@ -410,6 +417,7 @@ impl RecordSet {
             end.finish(error);
         }
         if let Some(running) = self.running.take() {
+            self.statement_status = running.status();
             running.finish(error);
         }
     }

@@ -235,7 +235,7 @@ impl Session {
                 org_table: table.name.to_string(),
                 name: column.name.to_string(),
                 org_name: column.name.to_string(),
-                field_type: column.field_type.clone(),
+                field_type: crate::planned::column_type(column.field_type.clone(), &table, column),
             })
             .collect())
     }

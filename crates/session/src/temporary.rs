@@ -154,7 +154,7 @@ impl TransactionState {
         }
         let first = match kind {
             AutoIdKind::RowId => 1,
-            _ => u64::try_from(table.auto_inc_id).unwrap_or(1).max(1),
+            _ => table.auto_inc_id.cast_unsigned().max(1),
         };
         let mut counters = self.temporary.counters.lock();
         Arc::clone(counters.entry((table.id, kind)).or_insert_with(|| ids.unshared(first)))

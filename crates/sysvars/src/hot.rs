@@ -260,7 +260,7 @@ impl Hot {
         let on = text == "ON";
         let number = || text.parse::<u64>().unwrap_or(0);
         self.recording.refresh(name, text);
-        self.protocol.refresh(name, text);
+        self.protocol.refresh(name, text, values);
         match name {
             "autocommit" => self.autocommit = on,
             "tidb_enable_metadata_lock" => self.metadata_locks = on,

@@ -117,6 +117,8 @@ bitflags::bitflags! {
         const NO_DEFAULT_VALUE = 4096;
         /// ON UPDATE CURRENT_TIMESTAMP.
         const ON_UPDATE_NOW = 8192;
+        /// Part of any index. Only columns of results have it.
+        const PART_KEY = 16384;
         /// A number (or TIMESTAMP) to the client.
         const NUM = 32768;
     }

@@ -4,13 +4,16 @@ use std::borrow::Cow;
 use std::pin::pin;
 
 use tidewater_session::{Parameter, RecordSet, StatementResult, StatusFlags};
-use tidewater_types::{Charset, Collation, Datum, ErrorCode, SqlError};
+use tidewater_types::{Charset, Collation, Datum, ErrorCode, ErrorDefinition, SqlError};
 
 use super::{Connection, attended, text_of};
 use crate::error::ConnectionError;
 use crate::packets;
 use crate::parameters::Bindings;
 use crate::rows::{self, RowFormat};
+
+const NO_OPEN_CURSOR: ErrorDefinition =
+    ErrorDefinition::new(1421, b"HY000", "The statement (%s) has no open cursor.");
 
 /// What the server keeps for a prepared statement.
 #[derive(Default)]
@@ -86,9 +89,11 @@ impl Connection {
     }
 
     pub(super) async fn fetch(&mut self, id: u32, wanted: u32) -> Result<(), ConnectionError> {
-        let cursor = self.statements.get_mut(&id).and_then(|statement| statement.cursor.take());
-        let Some(mut cursor) = cursor else {
+        let Some(statement) = self.statements.get_mut(&id) else {
             return self.send_error(&unknown_statement(id, "mysqld_stmt_fetch"));
+        };
+        let Some(mut cursor) = statement.cursor.take() else {
+            return self.send_error(&NO_OPEN_CURSOR.with(&[&id]));
         };
         let fetching = cursor.fetch(usize::try_from(wanted).unwrap_or(usize::MAX));
         let fetched = attended(&mut self.stream, &self.process, pin!(fetching)).await;

@@ -129,12 +129,14 @@ impl Connection {
     pub(super) fn send_columns(&mut self, fields: &Arc<[ResultField]>) -> Result<(), ConnectionError> {
         packets::column_count(&mut self.payload, fields.len());
         self.stream.queue(&self.payload)?;
-        Ok(definitions::for_each(fields, self.session.results_charset(), |column| self.stream.queue(column))?)
+        let results = self.session.protocol_settings().results_collation;
+        Ok(definitions::for_each(fields, results, |column| self.stream.queue(column))?)
     }
 
     pub(super) fn send_definitions(&mut self, fields: &[ResultField]) -> Result<(), ConnectionError> {
+        let results = self.session.protocol_settings().results_collation;
         for field in fields {
-            packets::column(&mut self.payload, field, false, self.session.results_charset());
+            packets::column(&mut self.payload, field, false, results);
             self.stream.queue(&self.payload)?;
         }
         Ok(())

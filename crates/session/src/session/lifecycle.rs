@@ -9,6 +9,7 @@
 //! A [`RunningStatement`] travels along this path. Dropping it anywhere also finishes the statement.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -46,6 +47,20 @@ impl<'a> From<&'a Command> for Work<'a> {
             Command::Statement(statement) => Self::Statement(statement),
             _ => Self::Diagnostic(command),
         }
+    }
+}
+
+/// Whether a statement commits something, so that it is not in vain without a client to read its result.
+fn has_lasting_effect(statement: &Statement, commits_alone: bool) -> bool {
+    match statement {
+        Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Call(_) => {
+            commits_alone
+        }
+        Statement::LoadData(load) => commits_alone && !load.local,
+        Statement::Commit(_) => true,
+        // Their waits for locks would hold up other sessions.
+        Statement::LockTables(_) | Statement::Flush(_) => false,
+        _ => statement.commits_implicitly(),
     }
 }
 
@@ -171,6 +186,10 @@ impl Session {
                     // A server has closed the socket by now; a program still holds its session.
                     return Err(sql_error(ErrorCode::ServerShutdown, "The session was ended"));
                 }
+                let commits_alone = self.env.vars.hot.autocommit && !self.transaction.explicit;
+                let is_lasting =
+                    statement.is_some_and(|statement| has_lasting_effect(statement, commits_alone));
+                self.env.process.outlives_client.store(is_lasting, Ordering::Relaxed);
                 if !statement.is_some_and(keeps_diagnostics) {
                     self.env.statement.warnings = WarningList::new(self.env.vars.hot.notes);
                     self.env.statement.stale_read = None;
@@ -270,7 +289,7 @@ impl Session {
         match result {
             Ok(StatementResult::Rows(rows)) => rows.complete_with(running),
             Ok(StatementResult::Ok(ok)) => {
-                (ok.status, ok.warnings) = (self.status_flags(), self.warnings_count());
+                (ok.status, ok.warnings) = (self.status_flags() | running.status(), self.warnings_count());
                 running.execution.cost.rows_affected = ok.affected_rows;
                 running.finish(None);
             }

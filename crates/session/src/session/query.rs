@@ -24,11 +24,11 @@ use crate::dml;
 use crate::error::{SCHEMA_CHANGED, from_exec, from_expr, sql_error, tidb_error};
 use crate::leaves::{Builder, StatementLeaves};
 use crate::metadata_locks::plan_and_lock;
-use crate::planned::{Planned, reads};
+use crate::planned::{Planned, reads, scans_without_index};
 use crate::prepared::Parameter;
 use crate::programs::ProgramSession;
 use crate::query_end::QueryEnd;
-use crate::result::{RecordSet, Source, StatementResult};
+use crate::result::{RecordSet, Source, StatementResult, StatusFlags};
 use crate::session::Session;
 use crate::transaction::Reads;
 
@@ -204,6 +204,12 @@ impl Session {
         execution.plan = Some(Arc::clone(&planned.plan.root));
         execution.plan_fingerprint = planned.fingerprint;
         execution.plan_is_hidden = is_hidden;
+        if !planned.plan.traits.scanned_tables.is_empty()
+            && !execution.is_explain
+            && scans_without_index(&planned.plan.root)
+        {
+            execution.status |= StatusFlags::NO_INDEX_USED;
+        }
         execution.cost.plan_nanos += planning_time.as_nanos() as u64;
         if self.env.statement.is_metered {
             execution.operator_rows = (!planned.plan.traits.scanned_tables.is_empty()).then(Default::default);
@@ -569,7 +575,7 @@ fn limit_number(expr: &ast::Expr, context: &Statement) -> Result<u64, SqlError> 
         },
         _ => None,
     };
-    number.ok_or_else(|| sql_error(ErrorCode::WrongArguments, "Undeclared variable: LIMIT"))
+    number.ok_or_else(|| sql_error(ErrorCode::WrongArguments, "Incorrect arguments to LIMIT"))
 }
 
 #[cfg(test)]

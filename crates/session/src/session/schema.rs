@@ -16,7 +16,7 @@ use tidewater_types::{Datum, FieldType, SqlError, SqlMode, on_heap};
 use crate::context::Arguments;
 use crate::database::TableSplit;
 use crate::programs::row_column;
-use crate::result::OkResult;
+use crate::result::{OkResult, StatusFlags};
 use crate::session::Session;
 use crate::table_locks::lock_waiter;
 
@@ -39,6 +39,9 @@ impl Host<'_> {
         let Outcome { affected_rows, last_insert_id, info, dropped_current_database, .. } =
             tidewater_schema::define(cx, &mut self, statement, sql).await?;
         let env = &mut self.0.env;
+        if matches!(statement, Statement::DropDatabase(_)) {
+            env.statement.execution.status |= StatusFlags::DB_DROPPED;
+        }
         if dropped_current_database {
             env.current_db = None;
             env.tracker.mark_schema();

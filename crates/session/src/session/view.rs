@@ -150,7 +150,8 @@ impl ShowSession for Session {
             "timestamp" if self.env.vars.hot.timestamp_micros.is_none() => {
                 format!("{:.6}", self.env.db.options.clock.now_micros() as f64 / 1e6)
             }
-            _ if definition.scope == variables::Scope::Global => {
+            // The server changes some read-only variables, so the session's copy may be stale.
+            _ if matches!(definition.scope, Scope::Global | Scope::ReadOnly) => {
                 self.env.db.services.variables.get(id).to_string()
             }
             _ => self.env.vars.get(id).to_string(),

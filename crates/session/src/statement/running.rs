@@ -28,6 +28,10 @@ use crate::error::from_exec;
 use crate::extensions::table_log::{StatementTables, TableLog};
 use crate::prepared::Parameter;
 use crate::processes::Process;
+use crate::result::StatusFlags;
+
+/// The default of `long_query_time`.
+const LONG_QUERY_TIME: Duration = Duration::from_secs(10);
 
 /// The observers of a session's statements, and the client to which they attribute them.
 #[derive(Clone)]
@@ -110,6 +114,8 @@ pub(crate) struct Execution {
     pub(crate) start_ts: u64,
     pub(crate) writes: Vec<TableWrites>,
     pub(crate) cost: Cost,
+    /// The status flags that describe the statement, not the session.
+    pub(crate) status: StatusFlags,
 }
 
 /// The detailed statistics that EXPLAIN ANALYZE collects.
@@ -225,6 +231,14 @@ impl RunningStatement {
 
     pub(crate) fn is_nested(&self) -> bool {
         self.request.nesting_level > 0
+    }
+
+    /// The status flags that the statement adds to those of the session when it ends.
+    pub(crate) fn status(&self) -> StatusFlags {
+        let limit = self.settings.long_query_nanos.map_or(LONG_QUERY_TIME, Duration::from_nanos);
+        let mut status = self.execution.status;
+        status.set(StatusFlags::QUERY_WAS_SLOW, self.request.received.elapsed() > limit);
+        status
     }
 
     /// The meter for work that continues after the statement has returned its result.

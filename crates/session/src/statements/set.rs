@@ -200,6 +200,10 @@ fn check_meaning(env: &Environment, definition: &Definition, value: &str) -> Res
             let what = "sql_log_bin = OFF with --log-bin (for mysqldump, use --set-gtid-purged=OFF)";
             Err(crate::error::unsupported(what))
         }
+        "transaction_isolation" => {
+            warn_of_isolation(env, value);
+            Ok(())
+        }
         "session_track_system_variables" => {
             for name in value.split(',').map(str::trim) {
                 if !matches!(name, "" | "*") && variables::find(name).is_none() {
@@ -252,6 +256,13 @@ fn check_meaning(env: &Environment, definition: &Definition, value: &str) -> Res
             ))
         }
         _ => Ok(()),
+    }
+}
+
+fn warn_of_isolation(env: &Environment, level: &str) {
+    if level == "READ-UNCOMMITTED" {
+        let message = "READ UNCOMMITTED is not supported; using READ COMMITTED";
+        warn(env, ErrorCode::NotSupportedYet.number(), message.to_owned());
     }
 }
 
@@ -407,6 +418,9 @@ pub(crate) async fn run_set_transaction(
         IsolationLevel::RepeatableRead => "REPEATABLE-READ",
         IsolationLevel::Serializable => "SERIALIZABLE",
     });
+    if let Some(level) = isolation {
+        warn_of_isolation(env, level);
+    }
     let read_only = set.read_only.map(|read_only| if read_only { "ON" } else { "OFF" });
     let settings = [("transaction_isolation", isolation), ("transaction_read_only", read_only)];
     for (name, value) in settings {

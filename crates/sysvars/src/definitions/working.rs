@@ -225,6 +225,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("tidewater_analyze_rows", Global, Bool, "OFF"),
     var("tidewater_cache_repeated_statements", Both, Bool, "ON"),
     var("tidewater_last_plan_cache_miss", Session, Kind::Computed, ""),
+    var("tidewater_mysql_version", Global, Enum(&["8.0.11", "8.4.0"]), "8.0.11"),
     var("tidewater_opt_disabled_rules", Both, Kind::Rules, ""),
     var("tidewater_opt_search_groups", Both, Int(0, BIG), "100000"),
     var("tidewater_opt_search_time", Both, Int(0, BIG), "1000"),

@@ -119,7 +119,7 @@ pub async fn serve(
     }
     ensure!(
         !Security::from(options.cluster.tls).is_enabled(),
-        "--cacert is for the parts of a cluster (--cluster); MySQL clients are shown --tls-cert"
+        "--cacert applies to cluster components (--cluster); use --tls-cert for MySQL clients"
     );
     sql.status_host.get_or_insert_with(|| "127.0.0.1".to_owned());
     let (settings, frontend) = cluster::sql_settings(sql, &[], &Security::default());
@@ -158,7 +158,7 @@ pub async fn serve(
         Err(
             error @ (OpenError::Node(NodeError::Replicated) | OpenError::Pd(tidewater_pd::OpenError::Member)),
         ) => {
-            bail!("{error}\nIt is a part of a cluster: start it with --cluster, as before.")
+            bail!("{error}\nThe data directory belongs to a cluster: start the server with --cluster.")
         }
         Err(error) => return Err(crate::recovery::refusal(&error, &options.data)),
     };
@@ -170,7 +170,7 @@ pub async fn serve(
     let control = match (!options.in_memory).then(|| ControlSocket::bind(&options.data)).transpose() {
         Ok(control) => control,
         Err(error) => {
-            tracing::warn!(%error, "no socket in the data directory: backups need the server stopped");
+            tracing::warn!(%error, "failed to create the control socket; stop the server to take a backup");
             None
         }
     };

@@ -228,7 +228,7 @@ impl CommitGate for SchemaGate {
         }
         if commit > self.latest {
             return Err(Refusal::Changed(
-                "the commit took longer than writers may keep a cached table".to_owned(),
+                "the commit outlasted the write lease of a cached table".to_owned(),
             ));
         }
         // A request without a response may still commit, so DDL keeps waiting until it is too late for that.

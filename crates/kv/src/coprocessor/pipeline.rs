@@ -63,8 +63,8 @@ pub(super) fn context(
     memory: MemoryTracker,
 ) -> Result<ExecContext, CoprocessorError> {
     let time_zone = if dag.time_zone_name.is_empty() {
-        let seconds =
-            i32::try_from(dag.time_zone_offset).map_err(|_| CoprocessorError::invalid("time zone offset"))?;
+        let seconds = i32::try_from(dag.time_zone_offset)
+            .map_err(|_| CoprocessorError::invalid("invalid time zone offset"))?;
         TimeZone::fixed(seconds)
     } else {
         TimeZone::parse(&dag.time_zone_name).map_err(|error| CoprocessorError::invalid(error.to_string()))?
@@ -265,7 +265,7 @@ fn picked_columns(executor: &tipb::Executor) -> Result<Option<Vec<usize>>, Copro
 }
 
 fn parse_step(executor: &tipb::Executor) -> Result<CopOp, CoprocessorError> {
-    let missing = || CoprocessorError::invalid(format!("{} without its description", kind(executor)));
+    let missing = || CoprocessorError::invalid(format!("executor {} has no definition", kind(executor)));
     let tp = known_type(executor)
         .ok_or_else(|| CoprocessorError::invalid(format!("unsupported executor {}", kind(executor))))?;
     Ok(match tp {
@@ -319,10 +319,11 @@ impl Pipeline {
             return Ok(());
         }
         let offsets: Vec<usize> = offsets.iter().map(|offset| *offset as usize).collect();
-        self.schema =
-            offsets.iter().map(|offset| all.get(*offset).cloned()).collect::<Option<_>>().ok_or_else(
-                || CoprocessorError::invalid("output offset beyond the last executor's columns"),
-            )?;
+        self.schema = offsets
+            .iter()
+            .map(|offset| all.get(*offset).cloned())
+            .collect::<Option<_>>()
+            .ok_or_else(|| CoprocessorError::invalid("output offset is out of range"))?;
         self.output = Some(offsets);
         Ok(())
     }
@@ -351,7 +352,7 @@ fn check_columns(step: &CopOp, input: &[FieldType]) -> Result<(), CoprocessorErr
         });
     }
     wrong.map_or(Ok(()), |index| {
-        Err(CoprocessorError::invalid(format!("column {index} is missing or of another type")))
+        Err(CoprocessorError::invalid(format!("column {index} is missing or has the wrong type")))
     })
 }
 

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use tidewater_catalog::{ColumnInfo, DefaultValue, TableInfo};
+use tidewater_expr::internal::current_timestamp;
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_planner::{Assignment, WriteTable};
 use tidewater_statement::error::{from_table, sql_error};
@@ -354,5 +355,5 @@ fn is_true(value: &Datum) -> bool {
 
 /// CURRENT_TIMESTAMP with a column's digits.
 fn now(eval: &EvalContext, field_type: &FieldType) -> Datum {
-    Datum::Time(eval.time_zone.local_time(eval.now_micros).truncate(field_type.fsp()))
+    Datum::Time(current_timestamp(eval, field_type))
 }

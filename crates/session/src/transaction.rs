@@ -182,7 +182,7 @@ impl OpenTransaction {
         self.listed.process().count(Counter::HandlerRollback);
         if let Err(error) = self.txn.rollback().await {
             // Locks that cannot be given back lapse.
-            tracing::debug!(%error, "rollback");
+            tracing::debug!(%error, "failed to roll back a transaction");
         }
     }
 

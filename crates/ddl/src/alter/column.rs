@@ -4,6 +4,7 @@ use tidewater_catalog::{CiName, ColumnChange, ColumnInfo, ColumnPosition, JobKin
 use tidewater_codec::ColumnId;
 
 use tidewater_parser::ast::{self, ColumnDef, Expr, IndexKind};
+use tidewater_types::internal::portable_name;
 use tidewater_types::{
     ConvertContext, Datum, ErrorCode, FieldType, SqlError, SqlMode, TimeZone, TypeCode, TypeFlags,
     convert_from, deeper,
@@ -415,7 +416,7 @@ impl Planner<'_> {
         if !convert.strict {
             sql_mode.remove(SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE);
         }
-        let time_zone = convert.time_zone.name().to_owned();
+        let time_zone = portable_name(&convert.time_zone);
         ColumnChange { sql_mode, time_zone, now_micros: convert.now_micros }
     }
 

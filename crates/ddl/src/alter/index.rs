@@ -3,6 +3,7 @@
 use tidewater_catalog::{CiName, IndexInfo, JobKind, TableInfo};
 use tidewater_codec::IndexId;
 use tidewater_parser::ast::{self, IndexDef, IndexKind};
+use tidewater_types::internal::portable_name;
 use tidewater_types::{ErrorCode, TypeFlags};
 
 use super::{Planner, no_such_key};
@@ -49,7 +50,7 @@ impl Planner<'_> {
         if let Some(name) = definition.name.as_ref().filter(|_| self.replaces_implicit_namesake(definition)) {
             self.drop_index(name, false)?;
         }
-        let zone = self.ctx.define.convert.time_zone.name();
+        let zone = &portable_name(&self.ctx.define.convert.time_zone);
         let added = add_index_in_zone(&mut self.table, definition, zone)?;
         added.kind = kind.unwrap_or(added.kind);
         let mut index = added.clone();

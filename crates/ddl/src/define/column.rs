@@ -6,6 +6,7 @@ use tidewater_parser::ast::{
     CheckConstraint, ColumnDef, ColumnOption, Expr, ForeignKeyReference, Literal, UnaryOp,
 };
 use tidewater_table::datum_text;
+use tidewater_types::internal::portable_name;
 use tidewater_types::{Collation, ConvertContext, Datum, ErrorCode, SqlMode, TypeCode, TypeFlags, convert};
 
 use crate::error::{DdlError, reject};
@@ -101,7 +102,7 @@ pub fn build_column(
                 // Not as it was written: that may mean something else in another SQL mode.
                 column.generated_expr = default_text(expr);
                 column.generated_stored = *stored;
-                column.generated_zone = Some(ctx.convert.time_zone.name().to_owned());
+                column.generated_zone = Some(portable_name(&ctx.convert.time_zone));
                 column.dependencies = Some(super::generated::dependencies(expr));
             }
             ColumnOption::References(reference) => parts.references = Some(reference.clone()),

@@ -10,6 +10,7 @@ use tidewater_parser::ast::{
     CreateTable, ForeignKey, IndexDef, IndexKind, IndexPart, IndexPartKey, ReferenceAction, TableConstraint,
     TableOption,
 };
+use tidewater_types::internal::portable_name;
 use tidewater_types::{Charset, Collation, ConvertContext, ErrorCode};
 
 use crate::error::{DdlError, reject};
@@ -364,7 +365,7 @@ fn add_keys(
         if definition.kind == IndexKind::Primary {
             add_primary_key(ctx, table, definition, create, parts)?;
         } else {
-            add_index_in_zone(table, definition, ctx.convert.time_zone.name())?;
+            add_index_in_zone(table, definition, &portable_name(&ctx.convert.time_zone))?;
         }
     }
     for constraint in &create.constraints {
@@ -414,7 +415,7 @@ fn add_primary_key(
     create: &CreateTable,
     parts: &[ColumnParts],
 ) -> Result<(), DdlError> {
-    add_index_in_zone(table, definition, ctx.convert.time_zone.name())?;
+    add_index_in_zone(table, definition, &portable_name(&ctx.convert.time_zone))?;
     let index = table.indices.pop().expect("just added");
     for part in &index.columns {
         let explicit_null = create

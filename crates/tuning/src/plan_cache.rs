@@ -3,7 +3,7 @@
 //! ```text
 //! statement, types of its values, database, settings
 //!   └─ entry, for one version of the schema and the statistics
-//!        └─ variants, by guards on the values, selectivity class and written tables
+//!        └─ variants, by guards on the values, what planning has read, selectivity class and written tables
 //!             └─ a generic plan, or the reason to plan with the values
 //! ```
 //!
@@ -148,11 +148,13 @@ impl<A: Clone> PlanCache<A> {
         if let Some(known) = of_class().find(|variant| variant.admits(input)) {
             return (known.chosen(schema), known.rejection());
         }
-        let bytes: usize = variants.iter().map(|variant| variant.bytes).sum();
+        // A plan that contains the date is replaced every day, and the old ones must not fill the entry.
+        let current = || variants.iter().filter(|variant| !variant.is_of_another_day(input));
+        let (count, bytes) = (current().count(), current().map(|variant| variant.bytes).sum::<usize>());
         let keep = |new: Variant<A>| {
             let bytes = bytes + new.bytes;
             let entry =
-                Entry { versions, variants: variants.iter().cloned().chain([Arc::new(new)]).collect() };
+                Entry { versions, variants: current().cloned().chain([Arc::new(new)]).collect() };
             match is_shared {
                 true => node.shared.entries.insert(key.into_key(), entry, bytes),
                 false => self.0.lock().insert(session.vars().hot.plan_cache_size, key.into_key(), entry),
@@ -161,12 +163,12 @@ impl<A: Clone> PlanCache<A> {
         if let Some(copy) = of_class().find_map(|variant| variant.for_page(input, &schema)) {
             let chosen = copy.chosen(schema);
             // A copy is cheap to repeat, so copies leave most of the room to variants that must be planned.
-            if variants.len() < VARIANTS_MAX / 4 && bytes < ENTRY_BYTES_MAX / 4 {
+            if count < VARIANTS_MAX / 4 && bytes < ENTRY_BYTES_MAX / 4 {
                 keep(copy);
             }
             return (chosen, None);
         }
-        if variants.len() >= VARIANTS_MAX || bytes >= ENTRY_BYTES_MAX {
+        if count >= VARIANTS_MAX || bytes >= ENTRY_BYTES_MAX {
             return (None, Some("the statement has too many plans"));
         }
         let started = Instant::now();

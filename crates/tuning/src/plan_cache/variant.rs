@@ -122,6 +122,10 @@ impl<A: Clone> Variant<A> {
         admits_values && self.suits_session(input)
     }
 
+    pub(super) fn is_of_another_day(&self, input: &PlanInput<'_>) -> bool {
+        self.dependence.is_of_another_day(input.eval)
+    }
+
     fn suits_session(&self, input: &PlanInput<'_>) -> bool {
         let session = input.session;
         self.written.iter().all(|(table, is_written)| session.has_own_rows(*table) == *is_written)

@@ -54,6 +54,8 @@ mod named_locks;
 mod nodes;
 #[path = "session/outfile.rs"]
 mod outfile;
+#[path = "session/plan_dependencies.rs"]
+mod plan_dependencies;
 #[path = "session/plans.rs"]
 mod plans;
 #[path = "session/programs.rs"]

@@ -153,8 +153,7 @@ impl<A: Clone> PlanCache<A> {
         let (count, bytes) = (current().count(), current().map(|variant| variant.bytes).sum::<usize>());
         let keep = |new: Variant<A>| {
             let bytes = bytes + new.bytes;
-            let entry =
-                Entry { versions, variants: current().cloned().chain([Arc::new(new)]).collect() };
+            let entry = Entry { versions, variants: current().cloned().chain([Arc::new(new)]).collect() };
             match is_shared {
                 true => node.shared.entries.insert(key.into_key(), entry, bytes),
                 false => self.0.lock().insert(session.vars().hot.plan_cache_size, key.into_key(), entry),

@@ -210,8 +210,7 @@ impl ForeignKeys {
                 maker.assign(&mut new, to, value, &parent.table.columns[from].field_type).map_err(refusal)?;
             }
             maker.check_updated_nulls(&mut new, false).map_err(refusal)?;
-            maker.generate(&mut new)?;
-            maker.keeps_checks(&new)?;
+            maker.finish_update(&old, &mut new, Vec::new())?;
             new_place = layout.new_place(&new, &place)?;
             Change::Update((&old, &place), (&new, &new_place))
         };

@@ -1,5 +1,7 @@
 //! From values to a row: defaults, conversion, generated columns, NOT NULL, CHECK.
 
+mod update;
+
 use std::sync::{Arc, OnceLock};
 
 use tidewater_catalog::{ColumnInfo, DefaultValue, TableInfo};
@@ -288,9 +290,7 @@ impl RowMaker {
     pub fn generate(&self, row: &mut [Datum]) -> Result<(), DmlError> {
         for assignment in &self.generated {
             let Some(expression) = &assignment.value else { continue };
-            let value = expression.eval_row(&self.eval, row, self.types())?;
-            self.assign(row, assignment.column, &value, expression.field_type_ref())?;
-            self.check_null(row, &self.table.columns[assignment.column], true)?;
+            self.generate_column(row, assignment.column, expression)?;
         }
         if let Some(columns) = &self.virtual_columns {
             columns.fill_virtual(row);
@@ -298,10 +298,20 @@ impl RowMaker {
         Ok(())
     }
 
+    fn generate_column(&self, row: &mut [Datum], offset: usize, expression: &Expr) -> Result<(), DmlError> {
+        let value = expression.eval_row(&self.eval, row, self.types())?;
+        self.assign(row, offset, &value, expression.field_type_ref())?;
+        self.check_null(row, &self.table.columns[offset], true)
+    }
+
     /// Whether a finished row keeps the table's CHECK constraints, for which a condition that is NULL is kept.
     /// With IGNORE the row is to be left out, with a warning.
     pub fn keeps_checks(&self, row: &[Datum]) -> Result<bool, DmlError> {
-        for (name, condition) in &self.checks {
+        self.keeps_checks_among(row, |_| true)
+    }
+
+    fn keeps_checks_among(&self, row: &[Datum], applies: impl Fn(&Expr) -> bool) -> Result<bool, DmlError> {
+        for (name, condition) in self.checks.iter().filter(|(_, condition)| applies(condition)) {
             let value = condition.eval_row(&self.eval, row, self.types())?;
             if !value.is_null() && !is_true(&value) {
                 return self.violated(SqlError::with(ErrorCode::CheckConstraintViolated, &[name]));

@@ -200,8 +200,7 @@ impl<'a> Updater<'a> {
             return session.fire(&target.layout.info, "AFTER UPDATE", &old.row, &mut new_row).await.map(drop);
         }
         target.maker.touch(&mut new_row, &assigned);
-        target.maker.generate(&mut new_row)?;
-        if target.maker.keeps_checks(&new_row)?
+        if target.maker.finish_update(&old.row, &mut new_row, assigned)?
             && self.view_checks[number].accept(session, &target.maker, &new_row, &input).await?
         {
             self.write_row(session, number, &old, &new_row).await?;

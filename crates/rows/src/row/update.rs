@@ -1,0 +1,50 @@
+//! What an UPDATE computes and checks again.
+//!
+//! As in MySQL, generated columns and CHECK constraints are evaluated only if they read a column that the statement
+//! sets. A row that was written under another SQL mode or time zone can thus be updated, and keeps its stored values.
+
+use tidewater_catalog::ColumnInfo;
+use tidewater_expr::Expr;
+use tidewater_types::Datum;
+
+use super::RowMaker;
+use crate::error::DmlError;
+
+impl RowMaker {
+    /// Computes the generated columns of an updated row, and returns the result of [`Self::keeps_checks`]. `assigned`
+    /// lists the columns that count as set even if their values are unchanged.
+    pub(crate) fn finish_update(
+        &self,
+        old: &[Datum],
+        row: &mut [Datum],
+        mut assigned: Vec<usize>,
+    ) -> Result<bool, DmlError> {
+        for assignment in &self.generated {
+            let Some(expression) = &assignment.value else { continue };
+            let column = &self.table.columns[assignment.column];
+            if assigned.contains(&column.offset)
+                || self.is_always_generated(column)
+                || reads_set_column(expression, old, row, &assigned)
+            {
+                self.generate_column(row, column.offset, expression)?;
+                assigned.push(column.offset);
+            }
+        }
+        if let Some(columns) = &self.virtual_columns {
+            columns.fill_virtual(row);
+        }
+        self.keeps_checks_among(row, |condition| reads_set_column(condition, old, row, &assigned))
+    }
+
+    /// A column that is being added may have no value yet. MySQL always computes an indexed virtual column.
+    fn is_always_generated(&self, column: &ColumnInfo) -> bool {
+        let mut parts = self.table.indices.iter().flat_map(|index| &index.columns);
+        !column.state.is_public()
+            || (column.is_virtual_generated() && parts.any(|part| part.offset == column.offset))
+    }
+}
+
+fn reads_set_column(expr: &Expr, old: &[Datum], new: &[Datum], assigned: &[usize]) -> bool {
+    let is_set = |offset: usize| assigned.contains(&offset) || old.get(offset) != new.get(offset);
+    expr.contains(&|part| matches!(part, Expr::Column(column) if is_set(column.index)))
+}

@@ -3,5 +3,6 @@
 mod changes;
 mod cluster;
 mod embedded;
+mod environment;
 mod extensions;
 mod random;

@@ -58,19 +58,21 @@ struct Client(Session);
 
 impl Client {
     async fn texts(&mut self, sql: &str) -> Result<Rows, SqlError> {
-        let mut texts = Rows::new();
-        if let StatementResult::Rows(mut records) = self.0.execute(sql).await? {
-            let types: Vec<_> = records.fields().iter().map(|field| field.field_type.clone()).collect();
-            while let Some(chunk) = records.next().await? {
-                for row in (0..chunk.num_rows()).map(|at| chunk.row(at, &types)) {
-                    texts.push(
-                        row.iter().map(|value| (!value.is_null()).then(|| value.to_string())).collect(),
-                    );
-                }
+        texts(self.0.execute(sql).await?).await
+    }
+}
+
+pub async fn texts(result: StatementResult) -> Result<Rows, SqlError> {
+    let mut texts = Rows::new();
+    if let StatementResult::Rows(mut records) = result {
+        let types: Vec<_> = records.fields().iter().map(|field| field.field_type.clone()).collect();
+        while let Some(chunk) = records.next().await? {
+            for row in (0..chunk.num_rows()).map(|at| chunk.row(at, &types)) {
+                texts.push(row.iter().map(|value| (!value.is_null()).then(|| value.to_string())).collect());
             }
         }
-        Ok(texts)
     }
+    Ok(texts)
 }
 
 impl Connection for Client {

@@ -1,5 +1,6 @@
 //! What callers rely on.
 
+use tidewater_sqlgen::internal::Script;
 use tidewater_sqlgen::{Case, Source, Value};
 
 #[test]
@@ -11,6 +12,16 @@ fn a_seed_always_gives_the_same_case_and_others_give_others() {
     };
     assert_eq!(all(3), all(3));
     assert_ne!(all(3), all(4));
+}
+
+#[test]
+fn scripts_depend_only_on_their_seed_and_contain_no_marks() {
+    for seed in 0..20 {
+        let script = Script::new(seed).to_string();
+        assert_eq!(script, Script::new(seed).to_string());
+        assert_ne!(script, Script::new(seed + 1).to_string());
+        assert!(!script.contains(['[', '|', ']', '#', '~', '^', '$']), "{script}");
+    }
 }
 
 #[test]

@@ -99,6 +99,11 @@ async fn answers_do_not_depend_on_memory() {
     }
 }
 
+#[test]
+fn scripts_turn_off_every_rewrite() {
+    assert_eq!(tidewater_planner::RuleSet::names().collect::<Vec<_>>(), tidewater_sqlgen::internal::REWRITES);
+}
+
 fn parameter(value: &Value) -> Parameter {
     Parameter::from(match value {
         Value::Null => Datum::Null,

@@ -1,0 +1,90 @@
+//! Random scripts that vary zones, clocks and variables, with and without shortcuts and rewrites.
+//! `TIDEWATER_SEED` selects other scripts.
+
+use std::collections::HashMap;
+
+use tidewater_embedded::internal::{Setup, open_database};
+use tidewater_embedded::{Database, OpenOptions, Session, SqlError};
+use tidewater_session::{Parameter, SessionOptions, on_growing_stack};
+use tidewater_sqlgen::internal::{EnvironmentRunner, Role, Script, Servers};
+use tidewater_sqlgen::{Connection, Outcome, Rows, Value};
+use tidewater_types::Datum;
+use tidewater_types::internal::Shortcuts;
+
+use crate::random::texts;
+
+const SCRIPTS: u64 = 4;
+const SCRIPTS_FULL: u64 = 40;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn results_do_not_depend_on_caches_or_rewrites() {
+    let first = std::env::var("TIDEWATER_SEED").map_or(1, |seed| seed.parse().expect("a number"));
+    let count = if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { SCRIPTS_FULL } else { SCRIPTS };
+    let (subject, baseline) = (open(Shortcuts::ALL).await, open(Shortcuts::NONE).await);
+    let mut runner = EnvironmentRunner::new(Pair { subject: &subject, baseline: &baseline }, "random");
+    for seed in first..first + count {
+        if let Some(finding) = runner.run(&Script::new(seed)).await.unwrap().into_iter().next() {
+            panic!("seed {seed}:\n{}", runner.shrink(finding).await.unwrap());
+        }
+    }
+    assert!(runner.report().is_conclusive(), "{}", runner.report());
+    subject.close().await;
+    baseline.close().await;
+}
+
+async fn open(shortcuts: Shortcuts) -> Database {
+    let mut setup = Setup::default();
+    setup.shortcuts = shortcuts;
+    open_database(OpenOptions::default(), &Default::default(), Default::default(), setup).await.unwrap()
+}
+
+struct Pair<'a> {
+    subject: &'a Database,
+    baseline: &'a Database,
+}
+
+impl Servers for Pair<'_> {
+    type Connection = Client;
+
+    async fn connect(&self, role: Role) -> Result<Client, String> {
+        let database = if role == Role::Subject { self.subject } else { self.baseline };
+        let session = database.sql().session(SessionOptions { user: "root".into(), ..Default::default() });
+        Ok(Client { session: session.map_err(|error| error.to_string())?, prepared: HashMap::new() })
+    }
+
+    fn has_mysql(&self) -> bool {
+        false
+    }
+}
+
+struct Client {
+    session: Session,
+    prepared: HashMap<String, u32>,
+}
+
+impl Client {
+    /// With values, the statement is prepared once for all its executions.
+    async fn texts(&mut self, sql: &str, values: Option<&[Value]>) -> Result<Rows, SqlError> {
+        let Some(values) = values else { return texts(self.session.execute(sql).await?).await };
+        if !self.prepared.contains_key(sql) {
+            self.prepared.insert(sql.to_owned(), self.session.prepare(sql).await?.id);
+        }
+        let datum = |value: &Value| match value {
+            Value::Null => Datum::Null,
+            Value::Int(value) => Datum::Int(*value),
+            Value::Text(text) => Datum::from(text.as_str()),
+        };
+        let parameters = values.iter().map(datum).map(Parameter::from).collect();
+        texts(self.session.execute_prepared(self.prepared[sql], parameters).await?).await
+    }
+}
+
+impl Connection for Client {
+    async fn run(&mut self, sql: &str) -> Outcome {
+        on_growing_stack(Box::pin(self.texts(sql, None))).await.map_err(|error| error.code)
+    }
+
+    async fn run_prepared(&mut self, sql: &str, values: &[Value]) -> Outcome {
+        on_growing_stack(Box::pin(self.texts(sql, Some(values)))).await.map_err(|error| error.code)
+    }
+}

@@ -24,7 +24,7 @@ pub const FLAG_MARKS_PASSES: u64 = 1 << 47;
 /// Whether a call needs the instants of its TIMESTAMP arguments.
 pub(crate) fn takes_instants(call: &FunctionCall) -> bool {
     match call.function.name {
-        "unix_timestamp" => true,
+        "unix_timestamp" | "timestamp_at_utc" => true,
         "cast" | "column_value" => call.field_type.code == TypeCode::Timestamp,
         _ => false,
     }

@@ -36,6 +36,7 @@ mod table_name;
 mod xa;
 
 pub(crate) use clause::time_unit;
+pub(crate) use column::AT_UTC;
 
 use crate::ast::{
     Call, Completion, Execute, ExplainTarget, Kill, PolicyVerb, Prepare, PrepareSource, Statement,

@@ -1,8 +1,8 @@
 //! Sums and differences of dates and times, and conversions to and from seconds.
 
 use tidewater_types::{
-    Datum, Decimal, Duration, ErrorCode, EvalType, FieldType, Interval, IntervalUnit, Time, TimeZone,
-    TypeCode,
+    Datum, Decimal, Duration, ErrorCode, ErrorDefinition, EvalType, FieldType, Interval, IntervalUnit, Time,
+    TimeZone, TypeCode,
 };
 
 use super::time::{calendar_arg, int_arg, time_arg, unit_at};
@@ -12,6 +12,9 @@ use crate::expr::Expr;
 use crate::hex::hex_as_number;
 use crate::infer::{fraction_digits, numeric_context};
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kernel};
+
+const NOT_A_TIMESTAMP: ErrorDefinition =
+    ErrorDefinition::new(3998, b"HY000", "Cannot cast value to TIMESTAMP WITH TIME ZONE.");
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     // date, count [, unit]; days without a unit
@@ -37,6 +40,9 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("from_unixtime", 1, 1, infer_from_unixtime, Kernel::Strict(from_unixtime))
         .with(FunctionTraits::TIME_ZONE),
     FunctionDef::new("convert_tz", 3, 3, infer_convert_tz, Kernel::Strict(convert_tz)),
+    // The operand of `CAST(value AT TIME ZONE '+00:00' AS DATETIME)`.
+    FunctionDef::new("timestamp_at_utc", 1, 1, infer_at_utc, Kernel::Strict(at_utc))
+        .with(FunctionTraits::SESSION),
     FunctionDef::new("now", 0, 1, infer_now, Kernel::Row(now)).with(FunctionTraits::SESSION),
     FunctionDef::new("utc_timestamp", 0, 1, infer_now, Kernel::Row(utc_timestamp))
         .with(FunctionTraits::SESSION),
@@ -457,6 +463,25 @@ fn convert_tz(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
         return Ok(Datum::Time(time));
     }
     Ok(Datum::Time(to.local_time(micros)))
+}
+
+fn infer_at_utc(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
+    // A TIMESTAMP literal has the type DATETIME.
+    let is_literal = matches!(i.args[0], Expr::Literal { .. }) && i.arg(0).code == TypeCode::DateTime;
+    if !is_literal && !matches!(i.arg(0).code, TypeCode::Timestamp | TypeCode::Null) {
+        return Err(ExprError::defined(NOT_A_TIMESTAMP, &[]));
+    }
+    Ok(FieldType::datetime(0))
+}
+
+/// As in MySQL, the fraction is dropped, and the zero value is the start of the epoch.
+fn at_utc(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
+    let Some(local) = time_arg(&args[0]) else { return Ok(Datum::Null) };
+    let micros = match call.eval.time_zone().utc_micros(local) {
+        Ok(micros) | Err(tidewater_types::LocalTimeError::Gap { jump_micros: micros }) => micros,
+        Err(_) => 0,
+    };
+    Ok(Datum::Time(TimeZone::utc().local_time(micros).truncate(0)))
 }
 
 /// The digits asked for by NOW(n).

@@ -53,6 +53,9 @@ impl TidewaterDialect {
 
     fn cast(&self, parser: &mut Parser) -> Result<Expr> {
         let expr = parser.parse_expr()?;
+        if is_text(&parser.peek_token_ref().token, "at") {
+            return Ok(internal("cast at", vec![expr, self.type_reference(parser)?]));
+        }
         if !parser.parse_keyword(Keyword::AS) {
             return expected(parser);
         }

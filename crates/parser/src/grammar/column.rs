@@ -8,6 +8,9 @@ use crate::cursor::{Cursor, Result};
 use crate::lexer::Kind;
 use tidewater_types::{ErrorCode, SqlMode};
 
+/// The function that represents `value AT TIME ZONE '+00:00'` as the operand of a cast.
+pub(crate) const AT_UTC: &str = "timestamp_at_utc";
+
 /// The types whose name is one word.
 const TYPES: &[(&str, TypeName)] = &[
     ("BIT", TypeName::Bit),
@@ -235,6 +238,21 @@ impl Cursor<'_> {
             }
             _ => Err(self.error_at(start)),
         }
+    }
+
+    /// The rest of `CAST(value AT TIME ZONE [INTERVAL] '+00:00' AS DATETIME)`. As in MySQL, the zone must be UTC.
+    pub fn utc_cast_type(&mut self) -> Result<DataType> {
+        self.expect_words(&["AT", "TIME", "ZONE"])?;
+        let is_interval = self.eat_word("INTERVAL");
+        let zone = self.string()?;
+        self.expect_word("AS")?;
+        self.require(self.is_word("DATETIME"))?;
+        let to = self.cast_type()?;
+        self.expect(Kind::RightParen)?;
+        if zone != "+00:00" && (is_interval || zone != "UTC") {
+            return crate::program_scope::refuse(ErrorCode::UnknownTimeZone, &[&zone]);
+        }
+        Ok(to)
     }
 
     /// `name type attributes`.

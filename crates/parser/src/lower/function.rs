@@ -11,7 +11,7 @@ use crate::ast::{
 use crate::collect::Collect;
 use crate::cursor::{Cursor, Result};
 use crate::dialect::INTERNAL;
-use crate::grammar::time_unit;
+use crate::grammar::{AT_UTC, time_unit};
 use crate::lexer::Kind;
 
 fn aggregate_function(name: &str) -> Option<AggregateFunction> {
@@ -301,6 +301,11 @@ impl Lowering<'_, '_> {
                 let array = cursor.eat_word("ARRAY");
                 cursor.expect(Kind::RightParen)?;
                 Ok(Expr::Cast { expr: self.boxed(expr, depth)?, to, array })
+            }
+            ("cast at", expr, Some(upstream::Expr::Value(reference))) => {
+                let to = self.type_at(reference.value)?.utc_cast_type()?;
+                let utc = Expr::call(AT_UTC, vec![self.expr(expr, depth)?]);
+                Ok(Expr::Cast { expr: Box::new(utc), to, array: false })
             }
             ("json_sum_crc32 as", array, Some(upstream::Expr::Value(reference))) => {
                 let mut cursor = self.type_at(reference.value)?;

@@ -232,7 +232,16 @@ impl Expr {
             Self::Case(case) => case.fmt(f),
             Self::Cast { expr, to, array } => {
                 let array = if *array { " ARRAY" } else { "" };
-                write!(f, "CAST({expr} AS {}{array})", CastTarget(to))
+                match &**expr {
+                    Self::Function(FunctionCall { schema: None, name, args })
+                        if name == crate::grammar::AT_UTC
+                            && args.len() == 1
+                            && to.name == TypeName::DateTime =>
+                    {
+                        write!(f, "CAST({} AT TIME ZONE '+00:00' AS {})", args[0], CastTarget(to))
+                    }
+                    _ => write!(f, "CAST({expr} AS {}{array})", CastTarget(to)),
+                }
             }
             Self::ConvertUsing { expr, charset } => write!(f, "CONVERT({expr} USING {})", Quoted(charset)),
             Self::Collate { expr, collation } => {

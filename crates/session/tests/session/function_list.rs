@@ -66,6 +66,7 @@ const INTERNAL: &[&str] = &[
     "row",
     "setvar",
     "st_collect",
+    "timestamp_at_utc",
     "trim_leading",
     "trim_trailing",
     "unaryminus",

@@ -4,7 +4,7 @@ mod aes;
 mod arithmetic;
 mod between;
 mod bit;
-mod bit_string;
+pub(crate) mod bit_string;
 mod case_value;
 mod column_value;
 mod compare;

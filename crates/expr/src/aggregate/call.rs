@@ -8,6 +8,7 @@ use super::{Aggregator, bits, concat, count, distinct, json, min_max, percentile
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::Expr;
+use crate::functions::bit_string::are_bit_strings;
 use crate::hidden_digits::keep_hidden_digits;
 use crate::infer::{build_cast, cast_to, numeric_context, text_type_of, to_json};
 use crate::instants::InUtc;
@@ -200,6 +201,8 @@ impl AggregateCall {
     pub fn can_split(&self) -> bool {
         !self.distinct
             && self.order_by.is_empty()
+            // The result of an empty part could not be told from a value of another length.
+            && !bits::combines_strings(self)
             && !matches!(
                 self.function,
                 AggregateFunction::JsonArrayAgg
@@ -311,6 +314,11 @@ fn prepare_args(function: AggregateFunction, args: Vec<Expr>, ctx: &EvalContext)
         | AggregateFunction::VarSamp => {
             args.into_iter().map(|arg| cast_to(arg, EvalType::Real, ctx)).collect()
         }
+        AggregateFunction::BitAnd | AggregateFunction::BitOr | AggregateFunction::BitXor
+            if are_bit_strings(&args) =>
+        {
+            args
+        }
         AggregateFunction::BitAnd | AggregateFunction::BitOr | AggregateFunction::BitXor => args
             .into_iter()
             .map(|arg| build_cast(cast_to(arg, EvalType::Int, ctx), FieldType::uint()))
@@ -378,6 +386,11 @@ fn result_type(
                 ..FieldType::string()
             }
             .with_collation(collation.unwrap_or(ctx.collation()))
+        }
+        AggregateFunction::BitAnd | AggregateFunction::BitOr | AggregateFunction::BitXor
+            if are_bit_strings(args) =>
+        {
+            FieldType { length: first.length, ..FieldType::binary_string().not_null() }
         }
         AggregateFunction::BitAnd | AggregateFunction::BitOr | AggregateFunction::BitXor => {
             FieldType { length: WIDE_INTEGER_LENGTH, ..FieldType::uint().not_null() }

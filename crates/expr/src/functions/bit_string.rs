@@ -7,7 +7,7 @@ use crate::error::ExprError;
 use crate::expr::Expr;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
 
-const UNEQUAL_LENGTHS: ErrorDefinition =
+pub(crate) const UNEQUAL_LENGTHS: ErrorDefinition =
     ErrorDefinition::new(3513, b"HY000", "Binary operands of bitwise operators must be of equal length");
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
@@ -22,6 +22,11 @@ pub(super) fn applies(name: &str, args: &[Expr]) -> bool {
         ("leftshift" | "rightshift", 2) => &args[..1],
         _ => return false,
     };
+    are_bit_strings(operands)
+}
+
+/// Whether a bit operation on these operands yields a binary string.
+pub(crate) fn are_bit_strings(operands: &[Expr]) -> bool {
     operands.iter().all(|arg| arg.field_type_ref().is_binary_string())
         && operands
             .iter()

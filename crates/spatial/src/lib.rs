@@ -21,12 +21,14 @@
 pub mod derive;
 mod error;
 mod geodesic;
+mod geohash;
 mod geojson;
 mod grid;
 pub mod measure;
 pub mod part;
 mod reference;
 mod relation;
+mod simple;
 mod text;
 mod unit;
 
@@ -38,3 +40,10 @@ pub use reference::{ReferenceSystem, check_coordinates, is_geographic, swap_axes
 pub use relation::Relation;
 pub use text::{from_wkt, to_wkt};
 pub use unit::LENGTH_UNITS;
+
+/// For other Tidewater crates. Not covered by the API promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::geohash::{from_geohash, to_geohash};
+    pub use crate::simple::is_simple;
+}

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use tidewater_spatial::derive::{self, Overlay};
+use tidewater_spatial::internal::{from_geohash, is_simple, to_geohash};
 use tidewater_spatial::{
     self as spatial, LENGTH_UNITS, ReferenceSystem, Relation, Shape, SpatialError, is_geographic, measure,
     part, swap_axes,
@@ -35,6 +36,11 @@ const MIXED_SRIDS: ErrorDefinition = ErrorDefinition::new(
     "Arguments to function %s contains geometries with different SRIDs: %u and %u. \
      All geometries must have the same SRID.",
 );
+
+const GEOHASH_SRID: ErrorDefinition =
+    ErrorDefinition::new(3682, b"22S00", "Function %s is only defined for SRID 0 and SRID 4326.");
+
+const GEOHASH_LENGTH_MAX: usize = 100;
 
 /// A line has names, least and most arguments, their types (the last one repeats), the result's type and the body.
 macro_rules! functions {
@@ -73,6 +79,9 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = functions! {
     "st_astext" | "st_aswkt", 1..=2, [Geom, Text], Text, |a| Ok(text(&spatial::to_wkt(&a.written()?.shape)));
     "st_asbinary" | "st_aswkb", 1..=2, [Geom, Text], Bytes, |a| Ok(Datum::Bytes(a.written()?.to_bytes().split_off(4)));
     "st_asgeojson", 1..=3, [Geom, Int], Json, to_geojson;
+    "st_geohash", 2..=3, [Real, Real, Int], Text, geohash;
+    "st_pointfromgeohash", 2..=2, [Text, Int], Geom, decode_geohash;
+    "st_latfromgeohash" | "st_longfromgeohash", 1..=1, [Text], Real, decode_geohash;
     "point", 2..=2, [Real], Geom, |a| stored(Geometry { srid: 0, shape: Shape::Point((a.real(0), a.real(1)).into()) });
     "linestring" | "polygon" | "multipoint" | "multilinestring" | "multipolygon", 1..=VARIADIC, [Geom], Geom, assemble;
     "geomcollection" | "geometrycollection", 0..=VARIADIC, [Geom], Geom, assemble;
@@ -84,6 +93,7 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = functions! {
     "st_isempty", 1..=1, [Geom], Int, |a| Ok(Datum::Int(part::dimension(&a.shape()?).is_none().into()));
     "st_isclosed", 1..=1, [Geom], Int, |a| Ok(int(part::is_closed(&a.shape()?)));
     "st_isvalid", 1..=1, [Geom], Int, |a| Ok(Datum::Int(measure::is_valid(&a.shape()?).into()));
+    "st_issimple", 1..=1, [Geom], Int, |a| Ok(Datum::Int(is_simple(&a.shape()?)?.into()));
     "st_validate", 1..=1, [Geom], Geom, |a| a.derived(|own| Ok(Some(own.shape).filter(measure::is_valid)));
     "st_numpoints", 1..=1, [Geom], Int, |a| a.count(part::points);
     "st_numinteriorrings" | "st_numinteriorring", 1..=1, [Geom], Int, |a| a.count(part::interiors);
@@ -119,6 +129,8 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = functions! {
 };
 
 fn infer(i: &mut Inference<'_>, args: &[Type], result: Type) -> Result<FieldType, ExprError> {
+    // A point may take the place of the two coordinates.
+    let args = if i.name == "st_geohash" && i.args.len() == 2 { &[Geom, Int] } else { args };
     for position in 0..i.args.len() {
         let eval_type = match args[position.min(args.len() - 1)] {
             Geom if Kind::from_name(i.name).is_some()
@@ -349,6 +361,45 @@ fn from_geojson(a: Args<'_>) -> Outcome {
 fn to_geojson(a: Args<'_>) -> Outcome {
     let options @ 0..8 = a.number(2, 0)? else { return Err(Failure::WrongArguments) };
     Ok(Datum::Json(spatial::to_geojson(&a.geometry(0)?, a.number(1, usize::MAX)?, options).to_json()))
+}
+
+fn geohash(a: Args<'_>) -> Outcome {
+    let point = match a.values.len() {
+        2 => match a.geometry(0)? {
+            Geometry { srid: 0 | 4326, shape: Shape::Point(point) } => point,
+            Geometry { shape: Shape::Point(_), .. } => {
+                return Err(ExprError::defined(GEOHASH_SRID, &[&a.function]).into());
+            }
+            _ => {
+                return Err(
+                    ExprError::refused(ErrorCode::InvalidTypeForJsonQuote, &[&"point", &a.function]).into()
+                );
+            }
+        },
+        _ => (a.real(0), a.real(1)).into(),
+    };
+    let out_of_range = match a.number(a.values.len() - 1, 0usize) {
+        _ if point.x().abs() > 180.0 => "longitude",
+        _ if point.y().abs() > 90.0 => "latitude",
+        Ok(length @ 1..=GEOHASH_LENGTH_MAX) => return Ok(text(&to_geohash(point, length))),
+        _ => "max geohash length",
+    };
+    Err(ExprError::refused(ErrorCode::DataOutOfRange, &[&out_of_range, &a.function]).into())
+}
+
+fn decode_geohash(a: Args<'_>) -> Outcome {
+    let hash = bytes(&a.values[0]);
+    let point = from_geohash(hash).ok_or_else(|| {
+        ExprError::refused(
+            ErrorCode::WrongValueForType,
+            &[&"geohash", &String::from_utf8_lossy(hash), &a.function],
+        )
+    })?;
+    match a.function {
+        "st_longfromgeohash" => real(Some(point.x())),
+        "st_latfromgeohash" => real(Some(point.y())),
+        _ => stored(Geometry { srid: a.srid(1, 0)?, shape: point.into() }),
+    }
 }
 
 fn assemble(a: Args<'_>) -> Outcome {

@@ -97,10 +97,11 @@ impl Group {
     }
 
     /// Whether no other member has spoken as the leader for so long, and this one was not woken either. Sleepers hear
-    /// nothing, nor do members that were removed. A snapshot in progress proves a leader, even a sleeping one.
+    /// nothing, nor do members that were removed. A snapshot that makes progress proves a leader, even a sleeping one.
     pub fn is_unled_for(&self, span: Duration) -> bool {
         let last = self.led_ms.load(Ordering::Relaxed).max(self.woken_ms.load(Ordering::Relaxed));
-        self.since_opened_ms().saturating_sub(last) >= span.as_millis() as u64 && !self.receiver.is_active()
+        self.since_opened_ms().saturating_sub(last) >= span.as_millis() as u64
+            && !self.receiver.is_active_within(span)
     }
 
     /// What a leader that can go on answers to who would stand in its place.

@@ -68,9 +68,13 @@ impl Receiver {
         Self { traffic, name, state: Mutex::new(State::Idle) }
     }
 
-    /// Whether a snapshot is arriving or being installed.
-    pub(crate) fn is_active(&self) -> bool {
-        matches!(*self.state.lock(), State::Coming(_) | State::Installing(_))
+    /// Whether a snapshot is being installed, or a piece of one has arrived within this time.
+    pub(crate) fn is_active_within(&self, span: Duration) -> bool {
+        match &*self.state.lock() {
+            State::Coming(coming) => coming.heard.elapsed() < span,
+            State::Installing(_) => true,
+            State::Idle | State::Installed(_) => false,
+        }
     }
 
     /// Takes a piece in.
@@ -205,6 +209,19 @@ mod tests {
         first.forget_silent();
         assert_eq!(wanted(second.take(&piece(6, 0, "a"))), Ok(1));
         assert_eq!(wanted(first.take(&piece(5, 2, "c"))), Ok(0), "it was forgotten");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_transfer_is_not_active_but_an_installation_is() {
+        let ([receiver, _], span) = (receivers(SnapshotLimits::default()), Duration::from_secs(5));
+        assert_eq!(wanted(receiver.take(&piece(5, 0, "a"))), Ok(1));
+        assert!(receiver.is_active_within(span));
+        tokio::time::sleep(span).await;
+        assert!(!receiver.is_active_within(span));
+        let last = raftpb::SnapshotPiece { is_last: true, ..piece(5, 1, "b") };
+        assert!(matches!(receiver.take(&last), Taken::All(_)));
+        tokio::time::sleep(span).await;
+        assert!(receiver.is_active_within(span));
     }
 
     #[tokio::test(start_paused = true)]

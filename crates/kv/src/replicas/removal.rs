@@ -105,6 +105,7 @@ impl Replicas {
         }
         self.raft.remove(region_id).await?;
         self.table.write().remove(&region_id);
+        self.arrivals.lock().abandon(region_id);
         self.damages.lock().forget(region_id);
         tracing::info!(region = region_id, "replica removed");
         Ok(())
@@ -170,6 +171,7 @@ impl Replicas {
         self.raft.stop(region_id).await;
         replica.retire().await;
         self.table.write().remove(&region_id);
+        self.arrivals.lock().abandon(region_id);
         // A snapshot may have been installed while the member stopped.
         match replica.meta() {
             Some(region) => replicas.start_stored(region).await,
@@ -187,6 +189,11 @@ impl Replicas {
             shape.region.is_none() && !shape.is_damaged
         };
         if is_uninitialized {
+            // Stopping discards the pieces that have arrived, which a member needs when its transfer resumes.
+            let is_receiving = self.arrivals.lock().has_begun(region_id);
+            if is_receiving && self.lists_peer(region_id, replica.group.peer_id()).await != Some(false) {
+                return;
+            }
             if let Err(error) = self.stop_uninitialized(&replica).await {
                 tracing::error!(%error, region = region_id, "failed to restart a replica");
             }
@@ -211,10 +218,14 @@ impl Replicas {
 
     /// Whether the placement driver, too, knows a peer of a region on this store.
     pub(super) async fn has_peer_by_pd(&self, region_id: u64, peer_id: u64) -> bool {
+        self.lists_peer(region_id, peer_id).await == Some(true)
+    }
+
+    /// Like [`Self::has_peer_by_pd`], but `None` if the placement driver does not respond.
+    async fn lists_peer(&self, region_id: u64, peer_id: u64) -> Option<bool> {
         let request = pdpb::GetRegionByIdRequest { region_id, ..Default::default() };
-        let known = self.pd.get_region_by_id(request).await.ok().and_then(|answer| answer.region);
-        known.is_some_and(|region| {
-            region.peers.iter().any(|peer| peer.id == peer_id && peer.store_id == self.store_id)
-        })
+        let known = self.pd.get_region_by_id(request).await.ok()?.region;
+        let mut peers = known.into_iter().flat_map(|region| region.peers);
+        Some(peers.any(|peer| peer.id == peer_id && peer.store_id == self.store_id))
     }
 }

@@ -46,6 +46,16 @@ impl Arrivals {
         self.installing.contains_key(&region_id)
     }
 
+    /// Whether the first piece of a snapshot has been admitted, and the snapshot is not installed yet.
+    pub(super) fn has_begun(&self, region_id: u64) -> bool {
+        self.coming.contains_key(&region_id)
+    }
+
+    /// Forgets the partial snapshot of a replica that has stopped.
+    pub(super) fn abandon(&mut self, region_id: u64) {
+        self.coming.remove(&region_id);
+    }
+
     /// Notes that a snapshot is about to be installed, unless another one is in its way.
     fn land(this: &Arc<Mutex<Self>>, region: &metapb::Region) -> Result<Option<Landing>, u64> {
         let mut arrivals = this.lock();

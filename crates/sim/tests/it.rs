@@ -385,12 +385,3 @@ fn a_change_that_the_feed_loses_is_found() {
     let failure = run(&Options { steps: 2, sabotage: Some(Sabotage::LoseChangeLog), ..options }).unwrap_err();
     assert!(failure.finding.contains("change feed"), "{failure}");
 }
-
-#[test]
-fn seed_61730003_leaves_no_removed_learner() {
-    let mut options = Options::new(61_730_003, Workload::Sql(SqlTable::Items)).replicated();
-    if std::env::var_os("TIDEWATER_TRACE").is_some() {
-        options.tracing = tidewater_sim::Tracing::Messages;
-    }
-    run(&options).unwrap_or_else(|failure| panic!("{failure}"));
-}

@@ -146,7 +146,7 @@ pub fn check_truncate(schema: &InfoSchema, database: &DbInfo, table: &TableInfo)
     let mut references = references_to(schema, database, table);
     match references.find(|(_, other, _)| other.id != table.id) {
         Some((other_database, other, key)) => {
-            let place = format!("`{}`.`{}` CONSTRAINT `{}`", other_database.name, other.name, key.name);
+            let place = format!("`{}`.`{}`, CONSTRAINT `{}`", other_database.name, other.name, key.name);
             Err(refuse(ErrorCode::TruncateIllegalFk, &[&place]))
         }
         None => Ok(()),

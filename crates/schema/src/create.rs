@@ -50,7 +50,7 @@ pub(crate) async fn create_table(
         old.is_some_and(|old| !old.is_virtual() || (create.if_not_exists && !old.is_view()))
     };
     if exists {
-        let message = format!("Table '{}.{}' already exists", database.name, create.name.name.as_str());
+        let message = format!("Table '{}' already exists", create.name.name.as_str());
         if create.if_not_exists {
             cx.warnings.push_note(ErrorCode::TableExistsError.number(), message);
             return Ok(Outcome::default());

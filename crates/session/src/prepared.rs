@@ -134,7 +134,9 @@ impl PreparedStatements {
         id: u32,
         params: Vec<Parameter>,
     ) -> Result<(Arc<Prepared>, Arguments), SqlError> {
-        let Some(prepared) = self.by_id(id) else { return Err(unknown_handler(&id.to_string())) };
+        let Some(prepared) = self.by_id(id) else {
+            return Err(unknown_handler(&id.to_string(), "mysqld_stmt_execute"));
+        };
         if prepared.parameters != params.len() {
             return Err(sql_error(ErrorCode::WrongArguments, "Incorrect arguments to mysqld_stmt_execute"));
         }
@@ -150,7 +152,7 @@ impl PreparedStatements {
         execute: &Execute,
         vars: &BTreeMap<String, (Datum, FieldType)>,
     ) -> Result<(Arc<Prepared>, Arguments), SqlError> {
-        let id = self.named(&execute.name).ok_or_else(|| unknown_handler(&execute.name))?;
+        let id = self.named(&execute.name).ok_or_else(|| unknown_handler(&execute.name, "EXECUTE"))?;
         let params: Vec<Parameter> = execute
             .using
             .iter()
@@ -187,9 +189,9 @@ impl PreparedStatements {
     }
 }
 
-pub(crate) fn unknown_handler(name: &str) -> SqlError {
+pub(crate) fn unknown_handler(name: &str, command: &str) -> SqlError {
     sql_error(
         ErrorCode::UnknownStmtHandler,
-        format!("Unknown prepared statement handler ({name}) given to EXECUTE"),
+        format!("Unknown prepared statement handler ({name}) given to {command}"),
     )
 }

@@ -342,12 +342,11 @@ fn check_key_bytes(key_bytes: usize) -> Result<(), DdlError> {
     if key_bytes <= KEY_BYTES_MAX {
         return Ok(());
     }
-    Err(DdlError::Rejected(key_too_long(key_bytes, KEY_BYTES_MAX)))
+    Err(DdlError::Rejected(key_too_long(KEY_BYTES_MAX)))
 }
 
-pub(super) fn key_too_long(bytes: usize, limit: usize) -> SqlError {
-    let message = format!("Specified key was too long ({bytes} bytes); max key length is {limit} bytes");
-    SqlError::new(ErrorCode::TooLongKey, message)
+pub(super) fn key_too_long(limit: usize) -> SqlError {
+    SqlError::with(ErrorCode::TooLongKey, &[&limit])
 }
 
 /// What a value takes in MySQL's keys: its longest text, or the bytes of its type.

@@ -62,7 +62,7 @@ pub(crate) fn fit_index(
         let width = field_type.charset().max_bytes();
         let bytes = chars as usize * width;
         if bytes > limit {
-            fail_if_strict(ctx, key_too_long(bytes, limit))?;
+            fail_if_strict(ctx, key_too_long(limit))?;
             *length = Some((limit / width) as u32);
         }
     }

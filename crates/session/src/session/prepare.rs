@@ -146,7 +146,7 @@ impl Session {
     }
 
     pub(super) fn run_deallocate(&mut self, name: &str) -> Result<OkResult, SqlError> {
-        let id = self.prepared.named(name).ok_or_else(|| unknown_handler(name))?;
+        let id = self.prepared.named(name).ok_or_else(|| unknown_handler(name, "DEALLOCATE PREPARE"))?;
         self.close_prepared(id);
         Ok(self.env.ok())
     }

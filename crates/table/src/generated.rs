@@ -2,11 +2,12 @@
 //!
 //! The value of a virtual column is nowhere but in its index entries. Whoever writes such an entry, and later removes
 //! it, must come to the same value, whatever the session's `sql_mode` and `time_zone` are. So values follow the lax
-//! rules of [`to_column_value`], in the time zone of the session that defined the column.
+//! rules of [`to_column_value`], in the time zone of the session that defined the column. The planner builds their
+//! expressions with fixed values of the other variables.
 
 use std::borrow::Cow;
 
-use tidewater_catalog::{ColumnInfo, TableInfo};
+use tidewater_catalog::TableInfo;
 use tidewater_expr::{EvalContext, Expr, to_column_value};
 use tidewater_types::{
     ConvertContext, ConvertError, Datum, FieldType, SqlMode, TimeZone, TypeCode, convert_from,
@@ -43,7 +44,7 @@ impl GeneratedColumns {
             let column = table.columns.get(offset)?;
             let eval = EvalContext {
                 sql_mode: SqlMode::empty(),
-                time_zone: zone_of(column),
+                time_zone: column.generated_time_zone(),
                 ignore_errors: true,
                 ..EvalContext::default()
             };
@@ -126,13 +127,4 @@ impl GeneratedColumns {
     fn moved(&self, value: &Datum, field_type: &FieldType, from: &TimeZone, to: &TimeZone) -> Datum {
         if from == to { value.clone() } else { crate::layout::moved(value, field_type, from, to) }
     }
-}
-
-/// The time zone that a generated column goes by. Older descriptions do not tell it: then it is the server's.
-fn zone_of(column: &ColumnInfo) -> TimeZone {
-    column
-        .generated_zone
-        .as_deref()
-        .and_then(|name| TimeZone::parse(name).ok())
-        .unwrap_or_else(TimeZone::system)
 }

@@ -18,10 +18,7 @@ pub(crate) fn selected_column(
     query: &ast::Query,
     field: &OutputColumn,
 ) -> ColumnInfo {
-    let field_type = match expression_of(query, field) {
-        Some(expr) => type_of_expression(expr, stored_type(&field.field_type)),
-        None => stored_type(&field.field_type),
-    };
+    let field_type = declared_type(query, field, stored_type(&field.field_type));
     let mut column = ColumnInfo::new(ColumnId(0), &*field.name, 0, field_type);
     let origin = ObjectName { schema: Some((*field.db).into()), name: (*field.org_table).into() };
     let table = cx.known_table(&host.schema(), &origin).ok().map(|(_, table)| table);
@@ -37,6 +34,14 @@ pub(crate) fn selected_column(
         _ => column.default_value = zero_of(&column.field_type),
     }
     column
+}
+
+/// The type that a table or view declares for a column of its query, whose values have the type `own`.
+pub(crate) fn declared_type(query: &ast::Query, field: &OutputColumn, own: FieldType) -> FieldType {
+    match expression_of(query, field) {
+        Some(expr) => type_of_expression(expr, own),
+        None => own,
+    }
 }
 
 /// The item of the select list that computes a column. A set operation has none.

@@ -15,6 +15,7 @@ use crate::host::SchemaHost;
 use crate::jobs::{new_id, run_job};
 use crate::lookup::{check_right, writable_database};
 use crate::program::chosen_definer;
+use crate::selected::declared_type;
 use crate::view_text::{Definition, check_name, check_variables, view_definition};
 
 pub(crate) async fn create_view(
@@ -81,7 +82,7 @@ pub(crate) async fn create_view(
     view.charset = collation.charset().name().to_owned();
     view.collation = collation.name().to_owned();
     for (name, field) in columns.iter().zip(planned.plan.output.iter()) {
-        view.add_column(name.as_str(), field.field_type.clone());
+        view.add_column(name.as_str(), declared_type(&create.query, field, field.field_type.clone()));
     }
     // Any account may load a dump that names another definer, but it does not get that one's privileges.
     let definer = chosen_definer(cx, host, create.definer.as_ref()).or_else(|denied| {

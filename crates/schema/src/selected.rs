@@ -85,10 +85,13 @@ fn stored_type(shown: &FieldType) -> FieldType {
         TypeCode::Null => FieldType { code: TypeCode::VarChar, length: 0, ..FieldType::binary_string() },
         // A length of one would make it a truth value.
         TypeCode::LongLong if own.length == 1 => FieldType { length: 2, ..own },
-        TypeCode::VarString | TypeCode::VarChar if own.length < 0 => {
-            FieldType::new(TypeCode::Blob).with_collation(own.collation)
+        TypeCode::VarChar if own.length < 0 => {
+            FieldType::new(TypeCode::LongBlob).with_collation(own.collation)
         }
-        TypeCode::VarString if own.length as usize * own.charset().max_bytes() > VARCHAR_BYTES_MAX => {
+        TypeCode::VarString if own.length < 0 => FieldType::new(TypeCode::Blob).with_collation(own.collation),
+        TypeCode::VarString | TypeCode::VarChar
+            if own.length as usize * own.charset().max_bytes() > VARCHAR_BYTES_MAX =>
+        {
             FieldType::new(TypeCode::LongBlob).with_collation(own.collation).with_flags(own.flags)
         }
         TypeCode::VarString => FieldType { code: TypeCode::VarChar, ..own },

@@ -32,7 +32,13 @@ fn infer_find(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn infer_replace(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_all(EvalType::String);
     i.derive_collation()?;
-    Ok(i.text(-1))
+    // At most, every character is replaced. Bytes are not counted in the lengths of text.
+    let (own, new) = (i.arg(0), i.arg(2));
+    let is_known =
+        own.length >= 0 && new.length >= 0 && i.args.iter().all(|arg| arg.field_type_ref().is_text());
+    let length =
+        own.length.checked_mul(new.length.max(1)).filter(|length| is_known && *length <= i32::from(u16::MAX));
+    Ok(i.text(length.unwrap_or(-1)))
 }
 
 fn infer_substring_index(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {

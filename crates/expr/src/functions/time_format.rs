@@ -23,7 +23,28 @@ fn infer_date_format(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_each(&[EvalType::DateTime, EvalType::String]);
     locale::push_time_locale(i);
     i.collation = i.ctx.collation();
-    Ok(i.text(-1))
+    Ok(i.text(if let Some(Datum::Bytes(format)) = i.literal(1) { formatted_length(format) } else { -1 }))
+}
+
+/// The characters that MySQL reserves for a date in this format, in any locale.
+fn formatted_length(format: &[u8]) -> i32 {
+    let (mut bytes, mut length) = (format.iter(), 0_i32);
+    while let Some(byte) = bytes.next() {
+        let specifier = if *byte == b'%' { bytes.next() } else { None };
+        length = length.saturating_add(match specifier {
+            Some(b'M' | b'W') => 64,
+            Some(b'a' | b'b') => 32,
+            Some(b'r') => 11,
+            Some(b'T') => 8,
+            Some(b'H' | b'k') => 7,
+            Some(b'f') => 6,
+            Some(b'D' | b'Y' | b'x' | b'X') => 4,
+            Some(b'j') => 3,
+            Some(other) if b"UuVvymdhIilpSsce".contains(other) => 2,
+            _ => 1,
+        });
+    }
+    length
 }
 
 fn date_format(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {

@@ -6,7 +6,7 @@ use crate::value::{chance, pick};
 
 const MINUTE: i64 = 60;
 const HOUR: i64 = 60 * MINUTE;
-const DAY: i64 = 24 * HOUR;
+pub(super) const DAY: i64 = 24 * HOUR;
 
 /// A transition of the time zone database. Offsets are in seconds east of UTC.
 pub(super) struct ClockChange {

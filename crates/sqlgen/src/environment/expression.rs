@@ -13,6 +13,7 @@
 
 use super::generator::{Class, Domain, Generator, Purpose};
 use super::tables::{COLLATIONS, Column, Table};
+use super::template::Statement;
 
 /// The ways to compute a value of one class.
 struct Forms {
@@ -212,13 +213,15 @@ impl Generator {
                 return format!("{mark}{}", self.column(scope, class).sql);
             }
         };
-        let leaf =
-            if self.chance(65) { self.column_as(scope, class, collation) } else { self.literal(class) };
+        let is_column = !self.is_constant && self.chance(65);
+        let leaf = if is_column { self.column_as(scope, class, collation) } else { self.literal(class) };
         if depth == 0 || self.chance(30) {
             return leaf;
         }
-        let form = self.form(forms);
+        let (form, was_constant) = (self.form(forms), self.is_constant);
+        self.is_constant |= self.chance(25);
         let (text, operands) = self.expand(scope, &form, collation, depth - 1);
+        self.is_constant = was_constant;
         let same_class = operands.into_iter().filter(|(own, _)| *own == class);
         same_class.fold(format!("[{text}|{leaf}"), |group, (_, operand)| format!("{group}|{operand}")) + "]"
     }
@@ -229,7 +232,7 @@ impl Generator {
         loop {
             let depth = self.pick(&[1, 1, 2]);
             let expression = self.expression(scope, class, collation, depth);
-            let text = super::template::Statement::new(&expression).with_literals(&[]);
+            let text = Statement::new(&expression).with_literals(&[]);
             if expression.starts_with('[') && text.contains(qualifier) {
                 return expression;
             }
@@ -333,7 +336,7 @@ impl Generator {
                 "S" => Some(Class::Text),
                 "D" => Some(Class::Date),
                 "H" => Some(Class::Time),
-                "L" if self.chance(50) => Some(Class::Timestamp),
+                "L" if !self.is_constant && self.chance(50) => Some(Class::Timestamp),
                 "L" | "T" => Some(Class::DateTime),
                 "Z" => Some(Class::Timestamp),
                 _ => None,

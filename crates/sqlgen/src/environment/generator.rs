@@ -62,6 +62,8 @@ pub(super) struct Generator {
     pub(super) purpose: Purpose,
     /// The placeholders of the statement being generated.
     pub(super) parameters: Vec<Domain>,
+    /// Whether the expression being generated reads no columns, so that a planner can fold it.
+    pub(super) is_constant: bool,
     /// Greater than every `id`. Each table has its own ids, which also identify the rows of a union.
     pub(super) next_id: i64,
     texts: Vec<&'static str>,
@@ -73,7 +75,16 @@ impl Generator {
         let change = ClockChange::any(&mut random);
         let texts = [*pick(&mut random, TEXT_FAMILIES), *pick(&mut random, TEXT_FAMILIES)].concat();
         let (tables, parameters) = (Vec::new(), Vec::new());
-        Self { random, change, tables, purpose: Purpose::Query, parameters, next_id: 1, texts }
+        Self {
+            random,
+            change,
+            tables,
+            purpose: Purpose::Query,
+            parameters,
+            is_constant: false,
+            next_id: 1,
+            texts,
+        }
     }
 
     pub(super) fn chance(&mut self, percent: u32) -> bool {

@@ -236,7 +236,8 @@ impl Generator {
 
     /// A table with the alias `x`, its columns, and a condition that relates it to the outer row, often by its key.
     fn correlated(&mut self, outer: &Scope) -> (String, Scope, String) {
-        let index = self.below(self.tables.len());
+        let (first, second) = (self.below(self.tables.len()), self.below(self.tables.len()));
+        let index = if matches!(self.tables[first].key, [name] if *name != "id") { first } else { second };
         let (Source { sql, scope, .. }, key) = (self.table_at(index, "x"), self.tables[index].key);
         let is_key = |column: &&Column| key.iter().any(|name| column.sql == format!("x.{name}"));
         let mut columns: Vec<_> = scope.0.iter().filter(is_key).cloned().collect();

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::calendar::DAY;
 use super::generator::{Class, Domain, Generator, Purpose};
 use super::tables::COLLATIONS;
 use super::template::Statement;
@@ -147,10 +148,14 @@ impl Builder {
                 schedule.insert(generator.below(schedule.len() + 1), number);
             }
         }
+        let keeps_plans = self.generator.chance(50);
+        if keeps_plans {
+            self.share_plans();
+        }
         for number in schedule {
             let session = self.generator.below(SESSIONS);
             if self.generator.chance(45) {
-                let setting = self.setting();
+                let setting = self.setting(keeps_plans);
                 self.push(Kind::Change, session, setting);
             }
             if self.generator.chance(10) {
@@ -191,6 +196,22 @@ impl Builder {
         (0..SESSIONS).for_each(|session| self.disable_rewrites(session));
     }
 
+    /// Connections share plans only if their settings are equal.
+    fn share_plans(&mut self) {
+        let settings = format!(
+            "SET time_zone = '{}', default_week_format = 0, div_precision_increment = 4, lc_time_names = 'en_US', \
+             collation_connection = 'utf8mb4_general_ci', sql_mode = 'STRICT_TRANS_TABLES'",
+            self.generator.change.zone
+        );
+        let is_eager = self.generator.chance(70);
+        for session in 0..SESSIONS {
+            self.push(Kind::Change, session, settings.clone());
+            if is_eager {
+                self.push(Kind::Subject, session, "SET tidb_enable_non_prepared_plan_cache = ON".to_owned());
+            }
+        }
+    }
+
     fn execute(&mut self, statement: &Repeated, session: usize) {
         let generator = &mut self.generator;
         let mut step = Step { session, ..statement.step.clone() };
@@ -206,29 +227,36 @@ impl Builder {
         self.steps.push(step);
     }
 
-    /// The clock and user variables change most often, because they do not select another cached plan.
-    fn setting(&mut self) -> String {
+    /// With `keeps_plans`, only the clock and user variables change, which do not select another cached plan.
+    fn setting(&mut self, keeps_plans: bool) -> String {
         let generator = &mut self.generator;
         let zone = generator.change.zone;
-        let assignment = match generator.below(24) {
-            0..6 => format!("timestamp = {}{}", generator.instant(), generator.pick(&["", "", ".75"])),
-            6..12 => {
+        let assignment = match generator.below(if keeps_plans { 6 } else { 18 }) {
+            0..4 => {
+                let days = generator.pick(&[-1, 0, 0, 1]);
+                format!(
+                    "timestamp = {}{}",
+                    generator.instant() + days * DAY,
+                    generator.pick(&["", "", ".75"])
+                )
+            }
+            4..6 => {
                 let [i, s, t] = [Class::Int, Class::Text, Class::DateTime]
                     .map(|class| generator.value(Domain::Any(class)).literal());
                 format!("@n = {}[, @i = {i}][, @s = {s}][, @t = {t}]", 1 + generator.below(4))
             }
-            12..15 => {
+            6..9 => {
                 format!("time_zone = '{}'", generator.pick(&[zone, zone, zone, "+00:00", "+05:45", "-09:00"]))
             }
-            15 | 16 => format!("default_week_format = {}", generator.below(8)),
-            17 | 18 => format!("div_precision_increment = {}", generator.pick(&[0, 2, 4, 9, 12])),
-            19 => format!("lc_time_names = '{}'", generator.pick(&["en_US", "de_DE", "es_ES"])),
-            20 => format!("collation_connection = '{}'", generator.pick(COLLATIONS)),
-            21 => format!(
+            9 | 10 => format!("default_week_format = {}", generator.below(8)),
+            11 | 12 => format!("div_precision_increment = {}", generator.pick(&[0, 2, 4, 9, 12])),
+            13 => format!("lc_time_names = '{}'", generator.pick(&["en_US", "de_DE", "es_ES"])),
+            14 => format!("collation_connection = '{}'", generator.pick(COLLATIONS)),
+            15 => format!(
                 "sql_mode = '{}'",
                 generator.pick(&["", "STRICT_TRANS_TABLES", "STRICT_TRANS_TABLES,TIME_TRUNCATE_FRACTIONAL"])
             ),
-            22 => format!(
+            16 => format!(
                 "last_insert_id = {}, group_concat_max_len = {}",
                 generator.below(8),
                 generator.pick(&[6, 1024])

@@ -33,6 +33,9 @@ pub fn implicit_default(field_type: &FieldType) -> Datum {
         TypeCode::Json => Datum::Json(Json::null()),
         TypeCode::Null => Datum::Null,
         _ if field_type.is_vector() => Datum::Bytes(tidewater_types::vector::zero(field_type)),
+        TypeCode::String if field_type.is_binary_string() => {
+            Datum::Bytes(vec![0; usize::try_from(field_type.length).unwrap_or(0)])
+        }
         TypeCode::VarChar
         | TypeCode::VarString
         | TypeCode::String

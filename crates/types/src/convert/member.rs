@@ -14,11 +14,19 @@ pub(super) fn to_enum(source: &Source<'_>, to: &FieldType) -> Stored {
         return by_number(index.unwrap_or(0));
     }
     let name = source.text();
-    if let Some(index) = to.enum_index(&name) {
+    if let Some(index) = to.enum_index(&name).or_else(|| to.enum_index(without_padding(&name, to))) {
         return Stored::exact(Datum::UInt(index));
     }
     let prefix = number::parse_u64(&name);
     by_number(if prefix.truncated || prefix.overflow { 0 } else { prefix.value })
+}
+
+/// Trailing spaces are not part of a member's name, even under a NO PAD collation. Only binary strings keep them.
+fn without_padding<'t>(text: &'t [u8], to: &FieldType) -> &'t [u8] {
+    if to.collation == crate::Collation::Binary {
+        return text;
+    }
+    &text[..text.iter().rposition(|byte| *byte != b' ').map_or(0, |last| last + 1)]
 }
 
 /// SET: names separated by commas, or the bits as a number, or the text of that number.
@@ -35,7 +43,7 @@ pub(super) fn to_set(source: &Source<'_>, to: &FieldType) -> Stored {
         return bits.map_or_else(|| Stored::wrong(Datum::UInt(0), ConvertError::Truncated), by_number);
     }
     let text = source.text();
-    let text = to.collation.significant(&text);
+    let text = without_padding(&text, to);
     if text.is_empty() {
         return Stored::exact(Datum::UInt(0));
     }

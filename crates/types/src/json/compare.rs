@@ -129,9 +129,10 @@ impl JsonRef<'_> {
             (JsonType::Object, JsonType::Object) => candidate.members().all(|(key, wanted)| {
                 self.get(key).is_some_and(|found| found.contains_below(wanted, above + 1))
             }),
+            // A nested array must lie within one element, not be spread over the outer array.
             (JsonType::Array, JsonType::Array) => candidate
                 .elements()
-                .all(|wanted| self.contains_below(wanted, above + 1) || self.has_element(wanted)),
+                .all(|wanted| self.elements().any(|element| element.contains_below(wanted, above + 1))),
             (JsonType::Array, _) => {
                 self.elements().any(|element| element.contains_below(candidate, above + 1))
             }

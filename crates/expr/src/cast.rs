@@ -305,6 +305,16 @@ fn to_string(value: &Datum, from: &FieldType, to: &FieldType, ctx: &EvalContext)
             text.truncate(limit);
         } else if to.code == TypeCode::String && text.len() < limit {
             // CAST(... AS BINARY(n)) pads with zero bytes.
+            let max = ctx.max_allowed_packet();
+            if limit > max {
+                ctx.warn(
+                    1301,
+                    format!(
+                        "Result of cast_as_binary() was larger than max_allowed_packet ({max}) - truncated"
+                    ),
+                );
+                return Ok(Datum::Null);
+            }
             text.resize(limit, 0);
         }
         return Ok(Datum::Bytes(text));

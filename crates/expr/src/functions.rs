@@ -16,6 +16,7 @@ mod fulltext;
 mod gtid;
 mod in_list;
 mod info;
+mod ip_address;
 mod json;
 mod json_schema;
 mod json_value;

@@ -11,7 +11,7 @@ use crate::cast::cast_datum;
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::{cast_to, conversion, fraction_digits};
+use crate::infer::{build_function, cast_to, conversion, fraction_digits};
 use crate::kernels;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
 use crate::value::{Decimals, Operand, Strings, Value, constant_mask, is_unsigned};
@@ -118,6 +118,8 @@ fn infer(i: &mut Inference<'_>, op: Op) -> Result<FieldType, ExprError> {
     if [0, 1].into_iter().any(|index| is_number(i.arg(index))) {
         i.hex_as_numbers();
     }
+    align_year_with_date(i, 0, 1)?;
+    align_year_with_date(i, 1, 0)?;
     for (other, op, constant) in [(0, op, 1), (1, op.flip(), 0)] {
         if let Some(refined) = refined(&i.args[other], op, &i.args[constant]) {
             i.args[constant] = refined;
@@ -136,6 +138,21 @@ fn infer(i: &mut Inference<'_>, op: Op) -> Result<FieldType, ExprError> {
         field_type = crate::infer::boolean_type(true);
     }
     Ok(field_type)
+}
+
+/// As in MySQL, a YEAR is compared with the year of a constant date, and as `YYYY-00-00` with any other date.
+fn align_year_with_date(i: &mut Inference<'_>, year: usize, date: usize) -> Result<(), ExprError> {
+    if i.arg(year).code != TypeCode::Year || !i.arg(date).is_time() {
+        return Ok(());
+    }
+    if varies(&i.args[date]) {
+        // Both sides are then compared as numbers, such as 20240000 and 20240131.
+        let scale = if i.arg(date).code == TypeCode::Date { 10_000 } else { 10_000_000_000 };
+        i.args[year] = build_function("mul", vec![i.args[year].clone(), Expr::int(scale)], i.ctx)?;
+    } else {
+        i.args[date] = build_function("year", vec![i.args[date].clone()], i.ctx)?;
+    }
+    Ok(())
 }
 
 /// An operand of BETWEEN or IN, converted in advance if `other` is a date: an invalid one is the zero date there.

@@ -425,7 +425,13 @@ fn depth(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 }
 
 fn type_name(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(Datum::Bytes(document(call, args, 0)?.as_ref().json_type().name().as_bytes().to_vec()))
+    let json = document(call, args, 0)?;
+    let name = match json.as_ref().as_opaque() {
+        Some((tidewater_types::TypeCode::Bit, _)) => "BIT",
+        Some((code, _)) if code.is_string() => "BLOB",
+        _ => json.as_ref().json_type().name(),
+    };
+    Ok(Datum::Bytes(name.as_bytes().to_vec()))
 }
 
 fn valid(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {

@@ -395,7 +395,7 @@ fn conv(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     }
     let value = match &args[0] {
         Datum::UInt(number) => Some(*number),
-        text => number_in_base(bytes(text), from.unsigned_abs()),
+        text => number_in_base(bytes(text), from),
     };
     let Some(value) = value else { return Ok(Datum::Null) };
     Ok(Datum::Bytes(if to < 0 {
@@ -407,8 +407,10 @@ fn conv(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     }))
 }
 
-/// The number a text begins with, negative ones as their two's complement; `None` of no text at all.
-fn number_in_base(text: &[u8], base: u64) -> Option<u64> {
+/// The number a text begins with, negative ones as their two's complement; `None` of no text at all. With a negative
+/// base, the number is limited to the signed range.
+fn number_in_base(text: &[u8], base: i64) -> Option<u64> {
+    let (is_signed, base) = (base < 0, base.unsigned_abs());
     if text.is_empty() {
         return None;
     }
@@ -417,13 +419,14 @@ fn number_in_base(text: &[u8], base: u64) -> Option<u64> {
         [b'+', rest @ ..] => (false, rest),
         rest => (false, rest),
     };
-    let mut value: u64 = 0;
+    let mut magnitude = Some(0u64);
     for &byte in digits {
         let Some(digit) = char::from(byte).to_digit(base as u32) else { break };
-        let longer = value.checked_mul(base).and_then(|value| value.checked_add(u64::from(digit)));
-        let Some(longer) = longer else { return Some(u64::MAX) };
-        value = longer;
+        magnitude = magnitude.and_then(|value| value.checked_mul(base)?.checked_add(u64::from(digit)));
     }
+    let limit = if is_signed { i64::MAX.unsigned_abs() + u64::from(negative) } else { u64::MAX };
+    let overflow = if negative && !is_signed { 0 } else { limit };
+    let value = magnitude.map_or(overflow, |value| value.min(limit));
     Some(if negative { value.wrapping_neg() } else { value })
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidewater_chunk::{Chunk, ColumnBuilder};
 use tidewater_types::{Datum, EvalType, FieldType, MAX_PRECISION, TypeCode};
 
+use super::ip_address;
 use crate::Value;
 use crate::error::{COLUMN_BYTES_MAX, ExprError};
 use crate::expr::Expr;
@@ -31,21 +32,23 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
         1,
         1,
         infer_text_test,
-        Kernel::Strict(|_, a| test(a, |t| t.parse::<Ipv4Addr>().is_ok())),
+        Kernel::Strict(|_, a| test(a, |t| ip_address::parse_v4(t).is_some())),
     ),
     FunctionDef::new(
         "is_ipv6",
         1,
         1,
         infer_text_test,
-        Kernel::Strict(|_, a| test(a, |t| t.parse::<Ipv6Addr>().is_ok())),
+        Kernel::Strict(|_, a| test(a, |t| ip_address::parse_v6(t).is_some())),
     ),
     FunctionDef::new(
         "is_ipv4_compat",
         1,
         1,
         infer_text_test,
-        Kernel::Strict(|_, a| Ok(address_test(a, |s| s[..6].iter().all(|p| *p == 0) && s[6..] != [0, 0]))),
+        Kernel::Strict(|_, a| {
+            Ok(address_test(a, |s| s[..6].iter().all(|p| *p == 0) && (s[6], s[7]) > (0, 1)))
+        }),
     ),
     FunctionDef::new(
         "is_ipv4_mapped",
@@ -250,10 +253,10 @@ fn infer_aton6(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 fn inet6_aton(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let text = as_text(&args[0]).unwrap_or_default();
-    if let Ok(v4) = text.parse::<Ipv4Addr>() {
+    if let Some(v4) = ip_address::parse_v4(text) {
         return Ok(Datum::Bytes(v4.octets().to_vec()));
     }
-    if let Ok(v6) = text.parse::<Ipv6Addr>() {
+    if let Some(v6) = ip_address::parse_v6(text) {
         return Ok(Datum::Bytes(v6.octets().to_vec()));
     }
     call.eval.unreadable("string", text, "inet6_aton")
@@ -267,14 +270,7 @@ fn infer_ntoa6(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 fn inet6_ntoa(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let Datum::Bytes(bytes) = &args[0] else { return Ok(Datum::Null) };
-    let text = if let Ok(v4) = <[u8; 4]>::try_from(bytes.as_slice()) {
-        Ipv4Addr::from(v4).to_string()
-    } else if let Ok(v6) = <[u8; 16]>::try_from(bytes.as_slice()) {
-        Ipv6Addr::from(v6).to_string()
-    } else {
-        return Ok(Datum::Null);
-    };
-    Ok(Datum::Bytes(text.into_bytes()))
+    Ok(ip_address::to_text(bytes).map_or(Datum::Null, |text| Datum::Bytes(text.into_bytes())))
 }
 
 fn address_test(args: &[Datum], of: impl Fn([u16; 8]) -> bool) -> Datum {

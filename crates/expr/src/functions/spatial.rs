@@ -70,7 +70,7 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = functions! {
     "st_geomfromtext" | "st_geometryfromtext" | "st_pointfromtext" | "st_linefromtext" | "st_linestringfromtext"
         | "st_polyfromtext" | "st_polygonfromtext" | "st_mpointfromtext" | "st_multipointfromtext" | "st_mlinefromtext"
         | "st_multilinestringfromtext" | "st_mpolyfromtext" | "st_multipolygonfromtext" | "st_geomcollfromtext"
-        | "st_geometrycollectionfromtext" | "geomfromtext", 1..=3, [Text, Int, Text], Geom, from_text;
+        | "st_geometrycollectionfromtext" | "st_geomcollfromtxt" | "geomfromtext", 1..=3, [Text, Int, Text], Geom, from_text;
     "st_geomfromwkb" | "st_geometryfromwkb" | "st_pointfromwkb" | "st_linefromwkb" | "st_linestringfromwkb"
         | "st_polyfromwkb" | "st_polygonfromwkb" | "st_mpointfromwkb" | "st_multipointfromwkb" | "st_mlinefromwkb"
         | "st_multilinestringfromwkb" | "st_mpolyfromwkb" | "st_multipolygonfromwkb" | "st_geomcollfromwkb"

@@ -42,7 +42,7 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("ord", 1, 1, infer_text_to_int, Kernel::Strict(ord)),
     FunctionDef::new("char", 1, VARIADIC, infer_char, Kernel::Row(char)),
     FunctionDef::new("quote", 1, 1, infer_quote, Kernel::Row(quote)),
-    FunctionDef::new("soundex", 1, 1, infer_same, Kernel::Strict(soundex)),
+    FunctionDef::new("soundex", 1, 1, infer_soundex, Kernel::Strict(soundex)),
     FunctionDef::new("to_base64", 1, 1, infer_encode, Kernel::Strict(to_base64)),
     FunctionDef::new("from_base64", 1, 1, infer_unhex, Kernel::Strict(from_base64)),
     FunctionDef::new("elt", 2, VARIADIC, infer_elt, Kernel::Row(elt)),
@@ -97,6 +97,12 @@ fn infer_same(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         i.derive_collation()?;
     }
     Ok(i.text(i.arg(0).length))
+}
+
+/// The code of even one letter has four characters.
+fn infer_soundex(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
+    let own = infer_same(i)?;
+    Ok(if (0..4).contains(&own.length) { i.text(4) } else { own })
 }
 
 fn infer_grow(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {

@@ -238,11 +238,13 @@ fn extract_value(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprEr
             let mut texts = Vec::new();
             for node in nodes {
                 match document.0[node].kind {
-                    Kind::Element => texts.extend(document.texts(node)),
-                    Kind::Attribute | Kind::Text => texts.push(document.0[node].text),
+                    Kind::Element => texts.extend(document.text_nodes(node)),
+                    Kind::Attribute | Kind::Text => texts.push(node),
                 }
             }
-            texts.join(" ")
+            // The texts of nested elements interleave.
+            texts.sort_unstable();
+            texts.iter().map(|node| document.0[*node].text).collect::<Vec<_>>().join(" ")
         }
         value => value.into_text(&document),
     };
@@ -278,7 +280,10 @@ impl<'a> Document<'a> {
 
     /// The texts directly below an element.
     pub(super) fn texts(&self, element: usize) -> impl Iterator<Item = &'a str> {
-        let texts = self.children(element).filter(|node| self.0[*node].kind == Kind::Text);
-        texts.map(|node| self.0[node].text)
+        self.text_nodes(element).map(|node| self.0[node].text)
+    }
+
+    fn text_nodes(&self, element: usize) -> impl Iterator<Item = usize> {
+        self.children(element).filter(|node| self.0[*node].kind == Kind::Text)
     }
 }

@@ -205,6 +205,11 @@ impl Window {
         begins_with(&self.sort_items(), wanted)
     }
 
+    /// Whether it has PARTITION BY or ORDER BY.
+    pub(crate) fn has_keys(&self) -> bool {
+        !self.partition_by.is_empty() || !self.order_by.is_empty()
+    }
+
     /// Whether its sort will do for another window.
     pub(crate) fn sorts_for(&self, other: &Window) -> bool {
         self.is_ordered_by(&other.sort_items())

@@ -67,6 +67,14 @@ impl Binder<'_> {
             let (exprs, schema) = passed.chain(keys).unzip();
             env.plan.replace_with(|child| Logical::Projection { child: Box::new(child), exprs, schema });
         }
+        // A window without keys numbers the rows of ROLLUP in the order in which they are returned.
+        if let Some(rollup) =
+            env.rollup.clone().filter(|_| windows.first().is_some_and(|first| !first.has_keys()))
+        {
+            let by =
+                self.rollup_order(&rollup)?.into_iter().map(|(expr, desc)| SortItem { expr, desc }).collect();
+            env.plan.replace_with(|child| Logical::Sort { child: Box::new(child), by });
+        }
         for window in windows {
             env.plan.replace_with(|child| Logical::Window(Box::new(Window { child, ..window })));
         }
@@ -257,8 +265,9 @@ fn place_of(window: Window, windows: &mut Vec<Window>) -> usize {
         return position;
     }
     let behind = windows.iter().rposition(|known| known.sorts_for(&window)).map(|position| position + 1);
-    let position =
-        behind.or_else(|| windows.iter().position(|known| window.sorts_for(known))).unwrap_or(windows.len());
+    // As in MySQL, a window without keys does not see the order of one that is written after it.
+    let is_served = |known: &Window| known.has_keys() && window.sorts_for(known);
+    let position = behind.or_else(|| windows.iter().position(is_served)).unwrap_or(windows.len());
     windows.insert(position, window);
     position
 }

@@ -30,7 +30,10 @@ pub fn check_settings(session: &dyn SessionView, statement: &Statement) -> Resul
             check_uses_key(session, &delete.from, delete.selection.as_ref())
         }
         Statement::CreateTable(create) if session.vars().hot.require_primary_key => {
-            if makes_primary_key(session, create) { Ok(()) } else { Err(without_primary_key()) }
+            let is_skipped = create.if_not_exists
+                && !create.temporary
+                && session.names().known_table(&session.schema(), &create.name).is_ok();
+            if is_skipped || makes_primary_key(session, create) { Ok(()) } else { Err(without_primary_key()) }
         }
         Statement::AlterTable(alter)
             if session.vars().hot.require_primary_key && loses_primary_key(alter) =>

@@ -46,11 +46,17 @@ impl Raised {
         }
     }
 
+    /// Who defined the SQLSTATE of a condition that the server raised.
+    fn origin(&self) -> &'static str {
+        if matches!(self.error.sqlstate[0], b'0'..=b'4' | b'A'..=b'H') { "ISO 9075" } else { "MySQL" }
+    }
+
     fn item(&self, name: &str) -> Parameter {
         let value = match name {
             "MYSQL_ERRNO" => return number(self.error.code.into()),
             "MESSAGE_TEXT" => &self.error.message,
             "RETURNED_SQLSTATE" => self.error.sqlstate(),
+            "CLASS_ORIGIN" | "SUBCLASS_ORIGIN" if !self.items.contains_key(name) => self.origin(),
             _ => self.items.get(name).map_or("", String::as_str),
         };
         Parameter { value: text(value), field_type: FieldType::string() }
@@ -152,7 +158,10 @@ pub(crate) async fn run_signal(
             .program_state()
             .handled()
             .ok_or_else(|| SqlError::with(ErrorCode::ResignalWithoutActiveHandler, &[]))?,
-        false => Raised { error: SqlError::with(code, &[]), level, items: BTreeMap::new() },
+        false => {
+            let items = ["CLASS_ORIGIN", "SUBCLASS_ORIGIN"].map(|name| (name, String::new())).into();
+            Raised { error: SqlError::with(code, &[]), level, items }
+        }
     };
     if let Some(state) = signal.state {
         (raised.error.sqlstate, raised.error.code, raised.level) = (state, code.number(), level);
@@ -175,8 +184,8 @@ pub(crate) async fn run_signal(
                 .warnings
                 .push(Warning { level: WarningLevel::Warning, ..ITEM_TRUNCATED.with(&[name]).into() });
         }
-        match (*name, text.parse::<f64>().map(|number| number.round() as u16)) {
-            ("MYSQL_ERRNO", Ok(code @ 1..=65_534)) => raised.error.code = code,
+        match (*name, text.parse::<f64>().map(|number| number.round() as u32)) {
+            ("MYSQL_ERRNO", Ok(code @ 1..=65_535)) => raised.error.code = code as u16,
             _ if value.is_null() || *name == "MYSQL_ERRNO" => {
                 return Err(SqlError::with(ErrorCode::WrongValueForVar, &[name, &text]));
             }

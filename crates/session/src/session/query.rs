@@ -56,18 +56,22 @@ impl Session {
                 first_select(query).is_none_or(|select| !select.modifiers.sql_no_cache);
         }
         self.transaction.choose_stale_read(&mut self.env).await?;
+        let mut rows;
         if let ast::Statement::Query(query) = statement
             && counts_found_rows(query)
         {
-            return self.run_counted(query, &context).await.map(StatementResult::Rows);
-        }
-        let mut rows = self.begin_query(statement, sql, &context).await;
-        if rows.is_err() && crate::stale_read::choose_as_of(self, statement).await? {
+            rows = self.run_counted(query, &context).await;
+        } else {
             rows = self.begin_query(statement, sql, &context).await;
+            if rows.is_err() && crate::stale_read::choose_as_of(self, statement).await? {
+                rows = self.begin_query(statement, sql, &context).await;
+            }
         }
         let mut rows = rows?;
         let ast::Statement::Query(query) = statement else { return Ok(StatementResult::Rows(rows)) };
-        if let Some(offset) = query.limit.as_ref().and_then(|limit| limit.offset.as_ref()) {
+        if let Some(offset) = query.limit.as_ref().and_then(|limit| limit.offset.as_ref())
+            && !counts_found_rows(query)
+        {
             rows.count_skipped(limit_number(offset, &context).unwrap_or(0));
         }
         match &query.into {
@@ -543,9 +547,7 @@ fn asks_for_start(statement: &ast::Statement) -> bool {
 
 /// Whether FOUND_ROWS() is to tell how many rows there were without LIMIT.
 fn counts_found_rows(query: &ast::Query) -> bool {
-    query.into.is_none()
-        && query.limit.is_some()
-        && first_select(query).is_some_and(|select| select.modifiers.sql_calc_found_rows)
+    query.limit.is_some() && first_select(query).is_some_and(|select| select.modifiers.sql_calc_found_rows)
 }
 
 /// The SELECT whose modifiers apply to a whole set operation.

@@ -237,9 +237,10 @@ struct Parts {
     second: u32,
     micro: u32,
     day_of_year: Option<u32>,
-    /// Number, and whether weeks begin on Monday.
-    week: Option<(u32, bool)>,
-    week_year: Option<u32>,
+    /// The number of the week, and its specifier.
+    week: Option<(u32, u8)>,
+    /// The year of the week, and its specifier.
+    week_year: Option<(u32, u8)>,
     /// 0 is Monday.
     weekday: Option<u32>,
     twelve: bool,
@@ -269,15 +270,17 @@ impl Reader<'_> {
         Some(())
     }
 
-    /// The index of the name (or its first three letters) that the text begins with.
+    /// Reads a word, and returns the index of the only name that begins with it. A short name has three letters.
     fn name(&mut self, names: impl Iterator<Item = &'static str>, short: bool) -> Option<u32> {
-        for (index, name) in names.enumerate() {
+        let (word, rest) = self.0.split_at(self.0.iter().take_while(|b| b.is_ascii_alphabetic()).count());
+        self.0 = rest;
+        let begins_with_word = |name: &str| {
             let name = if short { &name[..3] } else { name };
-            if self.literal(name.as_bytes()).is_some() {
-                return Some(index as u32);
-            }
-        }
-        None
+            name.as_bytes().get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word))
+        };
+        let mut found = (0u32..).zip(names).filter(|(_, name)| begins_with_word(name));
+        let (index, _) = found.next()?;
+        found.next().is_none().then_some(index)
     }
 }
 
@@ -350,9 +353,10 @@ impl Parts {
             b'W' => self.weekday = Some(reader.name(weekday_names(), false)?),
             b'a' => self.weekday = Some(reader.name(weekday_names(), true)?),
             b'w' => self.weekday = Some((reader.number(1).filter(|v| *v < 7)? + 6) % 7),
-            b'U' | b'V' => self.week = Some((reader.number(2).filter(|v| *v <= 53)?, false)),
-            b'u' | b'v' => self.week = Some((reader.number(2).filter(|v| *v <= 53)?, true)),
-            b'X' | b'x' => self.week_year = Some(four_digits(reader)?),
+            b'U' | b'V' | b'u' | b'v' => {
+                self.week = Some((reader.number(2).filter(|v| *v <= 53)?, specifier))
+            }
+            b'X' | b'x' => self.week_year = Some((four_digits(reader)?, specifier)),
             b'T' => self.read_all(b"H:i:s", reader)?,
             b'r' => self.read_all(b"h:i:s p", reader)?,
             b'%' => reader.literal(b"%")?,
@@ -392,14 +396,15 @@ impl Parts {
             let first = Time::from_date(year, 1, 1)?;
             let date = Time::from_day_number(first.day_number() + i64::from(number) - 1)?;
             (year, month, day) = (date.year(), date.month(), date.day());
-        } else if let (Some((week, monday_first)), Some(weekday)) = (self.week, self.weekday) {
-            let date = week_date(
-                self.week_year.unwrap_or(year),
-                week,
-                monday_first,
-                self.week_year.is_some(),
-                weekday,
-            )?;
+        } else if let (Some((week, specifier)), Some(weekday)) = (self.week, self.weekday) {
+            // Each way to number weeks has its own kind of year.
+            let week_year = match (specifier, self.week_year) {
+                (b'V', Some((own, b'X'))) | (b'v', Some((own, b'x'))) => own,
+                (b'U' | b'u', None) => year,
+                _ => return None,
+            };
+            let monday_first = specifier.is_ascii_lowercase();
+            let date = week_date(week_year, week, monday_first, self.week_year.is_some(), weekday)?;
             (year, month, day) = (date.year(), date.month(), date.day());
         }
         Time::from_parts(year, month, day, hour, self.minute, self.second, self.micro)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidewater_expr::internal::{WIDE_INTEGER_LENGTH, byte_length, character_length, value_type};
 use tidewater_expr::{Coercibility, ColumnRef, Expr, ExprError, build_cast};
 use tidewater_parser::ast;
-use tidewater_types::{Collation, ErrorCode, EvalType, FieldType, TypeCode, TypeFlags, deeper};
+use tidewater_types::{Collation, ErrorCode, EvalType, FieldType, SqlMode, TypeCode, TypeFlags, deeper};
 
 use super::literal::{charset, integer_literal};
 use super::result_type::with_type;
@@ -118,6 +118,8 @@ impl Binder<'_> {
                 }
                 if let Some(escape) = escape {
                     args.push(self.bind_expr(env, escape)?);
+                } else if self.has_no_default_escape() {
+                    args.push(self.bind_literal(&ast::Literal::String(ast::StringLiteral::new("")))?);
                 }
                 let like = self.call_comparison("like", args)?;
                 self.negate_if(like, *negated)
@@ -177,6 +179,11 @@ impl Binder<'_> {
             E::Row(_) => Err(PlanError::OperandColumns(1)),
             E::Match { .. } => self.bind_rank(env, expr),
         }
+    }
+
+    /// Whether a backslash is an ordinary character in LIKE. Expressions stored with a table ignore the mode.
+    fn has_no_default_escape(&self) -> bool {
+        !self.in_stored_expr && self.cx.eval.sql_mode().contains(SqlMode::NO_BACKSLASH_ESCAPES)
     }
 
     /// A column of the current block, an alias in sight, or a column of a block around.

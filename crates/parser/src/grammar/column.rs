@@ -244,7 +244,7 @@ impl Cursor<'_> {
     pub fn utc_cast_type(&mut self) -> Result<DataType> {
         self.expect_words(&["AT", "TIME", "ZONE"])?;
         let is_interval = self.eat_word("INTERVAL");
-        let zone = self.string()?;
+        let zone = self.introduced_string()?;
         self.expect_word("AS")?;
         self.require(self.is_word("DATETIME"))?;
         let to = self.cast_type()?;

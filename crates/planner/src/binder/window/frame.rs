@@ -128,7 +128,11 @@ impl Binder<'_> {
         let cast = |expr| build_cast(expr, common.clone());
         let (step, outmost, end) =
             if sign < 0 { ("date_sub", "least", first) } else { ("date_add", "greatest", last) };
-        let key = cast(key.clone());
+        // The rows are in the order of their instants, which a local time would lose.
+        let key = match key.field_type_ref().code {
+            TypeCode::Timestamp => build_cast(key.clone(), FieldType::timestamp(6)),
+            _ => cast(key.clone()),
+        };
         let limit = cast(self.call(step, vec![key.clone(), distance, Expr::string(unit.name())])?);
         // A limit beyond the calendar is NULL; the frame then reaches the calendar's end.
         let end = self.call(outmost, vec![key.clone(), cast(Expr::string(end))])?;

@@ -156,7 +156,7 @@ impl<S: Servers> EnvironmentRunner<S> {
     }
 
     async fn play(&mut self, steps: &[Step], roles: &[Role]) -> Result<Vec<Answers>, String> {
-        // Under a new name, a statement finds nothing that earlier runs have cached.
+        // Under a new name, a statement finds no plan that an earlier run has cached.
         self.runs += 1;
         let plays = roles.iter().map(|&role| {
             play(&self.servers, role, format!("{}_{}_{}", self.database_prefix, self.runs, role as u8), steps)

@@ -50,6 +50,8 @@ pub(super) const PRELUDE: &[&str] = &[
     "SET @n = 1, @i = 0, @s = 'a', @t = '2024-01-01 00:00:00'",
 ];
 
+pub(super) const CACHE_EAGERLY: &str = "SET tidb_enable_non_prepared_plan_cache = ON";
+
 pub(super) const SESSIONS: usize = 2;
 const BATCHES: usize = 3;
 const QUERIES_PER_BATCH: usize = 10;
@@ -207,7 +209,7 @@ impl Builder {
         for session in 0..SESSIONS {
             self.push(Kind::Change, session, settings.clone());
             if is_eager {
-                self.push(Kind::Subject, session, "SET tidb_enable_non_prepared_plan_cache = ON".to_owned());
+                self.push(Kind::Subject, session, CACHE_EAGERLY.to_owned());
             }
         }
     }

@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 
-use super::script::{Kind, Step};
+use super::script::{CACHE_EAGERLY, Kind, SESSIONS, Step};
 use super::template::Group;
 
 /// `fails` runs a candidate. The last step is never removed.
@@ -12,21 +12,41 @@ pub(super) async fn shrink<E>(
     steps: Vec<Step>,
     fails: impl AsyncFnMut(&[Step]) -> Result<bool, E>,
 ) -> Result<Vec<Step>, E> {
-    let mut shrinker = Shrinker { steps, fails };
+    let mut shrinker = Shrinker { prefix: Vec::new(), steps, fails };
+    shrinker.cache_eagerly().await?;
     shrinker.remove_kinds().await?;
     shrinker.remove_steps().await?;
     shrinker.simplify_templates().await?;
     shrinker.remove_steps().await?;
     shrinker.remove_named_groups().await?;
-    Ok(shrinker.steps)
+    let Shrinker { prefix, steps, mut fails } = shrinker;
+    let last = &steps[steps.len() - 1].template;
+    let is_repeated = steps.iter().filter(|step| step.template == *last).count() > 1;
+    Ok(if !is_repeated && fails(&steps).await? { steps } else { [prefix, steps].concat() })
 }
 
 struct Shrinker<F> {
+    /// Runs before the steps, and is not shrunk.
+    prefix: Vec<Step>,
     steps: Vec<Step>,
     fails: F,
 }
 
 impl<E, F: AsyncFnMut(&[Step]) -> Result<bool, E>> Shrinker<F> {
+    /// A server counts the executions of a text across databases. By default, whether an attempt uses a cached plan
+    /// would therefore depend on earlier attempts.
+    async fn cache_eagerly(&mut self) -> Result<(), E> {
+        let eager = |session| Step::new(Kind::Subject, session, CACHE_EAGERLY.to_owned());
+        let (prefix, mut steps) = (Vec::from_iter((0..SESSIONS).map(eager)), self.steps.clone());
+        let last = steps.pop();
+        steps.retain(|step| !step.template.contains("non_prepared_plan_cache"));
+        steps.extend(last);
+        if (self.fails)(&[&prefix[..], &steps].concat()).await? {
+            (self.prefix, self.steps) = (prefix, steps);
+        }
+        Ok(())
+    }
+
     /// Most differences need only a few kinds of steps, and each attempt here can remove many.
     async fn remove_kinds(&mut self) -> Result<(), E> {
         let last = self.steps[self.steps.len() - 1].template.clone();
@@ -118,7 +138,7 @@ impl<E, F: AsyncFnMut(&[Step]) -> Result<bool, E>> Shrinker<F> {
     }
 
     async fn attempt(&mut self, candidate: Vec<Step>) -> Result<(), E> {
-        if candidate != self.steps && (self.fails)(&candidate).await? {
+        if candidate != self.steps && (self.fails)(&[&self.prefix[..], &candidate].concat()).await? {
             self.steps = candidate;
         }
         Ok(())

@@ -177,6 +177,7 @@ impl<'a> Updater<'a> {
         let mut assigned = Vec::with_capacity(assignments.len());
         for (position, assignment) in assignments.iter().enumerate() {
             match &assignment.value {
+                None if target.maker.table.columns[assignment.column].is_generated() => {}
                 None => {
                     on_heap(|| session.assign_default(&target.maker, &mut new_row, assignment.column)).await?
                 }

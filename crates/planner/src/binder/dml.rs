@@ -169,11 +169,15 @@ impl Binder<'_> {
                 return Err(generated(&info, column));
             }
             let value = match &assignment.value {
-                _ if column.is_generated() => continue,
+                _ if column.is_generated() => None,
                 ast::Expr::Default(None) => None,
                 value => Some(stored(self.bind_expr(&mut env, &as_sent(value, column))?, column)),
             };
-            let value = order.publish(self, &mut env, Assigned { position, column, id, value });
+            // `DEFAULT` has a generated column computed again, after all other assignments.
+            let value = match column.is_generated() {
+                true => None,
+                false => order.publish(self, &mut env, Assigned { position, column, id, value }),
+            };
             let position = match targets.iter().position(|target| target.columns == note.columns) {
                 Some(position) => position,
                 None => {

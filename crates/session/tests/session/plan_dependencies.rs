@@ -91,6 +91,8 @@ async fn plans_of_other_days_do_not_fill_the_cache() {
 #[tokio::test]
 async fn window_functions_read_user_variables_at_each_execution() {
     let session = &mut session_with_tables().await;
+    // PREPARE checks the value.
+    run(session, "SET @n = 1").await.unwrap();
     let cases = |first, second| [("@n = 1".to_owned(), first), ("@n = 2".to_owned(), second)];
     check(session, "SELECT NTILE(@n) OVER (ORDER BY id) FROM t ORDER BY id", &cases("1 1", "1 2")).await;
     check(session, "SELECT LAG(id, @n) OVER (ORDER BY id) FROM t ORDER BY id", &cases("NULL 1", "NULL NULL"))

@@ -270,7 +270,7 @@ impl<'t> Meta<'t> {
     ) -> Result<(), DdlError> {
         for key in [meta_key::auto_increment, meta_key::row_id] {
             let keys = [key(one.0, one.1), key(other.0, other.1)];
-            let stored = [self.number(&keys[0]).await?, self.number(&keys[1]).await?];
+            let stored: [i128; 2] = [self.number(&keys[0]).await?, self.number(&keys[1]).await?];
             let largest = stored[0].max(stored[1]);
             for (key, _) in keys.into_iter().zip(stored).filter(|(_, stored)| *stored < largest) {
                 self.txn.put(key, largest.to_string().into_bytes())?;
@@ -306,7 +306,7 @@ impl<'t> Meta<'t> {
     }
 
     async fn raise(&mut self, key: Key, last: u64) -> Result<(), DdlError> {
-        let stored = u64::try_from(self.number(&key).await?).unwrap_or(0);
+        let stored = u64::try_from(self.number::<i128>(&key).await?).unwrap_or(0);
         if last > stored {
             self.txn.put(key, last.to_string().into_bytes())?;
         }
@@ -646,13 +646,14 @@ impl<'t> Meta<'t> {
     }
 
     async fn add(&mut self, key: Key, by: i64) -> Result<i64, DdlError> {
-        let sum = self.number(&key).await? + by;
+        let sum = self.number::<i64>(&key).await? + by;
         self.txn.put(key, sum.to_string().into_bytes())?;
         Ok(sum)
     }
 
-    async fn number(&mut self, key: &Key) -> Result<i64, DdlError> {
-        let Some(value) = self.txn.get(key).await? else { return Ok(0) };
+    /// Reads a decimal counter. Those of AUTO_INCREMENT can exceed `i64`.
+    async fn number<T: std::str::FromStr + Default>(&mut self, key: &Key) -> Result<T, DdlError> {
+        let Some(value) = self.txn.get(key).await? else { return Ok(T::default()) };
         std::str::from_utf8(&value)
             .ok()
             .and_then(|text| text.parse().ok())

@@ -133,6 +133,9 @@ impl Server {
         let listener = TcpListener::bind(address)
             .await
             .map_err(|source| ServerError::Bind { address: address.to_owned(), source })?;
+        if let Ok(bound) = listener.local_addr() {
+            options.database.set_variable_default("port", &bound.port().to_string());
+        }
         Ok(Self {
             shared: Arc::new(Self::shared(options, client_ca)?),
             listener,

@@ -151,7 +151,7 @@ async fn checked_system(
     let (env, _) = session.state();
     check_meaning(env, definition, &value)?;
     let value = if definition.name == "tidb_session_alias" { alias(env, value) } else { value };
-    if is_ignored(env, definition) && value != env.db.services.variables.default_of(id).as_ref() {
+    if is_ignored(env, definition) && !value.eq_ignore_ascii_case(&env.db.services.variables.default_of(id)) {
         let reason = definition.reason().map(|reason| format!(". {reason}")).unwrap_or_default();
         warn(
             env,

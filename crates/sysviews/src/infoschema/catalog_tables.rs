@@ -42,6 +42,7 @@ pub(crate) async fn table_rows(source: &Source, only: Option<DbId>) -> Result<Ve
         visible_tables(source).filter(|(database, _)| only.is_none_or(|id| id == database.id)).collect();
     let numbered: Vec<_> = tables
         .iter()
+        .filter(|(_, table)| !table.is_view())
         .filter(|(_, table)| table.auto_increment_column().is_some() && source.filter.reads("AUTO_INCREMENT"))
         .map(|(database, table)| (database.id, Arc::clone(table)))
         .collect();

@@ -76,7 +76,7 @@ fn column_row(
     row.extend(type_cells(&column.field_type));
     row.extend([
         text(table.key_word(column)),
-        text(extra(column)),
+        text(extra(table, column)),
         text(rights.names().join(",").to_lowercase()),
         text(column.comment.as_str()),
         text(if column.is_generated() { expression_text(&column.generated_expr) } else { String::new() }),
@@ -103,8 +103,8 @@ pub(crate) fn default_text(column: &ColumnInfo, zone: &TimeZone) -> Option<Strin
             Some(format!("b'{bits:b}'"))
         }
         DefaultValue::Literal(bytes)
-            if column.default_bytes.is_some()
-                || (column.field_type.is_binary_string() && !bytes.is_empty()) =>
+            if !bytes.is_empty()
+                && (column.default_bytes.is_some() || column.field_type.is_binary_string()) =>
         {
             let is_padded = column.field_type.code == TypeCode::String;
             let padding = bytes.iter().rev().take_while(|byte| is_padded && **byte == 0).count();
@@ -126,9 +126,9 @@ pub(super) fn expression_text(stored: &str) -> String {
 }
 
 /// What `SHOW COLUMNS` prints under `Extra`.
-pub(crate) fn extra(column: &ColumnInfo) -> String {
+pub(crate) fn extra(table: &TableInfo, column: &ColumnInfo) -> String {
     let mut words = Vec::new();
-    if column.is_auto_increment() {
+    if column.is_auto_increment() && !table.is_view() {
         words.push("auto_increment".to_owned());
     }
     if matches!(column.default(), DefaultValue::CurrentTimestamp | DefaultValue::Expression(_))

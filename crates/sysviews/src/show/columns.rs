@@ -37,7 +37,7 @@ pub(super) fn columns(
                 text(if field_type.is_not_null() { "NO" } else { "YES" }),
                 text(table.key_word(column)),
                 optional(default_text(column, &cx.vars.hot.time_zone)),
-                text(extra(column)),
+                text(extra(&table, column)),
             ]);
             if full {
                 row.extend([text(rights.names().join(",").to_lowercase()), text(column.comment.as_str())]);

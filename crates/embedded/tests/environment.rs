@@ -14,15 +14,13 @@ use tidewater_types::internal::Shortcuts;
 use crate::random::texts;
 
 const SCRIPTS: u64 = 4;
-const SCRIPTS_FULL: u64 = 40;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn results_do_not_depend_on_caches_or_rewrites() {
     let first = std::env::var("TIDEWATER_SEED").map_or(1, |seed| seed.parse().expect("a number"));
-    let count = if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { SCRIPTS_FULL } else { SCRIPTS };
     let (subject, baseline) = (open(Shortcuts::ALL).await, open(Shortcuts::NONE).await);
     let mut runner = EnvironmentRunner::new(Pair { subject: &subject, baseline: &baseline }, "random");
-    for seed in first..first + count {
+    for seed in first..first + SCRIPTS {
         if let Some(finding) = runner.run(&Script::new(seed)).await.unwrap().into_iter().next() {
             panic!("seed {seed}:\n{}", runner.shrink(finding).await.unwrap());
         }

@@ -12,6 +12,8 @@
 //!   otherwise. Such comparisons are sent to MySQL only in zones with a fixed offset.
 //! * When MySQL copies a `TIMESTAMP`, also to a temporary table, it moves the second pass of a repeated hour to the
 //!   first. The same restriction applies to such statements, and MySQL runs `ALTER TABLE` in UTC.
+//! * In Tidewater, an equality with a `TIMESTAMP` matches instants in a join or an index, and local times otherwise.
+//!   If it can involve a repeated time, it is compared with neither server in a zone that changes its offset.
 //! * MySQL evaluates a generated column with the variables of the current connection, which corrupts its indexes.
 //!   Columns that depend on variables are not created there.
 //! * A write that is invalid for several reasons can fail with any of them, so only its success is compared.

@@ -20,7 +20,7 @@ fn scripts_depend_only_on_their_seed_and_contain_no_marks() {
         let script = Script::new(seed).to_string();
         assert_eq!(script, Script::new(seed).to_string());
         assert_ne!(script, Script::new(seed + 1).to_string());
-        assert!(!script.contains(['[', '|', ']', '#', '~', '^', '$']), "{script}");
+        assert!(!script.contains(['[', '|', ']', '#', '~', '!', '^', '$']), "{script}");
     }
 }
 

@@ -265,8 +265,8 @@ impl Generator {
         let (column, first) = (&column.sql, self.parameter(domain));
         match self.below(6) {
             0 => format!("{mark}{column} BETWEEN {first} AND {}", self.parameter(domain)),
-            1 => format!("{mark}{column} IN ({first}, {})", self.parameter(domain)),
-            _ => format!("{mark}{column} {} {first}", self.pick(OPERATORS)),
+            1 => format!("{}{column} IN ({first}, {})", mark.replace('~', "!"), self.parameter(domain)),
+            _ => format!("{mark}{column} {} {first}", self.operator(mark)),
         }
     }
 
@@ -282,7 +282,7 @@ impl Generator {
             class => class,
         };
         let other = self.column(outer, class);
-        let mark = if [column.class, class].contains(&Class::Timestamp) { "~" } else { "" };
+        let mark = if [column.class, class].contains(&Class::Timestamp) { "!" } else { "" };
         // An expression may have an explicit collation, which must not meet another.
         let is_plain = !column.sql.contains('(');
         let collate = match class {
@@ -291,6 +291,13 @@ impl Generator {
             _ => String::new(),
         };
         format!("{mark}{} = {}{collate}", column.sql, other.sql)
+    }
+
+    /// A comparison operator. An equality that MySQL answers by plan is also answered by plan in Tidewater.
+    fn operator(&mut self, comparison: &str) -> String {
+        let operator = self.pick(OPERATORS);
+        let is_open = comparison.contains('~') && matches!(operator, "=" | "<=>" | "<>");
+        format!("{}{operator}", if is_open { "!" } else { "" })
     }
 
     fn column_as(&mut self, scope: &Scope, class: Class, collation: &str) -> String {
@@ -344,7 +351,7 @@ impl Generator {
             let operand = match (class, symbol) {
                 (Some(class), _) => self.expression(scope, class, collation, depth),
                 (None, "C") => self.condition(scope, depth),
-                (None, "O") => self.pick(OPERATORS).to_owned(),
+                (None, "O") => self.operator(form),
                 (None, "K") => collation.to_owned(),
                 (None, "U") => self.pick(INTERVALS).to_owned(),
                 (None, "E") => self.instant().to_string(),

@@ -262,7 +262,8 @@ impl Generator {
             let (inner, key) = (this.table("x"), this.key(scope));
             let value = this.expression(&inner.scope, key.class, key.collation, 1);
             let filter = this.optional(50, |this| format!(" WHERE {}", this.condition(&inner.scope, 1)));
-            format!(" WHERE {} {not}IN (SELECT {value} FROM {}{filter})", key.sql, inner.sql)
+            let mark = if key.class == Class::Timestamp { "!" } else { "" };
+            format!(" WHERE {mark}{} {not}IN (SELECT {value} FROM {}{filter})", key.sql, inner.sql)
         })
     }
 

@@ -202,7 +202,7 @@ async fn execute(session: &mut impl Connection, role: Role, step: &Step) -> Resu
         (Kind::Subject, _) => role != Role::Subject,
         (Kind::Baseline, _) => role != Role::Baseline,
         (_, Role::Mysql) if !statements().all(Statement::is_for_mysql) => true,
-        (_, Role::Mysql) if statements().any(Statement::needs_fixed_offset) => {
+        _ if statements().any(|statement| statement.needs_fixed_offset(role)) => {
             is_true(session, role, "SELECT @@time_zone LIKE '%/%'").await?
         }
         _ => false,

@@ -7,10 +7,12 @@
 //! | `[#name a]` | `a`, which can be omitted together with every group of that name in the script |
 //! | `?3` | The value at index 3, as a literal or as a parameter |
 //! | `~` | MySQL's result depends on its plan if the time zone changes its offset |
+//! | `!` | So does Tidewater's |
 //! | `^` | Not for MySQL |
 //!
 //! Generated SQL does not otherwise contain these characters. A simplification must not make a result undefined.
 
+use super::runner::Role;
 use crate::Value;
 
 /// A placeholder has one digit.
@@ -35,8 +37,13 @@ impl Statement {
         !self.0.contains('^')
     }
 
-    pub(super) fn needs_fixed_offset(&self) -> bool {
-        self.0.contains('~')
+    /// Whether the server's result can be compared with the subject's only in a zone with a fixed offset.
+    pub(super) fn needs_fixed_offset(&self, role: Role) -> bool {
+        match role {
+            Role::Subject => false,
+            Role::Baseline => self.0.contains('!'),
+            Role::Mysql => self.0.contains(['~', '!']),
+        }
     }
 
     pub(super) fn with_literals(&self, values: &[Value]) -> String {
@@ -53,7 +60,7 @@ impl Statement {
     }
 
     fn render(&self, mut placeholder: impl FnMut(usize) -> String) -> String {
-        let unmarked = self.0.replace(['~', '^'], "");
+        let unmarked = self.0.replace(['~', '!', '^'], "");
         let mut pieces = unmarked.split('?');
         let mut text = pieces.next().unwrap_or_default().to_owned();
         for piece in pieces {
@@ -126,7 +133,8 @@ mod tests {
         let (text, parameters) = statement.with_parameters(&values);
         assert_eq!(text, "SELECT id, n FROM t WHERE a = ? OR b = ?");
         assert_eq!(parameters, [values[1].clone(), values[0].clone()]);
-        assert!(statement.needs_fixed_offset() && statement.is_for_mysql());
+        assert!(statement.needs_fixed_offset(Role::Mysql) && statement.is_for_mysql());
+        assert!(!statement.needs_fixed_offset(Role::Baseline));
     }
 
     #[test]

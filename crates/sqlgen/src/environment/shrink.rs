@@ -1,6 +1,7 @@
 //! Reduces a script to what its last step needs in order to fail.
 //!
-//! Steps are removed by delta debugging (Zeller and Hildebrandt, 2002), and simplified at the groups of their templates.
+//! Steps are removed by delta debugging (Zeller and Hildebrandt, 2002), and simplified at the groups of
+//! their templates.
 
 use std::collections::HashSet;
 

@@ -3,7 +3,7 @@
 use tidewater_expr::internal::merged_type;
 use tidewater_expr::{AggregateCall, AggregateFunction, Expr, TableFunction};
 use tidewater_parser::ast;
-use tidewater_types::{Datum, FieldType};
+use tidewater_types::{Datum, FieldType, TypeFlags};
 
 use super::{Binder, Bound, ScopeColumn};
 use crate::PlanError;
@@ -116,7 +116,11 @@ impl Binder<'_> {
         let mut schema = Vec::new();
         let mut exprs = Vec::new();
         for (column, field_type) in operand.columns.into_iter().zip(types) {
-            let expr = in_form_of(Expr::Column(column.column), field_type);
+            // A number loses its padding before it becomes text.
+            let is_padded = column.column.field_type.flags.contains(TypeFlags::ZEROFILL);
+            let expr = Expr::Column(column.column);
+            let expr = if is_padded && field_type.is_string() { self.passed_on(expr) } else { expr };
+            let expr = in_form_of(expr, field_type);
             schema.push(self.computed_column(expr.field_type()));
             exprs.push(expr);
         }

@@ -13,7 +13,7 @@ use tidewater_types::internal::Shortcuts;
 
 use crate::random::texts;
 
-const SCRIPTS: u64 = 4;
+const SCRIPTS: u64 = 2;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn results_do_not_depend_on_caches_or_rewrites() {

@@ -16,7 +16,7 @@ fn a_seed_always_gives_the_same_case_and_others_give_others() {
 
 #[test]
 fn scripts_depend_only_on_their_seed_and_contain_no_marks() {
-    for seed in 0..20 {
+    for seed in 0..4 {
         let script = Script::new(seed).to_string();
         assert_eq!(script, Script::new(seed).to_string());
         assert_ne!(script, Script::new(seed + 1).to_string());

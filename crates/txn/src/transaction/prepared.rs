@@ -19,13 +19,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tidewater_codec::{CommitTs, Key, StartTs};
+use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
 use tidewater_proto::AMEND_LOCKS_SOURCE;
 use tidewater_proto::kvrpcpb::{self, Op};
 use tidewater_types::on_heap;
 
 use super::commit::{Mutation, TwoPhase};
-use super::lock::LockOptions;
+use super::lock::{LockOptions, rollback_locks};
 use super::shared::Claim;
 use super::{State, Transaction, TxnOptions};
 use crate::backoff::Backoff;
@@ -67,6 +67,7 @@ impl Transaction {
                 self.advance_for_update_ts(conflict_ts);
             }
             let mut locks = self.two_phase();
+            locks.claims.clear();
             let writes = std::mem::take(&mut locks.mutations);
             let without_value =
                 |write: &Mutation| Mutation { op: Op::Lock, value: Bytes::new(), ..write.clone() };
@@ -74,6 +75,8 @@ impl Transaction {
             let locks = Arc::new(locks);
             self.state = State::Prewriting(locks.clone());
             on_heap(|| self.lock_durably(&locks, &writes)).await?;
+            // Any earlier, this would also release the exclusive locks on the same keys.
+            self.shared.release().await;
 
             // Once the record exists, another client may commit, so dropping this handle must not roll back.
             self.state = State::Over;
@@ -89,24 +92,25 @@ impl Transaction {
         })
     }
 
-    /// Replaces the shared locks, which exist only in memory, by exclusive ones.
+    /// Takes exclusive locks over the shared ones, which exist only in memory.
     async fn upgrade_shared_locks(&mut self) -> Result<(), TxnError> {
         let claims = self.shared.claims();
-        if !claims.is_empty() {
-            let keys: Vec<Key> = claims.iter().map(|claim| key(&claim.key)).collect();
-            match self.lock_latest(&keys, &LockOptions::default()).await {
-                // Another holder is preparing too. Letting it go first spares both a rollback.
-                Err(TxnError::Deadlock { .. }) => {
-                    self.shared.release().await;
-                    self.lock_latest(&keys, &LockOptions::default()).await?
-                }
-                other => other?,
-            };
-            self.refresh_for_update_ts().await?;
-            self.check_unchanged(claims).await?;
+        if claims.is_empty() {
+            return Ok(());
         }
-        self.shared.release().await;
-        Ok(())
+        let keys: Vec<Key> =
+            claims.iter().map(|claim| key(&claim.key)).filter(|key| !self.holds_lock(key)).collect();
+        match self.lock_latest(&keys, &LockOptions::default()).await {
+            // Another holder is preparing too. Letting it go first spares both a rollback.
+            Err(TxnError::Deadlock { .. }) => {
+                let shared = keys.iter().map(|key| Bytes::copy_from_slice(key.as_bytes())).collect();
+                rollback_locks(&self.cluster, self.start_ts, TimeStamp::MAX, shared).await?;
+                self.lock_latest(&keys, &LockOptions::default()).await?
+            }
+            other => other?,
+        };
+        self.refresh_for_update_ts().await?;
+        self.check_unchanged(claims).await
     }
 
     /// Fails if a key was written while its shared lock was released or lost.

@@ -5,8 +5,8 @@ use mysql_async::{Row, Value};
 
 use crate::server_process::ServerProcess;
 
-/// Numbers of `latin1_bin` and `gbk_chinese_ci`.
-const LATIN1: u16 = 47;
+/// Numbers of `latin1_swedish_ci` and `gbk_chinese_ci`.
+const LATIN1: u16 = 8;
 const GBK: u16 = 28;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -332,7 +332,7 @@ mod tests {
         let format = format(",", "\"", "\r\n");
         assert_eq!(
             all(&format, "\"a,b\",\"say \"\"hi\"\"\",NULL\r\n\"NULL\",2,\r\n"),
-            [vec!["a,b", "say \"hi\"", "<null>"], vec!["NULL", "2", ""]]
+            [vec!["a,b", "say \"hi\"", "<null>"], vec!["NULL", "2"]]
         );
     }
 

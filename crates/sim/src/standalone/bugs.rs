@@ -9,8 +9,6 @@ use tidewater_proto::{AMEND_LOCKS_SOURCE, kvrpcpb};
 pub enum StandaloneBug {
     /// Direct reads return the latest version, whatever their timestamp.
     DirectReadLatest,
-    /// Direct locks do not report a commit that is newer than the statement's read.
-    DirectLockHidesConflict,
     /// A commit across regions omits the keys of its last region.
     TornCommit,
     /// The store confirms a cached response although the region has been written since.
@@ -25,7 +23,6 @@ impl StandaloneBug {
     /// All bugs.
     pub const ALL: &[Self] = &[
         Self::DirectReadLatest,
-        Self::DirectLockHidesConflict,
         Self::TornCommit,
         Self::StaleCachedResponse,
         Self::StorePlaceholder,

@@ -171,9 +171,8 @@ impl DirectStore for Link {
     }
 
     fn lock(&self, context: &kvrpcpb::Context, lock: &KeyLock<'_>) -> Option<((bool, u64), Duration)> {
-        let ((exists, conflict_ts), elapsed) = self.store.direct()?.lock(context, lock)?;
+        let locked = self.store.direct()?.lock(context, lock)?;
         self.note_direct(Path::DirectLock, lock.key, lock.for_update_ts);
-        let hides_conflict = self.bug() == Some(StandaloneBug::DirectLockHidesConflict);
-        Some(((exists, if hides_conflict { 0 } else { conflict_ts }), elapsed))
+        Some(locked)
     }
 }

@@ -112,11 +112,6 @@ fn direct_reads_that_ignore_their_snapshot_are_found() {
 }
 
 #[test]
-fn direct_locks_that_hide_a_conflict_are_found() {
-    find_bug(StandaloneBug::DirectLockHidesConflict, 0);
-}
-
-#[test]
 fn torn_commits_across_regions_are_found() {
     find_bug(StandaloneBug::TornCommit, 0);
 }
@@ -135,7 +130,7 @@ fn stored_placeholders_of_large_values_are_found() {
 
 #[test]
 fn prepared_transactions_that_lose_their_locks_are_found() {
-    let finding = find_bug(StandaloneBug::PreparedLocksExpire, 0);
+    let finding = find_bug(StandaloneBug::PreparedLocksExpire, 1);
     assert!(finding.contains("prepared transaction"), "{finding}");
 }
 

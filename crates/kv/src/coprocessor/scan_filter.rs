@@ -15,7 +15,8 @@ use tidewater_chunk::{Chunk, arrow_type};
 use tidewater_columnar::{Column, Packed, Rows, Zone, gather, integers};
 use tidewater_executor::RuntimeFilter;
 use tidewater_expr::{ColumnRef, EvalContext, Expr, ExprError, filter_mask};
-use tidewater_types::EvalType;
+use tidewater_types::internal::passes;
+use tidewater_types::{Datum, EvalType, TypeCode};
 
 use super::batch::{Batch, materialize};
 
@@ -293,6 +294,13 @@ fn range_of(condition: &Expr, eval: &EvalContext) -> Option<RangeInclusive<i128>
         _ => return None,
     };
     let (own, other) = (&column.field_type, constant.field_type_ref());
+    // A TIMESTAMP of the second pass through a repeated hour has a mark, which a range would not ignore.
+    if (own.code == TypeCode::Timestamp || other.code == TypeCode::Timestamp)
+        && let Expr::Literal { value: Datum::Time(time), .. } = constant
+        && passes(&eval.time_zone, *time).is_some()
+    {
+        return None;
+    }
     let is_comparable = match own.eval_type() {
         EvalType::Int => own.is_integer() && other.is_integer(),
         kind @ (EvalType::Decimal | EvalType::DateTime | EvalType::Duration) => kind == other.eval_type(),

@@ -25,6 +25,10 @@ const PARTS: u32 = 7;
 const CACHE_REPORTS: [&str; 4] =
     ["last_plan_from_cache", "last_plan_cache_miss", "plan_cache_hits", "table_cache_hits"];
 
+/// Prefixes of file names. TiKV has no columnar replicas or vector indexes, and its responses do not distinguish the
+/// two passes through a repeated hour.
+const NOT_FOR_TIKV: [&str; 4] = ["columnar", "vector_index", "repeated_hour", "cast_at_time_zone"];
+
 struct Client(Session);
 
 /// An error as the files expect it: `1062 Duplicate entry ..`.
@@ -158,9 +162,10 @@ fn check_in_memory(regions: Regions, protocol: StoreProtocol, keep: Keep, share:
     };
     let mut hits = 0;
     check_files(share, |file| {
-        // TiKV has no columnar replicas.
-        let is_columnar = file.file_stem().is_some_and(|name| name.to_string_lossy().starts_with("columnar"));
-        if is_columnar && protocol.target == PushdownTarget::Tikv {
+        let name = file.file_stem().unwrap_or_default().to_string_lossy();
+        if NOT_FOR_TIKV.iter().any(|prefix| name.starts_with(prefix))
+            && protocol.target == PushdownTarget::Tikv
+        {
             return Ok(());
         }
         let cache = match keep {

@@ -239,7 +239,7 @@ mod tests {
         assert_eq!(good["a"], "http://one:1");
         assert_eq!(good["b"], "http://two:2");
         for (bad, word) in [
-            ("a=http://one,a=http://two", "twice"),
+            ("a=http://one,a=http://two", "duplicate member name"),
             ("a", "not NAME=URL"),
             ("=http://x", "not NAME=URL"),
             ("a=one:1", "not NAME=URL"),

@@ -272,7 +272,7 @@ fn join_hint(hint: &Hint) -> Option<JoinHint> {
 
 fn names(hint: &Hint) -> Result<Vec<String>, String> {
     if let Some(block) = &hint.query_block {
-        return Err(format!("tables of another query block ('{block}') are not supported"));
+        return Err(format!("query block '{block}' is not reachable from this hint"));
     }
     if matches!(&hint.args[..], [HintArg::Text(text)] if text.is_empty()) {
         return Err("its arguments are invalid".to_owned());

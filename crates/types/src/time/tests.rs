@@ -224,7 +224,7 @@ proptest! {
     fn printed_times_parse(packed in any::<u64>()) {
         if let Some(value) = Time::from_packed(packed) {
             let mode = SqlMode::ALLOW_INVALID_DATES;
-            prop_assert_eq!(Time::parse(&value.format(6), 6, mode).map(|parsed| parsed.time), Ok(value));
+            prop_assert_eq!(Time::parse(&value.format(6), 6, mode).map(|parsed| parsed.time), Ok(value.without_pass()));
         }
     }
 

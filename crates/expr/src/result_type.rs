@@ -90,7 +90,7 @@ pub(crate) fn digits(field_type: &FieldType) -> i32 {
     digits_in(field_type, field_type.length)
 }
 
-/// A BIGINT of at most so many digits.
+/// A BIGINT with at most the given number of digits.
 pub(crate) fn integer_of(digits: i32, is_unsigned: bool) -> FieldType {
     let length = digits.clamp(1, MAX_PRECISION.into()) + i32::from(!is_unsigned);
     not_boolean(FieldType { length, ..if is_unsigned { FieldType::uint() } else { FieldType::int() } })

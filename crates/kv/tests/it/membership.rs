@@ -50,7 +50,7 @@ async fn a_learner_that_misses_its_removal_is_destroyed() {
     }
 }
 
-/// Replaces a follower by a learner that receives only so many pieces of its snapshot.
+/// Replaces a follower by a learner that receives only the first pieces of its snapshot.
 async fn starved_learner(stores: &Stores, pieces: u32) -> (u64, usize, metapb::Peer) {
     stores.write("k", "1").await;
     let (region_id, index, voter) = follower(stores).await;

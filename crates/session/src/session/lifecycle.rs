@@ -50,7 +50,7 @@ impl<'a> From<&'a Command> for Work<'a> {
     }
 }
 
-/// Whether a statement commits something, so that it is not in vain without a client to read its result.
+/// Whether a statement commits something, and is thus worth completing after its client has disconnected.
 fn has_lasting_effect(statement: &Statement, commits_alone: bool) -> bool {
     match statement {
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Call(_) => {

@@ -1,14 +1,17 @@
 //! `cargo xtask ci`: everything that must be green, with the quick checks first.
 
+use std::ffi::OsString;
 use std::fmt;
+use std::path::PathBuf;
 use std::process::Command;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use clap::Args;
 
 use crate::totals::Totals;
-use crate::{command, dashboard, monitoring, python, rocksdb, system, tidy};
+use crate::{command, dashboard, monitoring, python, rocksdb, system, tidy, warnings};
 
 /// What to run.
 #[derive(Args)]
@@ -25,79 +28,121 @@ pub struct Options {
     unity_rocksdb: bool,
 }
 
-/// Runs all steps; the first that fails ends the run, but for the tests, which are counted to their end.
+/// Runs all steps. The first that fails ends the run, except that tests run to their end, also after a lint warning.
 pub fn run(options: &Options) -> anyhow::Result<()> {
-    let mut steps = Steps::default();
+    let steps = Steps::new();
     steps.time("packages", system::ensure_build_packages)?;
     steps.time("format", || command::run(command::cargo().args(["fmt", "--all", "--check"])))?;
     steps.time("tidy", tidy::run)?;
-    steps.time("dashboard sources", dashboard::check)?;
-    steps.time("Python scripts", python::check)?;
-    // Only the full run installs a second compiler for them.
-    let builds_plugins = options.full || xtask::plugins::has_target();
-    let plugins = builds_plugins.then(|| steps.time("example plugins", xtask::plugins::build)).transpose()?;
-    let library = if options.unity_rocksdb {
-        steps.time("RocksDB", || rocksdb::environment(None))
-    } else {
-        Default::default()
-    };
-    let cargo = || {
-        let mut cargo = command::cargo();
-        cargo.envs(library.clone());
-        cargo
-    };
-    // Builds the programs, too. `cargo build` would compile most libraries once more: without the features that only
-    // tests need. Clippy checks the examples, so only the full run links them.
-    let tests = |targets: &str| {
-        let mut tests = cargo();
-        tests.args(["test", "--workspace", "--no-fail-fast", targets]);
-        tests.env("RUSTC_WORKSPACE_WRAPPER", command::wrapper("rustc"));
-        tests.envs(plugins.iter().map(|folder| ("TIDEWATER_PLUGIN_EXAMPLES", folder)));
-        if options.full {
-            tests.env("TIDEWATER_FULL_TESTS", "1").env("TIDEWATER_TPCH_SCALE", "0.1");
-            tests.env("PROPTEST_RNG_SEED", std::process::id().to_string());
-        }
-        tests
-    };
-    let examples = options.full.then_some("--examples");
-    steps.time("build", || command::run(tests("--tests").args(examples).arg("--no-run")))?;
-    let mut documentation = tests("--doc");
-    if !options.no_docs {
-        documentation.env("RUSTDOC", command::wrapper("rustdoc-lint"));
+    // The checks of scripts use one core each, and so do parts of the build.
+    let (build, ()) = concurrently(
+        || Build::run(options, &steps),
+        || {
+            steps.time("dashboard sources", dashboard::check)?;
+            steps.time("Python scripts", python::check)
+        },
+    )?;
+    let totals = test(&build, &steps)?;
+    if options.full {
+        // The build has linted each library only as its unit tests configure it.
+        let clippy = ["clippy", "--workspace", "--", "--deny", "warnings"];
+        steps.time("Clippy", || command::run(build.cargo().args(clippy)))?;
     }
-    let mut documentation = with_low_priority(&documentation);
-    let program = command::target_dir().join("debug/tidewater");
-    let mut lints = with_low_priority(cargo().args([
-        "clippy",
-        "--workspace",
-        "--all-targets",
-        "--",
-        "--deny",
-        "warnings",
-    ]));
-    // Documentation tests and Clippy mostly compile, so they can use the time in which other tests wait or use one
-    // core. Clippy comes second because it holds Cargo's lock, which the tests need in order to start.
-    let (mut totals, (documented, linted)) = std::thread::scope(|scope| {
-        let background = scope.spawn(|| (documentation.output(), lints.output()));
-        let totals = steps.time("tests", || Totals::of(&mut tests("--tests")))?;
-        steps.time("browser tests", || dashboard::test(&program))?;
-        steps.time("monitoring", || monitoring::check(&program))?;
-        let outputs = steps.time("rest of documentation tests and clippy", || background.join());
-        anyhow::Ok((totals, outputs.expect("it only runs commands")))
-    })?;
-    totals +=
-        Totals::of_output(&documentation, &documented.context("cannot start the documentation tests")?)?;
-    let linted = linted.context("cannot start Clippy")?;
-    eprintln!("$ {}\n{}", command::display(&lints), String::from_utf8_lossy(&linted.stderr));
     if options.full && !options.no_docs {
-        let mut docs = cargo();
+        let mut docs = build.cargo();
         docs.args(["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "--deny warnings");
         steps.time("documentation", || command::run(&mut docs))?;
     }
     println!("{steps}");
     println!("{totals}");
-    ensure!(linted.status.success(), "Clippy failed: {}", linted.status);
+    ensure!(build.warnings == 0, "the compiler or Clippy reported {} warnings; see above", build.warnings);
     totals.must_be_green()
+}
+
+/// The compiled workspace.
+struct Build<'a> {
+    options: &'a Options,
+    /// The variables that select the RocksDB library.
+    library: Vec<(&'static str, OsString)>,
+    plugins: Option<PathBuf>,
+    warnings: usize,
+}
+
+impl<'a> Build<'a> {
+    /// Compiles and lints every target.
+    fn run(options: &'a Options, steps: &Steps) -> anyhow::Result<Self> {
+        // Only the full run installs a second compiler for them.
+        let builds_plugins = options.full || xtask::plugins::has_target();
+        let plugins =
+            builds_plugins.then(|| steps.time("example plugins", xtask::plugins::build)).transpose()?;
+        let library = options.unity_rocksdb.then(|| steps.time("RocksDB", || rocksdb::environment(None)));
+        let build = Self { options, library: library.unwrap_or_default(), plugins, warnings: 0 };
+        let mut all = build.wrapped_cargo();
+        all.args(["build", "--workspace", "--all-targets"]);
+        let warnings = steps.time("build and Clippy", || warnings::count(&mut all))?;
+        Ok(Self { warnings, ..build })
+    }
+
+    fn cargo(&self) -> Command {
+        let mut cargo = command::cargo();
+        cargo.envs(self.library.clone());
+        cargo
+    }
+
+    fn wrapped_cargo(&self) -> Command {
+        let mut cargo = self.cargo();
+        cargo.env("RUSTC_WORKSPACE_WRAPPER", command::wrapper("rustc"));
+        if self.options.full {
+            cargo.env("TIDEWATER_FULL_TESTS", "1").env("TIDEWATER_TPCH_SCALE", "0.1");
+            cargo.env("PROPTEST_RNG_SEED", std::process::id().to_string());
+        }
+        cargo
+    }
+
+    fn tests(&self, targets: &str) -> Command {
+        let mut tests = self.wrapped_cargo();
+        tests.args(["test", "--workspace", "--no-fail-fast", targets]);
+        tests.envs(self.plugins.iter().map(|folder| ("TIDEWATER_PLUGIN_EXAMPLES", folder)));
+        tests
+    }
+}
+
+fn test(build: &Build<'_>, steps: &Steps) -> anyhow::Result<Totals> {
+    let program = command::target_dir().join("debug/tidewater");
+    let mut documentation = build.tests("--doc");
+    if !build.options.no_docs {
+        documentation.env("RUSTDOC", command::wrapper("rustdoc-lint"));
+    }
+    // Documentation tests mostly compile, so they can use the time in which other tests wait or use one core.
+    let mut documentation = with_low_priority(&documentation);
+    let others = || {
+        let rust = || steps.time("tests", || Totals::of(&mut build.tests("--tests")));
+        let clients = || {
+            steps.time("browser tests", || dashboard::test(&program))?;
+            steps.time("monitoring", || monitoring::check(&program))
+        };
+        concurrently(rust, clients).map(|(totals, ())| totals)
+    };
+    let (mut totals, documented) = concurrently(others, || {
+        steps.time("documentation tests", || {
+            documentation.output().context("cannot start the documentation tests")
+        })
+    })?;
+    totals += Totals::of_output(&documentation, &documented)?;
+    Ok(totals)
+}
+
+/// Runs both to their end. If both fail, returns the error of the first.
+fn concurrently<A, B: Send>(
+    first: impl FnOnce() -> anyhow::Result<A>,
+    second: impl FnOnce() -> anyhow::Result<B> + Send,
+) -> anyhow::Result<(A, B)> {
+    std::thread::scope(|scope| {
+        let second = scope.spawn(second);
+        let first = first();
+        let second = second.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        Ok((first?, second?))
+    })
 }
 
 fn with_low_priority(command: &Command) -> Command {
@@ -115,24 +160,34 @@ fn with_low_priority(command: &Command) -> Command {
     nice
 }
 
-/// How long each step took, for whoever has to keep the whole within its hour.
-#[derive(Default)]
-struct Steps(Vec<(&'static str, Duration)>);
+/// The duration of each step. Steps overlap, so their sum exceeds the total.
+struct Steps {
+    start: Instant,
+    durations: Mutex<Vec<(&'static str, Duration)>>,
+}
 
 impl Steps {
-    fn time<T>(&mut self, name: &'static str, step: impl FnOnce() -> T) -> T {
-        #[expect(clippy::disallowed_methods, reason = "tells how long a build took; no simulation runs this")]
-        let start = Instant::now();
+    fn new() -> Self {
+        Self { start: now(), durations: Mutex::default() }
+    }
+
+    fn time<T>(&self, name: &'static str, step: impl FnOnce() -> T) -> T {
+        let start = now();
         let result = step();
-        self.0.push((name, start.elapsed()));
+        self.durations.lock().expect("no holder panics").push((name, now() - start));
         result
     }
 }
 
 impl fmt::Display for Steps {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let total: Duration = self.0.iter().map(|(_, took)| *took).sum();
-        write!(f, "{} s in all", total.as_secs())?;
-        self.0.iter().try_for_each(|(name, took)| write!(f, ", {name} {}", took.as_secs()))
+        write!(f, "{} s in all", (now() - self.start).as_secs())?;
+        let durations = self.durations.lock().expect("no holder panics");
+        durations.iter().try_for_each(|(name, took)| write!(f, ", {name} {}", took.as_secs()))
     }
+}
+
+#[expect(clippy::disallowed_methods, reason = "measures how long a build takes; no simulation runs this")]
+fn now() -> Instant {
+    Instant::now()
 }

@@ -15,6 +15,7 @@ mod run;
 mod sim;
 mod sources;
 mod tidy;
+mod warnings;
 
 use clap::{Parser, Subcommand};
 use xtask::{command, rocksdb, system, totals};

@@ -42,11 +42,19 @@ const PER_REQUEST: &str = "cache/cache_key.cc cache/clock_cache.cc db/builder.cc
     file/random_access_file_reader.cc file/writable_file_writer.cc monitoring/instrumented_mutex.cc port/port_posix.cc \
     table/block_based/binary_search_index_reader.cc table/block_based/block_prefetcher.cc table/block_based/index_ \
     table/block_fetcher.cc table/format.cc table/sst_file_writer.cc";
+/// Sources of features that we do not use. They are not compiled; the linker discards the functions of the C API that
+/// refer to them, and reports an undefined symbol if one of those is called.
+const UNUSED: &str = "db/experimental.cc table/sst_file_dumper.cc test_util/transaction_ tools/ utilities/agg_merge/ \
+    utilities/backup/ utilities/blob_db/ utilities/cache_dump_ utilities/debug.cc utilities/env_mirror.cc \
+    utilities/fault_injection_ utilities/option_change_migration/ utilities/persistent_cache/ \
+    utilities/secondary_index/ utilities/simulator_cache/ utilities/sorted_run_builder/ utilities/transactions/lock/ \
+    utilities/transactions/optimistic_ utilities/transactions/pessimistic_ utilities/transactions/transaction_ \
+    utilities/transactions/write_ utilities/ttl/";
 /// With a profile, all of the sources above are one unit: a virtual call is inlined only where its target is seen.
 /// Beside the steps of scans, GCC would take those of a commit for cold.
 const GUIDED: &str = "-O2 --param inline-unit-growth=100 --param hot-bb-count-fraction=1000000";
 /// Bytes of source in a unit, which then takes the compiler about 2 GB.
-const UNIT_BYTES: u64 = 2_300_000;
+const UNIT_BYTES: u64 = 2_000_000;
 /// Compilers at once, for the sake of memory.
 const COMPILERS_MAX: usize = 4;
 
@@ -169,7 +177,8 @@ fn package_folders<const N: usize>(names: [&str; N]) -> anyhow::Result<[PathBuf;
 /// The optimised units come first.
 fn units(package: &Path, is_guided: bool) -> anyhow::Result<Vec<Unit>> {
     let list = fs::read_to_string(package.join("rocksdb_lib_sources.txt"))?;
-    let names = list.split_whitespace().filter(|name| *name != "util/build_version.cc");
+    let names =
+        list.split_whitespace().filter(|name| *name != "util/build_version.cc" && !is_in(UNUSED, name));
     let names: Vec<_> = names.chain(["../build_version.cc"]).collect();
     let mut units = Vec::new();
     for optimisation in [GUIDED, INLINING, "-O2", "-O1", "-O0"] {
@@ -190,17 +199,21 @@ fn units(package: &Path, is_guided: bool) -> anyhow::Result<Vec<Unit>> {
 }
 
 fn optimisation_of(source: &str, is_guided: bool) -> &'static str {
-    let is_in = |prefixes: &str| prefixes.split_whitespace().any(|prefix| source.starts_with(prefix));
     let tiers = [(PER_STEP, INLINING), (PER_KEY, "-O2"), (PER_REQUEST, "-O1")];
-    match tiers.into_iter().find(|(sources, _)| is_in(sources)) {
+    match tiers.into_iter().find(|(sources, _)| is_in(sources, source)) {
         Some(_) if is_guided => GUIDED,
         Some((_, optimisation)) => optimisation,
         None => "-O0",
     }
 }
 
+fn is_in(prefixes: &str, source: &str) -> bool {
+    prefixes.split_whitespace().any(|prefix| source.starts_with(prefix))
+}
+
 fn flags(includes: &[PathBuf]) -> Vec<String> {
-    let mut flags = vec!["-std=c++20", "-w", "-fPIE", "-include", "cstdint"];
+    let mut flags =
+        vec!["-std=c++20", "-w", "-fPIE", "-ffunction-sections", "-fdata-sections", "-include", "cstdint"];
     // RocksDB chooses its checksum code when it is compiled.
     #[cfg(target_arch = "x86_64")]
     if is_x86_feature_detected!("sse4.2") && is_x86_feature_detected!("pclmulqdq") {

@@ -252,7 +252,7 @@ impl<'a> Pass<'a> {
             let known = BooleanArray::from(
                 self.table.contains(&operands.columns()[..key_count], operands.num_rows()),
             );
-            let others = operands.filter(&arrow::compute::not(&known)?);
+            let others = operands.filter(&BooleanArray::new(!known.values(), None));
             overflow.push(&others, &self.table.encode(&others.columns()[..key_count], others.num_rows()))?;
             operands = operands.filter(&known);
         }

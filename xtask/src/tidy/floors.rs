@@ -13,6 +13,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("tidewater-disk", 0),
     ("tidewater-plugin-sdk", 0),
     ("tidewater-meter", 0),
+    ("tidewater-arrow", 0),
     ("tidewater-resource", 1),
     ("tidewater-rpc", 2),
     ("tidewater-telemetry", 1),

@@ -14,6 +14,7 @@ mod replication;
 mod run;
 mod sim;
 mod sources;
+mod suites;
 mod tidy;
 
 use clap::{Parser, Subcommand};
@@ -51,6 +52,8 @@ enum Task {
     Monitoring(monitoring::Options),
     /// Replicate and migrate between MySQL, MariaDB and Tidewater, with kills; or time a replica.
     Replication(replication::Options),
+    /// Run the test suites of PHP, Sequel, Alembic and Active Record on Tidewater and MySQL, and compare them.
+    Suites(suites::Options),
     /// Play seeds of the simulated cluster, and check what its clients saw.
     Sim(sim::Options),
     /// Install real applications, and run each against a fresh server.
@@ -86,6 +89,7 @@ fn main() -> anyhow::Result<()> {
         Task::Dashboard(options) => dashboard::run(&options),
         Task::Monitoring(options) => monitoring::run(&options),
         Task::Replication(options) => replication::run(&options),
+        Task::Suites(options) => suites::run(&options),
         Task::Sim(options) => sim::run(&options),
         Task::Applications(options) => measure::run("applications", &options),
         Task::Clients(options) => measure::run("clients", &options),

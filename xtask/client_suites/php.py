@@ -13,7 +13,7 @@ from .runner import Run, Suite
 from .servers import PASSWORD, USER
 
 EXTENSIONS = ["mysqlnd", "mysqli", "pdo", "pdo_mysql", "ctype", "iconv", "posix"]
-TEST_TIMEOUT_SECONDS = 900
+TEST_TIMEOUT_SECONDS = 600
 
 # Reproducers of crashes and security bugs in PHP itself, recognized by their titles.
 EXCLUDED_TITLES = re.compile(
@@ -30,6 +30,8 @@ EXCLUDED_TESTS = {
     "pdo_mysql/pdo_mysql___construct_ini",
     # This attempts an SQL injection.
     "pdo_mysql/bug66141",
+    # This relies on short sleeps, and can hang on MySQL too.
+    "mysqli/mysqli_poll_kill",
     # This only runs the tests of `pdo` again, including the excluded ones.
     "pdo_mysql/common",
 }

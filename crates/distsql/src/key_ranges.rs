@@ -154,7 +154,8 @@ fn encoded_ranges(
         Ok(key(&low)..high.map_or_else(|| prefix.prefix_next(), |high| key(&high)))
     };
     let mut out = KeyRanges::with_capacity(ranges.len());
-    for range in ranges {
+    let other_passes = timestamps::other_passes(ranges, types, time_zone);
+    for range in ranges.iter().chain(&other_passes) {
         let Some(mut range) = timestamps::without_gaps(range, types, time_zone) else { continue };
         let holes = timestamps::cover_passes(&mut range, types, time_zone);
         let mut holes = holes.iter().map(&encode).collect::<Result<Vec<_>, _>>()?;
@@ -174,6 +175,14 @@ fn encoded_ranges(
     if types.iter().any(|own| own.code == TypeCode::Timestamp) {
         out.retain(|range| range.start < range.end);
         out.sort_by(|a, b| a.start.cmp(&b.start));
+        // Conditions can name both passes of a local time, and no row may be read twice.
+        out.dedup_by(|next, kept| {
+            let overlaps = next.start < kept.end;
+            if overlaps && kept.end < next.end {
+                kept.end = next.end.clone();
+            }
+            overlaps
+        });
     }
     Ok(out)
 }

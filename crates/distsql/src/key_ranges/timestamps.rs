@@ -9,7 +9,8 @@
 //! ts <= '02:30'       ◄─────────────────────┤       ├─────────────────────────┤
 //! ```
 //!
-//! An equality is a lookup of one instant, as in MySQL: the first pass, unless the value is itself a TIMESTAMP.
+//! An equality is a lookup of one instant, as in MySQL: the first pass, unless the value is itself a TIMESTAMP. Beside
+//! a range of the same column it covers both passes, so that `ts > x OR ts = x AND id > y` leaves no hole.
 
 use tidewater_plan::KeyRange;
 use tidewater_types::internal::{Passes, passes};
@@ -42,13 +43,34 @@ pub(super) fn without_gaps(range: &KeyRange, types: &[FieldType], time_zone: &Ti
     (!high_moved || range.low != range.high).then_some(range)
 }
 
+/// If a range spans values of a TIMESTAMP column, returns the other pass of each range that fixes this column.
+pub(super) fn other_passes(ranges: &[KeyRange], types: &[FieldType], time_zone: &TimeZone) -> Vec<KeyRange> {
+    let Some(at) = ranges.iter().find_map(|range| spanned_timestamp(range, types)) else { return Vec::new() };
+    let in_other_pass = |range: &KeyRange| {
+        let Datum::Time(time) = range.low.get(at)? else { return None };
+        if range.low.get(..=at) != range.high.get(..=at) {
+            return None;
+        }
+        let Passes { first, second, .. } = passes(time_zone, *time)?;
+        let time = if *time == first { second } else { first };
+        let mut other = range.clone();
+        other.low[at] = Datum::Time(time);
+        other.high[at] = Datum::Time(time);
+        Some(other)
+    };
+    ranges.iter().filter_map(in_other_pass).collect()
+}
+
+/// The position of the column in which the bounds of a range differ, if it is a TIMESTAMP.
+fn spanned_timestamp(range: &KeyRange, types: &[FieldType]) -> Option<usize> {
+    let last = range.low.len().max(range.high.len()).checked_sub(1)?;
+    (types.get(last)?.code == TypeCode::Timestamp && !range.is_point()).then_some(last)
+}
+
 /// Widens a range to both passes of its bounds, and returns the parts of the result that do not belong to it.
 pub(super) fn cover_passes(range: &mut KeyRange, types: &[FieldType], time_zone: &TimeZone) -> Vec<KeyRange> {
     let mut holes = Vec::new();
-    let Some(last) = range.low.len().max(range.high.len()).checked_sub(1) else { return holes };
-    if types.get(last).is_none_or(|own| own.code != TypeCode::Timestamp) || range.is_point() {
-        return holes;
-    }
+    let Some(last) = spanned_timestamp(range, types) else { return holes };
     let passes_of = |bound: &[Datum]| match bound.get(last) {
         Some(Datum::Time(time)) => passes(time_zone, *time),
         _ => None,

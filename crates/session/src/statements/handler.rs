@@ -11,7 +11,8 @@ use tidewater_executor::MemoryReservation;
 use tidewater_parser::ast::{BinaryOp, Expr, HandlerPosition, HandlerRead, Ident, ObjectName, Statement};
 use tidewater_parser::parse_one;
 use tidewater_statement::Names;
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::internal::{Passes, passes};
+use tidewater_types::{Datum, ErrorCode, SqlError, TimeZone, TypeCode};
 
 use super::Evaluator;
 use crate::error::{from_exec, unsupported, wrong_object};
@@ -166,10 +167,11 @@ impl Reading<'_> {
                 }
                 // The parameters of the key's expressions come before those of WHERE.
                 values.drain(..values.len() - parameters_of(head));
-                compared(order, *op, &found, &mut values)
+                compared(order, *op, &found, None, &mut values)
             }
             (HandlerPosition::Next | HandlerPosition::Prev, Place::At(row)) => {
-                compared(order, if is_backward { BinaryOp::Lt } else { BinaryOp::Gt }, row, &mut values)
+                let op = if is_backward { BinaryOp::Lt } else { BinaryOp::Gt };
+                compared(order, op, row, Some(&session.vars().hot.time_zone), &mut values)
             }
             (HandlerPosition::Next | HandlerPosition::Prev, Place::Beyond(end)) if *end == is_backward => {
                 "FALSE".to_owned()
@@ -230,8 +232,18 @@ fn order_of(table: &TableInfo, read: &HandlerRead) -> Result<(Vec<String>, usize
 }
 
 /// The condition that the first columns compare so with a key, in an index's order: NULL is the lowest value.
-fn compared(columns: &[String], op: BinaryOp, key: &[Parameter], values: &mut Vec<Parameter>) -> String {
+/// `row_zone` is given if the key was read from a row, whose TIMESTAMP values are instants.
+fn compared(
+    columns: &[String],
+    op: BinaryOp,
+    key: &[Parameter],
+    row_zone: Option<&TimeZone>,
+    values: &mut Vec<Parameter>,
+) -> String {
     let mut part = |column: &String, op: BinaryOp, value: &Parameter| {
+        if let Some(text) = row_zone.and_then(|zone| compared_as_instant(column, op, value, zone)) {
+            return text;
+        }
         let text = match (op, value.value.is_null()) {
             (BinaryOp::Eq, true) => return format!("{column} IS NULL"),
             (BinaryOp::Gt | BinaryOp::Ge, true) => return format!("{column} IS NOT NULL"),
@@ -252,6 +264,24 @@ fn compared(columns: &[String], op: BinaryOp, key: &[Parameter], values: &mut Ve
         parts.collect::<Vec<_>>().join(" AND ")
     });
     alternatives.collect::<Vec<_>>().join(" OR ")
+}
+
+/// Operators compare local times, which are not in the order of an index in the hour that occurs twice. Returns `None`
+/// for all other values. The local bounds only narrow the scan.
+fn compared_as_instant(column: &str, op: BinaryOp, value: &Parameter, zone: &TimeZone) -> Option<String> {
+    let (Datum::Time(time), TypeCode::Timestamp) = (&value.value, value.field_type.code) else { return None };
+    let Passes { first, change, second } = passes(zone, *time)?;
+    let length_micros = zone.utc_micros(second).ok()? - zone.utc_micros(first).ok()?;
+    let start = format!("TIMESTAMP '{}'", change.format(0));
+    let end = format!("{start} + INTERVAL {length_micros} MICROSECOND");
+    let micros = zone.utc_micros(*time).ok()?;
+    let own = format!("UNIX_TIMESTAMP({column})");
+    let instant = format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000);
+    Some(match op {
+        BinaryOp::Eq => format!("{column} >= {start} AND {column} < {end} AND {own} = {instant}"),
+        BinaryOp::Gt => format!("{column} >= {start} AND {own} > {instant}"),
+        _ => format!("({column} < {end} AND {own} < {instant} OR {column} IS NULL)"),
+    })
 }
 
 /// How many `?` the beginning of a query has.

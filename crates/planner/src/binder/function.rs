@@ -3,7 +3,7 @@
 use tidewater_catalog::ProgramKind;
 use tidewater_expr::{Expr, ExprError, FunctionDef, build_cast, function};
 use tidewater_parser::ast;
-use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit};
+use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit, deeper};
 
 use super::{Binder, Env};
 use crate::PlanError;
@@ -87,7 +87,46 @@ impl Binder<'_> {
             let call = self.call(name, args)?;
             return self.settle(call);
         }
+        if !self.cx.vars.keep_parameters && !self.cx.eval.params.is_empty() {
+            return self.call_with_values(name, def, &call.args, args);
+        }
         self.call_for_reuse(name, def, args)
+    }
+
+    /// Builds a call whose parameters were replaced by their values. As in a cached plan and in MySQL, those values do
+    /// not decide its type.
+    fn call_with_values(
+        &mut self,
+        name: &str,
+        def: &FunctionDef,
+        written: &[ast::Expr],
+        mut args: Vec<Expr>,
+    ) -> Result<Expr, PlanError> {
+        let first_unused = self.cx.eval.params.len();
+        let mut hidden = Vec::new();
+        for (position, (written, arg)) in written.iter().zip(&mut args).enumerate() {
+            if decides_type(name, position, arg.field_type_ref())
+                && arg.is_constant()
+                && mentions_parameter(written)
+            {
+                let unknown =
+                    Expr::Parameter { index: first_unused + hidden.len(), field_type: arg.field_type() };
+                hidden.push(std::mem::replace(arg, unknown));
+            }
+        }
+        let call = self.call_for_reuse(name, def, args)?;
+        if hidden.is_empty() {
+            return Ok(call);
+        }
+        Ok(call.transform(&mut |part| {
+            let value = match &part {
+                Expr::Parameter { index, .. } => {
+                    index.checked_sub(first_unused).and_then(|at| hidden.get(at))
+                }
+                _ => None,
+            };
+            value.cloned().unwrap_or(part)
+        }))
     }
 
     /// Builds a call, and records whether later executions can use it.
@@ -143,6 +182,21 @@ impl Binder<'_> {
 
     fn unit(&mut self, unit: IntervalUnit) -> Result<Expr, PlanError> {
         self.bind_literal(&ast::Literal::String(ast::StringLiteral::new(unit.name())))
+    }
+}
+
+fn mentions_parameter(expr: &ast::Expr) -> bool {
+    matches!(expr, ast::Expr::Parameter(_)) || deeper(|| expr.children().into_iter().any(mentions_parameter))
+}
+
+/// Whether the value of a constant argument decides the scale of the result, or which kind of time it is.
+fn decides_type(name: &str, position: usize, arg: &FieldType) -> bool {
+    match name {
+        "round" | "truncate" | "str_to_date" => position == 1,
+        "convert_tz" => position == 0 && arg.is_string(),
+        "addtime" | "subtime" | "timediff" | "time" | "timestamp" | "unix_timestamp" | "greatest"
+        | "least" => arg.is_string(),
+        _ => false,
     }
 }
 

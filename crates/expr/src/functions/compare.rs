@@ -157,13 +157,19 @@ fn align_year_with_date(i: &mut Inference<'_>, year: usize, date: usize) -> Resu
 
 /// An operand of BETWEEN or IN, converted in advance if `other` is a date: an invalid one is the zero date there.
 pub(super) fn beside_date(operand: &Expr, other: &Expr, ctx: &EvalContext) -> Expr {
-    match operand.field_type_ref().is_string() && other.field_type_ref().is_time() {
+    match is_string_or_member(operand.field_type_ref()) && other.field_type_ref().is_time() {
         true => compared_as_date(operand.clone(), ctx),
         false => operand.clone(),
     }
 }
 
-fn compared_as_date(text: Expr, ctx: &EvalContext) -> Expr {
+/// An ENUM or SET is compared with a date as its text is.
+fn is_string_or_member(field_type: &FieldType) -> bool {
+    field_type.is_string() || matches!(field_type.code, TypeCode::Enum | TypeCode::Set)
+}
+
+fn compared_as_date(operand: Expr, ctx: &EvalContext) -> Expr {
+    let text = cast_to(operand, EvalType::String, ctx);
     let to = FieldType::datetime(fraction_digits(&text));
     match cast_for_comparison(text.clone(), EvalType::DateTime, ctx) {
         valid @ Expr::Literal { .. } => valid,
@@ -194,7 +200,7 @@ pub(crate) fn prepare(i: &mut Inference<'_>, eval_type: EvalType) -> Result<(), 
         let own = std::mem::replace(arg, Expr::null());
         // An invalid constant that an operator could not reject stays NULL, and so selects no row.
         let is_lenient = eval_type == EvalType::DateTime
-            && own.field_type_ref().is_string()
+            && is_string_or_member(own.field_type_ref())
             && (matches!(i.name, "in" | "between") || varies(&own));
         *arg = if is_lenient {
             compared_as_date(own, i.ctx)

@@ -28,6 +28,7 @@ mod insertable_view;
 mod json_table;
 mod literal;
 mod locking;
+mod mode_effect;
 mod on_duplicate;
 mod outer_aggregate;
 mod partition;

@@ -129,6 +129,8 @@ pub(crate) struct ComputedColumn {
     pub column: ColumnRef,
     /// What stands for it in conditions, in terms of stored columns.
     pub expr: Expr,
+    /// The session's SQL mode can make the expression NULL for a row whose index entry has a value.
+    pub has_unindexed_nulls: bool,
 }
 
 /// Grouping. Gives the aggregates, then the keys.

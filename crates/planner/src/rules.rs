@@ -38,7 +38,7 @@ use crate::logical::Logical;
 use crate::trace::{TraceStep, print};
 use crate::{PlanError, PlannerVars};
 
-pub(crate) use outer_to_inner::rejects_nulls;
+pub(crate) use outer_to_inner::{is_strict, rejects_nulls};
 pub(crate) use push_down_aggregation::merging_parts;
 
 /// What rules work with.

@@ -12,6 +12,7 @@ use tidewater_expr::internal::{Dependencies, unrecorded};
 use tidewater_expr::{ColumnRef, EvalContext, Expr, FunctionCall, build_column_value};
 use tidewater_types::{Charset, Collation, Datum, FieldType, SqlMode, TimeZone, Warnings, deeper};
 
+use super::mode_effect::ModeEffect;
 use super::{Binder, Scope};
 use crate::expr_tools::substitute;
 use crate::logical::ComputedColumn;
@@ -154,11 +155,16 @@ impl Binder<'_> {
                 result.values.push(value.clone());
                 is_indexable &= !column.hidden;
             }
-            if is_indexable && evaluates_as_indexed(&value, table, eval) {
+            if is_indexable
+                && evaluates_as_indexed(&value, table, eval)
+                && let effect @ (ModeEffect::Unchanged | ModeEffect::MoreNulls) =
+                    ModeEffect::of(&value, eval.sql_mode())
+            {
                 result.indexable.push(ComputedColumn {
                     offset: column.offset,
                     column: reference,
                     expr: value,
+                    has_unindexed_nulls: effect == ModeEffect::MoreNulls,
                 });
             }
         }

@@ -3,6 +3,8 @@
 //! Conditions arrive with expressions in place of such columns. Here the columns are put back, only to find ranges;
 //! the rows in them are fetched and tried by the conditions as they were.
 
+use std::collections::BTreeSet;
+
 use tidewater_catalog::IndexInfo;
 use tidewater_expr::Expr;
 use tidewater_plan::ScanColumn;
@@ -13,6 +15,7 @@ use super::paths::{Path, key_of};
 use super::{Optimizer, Required};
 use crate::expr_tools::{as_call, same};
 use crate::logical::{ComputedColumn, DataSource};
+use crate::rules::rejects_nulls;
 
 impl Optimizer<'_> {
     /// `None` unless the conditions repeat those of the partial index.
@@ -40,7 +43,8 @@ impl Optimizer<'_> {
         required: &Required,
     ) -> Option<Path> {
         let is_part = |own: &&ComputedColumn| index.columns.iter().any(|part| part.offset == own.offset);
-        let parts: Vec<_> = source.computed.iter().filter(is_part).filter(|own| is_as_indexed(own)).collect();
+        let is_usable = |own: &&ComputedColumn| is_as_indexed(own) && !needs_unindexed_nulls(source, own);
+        let parts: Vec<_> = source.computed.iter().filter(is_part).filter(is_usable).collect();
         if parts.is_empty() {
             return None;
         }
@@ -81,6 +85,17 @@ fn is_as_indexed(computed: &ComputedColumn) -> bool {
     let is_rounded = matches!(value.eval_type(), EvalType::Real | EvalType::Decimal)
         && !matches!(&computed.expr, Expr::Function(call) if call.function.name == "column_value");
     !is_rounded && !computed.expr.is_constant() && value.eval_type() == column.eval_type()
+}
+
+/// Whether a row can satisfy the conditions with a NULL that the index has neither in its ranges nor in its order.
+fn needs_unindexed_nulls(source: &DataSource, computed: &ComputedColumn) -> bool {
+    if !computed.has_unindexed_nulls {
+        return false;
+    }
+    let mut conditions = source.conditions.clone();
+    name_columns(&mut conditions, &[computed]);
+    let column = BTreeSet::from([computed.column.unique_id]);
+    !conditions.iter().any(|condition| rejects_nulls(condition, &column))
 }
 
 /// Replaces the columns' expressions by the columns; says whether there were any.

@@ -78,7 +78,7 @@ pub(crate) fn is_null_with(expr: &Expr, columns: &BTreeSet<u64>) -> bool {
 }
 
 /// Functions that give NULL as soon as one argument is NULL.
-fn is_strict(name: &str) -> bool {
+pub(crate) fn is_strict(name: &str) -> bool {
     matches!(
         name,
         "eq" | "ne"

@@ -20,9 +20,9 @@ use tidewater_sysviews as sysviews;
 use tidewater_table::AutoIds;
 use tidewater_tuning::NodePlans;
 use tidewater_txn::TxnClient;
-use tidewater_types::SqlError;
 use tidewater_types::clock::WallClock;
-use tidewater_types::internal::Shortcuts;
+use tidewater_types::internal::{Shortcuts, reported_name};
+use tidewater_types::{SqlError, TimeZone};
 use tokio::runtime::Handle;
 
 use crate::bootstrap::NewDatabase;
@@ -189,6 +189,9 @@ impl Database {
         });
         database.guard_memory();
         database.set_variable_default("tmpdir", &std::env::temp_dir().to_string_lossy());
+        // Drivers convert TIMESTAMP values by this name when `time_zone` is SYSTEM.
+        let system_zone = reported_name(&TimeZone::system(), database.started_micros);
+        database.set_variable_default("system_time_zone", &system_zone);
         if let Err(error) = on_growing_stack(database.start(new)).await {
             // Other nodes need not wait for one that never was.
             database.close().await;

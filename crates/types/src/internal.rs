@@ -3,8 +3,8 @@
 mod shortcuts;
 
 pub use crate::time_zone::instants::{
-    Passes, SECOND_PASS_BIT, local_part, marks_passes, order_key, passes, portable_name, timestamp_at,
-    without_pass_marks,
+    Passes, SECOND_PASS_BIT, local_part, marks_passes, order_key, passes, portable_name, reported_name,
+    timestamp_at, without_pass_marks,
 };
 
 pub use shortcuts::{Shortcut, Shortcuts, UnknownShortcut};

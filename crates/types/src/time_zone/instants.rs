@@ -85,6 +85,15 @@ pub fn portable_name(zone: &TimeZone) -> String {
     }
 }
 
+/// Returns the value of `system_time_zone`: the portable name of the zone, or else its offset at this instant.
+pub fn reported_name(zone: &TimeZone, utc_micros: i64) -> String {
+    let name = match portable_name(zone) {
+        name if name == SYSTEM => TimeZone::fixed(zone.offset_seconds(utc_micros)).name().to_owned(),
+        name => name,
+    };
+    if name == "+00:00" { "UTC".to_owned() } else { name }
+}
+
 /// Returns the zone for a client that does not know the mark: both passes of a local time then have the same value.
 pub fn without_pass_marks(zone: TimeZone) -> TimeZone {
     TimeZone { marks_passes: false, ..zone }
@@ -146,6 +155,15 @@ mod tests {
             assert_eq!(passes(&berlin, time(text)), None);
         }
         assert_eq!(without_pass_marks(berlin).timestamp_to_local(time("2024-10-27 01:20:00")), first);
+    }
+
+    #[test]
+    fn a_system_zone_is_reported_by_its_name_or_offset() {
+        let berlin = TimeZone::parse("Europe/Berlin").unwrap().rules;
+        let unnamed = Rules::Named(jiff::tz::TimeZone::posix("EST5EDT,M3.2.0,M11.1.0").unwrap());
+        let zones = [berlin, unnamed, Rules::Fixed(3600), Rules::Fixed(0)];
+        let names = zones.map(|rules| reported_name(&TimeZone::new(SYSTEM, rules), 0));
+        assert_eq!(names, ["Europe/Berlin", "-05:00", "+01:00", "UTC"]);
     }
 
     #[test]

@@ -44,6 +44,21 @@ fn rows_expire_unless_they_are_needed_or_jobs_are_off() {
     });
 }
 
+#[test]
+fn expiry_tells_keys_in_a_repeated_hour_apart() {
+    simulate(1, async {
+        let setup = "SET GLOBAL tidb_ttl_job_enable = OFF, GLOBAL time_zone = 'Europe/Berlin';
+            CREATE TABLE t (k TIMESTAMP PRIMARY KEY, seen TIMESTAMP) TTL = seen + INTERVAL 1 HOUR;
+            INSERT INTO t VALUES ('2024-10-27 00:20:00+00:00', NOW()), ('2024-10-27 01:20:00+00:00', 20200101),
+                ('2024-10-27 00:30:00+00:00', 20200101), ('2024-10-27 01:30:00+00:00', NOW());
+            SET GLOBAL tidb_ttl_job_enable = ON";
+        let nodes = two_nodes(setup).await;
+        sleep(Duration::from_secs(45)).await;
+        let left = values(&mut nodes[1].session(), "SELECT UNIX_TIMESTAMP(k) FROM t ORDER BY k").await;
+        assert_eq!(left, "1729988400 1729992600");
+    });
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sequence_gives_no_value_twice() {
     let nodes = two_nodes("CREATE SEQUENCE s CACHE 3; CREATE TABLE t (n INT DEFAULT NEXTVAL(s))").await;

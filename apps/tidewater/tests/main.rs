@@ -33,5 +33,6 @@ mod sql_nodes;
 mod status_port;
 mod taken_away;
 mod telemetry;
+mod time_zones;
 mod tpch;
 mod transfers;

@@ -1,5 +1,8 @@
 //! INSERT, REPLACE, ON DUPLICATE KEY UPDATE, and the rows of LOAD DATA.
 
+mod reservation;
+
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use tidewater_catalog::{IndexInfo, TableInfo};
@@ -13,6 +16,7 @@ use tidewater_statement::{Planned, convert_context};
 use tidewater_table::{AutoId, AutoIdKind, NewPlace, TableError, TableLayout, mutation};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlMode, TypeCode, on_heap};
 
+use self::reservation::{Demand, Reservation};
 use crate::counts::Counts;
 use crate::error::DmlError;
 use crate::existing::{Conflict, Existing};
@@ -37,6 +41,9 @@ pub struct InsertTarget {
     writer: RowWriter,
     view_checks: ViewChecks,
     auto_increment: Option<Arc<AutoId>>,
+    reservation: Reservation,
+    /// Whether an existing row has the AUTO_INCREMENT value of the row that is being written.
+    is_value_taken: bool,
     row_ids: Option<Arc<AutoId>>,
     increment: u64,
     offset: u64,
@@ -100,6 +107,13 @@ pub(crate) async fn insert(
         OnDuplicate::Fail
     };
     let mut target = InsertTarget::new(session, &node.table, Some(planned), context, mode)?;
+    let info = &node.table.source.info;
+    target.reservation.demand = match &node.source {
+        // MySQL returns the unused values of a partitioned table.
+        _ if info.partition.is_some() || info.auto_random().is_some() => Demand::Exact,
+        InsertSource::Values(rows) => Demand::Rows(rows.len() as u64),
+        InsertSource::Query(_) => Demand::Query,
+    };
     match &node.source {
         InsertSource::Values(rows) => {
             target.is_multi_row = rows.len() > 1;
@@ -153,6 +167,8 @@ impl InsertTarget {
             writer: RowWriter::new(session, context.eval, planned, [info.id]),
             view_checks: ViewChecks::new(session, table, &[], context)?,
             auto_increment,
+            reservation: Reservation::new(session.vars().hot.auto_increment_increment),
+            is_value_taken: false,
             row_ids,
             increment: session.vars().hot.auto_increment_increment,
             offset: session.vars().hot.auto_increment_offset,
@@ -399,42 +415,73 @@ impl InsertTarget {
             }
             existing.fetch(session.writing()?, keys).await?;
         }
-        for (number, (row, place)) in rows.into_iter().zip(places).enumerate() {
-            let Some(place) = place else { continue };
-            // As in MySQL, rows that IGNORE leaves out for a constraint are not among those it counts.
-            if !self.maker.keeps_checks(&row)?
-                || !self.view_checks.accept(session, &self.maker, &row, &[]).await?
+        // The generated values of rows that were not added. As in MySQL, the next rows take them.
+        let mut unused = VecDeque::new();
+        for (number, (mut row, place)) in rows.into_iter().zip(places).enumerate() {
+            let Some(mut place) = place else { continue };
+            let mut value = generated.get(number).copied().flatten();
+            if let Some(own) = value
+                && let Some(earlier) = unused.pop_front()
             {
-                continue;
+                unused.push_back(own);
+                value = Some(earlier);
+                self.assign_generated(&mut row, earlier);
+                place = self.layout.place_for(&row)?;
             }
-            self.counts.found += 1;
             let id = self.maker.insert_id(&row);
-            if self.write_row(session, &mut existing, row, place).await? {
-                match generated.get(number) {
-                    Some(true) => self.counts.generated_id = self.counts.generated_id.or(id),
-                    _ => self.counts.explicit_id = id.or(self.counts.explicit_id),
-                }
+            // Generated values stay above the explicit values before them.
+            if value.is_none() && self.maker.counted_value(&row) >= unused.front().copied() {
+                unused.clear();
             }
+            self.is_value_taken = false;
+            // As in MySQL, rows that IGNORE leaves out for a constraint are not among those it counts.
+            let is_valid = self.maker.keeps_checks(&row)?
+                && self.view_checks.accept(session, &self.maker, &row, &[]).await?;
+            self.counts.found += u64::from(is_valid);
+            let is_added = is_valid && self.write_row(session, &mut existing, row, place).await?;
+            match (is_added, value) {
+                (true, Some(_)) => self.counts.generated_id = self.counts.generated_id.or(id),
+                (true, None) => self.counts.explicit_id = id.or(self.counts.explicit_id),
+                (false, Some(value)) if self.may_reuse_value() => unused.push_front(value),
+                (false, _) => {}
+            }
+        }
+        while let Some(value) = unused.pop_back() {
+            self.reservation.give_back(value);
         }
         Ok(())
     }
 
-    /// AUTO_INCREMENT: NULL and 0 take the next value, other values move the counter. Gives which rows took one.
-    async fn number(&mut self, rows: &mut [Vec<Datum>]) -> Result<Vec<bool>, DmlError> {
+    /// Whether another row may take the generated value of the row that was just left out.
+    fn may_reuse_value(&self) -> bool {
+        !self.is_value_taken
+            && self.reservation.demand != Demand::Exact
+            && !matches!(self.mode, OnDuplicate::Replace)
+            // They are already computed, and may depend on the value.
+            && !self.layout.info.columns.iter().any(|column| column.is_generated())
+    }
+
+    fn has_same_value(&self, row: &[Datum], other: &[Datum]) -> bool {
+        self.maker.auto_increment().is_some_and(|offset| row[offset] == other[offset])
+    }
+
+    /// AUTO_INCREMENT: NULL and 0 take the next value, other values move the counter. Returns the generated values.
+    async fn number(&mut self, rows: &mut [Vec<Datum>]) -> Result<Vec<Option<u64>>, DmlError> {
         let (Some(offset), Some(counter)) = (self.maker.auto_increment(), self.auto_increment.clone()) else {
             return Ok(Vec::new());
         };
-        let mut generated = vec![false; rows.len()];
+        let mut generated = vec![None; rows.len()];
         let field_type = self.maker.table.columns[offset].field_type.clone();
         let random = self.layout.info.auto_random();
         let (max, shard) = random.map_or((auto_increment_max(&field_type), 0), |bits| {
             (bits.counter_max(), bits.shard_of(self.start_ts))
         });
+        let zero_is_a_value = self.zero_is_a_value;
         let wants_value = |value: &Datum| match value {
             Datum::Null => true,
-            Datum::Int(0) | Datum::UInt(0) => !self.zero_is_a_value,
-            Datum::Double(value) => *value == 0.0 && !self.zero_is_a_value,
-            Datum::Float(value) => *value == 0.0 && !self.zero_is_a_value,
+            Datum::Int(0) | Datum::UInt(0) => !zero_is_a_value,
+            Datum::Double(value) => *value == 0.0 && !zero_is_a_value,
+            Datum::Float(value) => *value == 0.0 && !zero_is_a_value,
             _ => false,
         };
         let mut position = 0;
@@ -455,13 +502,40 @@ impl InsertTarget {
                     .max();
                 if let Some(explicit) = explicit {
                     counter.rebase(explicit).await?;
+                    self.reservation.skip_past(explicit);
                 }
+                self.reservation.count_rows(run as u64);
                 position += run;
                 continue;
             }
             // Neighbours are numbered together: their values are consecutive, as MySQL promises.
             let run = rows[position..].iter().take_while(|row| wants_value(&row[offset])).count();
-            let first = match counter.next(run as u64, self.increment, self.offset, max).await {
+            let end = position + run;
+            while position < end {
+                if self.reservation.is_empty() {
+                    self.reserve(&counter, (end - position) as u64, max, &field_type).await?;
+                }
+                let value = shard + self.reservation.take();
+                self.assign_generated(&mut rows[position], value);
+                generated[position] = Some(value);
+                position += 1;
+            }
+        }
+        Ok(generated)
+    }
+
+    /// Reserves at least `wanted` values, none above `max`.
+    async fn reserve(
+        &mut self,
+        counter: &AutoId,
+        wanted: u64,
+        max: u64,
+        field_type: &FieldType,
+    ) -> Result<(), DmlError> {
+        let mut count = self.reservation.plan_blocks(wanted);
+        let first = loop {
+            match counter.next(count, self.increment, self.offset, max).await {
+                Err(TableError::AutoIncrementExhausted) if count > wanted => count = wanted,
                 Err(TableError::AutoIncrementExhausted)
                     if field_type.is_integer() && self.repeats_last_value(max) =>
                 {
@@ -469,23 +543,24 @@ impl InsertTarget {
                     if matches!(self.mode, OnDuplicate::Replace) {
                         self.mode = OnDuplicate::Fail;
                     }
-                    max
+                    break max;
                 }
-                first => first?,
-            };
-            generated[position..position + run].fill(true);
-            for (step, row) in rows[position..position + run].iter_mut().enumerate() {
-                let value = shard + first + step as u64 * self.increment.max(1);
-                row[offset] = match field_type.code {
-                    TypeCode::Float => Datum::Float(value as f32),
-                    TypeCode::Double => Datum::Double(value as f64),
-                    _ if field_type.is_unsigned() => Datum::UInt(value),
-                    _ => Datum::Int(value as i64),
-                };
+                first => break first?,
             }
-            position += run;
-        }
-        Ok(generated)
+        };
+        self.reservation.fill(first, count);
+        Ok(())
+    }
+
+    fn assign_generated(&self, row: &mut [Datum], value: u64) {
+        let Some(offset) = self.maker.auto_increment() else { return };
+        let field_type = &self.maker.table.columns[offset].field_type;
+        row[offset] = match field_type.code {
+            TypeCode::Float => Datum::Float(value as f32),
+            TypeCode::Double => Datum::Double(value as f64),
+            _ if field_type.is_unsigned() => Datum::UInt(value),
+            _ => Datum::Int(value as i64),
+        };
     }
 
     /// Whether an exhausted counter yields the largest value of the column again, as InnoDB's does for a single row.
@@ -553,6 +628,7 @@ impl InsertTarget {
         place: &NewPlace,
     ) -> Result<bool, DmlError> {
         self.counts.duplicates += 1;
+        self.is_value_taken = self.has_same_value(row, &conflict.row);
         match &self.mode {
             OnDuplicate::Fail => Err(self.layout.duplicate(conflict.index.as_ref(), row).into()),
             OnDuplicate::Skip => {
@@ -670,7 +746,9 @@ impl InsertTarget {
         self.counts.affected += 2;
         if let Some((counter, value)) = self.auto_increment.as_ref().zip(self.maker.counted_value(&new_row)) {
             counter.rebase(value).await?;
+            self.reservation.skip_past(value);
         }
+        self.is_value_taken |= self.has_same_value(row, &new_row);
         self.counts.explicit_id = self.maker.insert_id(&new_row).or(self.counts.explicit_id);
         Ok(())
     }

@@ -699,6 +699,12 @@ impl InsertTarget {
                     self.maker.assign(&mut new_row, assignment.column, &value, from)?;
                 }
             }
+            // As in MySQL, NULL generates no value here, and is stored as 0.
+            if self.maker.auto_increment() == Some(assignment.column) && new_row[assignment.column].is_null()
+            {
+                let field_type = &self.maker.table.columns[assignment.column].field_type;
+                new_row[assignment.column] = tidewater_table::implicit_default(field_type);
+            }
             both[assignment.column] = new_row[assignment.column].clone();
             assigned.push(assignment.column);
         }

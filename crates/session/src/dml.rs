@@ -5,6 +5,8 @@
 
 mod queries;
 
+use std::sync::atomic::Ordering;
+
 use tidewater_parser::ast;
 use tidewater_rows::{Counts, DmlError, Effects, Scope, WriteContext, WriteSession};
 use tidewater_txn::{Remedy, TxnError};
@@ -233,6 +235,14 @@ fn result_of(env: &mut Environment, statement: &ast::Statement, counts: &Counts)
     ok.last_insert_id = counts.generated_id.or(told).or(counts.explicit_id).unwrap_or(0);
     if env.options.found_rows {
         ok.affected_rows += counts.untouched;
+    }
+    let sets_found_rows = match statement {
+        ast::Statement::Insert(insert) => matches!(insert.source, ast::InsertSource::Query(_)),
+        other => matches!(other, ast::Statement::Update(_)),
+    };
+    // The statements of a trigger leave FOUND_ROWS() of their caller unchanged.
+    if sets_found_rows && !env.statement.is_within_writer() {
+        env.process.found_rows.store(counts.found, Ordering::Relaxed);
     }
     let is_single_row = |source: &_| matches!(source, ast::InsertSource::Values(rows) if rows.len() <= 1);
     ok.info = match statement {

@@ -1,7 +1,7 @@
 //! DATE_FORMAT, TIME_FORMAT, STR_TO_DATE, GET_FORMAT.
 
 use tidewater_chunk::ColumnBuilder;
-use tidewater_types::{Datum, EvalType, FieldType, SqlMode, Time, TypeCode, WeekMode};
+use tidewater_types::{Datum, Duration, EvalType, FieldType, SqlMode, Time, TypeCode, WeekMode};
 
 use super::locale::{self, Locale};
 use crate::error::ExprError;
@@ -216,13 +216,14 @@ fn infer_str_to_date(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let Some(Datum::Bytes(format)) = i.constant(1) else { return Ok(FieldType::datetime(6)) };
     let specifiers: Vec<u8> = format.windows(2).filter(|w| w[0] == b'%').map(|w| w[1]).collect();
     let has = |set: &[u8]| specifiers.iter().any(|s| set.contains(s));
-    let dated = has(b"YymcMbdeDjWawUuVvXx");
+    // The day of the month alone does not make a date: with a time, it counts 24 hours.
+    let dated = has(b"YymcMbjWawUuVvXx");
     let timed = has(b"HkhIlisSfpTr");
     let fsp = if has(b"f") { 6 } else { 0 };
     Ok(match (dated, timed) {
-        (true, false) => FieldType::date(),
+        (_, false) => FieldType::date(),
         (false, true) => FieldType::duration(fsp),
-        _ => FieldType::datetime(fsp),
+        (true, true) => FieldType::datetime(fsp),
     })
 }
 
@@ -459,14 +460,20 @@ fn str_to_date(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErro
     let Some(time) = parts.into_time() else {
         return refuse();
     };
-    if dateless {
-        return Ok(Datum::Duration(time.time_of_day()));
-    }
     // Zero parts are refused where the mode refuses them, impossible days always.
-    let mode = call.eval.sql_mode();
-    let zero_forbidden =
-        mode.contains(SqlMode::NO_ZERO_IN_DATE) || (time.is_zero() && mode.contains(SqlMode::NO_ZERO_DATE));
-    if (time.has_zero_part() && zero_forbidden) || (!time.has_zero_part() && !time.is_calendar_date()) {
+    let forbids = |flag: SqlMode| call.eval.sql_mode().contains(flag);
+    if dateless {
+        if time.day() > 0 && forbids(SqlMode::NO_ZERO_IN_DATE) {
+            return refuse();
+        }
+        let micros = i64::from(time.day()) * 86_400_000_000 + time.time_of_day().micros();
+        return Ok(Datum::Duration(Duration::from_micros_clamped(micros)));
+    }
+    let is_partial = time.has_zero_part() && !time.date().is_zero();
+    if (forbids(SqlMode::NO_ZERO_DATE) && (time.year() == 0 || time.has_zero_part()))
+        || (forbids(SqlMode::NO_ZERO_IN_DATE) && is_partial)
+        || (!time.has_zero_part() && !time.is_calendar_date())
+    {
         return refuse();
     }
     Ok(Datum::Time(time))

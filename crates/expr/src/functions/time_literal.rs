@@ -1,5 +1,6 @@
 //! DATE '..', TIME '..' and TIMESTAMP '..': stricter than texts that are read as times.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use regex::Regex;
@@ -13,14 +14,18 @@ use crate::error::ExprError;
 static DATE: LazyLock<Regex> =
     LazyLock::new(|| pattern(r"^\s*(0*\d{1,4}(\D0*\d{1,2}){2}|\d{2,4}(\d{2}){2})\s*$"));
 
-/// A date, spaces, at least the hour, and perhaps a fraction and an offset.
+/// A date, spaces or `T`, at least the hour, and perhaps a fraction and an offset.
 static TIMESTAMP: LazyLock<Regex> = LazyLock::new(|| {
-    pattern(r"^\s*0*\d{1,4}(\D0*\d{1,2}){2}\s+0*\d{1,2}(\D0*\d{1,2}){0,2}(\.\d*)?([+-]\d{2}:\d{2})?\s*$")
+    pattern(r"^\s*0*\d{1,4}(\D0*\d{1,2}){2}(\s+|T)0*\d{1,2}(\D0*\d{1,2}){0,2}(\.\d*)?([+-]\d{2}:\d{2})?\s*$")
 });
+
+/// A date and a time without punctuation.
+static COMPACT_TIMESTAMP: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r"^\s*(\d{10}|(\d{6}|\d{8})T?\d{6}(\.\d*)?)\s*$"));
 
 /// Days, hours, minutes and seconds, or digits alone.
 static TIME: LazyLock<Regex> =
-    LazyLock::new(|| pattern(r"^\s*-?((\d{1,2}\s+)?0*\d{0,3}(:0*\d{1,2}){0,2}|\d{1,7})?(\.\d*)?\s*$"));
+    LazyLock::new(|| pattern(r"^\s*-?((\d{1,2}\s+)?0*\d{0,3}(:0*\d{1,2}){0,2}|0*\d{1,7})?(\.\d*)?\s*$"));
 
 /// Zeros that make a field longer than its usual width.
 static PADDING: LazyLock<Regex> = LazyLock::new(|| pattern(r"^\s*0*(\d{4})|([-: ])0+(\d{2})"));
@@ -53,11 +58,15 @@ pub fn date_literal(text: &str, ctx: &EvalContext) -> Result<(Datum, FieldType),
 
 /// `TIMESTAMP 'text'`. One with an offset is turned into the session's zone.
 pub fn timestamp_literal(text: &str, ctx: &EvalContext) -> Result<(Datum, FieldType), ExprError> {
-    if !TIMESTAMP.is_match(text) {
+    let is_compact = COMPACT_TIMESTAMP.is_match(text);
+    if !is_compact && !TIMESTAMP.is_match(text) {
         return Err(ExprError::refused(ErrorCode::WrongPartitionValue, &[&"datetime", &text]));
     }
     let digits = fraction_digits(text);
-    let trimmed = PADDING.replace_all(text.trim().trim_end_matches('.'), "${1}${2}${3}");
+    let trimmed = text.trim().trim_end_matches('.');
+    // Without punctuation, a leading zero belongs to the year.
+    let trimmed =
+        if is_compact { Cow::Borrowed(trimmed) } else { PADDING.replace_all(trimmed, "${1}${2}${3}") };
     let parsed = Time::parse(&trimmed, digits, ctx.sql_mode()).ok().filter(|parsed| !parsed.truncated);
     let parsed = parsed.ok_or_else(|| incorrect("datetime", text))?;
     let time = match parsed.offset_seconds {

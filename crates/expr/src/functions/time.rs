@@ -270,8 +270,8 @@ fn infer_from_days(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 fn from_days(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let days = int_arg(&args[0]);
-    // Days before the first of year 0's calendar that MySQL knows give the zero date.
-    if days < 366 {
+    // As in MySQL, days outside this range give the zero date. Its last 75 days are after 9999, and give NULL.
+    if !(366..3_652_500).contains(&days) {
         return Ok(Datum::Time(Time::ZERO));
     }
     Ok(Time::from_day_number(days).map_or(Datum::Null, Datum::Time))

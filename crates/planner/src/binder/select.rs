@@ -422,6 +422,7 @@ impl Binder<'_> {
                 key
             });
         }
+        let key = selected_name(key).unwrap_or(key);
         let aliases = self.group_aliases(env, key, items)?;
         let mut inner = Env {
             scope: Rc::clone(&env.scope),
@@ -487,6 +488,20 @@ impl Binder<'_> {
         }
         Ok(aliases)
     }
+}
+
+/// The name in `(SELECT name)`. MySQL replaces such a subquery with the name.
+fn selected_name(expr: &ast::Expr) -> Option<&ast::Expr> {
+    let ast::Expr::Subquery(query) = expr else { return None };
+    let select = query.as_select()?;
+    let [ast::SelectItem::Expr { expr: name, .. }] = select.items.as_slice() else { return None };
+    let has_clauses = !select.from.is_empty()
+        || select.selection.is_some()
+        || !select.group_by.is_empty()
+        || select.having.is_some()
+        || !query.order_by.is_empty()
+        || query.limit.is_some();
+    (matches!(name, ast::Expr::Column(_)) && !has_clauses).then_some(name)
 }
 
 /// The columns HAVING may name outside of aggregates: those that are selected or have one value per group. Any other

@@ -117,6 +117,10 @@ fn getvar(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
 
 fn infer_setvar(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     variable_name(&i.args).ok_or_else(|| ExprError::WrongArguments { function: i.name.to_owned() })?;
+    // A variable holds these as integers, not as bytes or as four digits.
+    if matches!(i.arg(1).code, TypeCode::Bit | TypeCode::Year) {
+        i.cast_as(1, FieldType::uint());
+    }
     Ok(i.arg(1).clone())
 }
 

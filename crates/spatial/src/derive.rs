@@ -45,7 +45,12 @@ pub fn convex_hull(geometry: &Geometry) -> Result<Option<Shape>, SpatialError> {
     check_plane(geometry)?;
     let hull = guarded(|| geometry.shape.convex_hull())?;
     if hull.unsigned_area() > 0.0 {
-        return Ok(Some(hull.into()));
+        // As in MySQL, the ring starts at the lowest of its leftmost vertices.
+        let mut ring = hull.exterior().0.clone();
+        ring.pop();
+        let first = (0..ring.len()).min_by(|one, other| by_position(&ring[*one], &ring[*other]));
+        ring.rotate_left(first.unwrap_or(0));
+        return Ok(Some(Polygon::new(LineString(ring), Vec::new()).into()));
     }
     let coords = || geometry.shape.coords_iter();
     Ok(coords().min_by(by_position).zip(coords().max_by(by_position)).map(|(from, to)| segment(from, to)))

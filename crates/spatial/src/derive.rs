@@ -1,17 +1,18 @@
 //! New shapes out of others. Most operations are defined for planes only.
 
+mod overlay;
+
 pub use geo::OpType as Overlay;
 use geo::algorithm::buffer::{BufferStyle, LineCap, LineJoin};
 use geo::orient::Direction;
 use geo::{
-    Area, BooleanOps, BoundingRect, Buffer, Centroid, ConvexHull, Coord, CoordsIter, Distance, Euclidean,
-    Geodesic, GeometryCollection, InterpolatePoint, Intersects, LineString, MultiPolygon, Orient, Point,
-    Polygon, unary_union,
+    Area, BoundingRect, Buffer, Centroid, ConvexHull, Coord, CoordsIter, Distance, Euclidean, Geodesic,
+    GeometryCollection, InterpolatePoint, LineString, Orient, Point, Polygon,
 };
 use tidewater_types::{Geometry, GeometryKind as Kind};
 
 use crate::error::guarded;
-use crate::part::{assemble, only};
+use crate::part::assemble;
 use crate::reference::{check_plane, check_same};
 use crate::{Shape, SpatialError, geodesic, is_geographic};
 
@@ -110,40 +111,11 @@ pub fn buffer(geometry: &Geometry, distance: f64) -> Result<Shape, SpatialError>
     guarded(|| narrowest(Kind::MultiPolygon, geometry.shape.buffer_with_style(style)))
 }
 
-/// Union, intersection and differences: of areas with areas, and of points with points; the points that are in any
-/// shape, or not in it.
+/// The union, intersection, difference or symmetric difference of two geometries.
 pub fn overlay(operation: Overlay, one: &Geometry, other: &Geometry) -> Result<Shape, SpatialError> {
     check_same(one, other)?;
     check_plane(one)?;
-    let (one, other) = (&one.shape, &other.shape);
-    if let (Some(first), Some(second)) = (only::<Polygon>(one), only::<Polygon>(other)) {
-        let whole = |parts: Vec<Polygon>| unary_union(&parts.into_iter().map(oriented).collect::<Vec<_>>());
-        let area: MultiPolygon = guarded(|| whole(first).boolean_op(&whole(second), operation))?;
-        // Areas that only touch have lines or points in common.
-        if area.0.is_empty() && operation == Overlay::Intersection && one.intersects(other) {
-            return Err(SpatialError::Unsupported);
-        }
-        return Ok(narrowest(Kind::MultiPolygon, area));
-    }
-    let split = |points: Vec<Point>, shape: &Shape| {
-        points.into_iter().partition::<Vec<_>, _>(|point| shape.intersects(point))
-    };
-    let mut points = match (
-        operation,
-        only(one).map(|points| split(points, other)),
-        only(other).map(|points| split(points, one)),
-    ) {
-        (Overlay::Intersection, Some((inside, _)), _) | (Overlay::Intersection, _, Some((inside, _))) => {
-            inside
-        }
-        (Overlay::Difference, Some((_, outside)), _) => outside,
-        (Overlay::Xor, Some((_, first)), Some((_, second))) => [first, second].concat(),
-        (Overlay::Union, Some((both, first)), Some((_, second))) => [both, first, second].concat(),
-        _ => return Err(SpatialError::Unsupported),
-    };
-    points.sort_by(|one, other| by_position(&one.0, &other.0));
-    points.dedup();
-    Ok(narrowest(Kind::MultiPoint, points))
+    guarded(|| overlay::combine(operation, &one.shape, &other.shape))
 }
 
 pub(crate) fn oriented(polygon: Polygon) -> Polygon {

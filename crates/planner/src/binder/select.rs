@@ -17,7 +17,7 @@ use super::query::at_position;
 use super::rollup::Rollup;
 use super::select_list::{Item, ItemExpr, aliases_of, names_of, position_meant};
 use super::variables::carries_variables;
-use super::window::{find_windows, has_window, refused};
+use super::window::{find_windows, has_window, refused, sort_before_window};
 use super::{Binder, BlockAggregates, Bound, BoundAggregate, Env, Scope, ScopeColumn};
 use crate::PlanError;
 use crate::expr_tools::same;
@@ -220,6 +220,9 @@ impl Binder<'_> {
                 None => expr,
             };
             by.push((expr, item.descending));
+        }
+        if !grouped {
+            sort_before_window(&mut env.plan, &by);
         }
         if let (Some(rollup), true) = (&rollup, by.is_empty() && !select.distinct) {
             by = self.rollup_order(rollup)?;

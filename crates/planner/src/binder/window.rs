@@ -3,7 +3,7 @@
 mod definition;
 mod frame;
 
-use tidewater_expr::{ColumnRef, Expr, WindowCall, build_cast};
+use tidewater_expr::{ColumnRef, Expr, FrameBound, WindowCall, build_cast};
 use tidewater_parser::ast;
 use tidewater_plan::SortItem;
 use tidewater_types::{Datum, ErrorCode, SqlError, deeper};
@@ -13,7 +13,7 @@ use super::query::position_of;
 use super::result_type::with_type;
 use super::{Binder, Env};
 use crate::PlanError;
-use crate::expr_tools::{is_deferred, same};
+use crate::expr_tools::{column_ids, is_deferred, same};
 use crate::logical::{Logical, Window};
 use definition::Definition;
 
@@ -270,6 +270,43 @@ fn place_of(window: Window, windows: &mut Vec<Window>) -> usize {
     let position = behind.or_else(|| windows.iter().position(is_served)).unwrap_or(windows.len());
     windows.insert(position, window);
     position
+}
+
+/// If the only window of a block has no keys, MySQL sorts by the block's ORDER BY first. `ROW_NUMBER() OVER ()` then
+/// numbers the rows as they are returned.
+pub(super) fn sort_before_window(plan: &mut Logical, order: &[(Expr, bool)]) {
+    let Logical::Window(window) = plan else { return };
+    if window.has_keys()
+        || matches!(window.child, Logical::Window(_))
+        || !window.calls.iter().any(|(call, _)| depends_on_row_order(call))
+    {
+        return;
+    }
+    let available = window.child.column_ids();
+    let mut by = Vec::new();
+    for (expr, desc) in order {
+        let used = column_ids(expr);
+        if !expr.is_deterministic() || !used.is_subset(&available) {
+            return;
+        }
+        if !used.is_empty() {
+            by.push(SortItem { expr: expr.clone(), desc: *desc });
+        }
+    }
+    if !by.is_empty() {
+        window.child.replace_with(|child| Logical::Sort { child: Box::new(child), by });
+    }
+}
+
+/// Whether the order of peers shows in the results. If it does not, a sort would only cost time.
+fn depends_on_row_order(call: &WindowCall) -> bool {
+    match call {
+        WindowCall::Rank | WindowCall::DenseRank | WindowCall::PercentRank | WindowCall::CumeDist => false,
+        WindowCall::Aggregate(_, frame) => {
+            matches!(frame.start, FrameBound::Rows(_)) || matches!(frame.end, FrameBound::Rows(_))
+        }
+        _ => true,
+    }
 }
 
 fn over_groups(

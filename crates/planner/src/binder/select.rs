@@ -17,7 +17,7 @@ use super::query::at_position;
 use super::rollup::Rollup;
 use super::select_list::{Item, ItemExpr, aliases_of, names_of, position_meant};
 use super::variables::carries_variables;
-use super::window::{find_windows, has_window, refused};
+use super::window::{find_windows, has_window, refused, sort_before_window};
 use super::{Binder, BlockAggregates, Bound, BoundAggregate, Env, Scope, ScopeColumn};
 use crate::PlanError;
 use crate::expr_tools::same;
@@ -221,6 +221,9 @@ impl Binder<'_> {
             };
             by.push((expr, item.descending));
         }
+        if !grouped {
+            sort_before_window(&mut env.plan, &by);
+        }
         if let (Some(rollup), true) = (&rollup, by.is_empty() && !select.distinct) {
             by = self.rollup_order(rollup)?;
         }
@@ -422,6 +425,7 @@ impl Binder<'_> {
                 key
             });
         }
+        let key = selected_name(key).unwrap_or(key);
         let aliases = self.group_aliases(env, key, items)?;
         let mut inner = Env {
             scope: Rc::clone(&env.scope),
@@ -487,6 +491,20 @@ impl Binder<'_> {
         }
         Ok(aliases)
     }
+}
+
+/// The name in `(SELECT name)`. MySQL replaces such a subquery with the name.
+fn selected_name(expr: &ast::Expr) -> Option<&ast::Expr> {
+    let ast::Expr::Subquery(query) = expr else { return None };
+    let select = query.as_select()?;
+    let [ast::SelectItem::Expr { expr: name, .. }] = select.items.as_slice() else { return None };
+    let has_clauses = !select.from.is_empty()
+        || select.selection.is_some()
+        || !select.group_by.is_empty()
+        || select.having.is_some()
+        || !query.order_by.is_empty()
+        || query.limit.is_some();
+    (matches!(name, ast::Expr::Column(_)) && !has_clauses).then_some(name)
 }
 
 /// The columns HAVING may name outside of aggregates: those that are selected or have one value per group. Any other

@@ -56,6 +56,23 @@ pub(crate) struct RegionManager {
     this: Weak<Self>,
 }
 
+tidewater_types::internal::send_and_sync!(RegionManager {
+    config,
+    thresholds,
+    store_id,
+    pd,
+    scheduler,
+    regions,
+    compute,
+    health,
+    replicas,
+    split_gate,
+    split_checks,
+    measured_rounds,
+    is_open,
+    this
+});
+
 impl RegionManager {
     pub(crate) fn start(
         parts: &Parts,

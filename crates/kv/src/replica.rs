@@ -56,6 +56,8 @@ pub(crate) struct Replica {
     pub hashed: Mutex<Hashed>,
 }
 
+tidewater_types::internal::send_and_sync!(Replica { group, shape, is_absorbed, follower, hashed });
+
 /// What a replica is a replica of, as applied here.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Shape {

@@ -47,6 +47,19 @@ pub(crate) struct Scheduler {
     write_durations: metrics::Histogram,
 }
 
+tidewater_types::internal::send_and_sync!(Scheduler {
+    engine,
+    replication,
+    latches,
+    concurrency,
+    pessimistic,
+    waits,
+    rows,
+    stream,
+    raw_expiry,
+    write_durations
+});
+
 impl Scheduler {
     pub(crate) fn new(
         engine: Arc<dyn Engine>,

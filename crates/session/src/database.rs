@@ -112,6 +112,35 @@ pub struct Database {
     started_micros: i64,
 }
 
+tidewater_types::internal::send_and_sync!(Database {
+    options,
+    shortcuts,
+    extensions,
+    processes,
+    services,
+    memory,
+    disk,
+    cancelled,
+    locks,
+    results,
+    plans,
+    views,
+    recorders,
+    jobs,
+    update_times,
+    account_cache,
+    stats,
+    binlog,
+    seeds,
+    default_version,
+    was_made,
+    is_closed,
+    has_started_services,
+    column_cache_bytes,
+    loading_variables,
+    started_micros
+});
+
 impl Database {
     /// Opens the database behind a transactional client. The first time the system schema is made.
     pub async fn open(options: DatabaseOptions) -> Result<Arc<Self>, SqlError> {

@@ -41,6 +41,19 @@ pub struct Services {
     sessions: Box<dyn SystemSessions>,
 }
 
+tidewater_types::internal::send_and_sync!(Services {
+    client,
+    ddl,
+    auto_ids,
+    sequences,
+    variables,
+    clock,
+    compute,
+    protocol,
+    mpp,
+    sessions
+});
+
 /// Opens internal sessions, which have all privileges.
 pub trait SystemSessions: Send + Sync {
     /// Opens a session in autocommit mode. Dropping it rolls back a transaction that it has begun.

@@ -25,6 +25,8 @@ pub struct TxnClient {
     pub(crate) cluster: Arc<Cluster>,
 }
 
+tidewater_types::internal::send_and_sync!(TxnClient { cluster });
+
 impl TxnClient {
     /// A client that finds its cluster through `pd` and reaches the stores through `connector`. Nothing is connected
     /// yet.

@@ -322,7 +322,7 @@ impl InsertTarget {
                 Some(value) => {
                     let from = value.field_type_ref();
                     let value = if refers {
-                        value.eval_row(&self.maker.eval, &row, self.maker.types())?
+                        self.eval_in_new_row(value, &mut row)?
                     } else {
                         value.eval_datum(&self.maker.eval)?
                     };
@@ -332,6 +332,18 @@ impl InsertTarget {
             given[offset] = true;
         }
         self.complete(row, &given, forgiving)
+    }
+
+    /// As in MySQL, an AUTO_INCREMENT column that awaits its value reads as 0.
+    fn eval_in_new_row(&self, value: &Expr, row: &mut [Datum]) -> Result<Datum, DmlError> {
+        let awaited = self.maker.auto_increment().filter(|&offset| row[offset].is_null());
+        if let Some(offset) = awaited {
+            self.assign_generated(row, 0);
+            let value = value.eval_row(&self.maker.eval, row, self.maker.types());
+            row[offset] = Datum::Null;
+            return Ok(value?);
+        }
+        Ok(value.eval_row(&self.maker.eval, row, self.maker.types())?)
     }
 
     /// A row of values that are in step with `columns`.

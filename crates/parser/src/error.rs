@@ -51,7 +51,10 @@ impl ParseError {
     /// A syntax error whose offending token starts at `offset`.
     pub(crate) fn at(text: &[u8], offset: usize) -> Self {
         let offset = offset.min(text.len());
-        let rest = &text[offset..];
+        // MySQL removes these from the end of a query before it parses it.
+        let length = text.iter().rposition(|byte| *byte != b';' && !byte.is_ascii_whitespace());
+        let text = &text[..length.map_or(0, |last| last + 1)];
+        let (before, rest) = text.split_at(offset.min(text.len()));
         let mut end = rest.len().min(Self::NEAR_BYTES_MAX);
         // Do not cut a character in two.
         while end > 0 && end < rest.len() && rest[end] & 0xc0 == 0x80 {
@@ -59,7 +62,7 @@ impl ParseError {
         }
         Self::Syntax {
             near: String::from_utf8_lossy(&rest[..end]).trim_end_matches('\0').to_owned(),
-            line: 1 + text[..offset].iter().filter(|&&byte| byte == b'\n').count(),
+            line: 1 + before.iter().filter(|&&byte| byte == b'\n').count(),
             offset,
         }
     }

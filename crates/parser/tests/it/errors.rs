@@ -15,6 +15,8 @@ fn errors_quote_the_text_from_the_offending_token_on() {
     for (sql, expected, expected_line) in [
         ("selec 1", "selec 1", 1),
         ("select 1 from", "", 1),
+        ("selec 1 ; ;\n", "selec 1", 1),
+        ("select 1 from\n;", "", 1),
         ("select * from where a = 1", "where a = 1", 1),
         ("select a form t", "t", 1),
         ("select a,\nb,\nfrom t", "from t", 3),

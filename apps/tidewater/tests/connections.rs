@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::login::{read_packet, response, write_packet};
@@ -123,4 +123,33 @@ async fn ok_packets_carry_state_changes_as_in_mysql() {
     );
     assert_eq!(query(socket, "SET session_track_state_change = 1").await, b"\0\0\0\x02\0\0\0");
     assert_eq!(query(socket, "USE test").await, b"\0\0\0\x02\x40\0\0\0\x0a\x01\x05\x04test\x02\x011");
+}
+
+#[tokio::test]
+async fn kill_closes_an_idle_connection_without_a_packet() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = ServerProcess::start(folder.path());
+    let mut admin = server.connect().await;
+    admin.query_drop("CREATE USER idle").await.unwrap();
+    let mut socket = log_in(&server, b"", "idle").await.unwrap();
+    let find = "SELECT id FROM information_schema.processlist WHERE user = 'idle'";
+    let id: u64 = admin.query_first(find).await.unwrap().unwrap();
+    admin.query_drop(format!("KILL {id}")).await.unwrap();
+    let mut received = Vec::new();
+    socket.read_to_end(&mut received).await.unwrap();
+    assert_eq!(received, b"");
+}
+
+#[tokio::test]
+async fn out_parameters_are_not_sent_to_a_client_that_does_not_expect_them() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = ServerProcess::start(folder.path());
+    let mut socket = log_in(&server, b"", "root").await.unwrap();
+    assert_eq!(query(&mut socket, "CREATE PROCEDURE test.p(OUT o INT) SET o = 1").await[0], 0);
+    write_packet(&mut socket, 0, b"\x16CALL test.p(?)").await;
+    let prepared = read_packet(&mut socket).await;
+    let (_parameter, _eof) = (read_packet(&mut socket).await, read_packet(&mut socket).await);
+    // No cursor, one iteration, and one parameter of type NULL.
+    write_packet(&mut socket, 0, &[b"\x17", &prepared[1..5], b"\0\x01\0\0\0\x01\x01\x06\0"].concat()).await;
+    assert_eq!(read_packet(&mut socket).await[0], 0, "an OK packet, not a column count");
 }

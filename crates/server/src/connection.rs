@@ -227,7 +227,7 @@ impl Connection {
                     packet => packet?,
                 },
                 alarm = alarms.next(timeout, in_transaction) => {
-                    if alarm != Alarm::Idle {
+                    if alarm == Alarm::Stopping {
                         self.shutdown_notice().await?;
                     }
                     return Ok(End::Aborted);
@@ -254,7 +254,7 @@ impl Connection {
         }
     }
 
-    /// The word MySQL sends to an idle client whose connection is killed or whose server stops.
+    /// Tells an idle client that the server is stopping.
     async fn shutdown_notice(&mut self) -> Result<(), ConnectionError> {
         self.send_error(&SqlError::new(ErrorCode::ServerShutdown, "Server shutdown in progress"))?;
         Ok(self.stream.flush().await?)

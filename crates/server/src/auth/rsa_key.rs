@@ -1,18 +1,20 @@
 //! The key pair that protects passwords over plain connections.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
 use rsa::pkcs8::{EncodePublicKey, LineEnding};
 use rsa::{Oaep, RsaPrivateKey};
 use sha1::Sha1;
-use tokio::sync::OnceCell;
 
 const KEY_BITS: usize = 2048;
 
 /// Made when the first client needs it, since making it takes a while.
 #[derive(Default)]
 pub struct RsaKey {
-    pair: OnceCell<Option<Arc<KeyPair>>>,
+    /// Shared, so that a login that times out leaves the work to the next one.
+    pair: OnceLock<Shared<BoxFuture<'static, Option<Arc<KeyPair>>>>>,
 }
 
 /// A key pair with its public half as clients want it.
@@ -24,12 +26,11 @@ pub struct KeyPair {
 impl RsaKey {
     /// The pair; `None` when none could be made.
     pub async fn get(&self) -> Option<Arc<KeyPair>> {
-        self.pair
-            .get_or_init(|| async {
-                tokio::task::spawn_blocking(KeyPair::generate).await.ok().flatten().map(Arc::new)
-            })
-            .await
-            .clone()
+        let generate = || {
+            let task = tokio::task::spawn_blocking(KeyPair::generate);
+            task.map(|pair| pair.ok().flatten().map(Arc::new)).boxed().shared()
+        };
+        self.pair.get_or_init(generate).clone().await
     }
 }
 

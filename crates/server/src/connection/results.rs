@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use arrow::array::{Array, BinaryArray};
+use mysql_common::constants::CapabilityFlags;
 use tidewater_chunk::Chunk;
 use tidewater_executor::begin_long_computation;
 use tidewater_session::{OkResult, RecordSet, ResultField, StatementResult, StatusFlags};
@@ -103,6 +104,13 @@ impl Connection {
         following.insert(0, Ok(StatementResult::Rows(first)));
         for result in following {
             let goes_on = match result {
+                // A client without this capability would take the parameters for the answer to its next command.
+                Ok(StatementResult::Rows(rows))
+                    if rows.status().contains(StatusFlags::PS_OUT_PARAMS)
+                        && !self.capabilities.contains(CapabilityFlags::CLIENT_PS_MULTI_RESULTS) =>
+                {
+                    true
+                }
                 Ok(StatementResult::Rows(rows)) => self.send_rows(rows, format, true).await?,
                 Ok(last) => self.send_result(last, format, more).await?,
                 Err(error) => self.send_error(&error).map(|()| false)?,

@@ -49,7 +49,7 @@ const UNUSED: &str = "db/experimental.cc table/sst_file_dumper.cc test_util/tran
     utilities/fault_injection_ utilities/option_change_migration/ utilities/persistent_cache/ \
     utilities/secondary_index/ utilities/simulator_cache/ utilities/sorted_run_builder/ utilities/transactions/lock/ \
     utilities/transactions/optimistic_ utilities/transactions/pessimistic_ utilities/transactions/transaction_ \
-    utilities/transactions/write_ utilities/ttl/";
+    utilities/transactions/write_";
 /// With a profile, all of the sources above are one unit: a virtual call is inlined only where its target is seen.
 /// Beside the steps of scans, GCC would take those of a commit for cold.
 const GUIDED: &str = "-O2 --param inline-unit-growth=100 --param hot-bb-count-fraction=1000000";

@@ -77,7 +77,9 @@ fn dependent_texts(agg: &Aggregation) -> BTreeSet<u64> {
     if texts().next().is_some() {
         joined.add(&agg.child);
     }
-    let exact = column_keys(agg).filter(|(key, _)| equal_is_identical(&key.field_type));
+    // A text must follow from keys that stay, not from itself.
+    let exact = column_keys(agg)
+        .filter(|(key, _)| !key.field_type.is_string() && equal_is_identical(&key.field_type));
     let known = joined.closure(exact.map(|(key, _)| key.unique_id).collect());
     // An index may provide the order of the groups, or look them up.
     let is_free = |id| known.contains(&id) && !joined.tables.iter().any(|table| table.is_indexed_by(id));

@@ -34,6 +34,8 @@ mod outer_aggregate;
 mod partition;
 mod query;
 mod recursion;
+#[cfg(test)]
+mod registry_tests;
 mod result_type;
 mod rollup;
 mod row_query;

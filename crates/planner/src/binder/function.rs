@@ -190,7 +190,7 @@ fn mentions_parameter(expr: &ast::Expr) -> bool {
 }
 
 /// Whether the value of a constant argument decides the scale of the result, or which kind of time it is.
-fn decides_type(name: &str, position: usize, arg: &FieldType) -> bool {
+pub(super) fn decides_type(name: &str, position: usize, arg: &FieldType) -> bool {
     match name {
         "round" | "truncate" | "str_to_date" => position == 1,
         "convert_tz" => position == 0 && arg.is_string(),

@@ -1,6 +1,8 @@
 //! How the SQL mode of a session makes an expression differ from its index entries, which are computed without a mode.
+//!
+//! `registry_tests` checks these rules against every function.
 
-use tidewater_expr::{Expr, FunctionCall};
+use tidewater_expr::{Expr, FunctionCall, FunctionTraits};
 use tidewater_types::{SqlMode, TypeCode, deeper};
 
 use crate::rules::is_strict;
@@ -32,6 +34,11 @@ impl ModeEffect {
         let result = &call.field_type;
         let rejects_zeros = mode.intersects(SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE);
         let accepts_invalid = mode.contains(SqlMode::ALLOW_INVALID_DATES);
+        let is_varying_text = |arg: &Expr| arg.field_type_ref().is_string() && !arg.is_constant();
+        let parses_times = || {
+            call.function.traits.contains(FunctionTraits::PARSES_TIMES)
+                && call.args.iter().any(is_varying_text)
+        };
         match call.function.name {
             "str_to_date" if rejects_zeros && result.is_time() => Self::MoreNulls,
             // These do not read a date that the mode could accept.
@@ -48,6 +55,7 @@ impl ModeEffect {
                 Self::MoreNulls
             }
             _ if accepts_invalid && result.is_time() && !has_date => Self::OtherValues,
+            _ if accepts_invalid && parses_times() => Self::OtherValues,
             _ => Self::Unchanged,
         }
     }

@@ -141,15 +141,26 @@ async fn kill_closes_an_idle_connection_without_a_packet() {
 }
 
 #[tokio::test]
-async fn out_parameters_are_not_sent_to_a_client_that_does_not_expect_them() {
+async fn out_parameters_are_sent_only_to_a_client_that_expects_them() {
     let folder = tempfile::tempdir().unwrap();
     let server = ServerProcess::start(folder.path());
-    let mut socket = log_in(&server, b"", "root").await.unwrap();
-    assert_eq!(query(&mut socket, "CREATE PROCEDURE test.p(OUT o INT) SET o = 1").await[0], 0);
-    write_packet(&mut socket, 0, b"\x16CALL test.p(?)").await;
-    let prepared = read_packet(&mut socket).await;
-    let (_parameter, _eof) = (read_packet(&mut socket).await, read_packet(&mut socket).await);
-    // No cursor, one iteration, and one parameter of type NULL.
-    write_packet(&mut socket, 0, &[b"\x17", &prepared[1..5], b"\0\x01\0\0\0\x01\x01\x06\0"].concat()).await;
-    assert_eq!(read_packet(&mut socket).await[0], 0, "an OK packet, not a column count");
+    server.connect().await.query_drop("CREATE PROCEDURE test.p(OUT o INT) SET o = 1").await.unwrap();
+    for expects_them in [false, true] {
+        let mut socket = TcpStream::connect(("127.0.0.1", server.port)).await.unwrap();
+        read_packet(&mut socket).await;
+        let mut response = response("root");
+        // CLIENT_PS_MULTI_RESULTS is bit 18 of the capabilities.
+        response[2] |= u8::from(expects_them) << 2;
+        write_packet(&mut socket, 1, &response).await;
+        assert_eq!(read_packet(&mut socket).await[0], 0);
+
+        write_packet(&mut socket, 0, b"\x16CALL test.p(?)").await;
+        let prepared = read_packet(&mut socket).await;
+        let (_parameter, _eof) = (read_packet(&mut socket).await, read_packet(&mut socket).await);
+        // No cursor, one iteration, and one parameter of type NULL.
+        let execute = [b"\x17", &prepared[1..5], b"\0\x01\0\0\0\x01\x01\x06\0"].concat();
+        write_packet(&mut socket, 0, &execute).await;
+        // A result set starts with its number of columns, and an OK packet with 0.
+        assert_eq!(read_packet(&mut socket).await[0], u8::from(expects_them));
+    }
 }

@@ -222,7 +222,9 @@ fn sql_files_give_the_same_answers_row_by_row() {
 
 #[test]
 fn sql_files_give_the_same_answers_when_all_of_them_are_kept() {
-    assert!(check_in_memory(Regions::One, StoreProtocol::default(), Keep::All, Share::Part(3)) > 0);
+    let hits = check_in_memory(Regions::One, StoreProtocol::default(), Keep::All, Share::Part(3));
+    // A single file need not repeat a query.
+    assert!(hits > 0 || std::env::var_os("TIDEWATER_SLT").is_some());
 }
 
 #[test]

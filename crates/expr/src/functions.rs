@@ -55,7 +55,9 @@ mod xpath;
 use crate::registry::FunctionDef;
 
 pub use aes::is_encryption_mode;
+pub(crate) use arithmetic::{LastDigit, divide};
 pub use column_value::{build_column_value, to_column_value};
+pub use compare::times_beside_dates;
 pub(crate) use logic::is_harmless;
 pub(crate) use random::SeededRandom;
 pub(crate) use rewrite::rewrite;

@@ -55,6 +55,11 @@ pub(crate) fn is_full_quotient(call: &FunctionCall) -> bool {
     own % WORD_DIGITS == 0 && own >= operand_words(call)
 }
 
+/// Like [`is_full_quotient`], for an average with this scale.
+pub(crate) fn is_full_average(scale: u8) -> bool {
+    i32::from(scale) % WORD_DIGITS == 0
+}
+
 /// Builds a call so that the hidden digits of an argument that it returns remain available.
 pub(crate) fn build(
     def: &'static FunctionDef,

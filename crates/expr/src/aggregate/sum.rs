@@ -7,13 +7,15 @@ use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Float64Array, Int6
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, Float64Type, Int64Type, UInt64Type};
 use tidewater_chunk::{DECIMAL128_DIGITS, DecimalVec, mask_of, vectorized};
-use tidewater_types::{Decimal, EvalType, FieldType, MAX_PRECISION};
+use tidewater_types::{Decimal, DecimalError, EvalType, FieldType, MAX_PRECISION};
 
 use super::{AggregateCall, AggregateFunction, AggregateMode, Aggregator};
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::Expr;
 use crate::fixed_real::{as_stored_by_mysql, computed_from, rounds};
+use crate::functions::{LastDigit, divide};
+use crate::hidden_digits::is_full_average;
 use crate::result_type::digits;
 
 /// The most groups whose sums are accumulated on the stack.
@@ -269,12 +271,18 @@ impl DecimalSum {
             .filter(|nulls| nulls.null_count() > 0)
     }
 
-    /// The average at the result's scale, rounded away from zero at a half, if 64 bits suffice to compute it.
+    /// The average at the result's scale, if 64 bits suffice to compute it.
     #[inline]
     fn small_average(&self, group: usize, factor: i64) -> Option<i64> {
         let (sum, count) =
             (i64::try_from(self.narrow_total(group)?).ok()?.checked_mul(factor)?, self.states[group].count);
-        sum.checked_add(count / 2 * sum.signum())?.checked_div(count)
+        let half = if is_full_average(self.result_scale) { 0 } else { count / 2 * sum.signum() };
+        sum.checked_add(half)?.checked_div(count)
+    }
+
+    fn wide_average(&self, total: Decimal, count: i64) -> Result<Decimal, DecimalError> {
+        let last = if is_full_average(self.result_scale) { LastDigit::Truncated } else { LastDigit::Rounded };
+        divide(total, Decimal::from_i64(count), self.result_scale, last)
     }
 
     fn sums_column(&self) -> Result<ArrayRef, ExprError> {
@@ -410,9 +418,7 @@ impl Aggregator for DecimalSum {
             let count = self.states[group].count;
             values.push(match (self.average, count) {
                 (true, 0) => Decimal::ZERO,
-                (true, _) => total
-                    .checked_div_to(Decimal::from_i64(count), self.result_scale)
-                    .map_err(|_| too_large())?,
+                (true, _) => self.wide_average(total, count).map_err(|_| too_large())?,
                 (false, _) => total.rescale(MAX_PRECISION, self.result_scale).map_err(|_| too_large())?,
             });
         }

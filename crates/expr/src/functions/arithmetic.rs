@@ -549,7 +549,7 @@ fn div(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
 }
 
 /// The quotient in exactly `scale` digits.
-fn divide(a: Decimal, b: Decimal, scale: u8, last: LastDigit) -> Result<Decimal, DecimalError> {
+pub(crate) fn divide(a: Decimal, b: Decimal, scale: u8, last: LastDigit) -> Result<Decimal, DecimalError> {
     let shift = i32::from(scale) - i32::from(a.scale()) + i32::from(b.scale());
     if let (Some(x), Some(y), Ok(shift)) = (a.to_i128(), b.to_i128(), u32::try_from(shift)) {
         let scaled = 10i128.checked_pow(shift).and_then(|factor| x.checked_mul(factor));
@@ -565,7 +565,7 @@ fn divide(a: Decimal, b: Decimal, scale: u8, last: LastDigit) -> Result<Decimal,
 
 /// How a quotient ends.
 #[derive(Clone, Copy)]
-enum LastDigit {
+pub(crate) enum LastDigit {
     Rounded,
     Truncated,
 }

@@ -2,7 +2,7 @@
 
 use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit, TypeCode};
 
-use super::compare::{beside_date, compare_type};
+use super::compare::{beside_date, compare_type, times_beside_dates, times_between};
 use super::in_list::common_compare_type;
 use super::refine::refined_list;
 use crate::context::EvalContext;
@@ -18,6 +18,15 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
         && let Some(rewritten) = super::vector::rewrite(name, args, ctx)?
     {
         return Ok(Some(rewritten));
+    }
+    let converted = match name {
+        "between" | "not_between" => times_between(args, ctx),
+        // With one item, IN is `=`.
+        "in" if args.len() > 2 => times_beside_dates(args, ctx),
+        _ => None,
+    };
+    if let Some(converted) = converted {
+        return build_function(name, converted, ctx).map(Some);
     }
     if name == "in"
         && let Some(refined) = refined_list(args)

@@ -3,7 +3,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use tidewater_expr::internal::{WIDE_INTEGER_LENGTH, byte_length, character_length, value_type};
+use tidewater_expr::internal::{
+    WIDE_INTEGER_LENGTH, byte_length, character_length, times_beside_dates, value_type,
+};
 use tidewater_expr::{Coercibility, ColumnRef, Expr, ExprError, build_cast};
 use tidewater_parser::ast;
 use tidewater_types::{Collation, ErrorCode, EvalType, FieldType, SqlMode, TypeCode, TypeFlags, deeper};
@@ -468,6 +470,7 @@ impl Binder<'_> {
                     let has_date = [operand, &when].iter().any(|side| side.field_type_ref().is_time());
                     let (name, pair) =
                         (if has_date { "in" } else { "eq" }, json_as_text([operand.clone(), when]));
+                    let pair = times_beside_dates(&pair, self.cx.eval).unwrap_or(pair);
                     let replaces_literals = self.template.as_ref().is_some_and(|own| own.replaces_literals());
                     match pair[1] {
                         Expr::Parameter { .. } if replaces_literals => self.compare(name, pair)?,

@@ -24,13 +24,14 @@ struct Forms {
     ambient: &'static [&'static str],
 }
 
+/// Zero is added to a numeric `IF`, because MySQL displays it with the scale and padding of the chosen branch.
 const INT: Forms = Forms {
     pure: &[
         "($I + $I)",
         "($I MOD 3)",
         "($I DIV 2)",
         "COALESCE($I, $I)",
-        "IF($C, $I, $I)",
+        "(IF($C, $I, $I) + 0)",
         "GREATEST($I, $I)",
         "LENGTH($S)",
         "CHAR_LENGTH($S)",
@@ -58,7 +59,7 @@ const INT: Forms = Forms {
 
 /// A quotient is cast, because the digits that it keeps beyond its scale differ from MySQL's.
 const DECIMAL: Forms = Forms {
-    pure: &["($N + $I)", "($N * 2)", "ROUND($N, 1)", "COALESCE($N, $N)", "IF($C, $N, $I)"],
+    pure: &["($N + $I)", "($N * 2)", "ROUND($N, 1)", "COALESCE($N, $N)", "(IF($C, $N, $I) + 0)"],
     dependent: &["CAST(CONCAT($I / 7) AS DECIMAL(30,10))", "CAST($N / 3 AS DECIMAL(30,10))"],
     ambient: &["UNIX_TIMESTAMP($Z)"],
 };

@@ -170,8 +170,9 @@ pub(super) fn beside_date(operand: &Expr, other: &Expr, ctx: &EvalContext) -> Ex
 pub fn times_beside_dates(operands: &[Expr], ctx: &EvalContext) -> Option<Vec<Expr>> {
     let has_date = operands.iter().any(|operand| operand.field_type_ref().is_time());
     let has_number = || operands.iter().any(|operand| is_number(operand.field_type_ref()));
+    let convert = |own: Expr| if is_duration(&own) { cast_to(own, EvalType::DateTime, ctx) } else { own };
     (has_date && operands.iter().any(is_duration) && !has_number())
-        .then(|| convert_times(operands, EvalType::DateTime, ctx))
+        .then(|| operands.iter().cloned().map(convert).collect())
 }
 
 /// The operands of BETWEEN, if its TIME operands are not compared as they would be by `>=` and `<=`.
@@ -181,23 +182,11 @@ pub(super) fn times_between(operands: &[Expr], ctx: &EvalContext) -> Option<Vec<
     if matches!(value, Expr::Column(_)) && is_duration(value) && !varies(low) && !varies(high) {
         return None;
     }
-    let is_text = |operand: &Expr| operand.field_type_ref().is_string();
-    let is_compared_as_text = is_text(value)
-        && operands.iter().any(is_duration)
-        && operands.iter().all(|operand| is_text(operand) || is_duration(operand));
-    match is_compared_as_text {
-        true => Some(convert_times(operands, EvalType::String, ctx)),
-        false => times_beside_dates(operands, ctx),
-    }
+    times_beside_dates(operands, ctx)
 }
 
 fn is_duration(operand: &Expr) -> bool {
     operand.field_type_ref().code == TypeCode::Duration
-}
-
-fn convert_times(operands: &[Expr], to: EvalType, ctx: &EvalContext) -> Vec<Expr> {
-    let convert = |operand: Expr| if is_duration(&operand) { cast_to(operand, to, ctx) } else { operand };
-    operands.iter().cloned().map(convert).collect()
 }
 
 /// An ENUM or SET is compared with a date as its text is.

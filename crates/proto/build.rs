@@ -1,6 +1,6 @@
 //! Compiles the `.proto` files with `protox`, so that no `protoc` is needed on the machine.
 
-const FILES: [&str; 17] = [
+const FILES: [&str; 18] = [
     "metapb.proto",
     "errorpb.proto",
     "deadlock.proto",
@@ -18,6 +18,7 @@ const FILES: [&str; 17] = [
     "tipb.proto",
     "diagnosticspb.proto",
     "sqlpeerpb.proto",
+    "rangelockpb.proto",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -26,6 +27,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut messages = prost_build::Config::new();
     // Keys and values are cut out of one receive buffer and shared, never copied.
     messages.bytes(["."]).include_file("packages.rs");
+    // Range lock commands are also passed by value within a process, so their rare and large parts are boxed.
+    for field in ["Request.command.commit", "Response.region_error", "Response.error", "Response.commit"] {
+        messages.boxed(format!(".rangelockpb.{field}"));
+    }
     #[cfg(feature = "grpc")]
     tonic_prost_build::configure().compile_fds_with_config(descriptors, messages)?;
     #[cfg(not(feature = "grpc"))]

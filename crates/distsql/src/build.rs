@@ -1,6 +1,7 @@
 //! From plan nodes to readers.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use tidewater_catalog::{HandleKind, IndexInfo, TableInfo};
 use tidewater_codec::{Key, PhysicalTableId};
@@ -11,6 +12,7 @@ use tidewater_types::{Datum, FieldType};
 use crate::by_key::KeyReader;
 use crate::context::ReadContext;
 use crate::key_ranges::KeyRanges;
+use crate::locking::{ScanLocker, scanned_ranges};
 use crate::lookup::IndexLookUpReader;
 use crate::point::PointReader;
 use crate::reader::{CopReader, encode_ranges, stored_in};
@@ -33,20 +35,28 @@ pub fn build_lookup_reader(
     plan: &PhysicalPlan,
     keys: &[Vec<Datum>],
 ) -> Result<Option<BoxedOperator>, ExecError> {
-    let ranges = |table, index| lookup_ranges(ctx, table, index, keys).map(Some);
+    let Some(ranges) = scanned_ranges(ctx, plan, Some(keys))? else { return Ok(None) };
+    range_reader(ctx, plan, ranges, true, None)
+}
+
+/// The reader of a scan over the given ranges instead of its own. `is_lookup` says that they are those of an index join.
+pub(crate) fn range_reader(
+    ctx: &ReadContext,
+    plan: &PhysicalPlan,
+    ranges: KeyRanges,
+    is_lookup: bool,
+    locker: Option<Arc<dyn ScanLocker>>,
+) -> Result<Option<BoxedOperator>, ExecError> {
     Ok(Some(match plan {
         PhysicalPlan::TableReader(node) => {
-            let ranges = lookup_ranges(ctx, &node.table, None, keys)?;
-            match KeyReader::new(ctx, node, &ranges) {
+            match is_lookup.then(|| KeyReader::new(ctx, node, &ranges)).flatten() {
                 Some(reader) => Box::new(reader),
                 None => Box::new(CopReader::table(ctx, node, Some(ranges))?),
             }
         }
-        PhysicalPlan::IndexReader(node) => {
-            Box::new(CopReader::index(ctx, node, ranges(&node.table, Some(&node.scan.index))?)?)
-        }
+        PhysicalPlan::IndexReader(node) => Box::new(CopReader::index(ctx, node, Some(ranges))?),
         PhysicalPlan::IndexLookUp(node) => {
-            Box::new(IndexLookUpReader::new(ctx, node, ranges(&node.table, Some(&node.index_scan.index))?)?)
+            Box::new(IndexLookUpReader::new(ctx, node, Some(ranges))?.reporting_to(locker))
         }
         _ => return Ok(None),
     }))

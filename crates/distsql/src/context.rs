@@ -74,6 +74,12 @@ pub struct IndexSearch<'a> {
 pub trait KeyLocker: Send + Sync {
     /// Locks all of them at the statement's for-update time. Gives those that [`LockWait::SkipLocked`] leaves out.
     async fn lock(&self, keys: Vec<Key>, wait: LockWait) -> Result<Vec<Key>, TxnError>;
+
+    /// Protects keys that a lookup did not find. By default they are locked like the others.
+    #[doc(hidden)]
+    async fn lock_missing(&self, keys: Vec<Key>, wait: LockWait) -> Result<(), TxnError> {
+        self.lock(keys, wait).await.map(drop)
+    }
 }
 
 /// Writes copied out of a transaction's buffer.

@@ -15,7 +15,7 @@
 //! [`build_reader`] makes the reader of a plan node. `key_ranges` turns value ranges into key ranges, `dag` writes plan
 //! fragments for the wire, `fetch` sends them region by region and page by page, `result_cache` keeps answers;
 //! `reader`, `lookup`, `by_key`, `point` and `union_scan` are the operators.
-//! `columnar` declares column files to the stores.
+//! `locking` reports what they scan to a statement that locks it. `columnar` declares column files to the stores.
 //!
 //! [`Operator`]: tidewater_executor::Operator
 
@@ -28,8 +28,11 @@ mod dag;
 mod error;
 mod fetch;
 mod handles;
+#[doc(hidden)]
+pub mod internal;
 mod key_ranges;
 mod large_values;
+mod locking;
 mod lookup;
 mod point;
 mod prefetch;

@@ -24,6 +24,7 @@ use crate::dag::{DagBuilder, HandleForm, handle_columns};
 use crate::fetch::{Fetch, FetchOrder, FetchPlan};
 use crate::handles::HandleReader;
 use crate::key_ranges::{KeyRanges, place_ranges};
+use crate::locking::ScanLocker;
 use crate::prefetch::Prefetch;
 use crate::reader::{index_scan_ranges, order, rows_wanted};
 use crate::scan::{Scan, ScanPlan};
@@ -62,6 +63,7 @@ pub struct IndexLookUpReader {
     in_flight: FuturesOrdered<Prefetch<Batch>>,
     ready: std::collections::VecDeque<Chunk>,
     memory: MemoryReservation,
+    locker: Option<Arc<dyn ScanLocker>>,
 }
 
 /// To keep their order, the rows of a fragment carry their handles after the wanted columns.
@@ -125,7 +127,13 @@ impl IndexLookUpReader {
             in_flight: FuturesOrdered::new(),
             ready: std::collections::VecDeque::new(),
             memory: ctx.exec.memory.child("IndexLookUp").reservation(),
+            locker: None,
         })
+    }
+
+    /// Reports each row that is fetched.
+    pub(crate) fn reporting_to(self, locker: Option<Arc<dyn ScanLocker>>) -> Self {
+        Self { locker, ..self }
     }
 
     /// Reads handles until a batch is full or the index is at its end, and sends the batch.
@@ -163,6 +171,7 @@ impl IndexLookUpReader {
         let rest = self.pending.split_off(at);
         let batch = std::mem::replace(&mut self.pending, rest);
         self.batch_rows = (self.batch_rows * 2).min(self.rows.ctx.lookup_batch_rows.max(1));
+        self.locker.iter().for_each(|locker| locker.note_rows(&batch));
         let batch = read_rows(Arc::clone(&self.rows), batch, self.keep_order);
         let is_awaited = self.in_flight.is_empty();
         if is_awaited && self.index_done && self.pending.is_empty() {

@@ -145,23 +145,20 @@ impl PointReader {
     }
 
     async fn read(&self, targets: Targets) -> Result<Vec<Chunk>, ExecError> {
-        let (index, seeks, mut places) = match targets {
+        let (index, seeks, places) = match targets {
             Targets::Rows(places) => (None, places.len(), places),
             Targets::Entries(index, keys) => {
                 (Some(index), keys.len(), Box::pin(self.places_by_index(index, keys)).await?)
             }
         };
-        let mut row_keys: Vec<Key> =
+        let row_keys: Vec<Key> =
             places.iter().map(|place| physical_key::row_key(place.table, &place.handle)).collect();
-        let skipped = self.lock(&row_keys).await?;
-        if !skipped.is_empty() {
-            let rows = places.into_iter().zip(row_keys);
-            (places, row_keys) = rows.filter(|(_, key)| !skipped.contains(key)).unzip();
-        }
         let values = self.values(&row_keys).await?;
+        let skipped = self.lock(&row_keys, &values).await?;
         let mut rows = Vec::with_capacity(places.len());
-        for (place, value) in places.into_iter().zip(values) {
+        for ((place, value), key) in places.into_iter().zip(values).zip(&row_keys) {
             match (value, index) {
+                _ if skipped.contains(key) => {}
                 (Some(value), _) => rows.push((place, value)),
                 (None, Some(index)) => return Err(dangling(&self.table, index).into()),
                 (None, None) => {}
@@ -188,14 +185,13 @@ impl PointReader {
     async fn places_by_index(
         &self,
         index: IndexId,
-        mut index_keys: Vec<Key>,
+        index_keys: Vec<Key>,
     ) -> Result<Vec<RowPlace>, ExecError> {
-        let skipped = self.lock(&index_keys).await?;
-        index_keys.retain(|key| !skipped.contains(key));
         let values = self.values(&index_keys).await?;
+        let skipped = self.lock(&index_keys, &values).await?;
         let mut places = Vec::with_capacity(index_keys.len());
         for (key, value) in index_keys.iter().zip(&values) {
-            if let Some(value) = value {
+            if let Some(value) = value.as_ref().filter(|_| !skipped.contains(key)) {
                 places.push(place_of_entry(&self.table, index, key, value)?);
             }
         }
@@ -203,13 +199,16 @@ impl PointReader {
     }
 
     /// Gives the keys that are to be left out.
-    async fn lock(&self, keys: &[Key]) -> Result<Vec<Key>, ExecError> {
-        match (self.lock, &self.ctx.locker) {
-            (Some(wait), Some(locker)) if !keys.is_empty() => {
-                Ok(locker.lock(keys.to_vec(), wait).await.map_err(ReadError::from)?)
-            }
-            _ => Ok(Vec::new()),
+    async fn lock(&self, keys: &[Key], values: &[Option<Bytes>]) -> Result<Vec<Key>, ReadError> {
+        let (Some(wait), Some(locker)) = (self.lock, &self.ctx.locker) else { return Ok(Vec::new()) };
+        let [found, missing] = [true, false].map(|exists| {
+            let keys = keys.iter().zip(values).filter(|(_, value)| value.is_some() == exists);
+            keys.map(|(key, _)| key.clone()).collect::<Vec<_>>()
+        });
+        if !missing.is_empty() {
+            locker.lock_missing(missing, wait).await?;
         }
+        Ok(if found.is_empty() { found } else { locker.lock(found, wait).await? })
     }
 
     /// The value of each key: the transaction's own writes first, then the snapshot.

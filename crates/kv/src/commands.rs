@@ -33,6 +33,7 @@ use crate::{
     lock_wait::LockWaits,
     mvcc::{DataKey, MvccReader, MvccTxn},
     pessimistic::PessimisticLocks,
+    range_locks::RangeLocks,
     row_cache::RowCache,
     shared_locks::SharedLocks,
 };
@@ -42,6 +43,7 @@ pub(crate) struct CommandContext<'a> {
     pub reader: MvccReader<'a>,
     pub concurrency: &'a Arc<ConcurrencyManager>,
     pub shared: &'a SharedLocks,
+    pub ranges: &'a Arc<RangeLocks>,
     pub waits: &'a LockWaits,
 }
 
@@ -57,6 +59,7 @@ impl<'a> CommandContext<'a> {
             reader: MvccReader::new(engine, pessimistic, rows),
             concurrency,
             shared: &pessimistic.shared,
+            ranges: &pessimistic.ranges,
             waits,
         }
     }

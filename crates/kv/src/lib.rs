@@ -66,6 +66,7 @@ mod meta;
 mod mvcc;
 mod node;
 mod pessimistic;
+mod range_locks;
 mod raw;
 mod raw_sweep;
 mod read_load;

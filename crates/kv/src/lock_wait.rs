@@ -5,6 +5,9 @@
 //! are its edges in the wait-for graph. A waiter without blockers is woken, and keeps its place until it has the lock.
 //! Consecutive shared requests therefore proceed together, and a stream of them cannot starve an exclusive request.
 //!
+//! A request that [ranges](crate::range_locks) or intentions block waits for their transactions, until one of them
+//! releases something, and then checks again. A request for a range waits at the first key that blocks it.
+//!
 //! Fair requests queue in order of arrival, except that upgrades go first. Other requests rejoin after every conflict,
 //! so among them the oldest transaction goes first, as in TiKV.
 //!
@@ -38,6 +41,7 @@ use crate::{
     error::CommandError,
     mvcc::DataKey,
     pessimistic::PessimisticLocks,
+    range_locks::{self, Span},
     shared_locks::SharedLocks,
 };
 use history::History;
@@ -66,6 +70,10 @@ pub(crate) struct Requester {
     pub mode: LockMode,
     /// Its weight in deadlocks if the request is fair.
     pub fair_weight: Option<u64>,
+    /// The key does not exist, so requests for ranges do not queue behind this one.
+    pub is_insert: bool,
+    /// It holds a range that contains the key, so the other waiters wait for it anyway.
+    pub goes_first: bool,
 }
 
 /// A place in a queue, which is given up when the ticket is dropped.
@@ -102,6 +110,8 @@ struct Waiter {
     requester: Requester,
     /// Its edges in the graph.
     blockers: Blockers,
+    /// The transactions whose ranges or intentions blocked its last attempt.
+    range_holders: Blockers,
     since: Instant,
     since_unix_us: i64,
     tag: RequestTag,
@@ -146,6 +156,21 @@ impl LockWaits {
         self.state.lock().queues.get(key)?.waiter_ahead(requester)
     }
 
+    /// The first key of a span that has a waiter which a request for the span must not overtake.
+    pub(crate) fn first_queued(&self, span: &Span, requester: Requester) -> Option<DataKey> {
+        if self.is_idle() {
+            return None;
+        }
+        let (state, start_ts) = (self.state.lock(), requester.start_ts);
+        let must_queue = |(key, queue): &(&DataKey, &Queue)| {
+            queue.conflicts_ahead(requester).any(|other| !other.is_insert)
+                && queue.exclusive != Some(start_ts)
+                && !self.sharers(key).contains(&start_ts)
+                && state.locks.ranges.hold_on(key, start_ts).is_none()
+        };
+        state.queues.range(span.clone()).find(must_queue).map(|(key, _)| key.clone())
+    }
+
     /// Queues a request, at the place of its previous ticket or its parked place if it has one.
     pub(crate) fn enter(
         self: &Arc<Self>,
@@ -153,12 +178,14 @@ impl LockWaits {
         requester: Requester,
         exclusive: Option<StartTs>,
         previous: Option<Ticket>,
+        range_holders: &dyn Fn() -> range_locks::Blockers,
     ) -> Ticket {
         let previous = previous.filter(|ticket| ticket.key == key);
-        // Counted before the holders are read, because shared locks may be released without latches.
+        // Counted before the holders are read, because shared locks and ranges are released without latches.
         self.tickets.fetch_add(1, Ordering::SeqCst);
         let ticket = Ticket { waits: self.clone(), key, signal: Arc::default() };
         let mut state = self.state.lock();
+        let range_holders: Blockers = range_holders().iter().map(|holder| holder.start_ts).collect();
         let State { edges, queues, .. } = &mut *state;
         let queue = queues.entry(ticket.key.clone()).or_default();
         queue.exclusive = exclusive;
@@ -170,12 +197,14 @@ impl LockWaits {
             // The edges are added again below, which repeats their report to the cluster's detector.
             waiter.retain_blockers(edges, &ticket.key, &[]);
             (waiter.requester, waiter.signal, waiter.is_parked) = (requester, ticket.signal.clone(), false);
+            waiter.range_holders = range_holders;
         } else {
-            let is_upgrade = self.sharers(&ticket.key).contains(&requester.start_ts);
+            let is_upgrade = requester.goes_first || self.sharers(&ticket.key).contains(&requester.start_ts);
             let place = if is_upgrade { 0 } else { queue.place_for(requester) };
             let waiter = Waiter {
                 requester,
                 blockers: Blockers::new(),
+                range_holders,
                 since: Instant::now(),
                 since_unix_us: edges.history.now_unix_us(),
                 tag: current_tag().unwrap_or_default(),
@@ -223,6 +252,26 @@ impl LockWaits {
         }
     }
 
+    /// Removes the places that a transaction has parked, because it will not repeat those requests.
+    pub(crate) fn cancel_parked(&self, start_ts: StartTs) {
+        let is_own = |waiter: &Waiter| waiter.is_parked && waiter.requester.start_ts == start_ts;
+        for key in self.keys_with(&is_own) {
+            self.update(&key, |queue, edges| queue.remove(edges, &key, is_own));
+        }
+    }
+
+    /// A transaction has released ranges or intentions.
+    pub(crate) fn unblock(&self, holder: StartTs) {
+        for key in self.keys_with(&|waiter| waiter.range_holders.contains(&holder)) {
+            self.update(&key, |queue, _| {
+                queue
+                    .waiters
+                    .iter_mut()
+                    .for_each(|waiter| waiter.range_holders.retain(|other| *other != holder));
+            });
+        }
+    }
+
     /// Wakes all waiters of a range, so that they notice that their region has changed.
     pub(crate) fn wake_range(&self, lower: &DataKey, upper: &DataKey) {
         let state = self.state.lock();
@@ -257,6 +306,15 @@ impl LockWaits {
 
     fn is_idle(&self) -> bool {
         self.tickets.load(Ordering::SeqCst) == 0
+    }
+
+    fn keys_with(&self, is_wanted: &dyn Fn(&Waiter) -> bool) -> Vec<DataKey> {
+        if self.is_idle() {
+            return Vec::new();
+        }
+        let state = self.state.lock();
+        let queues = state.queues.iter().filter(|(_, queue)| queue.waiters.iter().any(is_wanted));
+        queues.map(|(key, _)| key.clone()).collect()
     }
 
     fn sharers(&self, key: &DataKey) -> Vec<StartTs> {
@@ -400,26 +458,36 @@ impl Queue {
 
     fn blockers(&self, waiter: &Waiter, sharers: &[StartTs]) -> Blockers {
         let requester = waiter.requester;
-        if waiter.failure.is_some() || requester.is_granted(self.exclusive, sharers) {
+        if waiter.failure.is_some() {
             return Blockers::new();
+        }
+        if requester.is_granted(self.exclusive, sharers) {
+            return waiter.range_holders.clone();
         }
         let mut blockers: Blockers = self.exclusive.into_iter().collect();
         if blockers.is_empty() && requester.mode == LockMode::Exclusive {
             blockers.extend(sharers.iter().copied().filter(|holder| *holder != requester.start_ts));
         }
-        if blockers.is_empty() && !sharers.contains(&requester.start_ts) {
+        for holder in &waiter.range_holders {
+            if !blockers.contains(holder) {
+                blockers.push(*holder);
+            }
+        }
+        if blockers.is_empty() && !requester.goes_first && !sharers.contains(&requester.start_ts) {
             blockers.extend(self.waiter_ahead(requester));
         }
         blockers
     }
 
     fn waiter_ahead(&self, requester: Requester) -> Option<StartTs> {
+        self.conflicts_ahead(requester).next().map(|other| other.start_ts)
+    }
+
+    fn conflicts_ahead(&self, requester: Requester) -> impl Iterator<Item = Requester> {
         let waiting =
             self.waiters.iter().filter(|waiter| waiter.failure.is_none()).map(|waiter| waiter.requester);
-        let mut ahead = waiting.take_while(|other| other.start_ts != requester.start_ts);
-        ahead
-            .find(|other| [other.mode, requester.mode].contains(&LockMode::Exclusive))
-            .map(|other| other.start_ts)
+        let ahead = waiting.take_while(move |other| other.start_ts != requester.start_ts);
+        ahead.filter(move |other| [other.mode, requester.mode].contains(&LockMode::Exclusive))
     }
 
     fn place_for(&self, requester: Requester) -> usize {
@@ -439,6 +507,10 @@ impl Queue {
 }
 
 impl Requester {
+    pub(crate) fn new(start_ts: StartTs, mode: LockMode, fair_weight: Option<u64>) -> Self {
+        Self { start_ts, mode, fair_weight, is_insert: false, goes_first: false }
+    }
+
     fn is_granted(self, exclusive: Option<StartTs>, sharers: &[StartTs]) -> bool {
         match exclusive {
             Some(holder) => holder == self.start_ts,
@@ -501,7 +573,7 @@ mod tests {
     use super::*;
 
     fn waits() -> Arc<LockWaits> {
-        let locks = PessimisticLocks::new(Arc::new(SharedLocks::new(Arc::default())));
+        let locks = PessimisticLocks::new(Arc::default());
         Arc::new(LockWaits::new(Arc::new(locks), Arc::new(tidewater_types::clock::SystemClock)))
     }
 
@@ -512,8 +584,8 @@ mod tests {
         holder: u64,
         fair_weight: Option<u64>,
     ) -> Ticket {
-        let requester = Requester { start_ts: StartTs::new(waiter), mode: LockMode::Exclusive, fair_weight };
-        waits.enter(DataKey::from_raw(key), requester, Some(StartTs::new(holder)), None)
+        let requester = Requester::new(StartTs::new(waiter), LockMode::Exclusive, fair_weight);
+        waits.enter(DataKey::from_raw(key), requester, Some(StartTs::new(holder)), None, &Default::default)
     }
 
     fn is_woken(ticket: &Ticket) -> bool {

@@ -4,6 +4,7 @@
 //! `write` holds one record per data key and commit timestamp (newest first), with values of up to 255 bytes inside;
 //! `default` holds longer values under data key and start timestamp, and the large values of rows apart from them.
 
+pub(crate) mod changes;
 mod key;
 pub(crate) mod large_values;
 mod point;

@@ -9,6 +9,7 @@ mod debug;
 mod follower;
 mod metrics;
 mod open;
+mod range_locks;
 mod raw;
 mod read;
 mod read_ahead;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_meter::{Span, as_store, attribute_to_store};
+use tidewater_proto::internal::rangelockpb;
 use tidewater_proto::{DirectStore, KeyLock, Keys, Visitor};
 use tidewater_proto::{
     PdService, StoreRequest, StoreResponse, StoreService, TransportError, command_index, context_of,
@@ -227,6 +229,13 @@ impl StoreService for Node {
         Some(self)
     }
 
+    fn range_lock(
+        &self,
+        request: rangelockpb::Request,
+    ) -> BoxFuture<'_, Result<Option<rangelockpb::Response>, TransportError>> {
+        self.measured(range_locks::metric_of(&request), move || self.handle_range_lock(request), Some)
+    }
+
     // Written out, so that the frequent commands get small futures of their own.
     fn call<'s, 'f>(&'s self, request: StoreRequest) -> BoxFuture<'f, Result<StoreResponse, TransportError>>
     where
@@ -285,11 +294,18 @@ impl StoreService for Node {
                     Ok(StoreResponse::Coprocessor(self.columns.control(&request.data, &self.held_regions())))
                 })
             }
+            StoreRequest::Coprocessor(request) if request.tp == rangelockpb::Request::TYPE => {
+                // A request without a command is refused like an unknown one.
+                let request = rangelockpb::Request::from_envelope(request).unwrap_or_default();
+                let (command, respond) =
+                    (range_locks::metric_of(&request), rangelockpb::Response::into_store_response);
+                self.measured(command, move || self.handle_range_lock(request), respond)
+            }
             StoreRequest::PessimisticLock(request) if self.is_ready_for(request.context.as_ref()) => {
                 self.measured(command, move || self.pessimistic_lock(request), StoreResponse::PessimisticLock)
             }
             StoreRequest::Prewrite(request) if self.is_ready_for(request.context.as_ref()) => {
-                self.measured(command, move || self.prewrite(request), StoreResponse::Prewrite)
+                self.measured(command, move || self.prewrite(request, None), StoreResponse::Prewrite)
             }
             StoreRequest::Coprocessor(request)
                 if self.is_ready_for(request.context.as_ref())
@@ -312,12 +328,12 @@ impl StoreService for Node {
 
 impl Node {
     /// Runs a command with its span and metrics. Its future is built in place, because each wrapper would copy it.
-    fn measured<'n, F: Future + Send + 'n>(
+    fn measured<'n, F: Future + Send + 'n, R>(
         &'n self,
         command: usize,
         make: impl FnOnce() -> F,
-        respond: impl Fn(F::Output) -> StoreResponse + Send + 'n,
-    ) -> BoxFuture<'n, Result<StoreResponse, TransportError>> {
+        respond: impl Fn(F::Output) -> R + Send + 'n,
+    ) -> BoxFuture<'n, Result<R, TransportError>> {
         let (mut work, mut running) = (on_heap(make), None);
         Box::pin(std::future::poll_fn(move |cx| {
             let now = Instant::now();
@@ -385,7 +401,7 @@ impl Node {
             StoreRequest::BatchGet(request) => StoreResponse::BatchGet(self.batch_get(&request)),
             StoreRequest::Scan(request) => StoreResponse::Scan(self.scan(&request)),
             StoreRequest::Coprocessor(request) => StoreResponse::Coprocessor(self.coprocessor(request).await),
-            StoreRequest::Prewrite(request) => StoreResponse::Prewrite(self.prewrite(request).await),
+            StoreRequest::Prewrite(request) => StoreResponse::Prewrite(self.prewrite(request, None).await),
             StoreRequest::Commit(request) => StoreResponse::Commit(self.commit(request).await),
             StoreRequest::BatchRollback(request) => {
                 StoreResponse::BatchRollback(self.batch_rollback(request).await)

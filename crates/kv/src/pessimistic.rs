@@ -27,8 +27,10 @@ use tidewater_meter::RequestTag;
 use tidewater_proto::diagnosticspb::LockOwner;
 
 use crate::{
+    concurrency::ConcurrencyManager,
     lock_wait::LockMode,
     mvcc::{DataKey, PessimisticChange},
+    range_locks::{RangeLocks, Span},
     shared_locks::{Holder, SharedLocks},
 };
 
@@ -38,14 +40,18 @@ const SHARED_MARK: u8 = b'H';
 pub(crate) struct PessimisticLocks {
     /// Added and forgotten through this table, under the same rules as exclusive locks.
     pub shared: Arc<SharedLocks>,
+    /// Forgotten through this table. Their mutex is taken before those of the key locks.
+    pub ranges: Arc<RangeLocks>,
     count: AtomicUsize,
     /// Each lock with the statement that took it.
     locks: RwLock<BTreeMap<DataKey, (Box<Lock>, RequestTag)>>,
 }
 
 impl PessimisticLocks {
-    pub(crate) fn new(shared: Arc<SharedLocks>) -> Self {
-        Self { shared, count: AtomicUsize::new(0), locks: RwLock::default() }
+    pub(crate) fn new(concurrency: Arc<ConcurrencyManager>) -> Self {
+        let shared = Arc::new(SharedLocks::new(concurrency.clone()));
+        let ranges = Arc::new(RangeLocks::new(concurrency));
+        Self { shared, ranges, count: AtomicUsize::new(0), locks: RwLock::default() }
     }
 
     /// The shared locks on a key, followed by the exclusive one.
@@ -79,7 +85,7 @@ impl PessimisticLocks {
 
     /// Whether there are none at the moment.
     pub(crate) fn is_empty(&self) -> bool {
-        self.count.load(Ordering::Relaxed) == 0 && self.shared.is_empty()
+        self.count.load(Ordering::Relaxed) == 0 && self.shared.is_empty() && self.ranges.is_empty()
     }
 
     /// Makes changes; locks are put in only if they still may be. That is asked while nobody else changes the table:
@@ -128,6 +134,7 @@ impl PessimisticLocks {
             return;
         }
         let (lower, upper) = (DataKey::from_engine(lower), DataKey::from_engine(upper));
+        self.ranges.forget(&(lower.clone()..upper.clone()));
         let mut locks = self.locks.write();
         self.shared.forget(&lower..&upper);
         let keys: Vec<_> = locks.range(lower..upper).map(|(key, _)| key.clone()).collect();
@@ -144,6 +151,16 @@ impl PessimisticLocks {
         keys.dedup();
         keys.truncate(limit);
         keys
+    }
+
+    /// The first key of a span on which another transaction has a lock that conflicts with `mode`.
+    pub(crate) fn first_blocking(&self, span: &Span, start_ts: StartTs, mode: LockMode) -> Option<DataKey> {
+        let exclusive = self.range(&span.start, Some(&span.end), 1, |lock| lock.start_ts != start_ts).pop();
+        let exclusive = exclusive.map(|(key, _)| key);
+        let end = exclusive.as_ref().unwrap_or(&span.end);
+        let shared =
+            (mode == LockMode::Exclusive).then(|| self.shared.first_of_others(&span.start..end, start_ts));
+        shared.flatten().or(exclusive)
     }
 
     /// Exclusive locks on data keys `lower..upper` that satisfy `wanted`, in key order, at most `limit`.

@@ -1,12 +1,13 @@
 //! Runs write commands: latches, snapshot, the command itself, writes, and whom to wake.
 
 mod commit_wait;
+mod range_requests;
 
 use std::sync::Arc;
 
 use futures::FutureExt;
 use smallvec::SmallVec;
-use tidewater_codec::mvcc::LockType;
+use tidewater_codec::{StartTs, mvcc::LockType};
 use tidewater_meter::{Span, Timer, current_tag};
 use tidewater_types::clock::WallClock;
 use tokio::time::{Duration, Instant, timeout_at};
@@ -21,15 +22,17 @@ use crate::{
     concurrency::ConcurrencyManager,
     error::CommandError,
     latch::{LatchGuard, Latches},
-    lock_wait::{LockWaits, Ticket, Wake},
-    mvcc::{DataKey, MvccTxn},
+    lock_wait::{LockWaits, Requester, Ticket, Wake},
+    mvcc::{DataKey, MvccReader, MvccTxn},
     pessimistic::PessimisticLocks,
+    range_locks::{Access, Prewriting},
     raw::EarliestExpiry,
     region::{Region, Written},
     replication::{LocalReplication, Outcome, Release, Waiting, WriteError, replicate},
     row_cache::RowCache,
-    shared_locks::SharedLocks,
 };
+
+pub(crate) use range_requests::RangeRequest;
 
 /// Keys that a fair request locks under one set of latches. This bounds the work that is repeated after each wait.
 const LOCK_STEP_KEYS: usize = 256;
@@ -68,8 +71,7 @@ impl Scheduler {
         stream: Arc<ApplyStream>,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, EngineError> {
-        let shared = Arc::new(SharedLocks::new(concurrency.clone()));
-        let pessimistic = Arc::new(PessimisticLocks::new(shared));
+        let pessimistic = Arc::new(PessimisticLocks::new(concurrency.clone()));
         Ok(Self {
             replication: LocalReplication::new(engine.clone())?,
             engine,
@@ -130,9 +132,8 @@ impl Scheduler {
             let rest = &command.keys[values.len()..];
             let step = PessimisticLock { keys: &rest[..rest.len().min(step_len)], ..*command };
             let latches = self.latches.acquire(step.keys().map(DataKey::as_bytes)).await;
-            let (key, lock, patience) = match (self.execute(&step), patience) {
-                (Ok((txn, found)), _) => {
-                    self.grant(region, txn)?;
+            let (key, lock, patience) = match (self.lock_latched(region, &step), patience) {
+                (Ok(found), _) => {
                     drop(latches);
                     if found.len() == command.keys.len() {
                         return Ok(found);
@@ -154,8 +155,7 @@ impl Scheduler {
             }
             // Still under the latches, so that the holder cannot leave unnoticed.
             let exclusive = (lock.lock_type != LockType::Shared).then_some(lock.start_ts);
-            let entered =
-                self.waits.enter(blocked, command.requester(values.len()), exclusive, ticket.take());
+            let entered = self.enqueue(command, values.len(), blocked, exclusive, ticket.take())?;
             drop(latches);
             let _waiting = (Span::start("store.lock_wait"), Timer::start(|usage| &mut usage.lock_wait_ns));
             match timeout_at(begun + patience, entered.wait()).await {
@@ -182,8 +182,28 @@ impl Scheduler {
     ) -> Option<Vec<LockedValue>> {
         self.replication.check_writable().ok()?;
         let _latches = self.latches.acquire(command.keys().map(DataKey::as_bytes)).now_or_never()?;
-        let (txn, found) = self.execute(command).ok()?;
-        self.grant(region, txn).ok().map(|()| found)
+        self.lock_latched(region, command).ok()
+    }
+
+    /// Queues a request for a key whose latch the caller holds. `locked` counts the keys that it has so far.
+    fn enqueue(
+        &self,
+        command: &PessimisticLock<'_>,
+        locked: usize,
+        key: DataKey,
+        exclusive: Option<StartTs>,
+        previous: Option<Ticket>,
+    ) -> Result<Ticket, CommandError> {
+        let (ranges, mut requester) = (&self.pessimistic.ranges, command.requester(locked));
+        let mut access = command.access_to_existing();
+        if ranges.has_ranges() {
+            access =
+                command.access(&mut MvccReader::new(&*self.engine, &self.pessimistic, &self.rows), &key)?;
+            let goes_first = ranges.hold_on(&key, command.start_ts).is_some();
+            requester = Requester { is_insert: access == Access::Insert, goes_first, ..requester };
+        }
+        let range_holders = || ranges.blockers(&key, command.start_ts, access);
+        Ok(self.waits.enter(key.clone(), requester, exclusive, previous, &range_holders))
     }
 
     fn execute<C: WriteCommand>(&self, command: &C) -> Result<(MvccTxn, C::Answer), CommandError> {
@@ -193,16 +213,31 @@ impl Scheduler {
         command.execute(&mut context)
     }
 
-    /// Applies a lock command under its latches. It changes nothing that readers see, so the caches stay valid.
-    fn grant(&self, region: &Region, txn: MvccTxn) -> Result<(), CommandError> {
-        assert!(txn.batch.is_empty() && txn.released.is_empty(), "a lock command only adds locks in memory");
-        if region.lead.is_some() || txn.is_empty() {
-            region.check_service().map_err(CommandError::Region)?;
+    /// Runs a lock command under its latches. It changes nothing that readers see, so the caches stay valid.
+    fn lock_latched(
+        &self,
+        region: &Region,
+        command: &PessimisticLock<'_>,
+    ) -> Result<Vec<LockedValue>, CommandError> {
+        let (locks, tag) = (&self.pessimistic, current_tag().unwrap_or_default());
+        loop {
+            let generation = locks.ranges.generation();
+            let (txn, found) = self.execute(command)?;
+            assert!(
+                txn.batch.is_empty() && txn.released.is_empty(),
+                "a lock command only adds locks in memory"
+            );
+            if region.lead.is_some() || txn.is_empty() {
+                region.check_service().map_err(CommandError::Region)?;
+            }
+            let (access, publish) =
+                (command.access_to_existing(), || locks.apply(txn.pessimistic, tag, || region.may_lock()));
+            if locks.ranges.admit_locks(generation, command.start_ts, access, command.keys(), publish) {
+                self.waits.acquired(&txn.acquired);
+                self.waits.reshared(&txn.reshared);
+                return Ok(found);
+            }
         }
-        self.pessimistic.apply(txn.pessimistic, current_tag().unwrap_or_default(), || region.may_lock());
-        self.waits.acquired(&txn.acquired);
-        self.waits.reshared(&txn.reshared);
-        Ok(())
     }
 
     async fn submit(
@@ -221,7 +256,16 @@ impl Scheduler {
                 .try_for_each(|region| region.check_service())
                 .map_err(CommandError::Region);
         }
-        let MvccTxn { mut batch, pessimistic, released, acquired, reshared, memory_locks, newest_ts } = txn;
+        let MvccTxn {
+            mut batch,
+            pessimistic,
+            released,
+            acquired,
+            reshared,
+            memory_locks,
+            prewriting,
+            newest_ts,
+        } = txn;
         let (locks, waits) = (self.pessimistic.clone(), self.waits.clone());
         let region = regions[0].clone();
         let tag = current_tag().unwrap_or_default();
@@ -243,6 +287,11 @@ impl Scheduler {
                 waits.acquired(&acquired);
                 waits.released(&released);
                 waits.reshared(&reshared);
+                if let Some(writer) = prewriting.and_then(Prewriting::complete) {
+                    waits.unblock(writer);
+                }
+            } else {
+                drop(prewriting);
             }
             match outcome {
                 // The next leader may carry it out, at the timestamp that readers here are kept from.

@@ -35,7 +35,7 @@ use tidewater_codec::{
 };
 use tidewater_meter::RequestTag;
 
-use crate::{concurrency::ConcurrencyManager, mvcc::DataKey};
+use crate::{concurrency::ConcurrencyManager, error::CommandError, mvcc::DataKey};
 
 /// Keys in each of the two generations of commit timestamps.
 const GENERATION_KEYS_MAX: usize = 100_000;
@@ -106,6 +106,17 @@ impl SharedLocks {
     /// The keys of a range that have holders, at most `limit`.
     pub(crate) fn keys(&self, range: Range<&DataKey>, limit: usize) -> Vec<DataKey> {
         self.state.lock().holders.range::<DataKey, _>(range).take(limit).map(|(key, _)| key.clone()).collect()
+    }
+
+    /// The first key of a range that another transaction holds.
+    pub(crate) fn first_of_others(&self, range: Range<&DataKey>, start_ts: StartTs) -> Option<DataKey> {
+        if self.is_empty() {
+            return None;
+        }
+        let is_other = |holder: &Holder| holder.start_ts != start_ts && self.is_live(holder);
+        let state = self.state.lock();
+        let mut held = state.holders.range::<DataKey, _>(range);
+        held.find(|(_, holders)| holders.iter().any(is_other)).map(|(key, _)| key.clone())
     }
 
     pub(crate) fn insert(&self, key: DataKey, mut holder: Holder) {
@@ -215,14 +226,28 @@ impl SharedLocks {
     }
 
     fn is_live(&self, holder: &Holder) -> bool {
-        holder.start_ts.0.physical_ms().saturating_add(holder.ttl_ms)
-            > self.concurrency.max_ts().physical_ms()
+        holder.is_live_at(self.concurrency.max_ts())
     }
 }
 
 impl Holder {
     pub(crate) fn of(lock: &Lock, tag: RequestTag) -> Self {
         Self { start_ts: lock.start_ts, ttl_ms: lock.ttl_ms, locked_ts: lock.for_update_ts, tag }
+    }
+
+    /// A waiter that a request must not overtake. It is reported as a shared lock that does not expire, which clients
+    /// wait for without resolving it.
+    pub(crate) fn of_waiter(start_ts: StartTs) -> Self {
+        Self { start_ts, ttl_ms: u64::from(u32::MAX), locked_ts: start_ts.0, tag: RequestTag::default() }
+    }
+
+    pub(crate) fn is_live_at(&self, now: TimeStamp) -> bool {
+        self.start_ts.0.physical_ms().saturating_add(self.ttl_ms) > now.physical_ms()
+    }
+
+    /// The error of a request that this holder blocks.
+    pub(crate) fn refusal(self, key: &DataKey) -> CommandError {
+        CommandError::Locked { key: key.raw(), lock: Box::new(self.to_lock(key)) }
     }
 
     pub(crate) fn to_lock(self, key: &DataKey) -> Lock {

@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message;
 use tidewater_executor::ExecContext;
+use tidewater_proto::internal::rangelockpb;
 use tidewater_proto::{
     PdService, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, coprocessor,
 };
@@ -181,6 +182,13 @@ impl StoreService for MppStore {
 
     fn direct(&self) -> Option<&dyn tidewater_proto::DirectStore> {
         self.store.direct()
+    }
+
+    fn range_lock(
+        &self,
+        request: rangelockpb::Request,
+    ) -> BoxFuture<'_, Result<Option<rangelockpb::Response>, TransportError>> {
+        self.store.range_lock(request)
     }
 }
 

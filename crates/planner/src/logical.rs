@@ -119,6 +119,8 @@ pub(crate) struct DataSource {
     pub is_unchanged: bool,
     /// A locking read that finds its row by key may lock at once.
     pub lock: Option<LockWait>,
+    /// The statement may lock all that it scans of this table.
+    pub locks_ranges: bool,
 }
 
 /// A virtual column, or the hidden one behind an index on an expression.

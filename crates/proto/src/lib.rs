@@ -31,10 +31,13 @@
 
 mod diagnostics;
 mod direct;
+#[doc(hidden)]
+pub mod internal;
 mod key_values;
 mod lock_hint;
 mod pd;
 mod peer;
+mod range_locks;
 mod sql_peer;
 mod store;
 

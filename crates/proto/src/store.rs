@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 
+use crate::internal::rangelockpb;
 use crate::{kvrpcpb, tikvpb};
 
 /// Every command a store understands.
@@ -40,6 +42,16 @@ pub trait StoreService: Send + Sync {
     /// The direct interface of a store in this process.
     fn direct(&self) -> Option<&dyn crate::DirectStore> {
         None
+    }
+
+    /// Executes a range lock command. By default it is sent as a message. `None` stands for a malformed response.
+    #[doc(hidden)]
+    fn range_lock(
+        &self,
+        request: rangelockpb::Request,
+    ) -> BoxFuture<'_, Result<Option<rangelockpb::Response>, TransportError>> {
+        let call = self.call(request.into_store_request());
+        Box::pin(async move { call.await.map(rangelockpb::Response::from_store_response) })
     }
 }
 

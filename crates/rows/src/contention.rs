@@ -4,12 +4,14 @@ use tidewater_planner::PhysicalPlan;
 use tidewater_statement::Planned;
 use tidewater_sysvars::{Isolation, SessionVariables};
 
-use crate::plans::{has_relatives, runs_programs};
+use crate::plans::{Reading, has_relatives, reading, runs_programs};
+use crate::row_locks::{RangeLocking, ReadLocks};
+use crate::session::Scope;
 use crate::transaction::WriteTransaction;
 
 /// Autocommit writes that take locks at once after a conflict. On a hot row they queue instead of failing first.
 const PESSIMISTIC_WRITES: u32 = 16;
-/// Attempts of an UPDATE or DELETE that lock all matching rows. Without gap locks, a stream of rows that are inserted
+/// Attempts of an UPDATE or DELETE that lock all matching rows. Without range locks, a stream of rows that are inserted
 /// and then updated would restart the statement forever, so later attempts ignore rows that have appeared since.
 const COMPLETE_ATTEMPTS_MAX: u32 = 4;
 
@@ -29,6 +31,7 @@ impl Contention {
     pub fn choose_kind(&mut self, open: &mut WriteTransaction, planned: &Planned, vars: &SessionVariables) {
         if self.locks_at_once(planned, vars.hot.foreign_key_checks)
             || open.isolation == Isolation::Serializable
+            || locks_read_rows(open, planned)
         {
             open.txn.try_make_pessimistic();
         } else {
@@ -52,6 +55,13 @@ impl Contention {
             || runs_programs(planned)
             || (checks_foreign_keys && follows_keys())
     }
+}
+
+/// Whether an autocommit write has to lock rows that it does not change. It can lock ranges while it is optimistic.
+fn locks_read_rows(open: &WriteTransaction, planned: &Planned) -> bool {
+    matches!(reading(&planned.plan.root), Reading::Rows)
+        && RangeLocking::of(open, Scope::Autocommit).covers_scans()
+        && ReadLocks::of(planned, open.isolation).locks_rows()
 }
 
 /// What the attempts of one UPDATE or DELETE have locked.

@@ -10,6 +10,7 @@ use tidewater_planner::PhysicalPlan;
 use tidewater_statement::Planned;
 use tidewater_statement::error::sql_error;
 use tidewater_sysvars::Isolation;
+use tidewater_txn::internal::uses_range_locks;
 use tidewater_txn::{LockOptions, TxnError};
 use tidewater_types::{Datum, ErrorCode, FieldType, on_heap};
 
@@ -141,7 +142,7 @@ async fn lock_tables_if_serializable(
     planned: &Planned,
     context: &WriteContext<'_>,
 ) -> Result<(), DmlError> {
-    if open.isolation != Isolation::Serializable {
+    if open.isolation != Isolation::Serializable || uses_range_locks(&open.txn) {
         return Ok(());
     }
     Box::pin(row_locks::lock_tables(open, context.eval.session.connection_id, planned)).await

@@ -1,5 +1,7 @@
 //! The rows of a table that have given values in some columns, as a statement that writes sees them.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use tidewater_catalog::IndexInfo;
 use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, datum, physical_key};
@@ -86,6 +88,22 @@ impl<'a> Finder<'a> {
         let index = info.ordered_indices().find(|index| self.leads(index));
         let unique = index.filter(|index| index.unique && index.columns.len() == self.columns.len());
         unique.map(|index| self.prefix(info.whole(), index, values)).transpose()
+    }
+
+    /// The key ranges that a search for these values reads.
+    pub(crate) fn ranges(&self, values: &[Datum]) -> Result<Vec<Range<Key>>, DmlError> {
+        let info = &self.layout.info;
+        let index = info.ordered_indices().find(|index| self.leads(index));
+        let mut ranges = Vec::new();
+        for table in info.physical_tables() {
+            let prefix = match (int_handle(values), index) {
+                (Some(handle), _) if self.is_int_handle() => physical_key::row_key(table, &handle),
+                (_, Some(index)) => self.prefix(table, index, values)?,
+                (_, None) => physical_key::row_prefix(table),
+            };
+            ranges.push(prefix.clone()..prefix.prefix_next());
+        }
+        Ok(ranges)
     }
 
     /// The key by which a search finds this row: its index entry, or else its row key.

@@ -10,6 +10,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use tidewater_catalog::{CiName, ForeignKeyInfo, InfoSchema, TableInfo};
@@ -24,6 +25,8 @@ use crate::error::DmlError;
 use crate::finder::Finder;
 use crate::layout::layout_of;
 use crate::row::RowMaker;
+use crate::row_locks::{LockKind, RangeLocking};
+use crate::session::Scope;
 use crate::transaction::WriteTransaction;
 use crate::writer::Change;
 
@@ -36,6 +39,8 @@ pub(crate) struct ForeignKeys {
     /// Values that have a parent, by table and foreign key; forgotten when a parent changes.
     with_parent: HashSet<(TableId, i64, Vec<u8>)>,
     pub(crate) parents_to_lock: Vec<Key>,
+    /// Where a search has found no parent or no child.
+    pub(crate) gaps_to_lock: Vec<Range<Key>>,
     /// The key whose absence or presence caused the last violation.
     pub(crate) cause: Option<Key>,
     /// Whether a cascade has changed a row.
@@ -83,6 +88,7 @@ impl ForeignKeys {
             tables: Tables { eval, convert, known: BTreeMap::new() },
             with_parent: HashSet::new(),
             parents_to_lock: Vec::new(),
+            gaps_to_lock: Vec::new(),
             cause: None,
             has_cascaded: false,
         }
@@ -116,6 +122,16 @@ impl ForeignKeys {
         Ok(())
     }
 
+    /// Locks the gaps that searches have found, as InnoDB does at REPEATABLE READ. The row locks of parents do not
+    /// exclude a child that is inserted without checks, nor an insert of a missing parent.
+    pub(crate) async fn lock_gaps(&mut self, open: &mut WriteTransaction) -> Result<(), DmlError> {
+        let gaps = std::mem::take(&mut self.gaps_to_lock);
+        match RangeLocking::of(open, Scope::Transaction) {
+            locking if locking.covers_scans() => locking.protect(open, gaps, LockKind::SHARED).await,
+            _ => Ok(()),
+        }
+    }
+
     async fn require_parent(
         &mut self,
         schema: &InfoSchema,
@@ -136,6 +152,7 @@ impl ForeignKeys {
             let unique = finder.unique_key(&values)?;
             let Some(place) = Box::pin(finder.places(&values, 1)).await?.pop() else {
                 self.cause = unique;
+                self.gaps_to_lock.extend(finder.ranges(&values)?);
                 return Err(missing());
             };
             self.parents_to_lock.push(unique.unwrap_or_else(|| layout.key_at(&place)));
@@ -165,7 +182,10 @@ impl ForeignKeys {
         let follows = matches!(row.action(key), ForeignKeyInfo::CASCADE | ForeignKeyInfo::SET_NULL)
             && !row.path.contains(&Some(child.id));
         match Box::pin(finder.places(&values, if follows { usize::MAX } else { 1 })).await? {
-            places if places.is_empty() => Ok(Vec::new()),
+            places if places.is_empty() => {
+                self.gaps_to_lock.extend(finder.ranges(&values)?);
+                Ok(Vec::new())
+            }
             mut places if !follows => {
                 if let Some(found) = Box::pin(finder.row(places.swap_remove(0), &values)).await? {
                     self.cause = Some(finder.key_of(&found.row, &found.place)?);

@@ -53,7 +53,7 @@ impl<'p> KeyQuery<'p> {
         self.look_up(eval, written, snapshot).await?.to_chunk(self.point, eval)
     }
 
-    /// Reads the newest row, and locks its keys whether or not it exists.
+    /// Reads the newest row, and locks its keys or their absence.
     pub(crate) async fn read_locking(
         &self,
         open: &mut WriteTransaction,
@@ -61,11 +61,8 @@ impl<'p> KeyQuery<'p> {
     ) -> Result<Option<Chunk>, DmlError> {
         let found = self.look_up(context.eval, Some(open.txn.buffer()), open.writer_snapshot()).await?;
         let row = found.to_chunk(self.point, context.eval)?;
-        if let Some(wait) = self.point.lock
-            && !found.keys.is_empty()
-            && open.locks_point_reads(context)
-        {
-            LockKind { shared: false, wait }.lock(open, found.keys).await?;
+        if let Some(wait) = self.point.lock {
+            LockKind { shared: false, wait }.lock_lookup(open, context, found.keys, row.is_some()).await?;
         }
         Ok(row)
     }

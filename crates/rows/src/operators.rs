@@ -58,6 +58,7 @@ pub struct Hooks {
 pub(crate) struct RowReads {
     operators: Box<dyn Operators>,
     calls: Calls,
+    locks: Arc<LockList>,
     /// The working table that is the row, and its columns.
     row: u64,
     row_types: Vec<FieldType>,
@@ -72,12 +73,18 @@ impl RowReads {
         context: &WriteContext<'_>,
         row_types: &[FieldType],
     ) -> Result<Box<Self>, DmlError> {
-        let snapshot = session.writing()?.writer_snapshot();
+        let open = session.writing()?;
+        let (snapshot, locks) =
+            (open.writer_snapshot(), Arc::new(LockList::new(planned, open, context.scope, None)));
         let (sender, calls) = Calls::of(planned, Host::Writer);
-        let operators =
-            session.operators(planned, context, snapshot, Hooks { calls: sender, ..Hooks::default() });
+        let operators = session.operators(
+            planned,
+            context,
+            snapshot,
+            Hooks { calls: sender, locks: Arc::clone(&locks), ..Hooks::default() },
+        );
         let (plan, row_types) = (Arc::clone(&reads.plan), row_types.to_vec());
-        Ok(Box::new(Self { operators, calls, row: reads.row, row_types, plan }))
+        Ok(Box::new(Self { operators, calls, locks, row: reads.row, row_types, plan }))
     }
 
     pub(crate) async fn of(
@@ -91,6 +98,7 @@ impl RowReads {
         let mut operator =
             self.operators.build_with(&self.plan, Some((self.row, WorkingRows::Known(row))))?;
         let chunks = Box::pin(self.calls.serve_during(session, collect(&mut *operator))).await??;
+        Box::pin(self.locks.lock_noted(session.writing()?)).await?;
         let types = self.plan.field_types();
         let found = chunks.iter().find(|chunk| chunk.num_rows() > 0);
         Ok(found.map_or_else(|| vec![Datum::Null; types.len()], |chunk| chunk.row(0, &types)))

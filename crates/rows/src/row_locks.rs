@@ -1,6 +1,8 @@
 //! The locks of a locking read: which keys it has seen, and when they are taken.
 
 mod points;
+mod ranges;
+mod reads;
 mod serializable;
 
 use std::collections::BTreeSet;
@@ -11,17 +13,23 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
 use tidewater_codec::{Key, physical_key};
+use tidewater_distsql::internal::{ScanLocker, locking_reader, scanned_ranges};
 use tidewater_distsql::{HandleReader, KeyLocker, ReadContext};
 use tidewater_executor::{BoxedOperator, ExecError, Operator};
 use tidewater_planner::{LockTarget, LockWait, PhysicalPlan, SelectLock};
+use tidewater_statement::Planned;
 use tidewater_txn::{LockOptions, TxnError};
-use tidewater_types::{FieldType, TimeZone};
+use tidewater_types::{Datum, FieldType, TimeZone, on_heap};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::error::DmlError;
+use crate::session::{Scope, WriteContext};
 use crate::transaction::WriteTransaction;
 
-pub(crate) use points::PointLocks;
+use points::PointLocks;
+pub(crate) use ranges::RangeLocking;
+use ranges::Scanned;
+pub(crate) use reads::ReadLocks;
 pub(crate) use serializable::lock_tables;
 
 /// How rows are locked.
@@ -32,7 +40,8 @@ pub(crate) struct LockKind {
 }
 
 impl LockKind {
-    const SHARED: Self = Self { shared: true, wait: LockWait::Default };
+    pub(crate) const SHARED: Self = Self { shared: true, wait: LockWait::Default };
+    pub(crate) const EXCLUSIVE: Self = Self { shared: false, wait: LockWait::Default };
 
     fn of(node: &SelectLock) -> Self {
         Self { shared: node.shared, wait: node.wait }
@@ -51,6 +60,33 @@ impl LockKind {
         };
         Ok(locked.skipped)
     }
+
+    /// Locks the keys of a lookup that is the whole input of its statement. Only the last can be missing.
+    pub(crate) async fn lock_lookup(
+        self,
+        open: &mut WriteTransaction,
+        context: &WriteContext<'_>,
+        keys: Vec<Key>,
+        is_found: bool,
+    ) -> Result<(), DmlError> {
+        let locking = match RangeLocking::of(open, context.scope) {
+            _ if is_found || keys.is_empty() => RangeLocking::Off,
+            // The transaction ends without having done anything.
+            RangeLocking::Lock if context.is_autocommit() => RangeLocking::Wait,
+            locking => locking,
+        };
+        if locking != RangeLocking::Off {
+            return on_heap(|| locking.protect_missing(open, keys, self)).await;
+        }
+        if !keys.is_empty() && open.locks_point_reads(context) {
+            self.lock(open, keys).await?;
+        }
+        Ok(())
+    }
+}
+
+fn address(node: &PhysicalPlan) -> usize {
+    std::ptr::from_ref(node).addr()
 }
 
 fn lock_wait(wait: LockWait) -> tidewater_txn::LockWait {
@@ -66,9 +102,21 @@ fn lock_wait(wait: LockWait) -> tidewater_txn::LockWait {
 /// the statement waits until they are locked, if its session takes such requests.
 #[derive(Default)]
 pub struct LockList {
-    noted: Mutex<Vec<(Key, LockKind)>>,
+    noted: Mutex<Noted>,
+    locking: RangeLocking,
     points: PointLocks,
+    reads: ReadLocks,
     at_once: Option<mpsc::UnboundedSender<LockAtOnce>>,
+}
+
+/// In the order of locking. InnoDB too reads rows with constant keys before it scans, and outer tables before inner ones.
+#[derive(Default)]
+struct Noted {
+    found: Vec<(Key, LockKind)>,
+    missing: Vec<(Key, LockKind)>,
+    scans: Vec<Arc<Scanned>>,
+    /// The rows that a locking clause returns.
+    results: Vec<(Key, LockKind)>,
 }
 
 /// Keys to be locked before the statement goes on.
@@ -81,17 +129,86 @@ pub(crate) struct LockAtOnce {
 
 impl LockList {
     /// Creates a list whose keys that cannot wait go to `at_once`.
-    pub(crate) fn new(points: PointLocks, at_once: Option<mpsc::UnboundedSender<LockAtOnce>>) -> Self {
-        Self { noted: Mutex::default(), points, at_once }
+    pub(crate) fn new(
+        planned: &Planned,
+        open: &WriteTransaction,
+        scope: Scope,
+        at_once: Option<mpsc::UnboundedSender<LockAtOnce>>,
+    ) -> Self {
+        let locking = RangeLocking::of(open, scope);
+        let (points, reads) = match locking.covers_scans() {
+            true => (PointLocks::default(), ReadLocks::of(planned, open.isolation)),
+            false => (PointLocks::of(planned, open.isolation), ReadLocks::default()),
+        };
+        Self { noted: Mutex::default(), locking, points, reads, at_once }
     }
 
-    pub(crate) fn take(&self) -> Vec<(Key, LockKind)> {
-        std::mem::take(&mut self.noted.lock())
+    /// Locks what has been noted so far.
+    pub(crate) async fn lock_noted(&self, open: &mut WriteTransaction) -> Result<(), DmlError> {
+        let Noted { mut found, mut missing, scans, mut results } = std::mem::take(&mut *self.noted.lock());
+        if self.locking == RangeLocking::Off {
+            found.append(&mut missing);
+        }
+        if scans.is_empty() {
+            found.append(&mut results);
+        }
+        while let Some((keys, kind)) = take_kind(&mut found) {
+            kind.lock(open, keys).await?;
+        }
+        while let Some((keys, kind)) = take_kind(&mut missing) {
+            self.locking.protect_missing(open, keys, kind).await?;
+        }
+        for scan in scans {
+            scan.lock(open, self.locking).await?;
+        }
+        while let Some((keys, kind)) = take_kind(&mut results) {
+            kind.lock(open, keys).await?;
+        }
+        Ok(())
+    }
+
+    /// The reader of a scan whose ranges are locked; `None` for any other node. `keys` are those of an index join.
+    #[doc(hidden)]
+    pub fn scan_reader(
+        &self,
+        read: &ReadContext,
+        plan: &PhysicalPlan,
+        keys: Option<&[Vec<Datum>]>,
+    ) -> Result<Option<BoxedOperator>, ExecError> {
+        match self.reads.get(plan).filter(|_| plan_scans(plan)) {
+            Some(lock) => locking_reader(read, plan, keys, self.scanned(lock.node, lock.kind), lock.wanted),
+            None => Ok(None),
+        }
+    }
+
+    /// Notes the whole ranges of all scans in a plan that runs without [`Self::scan_reader`].
+    #[doc(hidden)]
+    pub fn note_scans(&self, read: &ReadContext, plan: &PhysicalPlan) -> Result<(), ExecError> {
+        let mut stack = Vec::from_iter(self.locking.covers_scans().then_some(plan));
+        while let Some(node) = stack.pop() {
+            if let Some(lock) = self.reads.get(node)
+                && let Some(ranges) = scanned_ranges(read, node, None)?
+            {
+                self.scanned(lock.node, lock.kind).note_ranges(&ranges);
+            }
+            stack.extend(node.children().into_iter().map(|child| &**child));
+        }
+        Ok(())
+    }
+
+    fn scanned(&self, node: usize, kind: LockKind) -> Arc<Scanned> {
+        let scans = &mut self.noted.lock().scans;
+        scans.iter().find(|scan| scan.node == node).cloned().unwrap_or_else(|| {
+            let scan = Arc::new(Scanned::new(node, kind));
+            scans.push(Arc::clone(&scan));
+            scan
+        })
     }
 
     /// The context for a point read that takes other locks than `read` would give it.
     pub fn point_context(self: &Arc<Self>, read: &ReadContext, plan: &PhysicalPlan) -> Option<ReadContext> {
-        let kind = self.points.get(plan).filter(|_| read.locker.is_some())?;
+        let kind = self.reads.get(plan).map(|lock| lock.kind).or_else(|| self.points.get(plan));
+        let kind = kind.filter(|_| read.locker.is_some())?;
         let mut read = read.clone();
         read.lock_points = Some(kind.wait);
         if kind.shared {
@@ -100,10 +217,19 @@ impl LockList {
         Some(read)
     }
 
+    fn add_missing(&self, keys: Vec<Key>, kind: LockKind) {
+        self.noted.lock().missing.extend(keys.into_iter().map(|key| (key, kind)));
+    }
+
     /// Returns the keys that were skipped.
-    async fn add(&self, keys: Vec<Key>, kind: LockKind) -> Result<Vec<Key>, TxnError> {
+    async fn add(
+        &self,
+        keys: Vec<Key>,
+        kind: LockKind,
+        list: fn(&mut Noted) -> &mut Vec<(Key, LockKind)>,
+    ) -> Result<Vec<Key>, TxnError> {
         let Some(at_once) = self.at_once.as_ref().filter(|_| kind.wait == LockWait::SkipLocked) else {
-            self.noted.lock().extend(keys.into_iter().map(|key| (key, kind)));
+            list(&mut self.noted.lock()).extend(keys.into_iter().map(|key| (key, kind)));
             return Ok(Vec::new());
         };
         let (skipped, answer) = oneshot::channel();
@@ -113,10 +239,25 @@ impl LockList {
     }
 }
 
+fn plan_scans(plan: &PhysicalPlan) -> bool {
+    matches!(plan, PhysicalPlan::TableReader(_) | PhysicalPlan::IndexReader(_) | PhysicalPlan::IndexLookUp(_))
+}
+
+/// Takes all keys of one kind. Exclusive locks go first, because upgrades may deadlock.
+fn take_kind(noted: &mut Vec<(Key, LockKind)>) -> Option<(Vec<Key>, LockKind)> {
+    let kind = noted.iter().map(|(_, kind)| *kind).min_by_key(|kind| kind.shared)?;
+    Some((noted.extract_if(.., |(_, other)| *other == kind).map(|(key, _)| key).collect(), kind))
+}
+
 #[async_trait]
 impl KeyLocker for LockList {
     async fn lock(&self, keys: Vec<Key>, wait: LockWait) -> Result<Vec<Key>, TxnError> {
-        self.add(keys, LockKind { shared: false, wait }).await
+        self.add(keys, LockKind { shared: false, wait }, |noted| &mut noted.found).await
+    }
+
+    async fn lock_missing(&self, keys: Vec<Key>, wait: LockWait) -> Result<(), TxnError> {
+        self.add_missing(keys, LockKind { shared: false, wait });
+        Ok(())
     }
 }
 
@@ -125,7 +266,12 @@ struct SharedLocker(Arc<LockList>);
 #[async_trait]
 impl KeyLocker for SharedLocker {
     async fn lock(&self, keys: Vec<Key>, wait: LockWait) -> Result<Vec<Key>, TxnError> {
-        self.0.add(keys, LockKind { shared: true, wait }).await
+        self.0.add(keys, LockKind { shared: true, wait }, |noted| &mut noted.found).await
+    }
+
+    async fn lock_missing(&self, keys: Vec<Key>, wait: LockWait) -> Result<(), TxnError> {
+        self.0.add_missing(keys, LockKind { shared: true, wait });
+        Ok(())
     }
 }
 
@@ -185,7 +331,8 @@ impl LockRows {
             }
         }
         let wanted = keys.iter().map(|(_, key)| key.clone()).collect();
-        let skipped = self.locks.add(wanted, self.kind).await.map_err(ExecError::leaf)?;
+        let skipped =
+            self.locks.add(wanted, self.kind, |noted| &mut noted.results).await.map_err(ExecError::leaf)?;
         if skipped.is_empty() {
             return Ok(chunk);
         }

@@ -16,7 +16,7 @@ use crate::error::DmlError;
 use crate::large_values::unused_columns;
 use crate::operators::Hooks;
 use crate::plans::skips_locked;
-use crate::row_locks::{LockAtOnce, LockList, PointLocks};
+use crate::row_locks::{LockAtOnce, LockList};
 use crate::session::{WriteContext, WriteSession};
 
 /// Rows that a statement has read before it does something with them, and the charge for them.
@@ -96,10 +96,9 @@ impl RowSource {
     ) -> Result<Self, DmlError> {
         let open = session.writing()?;
         let snapshot = open.writer_snapshot().omitting_large_values(unused_columns(planned, context.scope));
-        let points = PointLocks::of(planned, open.isolation);
         let changes = matches!(&*planned.plan.root, PhysicalPlan::Update(_) | PhysicalPlan::Delete(_));
         let (at_once, receiver) = skips_locked(planned).then(mpsc::unbounded_channel).unzip();
-        let locks = Arc::new(LockList::new(points, at_once));
+        let locks = Arc::new(LockList::new(planned, open, context.scope, at_once));
         let (sender, calls) = Calls::of(planned, Host::Writer);
         let hooks = Hooks {
             locks: Arc::clone(&locks),
@@ -128,12 +127,8 @@ impl RowSource {
             return Ok(Some(chunk));
         }
         self.operator.close().await;
-        let mut noted = self.locks.take();
-        // Each locking clause has its own mode and wait. Exclusive locks go first, because upgrades may deadlock.
-        while let Some(kind) = noted.iter().map(|(_, kind)| *kind).min_by_key(|kind| kind.shared) {
-            let own = noted.extract_if(.., |(_, other)| *other == kind).map(|(key, _)| key).collect();
-            kind.lock(session.writing()?, own).await?;
-        }
+        let open = session.writing()?;
+        on_heap(|| self.locks.lock_noted(open)).await?;
         Ok(None)
     }
 }

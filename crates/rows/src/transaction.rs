@@ -44,7 +44,7 @@ pub struct WriteTransaction {
     /// For what it has written.
     memory: MemoryReservation,
     /// Ends waits for locks.
-    interrupt: Interrupt,
+    pub(crate) interrupt: Interrupt,
 }
 
 /// The state to which a failed statement or row returns.

@@ -208,6 +208,7 @@ impl RowWriter {
         let enforced = keys.enforce(schema, open, layout.info.id, change).await;
         open.keep_if_ok(stage, &enforced);
         let Err(error) = enforced else { return Ok(true) };
+        keys.lock_gaps(open).await?;
         if let Some(key) = keys.cause.take().filter(|_| open.is_pessimistic()) {
             // If a transaction is inserting the parent or deleting the child, its commit restarts the statement.
             let options = LockOptions { only_if_exists: true, ..LockOptions::default() };
@@ -231,8 +232,13 @@ impl RowWriter {
             || self.keys.as_ref().and_then(|(schema, _)| references(schema)).is_some_and(|count| count > 0)
     }
 
-    /// Locks the parents of the rows so far. A statement has to end with this.
+    /// Locks the parents of the rows so far, and the absence of their children. A statement has to end with this.
     pub(crate) async fn lock_parents(&mut self, open: &mut WriteTransaction) -> Result<(), DmlError> {
+        if let Some((_, keys)) = &mut self.keys
+            && !keys.gaps_to_lock.is_empty()
+        {
+            on_heap(|| keys.lock_gaps(open)).await?;
+        }
         if let Some((_, keys)) = &mut self.keys
             && !keys.parents_to_lock.is_empty()
         {

@@ -46,6 +46,7 @@ impl Leaves for StatementLeaves {
             && let Some(gather) = mpp.reader(&self.read, plan)?
         {
             self.read.work.iter().for_each(|work| work.mark_incomplete());
+            self.locks.note_scans(&self.read, plan)?;
             return Ok(Some(gather));
         }
         match plan {
@@ -53,11 +54,16 @@ impl Leaves for StatementLeaves {
                 Ok(self.virtual_rows.as_ref().map(|rows| rows.scan(self.exec(), node)))
             }
             PhysicalPlan::TableReader(node) if matches!(node.scan.method(), ScanMethod::VectorIndex(_)) => {
+                self.locks.note_scans(&self.read, plan)?;
                 Ok(Some(Box::new(CopReader::nearest(&self.read, node, self.vector_search_width)?)))
             }
-            plan => {
-                build_reader(self.locks.point_context(&self.read, plan).as_ref().unwrap_or(&self.read), plan)
-            }
+            plan => match self.locks.scan_reader(&self.read, plan, None)? {
+                Some(reader) => Ok(Some(reader)),
+                None => build_reader(
+                    self.locks.point_context(&self.read, plan).as_ref().unwrap_or(&self.read),
+                    plan,
+                ),
+            },
         }
     }
 
@@ -67,7 +73,11 @@ impl Leaves for StatementLeaves {
             lookup_concurrency: requests,
             ..self.read.clone()
         });
-        build_lookup_reader(limited.as_ref().unwrap_or(&self.read), plan, keys)
+        let read = limited.as_ref().unwrap_or(&self.read);
+        match self.locks.scan_reader(read, plan, Some(keys))? {
+            Some(reader) => Ok(Some(reader)),
+            None => build_lookup_reader(read, plan, keys),
+        }
     }
 
     fn union_scan(

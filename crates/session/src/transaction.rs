@@ -21,7 +21,7 @@ use tidewater_ddl::{LockScope, LockSet};
 use tidewater_executor::{ExecError, begin_long_computation};
 use tidewater_locks::{Claim, SessionLocks};
 use tidewater_observe::Counter;
-use tidewater_planner::Plan;
+use tidewater_planner::{Plan, PushdownTarget};
 use tidewater_rows::{Contention, DmlError, WriteTransaction};
 use tidewater_txn::{
     CommitGate, CommitPass, Isolation as ReadIsolation, Refusal, Snapshot, Stage, Transaction, TxnError,
@@ -540,6 +540,9 @@ impl TransactionState {
             let (schema, mut txn) = self.begin_by_schema(env, &options).await?;
             txn.borrow_rows(Arc::clone(&self.temporary.rows));
             txn.use_fair_locking();
+            if hot.range_locks && env.db.options.protocol.target == PushdownTarget::Tidewater {
+                tidewater_txn::internal::use_range_locks(&mut txn);
+            }
             if !hot.one_phase_commit {
                 txn.disable_one_phase_commit();
             }

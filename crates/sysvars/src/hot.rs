@@ -122,6 +122,8 @@ pub struct Hot {
     pub lookup_batch_rows: usize,
     /// `tidb_constraint_check_in_place`.
     pub checks_in_place: bool,
+    /// `tidewater_range_locks`.
+    pub range_locks: bool,
     /// `tidb_enable_1pc`.
     pub one_phase_commit: bool,
     /// `tidb_enable_async_commit`.
@@ -213,6 +215,7 @@ impl Hot {
             projection_concurrency: None,
             lookup_batch_rows: 20_000,
             checks_in_place: false,
+            range_locks: true,
             one_phase_commit: true,
             async_commit: true,
             protocol: Protocol::default(),
@@ -311,6 +314,7 @@ impl Hot {
             "tidb_projection_concurrency" => self.projection_concurrency = text.parse().ok(),
             "tidb_index_lookup_size" => self.lookup_batch_rows = text.parse().unwrap_or(20_000),
             "tidb_constraint_check_in_place" => self.checks_in_place = on,
+            "tidewater_range_locks" => self.range_locks = on,
             "tidb_enable_1pc" => self.one_phase_commit = on,
             "tidb_enable_async_commit" => self.async_commit = on,
             "timestamp" => {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidewater_proto::diagnosticspb::{HeldLock, LockOwner, LockWait, WaitOutcome};
+use tidewater_txn::internal::{HeldRange, RangeMode, held_ranges};
 use tidewater_types::{Datum, SqlError};
 
 use crate::cells::{optional, sparse, text, unsigned};
@@ -204,15 +205,17 @@ pub(crate) async fn held_locks(source: &Source) -> Result<Vec<HeldLock>, SqlErro
 }
 
 async fn data_locks(source: Source) -> Result<Vec<Row>, SqlError> {
-    let mut locks = contended_locks(&source).await?;
+    let (mut locks, mut ranges) = (contended_locks(&source).await?, Vec::new());
     if source.filter.admits_text("LOCK_STATUS", "GRANTED") {
+        ranges =
+            cluster::reported(&source, held_ranges(&source.node.services.client, LOCKS_PER_STORE_MAX).await)?;
         for lock in held_locks(&source).await? {
             let owner = lock.owner.unwrap_or_default();
             locks.insert(lock_id(&lock.key, owner), Lock { key: lock.key, owner, status: "GRANTED" });
         }
     }
     let owners = Owners::new(&source.schema);
-    let row = |(id, lock): (String, Lock)| {
+    let row = |id: String, lock: &Lock, mode: String, data: &dyn Fn(&Owner<'_>) -> String| {
         let place = owners.of_key(&lock.key)?;
         let values = [
             ("ENGINE", text("INNODB")),
@@ -224,13 +227,38 @@ async fn data_locks(source: Source) -> Result<Vec<Row>, SqlError> {
             ("PARTITION_NAME", optional(place.partition().map(|partition| partition.name.as_str()))),
             ("INDEX_NAME", text(place.index_name())),
             ("LOCK_TYPE", text("RECORD")),
-            ("LOCK_MODE", text(format!("{},REC_NOT_GAP", mode(lock.owner)))),
+            ("LOCK_MODE", text(mode)),
             ("LOCK_STATUS", text(lock.status)),
-            ("LOCK_DATA", text(place.values(&lock.key).join(", "))),
+            ("LOCK_DATA", text(data(place))),
         ];
         Some(sparse(DATA_LOCKS, values))
     };
-    Ok(locks.into_iter().filter_map(row).collect())
+    let keys = locks.into_iter().filter_map(|(id, lock)| {
+        row(id, &lock, format!("{},REC_NOT_GAP", mode(lock.owner)), &|place| {
+            place.values(&lock.key).join(", ")
+        })
+    });
+    let ranges = ranges.iter().filter_map(|(_, range)| {
+        let lock =
+            Lock { key: range.start.clone(), owner: range.owner.unwrap_or_default(), status: "GRANTED" };
+        let gap = if range.mode() == RangeMode::Gap { ",GAP" } else { "" };
+        let id = format!("{}-{}{gap}", lock_id(&range.start, lock.owner), hex::encode_upper(&range.end));
+        row(id, &lock, format!("{}{gap}", mode(lock.owner)), &|place| describe_range(place, range))
+    });
+    Ok(keys.chain(ranges).collect())
+}
+
+/// The bounds of a range, as far as they consist of whole column values.
+fn describe_range(place: &Owner<'_>, range: &HeldRange) -> String {
+    let bound = |key: &[u8], open: &str| {
+        // A bound just after a key is that key with a zero byte.
+        let values = [Some(key), key.strip_suffix(&[0])].into_iter().flatten().map(|key| place.values(key));
+        values
+            .into_iter()
+            .find(|values| !values.is_empty())
+            .map_or(open.to_owned(), |values| values.join(", "))
+    };
+    format!("{} .. {}", bound(&range.start, "infimum"), bound(&range.end, "supremum"))
 }
 
 async fn innodb_locks(source: Source) -> Result<Vec<Row>, SqlError> {

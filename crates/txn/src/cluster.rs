@@ -45,6 +45,7 @@ pub(crate) struct Cluster {
     pub(crate) outcomes: Mutex<Outcomes>,
     pub(crate) kept: Arc<OpenSnapshots>,
     pub(crate) reports_full_disk: AtomicBool,
+    pub(crate) has_reported_missing_range_locks: AtomicBool,
     pub(crate) metrics: TxnMetrics,
     pub(crate) heart_beats: Arc<PendingHeartBeats>,
     pub(crate) learners: Learners,
@@ -87,6 +88,7 @@ impl Cluster {
             heart_beats: Arc::default(),
             metrics: TxnMetrics::new(),
             reports_full_disk: AtomicBool::new(false),
+            has_reported_missing_range_locks: AtomicBool::new(false),
             shortcuts: Shortcuts::ALL,
             pd,
             config,
@@ -299,13 +301,13 @@ impl Cluster {
         let (mut span, started) = (Span::start(C::SPAN), Instant::now());
         span.set("store", store_id);
         span.set("region", region.id());
-        let mut call = connection.call(command.into_request());
+        let mut call = command.send(&*connection);
         // The response is boxed where it arrives, instead of being moved through this future.
         let response = std::future::poll_fn(|cx| match call.as_mut().poll(cx) {
             Poll::Pending => Poll::Pending,
             Poll::Ready(Ok(response)) => {
-                record_request(Some(&response), started.elapsed());
-                Poll::Ready(Ok(C::from_response(response)))
+                record_request(C::as_message(&response), started.elapsed());
+                Poll::Ready(Ok(C::from_reply(response)))
             }
             Poll::Ready(Err(error)) => {
                 record_request(None, started.elapsed());

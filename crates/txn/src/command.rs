@@ -1,26 +1,62 @@
 //! The commands this client sends, as one table: how each is wrapped, unwrapped, addressed and refused.
 
-use tidewater_proto::{StoreRequest, StoreResponse, coprocessor, errorpb, kvrpcpb};
+use futures::future::BoxFuture;
+use tidewater_proto::internal::rangelockpb;
+use tidewater_proto::{
+    StoreRequest, StoreResponse, StoreService, TransportError, coprocessor, errorpb, kvrpcpb,
+};
 
 use crate::wire_keys::{Incoming, Outgoing};
 
 /// A store command with its answer.
 pub(crate) trait Command: Outgoing + Send + 'static {
     type Response: Incoming + Send + 'static;
+    /// What a store returns, before it is known to be the response.
+    type Reply: Send;
     const NAME: &'static str;
     const SPAN: &'static str;
 
     fn context_mut(&mut self) -> &mut kvrpcpb::Context;
-    fn into_request(self) -> StoreRequest;
+    fn send(self, store: &dyn StoreService) -> BoxFuture<'_, Result<Self::Reply, TransportError>>;
+    /// The reply as a message, whose keys count as read.
+    fn as_message(reply: &Self::Reply) -> Option<&StoreResponse>;
     /// `None` if the answer is to something else.
-    fn from_response(response: StoreResponse) -> Option<Box<Self::Response>>;
+    fn from_reply(reply: Self::Reply) -> Option<Box<Self::Response>>;
     fn take_region_error(response: &mut Self::Response) -> Option<Box<errorpb::Error>>;
+}
+
+impl Command for rangelockpb::Request {
+    type Response = rangelockpb::Response;
+    type Reply = Option<rangelockpb::Response>;
+    const NAME: &'static str = "RangeLock";
+    const SPAN: &'static str = "txn.RangeLock";
+
+    fn context_mut(&mut self) -> &mut kvrpcpb::Context {
+        self.context.get_or_insert_default()
+    }
+
+    fn send(self, store: &dyn StoreService) -> BoxFuture<'_, Result<Self::Reply, TransportError>> {
+        store.range_lock(self)
+    }
+
+    fn as_message(_: &Self::Reply) -> Option<&StoreResponse> {
+        None
+    }
+
+    fn from_reply(reply: Self::Reply) -> Option<Box<Self::Response>> {
+        reply.map(Box::new)
+    }
+
+    fn take_region_error(response: &mut Self::Response) -> Option<Box<errorpb::Error>> {
+        response.region_error.take()
+    }
 }
 
 macro_rules! commands {
     ($($variant:ident: $request:ty => $response:ty;)*) => {$(
         impl Command for $request {
             type Response = $response;
+            type Reply = StoreResponse;
             const NAME: &'static str = stringify!($variant);
             const SPAN: &'static str = concat!("txn.", stringify!($variant));
 
@@ -29,13 +65,18 @@ macro_rules! commands {
             }
 
             #[inline]
-            fn into_request(self) -> StoreRequest {
-                StoreRequest::$variant(self)
+            fn send(self, store: &dyn StoreService) -> BoxFuture<'_, Result<StoreResponse, TransportError>> {
+                store.call(StoreRequest::$variant(self))
             }
 
             #[inline]
-            fn from_response(response: StoreResponse) -> Option<Box<Self::Response>> {
-                match response {
+            fn as_message(reply: &StoreResponse) -> Option<&StoreResponse> {
+                Some(reply)
+            }
+
+            #[inline]
+            fn from_reply(reply: StoreResponse) -> Option<Box<Self::Response>> {
+                match reply {
                     StoreResponse::$variant(response) => Some(Box::new(response)),
                     _ => None,
                 }

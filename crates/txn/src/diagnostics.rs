@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tidewater_meter::SpanRecord;
 use tidewater_proto::diagnosticspb::request::{All, Subject};
 use tidewater_proto::diagnosticspb::{
     Deadlock, HeldLock, LockOwner, LockWait, Request, Response, TrafficSlice,
 };
+use tidewater_proto::internal::rangelockpb::{self, HeldRange, request::Command};
 use tidewater_proto::{StoreRequest, StoreResponse, deadlock::WaitForEntry};
 
 use crate::stores::ConnectError;
@@ -24,6 +26,9 @@ pub struct StoreReport<T> {
     /// One message for each store whose items are missing or incomplete.
     pub warnings: Vec<String>,
 }
+
+/// The items of one store, and whether it has more; `None` if it does not support the request.
+type Listing<'c, T> = BoxFuture<'c, Result<Option<(Vec<T>, bool)>, ConnectError>>;
 
 impl TxnClient {
     /// The current lock waits, one for each pair of waiter and holder.
@@ -69,20 +74,53 @@ impl TxnClient {
         spans.collect()
     }
 
-    async fn report<T>(
+    /// A store without range locks has none to report.
+    pub(crate) async fn held_ranges(&self, limit: u32) -> Result<StoreReport<HeldRange>, TxnError> {
+        let list = |store_id| -> Listing<'_, HeldRange> {
+            Box::pin(async move {
+                let command = Some(Command::List(rangelockpb::List { limit: limit.saturating_add(1) }));
+                let store = self.cluster.stores.open(store_id).await?;
+                let response =
+                    store.range_lock(rangelockpb::Request { command, ..Default::default() }).await?;
+                Ok(response.map(|mut response| {
+                    let is_truncated = response.held.len() > limit as usize;
+                    response.held.truncate(limit as usize);
+                    (response.held, is_truncated)
+                }))
+            })
+        };
+        self.gather(&list).await
+    }
+
+    async fn report<T: Send>(
         &self,
         subject: Subject,
         items: fn(Response) -> Vec<T>,
     ) -> Result<StoreReport<T>, TxnError> {
+        let list = |store_id| -> Listing<'_, T> {
+            Box::pin(async move {
+                let response = self.ask_store(store_id, subject).await?;
+                Ok(response.map(|response| {
+                    let is_truncated = response.is_truncated;
+                    (items(response), is_truncated)
+                }))
+            })
+        };
+        self.gather(&list).await
+    }
+
+    async fn gather<'c, T>(
+        &self,
+        list: &(dyn Fn(u64) -> Listing<'c, T> + Sync),
+    ) -> Result<StoreReport<T>, TxnError> {
         let stores = self.cluster.stores.all().await.map_err(TxnError::Pd)?;
-        let ask = |id| tokio::time::timeout(STORE_TIMEOUT, self.ask_store(id, subject));
+        let ask = |id| tokio::time::timeout(STORE_TIMEOUT, list(id));
         let responses = futures::future::join_all(stores.clone().into_iter().map(ask)).await;
         let mut report = StoreReport { items: Vec::new(), warnings: Vec::new() };
         for (id, response) in stores.into_iter().zip(responses) {
             let problem = match response {
-                Ok(Ok(Some(response))) => {
-                    let is_truncated = response.is_truncated;
-                    report.items.extend(items(response).into_iter().map(|item| (id, item)));
+                Ok(Ok(Some((items, is_truncated)))) => {
+                    report.items.extend(items.into_iter().map(|item| (id, item)));
                     is_truncated.then(|| "has more entries than are shown".to_owned())
                 }
                 Ok(Ok(None)) => Some("does not support this request (TiKV or an older release)".to_owned()),

@@ -1,13 +1,18 @@
 //! Items that only other Tidewater crates use. They are not part of the stable API.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
+use tidewater_codec::Key;
+pub use tidewater_proto::internal::rangelockpb::{HeldRange, Mode as RangeMode};
 use tidewater_proto::{PdService, StoreConnector};
 use tidewater_types::internal::Shortcuts;
+use tidewater_types::on_heap;
 
 use crate::cluster::Cluster;
 use crate::keyspace::Mode;
-use crate::{TxnClient, TxnConfig};
+use crate::{LockWait, StoreReport, Transaction, TxnClient, TxnConfig, TxnError};
 
 /// Like [`TxnClient::new`]. The shortcuts apply to the client and to the SQL node that reads through it.
 pub fn new_client(
@@ -25,4 +30,42 @@ pub fn new_client(
 #[inline]
 pub fn shortcuts(client: &TxnClient) -> Shortcuts {
     client.cluster.shortcuts
+}
+
+/// Makes a transaction announce the writes that have no lock of their own at the end of each statement, so that they
+/// and range locks wait for each other.
+pub fn use_range_locks(txn: &mut Transaction) {
+    txn.ranges.is_enabled = true;
+}
+
+/// Whether [`use_range_locks`] was called, and no store has refused a range lock since.
+#[inline]
+pub fn uses_range_locks(txn: &Transaction) -> bool {
+    txn.ranges.is_enabled
+}
+
+/// Locks bounded ranges that were read at the transaction's `for_update_ts`.
+///
+/// # Errors
+/// A write conflict if a range was written since then; the ranges stay locked. Also if a store has no range locks.
+pub fn lock_ranges(
+    txn: &mut Transaction,
+    ranges: Vec<Range<Key>>,
+    mode: RangeMode,
+    wait: LockWait,
+) -> BoxFuture<'_, Result<(), TxnError>> {
+    on_heap(move || txn.lock_ranges(ranges, mode, wait))
+}
+
+/// Makes the commit fail if another transaction has written to bounded ranges since this one began.
+pub fn validate_ranges(txn: &mut Transaction, ranges: Vec<Range<Key>>) {
+    txn.validate_ranges(ranges);
+}
+
+/// The range locks of open transactions, at most `limit` of each store.
+pub fn held_ranges(
+    client: &TxnClient,
+    limit: u32,
+) -> BoxFuture<'_, Result<StoreReport<HeldRange>, TxnError>> {
+    Box::pin(client.held_ranges(limit))
 }

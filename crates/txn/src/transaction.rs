@@ -8,6 +8,7 @@ mod lock;
 mod lock_request;
 mod prepared;
 mod prewrite;
+mod ranges;
 mod scan;
 mod shared;
 
@@ -39,6 +40,7 @@ use commit::TwoPhase;
 use heart_beat::HeartBeat;
 pub(crate) use heart_beat::PendingHeartBeats;
 use lock::{Held, LockPolicy};
+use ranges::RangeLocks;
 use shared::SharedLocks;
 
 /// How a transaction meets its rivals.
@@ -84,6 +86,7 @@ pub struct Transaction {
     own: Option<Borrowed>,
     held: BTreeMap<Bytes, Held>,
     shared: SharedLocks,
+    pub(crate) ranges: RangeLocks,
     policy: LockPolicy,
     /// The newest commit in spite of which a key was locked. Until a statement reads above it, locking fails.
     conflict: Option<(TimeStamp, Bytes)>,
@@ -129,6 +132,7 @@ impl Transaction {
             own: None,
             held: BTreeMap::new(),
             shared: SharedLocks::default(),
+            ranges: RangeLocks::default(),
             policy: LockPolicy::default(),
             conflict: None,
             retained: BTreeSet::new(),
@@ -222,7 +226,10 @@ impl Transaction {
 
     /// Whether nothing was written or locked.
     pub fn is_readonly(&self) -> bool {
-        self.held.is_empty() && self.shared.is_empty() && self.writes_for_all().next().is_none()
+        self.held.is_empty()
+            && self.shared.is_empty()
+            && self.ranges.is_empty()
+            && self.writes_for_all().next().is_none()
     }
 
     /// Whether the transaction is committed or rolled back.
@@ -361,6 +368,7 @@ impl Transaction {
 
     /// Undoes what was written since, and forgets the point. Locks stay, as in MySQL.
     pub fn rollback_to(&mut self, stage: Stage) {
+        self.ranges.note_undo();
         self.buffer.rollback_to(stage);
     }
 
@@ -397,6 +405,10 @@ impl Transaction {
     pub fn rollback(&mut self) -> BoxFuture<'_, Result<(), TxnError>> {
         Box::pin(async move {
             self.shared.release().await;
+            // The outcome of a commit under way may depend on the ranges. They are then released on drop.
+            if matches!(self.state, State::Active) {
+                self.ranges.release().await;
+            }
             match std::mem::replace(&mut self.state, State::Over) {
                 State::Over => Err(TxnError::Finished { start: self.start_ts }),
                 State::Prewriting(two_phase) => {

@@ -1,6 +1,7 @@
 //! Where keys are in the messages: the table by which those of a keyspace get their prefix and lose it again.
 
 use bytes::Bytes;
+use tidewater_proto::internal::rangelockpb::{self, request::Command};
 use tidewater_proto::{coprocessor, kvrpcpb};
 
 use crate::keyspace::Prefix;
@@ -106,7 +107,39 @@ macro_rules! scans {
 
 scans! { kvrpcpb::ScanRequest; kvrpcpb::RawScanRequest; }
 
+impl Outgoing for rangelockpb::Request {
+    fn add(&mut self, prefix: &Prefix) {
+        match &mut self.command {
+            Some(Command::Lock(lock)) => prefix.add_to_ranges(&mut lock.ranges),
+            Some(Command::Intend(intend)) => {
+                intend.writes.iter_mut().for_each(|write| prefix.add_to(&mut write.key))
+            }
+            Some(Command::Confirm(confirm)) => prefix.add_to_claims(&mut confirm.claims),
+            Some(Command::Commit(commit)) => {
+                commit.prewrite.iter_mut().for_each(|prewrite| prewrite.add(prefix));
+                prefix.add_to_claims(&mut commit.claims);
+            }
+            Some(Command::Renew(_) | Command::Release(_) | Command::List(_)) | None => {}
+        }
+    }
+}
+
+impl Incoming for rangelockpb::Response {
+    fn strip(&mut self, prefix: &Prefix) {
+        self.error.iter_mut().for_each(|error| prefix.strip_from_errors(std::slice::from_mut(error)));
+        self.commit.iter_mut().for_each(|commit| commit.strip(prefix));
+        prefix.strip_from(&mut self.conflict_key);
+    }
+}
+
 impl Prefix {
+    fn add_to_claims(&self, claims: &mut [rangelockpb::Claim]) {
+        for claim in claims {
+            self.add_to(&mut claim.start);
+            self.add_to_end(&mut claim.end);
+        }
+    }
+
     fn add_to_all(&self, keys: &mut [Bytes]) {
         keys.iter_mut().for_each(|key| self.add_to(key));
     }

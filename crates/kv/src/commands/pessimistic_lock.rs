@@ -18,6 +18,7 @@ use crate::{
     error::{CommandError, ConflictReason},
     lock_wait::{LockMode, Requester},
     mvcc::{DataKey, MvccReader, MvccTxn},
+    range_locks::Access,
     shared_locks::Holder,
 };
 
@@ -100,7 +101,22 @@ impl PessimisticLock<'_> {
     /// The request as a member of a queue, once it has locked some of its keys.
     pub(crate) fn requester(&self, locked: usize) -> Requester {
         let fair_weight = self.fair_weight.map(|weight| weight.saturating_add(locked as u64));
-        Requester { start_ts: self.start_ts, mode: self.mode, fair_weight }
+        Requester::new(self.start_ts, self.mode, fair_weight)
+    }
+
+    /// What the request does to a key that exists.
+    pub(crate) fn access_to_existing(&self) -> Access {
+        if self.mode == LockMode::Shared { Access::Read } else { Access::Write }
+    }
+
+    /// What the request does to a key, as range locks see it.
+    pub(crate) fn access(&self, reader: &mut MvccReader<'_>, key: &DataKey) -> Result<Access, CommandError> {
+        if self.mode == LockMode::Shared {
+            return Ok(Access::Read);
+        }
+        let newest = reader.seek_change(key, TimeStamp::MAX)?;
+        let exists = newest.is_some_and(|(_, write)| write.write_type == WriteType::Put);
+        Ok(if exists { Access::Write } else { Access::Insert })
     }
 
     fn lock_key(
@@ -152,7 +168,7 @@ impl PessimisticLock<'_> {
         Ok(value)
     }
 
-    /// Fails if holders of shared locks or earlier waiters block the request.
+    /// Fails if holders of shared locks, range locks or earlier waiters block the request.
     fn check_admitted(
         &self,
         context: &mut CommandContext<'_>,
@@ -161,6 +177,18 @@ impl PessimisticLock<'_> {
     ) -> Result<(), CommandError> {
         let key = &to_lock.key;
         let is_own = |holder: &Holder| holder.start_ts == self.start_ts;
+        // Only a key inside some range has to be read.
+        if !context.ranges.blockers(key, self.start_ts, Access::Insert).is_empty() {
+            let access = self.access(&mut context.reader, key)?;
+            if let Some(holder) = context.ranges.blockers(key, self.start_ts, access).first() {
+                if to_lock.must_not_exist
+                    && context.ranges.blockers(key, self.start_ts, Access::Read).is_empty()
+                {
+                    self.read(context, to_lock, TimeStamp::MAX)?;
+                }
+                return Err(holder.refusal(key));
+            }
+        }
         let blocker = match sharers.iter().find(|holder| !is_own(holder)) {
             Some(other) if self.mode == LockMode::Exclusive => {
                 // As in InnoDB, a duplicate is reported without waiting for those who only read it.
@@ -171,17 +199,12 @@ impl PessimisticLock<'_> {
             }
             // An upgrade goes first: the waiters wait for this transaction anyway.
             _ if self.fair_weight.is_none() || sharers.iter().any(is_own) => None,
-            // Reported as a shared lock that does not expire, which clients wait for without resolving it.
-            _ => context.waits.waiter_ahead(key, self.requester(0)).map(|start_ts| Holder {
-                tag: Default::default(),
-                start_ts,
-                ttl_ms: u64::from(u32::MAX),
-                locked_ts: start_ts.0,
-            }),
+            _ => {
+                let waiter = context.waits.waiter_ahead(key, self.requester(0));
+                waiter.filter(|_| context.ranges.hold_on(key, self.start_ts).is_none()).map(Holder::of_waiter)
+            }
         };
-        blocker.map_or(Ok(()), |holder| {
-            Err(CommandError::Locked { key: key.raw(), lock: Box::new(holder.to_lock(key)) })
-        })
+        blocker.map_or(Ok(()), |holder| Err(holder.refusal(key)))
     }
 
     fn find_conflict(

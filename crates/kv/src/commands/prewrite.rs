@@ -23,6 +23,7 @@ use crate::{
     Cf, Durability, WriteBatch,
     error::{Assertion, CommandError, ConflictReason},
     mvcc::{CommitRecord, DataKey, MvccReader, MvccTxn, large_values::Separation},
+    range_locks::Access,
     shared_locks::{Claim, SharedLocks},
 };
 
@@ -46,6 +47,8 @@ pub(crate) struct Prewrite {
     pub assertions: AssertionLevel,
     /// Shared locks that a one-phase commit confirms and releases. Their keys are not latched.
     pub claims: Vec<Claim>,
+    /// The lease of the range locks that a one-phase commit relies on.
+    pub range_lease: Option<u64>,
     /// Commits of holders of shared locks that this store cannot rule out count as conflicts.
     pub is_strict: bool,
     /// Readers wait for the locks instead of pushing the commit timestamp, which would have to be confirmed again.
@@ -159,6 +162,15 @@ impl WriteCommand for Prewrite {
             };
             return Ok((MvccTxn::default(), answer));
         }
+        if locked.is_empty() && !new_locks.is_empty() {
+            match context
+                .ranges
+                .admit_prewrite(self.start_ts, new_locks.iter().map(|new| (&new.key, new.access)))
+            {
+                Ok(prewriting) => txn.prewriting = Some(prewriting),
+                Err((key, holder)) => locked.push(holder.refusal(&key)),
+            }
+        }
         if !locked.is_empty() {
             let answer = PrewriteAnswer { locked, min_commit_ts: TimeStamp::ZERO, one_phase_commit_ts: None };
             return Ok((MvccTxn::default(), answer));
@@ -189,6 +201,8 @@ struct NewLock {
     long_value: WriteBatch,
     /// The key held a pessimistic lock of this transaction.
     replaces_pessimistic: bool,
+    /// What range locks have to admit; `None` if they have admitted the pessimistic lock.
+    access: Option<Access>,
 }
 
 #[derive(Default)]
@@ -303,9 +317,7 @@ impl Prewrite {
             _ if mutation.pessimistic == PessimisticAction::LockIsHeld => {
                 Err(CommandError::PessimisticLockNotFound { key: key.raw(), start_ts: self.start_ts })
             }
-            (Some(holder), None) => {
-                Err(CommandError::Locked { key: key.raw(), lock: Box::new(holder.to_lock(key)) })
-            }
+            (Some(holder), None) => Err(holder.refusal(key)),
             (_, Some(commit_ts)) => {
                 let unknown = Write::new(WriteType::Lock, StartTs::default(), None);
                 Err(self.conflict(key, &unknown, CommitTs(commit_ts), ConflictReason::Optimistic))
@@ -529,7 +541,11 @@ impl Prewrite {
         } else {
             lock.short_value = value.map(|value| value.to_vec());
         }
-        Ok(Some(NewLock { key: key.clone(), lock, long_value, replaces_pessimistic: held.is_some() }))
+        let access = held.is_none().then_some(match (&mutation.change, mutation.pessimistic) {
+            (Change::Insert(_), _) | (Change::Put(_), PessimisticAction::Skip) => Access::Insert,
+            _ => Access::Write,
+        });
+        Ok(Some(NewLock { key: key.clone(), lock, long_value, replaces_pessimistic: held.is_some(), access }))
     }
 
     /// The way that is open after an earlier copy of this request. It cannot be left: whoever resolves the earlier
@@ -609,7 +625,9 @@ impl Prewrite {
         );
         let is_late = !self.max_commit_ts.is_zero() && min_commit_ts > self.max_commit_ts;
         let confirms = || {
-            self.claims.is_empty() || context.shared.confirm_held(&self.claims, self.start_ts, min_commit_ts)
+            self.range_lease.is_none_or(|lease| context.ranges.is_held(self.start_ts, lease))
+                && (self.claims.is_empty()
+                    || context.shared.confirm_held(&self.claims, self.start_ts, min_commit_ts))
         };
         if is_late || !confirms() {
             // The client has to bring a commit timestamp, and check its schema lease and its shared locks for that.
@@ -665,7 +683,7 @@ enum Newer {
 }
 
 fn write_locks(txn: &mut MvccTxn, new_locks: Vec<NewLock>) {
-    for NewLock { key, lock, long_value, replaces_pessimistic } in new_locks {
+    for NewLock { key, lock, long_value, replaces_pessimistic, .. } in new_locks {
         txn.batch.append(long_value);
         if replaces_pessimistic {
             txn.forget_pessimistic(&key);
@@ -675,7 +693,7 @@ fn write_locks(txn: &mut MvccTxn, new_locks: Vec<NewLock>) {
 }
 
 fn write_versions(txn: &mut MvccTxn, new_locks: Vec<NewLock>, commit_ts: CommitTs) {
-    for NewLock { key, lock, long_value, replaces_pessimistic } in new_locks {
+    for NewLock { key, lock, long_value, replaces_pessimistic, .. } in new_locks {
         txn.batch.append(long_value);
         if replaces_pessimistic {
             txn.released.push(key.clone());

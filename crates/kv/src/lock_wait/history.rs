@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidewater_codec::StartTs;
 use tidewater_proto::diagnosticspb::{Deadlock, LockOwner, LockWait, WaitOutcome};
+use tidewater_proto::internal::rangelockpb::Mode;
 use tidewater_types::clock::WallClock;
 
 use super::{LockMode, LockWaits, Queue, State, Waiter, Wake};
@@ -138,9 +139,17 @@ impl Queue {
         self.waiters.iter().find(|waiter| waiter.requester.start_ts == start_ts)
     }
 
-    /// A blocker holds an in-memory lock, waits further ahead, or has prewritten the key.
+    /// A blocker holds an in-memory lock or a range, waits further ahead, or has prewritten the key.
     fn blocker(&self, locks: &PessimisticLocks, key: &DataKey, start_ts: StartTs) -> LockOwner {
         let holder = locks.owners(key).into_iter().rfind(|owner| owner.start_ts == start_ts.into_inner());
+        let holder = holder.or_else(|| {
+            let (mode, tag) = locks.ranges.hold_on(key, start_ts)?;
+            Some(lock_owner(
+                start_ts,
+                tag,
+                if mode == Mode::Shared { LockMode::Shared } else { LockMode::Exclusive },
+            ))
+        });
         holder.or_else(|| self.waiter(start_ts).map(Waiter::owner)).unwrap_or(unknown_owner(start_ts))
     }
 }

@@ -6,7 +6,10 @@ use tidewater_codec::{
 };
 
 use super::{DataKey, MvccReader};
-use crate::{Cf, WriteBatch, concurrency::MemoryLockGuard, error::CommandError, shared_locks::Holder};
+use crate::{
+    Cf, WriteBatch, concurrency::MemoryLockGuard, error::CommandError, range_locks::Prewriting,
+    shared_locks::Holder,
+};
 
 /// A change of the pessimistic locks in memory, made when the batch is visible.
 #[derive(Debug, Clone, PartialEq)]
@@ -28,6 +31,8 @@ pub(crate) struct MvccTxn {
     /// Keys whose holders of shared locks change.
     pub reshared: Vec<DataKey>,
     pub memory_locks: Option<MemoryLockGuard>,
+    /// Keeps range locks off the keys of a prewrite until it is visible.
+    pub prewriting: Option<Prewriting>,
     /// The greatest timestamp of its commits and locks, and of what the locks promise.
     pub newest_ts: TimeStamp,
 }

@@ -21,6 +21,10 @@ pub(super) const GET: usize = index_of("get");
 pub(super) const BATCH_GET: usize = index_of("batch_get");
 pub(super) const SCAN: usize = index_of("scan");
 pub(super) const PESSIMISTIC_LOCK: usize = index_of("pessimistic_lock");
+pub(super) const PESSIMISTIC_ROLLBACK: usize = index_of("pessimistic_rollback");
+pub(super) const PREWRITE: usize = index_of("prewrite");
+pub(super) const SCAN_LOCK: usize = index_of("scan_lock");
+pub(super) const TXN_HEART_BEAT: usize = index_of("txn_heart_beat");
 
 const fn index_of(command: &str) -> usize {
     let mut index = 0;

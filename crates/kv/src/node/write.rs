@@ -53,7 +53,12 @@ impl Node {
         answer
     }
 
-    pub(super) async fn prewrite(&self, mut request: kvrpcpb::PrewriteRequest) -> kvrpcpb::PrewriteResponse {
+    /// With a `range_lease`, a one-phase commit requires that it is still held.
+    pub(super) async fn prewrite(
+        &self,
+        mut request: kvrpcpb::PrewriteRequest,
+        range_lease: Option<u64>,
+    ) -> kvrpcpb::PrewriteResponse {
         let region = try_region!(self.regions.check(request.context.as_ref()));
         if !request.backdated_run.is_empty() {
             return Box::pin(self.backdate_run(region, request)).await;
@@ -118,6 +123,7 @@ impl Node {
         let entry_bytes_max = self.config.entry_bytes_max;
         let command = Prewrite {
             claims,
+            range_lease,
             is_strict: source.starts_with(STRICT_PREWRITE_SOURCE),
             separation: large_value::parse_hint(source).map(|kept| Separation { kept, entry_bytes_max }),
             refuses_pushes: request.guarded && request.min_commit_ts == 0 && path == CommitPath::TwoPhase,

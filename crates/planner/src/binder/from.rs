@@ -270,6 +270,7 @@ impl Binder<'_> {
             is_unchanged,
             is_sample: false,
             lock: None,
+            locks_ranges: self.writing || self.cx.eval.in_dml,
             table,
         };
         let mut plan = Logical::DataSource(Box::new(source));

@@ -238,6 +238,10 @@ impl Optimizer<'_> {
             // In order, regions are read one after the other.
             cost += scanned * 0.2;
         }
+        if source.locks_ranges && !path.is_restricted {
+            // Even a scan that a limit ends early locks rows that a restricted path would not.
+            cost += cost::TABLE_LOCK * (1.0 + part) / 2.0;
+        }
         if cost > bound {
             return Ok(None);
         }

@@ -61,6 +61,9 @@ pub(crate) fn cache_misses(table_rows: f64) -> f64 {
 /// One request to a store.
 pub(crate) const REQUEST: f64 = 20.0;
 
+/// Locking a whole table or index, which blocks all other writers however few rows it has.
+pub(crate) const TABLE_LOCK: f64 = 2_000.0;
+
 /// Checking conditions.
 pub(crate) fn filter(rows: f64, conditions: usize) -> f64 {
     rows * 0.1 * conditions as f64

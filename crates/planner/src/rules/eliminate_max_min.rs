@@ -1,8 +1,8 @@
 //! `SELECT max(a) FROM t`: the aggregate of the first row in order of `a`, when an index has that order. Several
-//! such aggregates read the table each for itself.
+//! such aggregates read the table each for itself. A locking read then locks only that row, as in MySQL.
 
 use tidewater_expr::{AggregateCall, AggregateFunction, Expr};
-use tidewater_plan::{ScanColumn, SortItem};
+use tidewater_plan::{LockWait, ScanColumn, SortItem};
 use tidewater_types::TypeCode;
 
 use super::{RuleContext, apply_below};
@@ -13,7 +13,13 @@ use crate::logical::{Aggregation, DataSource, Join, Logical};
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     apply_below(&mut plan, cx, apply)?;
     let Logical::Aggregation(agg) = &plan else { return Ok(plan) };
-    let (Logical::DataSource(source), []) = (&agg.child, &agg.group_by[..]) else { return Ok(plan) };
+    let (rows, lock) = match &agg.child {
+        Logical::Lock { child, targets, wait, shared } if *wait != LockWait::SkipLocked => {
+            (&**child, Some((targets, *wait, *shared)))
+        }
+        rows => (rows, None),
+    };
+    let (Logical::DataSource(source), []) = (rows, &agg.group_by[..]) else { return Ok(plan) };
     let ends: Option<Vec<_>> =
         agg.aggregates.iter().map(|(call, _)| end_of_index(source, call, agg.aggregates.len() > 1)).collect();
     let mut parts = Vec::new();
@@ -26,12 +32,15 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
                 cx.eval,
             )?);
         }
-        let child = Logical::TopN {
+        let mut child = Logical::TopN {
             child: Box::new(Logical::DataSource(source)),
             by: vec![end],
             offset: 0,
             count: 1,
         };
+        if let Some((targets, wait, shared)) = lock {
+            child = Logical::Lock { child: Box::new(child), targets: targets.clone(), wait, shared };
+        }
         parts.push(Logical::Aggregation(Box::new(Aggregation {
             child,
             group_by: Vec::new(),

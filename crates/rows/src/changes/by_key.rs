@@ -8,13 +8,13 @@ use tidewater_distsql::{read_point, unread_large_columns};
 use tidewater_expr::Expr;
 use tidewater_planner::{Assignment, PhysicalPlan, PointGet, ScanColumn, WriteTable};
 use tidewater_statement::Planned;
-use tidewater_txn::LockOptions;
 use tidewater_types::{Datum, FieldType};
 
 use super::{FoundRow, OldRow, Target, is_changing};
 use crate::error::DmlError;
 use crate::large_values::unused_columns;
 use crate::plans::input_types;
+use crate::row_locks::LockKind;
 use crate::session::{Scope, WriteContext};
 use crate::transaction::WriteTransaction;
 
@@ -81,6 +81,7 @@ impl<'p> KeyLookup<'p> {
     ) -> Result<Option<FoundRow>, DmlError> {
         let snapshot = open.writer_snapshot().omitting_large_values(self.omitted);
         let read = read_point(self.point, context.eval, Some(open.txn.buffer()), &snapshot).await?;
+        let exists = read.row.is_some();
         let mut found = read.row.map(|(place, stored)| self.decode(target, place, &stored)).transpose()?;
         for condition in self.conditions {
             if let Some(row) = &found
@@ -89,9 +90,7 @@ impl<'p> KeyLookup<'p> {
                 found = None;
             }
         }
-        if !read.keys.is_empty() && open.locks_point_reads(context) {
-            open.lock_keys(read.keys, LockOptions::default()).await?;
-        }
+        LockKind::EXCLUSIVE.lock_lookup(open, context, read.keys, exists).await?;
         Ok(found)
     }
 

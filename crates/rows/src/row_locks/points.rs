@@ -1,4 +1,4 @@
-//! Locks of point reads that follow from their place in the plan.
+//! Locks of point reads that follow from their place in the plan, where `reads` does not decide.
 //!
 //! A point read locks its keys whether or not a row is found and passes the filters. It therefore waits for an
 //! uncommitted insert or update of the row, as in InnoDB.
@@ -10,7 +10,7 @@ use tidewater_planner::{LockWait, PhysicalPlan, Plan};
 use tidewater_statement::Planned;
 use tidewater_sysvars::Isolation;
 
-use super::LockKind;
+use super::{LockKind, address};
 
 /// By the address of the plan node.
 #[derive(Clone, Default)]
@@ -65,8 +65,4 @@ impl PointLocks {
     pub(super) fn get(&self, node: &PhysicalPlan) -> Option<LockKind> {
         self.0.as_ref()?.iter().find(|(known, _)| *known == address(node)).map(|(_, kind)| *kind)
     }
-}
-
-fn address(node: &PhysicalPlan) -> usize {
-    std::ptr::from_ref(node).addr()
 }

@@ -1,7 +1,6 @@
-//! Protects SERIALIZABLE transactions from each other's phantoms.
+//! Protects SERIALIZABLE transactions from each other's phantoms where range locks are not used.
 //!
-//! There are no gap locks. Instead each table has a set of *stripe* keys, which act as a table lock with an intention
-//! mode:
+//! Each table has a set of *stripe* keys, which act as a table lock with an intention mode:
 //!
 //! | the statement | locks |
 //! | --- | --- |

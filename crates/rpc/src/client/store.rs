@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use futures::StreamExt;
 use parking_lot::{Mutex, RwLock};
 use prost::Message;
+use tidewater_proto::internal::rangelockpb;
 use tidewater_proto::tikvpb::BatchCommandsRequest;
 use tidewater_proto::tikvpb::BatchCommandsResponse;
 use tidewater_proto::tikvpb::batch_commands_request::Request as BatchedRequest;
@@ -225,7 +226,10 @@ impl StoreService for GrpcStore {
         let (command, started) = (command_index(&request), Instant::now());
         let answer = async {
             match request {
-                StoreRequest::Coprocessor(request) => self.call_coprocessor(request).await,
+                // A range lock command is short, and shares the stream with the other commands of transactions.
+                StoreRequest::Coprocessor(request) if request.tp != rangelockpb::Request::TYPE => {
+                    self.call_coprocessor(request).await
+                }
                 StoreRequest::UnsafeDestroyRange(request) => self.call_unsafe_destroy_range(request).await,
                 StoreRequest::SplitRegion(request) => self.call_split_region(request).await,
                 StoreRequest::RawGetKeyTtl(request) => self.call_raw_get_key_ttl(request).await,

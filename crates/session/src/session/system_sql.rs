@@ -15,7 +15,9 @@ use crate::session::{Session, SessionOptions};
 impl Database {
     /// A session of the system itself: nobody's rights, everything allowed.
     pub(crate) fn internal_session(self: &Arc<Self>) -> Result<Session, SqlError> {
-        let session = self.listed_internal_session()?;
+        let mut session = self.listed_internal_session()?;
+        // Its statements do not expect deadlocks between gaps and inserts.
+        session.env.vars.set_known("tidewater_range_locks", "OFF");
         self.processes.remove(session.id());
         Ok(session)
     }

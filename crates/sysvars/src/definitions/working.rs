@@ -231,6 +231,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("tidewater_opt_search_time", Both, Int(0, BIG), "1000"),
     var("tidewater_strict_queries", Both, Bool, "OFF"),
     var("tidewater_ordered_auto_increment", Global, Bool, "OFF"),
+    var("tidewater_range_locks", Both, Bool, "ON"),
     var("tidewater_recording", Global, Bool, "ON"),
     var("tidewater_tmp_storage_quota", Global, Int(-1, BIG), "-1"),
     var("tidewater_undo_plan_regressions", Both, Bool, "ON"),

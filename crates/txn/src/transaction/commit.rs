@@ -22,6 +22,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_codec::{ColumnId, CommitTs, Key, StartTs, TimeStamp};
 use tidewater_meter::{Span, Timer};
+use tidewater_proto::internal::rangelockpb::{self, request::Command};
 use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use tidewater_proto::kvrpcpb::{self, Op};
 use tidewater_types::on_heap;
@@ -33,8 +34,7 @@ use super::heart_beat::HeartBeat;
 use super::lock::{Held, LockPolicy, rollback_locks};
 use super::prewrite::Floor;
 use super::shared::Claim;
-use super::{State, Transaction, TxnKind};
-use crate::TxnError;
+use super::{State, Transaction, TxnKind, ranges};
 use crate::backoff::{Backoff, Pause};
 use crate::buffer::{Locking, Presumption, Write};
 use crate::cluster::{Cluster, Sent};
@@ -42,6 +42,7 @@ use crate::config::OnePhaseCommit;
 use crate::grouping::{Batch, Done, Keyed};
 use crate::key_error::{KeyFailure, rolled_back};
 use crate::metering::{CommitMode, record_failed_commit};
+use crate::{Region, TxnError};
 
 /// A request to a lone store crosses no network and enters no log, so it may be as large as so many others.
 const LONE_STORE_REQUESTS: usize = 16;
@@ -78,6 +79,7 @@ pub(super) struct TwoPhase {
     pub(super) mutations: Vec<Mutation>,
     pub(super) bytes: usize,
     pub(super) claims: Vec<Claim>,
+    pub(super) range_claims: Vec<rangelockpb::Claim>,
     pub(super) policy: LockPolicy,
     pub(super) gate: Option<Arc<dyn CommitGate>>,
     pub(super) on_full_disk: bool,
@@ -112,7 +114,14 @@ impl Transaction {
                 return Err(error);
             }
             if self.writes_for_all().next().is_none() {
-                self.keep_own_rows();
+                // An optimistic transaction that only reads has seen one snapshot.
+                let confirmed = match self.is_pessimistic() && !self.ranges.is_empty() {
+                    true => on_heap(|| self.confirm_ranges_now()).await,
+                    false => Ok(()),
+                };
+                if confirmed.is_ok() {
+                    self.keep_own_rows();
+                }
                 let released = self.release_locks().await;
                 self.state = State::Over;
                 self.heart_beat = None;
@@ -123,7 +132,7 @@ impl Transaction {
                         "failed to release the locks of a read-only transaction"
                     );
                 }
-                return Ok(CommitTs(self.start_ts.0));
+                return confirmed.map(|()| CommitTs(self.start_ts.0));
             }
             let locked = match self.kind {
                 TxnKind::Optimistic if self.shared.is_empty() => Ok(()),
@@ -169,8 +178,11 @@ impl Transaction {
             }
             match result {
                 // The stores may be unreachable, so the locks are released in the background.
-                Err(_) => drop(std::mem::take(&mut self.shared)),
-                Ok(_) => self.shared.release().await,
+                Err(_) => drop((std::mem::take(&mut self.shared), std::mem::take(&mut self.ranges))),
+                Ok(_) => {
+                    self.shared.release().await;
+                    self.ranges.release_committed().await;
+                }
             }
             result
         })
@@ -193,6 +205,15 @@ impl Transaction {
         self.fallbacks.contains(&mode)
     }
 
+    /// Fails if a range that the transaction has locked was lost and written by now.
+    pub(super) async fn confirm_ranges_now(&self) -> Result<(), TxnError> {
+        let claims = self.ranges.claims();
+        if claims.is_empty() {
+            return Ok(());
+        }
+        ranges::confirm(&self.cluster, self.start_ts, claims, CommitTs(self.cluster.timestamp().await?)).await
+    }
+
     fn enter_mode(&mut self, mode: CommitMode) {
         self.fallbacks.extend(self.commit_mode.replace(mode));
     }
@@ -211,6 +232,7 @@ impl Transaction {
         backoff.interrupt.clone_from(&self.interrupt);
         let one_phase = !self.two_phases
             && self.allows_one_phase
+            && two_phase.range_claims.len() <= self.cluster.config.request_keys_max
             && match self.cluster.config.one_phase_commit {
                 OnePhaseCommit::Never => false,
                 OnePhaseCommit::WhenPossible => two_phase.claims.is_empty(),
@@ -232,6 +254,9 @@ impl Transaction {
             match two_phase.one_phase(batches, &floor, &mut backoff).await {
                 Ok(OnePhase::Committed(commit)) => {
                     self.shared.forget_claims();
+                    if !two_phase.range_claims.is_empty() && backoff.lost_answers == 0 {
+                        self.ranges.forget_store(backoff.store_id);
+                    }
                     return Ok(commit);
                 }
                 Ok(OnePhase::Locked) => batches = Vec::new(),
@@ -262,7 +287,7 @@ impl Transaction {
         if !batches.is_empty()
             && !self.two_phases
             && self.allows_async
-            && two_phase.claims.is_empty()
+            && !two_phase.has_claims()
             && two_phase.may_commit_async()
         {
             let floor = match floor {
@@ -334,6 +359,7 @@ impl Transaction {
             bytes: mutations.iter().map(Keyed::bytes).sum(),
             mutations,
             claims: self.shared.claims(),
+            range_claims: self.ranges.claims(),
             policy: self.policy,
             gate: self.commit_gate.clone(),
             on_full_disk: self.on_full_disk,
@@ -375,6 +401,11 @@ impl Transaction {
 }
 
 impl TwoPhase {
+    /// Whether the commit relies on locks that have to be confirmed at its timestamp.
+    pub(super) fn has_claims(&self) -> bool {
+        !self.claims.is_empty() || !self.range_claims.is_empty()
+    }
+
     /// Whether a refused one-phase commit has left nothing behind, and a duplicate of its request would be refused
     /// by the same stored version. A rollback record would cost a sync and conflict with other writers.
     fn needs_no_rollback(&self, refusal: &TxnError) -> bool {
@@ -435,7 +466,19 @@ impl TwoPhase {
                     ..command
                 }
             };
-            let sent = self.send_to_commit(&batch.region, backoff, CommitAt::Above(floor), command).await?;
+            let sent = match self.range_claims.is_empty() {
+                true => self.send_to_commit(&batch.region, backoff, CommitAt::Above(floor), command).await?,
+                false => {
+                    match on_heap(|| self.send_with_ranges(&batch.region, backoff, floor, &command)).await? {
+                        Some(sent) => sent,
+                        None => {
+                            return Ok(OnePhase::TooWide(
+                                self.cluster.batches(self.mutations.clone(), backoff).await?,
+                            ));
+                        }
+                    }
+                }
+            };
             let Sent::Answer(response) = sent else {
                 batches = self.fewest_batches(backoff).await?;
                 continue;
@@ -468,6 +511,36 @@ impl TwoPhase {
                 0 => OnePhase::Locked,
                 commit => OnePhase::Committed(CommitTs::new(commit)),
             });
+        }
+    }
+
+    /// Sends a one-phase commit together with the ranges that it relies on. Returns `None` if the store has no range
+    /// locks, and so has executed nothing.
+    async fn send_with_ranges(
+        &self,
+        region: &Region,
+        backoff: &mut Backoff,
+        floor: &Floor,
+        prewrite: &(dyn Fn(u64) -> kvrpcpb::PrewriteRequest + Sync),
+    ) -> Result<Option<Sent<kvrpcpb::PrewriteResponse>>, TxnError> {
+        let request = |max_commit_ts| {
+            let mut prewrite = prewrite(max_commit_ts);
+            let context = prewrite.context.take();
+            let commit = rangelockpb::Commit { prewrite: Some(prewrite), claims: self.range_claims.clone() };
+            let command = Some(Command::Commit(Box::new(commit)));
+            rangelockpb::Request { context, start_ts: self.start.into_inner(), command, ..Default::default() }
+        };
+        let Sent::Answer(response) =
+            self.send_to_commit(region, backoff, CommitAt::Above(floor), request).await?
+        else {
+            return Ok(Some(Sent::RegionChanged));
+        };
+        match (response.commit, response.error) {
+            (Some(committed), _) => Ok(Some(Sent::Answer(committed))),
+            (None, Some(error)) => Err(KeyFailure::new(*error, self.start).into_error(self.start)),
+            (None, None) if backoff.lost_answers == 0 => Ok(None),
+            // An earlier attempt may have committed on another store.
+            (None, None) => Err(rolled_back(self.start, "its region moved after a response was lost")),
         }
     }
 

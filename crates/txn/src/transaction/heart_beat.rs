@@ -1,4 +1,4 @@
-//! While a transaction holds locks, its primary lock is kept alive.
+//! While a transaction holds locks, its primary lock and its range locks are kept alive.
 //!
 //! Most transactions end before their first heartbeat is due. Until then they only have an entry in a table, which
 //! saves each of them a task, a timer and two wake-ups.
@@ -16,9 +16,10 @@ use tokio::runtime::{self, Handle};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::ranges::Holdings;
 use crate::cluster::Cluster;
 
-/// Keeps a primary lock alive until it is dropped.
+/// Keeps a primary lock, or range locks, alive until it is dropped.
 pub(super) struct HeartBeat {
     id: u64,
     primary: Arc<Primary>,
@@ -27,12 +28,17 @@ pub(super) struct HeartBeat {
 struct Primary {
     cluster: Arc<Cluster>,
     start: StartTs,
-    key: Bytes,
+    kept: Kept,
     begun: Instant,
     first_due: Instant,
     runtime: Handle,
     task: Mutex<Option<JoinHandle<()>>>,
     is_lost: AtomicBool,
+}
+
+enum Kept {
+    Key(Bytes),
+    Ranges(Arc<Holdings>),
 }
 
 /// The transactions of a client whose first heartbeat is not due yet.
@@ -50,11 +56,24 @@ struct Pending {
 
 impl HeartBeat {
     pub(super) fn start(cluster: Arc<Cluster>, start: StartTs, key: Bytes, begun: Instant) -> Self {
+        Self::keeping(cluster, start, Kept::Key(key), begun)
+    }
+
+    pub(super) fn for_ranges(
+        cluster: Arc<Cluster>,
+        start: StartTs,
+        ranges: Arc<Holdings>,
+        begun: Instant,
+    ) -> Self {
+        Self::keeping(cluster, start, Kept::Ranges(ranges), begun)
+    }
+
+    fn keeping(cluster: Arc<Cluster>, start: StartTs, kept: Kept, begun: Instant) -> Self {
         let primary = Arc::new(Primary {
             first_due: Instant::now() + cluster.config.heart_beat_interval,
             cluster,
             start,
-            key,
+            kept,
             begun,
             runtime: Handle::current(),
             task: Mutex::default(),
@@ -114,7 +133,11 @@ impl PendingHeartBeats {
 }
 
 async fn beat(primary: Arc<Primary>) {
-    let Primary { cluster, start, key, begun, is_lost, .. } = &*primary;
+    let Primary { cluster, start, kept, begun, is_lost, .. } = &*primary;
+    let key = match kept {
+        Kept::Key(key) => key,
+        Kept::Ranges(ranges) => return ranges.clone().keep_alive(*begun).await,
+    };
     let config = &cluster.config;
     loop {
         let age = begun.elapsed();

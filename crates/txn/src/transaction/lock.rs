@@ -281,11 +281,23 @@ impl Transaction {
                         && self.holds(key, Mode::Exclusive))
             })
         };
+        let needs_intention = |key: &&Bytes| {
+            self.ranges.is_enabled
+                && self.buffer.get(key).is_some_and(|write| write.locking != Locking::WithStatement)
+                && !self.is_own(key)
+        };
+        let (intended, wait): (Vec<_>, _) =
+            (written.iter().filter(needs_intention).cloned().collect(), options.wait);
         let keys: Vec<_> = written.into_iter().filter(needs_lock).collect();
-        if keys.is_empty() {
-            return Ok(Locked::default());
+        let locked = if keys.is_empty() {
+            Locked::default()
+        } else {
+            self.lock(keys, options, Mode::Exclusive).await?
+        };
+        if !intended.is_empty() {
+            on_heap(|| self.intend(intended, wait)).await?;
         }
-        self.lock(keys, options, Mode::Exclusive).await
+        Ok(locked)
     }
 
     /// Locks keys as they are now, whatever was committed since the statement began.
@@ -346,7 +358,7 @@ impl Transaction {
     }
 
     /// Fails if a key is locked over a commit that the current statement does not see.
-    fn check_conflict(&self) -> Result<(), TxnError> {
+    pub(super) fn check_conflict(&self) -> Result<(), TxnError> {
         match &self.conflict {
             Some((commit_ts, key)) if *commit_ts > self.for_update_ts => Err(TxnError::WriteConflict {
                 key: Key::new(&key[..]),
@@ -415,7 +427,7 @@ impl Transaction {
             let keys = self.held.keys().cloned().collect();
             on_heap(|| self.unlock(keys, Mode::Exclusive)).await;
         }
-        let weight = (self.held.len() + self.buffer.len() + usize::from(!self.shared.is_empty())) as u64;
+        let weight = self.weight();
         let hint = match mode {
             Mode::Shared => {
                 self.shared.request(&self.cluster, self.start_ts, self.begun, &keys);
@@ -427,11 +439,7 @@ impl Transaction {
         // Noted before they are sent for: whoever drops this future half-way still gives them back.
         self.held.extend(keys.iter().map(|key| (key.clone(), Held::default())));
         let called = Instant::now();
-        let wait = match options.wait {
-            LockWait::Default => Some(self.lock_wait_timeout),
-            LockWait::For(wait) => Some(wait),
-            LockWait::NoWait | LockWait::SkipLocked => None,
-        };
+        let wait = self.patience(options.wait);
         let request = Request {
             cluster: self.cluster.clone(),
             start: self.start_ts,
@@ -514,6 +522,22 @@ impl Transaction {
             }
             Ok(got)
         })
+    }
+
+    /// The work that a rollback would discard.
+    pub(super) fn weight(&self) -> u64 {
+        (self.held.len()
+            + self.buffer.len()
+            + usize::from(!self.shared.is_empty() || !self.ranges.is_empty())) as u64
+    }
+
+    /// How long a lock is waited for, if at all.
+    pub(super) fn patience(&self, wait: LockWait) -> Option<Duration> {
+        match wait {
+            LockWait::Default => Some(self.lock_wait_timeout),
+            LockWait::For(wait) => Some(wait),
+            LockWait::NoWait | LockWait::SkipLocked => None,
+        }
     }
 
     fn note_conflict(&mut self, got: &Got) {
@@ -604,6 +628,7 @@ impl Transaction {
     /// Gives all locks back.
     pub(super) async fn release_locks(&mut self) -> Result<(), TxnError> {
         self.shared.release().await;
+        self.ranges.release().await;
         let held = std::mem::take(&mut self.held);
         if held.is_empty() || self.kind == TxnKind::Optimistic {
             return Ok(());

@@ -19,7 +19,7 @@ use crate::key_error::{KeyFailure, key, of_each_holder};
 use crate::resolver::Met;
 
 /// After so many abandoned locks in a row the next one is probably abandoned too, and is not waited for in the store.
-const ABANDONED_LOCKS_MIN: usize = 2;
+pub(super) const ABANDONED_LOCKS_MIN: usize = 2;
 
 /// A store that took this long to refuse a lock kept us in its waiting room: we go back to it without a pause, for we
 /// lose our turn.

@@ -68,6 +68,7 @@ impl Transaction {
             }
             let mut locks = self.two_phase();
             locks.claims.clear();
+            locks.range_claims.clear();
             let writes = std::mem::take(&mut locks.mutations);
             let without_value =
                 |write: &Mutation| Mutation { op: Op::Lock, value: Bytes::new(), ..write.clone() };
@@ -75,6 +76,9 @@ impl Transaction {
             let locks = Arc::new(locks);
             self.state = State::Prewriting(locks.clone());
             on_heap(|| self.lock_durably(&locks, &writes)).await?;
+            // The transaction now has all its locks, so it is serialized before any later writer to its ranges.
+            on_heap(|| self.confirm_ranges_now()).await?;
+            self.ranges.release().await;
             // Any earlier, this would also release the exclusive locks on the same keys.
             self.shared.release().await;
 

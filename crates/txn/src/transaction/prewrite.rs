@@ -13,6 +13,7 @@ use super::commit::{Mutation, TwoPhase, is_lockable};
 use super::gate::{CommitAt, CommitPass};
 use super::lock::millis;
 use super::lock_request::Waiting;
+use super::ranges::await_admission;
 use crate::backoff::Backoff;
 use crate::cluster::Sent;
 use crate::error::start;
@@ -127,10 +128,21 @@ impl TwoPhase {
                 conflict_commit: CommitTs::new(0),
                 reason: ConflictReason::Optimistic,
             }),
+            Some((lock, remaining)) if lock.lock_type == kvrpcpb::Op::SharedPessimisticLock as i32 => {
+                match Box::pin(await_admission(self, &lock.key, backoff)).await {
+                    Ok(()) => waiting.wait(&lock, remaining, asked).await,
+                    Err(error) => Err(error),
+                }
+            }
             Some((lock, remaining)) => waiting.wait(&lock, remaining, asked).await,
             None => return Ok(()),
         };
-        if matches!(cleared, Err(TxnError::WriteConflict { .. } | TxnError::LockWaitTimeout { .. })) {
+        if matches!(
+            cleared,
+            Err(TxnError::WriteConflict { .. }
+                | TxnError::LockWaitTimeout { .. }
+                | TxnError::Deadlock { .. })
+        ) {
             // The request was refused for a lock that may go: should a network deliver it twice, the second copy may
             // still commit.
             backoff.lost_answers += 1;
@@ -172,7 +184,7 @@ impl TwoPhase {
         // Every push by a reader would need another confirmation, during which the next reader pushes. So readers wait
         // for a small commit with shared locks, as they do for an async commit.
         let refuses_pushes =
-            !self.claims.is_empty() && self.mutations.len() <= self.cluster.config.async_commit_keys_max;
+            self.has_claims() && self.mutations.len() <= self.cluster.config.async_commit_keys_max;
         let min_commit_ts =
             if refuses_pushes { 0 } else { self.start.0.max(self.for_update_ts).next().into_inner() };
         let mut request_source = if self.policy.is_strict { STRICT_PREWRITE_SOURCE } else { "" }.to_owned();

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::commit::TwoPhase;
 use super::lock::{millis, rollback_locks};
+use super::ranges;
 use crate::TxnError;
 use crate::backoff::Backoff;
 use crate::cluster::{Cluster, Sent};
@@ -181,11 +182,14 @@ impl Keyed for Claim {
 }
 
 impl TwoPhase {
-    /// A commit timestamp up to which all shared locks are confirmed. All keys must be prewritten.
+    /// A commit timestamp up to which all shared locks and ranges are confirmed. All keys must be prewritten.
     pub(super) async fn confirmed_commit_ts(&self) -> Result<CommitTs, TxnError> {
         let commit = self.next_commit_ts().await?;
         if !self.claims.is_empty() {
             on_heap(|| self.confirm(commit)).await?;
+        }
+        if !self.range_claims.is_empty() {
+            on_heap(|| ranges::confirm(&self.cluster, self.start, self.range_claims.clone(), commit)).await?;
         }
         Ok(commit)
     }

@@ -1,0 +1,221 @@
+//! The one handler of range lock commands, whether they arrive by a call or in a message.
+
+use bytes::Bytes;
+use tidewater_codec::{StartTs, TimeStamp};
+use tidewater_meter::current_tag;
+use tidewater_proto::internal::rangelockpb::request::Command;
+use tidewater_proto::internal::rangelockpb::{
+    Claim, Commit, Confirm, HeldRange, Intend, Lease, Lock, Mode, Request, Response,
+};
+use tidewater_proto::kvrpcpb::Context;
+use tidewater_types::on_heap;
+use tokio::time::{Duration, Instant};
+
+use super::{Node, convert, metrics};
+use crate::api::{self, KeyMode};
+use crate::error::{CommandError, WireError};
+use crate::lock_wait::LockMode;
+use crate::mvcc::DataKey;
+use crate::pessimistic::lock_owner;
+use crate::range_locks::{Access, Span};
+use crate::region::Region;
+use crate::scheduler::RangeRequest;
+use crate::shared_locks::Holder;
+
+/// Ranges in the response to a `List`.
+const LISTED_MAX: u32 = 100_001;
+
+/// The command of the public protocol under which a request is counted.
+pub(super) fn metric_of(request: &Request) -> usize {
+    match request.command {
+        Some(Command::Lock(_) | Command::Intend(_) | Command::Confirm(_)) | None => metrics::PESSIMISTIC_LOCK,
+        Some(Command::Commit(_)) => metrics::PREWRITE,
+        Some(Command::Renew(_)) => metrics::TXN_HEART_BEAT,
+        Some(Command::Release(_)) => metrics::PESSIMISTIC_ROLLBACK,
+        Some(Command::List(_)) => metrics::SCAN_LOCK,
+    }
+}
+
+impl Node {
+    pub(super) async fn handle_range_lock(&self, mut request: Request) -> Response {
+        if !self.is_ready_for(request.context.as_ref()) {
+            self.await_service(request.context.as_ref()).await;
+        }
+        let start_ts = StartTs::new(request.start_ts);
+        let result = match request.command.take() {
+            Some(Command::Intend(intend)) => self.intend(&request, intend).await,
+            Some(Command::Lock(lock)) => on_heap(|| self.lock_ranges(&request, lock)).await,
+            Some(Command::Confirm(confirm)) => on_heap(|| self.confirm_ranges(&request, confirm)).await,
+            Some(Command::Commit(commit)) => on_heap(|| self.commit_ranges(request, *commit)).await,
+            Some(Command::Renew(_)) => {
+                self.scheduler.pessimistic.ranges.renew(start_ts, request.ttl_ms);
+                Ok(Response::default())
+            }
+            Some(Command::Release(_)) => {
+                self.scheduler.release_ranges(start_ts);
+                Ok(Response::default())
+            }
+            Some(Command::List(list)) => Ok(self.list_ranges(list.limit)),
+            None => Err(CommandError::Invalid { reason: "unknown range lock command" }),
+        };
+        result.unwrap_or_else(|error| refusal(&error))
+    }
+
+    async fn lock_ranges(&self, request: &Request, lock: Lock) -> Result<Response, CommandError> {
+        let context = request.context.as_ref();
+        let region = self.regions.check(context).map_err(CommandError::Region)?;
+        self.scheduler.replication.check_writable()?;
+        let mode: Mode = convert::known("range lock mode", lock.mode)?;
+        let spans = lock.ranges.iter().map(|range| span_in(&region, context, &range.start, &range.end));
+        let spans = spans.collect::<Result<Vec<_>, _>>()?;
+        if spans.is_empty() {
+            return Err(CommandError::Invalid { reason: "a range lock request needs a range" });
+        }
+        let granted =
+            self.range_request(&region, request).lock(&spans, mode, TimeStamp::new(lock.read_ts)).await?;
+        let mut response =
+            Response { lease: granted.lease.map(|number| self.lease(number)), ..Default::default() };
+        if let Some((commit_ts, key)) = granted.conflict {
+            (response.conflict_ts, response.conflict_key) = (commit_ts.into_inner(), raw(&key));
+        }
+        Ok(response)
+    }
+
+    async fn intend(&self, request: &Request, intend: Intend) -> Result<Response, CommandError> {
+        let context = request.context.as_ref();
+        let region = self.regions.check(context).map_err(CommandError::Region)?;
+        let keys = intend.writes.iter().map(|write| &write.key[..]);
+        api::check_keys(context, KeyMode::Txn, keys.clone())?;
+        self.config.limits().check_keys(keys)?;
+        let mut writes = Vec::with_capacity(intend.writes.len());
+        for write in &intend.writes {
+            region.check_key(&write.key).map_err(CommandError::Region)?;
+            writes.push((
+                DataKey::from_raw(&write.key),
+                if write.is_delete { Access::Write } else { Access::Insert },
+            ));
+        }
+        self.range_request(&region, request).intend(&writes, intend.is_probe).await?;
+        Ok(Response::default())
+    }
+
+    async fn confirm_ranges(&self, request: &Request, confirm: Confirm) -> Result<Response, CommandError> {
+        let (context, start_ts) = (request.context.as_ref(), StartTs::new(request.start_ts));
+        let region = self.regions.check(context).map_err(CommandError::Region)?;
+        let commit_ts = TimeStamp::new(confirm.commit_ts);
+        if commit_ts <= start_ts.0 || commit_ts.is_max() {
+            return Err(CommandError::Invalid { reason: "confirming range locks needs a commit timestamp" });
+        }
+        self.scheduler.concurrency.note_read(commit_ts);
+        for claim in &confirm.claims {
+            let span = span_in(&region, context, &claim.start, &claim.end)?;
+            if self
+                .lease_of(claim)
+                .is_some_and(|lease| self.scheduler.pessimistic.ranges.is_held(start_ts, lease))
+            {
+                continue;
+            }
+            if let Some(key) =
+                self.scheduler.first_violation(&span, start_ts, TimeStamp::new(claim.read_ts)).await?
+            {
+                return Err(CommandError::PessimisticLockNotFound { key: key.raw(), start_ts });
+            }
+        }
+        // Another store may have begun to lead while the data was read.
+        region.check_service().map_err(CommandError::Region)?;
+        Ok(Response::default())
+    }
+
+    async fn commit_ranges(&self, request: Request, commit: Commit) -> Result<Response, CommandError> {
+        let (context, start_ts) = (request.context, StartTs::new(request.start_ts));
+        let mut prewrite = commit.prewrite.unwrap_or_default();
+        if prewrite.start_version != request.start_ts || prewrite.use_async_commit {
+            return Err(CommandError::Invalid {
+                reason: "range locks need a one-phase commit of their transaction",
+            });
+        }
+        let region = self.regions.check(context.as_ref()).map_err(CommandError::Region)?;
+        // A replica vouches only for the region whose log receives the commit.
+        let is_covered = |claim: &Claim| {
+            region.lead.is_none() || span_in(&region, context.as_ref(), &claim.start, &claim.end).is_ok()
+        };
+        let lease = commit.claims.first().and_then(|first| self.lease_of(first));
+        let lease = lease
+            .filter(|_| commit.claims.iter().all(|claim| self.lease_of(claim) == lease && is_covered(claim)));
+        prewrite.try_one_pc &= lease.is_some() || commit.claims.is_empty();
+        prewrite.context = context;
+        let floor = TimeStamp::new(prewrite.min_commit_ts);
+        let mut committed = self.prewrite(prewrite, lease).await;
+        if committed.one_pc_commit_ts != 0 {
+            // The writers that have waited must not commit below this transaction.
+            self.scheduler.concurrency.note_read(floor);
+            self.scheduler.release_ranges(start_ts);
+        }
+        let region_error = committed.region_error.take().map(Box::new);
+        Ok(Response { region_error, commit: Some(Box::new(committed)), ..Default::default() })
+    }
+
+    fn list_ranges(&self, limit: u32) -> Response {
+        let held = self.scheduler.pessimistic.ranges.list(limit.min(LISTED_MAX) as usize).into_iter();
+        let held = held.map(|(span, mode, holder)| {
+            let lock_mode = if mode == Mode::Shared { LockMode::Shared } else { LockMode::Exclusive };
+            let owner = Some(lock_owner(holder.start_ts, holder.tag, lock_mode));
+            HeldRange { start: raw(&span.start), end: raw(&span.end), mode: mode.into(), owner }
+        });
+        Response { held: held.collect(), ..Default::default() }
+    }
+
+    fn range_request<'r>(&'r self, region: &'r Region, request: &Request) -> RangeRequest<'r> {
+        let (start_ts, wait) = (StartTs::new(request.start_ts), Duration::from_millis(request.wait_ms));
+        let tag = current_tag().unwrap_or_default();
+        RangeRequest {
+            scheduler: &self.scheduler,
+            region,
+            holder: Holder { start_ts, ttl_ms: request.ttl_ms, locked_ts: start_ts.0, tag },
+            weight: request.weight,
+            deadline: (!wait.is_zero()).then(|| Instant::now() + wait.min(self.config.lock_wait_max)),
+            is_repeated: wait > self.config.lock_wait_max,
+            ticket: None,
+        }
+    }
+
+    fn lease(&self, number: u64) -> Lease {
+        let store_opened_ts = self.scheduler.pessimistic.ranges.opened_ts.into_inner();
+        Lease { store_id: self.store_id, store_opened_ts, number }
+    }
+
+    /// The number of a claim's lease, if this process has issued it.
+    fn lease_of(&self, claim: &Claim) -> Option<u64> {
+        claim.lease.filter(|lease| *lease == self.lease(lease.number)).map(|lease| lease.number)
+    }
+}
+
+/// Converts a range, which must be bounded, not empty, and inside the region.
+fn span_in(
+    region: &Region,
+    context: Option<&Context>,
+    start: &[u8],
+    end: &[u8],
+) -> Result<Span, CommandError> {
+    if start >= end {
+        return Err(CommandError::Invalid { reason: "a locked range must end after its start" });
+    }
+    api::check_range(context, KeyMode::Txn, start, end)?;
+    region.check_key(start).map_err(CommandError::Region)?;
+    if *end != region.raw_end[..] {
+        region.check_key(end).map_err(CommandError::Region)?;
+    }
+    Ok(DataKey::from_raw(start)..DataKey::from_raw(end))
+}
+
+fn raw(key: &DataKey) -> Bytes {
+    key.raw().into_bytes().into()
+}
+
+#[cold]
+fn refusal(error: &CommandError) -> Response {
+    match error.to_wire() {
+        WireError::Region(error) => Response { region_error: Some(error), ..Default::default() },
+        WireError::Key(error) => Response { error: Some(error), ..Default::default() },
+    }
+}

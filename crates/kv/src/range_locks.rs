@@ -1,0 +1,415 @@
+//! Range locks, and the writes that they wait for. Both are kept in memory only, by store, so a split moves nothing.
+//!
+//! ```text
+//! reader:  read at f ── lock the ranges; if one was written after f, read again ── confirm ── commit ── release
+//! writer:  lock a key, or announce an *intention* to write it ── prewrite ── visible
+//! ```
+//!
+//! # Invariants
+//! * **No other transaction writes inside a range while it is held.** Every write is admitted under the mutex of this
+//!   table: when its key is locked, when it is announced, or else at prewrite. A range is granted under the same
+//!   mutex, and ends before the first admitted write. A prewrite stays in the table until the engine shows it.
+//! * **Two ranges conflict only if one is exclusive and their overlap contains a key.** Two scans of the same rows
+//!   queue, and two reads of an empty gap do not.
+//! * **A lease identifies an uninterrupted hold.** It changes whenever a part of a transaction's ranges is forgotten.
+//!   A commit whose lease is out of date has to show from the data that its ranges are unchanged.
+//!
+//! Backfills and imports write indexes and tables that statements cannot read yet, and ignore range locks. Entries
+//! expire like [shared locks](crate::shared_locks).
+
+mod spans;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use parking_lot::Mutex;
+use smallvec::SmallVec;
+use tidewater_codec::{StartTs, TimeStamp};
+use tidewater_meter::RequestTag;
+use tidewater_proto::internal::rangelockpb::Mode;
+
+pub(crate) use self::spans::Span;
+use self::spans::Spans;
+use crate::concurrency::ConcurrencyManager;
+use crate::mvcc::DataKey;
+use crate::shared_locks::Holder;
+
+/// The modes in which ranges are kept.
+const MODES: [Mode; 3] = [Mode::Shared, Mode::Exclusive, Mode::Gap];
+/// Expired intentions are purged whenever the number of their transactions has doubled, from this number on.
+const PURGE_TRANSACTIONS_MIN: usize = 64;
+
+/// The range locks of one store.
+pub(crate) struct RangeLocks {
+    /// Its `max_ts` is the clock by which entries expire.
+    concurrency: Arc<ConcurrencyManager>,
+    /// Distinguishes the leases of this process from earlier ones.
+    pub opened_ts: TimeStamp,
+    /// The number of transactions with ranges. Workloads without any skip most checks.
+    holder_count: AtomicUsize,
+    /// The number of grants so far.
+    grants: AtomicU64,
+    state: Mutex<State>,
+}
+
+/// What a request does to a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// A shared lock.
+    Read,
+    /// An exclusive lock on an existing key, an update or a deletion.
+    Write,
+    /// An exclusive lock on a key that does not exist.
+    Insert,
+}
+
+/// The transactions that block a request. [`Holder::to_lock`] reports each to the client.
+pub(crate) type Blockers = SmallVec<[Holder; 1]>;
+
+/// The result of [`RangeLocks::grant`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Grant {
+    Whole,
+    /// The part before this key.
+    Until(DataKey),
+    /// Nothing, because a conflicting range has appeared whose overlap the caller has not checked.
+    Outdated,
+}
+
+/// Keeps ranges from being granted over the keys of a prewrite until it is dropped.
+pub(crate) struct Prewriting {
+    locks: Arc<RangeLocks>,
+    number: u64,
+}
+
+#[derive(Default)]
+struct State {
+    ranges: BTreeMap<StartTs, Ranges>,
+    intentions: BTreeMap<StartTs, Intentions>,
+    /// The sorted keys of each prewrite in progress.
+    prewrites: BTreeMap<u64, (StartTs, Vec<DataKey>)>,
+    /// Numbers leases and prewrites.
+    last_number: u64,
+    purge_at: usize,
+}
+
+struct Ranges {
+    holder: Holder,
+    lease: u64,
+    /// In the order of [`MODES`].
+    spans: [Spans; 3],
+}
+
+struct Intentions {
+    holder: Holder,
+    keys: BTreeSet<DataKey>,
+}
+
+impl RangeLocks {
+    pub(crate) fn new(concurrency: Arc<ConcurrencyManager>) -> Self {
+        Self {
+            opened_ts: concurrency.max_ts(),
+            concurrency,
+            holder_count: AtomicUsize::new(0),
+            grants: AtomicU64::new(0),
+            state: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn has_ranges(&self) -> bool {
+        self.holder_count.load(Ordering::SeqCst) > 0
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.has_ranges() && self.state.lock().intentions.is_empty()
+    }
+
+    /// To be read before keys are checked with [`Self::blockers`], and passed to [`Self::admit_locks`].
+    pub(crate) fn generation(&self) -> u64 {
+        self.grants.load(Ordering::SeqCst)
+    }
+
+    /// The other transactions whose ranges exclude an access to a key.
+    pub(crate) fn blockers(&self, key: &DataKey, start_ts: StartTs, access: Access) -> Blockers {
+        if !self.has_ranges() {
+            return Blockers::new();
+        }
+        self.blockers_in(&self.state.lock(), key, start_ts, access)
+    }
+
+    /// The other transactions that have announced a write of a key.
+    pub(crate) fn intenders(&self, key: &DataKey, start_ts: StartTs) -> Blockers {
+        let state = self.state.lock();
+        let others = state.intentions.values().filter(|own| self.is_other(&own.holder, start_ts));
+        others.filter(|own| own.keys.contains(key)).map(|own| own.holder).collect()
+    }
+
+    /// How a transaction holds a key through a range or an intention, and the statement that requested that.
+    pub(crate) fn hold_on(&self, key: &DataKey, start_ts: StartTs) -> Option<(Mode, RequestTag)> {
+        let state = self.state.lock();
+        let intentions = state.intentions.get(&start_ts).filter(|own| own.keys.contains(key));
+        intentions.map(|own| (Mode::Exclusive, own.holder.tag)).or_else(|| {
+            let ranges = state.ranges.get(&start_ts)?;
+            let tag = |mode| Some((mode, ranges.of(mode).tag_at(key)?));
+            [Mode::Exclusive, Mode::Shared, Mode::Gap].into_iter().find_map(tag)
+        })
+    }
+
+    /// Runs `publish`, which makes key locks visible, unless a range that was granted since `generation` excludes one.
+    pub(crate) fn admit_locks<'k>(
+        &self,
+        generation: u64,
+        start_ts: StartTs,
+        access: Access,
+        mut keys: impl Iterator<Item = &'k DataKey>,
+        publish: impl FnOnce(),
+    ) -> bool {
+        let state = self.state.lock();
+        let is_admitted = generation == self.generation()
+            || keys.all(|key| self.blockers_in(&state, key, start_ts, access).is_empty());
+        if is_admitted {
+            publish();
+        }
+        is_admitted
+    }
+
+    /// Records intentions in order, up to the first that a range excludes, whose position is returned. `may_keep` is
+    /// asked under the mutex, so a region that is no longer served leaves no entries behind.
+    pub(crate) fn intend(
+        &self,
+        holder: Holder,
+        writes: &[(DataKey, Access)],
+        may_keep: impl FnOnce() -> bool,
+    ) -> Option<usize> {
+        let state = &mut *self.state.lock();
+        let blocked = writes
+            .iter()
+            .position(|(key, access)| self.refuses(state, key, holder.start_ts, *access).is_some());
+        let admitted = &writes[..blocked.unwrap_or(writes.len())];
+        if admitted.is_empty() || !may_keep() {
+            return blocked;
+        }
+        if state.intentions.len() >= state.purge_at {
+            state.intentions.retain(|_, own| self.is_live(&own.holder));
+            state.purge_at = PURGE_TRANSACTIONS_MIN.max(state.intentions.len() * 2);
+        }
+        let own =
+            state.intentions.entry(holder.start_ts).or_insert(Intentions { holder, keys: BTreeSet::new() });
+        if !self.is_live(&own.holder) {
+            own.keys.clear();
+        }
+        own.holder.ttl_ms = own.holder.ttl_ms.max(holder.ttl_ms);
+        own.keys.extend(admitted.iter().map(|(key, _)| key.clone()));
+        blocked
+    }
+
+    /// Admits a prewrite. A key has no access if the transaction holds its lock. Fails with the first excluded key.
+    pub(crate) fn admit_prewrite<'k>(
+        self: &Arc<Self>,
+        start_ts: StartTs,
+        writes: impl Iterator<Item = (&'k DataKey, Option<Access>)> + Clone,
+    ) -> Result<Prewriting, (DataKey, Holder)> {
+        let mut keys: Vec<DataKey> = writes.clone().map(|(key, _)| key.clone()).collect();
+        keys.sort_unstable();
+        let state = &mut *self.state.lock();
+        for (key, access) in writes {
+            if let Some(holder) = access.and_then(|access| self.refuses(state, key, start_ts, access)) {
+                return Err((key.clone(), holder));
+            }
+        }
+        state.last_number += 1;
+        state.prewrites.insert(state.last_number, (start_ts, keys));
+        Ok(Prewriting { locks: Arc::clone(self), number: state.last_number })
+    }
+
+    /// The parts of a span that other transactions hold in a conflicting mode.
+    pub(crate) fn overlaps(&self, span: &Span, start_ts: StartTs, mode: Mode) -> Spans {
+        if !self.has_ranges() {
+            return Spans::default();
+        }
+        self.overlaps_in(&self.state.lock(), span, start_ts, mode)
+    }
+
+    /// Locks a span up to the first key that another transaction is writing or has locked. The caller has found no key
+    /// in the overlaps `checked`. `first_key_lock` and `may_keep` are asked under the mutex.
+    pub(crate) fn grant(
+        &self,
+        holder: Holder,
+        (span, mode): (&Span, Mode),
+        checked: &Spans,
+        first_key_lock: impl FnOnce() -> Option<DataKey>,
+        may_keep: impl FnOnce() -> bool,
+    ) -> Grant {
+        let (state, start_ts) = (&mut *self.state.lock(), holder.start_ts);
+        let mut blocked = None;
+        if mode != Mode::Gap {
+            if !self.overlaps_in(state, span, start_ts, mode).iter().all(|(part, _)| checked.covers(&part)) {
+                return Grant::Outdated;
+            }
+            let others = state.intentions.values().filter(|own| self.is_other(&own.holder, start_ts));
+            let intended = others.filter_map(|own| own.keys.range(span.clone()).next());
+            let written = intended.chain(state.first_prewrite(span, start_ts)).min().cloned();
+            blocked = written.into_iter().chain(first_key_lock()).min();
+        }
+        let end = blocked.as_ref().unwrap_or(&span.end);
+        if mode != Mode::Probe && span.start < *end && may_keep() {
+            state.ranges.retain(|_, own| self.is_live(&own.holder));
+            state.last_number += 1;
+            let new = Ranges { holder, lease: state.last_number, spans: Default::default() };
+            let own = state.ranges.entry(start_ts).or_insert(new);
+            own.holder.ttl_ms = own.holder.ttl_ms.max(holder.ttl_ms);
+            own.spans[mode as usize].insert(span.start.clone()..end.clone(), holder.tag);
+            // In this order: a request that has read the new generation must not skip its checks.
+            self.holder_count.store(state.ranges.len(), Ordering::SeqCst);
+            self.grants.fetch_add(1, Ordering::SeqCst);
+        }
+        blocked.map_or(Grant::Whole, Grant::Until)
+    }
+
+    /// The lease of a transaction, if it holds all these spans.
+    pub(crate) fn lease(&self, start_ts: StartTs, spans: &[Span], mode: Mode) -> Option<u64> {
+        let state = self.state.lock();
+        let own = state.ranges.get(&start_ts).filter(|own| self.is_live(&own.holder))?;
+        spans.iter().all(|span| own.of(mode).covers(span)).then_some(own.lease)
+    }
+
+    /// Whether a transaction has kept all its ranges since it was given a lease.
+    pub(crate) fn is_held(&self, start_ts: StartTs, lease: u64) -> bool {
+        self.lease(start_ts, &[], Mode::Shared) == Some(lease)
+    }
+
+    /// The first key of a span that another transaction is prewriting.
+    pub(crate) fn first_prewrite(&self, span: &Span, start_ts: StartTs) -> Option<DataKey> {
+        self.state.lock().first_prewrite(span, start_ts).cloned()
+    }
+
+    /// Extends a transaction's entries. An expired range stays expired, because it may have been written since.
+    pub(crate) fn renew(&self, start_ts: StartTs, ttl_ms: u64) {
+        let state = &mut *self.state.lock();
+        let ranges = state.ranges.get_mut(&start_ts).map(|own| &mut own.holder);
+        let intentions = state.intentions.get_mut(&start_ts).map(|own| &mut own.holder);
+        for holder in ranges.into_iter().chain(intentions).filter(|holder| self.is_live(holder)) {
+            holder.ttl_ms = holder.ttl_ms.max(ttl_ms);
+        }
+    }
+
+    pub(crate) fn release(&self, start_ts: StartTs) {
+        let mut state = self.state.lock();
+        let released = (state.ranges.remove(&start_ts), state.intentions.remove(&start_ts));
+        self.holder_count.store(state.ranges.len(), Ordering::SeqCst);
+        // Freeing many keys must not delay other requests.
+        drop(state);
+        drop(released);
+    }
+
+    /// Forgets all entries in a span, because another store may write there.
+    pub(crate) fn forget(&self, span: &Span) {
+        let state = &mut *self.state.lock();
+        for own in state.ranges.values_mut() {
+            if own.spans.iter_mut().map(|spans| spans.remove(span)).filter(|was_held| *was_held).count() > 0 {
+                state.last_number += 1;
+                own.lease = state.last_number;
+            }
+        }
+        state.ranges.retain(|_, own| !own.spans.iter().all(Spans::is_empty));
+        self.holder_count.store(state.ranges.len(), Ordering::SeqCst);
+        state.intentions.retain(|_, own| {
+            own.keys.retain(|key| !span.contains(key));
+            !own.keys.is_empty()
+        });
+    }
+
+    /// At most `limit` ranges. Each holder carries the tag of the statement that locked the range.
+    pub(crate) fn list(&self, limit: usize) -> Vec<(Span, Mode, Holder)> {
+        let state = self.state.lock();
+        let mut listed = Vec::new();
+        for own in state.ranges.values().filter(|own| self.is_live(&own.holder)) {
+            for mode in MODES {
+                let spans = own.of(mode).iter().take(limit - listed.len());
+                listed.extend(spans.map(|(span, tag)| (span, mode, Holder { tag, ..own.holder })));
+            }
+        }
+        listed
+    }
+
+    /// The transaction that excludes a write, unless the write was admitted earlier as an intention.
+    fn refuses(&self, state: &State, key: &DataKey, start_ts: StartTs, access: Access) -> Option<Holder> {
+        let blocker = self.blockers_in(state, key, start_ts, access).first().copied()?;
+        let own = state.intentions.get(&start_ts).filter(|own| self.is_live(&own.holder));
+        own.is_none_or(|own| !own.keys.contains(key)).then_some(blocker)
+    }
+
+    fn blockers_in(&self, state: &State, key: &DataKey, start_ts: StartTs, access: Access) -> Blockers {
+        let modes: &[Mode] = match access {
+            Access::Read => &[Mode::Exclusive],
+            Access::Write => &[Mode::Exclusive, Mode::Shared],
+            Access::Insert => &MODES,
+        };
+        let others = state.ranges.values().filter(|own| self.is_other(&own.holder, start_ts));
+        let excludes = |own: &&Ranges| modes.iter().any(|mode| own.of(*mode).tag_at(key).is_some());
+        others.filter(excludes).map(|own| own.holder).collect()
+    }
+
+    fn overlaps_in(&self, state: &State, span: &Span, start_ts: StartTs, mode: Mode) -> Spans {
+        let modes: &[Mode] = match mode {
+            Mode::Exclusive => &[Mode::Exclusive, Mode::Shared],
+            Mode::Shared | Mode::Probe => &[Mode::Exclusive],
+            Mode::Gap => &[],
+        };
+        let mut overlaps = Spans::default();
+        for own in state.ranges.values().filter(|own| self.is_other(&own.holder, start_ts)) {
+            for part in modes.iter().flat_map(|mode| own.of(*mode).within(span)) {
+                overlaps.insert(part, RequestTag::default());
+            }
+        }
+        overlaps
+    }
+
+    fn is_other(&self, holder: &Holder, start_ts: StartTs) -> bool {
+        holder.start_ts != start_ts && self.is_live(holder)
+    }
+
+    fn is_live(&self, holder: &Holder) -> bool {
+        holder.is_live_at(self.concurrency.max_ts())
+    }
+}
+
+impl State {
+    fn first_prewrite(&self, span: &Span, start_ts: StartTs) -> Option<&DataKey> {
+        let others = self.prewrites.values().filter(|(writer, _)| *writer != start_ts);
+        let firsts = others.filter_map(|(_, keys)| keys.get(keys.partition_point(|key| *key < span.start)));
+        firsts.filter(|key| **key < span.end).min()
+    }
+}
+
+impl Ranges {
+    fn of(&self, mode: Mode) -> &Spans {
+        &self.spans[mode as usize]
+    }
+}
+
+impl Prewriting {
+    /// The engine shows the keys, so their intentions are no longer needed. Returns the transaction if it had any.
+    pub(crate) fn complete(self) -> Option<StartTs> {
+        let state = &mut *self.locks.state.lock();
+        let (start_ts, keys) = state.prewrites.get(&self.number)?;
+        let own = state.intentions.get_mut(start_ts)?;
+        for key in keys {
+            own.keys.remove(key);
+        }
+        if own.keys.is_empty() {
+            state.intentions.remove(start_ts);
+        }
+        Some(*start_ts)
+    }
+}
+
+impl Drop for Prewriting {
+    fn drop(&mut self) {
+        let keys = self.locks.state.lock().prewrites.remove(&self.number);
+        drop(keys);
+    }
+}

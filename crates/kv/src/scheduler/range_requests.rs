@@ -1,0 +1,254 @@
+//! Runs the requests for [range locks](crate::range_locks): they take no latches, except to join a key's queue.
+
+use tidewater_codec::{StartTs, TimeStamp, mvcc::Lock};
+use tidewater_meter::{Span as TraceSpan, Timer};
+use tidewater_proto::internal::rangelockpb::Mode;
+use tokio::time::{Instant, timeout_at};
+
+use super::Scheduler;
+use crate::error::CommandError;
+use crate::lock_wait::{LockMode, Requester, Ticket, Wake};
+use crate::mvcc::{DataKey, MvccReader, changes};
+use crate::range_locks::{Access, Blockers, Grant, Span};
+use crate::region::Region;
+use crate::shared_locks::Holder;
+
+/// One request of a transaction, with its place in a queue.
+pub(crate) struct RangeRequest<'r> {
+    pub scheduler: &'r Scheduler,
+    pub region: &'r Region,
+    pub holder: Holder,
+    pub weight: u64,
+    /// `None` if the request must not wait.
+    pub deadline: Option<Instant>,
+    /// The client repeats the request after the deadline, so its place is kept.
+    pub is_repeated: bool,
+    pub ticket: Option<Ticket>,
+}
+
+/// The result of locking ranges.
+#[derive(Default)]
+pub(crate) struct Granted {
+    /// `None` for the modes that a commit does not rely on.
+    pub lease: Option<u64>,
+    /// The newest write that the statement has not seen.
+    pub conflict: Option<(TimeStamp, DataKey)>,
+}
+
+/// What a request wants of the key at which it waits.
+#[derive(Clone, Copy)]
+enum Wanted {
+    Range(LockMode),
+    Write(Access),
+}
+
+impl RangeRequest<'_> {
+    /// Locks spans in order, and then looks for writes that a read at `read_ts` has missed.
+    pub(crate) async fn lock(
+        &mut self,
+        spans: &[Span],
+        mode: Mode,
+        read_ts: TimeStamp,
+    ) -> Result<Granted, CommandError> {
+        let (ranges, start_ts) = (&self.scheduler.pessimistic.ranges, self.holder.start_ts);
+        let lock_mode = if mode == Mode::Exclusive { LockMode::Exclusive } else { LockMode::Shared };
+        'all: loop {
+            for span in spans {
+                let mut rest = span.clone();
+                while let Some(key) = self.extend(&rest, mode, lock_mode).await? {
+                    Box::pin(self.wait(&key, Wanted::Range(lock_mode))).await?;
+                    rest.start = key;
+                }
+            }
+            self.region.check_service().map_err(CommandError::Region)?;
+            let mut granted = Granted::default();
+            match mode {
+                Mode::Gap => return Ok(granted),
+                Mode::Probe => {}
+                Mode::Shared | Mode::Exclusive => match ranges.lease(start_ts, spans, mode) {
+                    Some(lease) => granted.lease = Some(lease),
+                    None => {
+                        let reason = "the range locks expired while they were requested";
+                        return Err(CommandError::Invalid { reason });
+                    }
+                },
+            }
+            // Taken after the grant, so it shows every prewrite that the table no longer lists.
+            let snapshot = self.scheduler.engine.snapshot();
+            for span in spans {
+                if let Some(key) = changes::first_foreign_lock(&snapshot, span, start_ts)? {
+                    Box::pin(self.wait(&key, Wanted::Range(lock_mode))).await?;
+                    continue 'all;
+                }
+                granted.conflict =
+                    granted.conflict.max(changes::newest_change(&snapshot, span, read_ts).await?);
+            }
+            self.leave_queues();
+            return Ok(granted);
+        }
+    }
+
+    /// Announces writes in order. A probe only waits until they would be admitted.
+    pub(crate) async fn intend(
+        &mut self,
+        mut writes: &[(DataKey, Access)],
+        is_probe: bool,
+    ) -> Result<(), CommandError> {
+        let (ranges, region) = (&self.scheduler.pessimistic.ranges, self.region);
+        while let Some(blocked) = ranges.intend(self.holder, writes, || !is_probe && region.may_lock()) {
+            writes = &writes[blocked..];
+            Box::pin(self.wait(&writes[0].0, Wanted::Write(writes[0].1))).await?;
+        }
+        self.leave_queues();
+        region.check_service().map_err(CommandError::Region)
+    }
+
+    /// Locks as much of a span as it can at once. Returns the key at which it has stopped.
+    async fn extend(
+        &self,
+        span: &Span,
+        mode: Mode,
+        lock_mode: LockMode,
+    ) -> Result<Option<DataKey>, CommandError> {
+        let (scheduler, start_ts) = (self.scheduler, self.holder.start_ts);
+        let locks = &scheduler.pessimistic;
+        loop {
+            let (mut free, checked) = (span.clone(), locks.ranges.overlaps(span, start_ts, mode));
+            if mode != Mode::Gap {
+                let snapshot = scheduler.engine.snapshot();
+                let queued = scheduler.waits.first_queued(span, self.requester(lock_mode));
+                let stop =
+                    queued.into_iter().chain(changes::first_foreign_lock(&snapshot, span, start_ts)?).min();
+                free.end = stop.unwrap_or(free.end);
+                let overlaps: Vec<Span> =
+                    if free.is_empty() { Vec::new() } else { checked.within(&free).collect() };
+                for overlap in overlaps {
+                    if let Some(key) = changes::first_existing_key(&snapshot, &overlap).await? {
+                        free.end = key;
+                        break;
+                    }
+                }
+            }
+            if !free.is_empty() {
+                let first_key_lock = || locks.first_blocking(&free, start_ts, lock_mode);
+                match locks
+                    .ranges
+                    .grant(self.holder, (&free, mode), &checked, first_key_lock, || self.region.may_lock())
+                {
+                    Grant::Whole => {}
+                    Grant::Until(key) => return Ok(Some(key)),
+                    Grant::Outdated => continue,
+                }
+            }
+            return Ok((free.end != span.end).then_some(free.end));
+        }
+    }
+
+    /// Waits in the queue of a key. Returns when the request should be tried again.
+    async fn wait(&mut self, key: &DataKey, wanted: Wanted) -> Result<(), CommandError> {
+        let (scheduler, start_ts) = (self.scheduler, self.holder.start_ts);
+        let locks = &scheduler.pessimistic;
+        // A prewrite holds this latch until it is visible, and no lock on the key leaves unnoticed.
+        let latches = scheduler.latches.acquire(std::iter::once(key.as_bytes())).await;
+        let held = MvccReader::new(&*scheduler.engine, locks, &scheduler.rows).load_lock(key)?;
+        let (mode, access) = match wanted {
+            Wanted::Range(LockMode::Shared) => (LockMode::Shared, Access::Read),
+            Wanted::Range(LockMode::Exclusive) => (LockMode::Exclusive, Access::Write),
+            Wanted::Write(access) => (LockMode::Exclusive, access),
+        };
+        let range_holders = || {
+            let mut holders = locks.ranges.blockers(key, start_ts, access);
+            if matches!(wanted, Wanted::Range(_)) {
+                holders.extend(locks.ranges.intenders(key, start_ts));
+            }
+            holders
+        };
+        let requester = Requester {
+            is_insert: access == Access::Insert,
+            goes_first: locks.ranges.hold_on(key, start_ts).is_some(),
+            ..self.requester(mode)
+        };
+        let Some(blocker) = self.blocker(key, requester, held.clone(), range_holders()) else {
+            drop(latches);
+            // What blocked the request is about to leave the table.
+            tokio::task::yield_now().await;
+            return self.region.check_service().map_err(CommandError::Region);
+        };
+        let refusal = || CommandError::Locked { key: key.raw(), lock: Box::new(blocker) };
+        let Some(deadline) = self.deadline else { return Err(refusal()) };
+        let exclusive = held.map(|lock| lock.start_ts);
+        let ticket =
+            scheduler.waits.enter(key.clone(), requester, exclusive, self.ticket.take(), &range_holders);
+        drop(latches);
+        let _waiting = (TraceSpan::start("store.lock_wait"), Timer::start(|usage| &mut usage.lock_wait_ns));
+        match timeout_at(deadline, ticket.wait()).await {
+            Ok(Wake::TryAgain) => self.ticket = Some(ticket),
+            Ok(Wake::Deadlock(error)) => return Err(*error),
+            Ok(Wake::Cancelled) => return Err(refusal()),
+            Err(_) => {
+                if self.is_repeated {
+                    ticket.park();
+                }
+                return Err(refusal());
+            }
+        }
+        self.region.check_service().map_err(CommandError::Region)
+    }
+
+    /// The lock that is reported to the client, which checks whether its transaction is still alive.
+    fn blocker(
+        &self,
+        key: &DataKey,
+        requester: Requester,
+        held: Option<Lock>,
+        ranges: Blockers,
+    ) -> Option<Lock> {
+        let is_other = |start_ts: StartTs| start_ts != requester.start_ts;
+        let is_own = held.as_ref().is_some_and(|lock| !is_other(lock.start_ts));
+        held.filter(|_| !is_own).or_else(|| {
+            let sharers = self.scheduler.pessimistic.shared.holders(key).into_iter();
+            let mut sharers =
+                sharers.filter(|own| requester.mode == LockMode::Exclusive && is_other(own.start_ts));
+            let waiter = || self.scheduler.waits.waiter_ahead(key, requester).map(Holder::of_waiter);
+            let holder = ranges.first().copied().or_else(|| sharers.next()).or_else(waiter)?;
+            Some(holder.to_lock(key))
+        })
+    }
+
+    fn requester(&self, mode: LockMode) -> Requester {
+        Requester::new(self.holder.start_ts, mode, Some(self.weight))
+    }
+
+    /// A place that an earlier copy of the request has parked would block others.
+    fn leave_queues(&mut self) {
+        self.ticket = None;
+        self.scheduler.waits.cancel_parked(self.holder.start_ts);
+    }
+}
+
+impl Scheduler {
+    /// Removes a transaction's ranges and intentions, and wakes the requests that they blocked.
+    pub(crate) fn release_ranges(&self, start_ts: StartTs) {
+        self.pessimistic.ranges.release(start_ts);
+        self.waits.cancel_parked(start_ts);
+        self.waits.unblock(start_ts);
+    }
+
+    /// Returns a key that another transaction has written since `read_ts`, or is committing. The caller has raised
+    /// `max_ts`, so all other writes commit later.
+    pub(crate) async fn first_violation(
+        &self,
+        span: &Span,
+        start_ts: StartTs,
+        read_ts: TimeStamp,
+    ) -> Result<Option<DataKey>, CommandError> {
+        if let Some(key) = self.pessimistic.ranges.first_prewrite(span, start_ts) {
+            return Ok(Some(key));
+        }
+        let snapshot = self.engine.snapshot();
+        match changes::first_foreign_lock(&snapshot, span, start_ts)? {
+            Some(key) => Ok(Some(key)),
+            None => Ok(changes::newest_change(&snapshot, span, read_ts).await?.map(|(_, key)| key)),
+        }
+    }
+}

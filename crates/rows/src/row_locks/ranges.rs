@@ -1,0 +1,124 @@
+//! The ranges that a statement has scanned, and how its transaction locks them.
+
+use std::ops::Range;
+
+use parking_lot::Mutex;
+use tidewater_codec::{Key, RowPlace, physical_key};
+use tidewater_distsql::internal::ScanLocker;
+use tidewater_planner::LockWait;
+use tidewater_sysvars::Isolation;
+use tidewater_txn::internal::{RangeMode, lock_ranges, uses_range_locks, validate_ranges};
+
+use super::{LockKind, lock_wait};
+use crate::error::DmlError;
+use crate::session::Scope;
+use crate::transaction::WriteTransaction;
+
+/// How a transaction protects the absence of rows.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum RangeLocking {
+    /// Scans lock no ranges. A lookup locks its key whether or not it exists.
+    #[default]
+    Off,
+    /// READ COMMITTED: a lookup only waits for an uncommitted insert of its key.
+    Wait,
+    /// Scans and lookups lock their ranges.
+    Lock,
+    /// Optimistic SERIALIZABLE: the commit fails if a range was written.
+    Validate,
+}
+
+impl RangeLocking {
+    pub(crate) fn of(open: &WriteTransaction, scope: Scope) -> Self {
+        // An autocommit statement that is optimistic about its rows still waits for its ranges.
+        let may_wait = open.is_pessimistic() || scope == Scope::Autocommit;
+        match open.isolation {
+            _ if !uses_range_locks(&open.txn) => Self::Off,
+            Isolation::ReadCommitted if may_wait => Self::Wait,
+            Isolation::RepeatableRead | Isolation::Serializable if may_wait => Self::Lock,
+            Isolation::Serializable => Self::Validate,
+            Isolation::ReadCommitted | Isolation::RepeatableRead => Self::Off,
+        }
+    }
+
+    pub(crate) fn covers_scans(self) -> bool {
+        matches!(self, Self::Lock | Self::Validate)
+    }
+
+    /// Protects ranges that the statement has read.
+    pub(crate) async fn protect(
+        self,
+        open: &mut WriteTransaction,
+        ranges: Vec<Range<Key>>,
+        kind: LockKind,
+    ) -> Result<(), DmlError> {
+        let mode = match self {
+            _ if ranges.is_empty() => return Ok(()),
+            Self::Lock if kind.wait == LockWait::SkipLocked => RangeMode::Gap,
+            _ if kind.wait == LockWait::SkipLocked => return Ok(()),
+            Self::Off => return Ok(()),
+            Self::Validate => {
+                validate_ranges(&mut open.txn, ranges);
+                return Ok(());
+            }
+            Self::Wait => RangeMode::Probe,
+            Self::Lock if kind.shared => RangeMode::Shared,
+            Self::Lock => RangeMode::Exclusive,
+        };
+        let locking = lock_ranges(&mut open.txn, ranges, mode, lock_wait(kind.wait));
+        Ok(open.interrupt.interruptible(locking).await??)
+    }
+
+    /// Protects keys that a lookup did not find. Two such locks on one key do not conflict, as in InnoDB.
+    pub(crate) async fn protect_missing(
+        self,
+        open: &mut WriteTransaction,
+        mut keys: Vec<Key>,
+        kind: LockKind,
+    ) -> Result<(), DmlError> {
+        if self == Self::Off {
+            return kind.lock(open, keys).await.map(drop);
+        }
+        keys.retain(|key| !open.txn.holds_lock(key));
+        self.protect(open, keys.into_iter().map(|key| key.clone()..key.next()).collect(), kind).await
+    }
+}
+
+/// What one reader of a plan has scanned.
+pub(super) struct Scanned {
+    pub(super) node: usize,
+    kind: LockKind,
+    noted: Mutex<(Vec<Range<Key>>, Vec<Key>)>,
+}
+
+impl Scanned {
+    pub(super) fn new(node: usize, kind: LockKind) -> Self {
+        Self { node, kind, noted: Mutex::default() }
+    }
+
+    /// Locks the ranges before the rows that their entries lead to, so that two scans of one range cannot deadlock.
+    pub(super) async fn lock(
+        &self,
+        open: &mut WriteTransaction,
+        locking: RangeLocking,
+    ) -> Result<(), DmlError> {
+        let (ranges, rows) = std::mem::take(&mut *self.noted.lock());
+        locking.protect(open, ranges, self.kind).await?;
+        if !rows.is_empty() {
+            self.kind.lock(open, rows).await?;
+        }
+        Ok(())
+    }
+}
+
+impl ScanLocker for Scanned {
+    fn note_ranges(&self, ranges: &[Range<Key>]) {
+        self.noted.lock().0.extend_from_slice(ranges);
+    }
+
+    fn note_rows(&self, rows: &[RowPlace]) {
+        if self.kind.wait != LockWait::SkipLocked {
+            self.noted.lock().1.extend(rows.iter().map(|row| physical_key::row_key(row.table, &row.handle)));
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! How each read of a plan locks when ranges are locked, as InnoDB decides it.
+//!
+//! | The table is | Its reads lock |
+//! | --- | --- |
+//! | named by a locking clause | as the clause says |
+//! | changed by the UPDATE or DELETE | exclusively |
+//! | any other table of a write, or of a SERIALIZABLE query | shared |
+//! | any other table of a query | nothing |
+
+use std::sync::{Arc, OnceLock};
+
+use tidewater_planner::{JoinKind, LockWait, PhysicalPlan, TableSource};
+use tidewater_statement::Planned;
+use tidewater_sysvars::Isolation;
+
+use super::{LockKind, address};
+
+/// By the address of the plan node, in its order.
+#[derive(Clone, Default)]
+pub(crate) struct ReadLocks(Option<Arc<[ReadLock]>>);
+
+#[derive(Clone, Copy)]
+pub(super) struct ReadLock {
+    pub(super) node: usize,
+    pub(super) kind: LockKind,
+    /// The rows after which a limit may stop reading.
+    pub(super) wanted: Option<u64>,
+    /// It locks single rows too, which an optimistic statement cannot do.
+    locks_rows: bool,
+}
+
+/// What the nodes above say about a node.
+#[derive(Clone, Default)]
+struct Above<'p> {
+    /// Later entries take precedence.
+    targets: Vec<(&'p TableSource, LockKind)>,
+    wanted: Option<u64>,
+}
+
+impl ReadLocks {
+    pub(crate) fn of(planned: &Planned, isolation: Isolation) -> Self {
+        let by_isolation: &[OnceLock<Self>; 2] = planned.derived(Default::default);
+        let is_serializable = isolation == Isolation::Serializable;
+        by_isolation[usize::from(is_serializable)]
+            .get_or_init(|| Self::find(&planned.plan.root, is_serializable))
+            .clone()
+    }
+
+    /// Whether the ranges that the plan scans do not cover all that it reads.
+    pub(crate) fn locks_rows(&self) -> bool {
+        self.0.iter().flat_map(|reads| reads.iter()).any(|read| read.locks_rows)
+    }
+
+    pub(super) fn get(&self, node: &PhysicalPlan) -> Option<ReadLock> {
+        let reads = self.0.as_ref()?;
+        reads.binary_search_by_key(&address(node), |read| read.node).ok().map(|at| reads[at])
+    }
+
+    fn find(root: &PhysicalPlan, is_serializable: bool) -> Self {
+        let changed: Option<Vec<&TableSource>> = match root {
+            PhysicalPlan::Update(node) => Some(node.targets.iter().map(|own| &own.table.source).collect()),
+            PhysicalPlan::Delete(node) => Some(node.targets.iter().map(|own| &own.table.source).collect()),
+            PhysicalPlan::Insert(_) => Some(Vec::new()),
+            _ => None,
+        };
+        let implied = (is_serializable || changed.is_some()).then_some(LockKind::SHARED);
+        let targets = changed.into_iter().flatten().map(|table| (table, LockKind::EXCLUSIVE)).collect();
+        let (mut reads, mut stack) = (Vec::new(), vec![(root, Above { targets, wanted: None })]);
+        while let Some((node, mut above)) = stack.pop() {
+            let (table, is_point) = match node {
+                PhysicalPlan::PointGet(read) if read.lock.is_none() => (&read.table, true),
+                PhysicalPlan::BatchPointGet(read) if read.lock.is_none() => (&read.table, true),
+                PhysicalPlan::TableReader(read) => (&read.table, false),
+                PhysicalPlan::IndexReader(read) => (&read.table, false),
+                PhysicalPlan::IndexLookUp(read) => (&read.table, false),
+                _ => {
+                    if let PhysicalPlan::SelectLock(lock) = node {
+                        above.targets.extend(lock.targets.iter().map(|own| (&own.table, LockKind::of(lock))));
+                    }
+                    let children = node.children().into_iter().enumerate();
+                    stack
+                        .extend(children.map(|(position, child)| (&**child, above.of_child(node, position))));
+                    continue;
+                }
+            };
+            let is_read = |own: &TableSource| own.info.id == table.info.id && own.alias == table.alias;
+            let kind = above.targets.iter().rfind(|(own, _)| is_read(own)).map(|(_, kind)| *kind).or(implied);
+            // The locking clause itself locks the rows that it does not skip.
+            let kind = kind.filter(|kind| {
+                !table.info.id.is_temporary() && !(is_point && kind.wait == LockWait::SkipLocked)
+            });
+            let locks_rows = is_point || matches!(node, PhysicalPlan::IndexLookUp(_));
+            reads.extend(kind.map(|kind| ReadLock {
+                node: address(node),
+                kind,
+                wanted: above.wanted,
+                locks_rows,
+            }));
+        }
+        reads.sort_by_key(|read| read.node);
+        Self(Some(reads.into()))
+    }
+}
+
+impl Above<'_> {
+    fn of_child(&self, parent: &PhysicalPlan, position: usize) -> Self {
+        let is_semi = |kind| !matches!(kind, JoinKind::Inner | JoinKind::LeftOuter | JoinKind::RightOuter);
+        // A subquery may name a target table again.
+        let is_subquery = match parent {
+            PhysicalPlan::MaxOneRow(_) => true,
+            PhysicalPlan::HashAgg(node) | PhysicalPlan::StreamAgg(node) => node.group_by.is_empty(),
+            PhysicalPlan::HashJoin(join) | PhysicalPlan::MergeJoin(join) => {
+                position == 1 && is_semi(join.kind)
+            }
+            PhysicalPlan::IndexJoin(join) => {
+                position == usize::from(join.outer_is_left) && is_semi(join.kind)
+            }
+            PhysicalPlan::Apply(apply) => position == 1 && is_semi(apply.kind),
+            _ => false,
+        };
+        let wanted = match parent {
+            PhysicalPlan::Limit(limit) => Some(limit.offset.saturating_add(limit.count)),
+            PhysicalPlan::TopN(top) if top.presorted > 0 => Some(top.offset.saturating_add(top.count)),
+            PhysicalPlan::Selection(_)
+            | PhysicalPlan::Projection(_)
+            | PhysicalPlan::UnionScan(_)
+            | PhysicalPlan::SelectLock(_)
+            | PhysicalPlan::UnionAll(_) => self.wanted,
+            PhysicalPlan::IndexJoin(_) | PhysicalPlan::Apply(_) if position == 0 => self.wanted,
+            // The first row decides whether any exists.
+            PhysicalPlan::Apply(apply)
+                if is_semi(apply.kind) && apply.conditions.is_empty() && apply.null_aware_keys.is_empty() =>
+            {
+                Some(1)
+            }
+            _ => None,
+        };
+        Self { targets: if is_subquery { Vec::new() } else { self.targets.clone() }, wanted }
+    }
+}

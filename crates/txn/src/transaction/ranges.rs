@@ -1,0 +1,293 @@
+//! The range locks of a transaction, and its intentions: writes that have no lock of their own until the commit.
+//!
+//! Both exist only in the stores' memory. They are renewed and released store by store, because a store forgets them
+//! when another one leads their region. Each locked range leaves a *claim*, which the commit confirms once all keys are
+//! prewritten: the range is still held, or nobody has written it. Async commit has no such moment, so it is not used.
+
+mod request;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
+use tidewater_proto::coprocessor::KeyRange;
+use tidewater_proto::internal::rangelockpb::request::Command;
+use tidewater_proto::internal::rangelockpb::{self, Claim, Intention, Mode};
+use tidewater_types::on_heap;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::request::{Parts, RangeRequest, Reply};
+pub(super) use self::request::{await_admission, confirm};
+use super::heart_beat::HeartBeat;
+use super::lock::millis;
+use super::{LockWait, Transaction};
+use crate::cluster::Cluster;
+use crate::{ConflictReason, TxnError};
+
+/// The time allowed for one renewal or release. If all attempts fail, the entries expire.
+const STORE_TIMEOUT: Duration = Duration::from_secs(1);
+const ATTEMPTS_MAX: usize = 3;
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// Dropping it releases the locks in the background.
+#[derive(Default)]
+pub(crate) struct RangeLocks {
+    pub(crate) is_enabled: bool,
+    /// By start and end. The mode is the strongest that is held; `Probe` stands for none.
+    claims: BTreeMap<(Bytes, Bytes), (Mode, Claim)>,
+    /// Present from the first request that may leave something in a store.
+    holdings: Option<(Arc<Holdings>, HeartBeat)>,
+    has_ranges: bool,
+    /// Some intention may have no write, so that a commit would not remove it.
+    has_stray_intentions: bool,
+}
+
+/// The stores that may have entries of a transaction.
+pub(super) struct Holdings {
+    cluster: Arc<Cluster>,
+    start: StartTs,
+    stores: Mutex<BTreeSet<u64>>,
+}
+
+impl Transaction {
+    /// Locks ranges that the current statement has read. After a write conflict they stay locked.
+    pub(crate) async fn lock_ranges(
+        &mut self,
+        ranges: Vec<Range<Key>>,
+        mode: Mode,
+        wait: LockWait,
+    ) -> Result<(), TxnError> {
+        self.check_active()?;
+        self.check_conflict()?;
+        let mut pending = self.unclaimed(ranges, mode);
+        let mut request = self.range_request(wait);
+        while let Some((region, mut parts)) = pending.next(&self.cluster, &mut request.backoff).await? {
+            parts.retain(|part| !self.ranges.holds(part, mode));
+            if parts.is_empty() {
+                continue;
+            }
+            if mode != Mode::Probe {
+                request.holdings = Some(self.holdings());
+                self.ranges.has_ranges = true;
+            }
+            let range = |part: &Claim| KeyRange { start: part.start.clone(), end: part.end.clone() };
+            let read_ts = self.for_update_ts.into_inner();
+            let lock = || {
+                Command::Lock(rangelockpb::Lock {
+                    ranges: parts.iter().map(range).collect(),
+                    mode: mode.into(),
+                    read_ts,
+                })
+            };
+            match request.send(&region, &lock).await? {
+                Reply::RegionChanged => pending.put_back(parts),
+                Reply::Unsupported => return Err(self.fall_back(&parts[0].start)),
+                Reply::Granted(granted) => {
+                    let conflict_ts = TimeStamp::new(granted.conflict_ts);
+                    if conflict_ts > self.conflict.as_ref().map_or(TimeStamp::ZERO, |(newest, _)| *newest) {
+                        self.conflict = Some((conflict_ts, granted.conflict_key));
+                    }
+                    let (read_ts, lease) = (read_ts.max(granted.conflict_ts), granted.lease);
+                    for part in parts.into_iter().filter(|_| matches!(mode, Mode::Shared | Mode::Exclusive)) {
+                        self.ranges.claim(Claim { read_ts, lease, ..part }, mode);
+                    }
+                }
+            }
+        }
+        self.check_conflict()
+    }
+
+    /// Makes the commit fail if another transaction has written to these ranges since this one began.
+    pub(crate) fn validate_ranges(&mut self, ranges: Vec<Range<Key>>) {
+        for part in self.unclaimed(ranges, Mode::Probe).into_claims() {
+            self.ranges.claim(Claim { read_ts: self.start_ts.into_inner(), ..part }, Mode::Probe);
+        }
+    }
+
+    /// Announces buffered writes, in key order, and waits for the range locks that exclude them.
+    pub(super) async fn intend(&mut self, keys: Vec<Bytes>, wait: LockWait) -> Result<(), TxnError> {
+        let had_strays = std::mem::replace(&mut self.ranges.has_stray_intentions, true);
+        let mut request = self.range_request(wait);
+        request.holdings = Some(self.holdings());
+        let mut rest = &keys[..];
+        while let [first, ..] = rest {
+            let region = self.cluster.locate(first, &mut request.backoff).await?;
+            let (config, mut bytes) = (&self.cluster.config, 0);
+            let fits = |key: &&Bytes| {
+                bytes += key.len();
+                region.contains(key) && bytes <= config.request_bytes_max
+            };
+            let count = rest.iter().take(config.request_keys_max).take_while(fits).count().max(1);
+            let intention = |key: &Bytes| Intention {
+                key: key.clone(),
+                is_delete: self.buffer.get(key).is_some_and(|write| write.value.is_none()),
+            };
+            let intend = || {
+                Command::Intend(rangelockpb::Intend {
+                    writes: rest[..count].iter().map(intention).collect(),
+                    is_probe: false,
+                })
+            };
+            match request.send(&region, &intend).await? {
+                Reply::RegionChanged => {}
+                Reply::Granted(_) | Reply::Unsupported => rest = &rest[count..],
+            }
+        }
+        self.ranges.has_stray_intentions = had_strays;
+        Ok(())
+    }
+
+    /// Joins overlapping ranges, and leaves out those that only this session sees or that it already holds.
+    fn unclaimed(&self, mut ranges: Vec<Range<Key>>, mode: Mode) -> Parts {
+        ranges.retain(|range| range.start < range.end && !self.is_own(range.start.as_bytes()));
+        ranges.sort_unstable_by(|a, b| a.start.cmp(&b.start));
+        ranges.dedup_by(|later, earlier| {
+            let touches = later.start <= earlier.end;
+            if touches && earlier.end < later.end {
+                std::mem::swap(&mut earlier.end, &mut later.end);
+            }
+            touches
+        });
+        let claims = ranges.into_iter().map(|range| Claim {
+            start: range.start.into_bytes().into(),
+            end: range.end.into_bytes().into(),
+            ..Default::default()
+        });
+        Parts::new(claims.filter(|claim| !self.ranges.holds(claim, mode)).collect())
+    }
+
+    fn range_request(&self, wait: LockWait) -> RangeRequest {
+        RangeRequest::new(&self.cluster, self.start_ts, self.begun, self.weight(), self.patience(wait))
+    }
+
+    fn holdings(&mut self) -> Arc<Holdings> {
+        let (holdings, _) = self.ranges.holdings.get_or_insert_with(|| {
+            let (cluster, start) = (self.cluster.clone(), self.start_ts);
+            let holdings = Arc::new(Holdings { cluster: cluster.clone(), start, stores: Mutex::default() });
+            (holdings.clone(), HeartBeat::for_ranges(cluster, start, holdings, self.begun))
+        });
+        holdings.clone()
+    }
+
+    /// Stops taking range locks. The conflict makes the statement run again with the locks that replace them.
+    #[cold]
+    fn fall_back(&mut self, key: &[u8]) -> TxnError {
+        self.ranges.is_enabled = false;
+        if !self.cluster.has_reported_missing_range_locks.swap(true, Ordering::Relaxed) {
+            tracing::warn!("a store does not support range locks; transactions that use it lock only rows");
+        }
+        TxnError::WriteConflict {
+            key: Key::new(key),
+            start: self.start_ts,
+            conflict_start: StartTs::default(),
+            conflict_commit: CommitTs::default(),
+            reason: ConflictReason::PessimisticRetry,
+        }
+    }
+}
+
+impl RangeLocks {
+    /// Whether the transaction has neither locked nor claimed a range.
+    pub(super) fn is_empty(&self) -> bool {
+        !self.has_ranges && self.claims.is_empty()
+    }
+
+    /// In the order of their starts.
+    pub(super) fn claims(&self) -> Vec<Claim> {
+        self.claims.values().map(|(_, claim)| claim.clone()).collect()
+    }
+
+    /// Buffered writes were undone.
+    pub(super) fn note_undo(&mut self) {
+        self.has_stray_intentions |= self.holdings.is_some();
+    }
+
+    /// A one-phase commit has released the transaction's entries on this store.
+    pub(super) fn forget_store(&mut self, store_id: Option<u64>) {
+        if let Some(((holdings, _), store_id)) = self.holdings.as_ref().zip(store_id) {
+            holdings.stores.lock().remove(&store_id);
+        }
+    }
+
+    /// Releases what the prewrites of a commit have not.
+    pub(super) async fn release_committed(&mut self) {
+        if self.has_ranges || self.has_stray_intentions {
+            self.release().await;
+        }
+        self.holdings = None;
+    }
+
+    pub(super) async fn release(&mut self) {
+        if let Some((holdings, _)) =
+            self.holdings.as_ref().filter(|(holdings, _)| !holdings.stores.lock().is_empty())
+        {
+            on_heap(|| holdings.release()).await;
+        }
+        self.holdings = None;
+    }
+
+    fn holds(&self, part: &Claim, mode: Mode) -> bool {
+        let held = self.claims.get(&(part.start.clone(), part.end.clone()));
+        held.is_some_and(|(held, _)| {
+            *held == Mode::Exclusive || (*held == Mode::Shared && mode != Mode::Exclusive)
+        })
+    }
+
+    /// A range that is claimed twice keeps its first claim, because the transaction relies on that read too.
+    fn claim(&mut self, claim: Claim, mode: Mode) {
+        self.claims.entry((claim.start.clone(), claim.end.clone())).or_insert((mode, claim)).0 = mode;
+    }
+}
+
+impl Drop for RangeLocks {
+    fn drop(&mut self) {
+        if let Some((holdings, _)) = self.holdings.take()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(async move { holdings.release().await });
+        }
+    }
+}
+
+impl Holdings {
+    /// Renews the entries at once and then regularly.
+    pub(super) async fn keep_alive(self: Arc<Self>, begun: Instant) {
+        let config = &self.cluster.config;
+        while begun.elapsed() <= config.lifetime_max {
+            self.broadcast(Command::Renew(rangelockpb::Renew {}), millis(begun.elapsed() + config.lock_ttl))
+                .await;
+            sleep(config.heart_beat_interval).await;
+        }
+    }
+
+    async fn release(&self) {
+        self.broadcast(Command::Release(rangelockpb::Release {}), 0).await;
+    }
+
+    async fn broadcast(&self, command: Command, ttl_ms: u64) {
+        let (start_ts, command) = (self.start.into_inner(), Some(command));
+        let request = rangelockpb::Request { start_ts, ttl_ms, command, ..Default::default() };
+        let stores = self.stores.lock().clone();
+        join_all(stores.into_iter().map(|store_id| self.send(store_id, &request))).await;
+    }
+
+    async fn send(&self, store_id: u64, request: &rangelockpb::Request) {
+        let stores = &self.cluster.stores;
+        for _ in 0..ATTEMPTS_MAX {
+            let call = async { stores.open(store_id).await.ok()?.range_lock(request.clone()).await.ok()? };
+            match timeout(STORE_TIMEOUT, call).await {
+                Ok(Some(response)) if response.region_error.is_none() || response.is_unsupported => return,
+                Ok(Some(_)) => {}
+                Ok(None) | Err(_) => stores.forget(store_id),
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        tracing::debug!(start = %self.start, store_id, "failed to renew or release range locks; they will expire");
+    }
+}

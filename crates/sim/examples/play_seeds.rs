@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 use tidewater_sim::{
-    Failure, Incident, Options, Report, Sabotage, Standalone, StandaloneBug, StandaloneFailure, Tracing,
-    Workload, run, shrink,
+    Failure, Incident, Options, Predicates, PredicatesFailure, RangeBug, Report, Sabotage, Standalone,
+    StandaloneBug, StandaloneFailure, Topology, Tracing, Workload, run, shrink,
 };
 use tidewater_types::internal::Shortcuts;
 use tokio::time::Instant;
@@ -31,6 +31,12 @@ struct Arguments {
     /// sql-cascades.
     #[arg(long, value_parser = parse_workload)]
     workload: Option<Workload>,
+    /// Only the predicate workload, which checks range locks.
+    #[arg(long, conflicts_with_all = ["workload", "sabotage", "bug", "disable_shortcuts"])]
+    predicates: bool,
+    /// A planted bug of the predicate workload, by its name.
+    #[arg(long, requires = "predicates", value_parser = parse_range_bug)]
+    range_bug: Option<RangeBug>,
     /// Only clusters with replicated regions and a replicated placement driver.
     #[arg(long, conflicts_with = "single")]
     replicated: bool,
@@ -106,6 +112,10 @@ fn parse_bug(name: &str) -> Result<StandaloneBug, String> {
     StandaloneBug::parse(name).ok_or_else(|| format!("there are {:?}", StandaloneBug::ALL))
 }
 
+fn parse_range_bug(name: &str) -> Result<RangeBug, String> {
+    RangeBug::parse(name).ok_or_else(|| format!("there are {:?}", RangeBug::ALL))
+}
+
 fn parse_shortcuts(names: &str) -> Result<Shortcuts, String> {
     Shortcuts::all_except(names).map_err(|error| error.to_string())
 }
@@ -113,11 +123,13 @@ fn parse_shortcuts(names: &str) -> Result<Shortcuts, String> {
 enum Run {
     Cluster(Options),
     Standalone(Standalone),
+    Predicates(Predicates),
 }
 
 enum Failed {
     Cluster(Box<Failure>),
     Standalone(Box<StandaloneFailure>),
+    Predicates(Box<PredicatesFailure>),
 }
 
 impl Run {
@@ -125,6 +137,7 @@ impl Run {
         match self {
             Self::Cluster(options) => run(options).map_err(Failed::Cluster),
             Self::Standalone(run) => run.run().map(|passed| passed.report).map_err(Failed::Standalone),
+            Self::Predicates(run) => run.run().map_err(Failed::Predicates),
         }
     }
 
@@ -133,6 +146,7 @@ impl Run {
         let (options, topology) = match self {
             Self::Cluster(options) => (options, if options.replicated { "replicated" } else { "single" }),
             Self::Standalone(run) => (&run.options, "standalone"),
+            Self::Predicates(run) => return format!("predicates {}", run.topology.name()),
         };
         format!("{} {topology}", options.workload.name())
     }
@@ -143,6 +157,7 @@ impl Failed {
         match self {
             Self::Cluster(failure) => format!("{}\n{}", failure.options.command(), failure.finding),
             Self::Standalone(failure) => format!("{}\n{}", failure.run.command(), failure.finding()),
+            Self::Predicates(failure) => format!("{}\n{}", failure.run.command(), failure.finding()),
         }
     }
 
@@ -150,6 +165,7 @@ impl Failed {
         match self {
             Self::Cluster(failure) => failure.to_string(),
             Self::Standalone(failure) => failure.to_string(),
+            Self::Predicates(failure) => failure.to_string(),
         }
     }
 
@@ -163,6 +179,10 @@ impl Failed {
                 let (smallest, count) = failure.shrink();
                 (Self::Standalone(Box::new(smallest)), count)
             }
+            Self::Predicates(failure) => {
+                let (smallest, count) = failure.shrink();
+                (Self::Predicates(Box::new(smallest)), count)
+            }
         }
     }
 }
@@ -171,7 +191,11 @@ impl Arguments {
     /// All runs, the workloads of a seed one after the other.
     fn runs(&self) -> Vec<Run> {
         let is_any = !(self.single || self.replicated || self.standalone);
-        let workloads = self.workload.map_or(Workload::ALL.to_vec(), |workload| vec![workload]);
+        let workloads = match self.workload {
+            Some(workload) => vec![workload],
+            None if self.predicates => Vec::new(),
+            None => Workload::ALL.to_vec(),
+        };
         let mut runs = Vec::new();
         for seed in self.seeds.clone() {
             for &workload in &workloads {
@@ -191,8 +215,45 @@ impl Arguments {
                     runs.push(Run::Standalone(run));
                 }
             }
+            runs.extend(self.predicate_runs(seed));
         }
         runs
+    }
+
+    /// There are none if an option applies only to the other workloads.
+    fn predicate_runs(&self, seed: u64) -> Vec<Run> {
+        if self.workload.is_some()
+            || self.sabotage.is_some()
+            || self.bug.is_some()
+            || self.disable_shortcuts.is_some()
+        {
+            return Vec::new();
+        }
+        let is_any = !(self.single || self.replicated || self.standalone);
+        let topologies = [
+            (self.single, Topology::Single),
+            (self.replicated, Topology::Replicated),
+            (self.standalone, Topology::Standalone),
+        ];
+        let mut runs = Vec::new();
+        for (is_chosen, topology) in topologies {
+            if is_chosen || is_any {
+                let mut run = Predicates::new(seed, topology);
+                run.steps = self.steps.unwrap_or(run.steps);
+                run.clients = self.clients.unwrap_or(run.clients);
+                (run.spared, run.tracing, run.bug) = (self.without.clone(), self.tracing(), self.range_bug);
+                runs.push(Run::Predicates(run));
+            }
+        }
+        runs
+    }
+
+    fn tracing(&self) -> Tracing {
+        match self.trace {
+            None => Tracing::Off,
+            Some(Trace::Events) => Tracing::Events,
+            Some(Trace::Messages) => Tracing::Messages,
+        }
     }
 
     fn options(&self, seed: u64, workload: Workload, replicated: bool) -> Options {
@@ -203,11 +264,7 @@ impl Arguments {
             clients: self.clients.unwrap_or(usual.clients),
             spared: self.without.clone(),
             sabotage: self.sabotage,
-            tracing: match self.trace {
-                None => Tracing::Off,
-                Some(Trace::Events) => Tracing::Events,
-                Some(Trace::Messages) => Tracing::Messages,
-            },
+            tracing: self.tracing(),
             ..usual
         }
     }

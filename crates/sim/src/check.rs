@@ -3,6 +3,7 @@
 mod index;
 mod lists;
 mod long_fork;
+pub(crate) mod phantoms;
 mod points;
 mod shared_locks;
 mod sql;

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use tidewater_proto::{StoreRequest, kvrpcpb};
+use tidewater_proto::StoreRequest;
 use tokio::sync::watch;
+
+use crate::range_lock;
 
 /// Keeps prewrites to some regions from arriving for as long as somebody wants.
 #[derive(Default)]
@@ -34,10 +36,7 @@ impl Gate {
 
     /// Passes at once, but for what is to be held up.
     pub(crate) async fn pass(&self, request: &StoreRequest) {
-        let StoreRequest::Prewrite(kvrpcpb::PrewriteRequest { context: Some(context), .. }) = request else {
-            return;
-        };
-        let region_id = context.region_id;
+        let Some(region_id) = range_lock::prewrite_region(request) else { return };
         if !self.closed.borrow().contains(&region_id) {
             return;
         }

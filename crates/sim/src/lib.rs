@@ -20,7 +20,8 @@
 //! seen), `check` (whether that can be); `sabotage` (faults of our own, to see the checkers find them); [`shrink`] (a
 //! smaller run that fails, too). `columnar` adds columnar replicas and MPP to every third seed of a SQL workload.
 //! [`Standalone`] runs the SQL workloads on a single process, configured as `tidewater serve` is. `features` chooses
-//! the shortcuts and the optional parts of a workload from the seed.
+//! the shortcuts and the optional parts of a workload from the seed. [`Predicates`] checks range locks in every
+//! topology; `range_lock` decodes their commands.
 //!
 //! ```
 //! use tidewater_sim::{Options, Workload, run};
@@ -47,6 +48,8 @@ mod log;
 mod network;
 mod panics;
 mod pd;
+mod predicates;
+mod range_lock;
 mod reader;
 mod sabotage;
 mod shrink;
@@ -78,7 +81,8 @@ pub use coverage::Path;
 pub use features::FIRST_VARIED_SEED;
 pub use incident::Incident;
 pub use journal::Tracing;
-pub use sabotage::{Habitat, Sabotage};
+pub use predicates::{Predicates, PredicatesFailure, Topology};
+pub use sabotage::{Habitat, RangeBug, Sabotage};
 pub use shrink::shrink;
 pub use standalone::{Standalone, StandaloneBug, StandaloneFailure, StandaloneReport};
 pub use workload::{SqlTable, Workload};
@@ -138,12 +142,13 @@ impl Options {
     }
 
     fn command_for(&self, topology: &str) -> String {
-        let Self { seed, workload, steps, clients, spared, sabotage, .. } = self;
-        let mut command = format!(
-            "cargo xtask sim --seeds {seed}..{} --workload {} --{topology}",
-            seed + 1,
-            workload.name()
-        );
+        self.command_with(&format!("--workload {} --{topology}", self.workload.name()))
+    }
+
+    /// `selection` holds the arguments that select the workload and the topology.
+    fn command_with(&self, selection: &str) -> String {
+        let Self { seed, steps, clients, spared, sabotage, .. } = self;
+        let mut command = format!("cargo xtask sim --seeds {seed}..{} {selection}", seed + 1);
         if *steps != STEPS {
             command += &format!(" --steps {steps}");
         }

@@ -6,6 +6,7 @@
 
 mod connection;
 mod ddl;
+mod predicates;
 mod run;
 mod snapshot;
 mod worker;
@@ -32,6 +33,7 @@ use crate::network::Place;
 use crate::pd::PdLink;
 use crate::store::Stores;
 
+pub(crate) use predicates::PredicateRun;
 pub(crate) use run::{SqlRun, failed_at_end};
 
 const SERVER_VERSION: &str = "8.0.11-Tidewater-simulated";

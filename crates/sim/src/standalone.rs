@@ -34,11 +34,9 @@ use crate::sql::{SqlRun, SqlServer, connect, failed_at_end, insist};
 use crate::{Failure, Incident, Options, Report, Sabotage, SqlTable, Workload};
 
 pub use bugs::StandaloneBug;
-use server::Server;
+pub(crate) use server::Server;
 
 const WORKERS_PER_CLIENT: usize = 2;
-/// Longer than any fault lasts.
-const CALM: Duration = Duration::from_secs(3);
 /// The planted bugs of clusters that also exist in a standalone server.
 const DISK_SABOTAGE: [Sabotage; 3] = [Sabotage::ForgetSync, Sabotage::LoseCommits, Sabotage::LoseWindow];
 
@@ -137,7 +135,7 @@ impl Standalone {
             schema_changes: Arc::default(),
         };
         journal.note(format_args!("{:?}", self.shortcuts));
-        let server = Server::new(self, &run);
+        let server = Server::new(self, history.clone(), journal.clone());
         let incidents = crate::supervise(async {
             self.open(&server, &run).await?;
             let incidents = self.work(&server, &run).await;
@@ -200,13 +198,7 @@ impl Standalone {
         if let Some(text) = run.history.accusation() {
             return Err(Finding { text, keys: Vec::new() });
         }
-        sleep(CALM).await;
-        // The final read sees only what is durable.
-        match self.crashes() {
-            true => server.crash(Duration::ZERO),
-            false => server.restart(Duration::ZERO),
-        }
-        let database = server.wait_until_running().await;
+        let database = server.recover().await;
         run.read_at_end(&mut connect(&database).map_err(failed_at_end)?).await?;
         check::check(self.options.workload, &run.history, &check::Truth::new(), &BTreeMap::new())
     }

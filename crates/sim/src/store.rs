@@ -30,7 +30,8 @@ use crate::life::{Death, Life};
 use crate::log::{LogFlaw, SimLog};
 use crate::network::{Network, Place};
 use crate::pd::{PdLink, Pds};
-use crate::sabotage::{Meddler, Sabotage};
+use crate::range_lock;
+use crate::sabotage::{Meddler, RangeMeddler, Sabotage};
 
 /// How often stores report, and so get orders to move regions.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
@@ -82,6 +83,7 @@ pub(crate) struct Stores {
     pub(crate) seed: u64,
     sabotage: Option<Sabotage>,
     meddler: Meddler,
+    pub(crate) range_meddler: RangeMeddler,
     pub(crate) gate: Gate,
     pub(crate) replicated: bool,
     is_sql: bool,
@@ -116,6 +118,7 @@ impl Stores {
             seed,
             sabotage,
             meddler: Meddler::new(sabotage),
+            range_meddler: RangeMeddler::default(),
             gate: Gate::default(),
             replicated,
             is_sql: options.workload.is_sql(),
@@ -403,13 +406,14 @@ impl Line {
 impl StoreService for Line {
     async fn call(&self, mut request: StoreRequest) -> Result<StoreResponse, TransportError> {
         self.must_live().await;
-        let Stores { network, meddler, gate, .. } = &*self.stores;
+        let Stores { network, meddler, range_meddler, gate, .. } = &*self.stores;
         gate.pass(&request).await;
         network.pass(self.from, self.host.place).await?;
         meddler.request(&mut request);
         let running = self.host.running().filter(|_| self.host.disks_lost() == self.disks_lost);
         let (node, life) = running.ok_or(TransportError::Closed)?;
         meddler.arrival(&mut request, &node);
+        range_meddler.arrival(&mut request, &node).await;
         let service: Arc<dyn StoreService> = match self.host.mpp() {
             Some(mpp) => mpp,
             None => node,
@@ -447,7 +451,10 @@ pub(crate) fn encode(request: &StoreRequest) -> Vec<u8> {
 /// As much of a request as one wants to read.
 pub(crate) fn brief(request: &StoreRequest) -> String {
     const SHOWN: usize = 300;
-    let text = format!("{request:?}");
+    let text = match range_lock::decode(request) {
+        Some(command) => format!("range lock of {}: {:?}", command.start_ts, command.command),
+        None => format!("{request:?}"),
+    };
     // What all requests begin with says little.
     let text = text.split_once("cluster_id: 0 }), ").map_or(&text[..], |(_, rest)| rest);
     format!(" {}", text.chars().take(SHOWN).collect::<String>())

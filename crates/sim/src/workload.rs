@@ -2,6 +2,7 @@
 
 pub(crate) mod documents;
 pub(crate) mod index;
+pub(crate) mod predicates;
 mod sql;
 
 use std::collections::BTreeMap;

@@ -203,10 +203,15 @@ impl World {
             // A panic is noted elsewhere.
             let _ = reader.await;
         }
+        self.end_faults().await;
+    }
+
+    /// Repairs the network and the clocks after the clients are done, and waits for the cluster to recover.
+    pub(crate) async fn end_faults(&self) {
         self.network.journal.note("everybody is done");
         self.network.heal_all();
         self.pds.repair_clocks();
-        sleep(if options.replicated { REPLICATED_CALM } else { CALM }).await;
+        sleep(if self.stores.replicated { REPLICATED_CALM } else { CALM }).await;
     }
 
     fn workers(&self, options: &Options) -> Vec<JoinHandle<()>> {

@@ -67,7 +67,7 @@ impl World {
     }
 
     /// All regions get other leaders, preferably on stores that lead nothing: these have served no reads.
-    fn hand_over(&self, rng: &mut SmallRng) {
+    pub(crate) fn hand_over(&self, rng: &mut SmallRng) {
         let Some(driver) = self.pds.driver() else { return };
         for region in driver.regions(&[], &[], usize::MAX) {
             let Some(to) = self.successor(&region, rng) else { continue };

@@ -10,6 +10,7 @@ use tidewater_kv::Node;
 use tidewater_proto::{LockHint, StoreRequest, StoreResponse, kvrpcpb};
 
 use super::Sabotage;
+use crate::range_lock;
 
 /// Every so many messages are tampered with, where all would be too many.
 const EVERY: u64 = 12;
@@ -33,22 +34,16 @@ impl Meddler {
     }
 
     pub(crate) fn request(&self, request: &mut StoreRequest) {
+        if let Some(sabotage) = self.sabotage {
+            range_lock::with_prewrite(request, |prewrite| self.prewrite(sabotage, prewrite));
+        }
         match (self.sabotage, request) {
             (Some(Sabotage::ReadAroundLocks), request) => read_around_locks(request),
             (Some(Sabotage::ReadLatest), StoreRequest::Get(request)) => request.version = u64::MAX,
             (Some(Sabotage::ReadLatest), StoreRequest::BatchGet(request)) => request.version = u64::MAX,
-            (Some(Sabotage::LosePrewrites), StoreRequest::Prewrite(request))
-                if request.mutations.len() > 1 && self.is_turn() =>
-            {
-                request.mutations.pop();
-                request.pessimistic_actions.truncate(request.mutations.len());
-            }
             (Some(Sabotage::ResolveAsRollback), StoreRequest::ResolveLock(request)) => {
                 request.commit_version = 0;
                 request.txn_infos.iter_mut().for_each(|info| info.status = 0);
-            }
-            (Some(Sabotage::SkipPessimisticCheck), StoreRequest::Prewrite(request)) => {
-                request.pessimistic_actions.iter_mut().for_each(|action| *action = 0);
             }
             (Some(Sabotage::DropLockRecords), StoreRequest::PessimisticLock(request)) => {
                 for mutation in &mut request.mutations {
@@ -58,19 +53,32 @@ impl Meddler {
                     }
                 }
             }
-            (Some(Sabotage::LosePartitionCopies), StoreRequest::Prewrite(request)) => {
+            (Some(Sabotage::LoseChangeLog), StoreRequest::Coprocessor(request))
+                if request.tp == feed::Request::TYPE =>
+            {
+                request.start_ts -= TimeStamp::compose(1000, 0).into_inner();
+            }
+            _ => {}
+        }
+    }
+
+    fn prewrite(&self, sabotage: Sabotage, request: &mut kvrpcpb::PrewriteRequest) {
+        match sabotage {
+            Sabotage::LosePrewrites if request.mutations.len() > 1 && self.is_turn() => {
+                request.mutations.pop();
+                request.pessimistic_actions.truncate(request.mutations.len());
+            }
+            Sabotage::SkipPessimisticCheck => {
+                request.pessimistic_actions.iter_mut().for_each(|action| *action = 0);
+            }
+            Sabotage::LosePartitionCopies => {
                 self.lose_writes(request, |table| {
                     let to = table.partition_change.iter().flat_map(|change| change.to.physical_tables());
                     to.filter(|place| table.physical_tables().all(|own| own != *place)).collect()
                 });
             }
-            (Some(Sabotage::LoseChangeLog), StoreRequest::Prewrite(request)) => {
+            Sabotage::LoseChangeLog => {
                 self.lose_writes(request, |table| table.change_log.into_iter().collect());
-            }
-            (Some(Sabotage::LoseChangeLog), StoreRequest::Coprocessor(request))
-                if request.tp == feed::Request::TYPE =>
-            {
-                request.start_ts -= TimeStamp::compose(1000, 0).into_inner();
             }
             _ => {}
         }

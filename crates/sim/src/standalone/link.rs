@@ -21,6 +21,8 @@ use crate::history::History;
 use crate::journal::Journal;
 use crate::life::Life;
 use crate::network::Place;
+use crate::range_lock;
+use crate::sabotage::RangeMeddler;
 use crate::store::{brief, encode};
 
 const WAY: (Place, Place) = (Place::Sql(0), Place::Store(0));
@@ -35,6 +37,7 @@ pub(super) struct Link {
     pub(super) node: Arc<OnceLock<Weak<Node>>>,
     pub(super) life: Life,
     pub(super) bug: Option<StandaloneBug>,
+    pub(super) range_meddler: Arc<RangeMeddler>,
     pub(super) rng: Mutex<SmallRng>,
     pub(super) history: Arc<History>,
     pub(super) journal: Arc<Journal>,
@@ -118,17 +121,22 @@ impl StoreService for Link {
             self.journal
                 .message(WAY, COMMAND_NAMES[command_index(&request)], &encode(&request), || brief(&request));
         }
-        let (mut commit_paths, mut cached_version) = (Vec::new(), 0);
-        match &mut request {
-            StoreRequest::Prewrite(request) => commit_paths = self.inspect_prewrite(request),
-            StoreRequest::Coprocessor(request) => cached_version = request.cache_if_match_version,
-            _ => {}
+        if let Some(node) = self.node.get().and_then(Weak::upgrade).filter(|_| !self.life.is_over()) {
+            self.range_meddler.arrival(&mut request, &node).await;
         }
+        let commit_paths =
+            range_lock::with_prewrite(&mut request, |prewrite| self.inspect_prewrite(prewrite));
+        let cached_version = match &request {
+            StoreRequest::Coprocessor(request) => request.cache_if_match_version,
+            _ => 0,
+        };
         let mut response = self.store.call(request).await;
+        if let Some(paths) = commit_paths
+            && response.as_ref().is_ok_and(range_lock::has_committed)
+        {
+            paths.into_iter().for_each(|path| self.count(path));
+        }
         match &mut response {
-            Ok(StoreResponse::Prewrite(response)) if response.one_pc_commit_ts != 0 => {
-                commit_paths.into_iter().for_each(|path| self.count(path));
-            }
             Ok(StoreResponse::Coprocessor(response)) if response.is_cache_hit => {
                 self.count(Path::CachedResponse)
             }

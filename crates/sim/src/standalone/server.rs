@@ -26,7 +26,8 @@ use crate::incident::{
 };
 use crate::journal::Journal;
 use crate::life::{Death, Life};
-use crate::sql::{self, SqlRun, SqlServer};
+use crate::sabotage::RangeMeddler;
+use crate::sql::{self, SqlServer};
 use crate::storage::SimStorage;
 use crate::store::{GC_POLL_INTERVAL, HEARTBEAT_INTERVAL, SQL_REGION_KEYS_MAX};
 
@@ -34,9 +35,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const REOPEN_PAUSE: Duration = Duration::from_millis(200);
 /// Regions that were split by hand merge again during a run.
 const MERGE_INTERVAL: Duration = Duration::from_secs(8);
+/// Longer than any fault lasts.
+const CALM: Duration = Duration::from_secs(3);
 
-pub(super) struct Server {
+pub(crate) struct Server {
     run: Standalone,
+    pub(crate) range_meddler: Arc<RangeMeddler>,
     columnar: Option<Columnar>,
     clock: Arc<SimClock>,
     disk: Arc<Disk>,
@@ -62,23 +66,24 @@ struct Process {
 
 impl Server {
     /// A machine with an empty disk, switched off.
-    pub(super) fn new(run: &Standalone, workload: &SqlRun) -> Arc<Self> {
+    pub(crate) fn new(run: &Standalone, history: Arc<History>, journal: Arc<Journal>) -> Arc<Self> {
         let (seed, sabotage) = (run.options.seed, run.options.sabotage);
         let disk = Disk::new(seed ^ (1 << 44));
         let (engine, storage) =
             (SimEngine::new(disk.clone(), sabotage), SimStorage::new(disk.clone(), sabotage));
         Arc::new(Self {
             run: run.clone(),
-            columnar: workload.columnar,
+            range_meddler: Arc::default(),
+            columnar: Columnar::of(&run.options),
             clock: Arc::new(SimClock::new(&mut SmallRng::seed_from_u64(seed ^ 0xc10c))),
             disk,
-            history: workload.history.clone(),
-            journal: workload.journal.clone(),
+            history,
+            journal,
             state: Mutex::new(State { engine, storage, generation: 0, process: None }),
         })
     }
 
-    pub(super) fn start(self: &Arc<Self>) {
+    pub(crate) fn start(self: &Arc<Self>) {
         tokio::spawn(self.clone().boot(0, Duration::ZERO));
     }
 
@@ -89,6 +94,16 @@ impl Server {
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Waits for the last fault to end and starts the server again, so that the final read sees only what is durable.
+    pub(crate) async fn recover(self: &Arc<Self>) -> Arc<tidewater_session::Database> {
+        sleep(CALM).await;
+        match self.run.crashes() {
+            true => self.crash(Duration::ZERO),
+            false => self.restart(Duration::ZERO),
+        }
+        self.wait_until_running().await
     }
 
     async fn boot(self: Arc<Self>, generation: u64, pause: Duration) {
@@ -143,6 +158,7 @@ impl Server {
         let node = Arc::new(OnceLock::new());
         let (bug, history, journal) = (self.run.bug, self.history.clone(), self.journal.clone());
         let (link_node, rng) = (node.clone(), Mutex::new(SmallRng::seed_from_u64(seed)));
+        let range_meddler = self.range_meddler.clone();
 
         let mut setup = Setup::default();
         setup.shortcuts = self.run.shortcuts;
@@ -151,7 +167,7 @@ impl Server {
         setup.pd.schedule.split_merge_interval = MERGE_INTERVAL;
         setup.txn = sql::txn_config(seed);
         setup.wrap_store = Some(Box::new(move |store| {
-            Arc::new(Link { store, node: link_node, life, bug, rng, history, journal })
+            Arc::new(Link { store, node: link_node, life, bug, range_meddler, rng, history, journal })
         }));
         setup.adjust_sql = Some(Box::new(|options| {
             options.sleeper = None;
@@ -222,7 +238,7 @@ impl Server {
     }
 
     /// Returns `false` for the incidents that need several machines.
-    pub(super) fn inject(self: &Arc<Self>, incident: Incident, rng: &mut SmallRng) -> bool {
+    pub(crate) fn inject(self: &Arc<Self>, incident: Incident, rng: &mut SmallRng) -> bool {
         match incident {
             Incident::StoreCrash => {
                 let pause = millis(rng, OUTAGE_MILLIS_MAX);

@@ -1,0 +1,257 @@
+//! Runs of the predicate workload, which checks range locks in every topology.
+//!
+//! Besides the usual faults, these runs frequently split the regions that are in use and transfer their leaders.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+use tokio::time::{Instant, sleep};
+
+use crate::history::{History, Outcome};
+use crate::journal::Journal;
+use crate::sql::{PredicateRun, SqlServer, calm_database, failed_at_end};
+use crate::standalone::Server;
+use crate::world::World;
+use crate::{Failure, Incident, Options, RangeBug, Report, SqlTable, Standalone, Tracing, Workload};
+
+const FAULT_INTERVAL_MILLIS: std::ops::Range<u64> = 10..300;
+
+/// The processes that make up a simulated database.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Topology {
+    /// One process, configured as `tidewater serve` is.
+    Standalone,
+    /// A cluster with one copy of each region.
+    Single,
+    /// A cluster with three replicas of each region.
+    Replicated,
+}
+
+impl Topology {
+    /// All topologies.
+    pub const ALL: &[Self] = &[Self::Standalone, Self::Single, Self::Replicated];
+
+    /// Its name, as an argument.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Standalone => "standalone",
+            Self::Single => "single",
+            Self::Replicated => "replicated",
+        }
+    }
+}
+
+/// A run in which transactions write depending on locking reads of predicates. It fails if one commits a phantom.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Predicates {
+    /// Decides everything that is not decided here.
+    pub seed: u64,
+    /// What the clients connect to.
+    pub topology: Topology,
+    /// The number of transactions of each worker.
+    pub steps: usize,
+    /// The number of clients, of two workers each. A cluster has a SQL node for each client.
+    pub clients: u64,
+    /// Incidents that do not occur.
+    pub spared: Vec<Incident>,
+    /// What is printed during the run.
+    pub tracing: Tracing,
+    /// A planted bug.
+    pub bug: Option<RangeBug>,
+}
+
+/// A run of the predicate workload that failed. Its text includes the command that reproduces it.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct PredicatesFailure {
+    /// The run.
+    pub run: Predicates,
+    cause: Box<Failure>,
+}
+
+impl Predicates {
+    /// A run of the usual length.
+    pub fn new(seed: u64, topology: Topology) -> Self {
+        let (steps, clients) = (crate::STEPS, crate::CLIENTS);
+        Self { seed, topology, steps, clients, spared: Vec::new(), tracing: Tracing::Off, bug: None }
+    }
+
+    /// Plays the run. The report counts only the transactions that wrote after reading a predicate.
+    pub fn run(&self) -> Result<Report, Box<PredicatesFailure>> {
+        let options = self.options();
+        crate::simulate(&options, self.play(&options))
+            .map_err(|cause| Box::new(PredicatesFailure { run: self.clone(), cause }))
+    }
+
+    /// The command that plays it again.
+    pub fn command(&self) -> String {
+        let mut command = self.options().command_with(&format!("--predicates --{}", self.topology.name()));
+        if let Some(bug) = self.bug {
+            command += &format!(" --range-bug {bug:?}");
+        }
+        command
+    }
+
+    /// The machines are the same for all SQL workloads.
+    fn options(&self) -> Options {
+        Options {
+            steps: self.steps,
+            clients: self.clients,
+            replicated: self.topology == Topology::Replicated,
+            spared: self.spared.clone(),
+            tracing: self.tracing,
+            ..Options::new(self.seed, Workload::Sql(SqlTable::Items))
+        }
+    }
+
+    async fn play(&self, options: &Options) -> Result<Report, Box<Failure>> {
+        if self.bug == Some(RangeBug::DropAtLeaderChange) && !options.replicated {
+            return Err(Box::new(Failure {
+                options: options.clone(),
+                finding: "this planted bug requires replicas".to_owned(),
+                incidents: String::new(),
+                history: String::new(),
+            }));
+        }
+        match self.topology {
+            Topology::Standalone => self.play_standalone(options).await,
+            Topology::Single | Topology::Replicated => self.play_cluster(options).await,
+        }
+    }
+
+    async fn play_standalone(&self, options: &Options) -> Result<Report, Box<Failure>> {
+        let begun = Instant::now();
+        let (history, journal) = (Arc::new(History::new()), Arc::new(Journal::new(self.tracing)));
+        let machine = Standalone { options: options.clone(), ..Standalone::new(self.seed, SqlTable::Items) };
+        let server = Server::new(&machine, history.clone(), journal.clone());
+        let run = PredicateRun::new(vec![server.clone() as Arc<dyn SqlServer>], history.clone());
+        let verdict = crate::supervise(async {
+            server.start();
+            run.create_table().await;
+            server.range_meddler.plant(self.bug);
+            let inject = |fault: Fault, rng: &mut SmallRng| match fault {
+                Fault::Split => run.split(rng),
+                Fault::LeaderTransfer => false,
+                Fault::Any => Incident::draw(rng)
+                    .is_some_and(|incident| !self.spared.contains(&incident) && server.inject(incident, rng)),
+            };
+            let incidents = self.work(&run, options, inject).await;
+            run.check(&server.recover().await).await.map(|()| incidents)
+        });
+        let incidents =
+            verdict.await.map_err(|finding| Failure::new(options, finding, &journal, &history))?;
+        Ok(report(&run, incidents, Report::new(&journal, &[], &history, begun.elapsed())))
+    }
+
+    async fn play_cluster(&self, options: &Options) -> Result<Report, Box<Failure>> {
+        let begun = Instant::now();
+        let mut world = World::new(options);
+        let (history, journal) = (world.history.clone(), world.network.journal.clone());
+        let servers = world.sql_nodes.iter().map(|host| host.clone() as Arc<dyn SqlServer>).collect();
+        let run = PredicateRun::new(servers, history.clone());
+        let verdict = crate::supervise(async {
+            world.start().await;
+            run.create_table().await;
+            world.stores.range_meddler.plant(self.bug);
+            let inject = |fault: Fault, rng: &mut SmallRng| match fault {
+                Fault::Split => run.split(rng),
+                Fault::LeaderTransfer => {
+                    world.hand_over(rng);
+                    options.replicated
+                }
+                Fault::Any => {
+                    let before = world.incidents;
+                    world.befall(rng, &self.spared);
+                    world.incidents > before
+                }
+            };
+            let incidents = self.work(&run, options, inject).await;
+            world.end_faults().await;
+            world.settle().await?;
+            let database = calm_database(world.calm_client()).await.map_err(failed_at_end)?;
+            let verdict = run.check(&database).await;
+            database.close().await;
+            verdict.map(|()| incidents)
+        });
+        let incidents =
+            verdict.await.map_err(|finding| Failure::new(options, finding, &journal, &history))?;
+        Ok(report(&run, incidents, Report::new(&journal, &world.traces(), &history, begun.elapsed())))
+    }
+
+    /// Injects faults until all clients are done. Returns the number of those for which `inject` returned `true`.
+    async fn work(
+        &self,
+        run: &Arc<PredicateRun>,
+        options: &Options,
+        mut inject: impl FnMut(Fault, &mut SmallRng) -> bool,
+    ) -> u64 {
+        let clients = run.start_clients(options);
+        let (mut rng, mut incidents) = (SmallRng::seed_from_u64(self.seed ^ 0xbad), 0);
+        while clients.iter().any(|client| !client.is_finished()) {
+            sleep(Duration::from_millis(rng.random_range(FAULT_INTERVAL_MILLIS))).await;
+            // Drawn in any case, so that sparing one kind does not change the others.
+            let mut fate = SmallRng::seed_from_u64(rng.random());
+            let fault = match rng.random_range(0..10) {
+                0..=1 if !self.spared.contains(&Incident::Split) => Fault::Split,
+                2..=3 if !self.spared.contains(&Incident::Operator) => Fault::LeaderTransfer,
+                4..=5 => Fault::Any,
+                _ => continue,
+            };
+            incidents += u64::from(inject(fault, &mut fate));
+        }
+        incidents
+    }
+}
+
+impl PredicatesFailure {
+    /// What the checks found.
+    pub fn finding(&self) -> &str {
+        &self.cause.finding
+    }
+
+    /// Like [`shrink`](crate::shrink()): returns the smallest failing run found, and the number of runs played.
+    pub fn shrink(self) -> (Self, usize) {
+        let Self { run, cause } = self;
+        let with = |options: &Options| Predicates {
+            steps: options.steps,
+            clients: options.clients,
+            spared: options.spared.clone(),
+            ..run.clone()
+        };
+        let (cause, runs) =
+            crate::shrink::shrink_by(cause, |options| with(options).run().err().map(|failure| failure.cause));
+        (Self { run: with(&cause.options), cause }, runs)
+    }
+}
+
+impl fmt::Display for PredicatesFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "seed {}, predicate workload: {}", self.run.seed, self.cause.finding)?;
+        write!(f, "again: {}\nwhat happened:\n{}", self.run.command(), self.cause.incidents)
+    }
+}
+
+impl std::error::Error for PredicatesFailure {}
+
+#[derive(Clone, Copy)]
+enum Fault {
+    Split,
+    LeaderTransfer,
+    /// One of the incidents of the other workloads.
+    Any,
+}
+
+fn report(run: &PredicateRun, incidents: u64, base: Report) -> Report {
+    Report {
+        acknowledged: run.count(Outcome::Committed(0)),
+        refused: run.count(Outcome::Aborted),
+        unknown: run.count(Outcome::Unknown),
+        incidents,
+        ..base
+    }
+}

@@ -1,0 +1,128 @@
+//! Planted bugs that lose range locks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use parking_lot::Mutex;
+use tidewater_codec::Key;
+use tidewater_kv::Node;
+use tidewater_proto::internal::rangelockpb::request::Command;
+use tidewater_proto::{StoreRequest, StoreService, coprocessor, metapb};
+
+use crate::range_lock;
+
+/// A bug that loses the range locks of a transaction, and lets it commit as if it still held them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RangeBug {
+    /// The locks are lost when their region splits.
+    DropAtSplit,
+    /// The locks are lost when their region gets another leader. This requires replicas.
+    DropAtLeaderChange,
+}
+
+impl RangeBug {
+    /// All bugs.
+    pub const ALL: &[Self] = &[Self::DropAtSplit, Self::DropAtLeaderChange];
+
+    /// Finds a bug by its name, in any letter case.
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|bug| format!("{bug:?}").eq_ignore_ascii_case(name))
+    }
+}
+
+/// Applies a [`RangeBug`] to the requests that arrive at the stores. It does nothing until one is planted.
+#[derive(Default)]
+pub(crate) struct RangeMeddler(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    bug: Option<RangeBug>,
+    /// By region ID.
+    regions: BTreeMap<u64, Observed>,
+    /// The start timestamps of the transactions whose locks were dropped.
+    victims: BTreeSet<u64>,
+}
+
+/// A region as its leader last served it, and the transactions that have locked ranges in it.
+struct Observed {
+    store_id: u64,
+    region: metapb::Region,
+    lockers: BTreeSet<u64>,
+}
+
+impl RangeMeddler {
+    pub(crate) fn plant(&self, bug: Option<RangeBug>) {
+        self.0.lock().bug = bug;
+    }
+
+    pub(crate) async fn arrival(&self, request: &mut StoreRequest, node: &Node) {
+        let dropped = self.0.lock().arrival(request, node);
+        for start_ts in dropped {
+            // A store that is shutting down loses its locks in any case.
+            let _ = node.call(range_lock::release(start_ts)).await;
+        }
+    }
+}
+
+impl State {
+    /// Returns the transactions whose locks the store must drop before it executes the request.
+    fn arrival(&mut self, request: &mut StoreRequest, node: &Node) -> BTreeSet<u64> {
+        let Some(bug) = self.bug else { return BTreeSet::new() };
+        let dropped = self.observe(bug, node);
+        self.victims.extend(&dropped);
+
+        let Some(mut command) = range_lock::decode(request) else { return dropped };
+        let (start_ts, store_id) = (command.start_ts, node.store_id());
+        let is_victim = self.victims.contains(&start_ts);
+        match &mut command.command {
+            Some(Command::Lock(lock)) => {
+                for observed in self.regions.values_mut().filter(|observed| observed.store_id == store_id) {
+                    if lock.ranges.iter().any(|range| overlaps(&observed.region, range)) {
+                        observed.lockers.insert(start_ts);
+                    }
+                }
+            }
+            // Without claims, the store has nothing to verify.
+            Some(Command::Confirm(confirm)) if is_victim => confirm.claims.clear(),
+            Some(Command::Commit(commit)) if is_victim => commit.claims.clear(),
+            _ => {}
+        }
+        range_lock::replace(request, &command);
+        dropped
+    }
+
+    /// Records the regions that a store serves, and returns the lockers of those that triggered the bug.
+    fn observe(&mut self, bug: RangeBug, node: &Node) -> BTreeSet<u64> {
+        let (store_id, mut dropped) = (node.store_id(), BTreeSet::new());
+        for region in node.served_regions() {
+            let mut lockers = BTreeSet::new();
+            if let Some(before) = self.regions.remove(&region.id) {
+                let is_triggered = match bug {
+                    RangeBug::DropAtSplit => has_shrunk(&before.region, &region),
+                    RangeBug::DropAtLeaderChange => before.store_id != store_id,
+                };
+                match is_triggered {
+                    true => dropped.extend(before.lockers),
+                    false => lockers = before.lockers,
+                }
+            }
+            self.regions.insert(region.id, Observed { store_id, region, lockers });
+        }
+        dropped
+    }
+}
+
+fn has_shrunk(before: &metapb::Region, now: &metapb::Region) -> bool {
+    now.start_key > before.start_key || (!now.end_key.is_empty() && is_below(&now.end_key, &before.end_key))
+}
+
+fn overlaps(region: &metapb::Region, range: &coprocessor::KeyRange) -> bool {
+    let encode = |key: &[u8]| Key::new(key).encode().into_bytes();
+    is_below(&encode(&range.start), &region.end_key)
+        && (range.end.is_empty() || is_below(&region.start_key, &encode(&range.end)))
+}
+
+/// An empty `end` is unbounded.
+fn is_below(key: &[u8], end: &[u8]) -> bool {
+    end.is_empty() || key < end
+}

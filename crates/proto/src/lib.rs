@@ -4,7 +4,7 @@
 //! sockets alike.
 //!
 //! # Invariants
-//! * **No logic.** Messages, two traits, their transport errors; conversions live where the messages are used.
+//! * **No logic.** Messages, service traits, transport errors and cluster versions; conversions live with their users.
 //! * **Generated code is never edited**: `build.rs` compiles `proto/*.proto` with `protox`, no `protoc` needed.
 //! * Field numbers are the public protocol's; fields numbered 1000 and above are ours and skipped by strangers.
 //! * All `bytes` fields are [`bytes::Bytes`]: cloning one is a reference count.
@@ -29,8 +29,11 @@
 //! # Ok::<(), prost::DecodeError>(())
 //! ```
 
+mod cluster_version;
 mod diagnostics;
 mod direct;
+#[doc(hidden)]
+pub mod internal;
 mod key_values;
 mod lock_hint;
 mod pd;

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 
+use crate::internal::{VersionRequest, VersionResponse};
 use crate::{KeyValues, TransportError, keyspacepb, metapb, pdpb};
 
 /// Why the placement driver did not do what was asked.
@@ -268,6 +269,12 @@ pub trait PdService: Send + Sync {
     /// without an address.
     async fn members(&self) -> Result<Vec<pdpb::Member>, PdError> {
         Ok(Vec::new())
+    }
+
+    /// Reads or raises the cluster version. The default records no version and objects to none.
+    #[doc(hidden)]
+    async fn cluster_version(&self, _: VersionRequest) -> Result<VersionResponse, PdError> {
+        Ok(VersionResponse::default())
     }
 
     /// The driver's keys with revisions, if it has any.

@@ -18,6 +18,11 @@ pub trait PdPeer: Send + Sync {
         &self,
         request: pdpeerpb::ChangeRequest,
     ) -> Result<pdpeerpb::ChangeResponse, TransportError>;
+    /// The range of cluster versions that the member supports; empty if it reports none.
+    #[doc(hidden)]
+    async fn supported_versions(&self) -> Result<String, TransportError> {
+        Ok(String::new())
+    }
 }
 
 /// Finds the member behind a peer URL.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
+use tidewater_proto::internal::ClusterVersion;
 use tidewater_proto::{keyspacepb::KeyspaceMeta, metapb, pdpb};
 
 use crate::clock::Clock;
@@ -24,6 +25,7 @@ const LATE_LEADERS_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub(crate) struct Cluster {
     pub(crate) bootstrapped: bool,
+    pub(crate) version: ClusterVersion,
     pub(crate) stores: BTreeMap<u64, StoreRecord>,
     pub(crate) regions: RegionTree,
     pub(crate) safe_points: SafePoints,
@@ -68,6 +70,7 @@ pub(crate) struct Counters {
 #[derive(Debug)]
 pub(crate) enum Update {
     Bootstrapped,
+    Version(ClusterVersion),
     Store(metapb::Store),
     Region(Change),
     GcSafePoint(u64),
@@ -95,6 +98,9 @@ impl Update {
         match self {
             Self::Bootstrapped => {
                 batch.push((records::BOOTSTRAPPED.to_owned(), Some(records::encode_u64(1))))
+            }
+            Self::Version(version) => {
+                batch.push((records::CLUSTER_VERSION.to_owned(), Some(version.to_string().into_bytes())));
             }
             Self::Store(store) => batch.push((records::store(store.id), Some(store.encode_to_vec()))),
             // See `Cluster::late_leaders`.
@@ -164,6 +170,7 @@ impl Cluster {
     pub(crate) fn apply(&mut self, update: Update) {
         match update {
             Update::Bootstrapped => self.bootstrapped = true,
+            Update::Version(version) => self.version = version,
             Update::Store(store) => {
                 let id = store.id;
                 let known = &mut self.stores.entry(id).or_default().store;
@@ -228,6 +235,7 @@ impl Cluster {
                 records::TSO_WINDOW => counters.tso_window = records::decode_u64(name, value)?,
                 records::ID_BOUND => counters.id_bound = records::decode_u64(name, value)?,
                 records::BOOTSTRAPPED => cluster.bootstrapped = true,
+                records::CLUSTER_VERSION => cluster.version = records::decode_version(name, value)?,
                 records::GC_SAFE_POINT => cluster.safe_points.gc = records::decode_u64(name, value)?,
                 records::TXN_SAFE_POINT => {
                     cluster.safe_points.txn_advanced = records::decode_u64(name, value)?;

@@ -13,6 +13,7 @@ mod rules;
 mod safe_points;
 mod service;
 pub(crate) mod stores;
+mod version;
 
 use std::sync::Arc;
 

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use prost::Message;
+use tidewater_proto::internal::{ClusterVersion, VersionRange};
 use tidewater_proto::{keyspacepb, metapb, pdpb};
 
 use crate::OpenError;
@@ -12,6 +13,8 @@ use crate::weights::{StoreWeights, Weight};
 
 pub(crate) const CLUSTER_ID: &str = "cluster/id";
 pub(crate) const BOOTSTRAPPED: &str = "cluster/bootstrapped";
+/// The active cluster version, as text. Absent while it is 0.1.1.
+pub(crate) const CLUSTER_VERSION: &str = "cluster/version";
 pub(crate) const TSO_WINDOW: &str = "tso/window";
 pub(crate) const ID_BOUND: &str = "id/bound";
 pub(crate) const GC_SAFE_POINT: &str = "gc/safe_point";
@@ -130,6 +133,14 @@ pub(crate) fn decode_u64(name: &str, value: &[u8]) -> Result<u64, OpenError> {
 
 pub(crate) fn decode_text(name: &str, value: &[u8]) -> Result<String, OpenError> {
     String::from_utf8(value.to_vec()).map_err(|error| damaged(name, &error.to_string()))
+}
+
+/// Refuses a version that this release does not support.
+pub(crate) fn decode_version(name: &str, value: &[u8]) -> Result<ClusterVersion, OpenError> {
+    let (text, supported) = (decode_text(name, value)?, VersionRange::SUPPORTED);
+    ClusterVersion::parse(&text).filter(|version| supported.contains(*version)).ok_or_else(|| {
+        damaged(name, &format!("the cluster version is {text}, but this release supports {supported}"))
+    })
 }
 
 pub(crate) fn decode_store(name: &str, value: &[u8]) -> Result<metapb::Store, OpenError> {

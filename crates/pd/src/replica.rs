@@ -44,6 +44,7 @@ mod neighbors;
 mod roster;
 mod service;
 mod state;
+mod version;
 
 use std::collections::BTreeMap;
 

@@ -16,6 +16,8 @@ mod replica;
 mod rules;
 #[path = "it/schedule.rs"]
 mod schedule;
+#[path = "it/version.rs"]
+mod version;
 
 use std::sync::Arc;
 

@@ -1,6 +1,7 @@
 //! The driver as the service that clients and stores know: which call is answered where.
 
 use async_trait::async_trait;
+use tidewater_proto::internal::{NodeVersions, VersionRange, VersionRequest, VersionResponse};
 use tidewater_proto::{KeyValues, PdError, PdService, keyspacepb::KeyspaceMeta, metapb, pdpb};
 
 use super::PlacementDriver;
@@ -40,6 +41,11 @@ macro_rules! service {
             async fn members(&self) -> Result<Vec<pdpb::Member>, PdError> {
                 let binary_version = env!("CARGO_PKG_VERSION").to_owned();
                 Ok(vec![pdpb::Member { name: "pd".to_owned(), binary_version, ..Default::default() }])
+            }
+
+            async fn cluster_version(&self, request: VersionRequest) -> Result<VersionResponse, PdError> {
+                let member = NodeVersions::new("PD member", "pd".to_owned(), VersionRange::SUPPORTED);
+                self.answer_version(request, vec![member]).await
             }
 
             fn key_values(&self) -> Option<&dyn KeyValues> {

@@ -212,6 +212,9 @@ impl PlacementDriver {
                 store.set_state(metapb::StoreState::Offline);
             }
             check_address(cluster, &store)?;
+            if stays {
+                super::version::check_store(cluster, &store)?;
+            }
             Ok((vec![Update::Store(store)], ()))
         })
         .await?;

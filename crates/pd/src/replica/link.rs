@@ -64,6 +64,11 @@ impl Links {
         answer.inspect_err(|_| self.note_failure(member_id))
     }
 
+    pub(crate) async fn supported_versions(&self, member_id: u64) -> Result<String, TransportError> {
+        let answer = self.reach(member_id)?.supported_versions().await;
+        answer.inspect_err(|_| self.note_failure(member_id))
+    }
+
     pub(crate) async fn describe(&self, member_id: u64) -> Result<pdpeerpb::Description, TransportError> {
         let answer = self.reach(member_id)?.describe().await;
         answer.inspect_err(|_| self.note_failure(member_id))

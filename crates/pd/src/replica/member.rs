@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::{Mutex, RwLock};
+use tidewater_proto::internal::VersionRange;
 use tidewater_proto::pdpeerpb::{self, change_request::Change, change_response::Outcome};
 use tidewater_proto::{PdPeer, PdPeerConnector, TransportError, raftpb};
 use tidewater_raft::{Group, GroupError, LogDevice, Observer, RaftNode, Role, Spools, Status};
@@ -64,7 +65,7 @@ pub struct Member {
     sessions: AtomicU64,
     watcher: Arc<Watcher>,
     /// One change of members at a time.
-    changing: tokio::sync::Mutex<()>,
+    pub(super) changing: tokio::sync::Mutex<()>,
     failure: watch::Sender<Option<Arc<MemberError>>>,
     stopped: AtomicBool,
 }
@@ -357,7 +358,7 @@ impl Member {
 
     /// Brings Raft's members a step nearer to the records.
     async fn mend_membership(&self) -> Result<(), GroupError> {
-        let Some(_session) = self.leading() else { return Ok(()) };
+        let Some(session) = self.leading() else { return Ok(()) };
         let membership = self.group.status().membership;
         if membership.is_joint() {
             return Ok(());
@@ -369,7 +370,10 @@ impl Member {
             return self.group.add_learner(*newcomer, *newcomer).await;
         }
         let is_ready = |id: &&u64| !membership.is_voter(**id) && self.group.is_caught_up(**id, CATCH_UP_LAG);
-        if let Some(ready) = wanted.iter().find(is_ready) {
+        let ready = wanted.iter().find(is_ready);
+        if let Some(ready) = ready
+            && self.admit(&session, *ready).await
+        {
             tracing::info!(member = ready, "promoting PD member to voter");
             return self.group.change_voters([*ready], []).await;
         }
@@ -614,5 +618,9 @@ impl PdPeer for Member {
         request: pdpeerpb::ChangeRequest,
     ) -> Result<pdpeerpb::ChangeResponse, TransportError> {
         Ok(self.handle_change(request).await)
+    }
+
+    async fn supported_versions(&self) -> Result<String, TransportError> {
+        Ok(VersionRange::SUPPORTED.to_string())
     }
 }

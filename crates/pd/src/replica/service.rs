@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use tidewater_proto::internal::{VersionRequest, VersionResponse};
 use tidewater_proto::{KeyValues, PdError, PdService, keyspacepb, metapb, pdpb};
 use tidewater_raft::Role;
 use tokio::time::{Instant, sleep};
@@ -65,6 +66,10 @@ macro_rules! service {
             /// Timestamps taken without the lease are thrown away: a new leader may have given out later ones.
             async fn timestamps(&self, count: u32) -> Result<pdpb::Timestamp, PdError> {
                 read!(self, timestamps(count))
+            }
+
+            async fn cluster_version(&self, request: VersionRequest) -> Result<VersionResponse, PdError> {
+                self.answer_version(request).await
             }
 
             fn key_values(&self) -> Option<&dyn KeyValues> {

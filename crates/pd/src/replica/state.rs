@@ -151,6 +151,7 @@ impl StateMachine for Machine {
     fn apply(&mut self, entries: Vec<Committed>) -> Result<Vec<Bytes>, MachineError> {
         let mut state = self.state.write();
         let mut answers = Vec::with_capacity(entries.len());
+        let version_before = state.records.get(records::CLUSTER_VERSION).cloned();
         for Committed { position, content } in entries {
             answers.push(match content {
                 Content::Blank => Bytes::new(),
@@ -162,6 +163,13 @@ impl StateMachine for Machine {
                 }
             });
             state.applied.position = Some(position);
+        }
+        let version = state.records.get(records::CLUSTER_VERSION).cloned();
+        drop(state);
+        if version != version_before {
+            // Other records wait for the next snapshot. This one makes older releases refuse the directory, and is safe
+            // to store ahead of the applied position because it is committed and only rises.
+            self.storage.write(vec![(records::CLUSTER_VERSION.to_owned(), version)]).map_err(failed)?;
         }
         Ok(answers)
     }
@@ -307,6 +315,15 @@ mod tests {
         assert_eq!(second.applied().unwrap().position.unwrap().index, 2);
         run(&mut second, 3, changing(session(1, 1), put("b", "2")));
         assert_eq!(first.state.read().records, second.state.read().records);
+    }
+
+    #[test]
+    fn the_cluster_version_is_stored_as_soon_as_it_is_applied() {
+        let storage = Arc::new(MemoryStorage::new());
+        let mut machine = machine(&storage);
+        run(&mut machine, 1, opening(session(1, 1)));
+        run(&mut machine, 2, changing(session(1, 1), put(records::CLUSTER_VERSION, "0.2")));
+        assert_eq!(storage.load().unwrap()[records::CLUSTER_VERSION], b"0.2");
     }
 
     #[test]

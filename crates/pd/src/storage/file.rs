@@ -23,6 +23,7 @@ use tidewater_disk::{DirectoryLock, Watermark, create_private_directory, create_
 
 use super::{Batch, LogSummary, Residence, Storage, apply};
 use crate::StorageError;
+use crate::records::CLUSTER_VERSION;
 
 const FILE_NAME: &str = "pd.log";
 const REWRITE_NAME: &str = "pd.log.tmp";
@@ -31,6 +32,8 @@ const WATERMARK_NAME: &str = "pd.mark";
 const LOCK_NAME: &str = "pd.lock";
 const MAGIC: &[u8; 4] = b"TWPD";
 const VERSION: u32 = 1;
+/// The same layout, once the log holds a cluster version. Release 0.1.1 would ignore that record.
+const FINALIZED_VERSION: u32 = 2;
 const FILE_HEADER: usize = 8;
 const RECORD_HEADER: usize = 12;
 
@@ -148,6 +151,15 @@ impl FileStorage {
         Ok(())
     }
 
+    /// Overwrites the version in the header. Only one byte changes, so the write cannot be torn.
+    fn raise_format(&self, state: &mut State) -> Result<(), StorageError> {
+        state.file.seek(SeekFrom::Start(MAGIC.len() as u64)).map_err(failed("write", &self.path))?;
+        state.file.write_all(&FINALIZED_VERSION.to_le_bytes()).map_err(failed("write", &self.path))?;
+        let synced = state.file.sync_data();
+        state.poisoned = synced.is_err();
+        synced.map_err(failed("sync", &self.path))
+    }
+
     fn rewrite(&self, state: &mut State) -> Result<(), StorageError> {
         self.watermark.reset([0]).map_err(failed("reset the watermark of", &self.path))?;
         match write_whole(self.directory(), &state.records) {
@@ -174,6 +186,9 @@ impl Storage for FileStorage {
         let mut state = self.state.lock();
         if state.poisoned {
             return Err(StorageError::Poisoned { path: self.path.clone() });
+        }
+        if batch.iter().any(|(name, _)| name == CLUSTER_VERSION) {
+            self.raise_format(&mut state)?;
         }
         let payload = encode(&batch);
         self.append(&mut state, &payload)?;
@@ -260,7 +275,8 @@ fn write_whole(directory: &Path, records: &BTreeMap<String, Vec<u8>>) -> Result<
 fn write_beside(path: &Path, records: &BTreeMap<String, Vec<u8>>) -> Result<(File, u64), StorageError> {
     let mut bytes = Vec::new();
     bytes.extend_from_slice(MAGIC);
-    bytes.extend_from_slice(&VERSION.to_le_bytes());
+    let version = if records.contains_key(CLUSTER_VERSION) { FINALIZED_VERSION } else { VERSION };
+    bytes.extend_from_slice(&version.to_le_bytes());
     if !records.is_empty() {
         let batch: Batch = records.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
         bytes.extend_from_slice(&frame(&encode(&batch)));
@@ -306,8 +322,8 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<(BTreeMap<String, Vec<u8>>, usize)
         return Err(StorageError::NotOurs { path: path.to_owned() });
     };
     let found = u32_at(header, 4);
-    if found > VERSION {
-        return Err(StorageError::Newer { path: path.to_owned(), found, supported: VERSION });
+    if found > FINALIZED_VERSION {
+        return Err(StorageError::Newer { path: path.to_owned(), found, supported: FINALIZED_VERSION });
     }
     let mut records = BTreeMap::new();
     let mut offset = FILE_HEADER;

@@ -102,7 +102,7 @@ fn strange_and_newer_files_are_refused() {
     }
     fs::write(&path, [&MAGIC[..], &7u32.to_le_bytes()].concat()).unwrap();
     let error = FileStorage::open(directory.path()).unwrap_err();
-    assert!(matches!(error, StorageError::Newer { found: 7, supported: 1, .. }), "{error}");
+    assert!(matches!(error, StorageError::Newer { found: 7, supported: 2, .. }), "{error}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Errors of the placement driver as the header of a response carries them, and back.
 
-use tidewater_proto::{PdError, keyspacepb, pdpb};
+use tidewater_proto::{PdError, internal, keyspacepb, pdpb};
 
 /// A response with a header for errors, as all have.
 pub(crate) trait Headed {
@@ -27,6 +27,7 @@ headed! {
         SetGlobalGcBarrierResponse DeleteGlobalGcBarrierResponse GetMinTsResponse
         GetClusterConfigResponse SetRuleGroupResponse;
     keyspacepb: LoadKeyspaceResponse GetAllKeyspacesResponse CreateKeyspaceResponse;
+    internal: VersionResponse;
 }
 
 pub(crate) fn to_wire(error: &PdError) -> pdpb::Error {

@@ -10,6 +10,7 @@ mod pd_members;
 mod services;
 mod store;
 mod tls;
+mod versions;
 mod watching;
 
 use std::net::SocketAddr;

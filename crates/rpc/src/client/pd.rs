@@ -11,6 +11,7 @@
 
 mod key_values;
 mod store_state;
+mod version;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -21,6 +22,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
+use tidewater_proto::internal::{VersionRequest, VersionResponse};
 use tidewater_proto::keyspacepb;
 use tidewater_proto::pdpb::{self, pd_client::PdClient};
 use tidewater_proto::{KeyValues, PdError, PdService, TransportError, metapb};
@@ -666,6 +668,10 @@ impl PdService for GrpcPd {
 
     async fn change_store_state(&self, store_id: u64, state: metapb::StoreState) -> Result<(), PdError> {
         store_state::change(self, store_id, state).await
+    }
+
+    async fn cluster_version(&self, request: VersionRequest) -> Result<VersionResponse, PdError> {
+        version::ask(self, &request).await
     }
 
     async fn members(&self) -> Result<Vec<pdpb::Member>, PdError> {

@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use tidewater_proto::pdpeerpb::{self, peer_client::PeerClient};
 use tidewater_proto::{PdPeer, PdPeerConnector, TransportError, raftpb};
 use tonic::transport::Channel;
-use tonic::{Request, Response};
+use tonic::{Code, Request, Response};
 
 use super::{ChannelOptions, lost};
-use crate::MESSAGE_BYTES_MAX;
+use crate::{MESSAGE_BYTES_MAX, encoded};
 
 /// Reaches members of a placement driver at their peer URLs; one connection to each.
 pub struct GrpcPeerConnector {
@@ -32,10 +32,11 @@ impl PdPeerConnector for GrpcPeerConnector {
         if let Some(peer) = peers.get(url) {
             return Ok(peer.clone());
         }
-        let client = PeerClient::new(self.options.lazy(url)?)
+        let channel = self.options.lazy(url)?;
+        let client = PeerClient::new(channel.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        let peer = Arc::new(GrpcPeer { url: url.to_owned(), client });
+        let peer = Arc::new(GrpcPeer { url: url.to_owned(), client, channel });
         peers.insert(url.to_owned(), peer.clone());
         Ok(peer)
     }
@@ -44,6 +45,7 @@ impl PdPeerConnector for GrpcPeerConnector {
 struct GrpcPeer {
     url: String,
     client: PeerClient<Channel>,
+    channel: Channel,
 }
 
 macro_rules! ask {
@@ -68,5 +70,16 @@ impl PdPeer for GrpcPeer {
         request: pdpeerpb::ChangeRequest,
     ) -> Result<pdpeerpb::ChangeResponse, TransportError> {
         ask!(self, change, request)
+    }
+
+    async fn supported_versions(&self) -> Result<String, TransportError> {
+        let path = "/tidewater.PdPeer/SupportedVersions";
+        let response = encoded::call(self.channel.clone(), path, encoded::encode(&())).await;
+        match response.and_then(encoded::decode::<String>) {
+            Ok(report) => Ok(report),
+            // Release 0.1.1 lacks the method.
+            Err(status) if status.code() == Code::Unimplemented => Ok(String::new()),
+            Err(status) => Err(lost(&self.url, &status)),
+        }
     }
 }

@@ -20,7 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::onward::Onward;
 use super::pd_http;
 use super::pd_members::{Known, Membership, peer_service};
-use super::services;
+use super::{services, versions};
 use crate::client::ChannelOptions;
 use crate::pd_error::{self, Headed};
 
@@ -55,7 +55,9 @@ pub fn pd_routes(pd: Arc<dyn PdService>, identity: PdIdentity) -> Routes {
 /// What clients of etcd ask it for it asks the leader, by `channels`.
 pub fn pd_member_routes(pd: Arc<dyn PdService>, member: Arc<dyn PdPeer>, channels: ChannelOptions) -> Routes {
     let onward = Some(Onward::new(channels));
-    routes(pd, Membership::Member(member.clone()), onward).add_service(peer_service(member))
+    let mut all = routes(pd, Membership::Member(member.clone()), onward);
+    versions::add_peer(&mut all, member.clone());
+    all.add_service(peer_service(member))
 }
 
 fn routes(pd: Arc<dyn PdService>, membership: Membership, onward: Option<Onward>) -> Routes {
@@ -66,6 +68,7 @@ fn routes(pd: Arc<dyn PdService>, membership: Membership, onward: Option<Onward>
     let service = Arc::new(server.clone());
     services::add_pd(&mut routes, &service);
     services::add_keys(&mut routes, &service);
+    versions::add_pd(&mut routes, &service);
     let router = routes.axum_router_mut();
     *router = std::mem::take(router).merge(pd_http::router(server.0));
     routes
@@ -137,7 +140,7 @@ pub(super) type Answered<R> = Result<Response<R>, Status>;
 
 impl PdEndpoint {
     /// Checks the header, asks, answers.
-    async fn serve<R, F>(&self, header: Option<&pdpb::RequestHeader>, ask: F) -> Answered<R>
+    pub(super) async fn serve<R, F>(&self, header: Option<&pdpb::RequestHeader>, ask: F) -> Answered<R>
     where
         R: Headed + Default,
         F: Future<Output = Result<R, PdError>>,

@@ -74,7 +74,9 @@ impl Membership {
 
 /// The `pdpeerpb.Peer` service of a member, for a port of its own.
 pub fn pd_peer_routes(member: Arc<dyn PdPeer>) -> Routes {
-    Routes::new(peer_service(member))
+    let mut routes = Routes::new(peer_service(member.clone()));
+    super::versions::add_peer(&mut routes, member);
+    routes
 }
 
 pub(super) fn peer_service(member: Arc<dyn PdPeer>) -> PeerServer<PeerEndpoint> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tidewater_pd::{Member, MemberConfig, MemoryStorage};
 use tidewater_proto::etcdserverpb::{self as etcd, kv_client::KvClient, lease_client::LeaseClient};
+use tidewater_proto::internal::VersionRequest;
 use tidewater_proto::pdpb::pd_client::PdClient;
 use tidewater_proto::{PdService, metapb, pdpb};
 use tidewater_raft::MemoryDevice;
@@ -286,4 +287,24 @@ async fn a_dead_member_is_not_shown_as_well() {
     wait_for_dead(&[]).await;
     hosts.0[victim].kill();
     wait_for_dead(&[format!("pd-{victim}")]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_cluster_version_rises_only_while_every_member_responds() {
+    let mut hosts = Hosts::start(3).await;
+    let pd = GrpcPd::connect(&hosts.urls(), ChannelOptions::default()).await.unwrap();
+    let follower = (hosts.leader().await + 1) % 3;
+    hosts.0[follower].kill();
+    let raise = VersionRequest { raise_to: "0.2".to_owned(), ..Default::default() };
+    let refusal = pd.cluster_version(raise.clone()).await.unwrap_err().to_string();
+    assert!(refusal.contains(&format!("PD member pd-{follower} is down")), "{refusal}");
+    hosts.0[follower].boot().await;
+    for _ in attempts() {
+        if pd.cluster_version(raise.clone()).await.is_ok() {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let refusal = pd.put_store(put_store(1)).await.unwrap_err().to_string();
+    assert!(refusal.contains("but not 0.2"), "{refusal}");
 }

@@ -13,6 +13,7 @@
 //! HOT: an observer that ignores a write costs one call and no allocation.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tidewater_codec::Pairs;
 use tidewater_proto::metapb;
@@ -70,6 +71,8 @@ type Completion = Box<dyn FnOnce(Outcome) + Send>;
 pub(crate) struct ApplyStream {
     rows: Arc<RowCache>,
     subscribers: Vec<Subscriber>,
+    /// The stored format is above that of large values.
+    keeps_format: AtomicBool,
 }
 
 /// A change that has been announced.
@@ -82,7 +85,7 @@ pub(crate) struct Applying {
 
 impl ApplyStream {
     pub(crate) fn new(rows: Arc<RowCache>) -> Self {
-        Self { rows, subscribers: Vec::new() }
+        Self { rows, subscribers: Vec::new(), keeps_format: AtomicBool::new(false) }
     }
 
     /// Adds an observer. Exclusive access ensures that it misses no change in progress.
@@ -100,9 +103,21 @@ impl ApplyStream {
     pub(crate) fn before_write(&self, batch: &mut WriteBatch, served: &[Arc<Region>]) -> Applying {
         let mut records = WriteBatch::new();
         let applying = self.before(&RegionEvent::Write { batch, served }, &mut records);
-        large_values::note_format(batch);
+        self.note_format(batch);
         batch.append(records);
         applying
+    }
+
+    /// Makes a batch with large values raise the store's format, unless that is higher already.
+    pub(crate) fn note_format(&self, batch: &mut WriteBatch) {
+        if !self.keeps_format.load(Ordering::Relaxed) {
+            large_values::note_format(batch);
+        }
+    }
+
+    /// Stops [`Self::note_format`] from changing the format.
+    pub(crate) fn keep_format(&self) {
+        self.keeps_format.store(true, Ordering::Relaxed);
     }
 
     fn before(&self, event: &RegionEvent<'_>, records: &mut WriteBatch) -> Applying {

@@ -13,6 +13,8 @@ pub(crate) const FORMAT_VERSION: u32 = 2;
 pub(crate) const COLUMNAR_FORMAT_VERSION: u32 = 3;
 /// Format 3 once a large value has been stored apart from its row. A store never returns from it.
 pub(crate) const LARGE_VALUES_FORMAT_VERSION: u32 = 4;
+/// Format 4 in a cluster of version 0.2. A store never returns from it.
+pub(crate) const FINALIZED_FORMAT_VERSION: u32 = 5;
 const FORMAT_MAGIC: &[u8] = b"tidewater-kv\0";
 
 /// The first byte of every key of this module.
@@ -53,8 +55,8 @@ pub(crate) fn check_format(engine: &dyn Engine) -> Result<(), EngineError> {
     match found {
         0 => Err(corrupt("invalid version 0")),
         1 => write_format(engine),
-        FORMAT_VERSION | COLUMNAR_FORMAT_VERSION | LARGE_VALUES_FORMAT_VERSION => Ok(()),
-        _ => Err(EngineError::NewerFormat { found, supported: LARGE_VALUES_FORMAT_VERSION }),
+        FORMAT_VERSION..=FINALIZED_FORMAT_VERSION => Ok(()),
+        _ => Err(EngineError::NewerFormat { found, supported: FINALIZED_FORMAT_VERSION }),
     }
 }
 
@@ -68,20 +70,27 @@ pub(crate) fn put_format(batch: &mut WriteBatch, version: u32) {
     batch.put(Cf::Default, FORMAT_KEY.to_vec(), [FORMAT_MAGIC, &version.to_be_bytes()].concat());
 }
 
-/// Like [`put_format`], unless the store has large values.
+/// Like [`put_format`], unless the store has a format that it never returns from.
 pub(crate) fn change_format(
     engine: &dyn Engine,
     batch: &mut WriteBatch,
     version: u32,
 ) -> Result<(), EngineError> {
-    if !engine
-        .get(Cf::Default, FORMAT_KEY)?
-        .unwrap_or_default()
-        .ends_with(&LARGE_VALUES_FORMAT_VERSION.to_be_bytes())
-    {
+    if stored_format(engine)? < LARGE_VALUES_FORMAT_VERSION {
         put_format(batch, version);
     }
     Ok(())
+}
+
+/// Whether the store has recorded that the cluster version is at least 0.2.
+pub(crate) fn is_finalized(engine: &dyn Engine) -> Result<bool, EngineError> {
+    Ok(stored_format(engine)? >= FINALIZED_FORMAT_VERSION)
+}
+
+/// Returns 0 if there is no format record.
+fn stored_format(engine: &dyn Engine) -> Result<u32, EngineError> {
+    let record = engine.get(Cf::Default, FORMAT_KEY)?.unwrap_or_default();
+    Ok(record.last_chunk::<4>().map_or(0, |version| u32::from_be_bytes(*version)))
 }
 
 /// The id PD gave this store.
@@ -443,7 +452,7 @@ mod tests {
     #[test]
     fn strange_data_is_refused_and_left_alone() {
         let newer = with_record(Cf::Default, FORMAT_KEY, b"tidewater-kv\0\0\0\0\x09");
-        assert_eq!(check_format(&newer), Err(EngineError::NewerFormat { found: 9, supported: 4 }));
+        assert_eq!(check_format(&newer), Err(EngineError::NewerFormat { found: 9, supported: 5 }));
         for (cf, key, value) in [
             (Cf::Default, FORMAT_KEY, &b"something else"[..]),
             (Cf::Default, FORMAT_KEY, b"tidewater-kv\0\x01"),

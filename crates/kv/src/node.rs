@@ -12,6 +12,7 @@ mod open;
 mod raw;
 mod read;
 mod read_ahead;
+mod version;
 mod watch_disk;
 mod write;
 

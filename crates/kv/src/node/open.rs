@@ -4,6 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use futures::future::BoxFuture;
 use tidewater_codec::{DecodeError, TimeStamp};
+use tidewater_proto::internal::VersionRange;
 use tidewater_proto::{
     PdError, PdService, StoreConnector, StoreRequest, StoreResponse, TransportError, kvrpcpb, metapb, pdpb,
 };
@@ -182,6 +183,7 @@ impl Node {
             let commits = Arc::new(CommitWindow::default());
             stream.subscribe(commits.clone());
             let stream = Arc::new(stream);
+            super::version::adopt(&*engine, &stream, &*pd).await?;
             let regions = RegionTable::new(store_id, cluster_id);
             let mut unfinished = Vec::new();
             match &config.raft {
@@ -272,6 +274,8 @@ impl Node {
     fn start_tasks(self: &Arc<Self>) {
         let tasks = &self.tasks;
         tasks.spawn(super::metrics::publish_regularly(Arc::downgrade(self)));
+        let interval = self.config.heartbeat_interval;
+        tasks.spawn(super::version::follow(Arc::downgrade(self), self.pd.clone(), interval));
         let (node, columns) = (Arc::downgrade(self), Arc::downgrade(&self.columns));
         let held = move || Some(node.upgrade()?.held_regions());
         tasks.spawn(columnar::maintain(columns, self.compute.clone(), held));
@@ -388,7 +392,7 @@ async fn join_cluster(
         id: store_id,
         address: config.address.clone(),
         status_address: config.status_address.clone(),
-        version: env!("CARGO_PKG_VERSION").into(),
+        version: VersionRange::SUPPORTED.store_version(env!("CARGO_PKG_VERSION")),
         node_state: metapb::NodeState::Serving.into(),
         labels: labels.collect(),
         ..Default::default()

@@ -19,7 +19,6 @@ use crate::{
     Durability, Engine, EngineError, WriteBatch,
     apply::{ApplyStream, RegionEvent},
     meta::{self, Installation},
-    mvcc::large_values,
 };
 
 /// Where and how a snapshot is installed.
@@ -64,7 +63,7 @@ impl Installer<'_> {
     ) -> Result<Shape, MachineError> {
         let mut begin = Some(begin);
         let mut write = |mut batch: WriteBatch| {
-            large_values::note_format(&mut batch);
+            self.stream.note_format(&mut batch);
             if let Some(begin) = begin.take() {
                 let mut first = WriteBatch::new();
                 begin(Writes::Several, &region, &mut first);
@@ -77,7 +76,7 @@ impl Installer<'_> {
         if let Some(begin) = begin.take() {
             begin(Writes::One, &region, &mut last);
         }
-        large_values::note_format(&mut last);
+        self.stream.note_format(&mut last);
         meta::put_region(&mut last, &region);
         meta::set_merging(&mut last, self.region_id, shape.merging_into.as_ref());
         // The log is about to begin behind the snapshot, and does not yet.

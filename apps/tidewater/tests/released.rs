@@ -87,6 +87,34 @@ async fn released_servers_open() {
     }
 }
 
+/// The formats are what release 0.1.1 checks before it opens a directory.
+#[tokio::test]
+async fn formats_rise_only_when_the_upgrade_is_finalized() {
+    let folder = unpacked(&SECOND, "server");
+    let data = folder.path().join("data");
+    let pd_format = || std::fs::read(data.join("pd/pd.log")).expect("the log exists")[4];
+    let mut server = ServerProcess::start(&data);
+    let mut conn = server.connect().await;
+    assert_eq!((active_version(&mut conn).await.as_str(), pd_format()), ("0.1.1", 1));
+    for _ in 0..2 {
+        assert_eq!(answer(&mut conn, "ADMIN FINALIZE UPGRADE").await, "");
+    }
+    server.kill();
+    assert_eq!(pd_format(), 2);
+    let mut server = ServerProcess::start(&data);
+    let mut conn = server.connect().await;
+    assert_eq!(active_version(&mut conn).await, "0.2");
+    check(&SECOND, conn).await;
+    server.kill();
+    run_in(&folder, &["check", "data"]);
+}
+
+async fn active_version(conn: &mut Conn) -> String {
+    let nodes: Vec<mysql_async::Row> =
+        conn.query("ADMIN SHOW CLUSTER VERSION").await.expect("it is permitted");
+    nodes[0].get("ACTIVE_VERSION").expect("the column exists")
+}
+
 #[tokio::test]
 async fn released_servers_are_salvaged_without_their_placement_driver() {
     for release in [FIRST, SECOND] {

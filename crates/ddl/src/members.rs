@@ -45,6 +45,8 @@
 //! to the placement driver, checks no lease (the session only sees that the schema it has did not change meanwhile): a
 //! node out of touch may answer it by an old one. All other reads wait for the lease ([`Ddl::await_schema`]).
 
+pub(crate) mod versions;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
@@ -53,6 +55,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidewater_catalog::Job;
 use tidewater_codec::{CommitTs, StartTs, TimeStamp};
+use tidewater_proto::internal::VersionRange;
 use tidewater_txn::Transaction;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -117,6 +120,9 @@ pub(crate) struct NodeRecord {
     pub(crate) number: u16,
     #[serde(default)]
     info: NodeInfo,
+    /// The range of cluster versions that it supports. Absent in the records of release 0.1.1.
+    #[serde(default)]
+    cluster_versions: String,
 }
 
 /// How far a node has followed the owner.
@@ -499,6 +505,7 @@ impl Ddl {
                 expires_ts,
                 number: members.number,
                 info,
+                cluster_versions: VersionRange::SUPPORTED.to_string(),
             },
         )?;
         let mut owner = meta.owner().await?;

@@ -18,6 +18,9 @@ use crate::statements::SessionState;
 /// The version of the system tables below.
 const VERSION: i64 = 6;
 
+/// The same tables at cluster version 0.2. Release 0.1.1 refuses this number.
+pub(crate) const FINALIZED_VERSION: i64 = 7;
+
 /// The tables that a start needs, and that the reload of a dump drops before it creates them again.
 const RELOADED_TABLES: [&str; 10] = [
     "bind_info",
@@ -53,8 +56,8 @@ fn check_version(stored: &str) -> Result<(), SqlError> {
             "a restore is in progress or was interrupted; continue it with `tidewater restore --resume`"
                 .to_owned()
         }
-        Ok(version) if version > VERSION => format!(
-            "the system tables have version {version}, but this release supports up to {VERSION}: \
+        Ok(version) if version > FINALIZED_VERSION => format!(
+            "the system tables have version {version}, but this release supports up to {FINALIZED_VERSION}: \
              use the newer release that upgraded them"
         ),
         _ => return Ok(()),
@@ -137,12 +140,23 @@ pub(crate) async fn run(database: &Arc<Database>, new: &NewDatabase) -> Result<b
         // Its clients know ANALYZE TABLE with rows.
         database.set_global_variables(&[("tidewater_analyze_rows", "ON")]).await?;
     }
+    let is_finalized = is_new && crate::upgrade::prepare_new_database(database).await?;
+    raise_version(database, if is_finalized { FINALIZED_VERSION } else { VERSION }).await?;
+    Ok(is_new)
+}
+
+/// Stores the version of the system tables, unless another node has stored a higher one or a restore is under way.
+pub(crate) async fn raise_version(database: &Database, version: i64) -> Result<(), SqlError> {
     database
         .ddl()
-        .with_meta(|meta| Box::pin(async move { meta.put_bootstrap_version(VERSION) }))
+        .with_meta(move |meta| {
+            Box::pin(async move {
+                let stored = meta.bootstrap_version().await?;
+                if (0..version).contains(&stored) { meta.put_bootstrap_version(version) } else { Ok(()) }
+            })
+        })
         .await
-        .map_err(from_ddl)?;
-    Ok(is_new)
+        .map_err(from_ddl)
 }
 
 /// Makes the tables and columns that are not there.
@@ -266,8 +280,8 @@ mod tests {
     #[test]
     fn newer_and_half_restored_system_tables_are_refused() {
         let check = |version: i64| check_version(&version.to_string());
-        assert!((0..=VERSION).all(|version| check(version).is_ok()));
-        assert!(check(VERSION + 1).unwrap_err().message.contains("newer release"));
+        assert!((0..=FINALIZED_VERSION).all(|version| check(version).is_ok()));
+        assert!(check(FINALIZED_VERSION + 1).unwrap_err().message.contains("newer release"));
         assert!(check(-7).unwrap_err().message.contains("--resume"));
     }
 }

@@ -104,6 +104,8 @@ pub struct Database {
     /// `@@version` if the options name none. It is set once the global variables are loaded.
     default_version: OnceLock<String>,
     was_made: AtomicBool,
+    /// See [`Self::may_have_older_nodes`].
+    pub(crate) has_older_nodes: AtomicBool,
     is_closed: AtomicBool,
     has_started_services: AtomicBool,
     pub(crate) column_cache_bytes: OnceLock<u64>,
@@ -134,6 +136,7 @@ tidewater_types::internal::send_and_sync!(Database {
     seeds,
     default_version,
     was_made,
+    has_older_nodes,
     is_closed,
     has_started_services,
     column_cache_bytes,
@@ -206,6 +209,7 @@ impl Database {
                 seeds: AtomicU64::new(options.seed),
                 default_version: OnceLock::new(),
                 was_made: AtomicBool::new(false),
+                has_older_nodes: AtomicBool::new(options.several_nodes),
                 is_closed: AtomicBool::new(false),
                 has_started_services: AtomicBool::new(false),
                 shortcuts,
@@ -241,6 +245,7 @@ impl Database {
             self.was_made.store(made, Ordering::Relaxed);
             self.load_global_variables().await?;
             self.choose_version();
+            crate::upgrade::resume(self).await?;
             self.plans.bindings().reload(&self.services).await?;
             self.stats.reload(&self.services).await?;
             self.services.ddl.set_lease_recovery(Arc::<Self>::downgrade(self));

@@ -66,6 +66,7 @@ mod temporary;
 mod tracking;
 mod transaction;
 mod update_times;
+mod upgrade;
 mod views;
 
 use tidewater_statement::error;

@@ -100,6 +100,8 @@ mod tables;
 mod text_plans;
 #[path = "session/tuning.rs"]
 mod tuning;
+#[path = "session/upgrade.rs"]
+mod upgrade;
 #[path = "session/views.rs"]
 mod views;
 #[path = "session/workers.rs"]

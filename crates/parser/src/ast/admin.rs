@@ -427,7 +427,7 @@ pub enum Admin {
     CleanupIndex { table: ObjectName, index: Ident },
     /// ADMIN SHOW table NEXT_ROW_ID.
     ShowNextRowId(ObjectName),
-    /// ADMIN RELOAD / FLUSH / EVOLVE .., the words in lower case.
+    /// ADMIN RELOAD / FLUSH / EVOLVE .., FINALIZE UPGRADE or SHOW CLUSTER VERSION: the words in lower case.
     Other(String),
 }
 

@@ -222,6 +222,10 @@ impl Cursor<'_> {
             Admin::RecoverIndex { table: self.object_name()?, index: self.index_name()? }
         } else if self.eat_words(&["CLEANUP", "INDEX"]) {
             Admin::CleanupIndex { table: self.object_name()?, index: self.index_name()? }
+        } else if self.eat_words(&["FINALIZE", "UPGRADE"]) {
+            Admin::Other("finalize upgrade".to_owned())
+        } else if self.eat_words(&["SHOW", "CLUSTER", "VERSION"]) {
+            Admin::Other("show cluster version".to_owned())
         } else if self.eat_word("SHOW") {
             let table = self.object_name()?;
             self.expect_word("NEXT_ROW_ID")?;

@@ -38,6 +38,13 @@ pub(crate) fn start(database: &Arc<Database>) {
             run: |db, loaded| cache_reload::statistics_and_requests(db, loaded).boxed(),
         }
         .start(database, here);
+        Job::<()> {
+            name: "cluster_version",
+            schedule: Schedule::Every(crate::upgrade::REFRESH_INTERVAL),
+            scope: EveryNode,
+            run: |db, _| crate::upgrade::refresh(db).map_ok(drop).boxed(),
+        }
+        .start(database, here);
     }
     Job::<()> {
         name: "gc_safe_point",

@@ -16,6 +16,7 @@ mod sim;
 mod sources;
 mod suites;
 mod tidy;
+mod upgrade;
 mod warnings;
 
 use clap::{Parser, Subcommand};
@@ -53,6 +54,8 @@ enum Task {
     Monitoring(monitoring::Options),
     /// Replicate and migrate between MySQL, MariaDB and Tidewater, with kills; or time a replica.
     Replication(replication::Options),
+    /// Run release 0.1.1 and this build mixed, rolled back and finalized, under a checked load.
+    Upgrade(upgrade::Options),
     /// Run the test suites of PHP, Sequel, Alembic and Active Record on Tidewater and MySQL, and compare them.
     Suites(suites::Options),
     /// Play seeds of the simulated cluster, and check what its clients saw.
@@ -90,6 +93,7 @@ fn main() -> anyhow::Result<()> {
         Task::Dashboard(options) => dashboard::run(&options),
         Task::Monitoring(options) => monitoring::run(&options),
         Task::Replication(options) => replication::run(&options),
+        Task::Upgrade(options) => upgrade::run(&options),
         Task::Suites(options) => suites::run(&options),
         Task::Sim(options) => sim::run(&options),
         Task::Applications(options) => measure::run("applications", &options),

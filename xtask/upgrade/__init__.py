@@ -1,0 +1,1 @@
+"""Upgrades, rolls back and finalizes servers and clusters under load."""

@@ -13,6 +13,7 @@ mod range_locks;
 mod raw;
 mod read;
 mod read_ahead;
+mod version;
 mod watch_disk;
 mod write;
 

@@ -1,3 +1,6 @@
 //! Items that only other Tidewater crates use. They are not part of the stable API.
 
+pub use crate::cluster_version::{
+    ClusterVersion, NodeVersions, VersionRange, VersionRequest, VersionResponse,
+};
 pub use crate::packages::rangelockpb;

@@ -6,6 +6,7 @@
 mod api;
 mod ci;
 mod dashboard;
+mod isolation;
 mod measure;
 mod metrics;
 mod monitoring;
@@ -55,6 +56,8 @@ enum Task {
     Replication(replication::Options),
     /// Run the test suites of PHP, Sequel, Alembic and Active Record on Tidewater and MySQL, and compare them.
     Suites(suites::Options),
+    /// Compare isolation with MySQL's: run Hermitage's cases, or application patterns that need range locks.
+    Isolation(isolation::Options),
     /// Play seeds of the simulated cluster, and check what its clients saw.
     Sim(sim::Options),
     /// Install real applications, and run each against a fresh server.
@@ -91,6 +94,7 @@ fn main() -> anyhow::Result<()> {
         Task::Monitoring(options) => monitoring::run(&options),
         Task::Replication(options) => replication::run(&options),
         Task::Suites(options) => suites::run(&options),
+        Task::Isolation(options) => isolation::run(&options),
         Task::Sim(options) => sim::run(&options),
         Task::Applications(options) => measure::run("applications", &options),
         Task::Clients(options) => measure::run("clients", &options),

@@ -1,6 +1,6 @@
 //! `cargo xtask replication`: runs a scenario of `xtask/replication` with real MySQL and MariaDB servers.
 
-use std::path::{PathBuf, absolute};
+use std::path::{Path, PathBuf, absolute};
 use std::process::Command;
 
 use clap::Args;
@@ -21,6 +21,11 @@ pub struct Options {
 /// Installs the other servers and the driver if they are missing, and runs the scenario.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     system::ensure_bench_packages()?;
+    run_module("replication", options.program.as_deref(), &options.scenario)
+}
+
+/// Runs a Python package of `xtask` that starts its servers with `replication.servers`.
+pub fn run_module(module: &str, program: Option<&Path>, arguments: &[String]) -> anyhow::Result<()> {
     let environment = absolute(command::target_dir().join("python-replication"))?;
     let python = environment.join("bin/python");
     if !python.exists() {
@@ -29,7 +34,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     }
     command::output(Command::new(&python).args(["-m", "pip", "install", "pymysql[rsa]"]))?;
     let mut scenario = Command::new(python);
-    scenario.env("PYTHONPATH", command::workspace_root().join("xtask")).args(["-B", "-m", "replication"]);
-    scenario.arg("--program").arg(absolute(command::release_program(options.program.as_deref())?)?);
-    command::run(scenario.arg("--mysqld").arg(system::ensure_mysql()?).args(&options.scenario))
+    scenario.env("PYTHONPATH", command::workspace_root().join("xtask")).args(["-B", "-m", module]);
+    scenario.arg("--program").arg(absolute(command::release_program(program)?)?);
+    command::run(scenario.arg("--mysqld").arg(system::ensure_mysql()?).args(arguments))
 }

@@ -6,6 +6,7 @@
 mod api;
 mod ci;
 mod dashboard;
+mod isolation;
 mod measure;
 mod metrics;
 mod monitoring;
@@ -58,6 +59,8 @@ enum Task {
     Upgrade(upgrade::Options),
     /// Run the test suites of PHP, Sequel, Alembic and Active Record on Tidewater and MySQL, and compare them.
     Suites(suites::Options),
+    /// Compare isolation with MySQL's: run Hermitage's cases, or application patterns that need range locks.
+    Isolation(isolation::Options),
     /// Play seeds of the simulated cluster, and check what its clients saw.
     Sim(sim::Options),
     /// Install real applications, and run each against a fresh server.
@@ -95,6 +98,7 @@ fn main() -> anyhow::Result<()> {
         Task::Replication(options) => replication::run(&options),
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Suites(options) => suites::run(&options),
+        Task::Isolation(options) => isolation::run(&options),
         Task::Sim(options) => sim::run(&options),
         Task::Applications(options) => measure::run("applications", &options),
         Task::Clients(options) => measure::run("clients", &options),

@@ -142,7 +142,7 @@ async fn lock_tables_if_serializable(
     planned: &Planned,
     context: &WriteContext<'_>,
 ) -> Result<(), DmlError> {
-    if open.isolation != Isolation::Serializable || uses_range_locks(&open.txn) {
+    if open.isolation != Isolation::Serializable || (uses_range_locks(&open.txn) && !open.keeps_table_locks) {
         return Ok(());
     }
     Box::pin(row_locks::lock_tables(open, context.eval.session.connection_id, planned)).await

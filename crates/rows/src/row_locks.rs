@@ -323,6 +323,10 @@ impl LockRows {
 
     /// The rows that no other transaction has locked.
     async fn lock(&mut self, chunk: Chunk) -> Result<Chunk, ExecError> {
+        // The readers have locked all that they read. As in InnoDB, the rows of a covering index stay unlocked.
+        if self.kind.shared && self.kind.wait != LockWait::SkipLocked && self.locks.locking.covers_scans() {
+            return Ok(chunk);
+        }
         let mut keys = Vec::with_capacity(chunk.num_rows() * self.targets.len());
         for reader in &self.targets {
             for row in 0..chunk.num_rows() {

@@ -39,6 +39,8 @@ pub struct WriteTransaction {
     pub touched: BTreeMap<TableId, Arc<TableInfo>>,
     /// Rows written, by table and partition, for statistics; those of statements that were undone count, too.
     pub modified: BTreeMap<StatsScope, u64>,
+    /// See [`Self::keep_table_locks`].
+    pub(crate) keeps_table_locks: bool,
     pub(crate) changes: RowChanges,
     pub(crate) incomplete: IncompleteRows,
     /// For what it has written.
@@ -67,11 +69,18 @@ impl WriteTransaction {
             read_only: false,
             touched: BTreeMap::new(),
             modified: BTreeMap::new(),
+            keeps_table_locks: false,
             changes: RowChanges::default(),
             incomplete: IncompleteRows::default(),
             memory,
             interrupt,
         }
+    }
+
+    /// Makes SERIALIZABLE lock tables as well as ranges, because nodes without range locks rely on that.
+    #[doc(hidden)]
+    pub fn keep_table_locks(&mut self) {
+        self.keeps_table_locks = true;
     }
 
     /// Returns the row changes since the last call, without those that were undone.

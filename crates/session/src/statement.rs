@@ -28,6 +28,8 @@ pub(crate) struct StatementState {
     pub(crate) stale_read: Option<StaleRead>,
     /// Planning has met an AS OF TIMESTAMP whose time is not chosen yet.
     pub(crate) wants_as_of: bool,
+    /// The query that is being planned stands for an expression outside of any query.
+    pub(crate) plans_expression: bool,
     /// `LAST_INSERT_ID()`.
     pub(crate) last_insert_id: u64,
     /// `ROW_COUNT()`.
@@ -49,6 +51,7 @@ impl Default for StatementState {
             hinted: HintedVariables::default(),
             stale_read: None,
             wants_as_of: false,
+            plans_expression: false,
             last_insert_id: 0,
             row_count: -1,
             session_info: None,

@@ -249,6 +249,9 @@ fn write_transaction(
         env.process.interrupt.clone(),
     );
     rows.read_only = read_only;
+    if env.db.may_have_older_nodes() {
+        rows.keep_table_locks();
+    }
     rows
 }
 
@@ -690,7 +693,20 @@ impl TransactionState {
             Some(open) => open.isolation,
             None => self.next.isolation.unwrap_or(env.vars.hot.isolation),
         };
-        isolation == Isolation::Serializable && self.locks_reads(env)
+        let statement = &env.statement;
+        match isolation {
+            Isolation::Serializable => self.locks_reads(env),
+            // As in InnoDB: the subqueries of SET, DO, IF and RETURN, except in a function that a plain query calls.
+            Isolation::RepeatableRead if statement.plans_expression && env.vars.hot.range_locks => {
+                let is_pessimistic = match &self.current {
+                    Some(open) => open.is_pessimistic() && !open.read_only,
+                    None => self.next.pessimistic.unwrap_or(env.vars.hot.pessimistic),
+                };
+                statement.is_within_writer()
+                    || (statement.host.is_none() && self.locks_reads(env) && is_pessimistic)
+            }
+            Isolation::RepeatableRead | Isolation::ReadCommitted => false,
+        }
     }
 
     /// Commits what is open; the session is then outside of any transaction.

@@ -405,10 +405,7 @@ impl Transaction {
     pub fn rollback(&mut self) -> BoxFuture<'_, Result<(), TxnError>> {
         Box::pin(async move {
             self.shared.release().await;
-            // The outcome of a commit under way may depend on the ranges. They are then released on drop.
-            if matches!(self.state, State::Active) {
-                self.ranges.release().await;
-            }
+            self.ranges.release().await;
             match std::mem::replace(&mut self.state, State::Over) {
                 State::Over => Err(TxnError::Finished { start: self.start_ts }),
                 State::Prewriting(two_phase) => {

@@ -87,7 +87,7 @@ impl ReadLocks {
             let kind = above.targets.iter().rfind(|(own, _)| is_read(own)).map(|(_, kind)| *kind).or(implied);
             // The locking clause itself locks the rows that it does not skip.
             let kind = kind.filter(|kind| {
-                !table.info.id.is_temporary() && !(is_point && kind.wait == LockWait::SkipLocked)
+                !(table.info.id.is_temporary() || (is_point && kind.wait == LockWait::SkipLocked))
             });
             let locks_rows = is_point || matches!(node, PhysicalPlan::IndexLookUp(_));
             reads.extend(kind.map(|kind| ReadLock {

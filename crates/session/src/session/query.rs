@@ -454,7 +454,7 @@ impl Session {
         arguments: Arguments,
     ) -> Result<Parameter, SqlError> {
         let context = self.env.statement_with(&self.transaction, arguments);
-        let planned = self.plan_statement(statement, &context)?;
+        let planned = self.plan_expression(statement, &context)?;
         let field_type =
             planned.fields.first().map_or_else(FieldType::null, |field| field.field_type.clone());
         if let PhysicalPlan::Projection(node) = &*planned.plan.root
@@ -471,7 +471,7 @@ impl Session {
         }
         let (mut stored_type, mut first) = (FieldType::null(), Some(planned));
         let plan = |session: &mut Self, context: &Statement| {
-            let planned = first.take().map_or_else(|| session.plan_statement(statement, context), Ok)?;
+            let planned = first.take().map_or_else(|| session.plan_expression(statement, context), Ok)?;
             stored_type = planned.plan.root.field_types()[0].clone();
             Ok(planned)
         };
@@ -480,6 +480,13 @@ impl Session {
             value: rows.next().await?.map_or(Datum::Null, |chunk| chunk.datum(0, 0, &stored_type)),
             field_type: rows.fields().first().map_or(field_type, |field| field.field_type.clone()),
         })
+    }
+
+    fn plan_expression(&mut self, query: &ast::Statement, context: &Statement) -> Result<Planned, SqlError> {
+        self.env.statement.plans_expression = true;
+        let planned = self.plan_statement(query, context);
+        self.env.statement.plans_expression = false;
+        planned
     }
 
     async fn select_into(

@@ -46,7 +46,16 @@ async fn play(database: &Arc<Database>, case: &'static str) {
 
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn clients_wait_and_deadlock_as_in_mysql() {
-    let (setup, cases) = include_str!("row_locks.txt").split_once("\n\n").expect("a setup");
+    play_all(include_str!("row_locks.txt")).await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn ranges_are_locked_as_in_mysql() {
+    play_all(include_str!("range_locks.txt")).await;
+}
+
+async fn play_all(file: &'static str) {
+    let (setup, cases) = file.split_once("\n\n").expect("a setup");
     for regions in [Regions::One, Regions::Many, Regions::Alone] {
         let database = open(regions).await;
         for case in cases.split("\n\n") {

@@ -11,8 +11,9 @@
 //!   mutex, and ends before the first admitted write. A prewrite stays in the table until the engine shows it.
 //! * **Two ranges conflict only if one is exclusive and their overlap contains a key.** Two scans of the same rows
 //!   queue, and two reads of an empty gap do not.
-//! * **A lease identifies an uninterrupted hold.** It changes whenever a part of a transaction's ranges is forgotten.
-//!   A commit whose lease is out of date has to show from the data that its ranges are unchanged.
+//! * **A lease identifies an uninterrupted hold.** It changes whenever a part of a transaction's ranges is forgotten or
+//!   passed to another leader. A commit whose lease is out of date has to show from the data that its ranges are
+//!   unchanged, so safety never depends on a transfer.
 //!
 //! Backfills and imports write indexes and tables that statements cannot read yet, and ignore range locks. Entries
 //! expire like [shared locks](crate::shared_locks).
@@ -20,6 +21,7 @@
 mod spans;
 #[cfg(test)]
 mod tests;
+mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,7 +31,7 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tidewater_codec::{StartTs, TimeStamp};
 use tidewater_meter::RequestTag;
-use tidewater_proto::internal::rangelockpb::Mode;
+use tidewater_proto::internal::rangelockpb::{HeldRange, Mode};
 
 pub(crate) use self::spans::Span;
 use self::spans::Spans;
@@ -256,15 +258,7 @@ impl RangeLocks {
         }
         let end = blocked.as_ref().unwrap_or(&span.end);
         if mode != Mode::Probe && span.start < *end && may_keep() {
-            state.ranges.retain(|_, own| self.is_live(&own.holder));
-            state.last_number += 1;
-            let new = Ranges { holder, lease: state.last_number, spans: Default::default() };
-            let own = state.ranges.entry(start_ts).or_insert(new);
-            own.holder.ttl_ms = own.holder.ttl_ms.max(holder.ttl_ms);
-            own.spans[mode as usize].insert(span.start.clone()..end.clone(), holder.tag);
-            // In this order: a request that has read the new generation must not skip its checks.
-            self.holder_count.store(state.ranges.len(), Ordering::SeqCst);
-            self.grants.fetch_add(1, Ordering::SeqCst);
+            self.insert(state, span.start.clone()..end.clone(), mode, holder);
         }
         blocked.map_or(Grant::Whole, Grant::Until)
     }
@@ -296,13 +290,18 @@ impl RangeLocks {
         }
     }
 
-    pub(crate) fn release(&self, start_ts: StartTs) {
+    pub(crate) fn withdraw(&self, start_ts: StartTs, keys: &[DataKey]) {
+        self.state.lock().withdraw(start_ts, keys);
+    }
+
+    /// Returns the lease that the transaction had.
+    pub(crate) fn release(&self, start_ts: StartTs) -> Option<u64> {
         let mut state = self.state.lock();
         let released = (state.ranges.remove(&start_ts), state.intentions.remove(&start_ts));
         self.holder_count.store(state.ranges.len(), Ordering::SeqCst);
         // Freeing many keys must not delay other requests.
         drop(state);
-        drop(released);
+        released.0.map(|own| own.lease)
     }
 
     /// Forgets all entries in a span, because another store may write there.
@@ -322,17 +321,60 @@ impl RangeLocks {
         });
     }
 
-    /// At most `limit` ranges. Each holder carries the tag of the statement that locked the range.
-    pub(crate) fn list(&self, limit: usize) -> Vec<(Span, Mode, Holder)> {
+    /// At most `limit` ranges. Each owner names the statement that locked the range.
+    pub(crate) fn list(&self, limit: usize) -> Vec<HeldRange> {
         let state = self.state.lock();
         let mut listed = Vec::new();
         for own in state.ranges.values().filter(|own| self.is_live(&own.holder)) {
             for mode in MODES {
                 let spans = own.of(mode).iter().take(limit - listed.len());
-                listed.extend(spans.map(|(span, tag)| (span, mode, Holder { tag, ..own.holder })));
+                listed.extend(
+                    spans.map(|(span, tag)| wire::to_wire(&span, mode, Holder { tag, ..own.holder })),
+                );
             }
         }
         listed
+    }
+
+    /// At most `limit` ranges within a region, for its next leader. Their leases end, which tells their transactions
+    /// to release them wherever the region is led.
+    pub(crate) fn hand_over(&self, region: &Span, limit: usize) -> Vec<HeldRange> {
+        let (state, mut handed) = (&mut *self.state.lock(), Vec::new());
+        for own in state.ranges.values_mut().filter(|own| self.is_live(&own.holder)) {
+            let before = handed.len();
+            for mode in MODES {
+                let spans = own.of(mode).within(region).take(limit - handed.len());
+                handed.extend(spans.map(|span| wire::to_wire(&span, mode, own.holder)));
+            }
+            if handed.len() > before {
+                state.last_number += 1;
+                own.lease = state.last_number;
+            }
+        }
+        handed
+    }
+
+    /// Takes over the ranges of a region's previous leader.
+    pub(crate) fn inherit(&self, region: &Span, handed: &[HeldRange]) {
+        let state = &mut *self.state.lock();
+        for (span, mode, holder) in handed.iter().filter_map(wire::from_wire) {
+            let span = span.start.max(region.start.clone())..span.end.min(region.end.clone());
+            if !span.is_empty() {
+                self.insert(state, span, mode, holder);
+            }
+        }
+    }
+
+    fn insert(&self, state: &mut State, span: Span, mode: Mode, holder: Holder) {
+        state.ranges.retain(|_, own| self.is_live(&own.holder));
+        state.last_number += 1;
+        let new = Ranges { holder, lease: state.last_number, spans: Default::default() };
+        let own = state.ranges.entry(holder.start_ts).or_insert(new);
+        own.holder.ttl_ms = own.holder.ttl_ms.max(holder.ttl_ms);
+        own.spans[mode as usize].insert(span, holder.tag);
+        // In this order: a request that has read the new generation must not skip its checks.
+        self.holder_count.store(state.ranges.len(), Ordering::SeqCst);
+        self.grants.fetch_add(1, Ordering::SeqCst);
     }
 
     /// The transaction that excludes a write, unless the write was admitted earlier as an intention.
@@ -378,6 +420,18 @@ impl RangeLocks {
 }
 
 impl State {
+    /// Returns whether the transaction had any intentions.
+    fn withdraw(&mut self, start_ts: StartTs, keys: &[DataKey]) -> bool {
+        let Some(own) = self.intentions.get_mut(&start_ts) else { return false };
+        for key in keys {
+            own.keys.remove(key);
+        }
+        if own.keys.is_empty() {
+            self.intentions.remove(&start_ts);
+        }
+        true
+    }
+
     fn first_prewrite(&self, span: &Span, start_ts: StartTs) -> Option<&DataKey> {
         let others = self.prewrites.values().filter(|(writer, _)| *writer != start_ts);
         let firsts = others.filter_map(|(_, keys)| keys.get(keys.partition_point(|key| *key < span.start)));
@@ -395,15 +449,8 @@ impl Prewriting {
     /// The engine shows the keys, so their intentions are no longer needed. Returns the transaction if it had any.
     pub(crate) fn complete(self) -> Option<StartTs> {
         let state = &mut *self.locks.state.lock();
-        let (start_ts, keys) = state.prewrites.get(&self.number)?;
-        let own = state.intentions.get_mut(start_ts)?;
-        for key in keys {
-            own.keys.remove(key);
-        }
-        if own.keys.is_empty() {
-            state.intentions.remove(start_ts);
-        }
-        Some(*start_ts)
+        let (start_ts, keys) = state.prewrites.remove(&self.number)?;
+        state.withdraw(start_ts, &keys).then_some(start_ts)
     }
 }
 

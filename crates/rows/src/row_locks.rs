@@ -104,6 +104,8 @@ fn lock_wait(wait: LockWait) -> tidewater_txn::LockWait {
 pub struct LockList {
     noted: Mutex<Noted>,
     locking: RangeLocking,
+    /// Whether a shared locking clause leaves all locking to the readers.
+    shares_by_ranges: bool,
     points: PointLocks,
     reads: ReadLocks,
     at_once: Option<mpsc::UnboundedSender<LockAtOnce>>,
@@ -140,7 +142,8 @@ impl LockList {
             true => (PointLocks::default(), ReadLocks::of(planned, open.isolation)),
             false => (PointLocks::of(planned, open.isolation), ReadLocks::default()),
         };
-        Self { noted: Mutex::default(), locking, points, reads, at_once }
+        let shares_by_ranges = locking.covers_scans() && !open.keeps_shared_row_locks;
+        Self { noted: Mutex::default(), locking, shares_by_ranges, points, reads, at_once }
     }
 
     /// Locks what has been noted so far.
@@ -324,7 +327,7 @@ impl LockRows {
     /// The rows that no other transaction has locked.
     async fn lock(&mut self, chunk: Chunk) -> Result<Chunk, ExecError> {
         // The readers have locked all that they read. As in InnoDB, the rows of a covering index stay unlocked.
-        if self.kind.shared && self.kind.wait != LockWait::SkipLocked && self.locks.locking.covers_scans() {
+        if self.kind.shared && self.kind.wait != LockWait::SkipLocked && self.locks.shares_by_ranges {
             return Ok(chunk);
         }
         let mut keys = Vec::with_capacity(chunk.num_rows() * self.targets.len());

@@ -41,6 +41,8 @@ pub struct WriteTransaction {
     pub modified: BTreeMap<StatsScope, u64>,
     /// See [`Self::keep_table_locks`].
     pub(crate) keeps_table_locks: bool,
+    /// See [`Self::keep_shared_row_locks`].
+    pub(crate) keeps_shared_row_locks: bool,
     pub(crate) changes: RowChanges,
     pub(crate) incomplete: IncompleteRows,
     /// For what it has written.
@@ -70,6 +72,7 @@ impl WriteTransaction {
             touched: BTreeMap::new(),
             modified: BTreeMap::new(),
             keeps_table_locks: false,
+            keeps_shared_row_locks: false,
             changes: RowChanges::default(),
             incomplete: IncompleteRows::default(),
             memory,
@@ -81,6 +84,12 @@ impl WriteTransaction {
     #[doc(hidden)]
     pub fn keep_table_locks(&mut self) {
         self.keeps_table_locks = true;
+    }
+
+    /// Makes FOR SHARE lock its rows as well as its ranges, because only row locks outlast XA PREPARE.
+    #[doc(hidden)]
+    pub fn keep_shared_row_locks(&mut self) {
+        self.keeps_shared_row_locks = true;
     }
 
     /// Returns the row changes since the last call, without those that were undone.

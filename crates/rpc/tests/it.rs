@@ -18,6 +18,8 @@ mod operators;
 mod pd_members;
 #[path = "it/placement.rs"]
 mod placement;
+#[path = "it/range_locks.rs"]
+mod range_locks;
 #[path = "it/refusals.rs"]
 mod refusals;
 #[path = "it/repair.rs"]

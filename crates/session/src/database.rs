@@ -246,6 +246,11 @@ impl Database {
             self.load_global_variables().await?;
             self.choose_version();
             crate::upgrade::resume(self).await?;
+            if self.options.protocol.target == tidewater_planner::PushdownTarget::Tikv {
+                tracing::warn!(
+                    "TiKV has no range locks: locking reads at REPEATABLE READ do not prevent phantoms"
+                );
+            }
             self.plans.bindings().reload(&self.services).await?;
             self.stats.reload(&self.services).await?;
             self.services.ddl.set_lease_recovery(Arc::<Self>::downgrade(self));

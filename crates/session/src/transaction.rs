@@ -561,7 +561,10 @@ impl TransactionState {
             };
             let view =
                 is_view.then(|| View { snapshot: txn.snapshot().clone(), schema: Arc::clone(&schema) });
-            let rows = write_transaction(env, txn, isolation, read_only);
+            let mut rows = write_transaction(env, txn, isolation, read_only);
+            if self.xa.is_some() {
+                rows.keep_shared_row_locks();
+            }
             self.current = Some(Box::new(OpenTransaction {
                 listed: ListedTransaction::new(
                     &env.process,
@@ -750,7 +753,7 @@ impl TransactionState {
         open.savepoints.push((name.to_owned(), stage, open.locks.count()));
     }
 
-    pub(crate) fn rollback_to_savepoint(&mut self, name: &str) -> bool {
+    pub(crate) async fn rollback_to_savepoint(&mut self, name: &str) -> bool {
         let Some(open) = &mut self.current else { return false };
         let Some(position) = open.savepoints.iter().position(|(known, ..)| known.eq_ignore_ascii_case(name))
         else {
@@ -758,7 +761,7 @@ impl TransactionState {
         };
         let (name, stage, lock_count) = open.savepoints[position].clone();
         open.savepoints.truncate(position);
-        open.txn.rollback_to(stage);
+        tidewater_txn::internal::undo_and_release(&mut open.txn, stage).await;
         // mysqldump relies on this to release each table after reading it. Row locks stay, and so do their tables.
         open.locks.release_after(lock_count, |table| open.touched.contains_key(&table));
         // The savepoint itself stays.

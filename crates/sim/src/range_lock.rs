@@ -1,8 +1,8 @@
 //! Access to range lock commands, which travel as the data of coprocessor requests and can contain a prewrite.
 
 use prost::Message;
+use tidewater_proto::internal::rangelockpb;
 use tidewater_proto::internal::rangelockpb::request::Command;
-use tidewater_proto::internal::rangelockpb::{self, Commit};
 use tidewater_proto::{StoreRequest, StoreResponse, coprocessor, kvrpcpb};
 
 /// Returns `None` for all other requests.
@@ -57,18 +57,12 @@ pub(crate) fn with_prewrite<T>(
     }
     let mut command = decode(request)?;
     let StoreRequest::Coprocessor(envelope) = request else { return None };
-    let Some(Command::Commit(Commit { prewrite: Some(prewrite), .. })) = &mut command.command else {
-        return None;
-    };
-    // A prewrite without a context of its own is executed with that of the envelope.
-    let borrows_context = prewrite.context.is_none();
-    if borrows_context {
-        prewrite.context = envelope.context.take();
-    }
+    let Some(Command::Commit(commit)) = &mut command.command else { return None };
+    let prewrite = commit.prewrite.as_mut()?;
+    // The prewrite is executed with the context of the envelope.
+    prewrite.context = envelope.context.take();
     let result = change(prewrite);
-    if borrows_context {
-        envelope.context = prewrite.context.take();
-    }
+    envelope.context = prewrite.context.take();
     replace(request, &command);
     Some(result)
 }

@@ -12,7 +12,7 @@ use tidewater_types::on_heap;
 
 use crate::cluster::Cluster;
 use crate::keyspace::Mode;
-use crate::{LockWait, StoreReport, Transaction, TxnClient, TxnConfig, TxnError};
+use crate::{LockWait, Stage, StoreReport, Transaction, TxnClient, TxnConfig, TxnError};
 
 /// Like [`TxnClient::new`]. The shortcuts apply to the client and to the SQL node that reads through it.
 pub fn new_client(
@@ -60,6 +60,11 @@ pub fn lock_ranges(
 /// Makes the commit fail if another transaction has written to bounded ranges since this one began.
 pub fn validate_ranges(txn: &mut Transaction, ranges: Vec<Range<Key>>) {
     txn.validate_ranges(ranges);
+}
+
+/// Like [`Transaction::rollback_to`]. With range locks, it also frees the keys whose inserts it undoes.
+pub fn undo_and_release(txn: &mut Transaction, stage: Stage) -> BoxFuture<'_, ()> {
+    Box::pin(txn.undo_and_release(stage))
 }
 
 /// The range locks of open transactions, at most `limit` of each store.

@@ -119,6 +119,7 @@ impl Outgoing for rangelockpb::Request {
                 commit.prewrite.iter_mut().for_each(|prewrite| prewrite.add(prefix));
                 prefix.add_to_claims(&mut commit.claims);
             }
+            Some(Command::Withdraw(withdraw)) => prefix.add_to_all(&mut withdraw.keys),
             Some(Command::Renew(_) | Command::Release(_) | Command::List(_)) | None => {}
         }
     }

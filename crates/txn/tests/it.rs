@@ -22,6 +22,8 @@ mod guarded;
 mod locking;
 #[path = "it/prepared.rs"]
 mod prepared;
+#[path = "it/range_locks.rs"]
+mod range_locks;
 #[path = "it/raw.rs"]
 mod raw;
 #[path = "it/reading.rs"]

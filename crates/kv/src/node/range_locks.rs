@@ -1,11 +1,10 @@
 //! The one handler of range lock commands, whether they arrive by a call or in a message.
 
-use bytes::Bytes;
 use tidewater_codec::{StartTs, TimeStamp};
 use tidewater_meter::current_tag;
 use tidewater_proto::internal::rangelockpb::request::Command;
 use tidewater_proto::internal::rangelockpb::{
-    Claim, Commit, Confirm, HeldRange, Intend, Lease, Lock, Mode, Request, Response,
+    Claim, Commit, Confirm, Intend, Lease, Lock, Mode, Request, Response,
 };
 use tidewater_proto::kvrpcpb::Context;
 use tidewater_types::on_heap;
@@ -14,9 +13,7 @@ use tokio::time::{Duration, Instant};
 use super::{Node, convert, metrics};
 use crate::api::{self, KeyMode};
 use crate::error::{CommandError, WireError};
-use crate::lock_wait::LockMode;
 use crate::mvcc::DataKey;
-use crate::pessimistic::lock_owner;
 use crate::range_locks::{Access, Span};
 use crate::region::Region;
 use crate::scheduler::RangeRequest;
@@ -31,7 +28,7 @@ pub(super) fn metric_of(request: &Request) -> usize {
         Some(Command::Lock(_) | Command::Intend(_) | Command::Confirm(_)) | None => metrics::PESSIMISTIC_LOCK,
         Some(Command::Commit(_)) => metrics::PREWRITE,
         Some(Command::Renew(_)) => metrics::TXN_HEART_BEAT,
-        Some(Command::Release(_)) => metrics::PESSIMISTIC_ROLLBACK,
+        Some(Command::Release(_) | Command::Withdraw(_)) => metrics::PESSIMISTIC_ROLLBACK,
         Some(Command::List(_)) => metrics::SCAN_LOCK,
     }
 }
@@ -41,21 +38,28 @@ impl Node {
         if !self.is_ready_for(request.context.as_ref()) {
             self.await_service(request.context.as_ref()).await;
         }
-        let start_ts = StartTs::new(request.start_ts);
+        let (start_ts, ranges) = (StartTs::new(request.start_ts), &self.scheduler.pessimistic.ranges);
         let result = match request.command.take() {
             Some(Command::Intend(intend)) => self.intend(&request, intend).await,
             Some(Command::Lock(lock)) => on_heap(|| self.lock_ranges(&request, lock)).await,
             Some(Command::Confirm(confirm)) => on_heap(|| self.confirm_ranges(&request, confirm)).await,
             Some(Command::Commit(commit)) => on_heap(|| self.commit_ranges(request, *commit)).await,
-            Some(Command::Renew(_)) => {
-                self.scheduler.pessimistic.ranges.renew(start_ts, request.ttl_ms);
-                Ok(Response::default())
+            Some(Command::Renew(_)) => self.as_leader(&request, || {
+                ranges.renew(start_ts, request.ttl_ms);
+                ranges.lease(start_ts, &[], Mode::Shared)
+            }),
+            Some(Command::Release(_)) => self.as_leader(&request, || self.scheduler.release_ranges(start_ts)),
+            Some(Command::Withdraw(withdraw)) => self.as_leader(&request, || {
+                ranges.withdraw(
+                    start_ts,
+                    &withdraw.keys.iter().map(|key| DataKey::from_raw(key)).collect::<Vec<_>>(),
+                );
+                self.scheduler.waits.unblock(start_ts);
+                None
+            }),
+            Some(Command::List(list)) => {
+                Ok(Response { held: ranges.list(list.limit.min(LISTED_MAX) as usize), ..Default::default() })
             }
-            Some(Command::Release(_)) => {
-                self.scheduler.release_ranges(start_ts);
-                Ok(Response::default())
-            }
-            Some(Command::List(list)) => Ok(self.list_ranges(list.limit)),
             None => Err(CommandError::Invalid { reason: "unknown range lock command" }),
         };
         result.unwrap_or_else(|error| refusal(&error))
@@ -76,7 +80,8 @@ impl Node {
         let mut response =
             Response { lease: granted.lease.map(|number| self.lease(number)), ..Default::default() };
         if let Some((commit_ts, key)) = granted.conflict {
-            (response.conflict_ts, response.conflict_key) = (commit_ts.into_inner(), raw(&key));
+            (response.conflict_ts, response.conflict_key) =
+                (commit_ts.into_inner(), key.raw().into_bytes().into());
         }
         Ok(response)
     }
@@ -155,14 +160,21 @@ impl Node {
         Ok(Response { region_error, commit: Some(Box::new(committed)), ..Default::default() })
     }
 
-    fn list_ranges(&self, limit: u32) -> Response {
-        let held = self.scheduler.pessimistic.ranges.list(limit.min(LISTED_MAX) as usize).into_iter();
-        let held = held.map(|(span, mode, holder)| {
-            let lock_mode = if mode == Mode::Shared { LockMode::Shared } else { LockMode::Exclusive };
-            let owner = Some(lock_owner(holder.start_ts, holder.tag, lock_mode));
-            HeldRange { start: raw(&span.start), end: raw(&span.end), mode: mode.into(), owner }
-        });
-        Response { held: held.collect(), ..Default::default() }
+    /// Runs a command for the whole store, which returns a lease. If the request names a region, the store must lead it
+    /// throughout, so that the command cannot miss ranges that are on their way between leaders.
+    fn as_leader(
+        &self,
+        request: &Request,
+        run: impl FnOnce() -> Option<u64>,
+    ) -> Result<Response, CommandError> {
+        let context = request.context.as_ref().filter(|context| context.region_id != 0);
+        let region = context
+            .map(|context| self.regions.check(Some(context)))
+            .transpose()
+            .map_err(CommandError::Region)?;
+        let lease = run().map(|number| self.lease(number));
+        region.map_or(Ok(()), |region| region.check_service()).map_err(CommandError::Region)?;
+        Ok(Response { lease, ..Default::default() })
     }
 
     fn range_request<'r>(&'r self, region: &'r Region, request: &Request) -> RangeRequest<'r> {
@@ -206,10 +218,6 @@ fn span_in(
         region.check_key(end).map_err(CommandError::Region)?;
     }
     Ok(DataKey::from_raw(start)..DataKey::from_raw(end))
-}
-
-fn raw(key: &DataKey) -> Bytes {
-    key.raw().into_bytes().into()
 }
 
 #[cold]

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use tidewater_codec::mvcc::Lock;
+use tidewater_proto::internal::rangelockpb::HeldRange;
 use tidewater_proto::{
     errorpb, metapb,
     regionpb::{self, command::Command},
@@ -21,8 +22,16 @@ pub(crate) fn encode_write(version: u64, batch: WriteBatch) -> Bytes {
     encode(Command::Write(regionpb::Write { version, ops: ops.collect(), locks: Vec::new() }))
 }
 
-/// The pessimistic locks of a leader that is about to hand over.
-pub(crate) fn encode_locks(of: &metapb::Region, locks: Vec<(DataKey, Lock)>) -> Bytes {
+/// The `cf` of a handed lock whose value is a [`HeldRange`]. It needs cluster version 0.2.
+pub(super) const RANGE_FAMILY: u32 = 100;
+
+/// The pessimistic locks and ranges of a leader that is about to hand over.
+pub(crate) fn encode_locks(of: &metapb::Region, locks: Vec<(DataKey, Lock)>, ranges: &[HeldRange]) -> Bytes {
+    let ranges = ranges.iter().map(|range| regionpb::Op {
+        cf: RANGE_FAMILY,
+        key: Bytes::new(),
+        value: Some(range.encode_to_vec().into()),
+    });
     let locks = locks.into_iter().map(|(key, lock)| regionpb::Op {
         cf: Cf::Lock as u32,
         key: key.to_vec().into(),
@@ -32,7 +41,7 @@ pub(crate) fn encode_locks(of: &metapb::Region, locks: Vec<(DataKey, Lock)>) -> 
     encode(Command::Write(regionpb::Write {
         version: version_of(of),
         ops: Vec::new(),
-        locks: locks.collect(),
+        locks: locks.chain(ranges).collect(),
     }))
 }
 

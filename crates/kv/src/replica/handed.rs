@@ -11,9 +11,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use prost::Message;
 use tidewater_codec::mvcc::Lock;
+use tidewater_proto::internal::rangelockpb::HeldRange;
 use tidewater_proto::regionpb;
 
+use super::command::RANGE_FAMILY;
 use crate::{
     Cf,
     mvcc::{DataKey, split_ts},
@@ -27,13 +30,20 @@ pub(crate) struct HandedLocks {
     term: u64,
     /// As they would be stored, by engine keys.
     locks: BTreeMap<Bytes, Vec<Bytes>>,
+    /// Writes do not void these, because a commit validates a range that has changed its leader.
+    pub ranges: Vec<HeldRange>,
 }
 
 impl HandedLocks {
     pub(super) fn new(term: u64, locks: Vec<regionpb::Op>) -> Self {
-        let mut handed = Self { term, locks: BTreeMap::new() };
+        let mut handed = Self { term, ..Self::default() };
         for lock in locks {
-            handed.locks.entry(lock.key).or_default().extend(lock.value);
+            match lock.cf {
+                RANGE_FAMILY => {
+                    handed.ranges.extend(lock.value.and_then(|range| HeldRange::decode(range).ok()))
+                }
+                _ => handed.locks.entry(lock.key).or_default().extend(lock.value),
+            }
         }
         handed
     }
@@ -46,6 +56,7 @@ impl HandedLocks {
     pub(super) fn note_command(&mut self, term: u64) {
         if term > self.term {
             self.locks.clear();
+            self.ranges.clear();
         }
     }
 

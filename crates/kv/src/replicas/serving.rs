@@ -231,6 +231,8 @@ impl Replicas {
     fn inherit_locks(&self, region: &Region, handed: HandedLocks) {
         let (lower, upper) = region.data_range();
         self.scheduler.pessimistic.forget(&lower, &upper);
+        let span = DataKey::from_engine(&lower)..DataKey::from_engine(&upper);
+        self.scheduler.pessimistic.ranges.inherit(&span, &handed.ranges);
         let is_own = |key: &DataKey| *key.as_bytes() >= lower[..] && *key.as_bytes() < upper[..];
         let locks = handed.into_locks().filter(|(key, _)| is_own(key));
         let locks = locks.map(|(key, lock)| PessimisticChange::Put(key, Box::new(lock))).collect();

@@ -29,7 +29,7 @@ pub(crate) struct RangeRequest<'r> {
 /// The result of locking ranges.
 #[derive(Default)]
 pub(crate) struct Granted {
-    /// `None` for the modes that a commit does not rely on.
+    /// `None` for a probe.
     pub lease: Option<u64>,
     /// The newest write that the statement has not seen.
     pub conflict: Option<(TimeStamp, DataKey)>,
@@ -63,7 +63,9 @@ impl RangeRequest<'_> {
             self.region.check_service().map_err(CommandError::Region)?;
             let mut granted = Granted::default();
             match mode {
-                Mode::Gap => return Ok(granted),
+                Mode::Gap => {
+                    return Ok(Granted { lease: ranges.lease(start_ts, spans, mode), conflict: None });
+                }
                 Mode::Probe => {}
                 Mode::Shared | Mode::Exclusive => match ranges.lease(start_ts, spans, mode) {
                     Some(lease) => granted.lease = Some(lease),
@@ -228,10 +230,11 @@ impl RangeRequest<'_> {
 
 impl Scheduler {
     /// Removes a transaction's ranges and intentions, and wakes the requests that they blocked.
-    pub(crate) fn release_ranges(&self, start_ts: StartTs) {
-        self.pessimistic.ranges.release(start_ts);
+    pub(crate) fn release_ranges(&self, start_ts: StartTs) -> Option<u64> {
+        let lease = self.pessimistic.ranges.release(start_ts);
         self.waits.cancel_parked(start_ts);
         self.waits.unblock(start_ts);
+        lease
     }
 
     /// Returns a key that another transaction has written since `read_ts`, or is committing. The caller has raised

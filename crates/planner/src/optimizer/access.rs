@@ -239,8 +239,7 @@ impl Optimizer<'_> {
             cost += scanned * 0.2;
         }
         if source.locks_ranges && !path.is_restricted {
-            // Even a scan that a limit ends early locks rows that a restricted path would not.
-            cost += cost::TABLE_LOCK * (1.0 + part) / 2.0;
+            cost += cost::table_lock(read * part, source.stats.pseudo);
         }
         if cost > bound {
             return Ok(None);

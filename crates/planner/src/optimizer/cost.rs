@@ -61,8 +61,11 @@ pub(crate) fn cache_misses(table_rows: f64) -> f64 {
 /// One request to a store.
 pub(crate) const REQUEST: f64 = 20.0;
 
-/// Locking a whole table or index, which blocks all other writers however few rows it has.
-pub(crate) const TABLE_LOCK: f64 = 2_000.0;
+/// Locking the rows of a scan without bounds, which blocks all other writers however small the table is. The price of
+/// a row makes an index win up to about a quarter of the table, as in MySQL, and always if there are no statistics.
+pub(crate) fn table_lock(rows: f64, is_estimate_guessed: bool) -> f64 {
+    1_000.0 + rows * if is_estimate_guessed { 16.0 } else { 3.0 }
+}
 
 /// Checking conditions.
 pub(crate) fn filter(rows: f64, conditions: usize) -> f64 {

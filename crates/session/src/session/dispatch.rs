@@ -87,7 +87,9 @@ impl Session {
             Statement::Savepoint(name) => {
                 on_heap(|| transactions::run_savepoint(env, transaction, name)).await
             }
-            Statement::RollbackToSavepoint(name) => transactions::run_rollback_to(env, transaction, name),
+            Statement::RollbackToSavepoint(name) => {
+                on_heap(|| transactions::run_rollback_to(env, transaction, name)).await
+            }
             Statement::ReleaseSavepoint(name) => transactions::run_release(env, transaction, name),
             Statement::LockTables(lock) => on_heap(|| table_locks::lock_tables(self, lock)).await,
             Statement::UnlockTables => on_heap(|| transaction.unlock_tables(env)).await,

@@ -90,13 +90,13 @@ pub(crate) async fn run_savepoint(
     Ok(env.ok())
 }
 
-pub(crate) fn run_rollback_to(
+pub(crate) async fn run_rollback_to(
     env: &Environment,
     transaction: &mut TransactionState,
     name: &str,
 ) -> Result<OkResult, SqlError> {
     transaction.require_usable()?;
-    if transaction.rollback_to_savepoint(name) { Ok(env.ok()) } else { Err(no_savepoint(name)) }
+    if transaction.rollback_to_savepoint(name).await { Ok(env.ok()) } else { Err(no_savepoint(name)) }
 }
 
 pub(crate) fn run_release(

@@ -240,7 +240,10 @@ async fn a_limit_limits_the_locks() {
     let (mut first, mut second) = (root(&database), root(&database));
     all(
         &mut first,
-        &["CREATE TABLE t (id INT PRIMARY KEY, v INT)", "INSERT INTO t VALUES (1, 3), (2, 2), (3, 1)"],
+        &[
+            "CREATE TABLE t (id INT PRIMARY KEY, v INT, KEY (v))",
+            "INSERT INTO t VALUES (1, 3), (2, 2), (3, 1)",
+        ],
     )
     .await;
     for (order, taken, free) in [("id", "1", "(2, 3)"), ("v", "3", "(1, 2)")] {

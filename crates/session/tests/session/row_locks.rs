@@ -78,13 +78,62 @@ async fn read_committed_releases_a_row_that_no_longer_matches() {
     database.close().await;
 }
 
-/// Whenever the statement reads, there is a new row that another transaction is about to change.
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn range_locks_are_listed_and_can_be_turned_off() {
+    let database = open(Regions::Alone).await;
+    let case = "a: CREATE TABLE t (id INT KEY, k INT, KEY (k)); INSERT INTO t VALUES (10, 10), (20, 20), (30, 30)\n\
+                a: BEGIN; SELECT id FROM t WHERE id > 10 AND id < 25 FOR SHARE -> 20\n\
+                a: SELECT id FROM t WHERE k > 35 FOR UPDATE; DO 0\n\
+                b: INSERT INTO t VALUES (15, 0) -> waits\n\
+                c: SELECT index_name, lock_mode, lock_data FROM performance_schema.data_locks \
+                   WHERE lock_mode IN ('S', 'X') ORDER BY 2 -> PRIMARY S 11 .. 25 k X 36 .. supremum\n\
+                c: SELECT COUNT(*) FROM performance_schema.data_lock_waits JOIN performance_schema.data_locks \
+                   ON engine_lock_id = blocking_engine_lock_id -> 1\n\
+                a: COMMIT\n\
+                b: -> ok\n\
+                a: SET tidewater_range_locks = OFF; BEGIN; SELECT COUNT(*) FROM t FOR UPDATE -> 4\n\
+                b: INSERT INTO t VALUES (16, 0)\n\
+                a: COMMIT";
+    play(&database, case).await;
+    database.close().await;
+}
+
+/// Without intentions, the writer meets the range only when it commits.
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_commit_that_waits_for_a_range_takes_part_in_deadlock_detection() {
+    let database = open(Regions::Many).await;
+    let case = "a: CREATE TABLE t (id INT KEY, k INT, v INT, KEY (k)); INSERT INTO t VALUES (1, 1, 0), (2, 2, 0)\n\
+                a: SET tidewater_range_locks = OFF; BEGIN; UPDATE t SET k = 7 WHERE id = 1\n\
+                b: BEGIN; SELECT COUNT(*) FROM t WHERE k = 7 FOR UPDATE -> 0\n\
+                a: COMMIT -> waits\n\
+                b: UPDATE t SET v = 1 WHERE id = 1 -> error 1213\n\
+                a: -> ok";
+    play(&database, case).await;
+    database.close().await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn an_optimistic_serializable_commit_fails_after_a_phantom() {
+    let database = open(Regions::Alone).await;
+    let case = "a: CREATE TABLE t (id INT KEY); SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE\n\
+                a: BEGIN OPTIMISTIC; SELECT COUNT(*) FROM t WHERE id < 10 -> 0\n\
+                b: INSERT INTO t VALUES (11)\n\
+                a: INSERT INTO t VALUES (20); COMMIT; BEGIN OPTIMISTIC; SELECT COUNT(*) FROM t WHERE id < 10 -> 0\n\
+                b: INSERT INTO t VALUES (1)\n\
+                a: INSERT INTO t VALUES (21); COMMIT -> error 8022";
+    play(&database, case).await;
+    database.close().await;
+}
+
+/// Whenever the statement reads, there is a new row that another transaction is about to change. With range locks the
+/// statement follows the new rows, as it does in InnoDB.
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_full_table_update_finishes_beside_a_stream_of_new_rows() {
     let database = open(Regions::One).await;
     let [mut updater, mut holder, mut next] = [(); 3].map(|()| root(&database));
     let add = |id| format!("INSERT INTO t VALUES ({id}, 0); BEGIN; UPDATE t SET v = v + 1 WHERE id = {id}");
     run(&mut holder, &format!("CREATE TABLE t (id INT PRIMARY KEY, v INT); {}", add(0))).await.unwrap();
+    run(&mut updater, "SET tidewater_range_locks = OFF").await.unwrap();
     let update = tokio::spawn(async move { outcome(&mut updater, "UPDATE t SET v = v + 10").await });
     for id in 1..10 {
         sleep(WAIT).await;

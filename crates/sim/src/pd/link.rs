@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use tidewater_proto::internal::{VersionRequest, VersionResponse};
 use tidewater_proto::{PdError, PdService, TransportError, pdpb};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -166,6 +167,7 @@ forward! {
     get_all_stores(request: pdpb::GetAllStoresRequest) -> pdpb::GetAllStoresResponse, Repeat::Always;
     put_store(request: pdpb::PutStoreRequest) -> pdpb::PutStoreResponse, Repeat::Always;
     store_heartbeat(request: pdpb::StoreHeartbeatRequest) -> pdpb::StoreHeartbeatResponse, Repeat::Always;
+    cluster_version(request: VersionRequest) -> VersionResponse, Repeat::Always;
     is_bootstrapped() -> bool, Repeat::Always;
     bootstrap(request: pdpb::BootstrapRequest) -> pdpb::BootstrapResponse, Repeat::IfUndone;
     alloc_id(count: u32) -> u64, Repeat::Always;

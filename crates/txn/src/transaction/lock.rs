@@ -9,7 +9,7 @@
 //! With [fair locking](Transaction::use_fair_locking) the store locks a key in spite of a newer commit. The call still
 //! fails with a write conflict, but the locks stay, so the statement's next attempt cannot conflict on them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -164,7 +164,12 @@ impl Transaction {
     /// Releases the exclusive locks on changed keys that were kept after a write conflict and have not been asked for
     /// again. The primary stays as long as other locks refer to it.
     pub async fn release_unused_locks(&mut self) {
-        let mut unused = std::mem::take(&mut self.retained);
+        let unused = std::mem::take(&mut self.retained);
+        self.release_keys(unused).await;
+    }
+
+    /// Releases exclusive locks, except the primary while other locks refer to it.
+    pub(super) async fn release_keys(&mut self, mut unused: BTreeSet<Bytes>) {
         if unused.is_empty() {
             return;
         }

@@ -1,39 +1,30 @@
 //! The range locks of a transaction, and its intentions: writes that have no lock of their own until the commit.
 //!
-//! Both exist only in the stores' memory. They are renewed and released store by store, because a store forgets them
-//! when another one leads their region. Each locked range leaves a *claim*, which the commit confirms once all keys are
-//! prewritten: the range is still held, or nobody has written it. Async commit has no such moment, so it is not used.
+//! Both exist only in the stores' memory. Each locked range leaves a *claim*, which the commit confirms once all keys
+//! are prewritten: the range is still held, or nobody has written it. Async commit has no such moment, so it is not used.
 
+mod holdings;
 mod request;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
-use parking_lot::Mutex;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
 use tidewater_proto::coprocessor::KeyRange;
 use tidewater_proto::internal::rangelockpb::request::Command;
 use tidewater_proto::internal::rangelockpb::{self, Claim, Intention, Mode};
 use tidewater_types::on_heap;
-use tokio::time::{Instant, sleep, timeout};
 
+pub(super) use self::holdings::Holdings;
 use self::request::{Parts, RangeRequest, Reply};
 pub(super) use self::request::{await_admission, confirm};
 use super::heart_beat::HeartBeat;
-use super::lock::millis;
 use super::{LockWait, Transaction};
-use crate::cluster::Cluster;
+use crate::buffer::Stage;
 use crate::{ConflictReason, TxnError};
-
-/// The time allowed for one renewal or release. If all attempts fail, the entries expire.
-const STORE_TIMEOUT: Duration = Duration::from_secs(1);
-const ATTEMPTS_MAX: usize = 3;
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Dropping it releases the locks in the background.
 #[derive(Default)]
@@ -46,13 +37,6 @@ pub(crate) struct RangeLocks {
     has_ranges: bool,
     /// Some intention may have no write, so that a commit would not remove it.
     has_stray_intentions: bool,
-}
-
-/// The stores that may have entries of a transaction.
-pub(super) struct Holdings {
-    cluster: Arc<Cluster>,
-    start: StartTs,
-    stores: Mutex<BTreeSet<u64>>,
 }
 
 impl Transaction {
@@ -73,7 +57,7 @@ impl Transaction {
                 continue;
             }
             if mode != Mode::Probe {
-                request.holdings = Some(self.holdings());
+                request.holdings.insert(self.holdings()).note_ranges(&region, &parts);
                 self.ranges.has_ranges = true;
             }
             let range = |part: &Claim| KeyRange { start: part.start.clone(), end: part.end.clone() };
@@ -143,6 +127,22 @@ impl Transaction {
         Ok(())
     }
 
+    /// Like [`Self::rollback_to`], but also frees the keys whose inserts it undoes, as InnoDB does.
+    pub(crate) async fn undo_and_release(&mut self, stage: Stage) {
+        let mut undone = if self.ranges.is_enabled && self.is_pessimistic() {
+            self.buffer.written_since(stage)
+        } else {
+            Vec::new()
+        };
+        self.rollback_to(stage);
+        undone.retain(|key| self.buffer.get(key).is_none());
+        if let Some((holdings, _)) = &self.ranges.holdings {
+            holdings.withdraw(&undone).await;
+        }
+        undone.retain(|key| self.held.get(key).is_some_and(|held| held.exists == Some(false)));
+        self.release_keys(undone.into_iter().collect()).await;
+    }
+
     /// Joins overlapping ranges, and leaves out those that only this session sees or that it already holds.
     fn unclaimed(&self, mut ranges: Vec<Range<Key>>, mode: Mode) -> Parts {
         ranges.retain(|range| range.start < range.end && !self.is_own(range.start.as_bytes()));
@@ -169,7 +169,7 @@ impl Transaction {
     fn holdings(&mut self) -> Arc<Holdings> {
         let (holdings, _) = self.ranges.holdings.get_or_insert_with(|| {
             let (cluster, start) = (self.cluster.clone(), self.start_ts);
-            let holdings = Arc::new(Holdings { cluster: cluster.clone(), start, stores: Mutex::default() });
+            let holdings = Arc::new(Holdings::new(cluster.clone(), start));
             (holdings.clone(), HeartBeat::for_ranges(cluster, start, holdings, self.begun))
         });
         holdings.clone()
@@ -211,7 +211,7 @@ impl RangeLocks {
     /// A one-phase commit has released the transaction's entries on this store.
     pub(super) fn forget_store(&mut self, store_id: Option<u64>) {
         if let Some(((holdings, _), store_id)) = self.holdings.as_ref().zip(store_id) {
-            holdings.stores.lock().remove(&store_id);
+            holdings.forget_store(store_id);
         }
     }
 
@@ -224,9 +224,7 @@ impl RangeLocks {
     }
 
     pub(super) async fn release(&mut self) {
-        if let Some((holdings, _)) =
-            self.holdings.as_ref().filter(|(holdings, _)| !holdings.stores.lock().is_empty())
-        {
+        if let Some((holdings, _)) = self.holdings.as_ref().filter(|(holdings, _)| !holdings.is_empty()) {
             on_heap(|| holdings.release()).await;
         }
         self.holdings = None;
@@ -252,42 +250,5 @@ impl Drop for RangeLocks {
         {
             runtime.spawn(async move { holdings.release().await });
         }
-    }
-}
-
-impl Holdings {
-    /// Renews the entries at once and then regularly.
-    pub(super) async fn keep_alive(self: Arc<Self>, begun: Instant) {
-        let config = &self.cluster.config;
-        while begun.elapsed() <= config.lifetime_max {
-            self.broadcast(Command::Renew(rangelockpb::Renew {}), millis(begun.elapsed() + config.lock_ttl))
-                .await;
-            sleep(config.heart_beat_interval).await;
-        }
-    }
-
-    async fn release(&self) {
-        self.broadcast(Command::Release(rangelockpb::Release {}), 0).await;
-    }
-
-    async fn broadcast(&self, command: Command, ttl_ms: u64) {
-        let (start_ts, command) = (self.start.into_inner(), Some(command));
-        let request = rangelockpb::Request { start_ts, ttl_ms, command, ..Default::default() };
-        let stores = self.stores.lock().clone();
-        join_all(stores.into_iter().map(|store_id| self.send(store_id, &request))).await;
-    }
-
-    async fn send(&self, store_id: u64, request: &rangelockpb::Request) {
-        let stores = &self.cluster.stores;
-        for _ in 0..ATTEMPTS_MAX {
-            let call = async { stores.open(store_id).await.ok()?.range_lock(request.clone()).await.ok()? };
-            match timeout(STORE_TIMEOUT, call).await {
-                Ok(Some(response)) if response.region_error.is_none() || response.is_unsupported => return,
-                Ok(Some(_)) => {}
-                Ok(None) | Err(_) => stores.forget(store_id),
-            }
-            sleep(RETRY_PAUSE).await;
-        }
-        tracing::debug!(start = %self.start, store_id, "failed to renew or release range locks; they will expire");
     }
 }

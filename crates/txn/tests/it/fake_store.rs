@@ -233,6 +233,10 @@ impl StoreService for FakeStore {
             ($($variant:ident => $method:ident, $keys:expr;)*) => {
                 match request {
                     StoreRequest::SplitRegion(request) => StoreResponse::SplitRegion(self.split(&request).await),
+                    StoreRequest::Coprocessor(_) => StoreResponse::Coprocessor(tidewater_proto::coprocessor::Response {
+                        other_error: "unsupported request type".to_owned(),
+                        ..Default::default()
+                    }),
                     $(StoreRequest::$variant(request) => {
                         let mut state = self.state.lock();
                         #[allow(clippy::redundant_closure_call)]

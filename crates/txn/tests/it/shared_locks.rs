@@ -25,21 +25,21 @@ async fn lock(txn: &mut Transaction, keys: &str) -> &'static str {
     name(&txn.lock_keys(keys.split(' ').map(key), NO_WAIT).await)
 }
 
-async fn commit(mut txn: Transaction, writes: &str) -> &'static str {
+pub(crate) async fn commit(mut txn: Transaction, writes: &str) -> &'static str {
     apply(&mut txn, writes);
     name(&txn.commit().await)
 }
 
 /// A store that can be restarted, and can receive its last lock request again.
 #[derive(Clone, Default)]
-struct Store {
+pub(crate) struct Store {
     engine: Arc<MemoryEngine>,
     node: Arc<Mutex<Option<Arc<Node>>>>,
     last_lock: Arc<Mutex<Option<StoreRequest>>>,
 }
 
 impl Store {
-    async fn restart(&self, cluster: &TestCluster) {
+    pub(crate) async fn restart(&self, cluster: &TestCluster) {
         let config = NodeConfig { gc_poll_interval: None, ..NodeConfig::default() };
         let node = Node::open(config, self.engine.clone(), cluster.pd.clone()).await.unwrap();
         *self.node.lock() = Some(node);
@@ -65,7 +65,7 @@ impl StoreConnector for Store {
 }
 
 /// Runs a test with locks that are confirmed between two phases, and within one.
-async fn with_each_commit(test: impl AsyncFn(TestCluster, Store)) {
+pub(crate) async fn with_each_commit(test: impl AsyncFn(TestCluster, Store)) {
     for one_phase_commit in [OnePhaseCommit::WhenPossible, OnePhaseCommit::AcrossRegions] {
         let clock = Arc::new(TokioClock(Instant::now()));
         let pd = PlacementDriver::open(PdConfig::default(), Arc::new(MemoryStorage::new()), clock).unwrap();

@@ -69,9 +69,9 @@ impl RangeRequest {
             let (asked, is_probe) = (Instant::now(), abandoned >= ABANDONED_LOCKS_MIN);
             let left =
                 self.deadline.map_or(0, |deadline| millis(deadline.saturating_duration_since(asked)).max(1));
-            let note = |store_id| self.holdings.iter().for_each(|own| _ = own.stores.lock().insert(store_id));
+            let note = |store_id, lease| self.holdings.iter().for_each(|own| own.note_store(store_id, lease));
             let request = || {
-                note(region.leader_store());
+                note(region.leader_store(), None);
                 Request {
                     context: None,
                     start_ts: self.start.into_inner(),
@@ -83,7 +83,8 @@ impl RangeRequest {
             };
             let sent = self.cluster.send(region, &mut self.backoff, request).await;
             // Another request may have changed the leader in between.
-            self.backoff.store_id.into_iter().for_each(note);
+            let lease = if let Ok(Sent::Answer(response)) = &sent { response.lease } else { None };
+            self.backoff.store_id.into_iter().for_each(|store_id| note(store_id, lease));
             let Sent::Answer(mut response) = sent? else { return Ok(Reply::RegionChanged) };
             let lock = match response.error.take().map(|error| KeyFailure::new(*error, self.start)) {
                 None if response.is_unsupported => return Ok(Reply::Unsupported),

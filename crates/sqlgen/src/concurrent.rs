@@ -5,12 +5,18 @@
 //! [`Recording::replay`] requires the same results and the same waits from another server. A recording is
 //! self-contained, so it can be stored and replayed where MySQL is not installed.
 //!
-//! The comparison ends early at an intended difference: a wait for a gap lock, error 1412 for a table that was rebuilt
-//! after the snapshot, another choice of deadlock victim, or a queue that InnoDB serves by weight instead of by
-//! arrival. While DDL waits, only commits are sent, since MySQL queues new statements behind it.
+//! There are two kinds of schedules:
+//! * `ranges` tests range locks. Where InnoDB blocks more than the other server, it checks that the wait was
+//!   unnecessary, and continues without that statement.
+//! * `schedule` tests row locks beside views, triggers and DDL. Its comparison ends early at error 1412 for a table that
+//!   was rebuilt after the snapshot, another choice of deadlock victim, a queue that InnoDB serves by weight instead of
+//!   by arrival, or an insert that waits for a gap, which only `ranges` can judge. While DDL waits, only commits are
+//!   sent, since MySQL queues new statements behind it.
 
 mod clients;
+mod ranges;
 mod recording;
 mod schedule;
 
+pub use ranges::{RangeReport, RangeRunner};
 pub use recording::{Recording, Replayed};

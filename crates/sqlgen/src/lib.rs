@@ -51,6 +51,7 @@ pub use value::Value;
 /// Items for Tidewater's own tests and tools, without a compatibility promise.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::concurrent::{RangeReport, RangeRunner};
     pub use crate::environment::{
         EnvironmentReport, EnvironmentRunner, Finding, REWRITES, Role, Script, Servers, zones,
     };

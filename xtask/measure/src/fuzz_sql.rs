@@ -4,11 +4,13 @@
 mod columnar;
 mod concurrent;
 mod environment;
+mod ranges;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
+use tidewater_sqlgen::internal::{Role, Servers};
 use tidewater_sqlgen::{Case, Pressed, Pressure, differences};
 use tokio::time::Instant;
 
@@ -18,6 +20,7 @@ use crate::sql_client::{Client, runtime};
 
 /// What to play.
 #[derive(Args, Default)]
+#[command(group(ArgGroup::new("with_mysql_port").args(["environment", "ranges"])))]
 pub struct Options {
     /// How long to go on.
     #[arg(long, default_value_t = 1.0)]
@@ -34,6 +37,12 @@ pub struct Options {
     /// Interleave the transactions of this many clients instead, and compare them with MySQL 8.4.
     #[arg(long, value_parser = clap::value_parser!(u8).range(2..=64), conflicts_with = "quota_mib")]
     clients: Option<u8>,
+    /// Generate schedules that exercise range locks, and shrink their differences.
+    #[arg(long, requires = "clients")]
+    ranges: bool,
+    /// Use the running MySQL at this port of 127.0.0.1. For `--environment`, its time zone tables must be loaded.
+    #[arg(long, requires = "with_mysql_port")]
+    mysql_port: Option<u16>,
     /// Save MySQL's results for each seed in this directory, for use as regression tests.
     #[arg(long, requires = "clients")]
     recordings: Option<PathBuf>,
@@ -55,6 +64,29 @@ struct PressureOptions {
     one_in: u64,
 }
 
+struct Ports {
+    subject: u16,
+    baseline: Option<u16>,
+    mysql: u16,
+}
+
+impl Servers for Ports {
+    type Connection = Client;
+
+    async fn connect(&self, role: Role) -> Result<Client, String> {
+        let port = match role {
+            Role::Subject => self.subject,
+            Role::Baseline => self.baseline.ok_or("no baseline server is running")?,
+            _ => self.mysql,
+        };
+        Client::without_database(port).await.map_err(|error| format!("{error:#}"))
+    }
+
+    fn has_mysql(&self) -> bool {
+        true
+    }
+}
+
 /// Plays seed after seed; differences are printed and make an error at the end.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     if !options.replicas.ports.is_empty() {
@@ -69,6 +101,9 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         return environment::run(options, &program, &servers[0]);
     }
     if let Some(clients) = options.clients {
+        if options.ranges {
+            return ranges::run(options, clients.into(), &servers[0]);
+        }
         return runtime()?.block_on(concurrent::run(options, clients.into(), &servers[0]));
     }
     if let PressureOptions { quota_mib: Some(mib), one_in } = options.pressure {

@@ -11,15 +11,15 @@ use super::clients::Clients;
 use super::schedule::{self, Step};
 use crate::{Connection, Outcome};
 
-const LOCK_WAIT_TIMEOUT: u16 = 1205;
-const DEADLOCK: u16 = 1213;
+pub(super) const LOCK_WAIT_TIMEOUT: u16 = 1205;
+pub(super) const DEADLOCK: u16 = 1213;
 const TABLE_DEFINITION_CHANGED: u16 = 1412;
 /// Long enough for InnoDB's background thread to detect a deadlock.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A replayed statement counts as waiting after this time. One that finishes later is still noticed at the next step.
 const WAIT_THRESHOLD: Duration = Duration::from_millis(100);
 /// The time allowed for a statement that did not wait on MySQL.
-const STATEMENT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const STATEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The connections that wait on MySQL, each with the mode of the lock that it requests.
 const WAITS: &str = "\
     SELECT processlist_id, lock_mode FROM performance_schema.data_locks \
@@ -36,14 +36,14 @@ const WEIGHTED_WAITS: &str = "\
 /// The results and waits of one schedule on MySQL. As text, it has one JSON object per statement and line.
 #[derive(Debug, Default, PartialEq)]
 pub struct Recording {
-    events: Vec<Event>,
+    pub(super) events: Vec<Event>,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Event {
-    step: Step,
+pub(super) struct Event {
+    pub step: Step,
     /// By client: the statements that finished before the next step, including those that this step unblocked.
-    finished: BTreeMap<usize, Outcome>,
+    pub finished: BTreeMap<usize, Outcome>,
 }
 
 /// How much of a recording was compared.
@@ -68,11 +68,8 @@ impl Recording {
         connections: &mut [C],
         monitor: &mut C,
     ) -> Result<Self, u16> {
-        let mut ids = Vec::new();
-        for connection in &mut *connections {
-            ids.extend(connection.run("SELECT CONNECTION_ID()").await?.into_iter().flatten());
-        }
-        let mut recorder = Recorder { clients: Clients::new(connections), monitor, ids, events: Vec::new() };
+        let ids = connection_ids(connections).await?;
+        let mut recorder = Recorder::new(connections, monitor, ids);
         match recorder.run(seed).await {
             Ok(()) | Err(Stop::IntendedDifference) => Ok(Self { events: recorder.events }),
             Err(Stop::MonitorFailed(code)) => Err(code),
@@ -89,25 +86,12 @@ impl Recording {
         let mut clients = Clients::new(connections);
         let mut replayed = Replayed::default();
         for (index, event) in self.events.iter().enumerate() {
-            clients.start(event.step.clone());
-            let mut finished = BTreeMap::new();
-            loop {
-                let expects_more = event.finished.keys().any(|client| !finished.contains_key(client));
-                let timeout = if expects_more { STATEMENT_TIMEOUT } else { WAIT_THRESHOLD };
-                let Some((client, outcome)) = clients.next(timeout).await else { break };
-                let is_victim = outcome == Err(DEADLOCK);
-                if is_victim && event.has_error(DEADLOCK) && event.finished.get(&client) != Some(&outcome) {
-                    return Ok(replayed);
-                }
-                finished.insert(client, outcome);
+            let found = event.replay(&mut clients, STATEMENT_TIMEOUT).await;
+            if found.has_other_victim(event) {
+                return Ok(replayed);
             }
-            if finished != event.finished {
-                let history: Vec<_> = self.events[..=index].iter().map(Event::to_string).collect();
-                let found = Event { step: event.step.clone(), finished };
-                return Err(format!(
-                    "MySQL:\n{}\nThe last step differs on this server:\n{found}",
-                    history.join("\n")
-                ));
+            if found != *event {
+                return Err(describe_difference(&self.events[..=index], &found));
             }
             replayed.statements += 1;
             replayed.waits += usize::from(event.waits());
@@ -133,12 +117,33 @@ impl FromStr for Recording {
 }
 
 impl Event {
-    fn waits(&self) -> bool {
+    /// Runs the step on another server. Statements that finished on MySQL are given `timeout` to do so here.
+    pub async fn replay<C: Connection>(&self, clients: &mut Clients<'_, C>, timeout: Duration) -> Self {
+        clients.start(self.step.clone());
+        let mut found = Self { step: self.step.clone(), finished: BTreeMap::new() };
+        loop {
+            let is_missing = |client| !found.finished.contains_key(client);
+            let expects_more = self.finished.keys().any(is_missing) && !found.has_other_victim(self);
+            match clients.next(if expects_more { timeout } else { WAIT_THRESHOLD }).await {
+                Some((client, outcome)) => found.finished.insert(client, outcome),
+                None => return found,
+            };
+        }
+    }
+
+    pub fn waits(&self) -> bool {
         !self.finished.contains_key(&self.step.client)
     }
 
-    fn has_error(&self, code: u16) -> bool {
+    pub fn has_error(&self, code: u16) -> bool {
         self.finished.values().any(|outcome| *outcome == Err(code))
+    }
+
+    fn has_other_victim(&self, expected: &Self) -> bool {
+        let is_other_victim = |(client, outcome): (&usize, &Outcome)| {
+            *outcome == Err(DEADLOCK) && expected.finished.get(client) != Some(outcome)
+        };
+        expected.has_error(DEADLOCK) && self.finished.iter().any(is_other_victim)
     }
 }
 
@@ -154,13 +159,27 @@ impl fmt::Display for Event {
     }
 }
 
+/// `found` is what another server did at the last of the events.
+pub(super) fn describe_difference(events: &[Event], found: &Event) -> String {
+    let history: Vec<_> = events.iter().map(Event::to_string).collect();
+    format!("MySQL:\n{}\nThe last step differs on this server:\n{found}", history.join("\n"))
+}
+
+pub(super) async fn connection_ids<C: Connection>(connections: &mut [C]) -> Result<Vec<Option<String>>, u16> {
+    let mut ids = Vec::new();
+    for connection in connections {
+        ids.extend(connection.run("SELECT CONNECTION_ID()").await?.into_iter().flatten());
+    }
+    Ok(ids)
+}
+
 fn json(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("events consist of strings and integers")
 }
 
-struct Recorder<'a, C> {
-    clients: Clients<'a, C>,
-    monitor: &'a mut C,
+pub(super) struct Recorder<'a, C> {
+    pub clients: Clients<'a, C>,
+    pub monitor: &'a mut C,
     /// The connection id of each client.
     ids: Vec<Option<String>>,
     events: Vec<Event>,
@@ -171,7 +190,11 @@ enum Stop {
     MonitorFailed(u16),
 }
 
-impl<C: Connection> Recorder<'_, C> {
+impl<'a, C: Connection> Recorder<'a, C> {
+    pub fn new(connections: &'a mut [C], monitor: &'a mut C, ids: Vec<Option<String>>) -> Self {
+        Self { clients: Clients::new(connections), monitor, ids, events: Vec::new() }
+    }
+
     async fn run(&mut self, seed: u64) -> Result<(), Stop> {
         for step in schedule::generate(seed, self.ids.len()) {
             let can_send = !self.clients.busy().contains(&step.client);
@@ -195,21 +218,26 @@ impl<C: Connection> Recorder<'_, C> {
         if open.is_empty() { Ok(()) } else { Err(Stop::IntendedDifference) }
     }
 
-    /// Starts a statement and returns the requested lock modes once every client is idle or waiting.
-    async fn send(&mut self, step: Step) -> Result<Vec<String>, Stop> {
+    /// Starts a statement. Once every client is idle or waiting, returns its event and the requested lock modes.
+    pub async fn observe(&mut self, step: Step) -> Result<(Event, Vec<String>), u16> {
         self.clients.start(step.clone());
         let mut event = Event { step, finished: BTreeMap::new() };
         let mut previous = Vec::new();
-        let modes = loop {
+        loop {
             while let Some((client, outcome)) = self.clients.next(POLL_INTERVAL).await {
                 event.finished.insert(client, outcome);
             }
             let modes = self.requested_modes().await?;
             if modes.len() == self.clients.busy().len() && modes == previous {
-                break modes;
+                return Ok((event, modes));
             }
             previous = modes;
-        };
+        }
+    }
+
+    /// Records a statement and returns the requested lock modes.
+    async fn send(&mut self, step: Step) -> Result<Vec<String>, Stop> {
+        let (event, modes) = self.observe(step).await.map_err(Stop::MonitorFailed)?;
         let is_gap = |mode: &String| mode.contains("INSERT_INTENTION");
         let may_overtake = modes.len() > 2
             && !self.monitor.run(WEIGHTED_WAITS).await.map_err(Stop::MonitorFailed)?.is_empty();
@@ -229,12 +257,12 @@ impl<C: Connection> Recorder<'_, C> {
         Ok(status.iter().flatten().flatten().any(|text| reports_gap_wait(text, &self.ids)))
     }
 
-    async fn requested_modes(&mut self) -> Result<Vec<String>, Stop> {
+    async fn requested_modes(&mut self) -> Result<Vec<String>, u16> {
         let busy = self.clients.busy();
         if busy.is_empty() {
             return Ok(Vec::new());
         }
-        let waits = self.monitor.run(WAITS).await.map_err(Stop::MonitorFailed)?;
+        let waits = self.monitor.run(WAITS).await?;
         let mode = |client: usize| waits.iter().find(|row| row[0] == self.ids[client])?[1].clone();
         Ok(busy.into_iter().filter_map(mode).collect())
     }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
 use clap::Args;
-use tidewater_sqlgen::internal::{EnvironmentRunner, Role, Script, Servers, zones};
+use tidewater_sqlgen::internal::{EnvironmentRunner, Script, zones};
 use tokio::time::Instant;
 
-use super::Options;
+use super::{Options, Ports};
 use crate::bench::Server;
 use crate::sql_client::{Client, runtime};
 use crate::{command, system};
@@ -23,32 +23,6 @@ pub(super) struct EnvironmentOptions {
     /// The shortcuts that the baseline server runs without. Pass '' for a release that lacks this option.
     #[arg(long, default_value = "all", requires = "environment")]
     disable_shortcuts: String,
-    /// Use the running MySQL at this port of 127.0.0.1. Its time zone tables must be loaded.
-    #[arg(long, requires = "environment")]
-    mysql_port: Option<u16>,
-}
-
-struct Ports {
-    subject: u16,
-    baseline: u16,
-    mysql: u16,
-}
-
-impl Servers for Ports {
-    type Connection = Client;
-
-    async fn connect(&self, role: Role) -> Result<Client, String> {
-        let port = match role {
-            Role::Subject => self.subject,
-            Role::Baseline => self.baseline,
-            _ => self.mysql,
-        };
-        Client::without_database(port).await.map_err(|error| format!("{error:#}"))
-    }
-
-    fn has_mysql(&self) -> bool {
-        true
-    }
 }
 
 pub(super) fn run(options: &Options, program: &Path, subject: &Server) -> anyhow::Result<()> {
@@ -57,7 +31,7 @@ pub(super) fn run(options: &Options, program: &Path, subject: &Server) -> anyhow
         "" => Server::tidewater(program)?,
         names => Server::tidewater_with(program, &["--disable-shortcuts", names])?,
     };
-    let (mysql, _server) = match own.mysql_port {
+    let (mysql, _server) = match options.mysql_port {
         Some(port) => (port, None),
         None => {
             let server = Server::mysql()?;
@@ -65,7 +39,7 @@ pub(super) fn run(options: &Options, program: &Path, subject: &Server) -> anyhow
             (server.port, Some(server))
         }
     };
-    runtime.block_on(compare(options, Ports { subject: subject.port, baseline: baseline.port, mysql }))
+    runtime.block_on(compare(options, Ports { subject: subject.port, baseline: Some(baseline.port), mysql }))
 }
 
 async fn compare(options: &Options, ports: Ports) -> anyhow::Result<()> {

@@ -8,10 +8,10 @@
 //! There are two kinds of schedules:
 //! * `ranges` tests range locks. Where InnoDB blocks more than the other server, it checks that the wait was
 //!   unnecessary, and continues without that statement.
-//! * `schedule` tests row locks beside views, triggers and DDL. Its comparison ends early at error 1412 for a table that
-//!   was rebuilt after the snapshot, another choice of deadlock victim, a queue that InnoDB serves by weight instead of
-//!   by arrival, or an insert that waits for a gap, which only `ranges` can judge. While DDL waits, only commits are
-//!   sent, since MySQL queues new statements behind it.
+//! * `schedule` tests row locks beside views, triggers and DDL. Its comparison ends early at error 1412 for a table
+//!   that was rebuilt after the snapshot, another choice of deadlock victim, a queue that InnoDB serves by weight
+//!   instead of by arrival, or an insert that waits for a gap, which only `ranges` can judge. While DDL waits, only
+//!   commits are sent, since MySQL queues new statements behind it.
 
 mod clients;
 mod ranges;

@@ -1,9 +1,9 @@
 //! Decides whether transactions may be open at the same time, without a model of locks or indexes.
 //!
-//! Locks guarantee that open transactions are independent: each returns and changes the same rows whether or not another
-//! one commits first. The oracle tests this on one connection to MySQL, by running each transaction on the committed
-//! rows, alone and after each other one. `FOR UPDATE` is followed by a write to the rows that it returned, so that two
-//! locks on one row conflict too.
+//! Locks guarantee that open transactions are independent: each returns and changes the same rows whether or not
+//! another one commits first. The oracle tests this on one connection to MySQL, by running each transaction on the
+//! committed rows, alone and after each other one. `FOR UPDATE` is followed by a write to the rows that it returned, so
+//! that two locks on one row conflict too.
 //!
 //! `SKIP LOCKED` protects only the rows that it returned. `READ COMMITTED` protects only the rows that it changed or
 //! locked; once another write has committed, its statements cannot be repeated, and the transaction is not judged.

@@ -8,6 +8,8 @@
 //! * The victim of a deadlock and the order in which several waiting statements resume are undefined. The oracle still
 //!   checks what the subject did.
 //!
+//! For every third seed, the subject splits its tables and indexes into several regions.
+//!
 //! After a permitted divergence, the subject must be able to commit all its transactions. The schedule then starts
 //! again without the statement that diverged, until it reaches the final rows. The result is an ordinary [`Recording`].
 
@@ -21,7 +23,7 @@ use std::fmt;
 use std::time::Duration;
 
 use self::divergence::Kind;
-use self::lockstep::{Difference, Lockstep, Verdict};
+use self::lockstep::{Difference, Lockstep, Regions, Verdict};
 use super::recording::{DEADLOCK, Recording, STATEMENT_TIMEOUT};
 use super::schedule::Step;
 use crate::environment::Servers;
@@ -47,7 +49,7 @@ pub struct RangeReport {
 impl<S: Servers> RangeRunner<S> {
     /// The runner creates and drops `database` on the subject and on MySQL.
     pub fn new(servers: S, database: &str, clients: usize) -> Self {
-        let lockstep = Lockstep { servers, database: database.to_owned(), clients };
+        let lockstep = Lockstep { servers, database: database.to_owned(), clients, regions: Regions::Whole };
         Self { lockstep, report: RangeReport::default() }
     }
 
@@ -60,6 +62,7 @@ impl<S: Servers> RangeRunner<S> {
     /// the comparison itself failed.
     pub async fn run(&mut self, seed: u64) -> Result<Result<Recording, String>, String> {
         let mut steps = generator::generate(seed, self.lockstep.clients);
+        self.lockstep.regions = if seed.is_multiple_of(3) { Regions::Split } else { Regions::Whole };
         loop {
             let mut verdict = self.lockstep.run(&steps, SEARCH_TIMEOUT).await?;
             if matches!(verdict, Verdict::Different(_)) {
@@ -70,7 +73,11 @@ impl<S: Servers> RangeRunner<S> {
                     self.report.add(&recording);
                     return Ok(Ok(recording));
                 }
-                Verdict::Different(difference) => return Ok(Err(self.shrink(difference).await?.to_string())),
+                Verdict::Different(difference) => {
+                    let note =
+                        if self.lockstep.regions == Regions::Split { "with split tables, " } else { "" };
+                    return Ok(Err(format!("{note}{}", self.shrink(difference).await?)));
+                }
                 Verdict::Permitted(index) => match divergence::without_limit(&steps[index]) {
                     Some(step) => steps[index] = step,
                     None => {

@@ -71,6 +71,22 @@ pub(super) fn created_table(step: &Step) -> Option<&str> {
     step.sql.strip_prefix("CREATE TABLE ")?.split(' ').next()
 }
 
+/// Tidewater's statements that put region boundaries among the rows and index entries of the table that `step` creates.
+pub(super) fn splits(step: &Step) -> Vec<String> {
+    let Some(table) = created_table(step) else { return Vec::new() };
+    let has = |text| step.sql.contains(text);
+    let row = if has("PRIMARY KEY (b, id)") {
+        "20, 25"
+    } else if has("PRIMARY KEY") {
+        "25"
+    } else {
+        "3"
+    };
+    let entry = if has("KEY k (a, b") { "25, 20" } else { "25" };
+    let index = has("KEY k").then(|| format!("SPLIT TABLE {table} INDEX k BY ({entry})"));
+    index.into_iter().chain([format!("SPLIT TABLE {table} BY ({row})")]).collect()
+}
+
 pub(super) fn creates_its_tables(steps: &[Step]) -> bool {
     TABLES.into_iter().all(|table| {
         let first_use = steps.iter().find(|step| step.sql.split(' ').any(|word| word == table));

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::divergence::{Kind, classify};
-use super::generator::{created_table, is_setup};
+use super::generator::{created_table, is_setup, splits};
 use super::oracle::{Contents, Oracle};
 use super::transactions::{self, Transaction};
 use crate::Connection;
@@ -19,6 +19,14 @@ pub(super) struct Lockstep<S> {
     pub servers: S,
     pub database: String,
     pub clients: usize,
+    pub regions: Regions,
+}
+
+/// How the subject stores each table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Regions {
+    Whole,
+    Split,
 }
 
 pub(super) enum Verdict {
@@ -55,7 +63,7 @@ impl<S: Servers> Lockstep<S> {
         let mut mysql = self.open(Role::Mysql).await?;
         let mut subject = self.open(Role::Subject).await?;
         let tables: Vec<_> = steps.iter().filter_map(created_table).collect();
-        let (expected, divergence) = compare(&mut mysql, &mut subject, steps, timeout).await?;
+        let (expected, divergence) = compare(&mut mysql, &mut subject, steps, self.regions, timeout).await?;
         mysql.kill_clients().await?;
         subject.kill_clients().await?;
         let verdict = match divergence {
@@ -129,6 +137,7 @@ async fn compare<C: Connection>(
     mysql: &mut Database<C>,
     subject: &mut Database<C>,
     steps: &[Step],
+    regions: Regions,
     timeout: Duration,
 ) -> Result<(Vec<Event>, Option<Divergence>), String> {
     let mut transactions = vec![Transaction::default(); mysql.clients.len()];
@@ -154,6 +163,11 @@ async fn compare<C: Connection>(
         transactions::apply(&mut transactions, &found);
         if found == expected {
             tables.extend(created_table(step));
+            if regions == Regions::Split {
+                for sql in splits(step) {
+                    execute(&mut subject.monitor, &sql).await?;
+                }
+            }
             waiters.push(index);
             waiters.retain(|&waiter| !found.finished.contains_key(&steps[waiter].client));
             events.push(expected);

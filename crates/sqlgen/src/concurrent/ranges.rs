@@ -10,8 +10,9 @@
 //!
 //! For every third seed, the subject splits its tables and indexes into several regions.
 //!
-//! After a permitted divergence, the subject must be able to commit all its transactions. The schedule then starts
-//! again without the statement that diverged, until it reaches the final rows. The result is an ordinary [`Recording`].
+//! After a permitted divergence, the subject must be able to commit all its transactions. After any divergence, the
+//! schedule starts again without the statement that caused it, until it reaches the final rows. The result is an
+//! ordinary [`Recording`].
 
 mod divergence;
 mod generator;
@@ -19,6 +20,8 @@ mod lockstep;
 mod oracle;
 mod transactions;
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt;
 use std::time::Duration;
 
@@ -37,13 +40,14 @@ pub struct RangeRunner<S> {
     report: RangeReport,
 }
 
-/// What was compared in the schedules that reached their final rows, and how many statements were omitted.
+/// What was compared, omitted and found.
 #[derive(Debug, Default)]
 pub struct RangeReport {
     statements: usize,
     waits: usize,
     deadlocks: usize,
     omitted: usize,
+    differences: BTreeMap<Kind, usize>,
 }
 
 impl<S: Servers> RangeRunner<S> {
@@ -58,33 +62,38 @@ impl<S: Servers> RangeRunner<S> {
         &self.report
     }
 
-    /// Returns the recording on which the servers agree, or describes a shrunk difference. The outer error means that
-    /// the comparison itself failed.
-    pub async fn run(&mut self, seed: u64) -> Result<Result<Recording, String>, String> {
+    /// Returns the recording on which the servers agree, and the first difference of each kind, shrunk. An error means
+    /// that the comparison itself failed.
+    pub async fn run(&mut self, seed: u64) -> Result<(Recording, Vec<String>), String> {
         let mut steps = generator::generate(seed, self.lockstep.clients);
         self.lockstep.regions = if seed.is_multiple_of(3) { Regions::Split } else { Regions::Whole };
+        let note = if self.lockstep.regions == Regions::Split { "with split tables, " } else { "" };
+        let mut differences = BTreeMap::new();
         loop {
             let mut verdict = self.lockstep.run(&steps, SEARCH_TIMEOUT).await?;
-            if matches!(verdict, Verdict::Different(_)) {
+            if matches!(&verdict, Verdict::Different(difference) if !differences.contains_key(&difference.kind))
+            {
                 verdict = self.lockstep.run(&steps, STATEMENT_TIMEOUT).await?;
             }
-            match verdict {
+            let cause = match verdict {
                 Verdict::Equal(recording) => {
-                    self.report.add(&recording);
-                    return Ok(Ok(recording));
+                    self.report.add(&recording, differences.keys());
+                    return Ok((recording, differences.into_values().collect()));
                 }
                 Verdict::Different(difference) => {
-                    let note =
-                        if self.lockstep.regions == Regions::Split { "with split tables, " } else { "" };
-                    return Ok(Err(format!("{note}{}", self.shrink(difference).await?)));
-                }
-                Verdict::Permitted(index) => match divergence::without_limit(&steps[index]) {
-                    Some(step) => steps[index] = step,
-                    None => {
-                        steps.remove(index);
-                        self.report.omitted += 1;
+                    let cause = difference.cause;
+                    if let Entry::Vacant(entry) = differences.entry(difference.kind) {
+                        entry.insert(format!("{note}{}", self.shrink(difference).await?));
                     }
-                },
+                    cause
+                }
+                Verdict::Permitted(cause) => cause,
+            };
+            if let Some(step) = divergence::without_limit(&steps[cause]) {
+                steps[cause] = step;
+            } else {
+                steps.remove(cause);
+                self.report.omitted += 1;
             }
         }
     }
@@ -129,7 +138,10 @@ impl<S: Servers> RangeRunner<S> {
 }
 
 impl RangeReport {
-    fn add(&mut self, recording: &Recording) {
+    fn add<'a>(&mut self, recording: &Recording, differences: impl Iterator<Item = &'a Kind>) {
+        for &kind in differences {
+            *self.differences.entry(kind).or_default() += 1;
+        }
         for event in &recording.events {
             self.statements += 1;
             self.waits += usize::from(event.waits());
@@ -140,10 +152,11 @@ impl RangeReport {
 
 impl fmt::Display for RangeReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { statements, waits, deadlocks, omitted } = self;
+        let Self { statements, waits, deadlocks, omitted, differences } = self;
         write!(
             f,
             "{statements} statements, {waits} waits and {deadlocks} deadlocks matched; {omitted} omitted"
-        )
+        )?;
+        differences.iter().try_for_each(|(kind, count)| write!(f, "\n{count:6}: {kind}"))
     }
 }

@@ -23,18 +23,18 @@ async fn compare(options: &Options, clients: usize, ports: Ports) -> anyhow::Res
     let end = Instant::now() + Duration::from_secs_f64(options.minutes * 60.0);
     let (mut seed, mut found) = (options.seed, 0);
     while Instant::now() < end && found < options.differences {
-        match runner.run(seed).await.map_err(|message| anyhow!("seed {seed}: {message}"))? {
-            Ok(recording) => {
-                if let Some(folder) = &options.recordings {
-                    std::fs::create_dir_all(folder)?;
-                    let name = format!("ranges-{clients}-clients-{seed}.jsonl");
-                    std::fs::write(folder.join(name), recording.to_string())?;
-                }
-            }
-            Err(difference) => {
-                found += 1;
-                println!("seed {seed}: {difference}\n");
-            }
+        let (recording, differences) =
+            runner.run(seed).await.map_err(|message| anyhow!("seed {seed}: {message}"))?;
+        if let Some(folder) = &options.recordings {
+            std::fs::create_dir_all(folder)?;
+            std::fs::write(
+                folder.join(format!("ranges-{clients}-clients-{seed}.jsonl")),
+                recording.to_string(),
+            )?;
+        }
+        for difference in differences {
+            found += 1;
+            println!("seed {seed}: {difference}\n");
         }
         seed += 1;
     }

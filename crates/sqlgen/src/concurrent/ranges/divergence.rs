@@ -7,9 +7,11 @@ use crate::concurrent::recording::{DEADLOCK, Event, LOCK_WAIT_TIMEOUT};
 use crate::concurrent::schedule::Step;
 
 const LOCK_NOWAIT: u16 = 3572;
+/// A duplicate key, a referenced parent and a missing parent.
+const CONSTRAINT_ERRORS: [u16; 3] = [1062, 1451, 1452];
 
 /// What the subject did wrong. Shrinking preserves it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     ExtraWait,
     ExtraDeadlock,
@@ -41,7 +43,7 @@ pub(super) fn classify(expected: &Event, found: &Event, waiters: usize) -> Optio
     let mut completed = expected.finished.iter().filter(|(_, outcome)| !is_lock_error(outcome));
     completed.find_map(|(client, outcome)| match (outcome, found.finished.get(client)) {
         (_, None) => Some(Kind::ExtraWait),
-        (_, Some(other)) if other == outcome => None,
+        (_, Some(other)) if is_equivalent(other, outcome) => None,
         (_, Some(other)) if is_lock_error(other) => Some(Kind::ExtraWait),
         (Ok(rows), Some(Ok(others))) if skips_locked(&found.step) => {
             let has_skipped_more = if without_limit(&found.step).is_some() {
@@ -53,6 +55,12 @@ pub(super) fn classify(expected: &Event, found: &Event, waiters: usize) -> Optio
         }
         _ => Some(Kind::OtherResult),
     })
+}
+
+/// A write that violates several constraints can fail with any of them.
+pub(super) fn is_equivalent(first: &Outcome, second: &Outcome) -> bool {
+    let is_violation = |outcome: &Outcome| matches!(outcome, Err(code) if CONSTRAINT_ERRORS.contains(code));
+    first == second || is_violation(first) && is_violation(second)
 }
 
 pub(super) fn is_lock_error(outcome: &Outcome) -> bool {
@@ -88,6 +96,8 @@ mod tests {
             ("FOR UPDATE", &deadlock, &waits, None),
             ("FOR UPDATE", &rows(&[1]), &rows(&[1, 2]), Some(Kind::OtherResult)),
             ("FOR UPDATE NOWAIT", &rows(&[1]), &nowait, Some(Kind::ExtraWait)),
+            ("INSERT", &Some(Err(1062)), &Some(Err(1452)), None),
+            ("INSERT", &Some(Err(1062)), &rows(&[]), Some(Kind::OtherResult)),
             ("FOR UPDATE NOWAIT", &nowait, &rows(&[1]), None),
             ("FOR UPDATE SKIP LOCKED", &rows(&[1]), &rows(&[1, 2]), None),
             ("FOR UPDATE SKIP LOCKED", &rows(&[1]), &rows(&[2]), Some(Kind::ExtraWait)),

@@ -31,13 +31,15 @@ pub(super) enum Regions {
 
 pub(super) enum Verdict {
     Equal(Recording),
-    /// The servers may diverge at the step with this index.
+    /// The step with this index causes a divergence that is not a difference.
     Permitted(usize),
     Different(Difference),
 }
 
 pub(super) struct Difference {
     pub kind: Kind,
+    /// The index of the step without which it would not occur.
+    pub cause: usize,
     /// MySQL's events, up to the one that differs.
     expected: Vec<Event>,
     found: Event,
@@ -50,7 +52,6 @@ struct Divergence {
     found: Event,
     /// `None` if the oracle has to decide.
     kind: Option<Kind>,
-    /// The index of the step without which it would not occur.
     cause: usize,
     committed: Contents,
     /// The subject's transactions after the step.
@@ -68,16 +69,20 @@ impl<S: Servers> Lockstep<S> {
         subject.kill_clients().await?;
         let verdict = match divergence {
             None => Verdict::Equal(Recording { events: expected }),
-            Some(Divergence { found, kind: Some(kind), .. }) => {
-                Verdict::Different(Difference { kind, expected, found, conflict: None })
+            Some(Divergence { found, kind: Some(kind), cause, .. }) => {
+                Verdict::Different(Difference { kind, cause, expected, found, conflict: None })
             }
             Some(Divergence { found, cause, committed, transactions, .. }) => {
                 let mut oracle = Oracle { connection: &mut mysql.monitor, tables: &tables };
                 match oracle.conflict(&committed, &transactions).await? {
                     None => Verdict::Permitted(cause),
-                    conflict => {
-                        Verdict::Different(Difference { kind: Kind::MissingWait, expected, found, conflict })
-                    }
+                    conflict => Verdict::Different(Difference {
+                        kind: Kind::MissingWait,
+                        cause,
+                        expected,
+                        found,
+                        conflict,
+                    }),
                 }
             }
         };

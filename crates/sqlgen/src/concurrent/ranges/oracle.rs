@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use super::divergence::skips_locked;
+use super::divergence::{is_equivalent, skips_locked};
 use super::generator::{COLUMNS, as_text};
 use super::transactions::Transaction;
 use crate::concurrent::schedule::Step;
@@ -78,7 +78,7 @@ impl<C: Connection> Oracle<'_, C> {
             self.reset().await?;
             for (step, outcome) in &transaction.statements {
                 let repeated = self.repeat(step, outcome).await;
-                if repeated != *outcome && transaction.locks_ranges() {
+                if !is_equivalent(&repeated, outcome) && transaction.locks_ranges() {
                     return Ok(Some(format!("Client {client} alone gets {repeated:?} from: {}", step.sql)));
                 }
             }

@@ -57,6 +57,16 @@ pub fn lock_ranges(
     on_heap(move || txn.lock_ranges(ranges, mode, wait))
 }
 
+/// Waits until each of these existing keys has been free for a lock, without taking any.
+pub fn await_keys<'t>(
+    txn: &'t Transaction,
+    keys: &'t [Key],
+    is_shared: bool,
+    wait: LockWait,
+) -> BoxFuture<'t, Result<(), TxnError>> {
+    on_heap(move || txn.await_keys(keys, is_shared, wait))
+}
+
 /// Makes the commit fail if another transaction has written to bounded ranges since this one began.
 pub fn validate_ranges(txn: &mut Transaction, ranges: Vec<Range<Key>>) {
     txn.validate_ranges(ranges);

@@ -120,6 +120,7 @@ impl Outgoing for rangelockpb::Request {
                 prefix.add_to_claims(&mut commit.claims);
             }
             Some(Command::Withdraw(withdraw)) => prefix.add_to_all(&mut withdraw.keys),
+            Some(Command::AwaitKeys(wanted)) => prefix.add_to_all(&mut wanted.keys),
             Some(Command::Renew(_) | Command::Release(_) | Command::List(_)) | None => {}
         }
     }

@@ -4,7 +4,7 @@ use tidewater_codec::{StartTs, TimeStamp};
 use tidewater_meter::current_tag;
 use tidewater_proto::internal::rangelockpb::request::Command;
 use tidewater_proto::internal::rangelockpb::{
-    Claim, Commit, Confirm, Intend, Lease, Lock, Mode, Request, Response,
+    AwaitKeys, Claim, Commit, Confirm, Intend, Lease, Lock, Mode, Request, Response,
 };
 use tidewater_proto::kvrpcpb::Context;
 use tidewater_types::on_heap;
@@ -13,6 +13,7 @@ use tokio::time::{Duration, Instant};
 use super::{Node, convert, metrics};
 use crate::api::{self, KeyMode};
 use crate::error::{CommandError, WireError};
+use crate::lock_wait::LockMode;
 use crate::mvcc::DataKey;
 use crate::range_locks::{Access, Span};
 use crate::region::Region;
@@ -25,7 +26,9 @@ const LISTED_MAX: u32 = 100_001;
 /// The command of the public protocol under which a request is counted.
 pub(super) fn metric_of(request: &Request) -> usize {
     match request.command {
-        Some(Command::Lock(_) | Command::Intend(_) | Command::Confirm(_)) | None => metrics::PESSIMISTIC_LOCK,
+        Some(Command::Lock(_) | Command::AwaitKeys(_) | Command::Intend(_) | Command::Confirm(_)) | None => {
+            metrics::PESSIMISTIC_LOCK
+        }
         Some(Command::Commit(_)) => metrics::PREWRITE,
         Some(Command::Renew(_)) => metrics::TXN_HEART_BEAT,
         Some(Command::Release(_) | Command::Withdraw(_)) => metrics::PESSIMISTIC_ROLLBACK,
@@ -42,6 +45,7 @@ impl Node {
         let result = match request.command.take() {
             Some(Command::Intend(intend)) => self.intend(&request, intend).await,
             Some(Command::Lock(lock)) => on_heap(|| self.lock_ranges(&request, lock)).await,
+            Some(Command::AwaitKeys(wanted)) => on_heap(|| self.await_keys(&request, wanted)).await,
             Some(Command::Confirm(confirm)) => on_heap(|| self.confirm_ranges(&request, confirm)).await,
             Some(Command::Commit(commit)) => on_heap(|| self.commit_ranges(request, *commit)).await,
             Some(Command::Renew(_)) => self.as_leader(&request, || {
@@ -84,6 +88,15 @@ impl Node {
                 (commit_ts.into_inner(), key.raw().into_bytes().into());
         }
         Ok(response)
+    }
+
+    async fn await_keys(&self, request: &Request, wanted: AwaitKeys) -> Result<Response, CommandError> {
+        let region = self.regions.check(request.context.as_ref()).map_err(CommandError::Region)?;
+        api::check_keys(request.context.as_ref(), KeyMode::Txn, wanted.keys.iter().map(|key| &key[..]))?;
+        let keys = convert::data_keys(&region, &wanted.keys).map_err(CommandError::Region)?;
+        let mode = if wanted.is_shared { LockMode::Shared } else { LockMode::Exclusive };
+        self.range_request(&region, request).await_keys(&keys, mode).await?;
+        Ok(Response::default())
     }
 
     async fn intend(&self, request: &Request, intend: Intend) -> Result<Response, CommandError> {

@@ -2,6 +2,7 @@
 
 use tidewater_codec::{StartTs, TimeStamp, mvcc::Lock};
 use tidewater_meter::{Span as TraceSpan, Timer};
+use tidewater_proto::diagnosticspb::LockOwner;
 use tidewater_proto::internal::rangelockpb::Mode;
 use tokio::time::{Instant, timeout_at};
 
@@ -103,6 +104,24 @@ impl RangeRequest<'_> {
         }
         self.leave_queues();
         region.check_service().map_err(CommandError::Region)
+    }
+
+    /// Waits for the locks in memory that exclude a lock on these existing keys.
+    pub(crate) async fn await_keys(&mut self, keys: &[DataKey], mode: LockMode) -> Result<(), CommandError> {
+        let (locks, start_ts) = (&self.scheduler.pessimistic, self.holder.start_ts);
+        let access = if mode == LockMode::Shared { Access::Read } else { Access::Write };
+        let excludes = |owner: &LockOwner| {
+            owner.start_ts != start_ts.into_inner() && !(owner.shared && mode == LockMode::Shared)
+        };
+        for key in keys {
+            while locks.owners(key).iter().any(excludes)
+                || !locks.ranges.blockers(key, start_ts, access).is_empty()
+            {
+                Box::pin(self.wait(key, Wanted::Range(mode))).await?;
+            }
+        }
+        self.leave_queues();
+        Ok(())
     }
 
     /// Locks as much of a span as it can at once. Returns the key at which it has stopped.

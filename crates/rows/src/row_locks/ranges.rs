@@ -7,7 +7,7 @@ use tidewater_codec::{Key, RowPlace, physical_key};
 use tidewater_distsql::internal::ScanLocker;
 use tidewater_planner::LockWait;
 use tidewater_sysvars::Isolation;
-use tidewater_txn::internal::{RangeMode, lock_ranges, uses_range_locks, validate_ranges};
+use tidewater_txn::internal::{RangeMode, await_keys, lock_ranges, uses_range_locks, validate_ranges};
 
 use super::{LockKind, lock_wait};
 use crate::error::DmlError;
@@ -97,12 +97,17 @@ impl Scanned {
     }
 
     /// Locks the ranges before the rows that their entries lead to, so that two scans of one range cannot deadlock.
+    /// It first waits for the rows while it holds nothing, so that their holders can still insert into the ranges.
     pub(super) async fn lock(
         &self,
         open: &mut WriteTransaction,
         locking: RangeLocking,
     ) -> Result<(), DmlError> {
         let (ranges, rows) = std::mem::take(&mut *self.noted.lock());
+        if locking == RangeLocking::Lock && !rows.is_empty() {
+            let waiting = await_keys(&open.txn, &rows, self.kind.shared, lock_wait(self.kind.wait));
+            open.interrupt.interruptible(waiting).await??;
+        }
         locking.protect(open, ranges, self.kind).await?;
         if !rows.is_empty() {
             self.kind.lock(open, rows).await?;

@@ -99,32 +99,34 @@ impl Transaction {
         let had_strays = std::mem::replace(&mut self.ranges.has_stray_intentions, true);
         let mut request = self.range_request(wait);
         request.holdings = Some(self.holdings());
-        let mut rest = &keys[..];
-        while let [first, ..] = rest {
-            let region = self.cluster.locate(first, &mut request.backoff).await?;
-            let (config, mut bytes) = (&self.cluster.config, 0);
-            let fits = |key: &&Bytes| {
-                bytes += key.len();
-                region.contains(key) && bytes <= config.request_bytes_max
-            };
-            let count = rest.iter().take(config.request_keys_max).take_while(fits).count().max(1);
-            let intention = |key: &Bytes| Intention {
-                key: key.clone(),
-                is_delete: self.buffer.get(key).is_some_and(|write| write.value.is_none()),
-            };
-            let intend = || {
-                Command::Intend(rangelockpb::Intend {
-                    writes: rest[..count].iter().map(intention).collect(),
-                    is_probe: false,
-                })
-            };
-            match request.send(&region, &intend).await? {
-                Reply::RegionChanged => {}
-                Reply::Granted(_) | Reply::Unsupported => rest = &rest[count..],
-            }
-        }
+        let intention = |key: &Bytes| Intention {
+            key: key.clone(),
+            is_delete: self.buffer.get(key).is_some_and(|write| write.value.is_none()),
+        };
+        let intend = |keys: &[Bytes]| {
+            Command::Intend(rangelockpb::Intend {
+                writes: keys.iter().map(intention).collect(),
+                is_probe: false,
+            })
+        };
+        request.send_keys(&keys, &intend).await?;
         self.ranges.has_stray_intentions = had_strays;
         Ok(())
+    }
+
+    /// Waits until each key has been free for a lock, without taking any.
+    pub(crate) async fn await_keys(
+        &self,
+        keys: &[Key],
+        is_shared: bool,
+        wait: LockWait,
+    ) -> Result<(), TxnError> {
+        let wanted = keys.iter().filter(|key| !self.holds_lock(key));
+        let mut keys: Vec<Bytes> = wanted.map(|key| Bytes::copy_from_slice(key.as_bytes())).collect();
+        keys.sort_unstable();
+        let command =
+            |keys: &[Bytes]| Command::AwaitKeys(rangelockpb::AwaitKeys { keys: keys.to_vec(), is_shared });
+        self.range_request(wait).send_keys(&keys, &command).await
     }
 
     /// Like [`Self::rollback_to`], but also frees the keys whose inserts it undoes, as InnoDB does.

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tidewater_codec::{CommitTs, StartTs};
 use tidewater_proto::internal::rangelockpb::request::Command;
 use tidewater_proto::internal::rangelockpb::{self, Claim, Intention, Request, Response};
@@ -57,6 +58,29 @@ impl RangeRequest {
         let (called, backoff) = (Instant::now(), cluster.backoff(cluster.config.patience.lock));
         let deadline = patience.map(|patience| called + patience);
         Self { cluster: cluster.clone(), start, begun, weight, called, deadline, backoff, holdings: None }
+    }
+
+    /// Sends sorted keys, region by region. A store without range locks is left out.
+    pub(super) async fn send_keys(
+        &mut self,
+        mut keys: &[Bytes],
+        command: &(dyn Fn(&[Bytes]) -> Command + Sync),
+    ) -> Result<(), TxnError> {
+        while let [first, ..] = keys {
+            let region = self.cluster.locate(first, &mut self.backoff).await?;
+            let (config, mut bytes) = (&self.cluster.config, 0);
+            let fits = |key: &&Bytes| {
+                bytes += key.len();
+                region.contains(key) && bytes <= config.request_bytes_max
+            };
+            let count = keys.iter().take(config.request_keys_max).take_while(fits).count().max(1);
+            let (batch, rest) = keys.split_at(count);
+            match self.send(&region, &|| command(batch)).await? {
+                Reply::RegionChanged => {}
+                Reply::Granted(_) | Reply::Unsupported => keys = rest,
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn send(
@@ -182,7 +206,7 @@ pub(in crate::transaction) async fn confirm(
 /// Waits once in the queue of a key whose prewrite was refused, where a deadlock with a range lock is detected.
 pub(in crate::transaction) async fn await_admission(
     commit: &TwoPhase,
-    key: &bytes::Bytes,
+    key: &Bytes,
     backoff: &mut Backoff,
 ) -> Result<(), TxnError> {
     let is_delete = commit

@@ -39,7 +39,7 @@ use crate::result::StatusFlags;
 use crate::variables::{Hot, Isolation};
 
 pub(crate) use last_commit::LastCommit;
-pub(crate) use xa::OpenBranches;
+pub(crate) use xa::{BranchRanges, OpenBranches};
 
 /// MySQL's number of the warning about an ignored snapshot: one of its storage engines' own.
 const SNAPSHOT_IGNORED: u16 = 138;

@@ -12,6 +12,7 @@ use tidewater_types::on_heap;
 
 use crate::cluster::Cluster;
 use crate::keyspace::Mode;
+use crate::transaction::RangeLocks;
 use crate::{LockWait, Stage, StoreReport, Transaction, TxnClient, TxnConfig, TxnError};
 
 /// Like [`TxnClient::new`]. The shortcuts apply to the client and to the SQL node that reads through it.
@@ -75,6 +76,21 @@ pub fn validate_ranges(txn: &mut Transaction, ranges: Vec<Range<Key>>) {
 /// Like [`Transaction::rollback_to`]. With range locks, it also frees the keys whose inserts it undoes.
 pub fn undo_and_release(txn: &mut Transaction, stage: Stage) -> BoxFuture<'_, ()> {
     Box::pin(txn.undo_and_release(stage))
+}
+
+/// The range locks of a prepared transaction. They exist only in memory, and are released when this is dropped.
+pub struct PreparedRanges(RangeLocks);
+
+impl PreparedRanges {
+    /// Takes them from a transaction after [`Transaction::prepare`].
+    pub fn take(txn: &mut Transaction) -> Option<Self> {
+        (!txn.ranges.is_empty()).then(|| Self(std::mem::take(&mut txn.ranges)))
+    }
+
+    /// Releases them, and waits for the stores.
+    pub fn release(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move { self.0.release().await })
+    }
 }
 
 /// The range locks of open transactions, at most `limit` of each store.

@@ -40,7 +40,7 @@ use commit::TwoPhase;
 use heart_beat::HeartBeat;
 pub(crate) use heart_beat::PendingHeartBeats;
 use lock::{Held, LockPolicy};
-use ranges::RangeLocks;
+pub(crate) use ranges::RangeLocks;
 use shared::SharedLocks;
 
 /// How a transaction meets its rivals.

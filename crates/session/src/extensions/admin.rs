@@ -13,10 +13,11 @@ use crate::database::Database;
 use crate::error::{from_exec, from_txn};
 use crate::privileges::EnhancedSecurity;
 use crate::session::evolution::evolve;
-use crate::transaction::OpenBranches;
+use crate::transaction::{BranchRanges, OpenBranches};
 
 /// An XA COMMIT whose node has crashed holds back resolved timestamps until the next round.
 const XA_RECOVERY_INTERVAL: Duration = Duration::from_secs(5);
+const XA_RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 const EVOLUTION_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) fn register(extensions: &mut Extensions) {
@@ -25,6 +26,12 @@ pub(super) fn register(extensions: &mut Extensions) {
         Box::pin(
             async move { db.client().recover_prepared().await.map(drop).map_err(|error| from_txn(&error)) },
         )
+    });
+    let ranges = Arc::new(BranchRanges::default());
+    extensions.provide(ranges.clone());
+    extensions.add_job("xa_range_release", XA_RELEASE_INTERVAL, JobScope::EveryNode, move |db| {
+        let ranges = ranges.clone();
+        Box::pin(async move { ranges.release_finished(db.client()).await.map_err(|error| from_txn(&error)) })
     });
     extensions.add_job("evolve_bindings", EVOLUTION_INTERVAL, JobScope::EveryNode, |db| {
         Box::pin(async move {

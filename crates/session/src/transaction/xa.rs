@@ -7,9 +7,9 @@
 //! ```
 //!
 //! A prepared branch leaves its session, as with MySQL's `xa_detach_on_prepare`, and exists only in the store: see
-//! [`tidewater_txn::Transaction::prepare`].
+//! [`tidewater_txn::Transaction::prepare`]. Its range locks stay with the node that prepared it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ use tidewater_observe::Counter;
 use tidewater_parser::ast::{XaCommand, Xid};
 use tidewater_statement::error::from_exec;
 use tidewater_statement::{Planned, ResultTable, text, text_type};
-use tidewater_txn::{Decision, PreparedTransaction, TxnError};
+use tidewater_txn::internal::PreparedRanges;
+use tidewater_txn::{Decision, PreparedTransaction, TxnClient, TxnError};
 use tidewater_types::{Datum, ErrorCode, ErrorDefinition, FieldType, SqlError, on_heap};
 
 use super::TransactionState;
@@ -59,6 +60,40 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The names of the branches that sessions of this node are working on.
 #[derive(Default)]
 pub(crate) struct OpenBranches(Mutex<BTreeSet<Vec<u8>>>);
+
+/// The range locks of the branches that this node has prepared.
+#[derive(Default)]
+pub(crate) struct BranchRanges(Mutex<BTreeMap<StartTs, PreparedRanges>>);
+
+impl BranchRanges {
+    fn of(env: &Environment) -> Arc<Self> {
+        env.db.extension::<Self>().expect("a built-in extension")
+    }
+
+    async fn release(&self, start: StartTs) {
+        let ranges = self.0.lock().remove(&start);
+        if let Some(ranges) = ranges {
+            ranges.release().await;
+        }
+    }
+
+    /// Releases the ranges of branches that another node has finished.
+    pub(crate) async fn release_finished(&self, client: &TxnClient) -> Result<(), TxnError> {
+        // Read first, so that a branch that is prepared meanwhile is not taken for finished.
+        let kept: Vec<StartTs> = self.0.lock().keys().copied().collect();
+        if kept.is_empty() {
+            return Ok(());
+        }
+        let prepared: BTreeSet<StartTs> =
+            client.prepared_transactions().await?.iter().map(|prepared| prepared.start).collect();
+        for start in kept {
+            if !prepared.contains(&start) {
+                self.release(start).await;
+            }
+        }
+        Ok(())
+    }
+}
 
 /// A session's transaction between XA START and XA PREPARE.
 pub(super) struct Branch {
@@ -220,6 +255,9 @@ impl TransactionState {
         open.guard_schema(&env.db, &env.process, CommitTs(TimeStamp::MAX));
         match open.txn.prepare(name_of(xid).into(), note.encode().into()).await {
             Ok(true) => {
+                if let Some(ranges) = PreparedRanges::take(&mut open.txn) {
+                    BranchRanges::of(env).0.lock().insert(open.txn.start_ts(), ranges);
+                }
                 // The counts only schedule ANALYZE, and are not worth storing until the commit.
                 env.db.stats.count_modified(&open.modified);
                 Ok(())
@@ -305,7 +343,10 @@ async fn finish(
     prepared: &PreparedTransaction,
     decision: Decision,
 ) -> Result<(), SqlError> {
-    match env.db.client().finish_prepared(prepared, decision).await.map_err(|error| unavailable(&error))? {
+    let finished = env.db.client().finish_prepared(prepared, decision).await;
+    let finished = finished.map_err(|error| unavailable(&error))?;
+    BranchRanges::of(env).release(prepared.start).await;
+    match finished {
         Some(outcome) if outcome == decision => Ok(()),
         Some(Decision::Rollback) => Err(ROLLED_BACK.with(&[])),
         Some(Decision::Commit) | None => Err(unknown_xid()),

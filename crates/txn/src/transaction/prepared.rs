@@ -49,7 +49,7 @@ pub(crate) fn is_permanent(remaining: Duration) -> bool {
 
 impl Transaction {
     /// Makes a pessimistic transaction durable without committing it. `note` is stored with it. Drop this handle
-    /// afterwards, whatever the result.
+    /// afterwards, whatever the result; that releases its range locks.
     /// Shared locks become exclusive, which waits for their other holders. The commit gate applies to this step.
     ///
     /// Returns `false`, and rolls back, if the name is in use. After a loss of contact with the stores the transaction
@@ -78,7 +78,9 @@ impl Transaction {
             on_heap(|| self.lock_durably(&locks, &writes)).await?;
             // The transaction now has all its locks, so it is serialized before any later writer to its ranges.
             on_heap(|| self.confirm_ranges_now()).await?;
-            self.ranges.release().await;
+            if self.ranges.is_empty() {
+                self.ranges.release().await;
+            }
             // Any earlier, this would also release the exclusive locks on the same keys.
             self.shared.release().await;
 

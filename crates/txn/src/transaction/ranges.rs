@@ -196,7 +196,7 @@ impl Transaction {
 
 impl RangeLocks {
     /// Whether the transaction has neither locked nor claimed a range.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         !self.has_ranges && self.claims.is_empty()
     }
 
@@ -225,7 +225,7 @@ impl RangeLocks {
         self.holdings = None;
     }
 
-    pub(super) async fn release(&mut self) {
+    pub(crate) async fn release(&mut self) {
         if let Some((holdings, _)) = self.holdings.as_ref().filter(|(holdings, _)| !holdings.is_empty()) {
             on_heap(|| holdings.release()).await;
         }

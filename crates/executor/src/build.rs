@@ -49,6 +49,11 @@ pub trait Leaves: Clone + Send + 'static {
     ) -> BoxedOperator;
     /// Locks `rows`, of which no more than `wanted` will be taken.
     fn select_lock(&self, node: &plan::SelectLock, rows: BoxedOperator, wanted: u64) -> BoxedOperator;
+    /// Whether a limit may end this plan early, and each row that is read from it before then is locked.
+    #[doc(hidden)]
+    fn locks_as_it_reads(&self, _plan: &PhysicalPlan) -> bool {
+        false
+    }
     /// Adds the result of a stored function to each of `rows`.
     fn call_function(
         &self,
@@ -374,7 +379,8 @@ impl<L: Leaves> Builder<L> {
         let factory = Box::new(move |ctx: &ExecContext, keys: Vec<Vec<Datum>>| {
             Self { lookup_keys: Some(keys.into()), ..builder.with_exec(ctx) }.build(&inner)
         });
-        Ok(Box::new(IndexJoin::new(self.ctx(), outer, factory, spec).keeping_order(sort_keys(&node.order))))
+        let join = IndexJoin::new(self.ctx(), outer, factory, spec).keeping_order(sort_keys(&node.order));
+        Ok(Box::new(join.reading_ahead(!self.leaves.locks_as_it_reads(&node.outer))))
     }
 }
 

@@ -52,6 +52,8 @@ pub struct IndexJoin {
     spec: IndexJoinSpec,
     schema: Vec<FieldType>,
     batch_rows: usize,
+    /// Otherwise a batch is one chunk of outer rows.
+    reads_ahead: bool,
     order: Vec<SortKey>,
     current: Option<BoxedOperator>,
     /// What the last batch has left of an outer chunk.
@@ -80,6 +82,7 @@ impl IndexJoin {
             spec,
             schema,
             batch_rows: BATCH_ROWS_INITIAL,
+            reads_ahead: true,
             order: Vec::new(),
             current: None,
             rest: None,
@@ -94,11 +97,15 @@ impl IndexJoin {
         IndexJoin { order, batch_rows, ..self }
     }
 
+    pub(crate) fn reading_ahead(self, reads_ahead: bool) -> IndexJoin {
+        IndexJoin { reads_ahead, ..self }
+    }
+
     /// The next batch of outer rows.
     async fn next_batch(&mut self) -> Result<Vec<Chunk>, ExecError> {
         let mut chunks = Vec::new();
         let mut rows = 0;
-        while rows < self.batch_rows && !self.outer_done {
+        while rows < self.batch_rows && !self.outer_done && (self.reads_ahead || rows == 0) {
             self.ctx.kill.check()?;
             let next = if self.rest.is_some() { self.rest.take() } else { self.outer.next().await? };
             match next {

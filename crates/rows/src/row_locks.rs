@@ -184,6 +184,15 @@ impl LockList {
         }
     }
 
+    /// Whether the scan that drives a plan is locked only as far as it is read.
+    #[doc(hidden)]
+    pub fn locks_as_it_reads(&self, plan: &PhysicalPlan) -> bool {
+        let mut drivers = std::iter::successors(Some(plan), |node| {
+            node.children().into_iter().next().map(|child| &**child)
+        });
+        drivers.find_map(|node| self.reads.get(node)).is_some_and(|lock| lock.wanted.is_some())
+    }
+
     /// Notes the whole ranges of all scans in a plan that runs without [`Self::scan_reader`].
     #[doc(hidden)]
     pub fn note_scans(&self, read: &ReadContext, plan: &PhysicalPlan) -> Result<(), ExecError> {

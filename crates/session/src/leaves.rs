@@ -67,6 +67,10 @@ impl Leaves for StatementLeaves {
         }
     }
 
+    fn locks_as_it_reads(&self, plan: &PhysicalPlan) -> bool {
+        self.locks.locks_as_it_reads(plan)
+    }
+
     fn lookup(&self, plan: &PhysicalPlan, keys: &[Vec<Datum>]) -> Result<Option<BoxedOperator>, ExecError> {
         let limited = self.lookup_join_concurrency.map(|requests| ReadContext {
             scan_concurrency: requests,

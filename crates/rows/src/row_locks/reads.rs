@@ -112,9 +112,7 @@ impl Above<'_> {
             PhysicalPlan::HashJoin(join) | PhysicalPlan::MergeJoin(join) => {
                 position == 1 && is_semi(join.kind)
             }
-            PhysicalPlan::IndexJoin(join) => {
-                position == usize::from(join.outer_is_left) && is_semi(join.kind)
-            }
+            PhysicalPlan::IndexJoin(join) => position == 1 && is_semi(join.kind),
             PhysicalPlan::Apply(apply) => position == 1 && is_semi(apply.kind),
             _ => false,
         };

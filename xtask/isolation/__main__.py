@@ -73,7 +73,7 @@ def main() -> None:
     with ClusterLab(options.program, options.mysqld) as lab:
         if options.check == "hermitage":
             tidewater = lab.start_cluster()[0] if options.target == "cluster" else lab.tidewater("tidewater")
-            has_passed = hermitage.run(options.checkout, lab.mysql("mysql"), tidewater, "hermitage")
+            has_passed = hermitage.run(options.checkout, lab.mysql("mysql", "--performance-schema=ON"), tidewater)
         else:
             has_passed = run_patterns(lab, options)
     raise SystemExit(0 if has_passed else 1)

@@ -16,9 +16,13 @@ STORES = 3
 LOST_LOCK = frozenset({8022})
 # From "Client errors during failures" in the manual, without those of a stopped SQL node.
 FAILURE_ERRORS = LOST_LOCK | {1205, 1412, 8002, 8027, 8028, 8501, 9001, 9002, 9004, 9005, 9006, 9007}
-FAULT_INTERVAL_SECONDS = 0.1
+FAULT_INTERVAL_SECONDS = 0.3
 KILL_INTERVAL_SECONDS = 5
 DOWN_SECONDS = 1.5
+READY = " is ready: "
+HEALTHY_VOTERS = (
+    "SELECT SUM(NOT is_learner AND status = 'NORMAL') FROM information_schema.tikv_region_peers GROUP BY region_id"
+)
 
 
 class ClusterLab(Lab):
@@ -42,8 +46,12 @@ class ClusterLab(Lab):
         return self.nodes
 
     def wait_for_replicas(self) -> None:
-        voters = "SELECT SUM(NOT is_learner) FROM information_schema.tikv_region_peers GROUP BY region_id"
-        wait_until("replicas", lambda: set(self.nodes[0].sql(voters)) == {(STORES,)})
+        def are_complete() -> bool:
+            with suppress(pymysql.OperationalError):
+                return set(self.nodes[0].sql(HEALTHY_VOTERS)) == {(STORES,)}
+            return False
+
+        wait_until("replicas", are_complete, interval=1)
 
     @contextmanager
     def faults(self, databases: list[str]) -> Iterator[Counter[str]]:
@@ -67,7 +75,14 @@ class ClusterLab(Lab):
             store.kill()
             counts["kill"] += 1
             stop.wait(DOWN_SECONDS)
-            store.start()
+            self._restart(store)
+
+    def _restart(self, store: Server) -> None:
+        """Waits for the store to catch up, so that the next kill leaves a majority."""
+        starts = store.log.read_text().count(READY)
+        store.start()
+        wait_until(store.name, lambda: store.log.read_text().count(READY) > starts)
+        self.wait_for_replicas()
 
     def _schedule(self, stop: threading.Event, counts: Counter[str], databases: list[str]) -> None:
         stores = [row[0] for row in self.nodes[0].sql("SELECT store_id FROM information_schema.tikv_store_status")]

@@ -12,14 +12,16 @@ from itertools import permutations
 from pathlib import Path
 
 import pymysql
-from replication.servers import Server
+from replication.servers import Server, wait_until
 
 from .client import DEADLOCK, Client, Rows
 
 LEVELS = ["read uncommitted", "read committed", "repeatable read", "serializable"]
-# A statement that has not finished after this time counts as waiting.
-WAIT_SECONDS = 0.5
+# Long enough for a server to find a deadlock after it has reported the wait.
+SETTLE_SECONDS = 0.3
+WAITERS = "SELECT COUNT(DISTINCT requesting_engine_transaction_id) FROM performance_schema.data_lock_waits"
 DIRTY_READS = {"G1a", "G1b", "G1c", "OTV"}
+DATABASE = "hermitage"
 ALL_ROWS = "select * from test"
 
 TITLE = re.compile(r'MySQL "([a-z ]+)" (prevents|does not prevent) (.+?) \((\S+)\)(.*):\n+```sql\n([^`]*)```')
@@ -50,17 +52,17 @@ class History:
     has_anomaly: bool = False
 
 
-def run(checkout: Path, mysql: Server, tidewater: Server, database: str) -> bool:
+def run(checkout: Path, mysql: Server, tidewater: Server) -> bool:
     """Prints the table and the differences. Returns whether Tidewater prevents all that MySQL prevents."""
     setup, cases = _parse((checkout / "mysql.md").read_text())
     table: dict[str, dict[str, list[bool]]] = {}
     notes, failures = [], []
-    runs = [(server, level) for level in LEVELS for server in (mysql, tidewater)]
+    for server in (mysql, tidewater):
+        server.sql(f"CREATE DATABASE {DATABASE}", f"USE {DATABASE}", *setup)
     for case in cases:
-        with ThreadPoolExecutor(len(runs)) as pool:
-            futures = [pool.submit(_play, *run, f"{database}_{n}", setup, case) for n, run in enumerate(runs)]
-        histories = [future.result() for future in futures]
-        for level, theirs, ours in zip(LEVELS, histories[::2], histories[1::2], strict=True):
+        references = [_play(mysql, case, level) for level in LEVELS]
+        for position, (level, theirs) in enumerate(zip(LEVELS, references, strict=True)):
+            ours = _play(tidewater, case, level)
             cell = table.setdefault(case.label, {}).setdefault(level, [False, False])
             cell[0] |= theirs.has_anomaly
             cell[1] |= ours.has_anomaly
@@ -68,7 +70,7 @@ def run(checkout: Path, mysql: Server, tidewater: Server, database: str) -> bool
             if level == case.level and theirs.has_anomaly == case.is_prevented:
                 failures.append(f"{where}: the verdict on MySQL contradicts Hermitage")
             # A dirty read can hide an anomaly by chance. A level does not prevent what a stronger one permits.
-            if ours.has_anomaly and not any(other.has_anomaly for other in histories[::2][LEVELS.index(level) :]):
+            if ours.has_anomaly and not any(other.has_anomaly for other in references[position:]):
                 failures.append(f"{where}: only Tidewater has the anomaly")
             if difference := _first_difference(case, theirs, ours):
                 notes.append(f"{where}: {difference}")
@@ -103,14 +105,13 @@ def _statements(script: str) -> list[str]:
     return [statement.strip() for statement in script.split(";") if statement.strip()]
 
 
-def _play(server: Server, level: str, database: str, setup: list[str], case: Case) -> History:
-    server.sql(f"CREATE DATABASE {database}", f"USE {database}", *setup)
+def _play(server: Server, case: Case, level: str) -> History:
     history = History()
     victims = set()
     with ExitStack() as stack:
-        observer = stack.enter_context(Client(server, database))
+        observer = stack.enter_context(Client(server, DATABASE))
         names = {session for session, _ in case.steps}
-        clients = {name: stack.enter_context(Client(server, database)) for name in names}
+        clients = {name: stack.enter_context(Client(server, DATABASE)) for name in names}
         # At other levels than its own, a case can address a session that is waiting. Such steps queue.
         queues = {name: stack.enter_context(ThreadPoolExecutor(1)) for name in names}
 
@@ -127,18 +128,28 @@ def _play(server: Server, level: str, database: str, setup: list[str], case: Cas
             history.results.append((rows, len(history.states)))
             return rows
 
+        def has_settled() -> bool:
+            running = wait(latest.values(), 0.05).not_done
+            return not running or (observer.value(WAITERS) == len(running) and not wait(running, SETTLE_SECONDS).done)
+
         futures: list[Future[Rows | int | None]] = []
+        latest: dict[str, Future[Rows | int | None]] = {}
         history.states.append(tuple(sorted(observer.rows(ALL_ROWS))))
         for session, statement in case.steps:
             futures.append(queues[session].submit(execute, session, statement.replace(case.level, level)))
-            wait(futures, WAIT_SECONDS)
+            latest[session] = futures[-1]
+            wait_until("the sessions to finish or be reported as waiting", has_settled, seconds=30, interval=0)
             history.waits.append(not futures[-1].done())
             history.states.append(tuple(sorted(observer.rows(ALL_ROWS))))
         history.outcomes = [future.result() for future in futures]
         history.states.append(tuple(sorted(observer.rows(ALL_ROWS))))
+        _fill(observer, history.states[0])
         history.has_anomaly = _has_anomaly(observer, case, history)
-    server.sql(f"DROP DATABASE {database}")
     return history
+
+
+def _fill(client: Client, rows: Rows) -> None:
+    client.run("delete from test", *(f"insert into test values {row}" for row in rows))
 
 
 def _has_anomaly(client: Client, case: Case, history: History) -> bool:
@@ -159,7 +170,7 @@ def _has_anomaly(client: Client, case: Case, history: History) -> bool:
         elif session in pending:
             pending[session].append((statement, outcome))
     for order in permutations(committed):
-        client.run("BEGIN", "delete from test", *(f"insert into test values {row}" for row in history.states[0]))
+        client.run("BEGIN")
         agrees = [tuple(sorted(client.rows(statement))) == outcome for steps in order for statement, outcome in steps]
         final = tuple(sorted(client.rows(ALL_ROWS)))
         client.run("ROLLBACK")

@@ -34,6 +34,11 @@ FIND_IN_BOTH = "(SELECT g FROM t WHERE g = {g} FOR SHARE) UNION (SELECT g FROM t
 COUNT = "SELECT COUNT(*) FROM t WHERE g = {g}"
 NUMBERED = f"SELECT COUNT(DISTINCT n) = COUNT(*) AND MAX(n) = COUNT(*) AND MAX(n) >= {CLIENTS} FROM t WHERE g = {{g}}"
 
+# An insert waits for the range until the total is committed, so the plain read after it sees the total.
+CLOSE_PERIOD = statements(read(f"{COUNT} FOR SHARE"), "INSERT INTO copies (g, n) VALUES ({g}, {n})")
+POST = repeated(2, transaction(INSERT, for_each("SELECT id FROM copies WHERE g = {g}", "ROLLBACK")))
+TOTAL_IS_FINAL = f"SELECT MIN(n) = ({COUNT}) FROM copies WHERE g = {{g}}"
+
 CHECK_THEN_INSERT = [
     Pattern(
         "booking_overlap",
@@ -155,6 +160,10 @@ CHECK_THEN_INSERT = [
         settings=["SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE"],
     ),
     Pattern("xa", [ITEMS], xa_transaction(if_absent(FIND, INSERT)), count_is(1)),
+    Pattern("close_period", [ITEMS, COPIES], roles(transaction(CLOSE_PERIOD), POST, POST, POST), TOTAL_IS_FINAL),
+    Pattern(
+        "close_period_in_xa", [ITEMS, COPIES], roles(xa_transaction(CLOSE_PERIOD), POST, POST, POST), TOTAL_IS_FINAL
+    ),
 ]
 
 KINDS_OF_KEY = [

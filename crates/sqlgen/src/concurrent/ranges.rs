@@ -7,6 +7,8 @@
 //! * If only MySQL blocks a statement, `oracle` decides whether that was necessary. If so, it is a difference.
 //! * The victim of a deadlock and the order in which several waiting statements resume are undefined. The oracle still
 //!   checks what the subject did.
+//! * A statement that waits at `READ COMMITTED` may or may not see rows that are inserted meanwhile. Another result
+//!   after such a wait is a difference only if it remains without that statement.
 //!
 //! For every third seed, the subject splits its tables and indexes into several regions.
 //!

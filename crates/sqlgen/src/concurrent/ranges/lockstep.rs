@@ -151,6 +151,8 @@ async fn compare<C: Connection>(
     let (mut events, mut tables) = (Vec::new(), Vec::new());
     // The indexes of the steps that are waiting, oldest first.
     let mut waiters: Vec<usize> = Vec::new();
+    // The index of the last step that has waited at READ COMMITTED.
+    let mut unprotected_waiter = None;
     for (index, step) in steps.iter().enumerate() {
         let ends_transaction = step.sql == "COMMIT" || step.sql == "ROLLBACK";
         if clients.busy().contains(&step.client) || ends_transaction && !transactions[step.client].is_explicit
@@ -173,6 +175,9 @@ async fn compare<C: Connection>(
                     execute(&mut subject.monitor, &sql).await?;
                 }
             }
+            if found.waits() && !transactions[step.client].locks_ranges() {
+                unprotected_waiter = Some(index);
+            }
             waiters.push(index);
             waiters.retain(|&waiter| !found.finished.contains_key(&steps[waiter].client));
             events.push(expected);
@@ -190,10 +195,14 @@ async fn compare<C: Connection>(
             kind = Some(Kind::CannotCommit);
         }
         let is_caused_by_step = expected.finished.get(&step.client) != found.finished.get(&step.client);
-        let cause = match waiters[..] {
+        let mut cause = match waiters[..] {
             [_] if is_caused_by_step => index,
             _ => waiters.last().copied().unwrap_or(index),
         };
+        if let (Some(Kind::OtherResult), Some(waiter)) = (kind, unprotected_waiter) {
+            (kind, cause) = (None, waiter);
+            transactions.clear();
+        }
         events.push(expected);
         return Ok((events, Some(Divergence { found, kind, cause, committed, transactions })));
     }

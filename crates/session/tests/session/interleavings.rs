@@ -8,7 +8,8 @@ use tidewater_sqlgen::{Recording, run_orders};
 use crate::harness::{Regions, open, root};
 use crate::random::Client;
 
-/// The files were recorded on MySQL 8.4 with `cargo xtask fuzz-sql --clients N --recordings DIR`.
+/// The files were recorded on MySQL 8.4 with `cargo xtask fuzz-sql --clients N --recordings DIR`. Those named
+/// `ranges-*` were recorded with `--ranges`, and differ on a server without range locks.
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn results_and_waits_match_mysql() {
     let folder = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("tests/interleavings");

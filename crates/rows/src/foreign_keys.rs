@@ -145,13 +145,15 @@ impl ForeignKeys {
         let parent = schema.table(key.ref_schema.lower(), key.ref_table.lower()).ok_or_else(missing)?;
         let Some(columns) = offsets(parent, &key.ref_columns) else { return Ok(()) };
         open.touch(parent);
+        let locks_gaps = RangeLocking::of(open, Scope::Transaction).covers_scans();
         let (layout, _) = self.tables.get(parent)?;
         let finder = Finder::new(open, layout, &columns);
         let values = finder.fit(values.into_iter()).ok_or_else(missing)?;
         if self.with_parent.insert((child.id, key.id, finder.encode(&values)?)) {
             let unique = finder.unique_key(&values)?;
             let Some(place) = Box::pin(finder.places(&values, 1)).await?.pop() else {
-                self.cause = unique;
+                // The lock on the gap already waits for an insert of the parent, and for nothing else.
+                self.cause = unique.filter(|_| !locks_gaps);
                 self.gaps_to_lock.extend(finder.ranges(&values)?);
                 return Err(missing());
             };

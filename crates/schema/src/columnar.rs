@@ -21,7 +21,7 @@ use tidewater_statement::error::{from_ddl, from_exec, unsupported};
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
 pub use self::stores::ColumnarStatus;
-use self::stores::{Topology, ask_all, is_supported};
+use self::stores::{Topology, ask_all, ask_all_with_retries, is_supported};
 pub use self::sync::ColumnarSync;
 use crate::define::{Outcome, Plans};
 use crate::host::SchemaHost;
@@ -268,7 +268,8 @@ async fn compact(cx: &StatementContext, table: &TableInfo, partitions: &[Ident])
     while !busy.is_empty() {
         let is_first = !request.compact.is_empty();
         for (store, response) in
-            ask_all(&cx.services, &std::mem::take(&mut busy), &std::mem::take(&mut request)).await
+            ask_all_with_retries(&cx.services, &std::mem::take(&mut busy), &std::mem::take(&mut request))
+                .await
         {
             let mut tables = response?.tables;
             tables.retain(|status| status.is_compacting && wanted.contains(&status.table_id));

@@ -16,6 +16,8 @@ use tidewater_statement::error::{from_exec, from_txn};
 use tidewater_types::{ErrorCode, SqlError};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRIES_MAX: usize = 3;
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Stores estimate their progress, but 1 must mean that every copy is complete.
 const INCOMPLETE_PROGRESS_MAX: f64 = 0.99;
 /// The default number of row replicas. Each of them reports the same rows in an estimate.
@@ -193,6 +195,25 @@ pub(super) async fn ask_all(
 ) -> Vec<(u64, Result<Response, SqlError>)> {
     let responses = join_all(stores.iter().map(|store| ask(services, *store, request))).await;
     stores.iter().copied().zip(responses).collect()
+}
+
+/// Like [`ask_all`], but repeats the requests that fail.
+pub(super) async fn ask_all_with_retries(
+    services: &Services,
+    stores: &[u64],
+    request: &Request,
+) -> Vec<(u64, Result<Response, SqlError>)> {
+    let mut responses = ask_all(services, stores, request).await;
+    for (store, response) in &mut responses {
+        for _ in 0..RETRIES_MAX {
+            if response.is_ok() {
+                break;
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+            *response = ask(services, *store, request).await;
+        }
+    }
+    responses
 }
 
 async fn ask(services: &Services, store: u64, request: &Request) -> Result<Response, SqlError> {

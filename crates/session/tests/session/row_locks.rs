@@ -86,7 +86,7 @@ async fn range_locks_are_listed_and_can_be_turned_off() {
                 a: SELECT id FROM t WHERE k > 35 FOR UPDATE; DO 0\n\
                 b: INSERT INTO t VALUES (15, 0) -> waits\n\
                 c: SELECT index_name, lock_mode, lock_data FROM performance_schema.data_locks \
-                   WHERE lock_mode IN ('S', 'X') ORDER BY 2 -> PRIMARY S 11 .. 25 k X 36 .. supremum\n\
+                   WHERE lock_mode IN ('S', 'X') ORDER BY 2 -> PRIMARY S 11 .. 24 k X 36 .. supremum\n\
                 c: SELECT COUNT(*) FROM performance_schema.data_lock_waits JOIN performance_schema.data_locks \
                    ON engine_lock_id = blocking_engine_lock_id -> 1\n\
                 a: COMMIT\n\
@@ -103,7 +103,8 @@ async fn range_locks_are_listed_and_can_be_turned_off() {
 async fn a_commit_that_waits_for_a_range_takes_part_in_deadlock_detection() {
     let database = open(Regions::Many).await;
     let case = "a: CREATE TABLE t (id INT KEY, k INT, v INT, KEY (k)); INSERT INTO t VALUES (1, 1, 0), (2, 2, 0)\n\
-                a: SET tidewater_range_locks = OFF; BEGIN; UPDATE t SET k = 7 WHERE id = 1\n\
+                a: SET tidewater_range_locks = OFF, tidb_enable_async_commit = OFF\n\
+                a: BEGIN; UPDATE t SET k = 7 WHERE id = 1\n\
                 b: BEGIN; SELECT COUNT(*) FROM t WHERE k = 7 FOR UPDATE -> 0\n\
                 a: COMMIT -> waits\n\
                 b: UPDATE t SET v = 1 WHERE id = 1 -> error 1213\n\

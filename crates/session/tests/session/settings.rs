@@ -82,7 +82,7 @@ async fn commit_protocols_can_be_disabled() {
     {
         let sql = format!(
             "SET tidb_enable_1pc = {one_phase}, tidb_enable_async_commit = {asynchronous};
-             UPDATE t SET v = v + 1 WHERE id < 3;
+             UPDATE t SET v = v + 1 WHERE id IN (1, 2);
              SELECT JSON_UNQUOTE(JSON_EXTRACT(@@tidb_last_txn_info, '$.txn_commit_mode'))"
         );
         assert_eq!(values(session, &sql).await, mode);

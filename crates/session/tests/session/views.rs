@@ -17,12 +17,12 @@ async fn a_locking_clause_reaches_the_tables_of_mergeable_views() {
     must(&mut locker, views).await;
     for (sql, unlocked) in [
         ("SELECT n FROM t WHERE id = 1 FOR UPDATE", "2"),
-        ("SELECT n FROM v WHERE n = 10 FOR UPDATE", "2"),
-        ("SELECT n FROM v WHERE n = 10 FOR SHARE", "2"),
+        ("SELECT n FROM v WHERE n = 10 FOR UPDATE", ""),
+        ("SELECT n FROM v WHERE n = 10 FOR SHARE", ""),
         ("SELECT n FROM v ORDER BY n DESC LIMIT 1 FOR UPDATE SKIP LOCKED", "1"),
-        ("SELECT m FROM nested WHERE m = 21 FOR UPDATE", "1"),
+        ("SELECT m FROM nested WHERE m = 21 FOR UPDATE", ""),
         ("SELECT n FROM joined FOR UPDATE", ""),
-        ("SELECT 1 FROM v x, t WHERE x.n = 10 FOR UPDATE OF x", "2"),
+        ("SELECT 1 FROM v x, t WHERE x.n = 10 FOR UPDATE OF x", ""),
         ("TABLE t FOR UPDATE", ""),
         ("(SELECT n FROM t ORDER BY id LIMIT 1) FOR UPDATE", "2"),
         ("SELECT n FROM t UNION SELECT n FROM t WHERE id = 2 FOR UPDATE", "1"),

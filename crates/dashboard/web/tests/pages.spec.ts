@@ -11,7 +11,8 @@ const CONTENT = {
   "Key heat map": /shop\.stock/,
   Advice: /Proposed indexes/,
   "Sessions and locks": /Kill session/,
-  Jobs: /shop\.orders/,
+  // Automatic ANALYZE of this table pushes all other jobs off the first page within minutes.
+  Jobs: /shop\.stock/,
   Cluster: /Healthy/,
   SQL: /2 tables/,
   Profile: /Flame graph/,

@@ -10,7 +10,7 @@ from .load import Load
 from .nodes import Lab, Node, wait_until
 
 KINDS = ("store", "pd", "sql")
-NEWER_FORMAT = "but this release supports up to"
+NEWER_FORMAT = ("but this release supports up to", "this program reads up to")
 
 
 def active_version(node: Node) -> str:
@@ -47,7 +47,7 @@ def standalone(lab: Lab, options: argparse.Namespace) -> None:
         assert active_version(server) == "0.1.1"
         assert not try_finalize(server)
         server.kill()
-        server.expect_refusal(options.old, NEWER_FORMAT)
+        server.expect_refusal(options.old, *NEWER_FORMAT)
         replace([server], options.new, load)
         assert active_version(server) == "0.2"
 
@@ -57,7 +57,7 @@ def new_database(lab: Lab, options: argparse.Namespace) -> None:
     server.restart(options.new)
     assert active_version(server) == "0.2"
     server.stop()
-    server.expect_refusal(options.old, NEWER_FORMAT)
+    server.expect_refusal(options.old, *NEWER_FORMAT)
     lab.start_cluster(options.new)
     assert active_version(lab.of_kind("sql")[0]) == "0.2"
 
@@ -104,10 +104,16 @@ def exclude_old_nodes(lab: Lab, options: argparse.Namespace, load: Load) -> None
         node = lab.of_kind(kind)[0]
         node.stop()
         # PD refuses a store that has not raised its own format yet.
-        node.expect_refusal(options.old, NEWER_FORMAT, "but not 0.2")
+        node.expect_refusal(options.old, *NEWER_FORMAT, "but not 0.2")
         replace([node], options.new, load)
     lab.add_store().expect_refusal(options.old, "but not 0.2")
-    lab.add_pd(f"--join=http://{lab.pd_addresses[0]}").expect_refusal(options.old, "removed")
+    members = lab.of_kind("pd")
+    newcomer = lab.add_pd(f"--join=http://{lab.pd_addresses[0]}")
+    newcomer.spawn(options.old)
+    wait_until("the removal", lambda: any("removing a new PD member" in pd.log.read_text() for pd in members))
+    sql = lab.of_kind("sql")[0]
+    wait_until("the member list", lambda: newcomer.name not in str(sql.sql("ADMIN SHOW CLUSTER VERSION")))
+    newcomer.kill()
     load.await_progress()
 
 

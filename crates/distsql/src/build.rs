@@ -39,7 +39,7 @@ pub fn build_lookup_reader(
     range_reader(ctx, plan, ranges, true, None)
 }
 
-/// The reader of a scan over the given ranges instead of its own. `is_lookup` says that they are those of an index join.
+/// The reader of a scan over the given ranges instead of its own. `is_lookup` marks the ranges of an index join.
 pub(crate) fn range_reader(
     ctx: &ReadContext,
     plan: &PhysicalPlan,

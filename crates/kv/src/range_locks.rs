@@ -1,7 +1,7 @@
 //! Range locks, and the writes that they wait for. Both are kept in memory only, by store, so a split moves nothing.
 //!
 //! ```text
-//! reader:  read at f ── lock the ranges; if one was written after f, read again ── confirm ── commit ── release
+//! reader:  read at f ── lock the ranges; reread if written after f ── confirm ── commit ── release
 //! writer:  lock a key, or announce an *intention* to write it ── prewrite ── visible
 //! ```
 //!
@@ -39,7 +39,7 @@ use crate::concurrency::ConcurrencyManager;
 use crate::mvcc::DataKey;
 use crate::shared_locks::Holder;
 
-/// The modes in which ranges are kept.
+/// The modes in which ranges are kept, in the order of their protocol numbers, which serve as indexes.
 const MODES: [Mode; 3] = [Mode::Shared, Mode::Exclusive, Mode::Gap];
 /// Expired intentions are purged whenever the number of their transactions has doubled, from this number on.
 const PURGE_TRANSACTIONS_MIN: usize = 64;

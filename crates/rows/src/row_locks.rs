@@ -111,7 +111,7 @@ pub struct LockList {
     at_once: Option<mpsc::UnboundedSender<LockAtOnce>>,
 }
 
-/// In the order of locking. InnoDB too reads rows with constant keys before it scans, and outer tables before inner ones.
+/// In the order of locking, which is InnoDB's: constant keys before scans, and outer tables before inner ones.
 #[derive(Default)]
 struct Noted {
     found: Vec<(Key, LockKind)>,

@@ -1,7 +1,8 @@
 //! The range locks of a transaction, and its intentions: writes that have no lock of their own until the commit.
 //!
 //! Both exist only in the stores' memory. Each locked range leaves a *claim*, which the commit confirms once all keys
-//! are prewritten: the range is still held, or nobody has written it. Async commit has no such moment, so it is not used.
+//! are prewritten: the range must still be held, or be unmodified. Async commit has no step between prewrite and
+//! commit, so it is not used.
 
 mod holdings;
 mod request;

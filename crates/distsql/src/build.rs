@@ -16,6 +16,7 @@ use crate::locking::{ScanLocker, scanned_ranges};
 use crate::lookup::IndexLookUpReader;
 use crate::point::PointReader;
 use crate::reader::{CopReader, encode_ranges, stored_in};
+use crate::scan::Pairs;
 
 /// The reader of a leaf: a point read, a table or index reader, or an index lookup; `None` for any other node.
 pub fn build_reader(ctx: &ReadContext, plan: &PhysicalPlan) -> Result<Option<BoxedOperator>, ExecError> {
@@ -36,14 +37,14 @@ pub fn build_lookup_reader(
     keys: &[Vec<Datum>],
 ) -> Result<Option<BoxedOperator>, ExecError> {
     let Some(ranges) = scanned_ranges(ctx, plan, Some(keys))? else { return Ok(None) };
-    range_reader(ctx, plan, ranges, true, None)
+    range_reader(ctx, plan, (ranges, None), true, None)
 }
 
 /// The reader of a scan over the given ranges instead of its own. `is_lookup` marks the ranges of an index join.
 pub(crate) fn range_reader(
     ctx: &ReadContext,
     plan: &PhysicalPlan,
-    ranges: KeyRanges,
+    (ranges, pairs): (KeyRanges, Option<Pairs>),
     is_lookup: bool,
     locker: Option<Arc<dyn ScanLocker>>,
 ) -> Result<Option<BoxedOperator>, ExecError> {
@@ -51,12 +52,12 @@ pub(crate) fn range_reader(
         PhysicalPlan::TableReader(node) => {
             match is_lookup.then(|| KeyReader::new(ctx, node, &ranges)).flatten() {
                 Some(reader) => Box::new(reader),
-                None => Box::new(CopReader::table(ctx, node, Some(ranges))?),
+                None => Box::new(CopReader::table_over(ctx, node, ranges, pairs)?),
             }
         }
-        PhysicalPlan::IndexReader(node) => Box::new(CopReader::index(ctx, node, Some(ranges))?),
+        PhysicalPlan::IndexReader(node) => Box::new(CopReader::index_over(ctx, node, ranges, pairs)?),
         PhysicalPlan::IndexLookUp(node) => {
-            Box::new(IndexLookUpReader::new(ctx, node, Some(ranges))?.reporting_to(locker))
+            Box::new(IndexLookUpReader::over(ctx, node, ranges, pairs)?.reporting_to(locker))
         }
         _ => return Ok(None),
     }))

@@ -1,7 +1,7 @@
 //! The rows of a small index lookup or index join, read by their keys.
 //!
 //! Encoding a plan fragment and building its operators in the store costs more than reading a few dozen rows. These
-//! rows are therefore fetched whole, and the steps of the fragment run here, with the expressions of the plan.
+//! rows are therefore fetched whole, and the [steps](crate::steps) run here.
 
 use std::sync::Arc;
 
@@ -10,18 +10,18 @@ use tidewater_catalog::TableInfo;
 use tidewater_chunk::Chunk;
 use tidewater_codec::large_value::may_be_omitted;
 use tidewater_codec::{Key, RowPlace, physical_key};
-use tidewater_executor::{ExecError, MemoryReservation, Operator, Values, build_step, collect};
-use tidewater_expr::filter_mask;
-use tidewater_plan::{CopNode, CopOp, PlanBase, PushdownTarget, TableReader, TableScan};
+use tidewater_executor::{ExecError, MemoryReservation, Operator};
+use tidewater_plan::{CopNode, PushdownTarget, TableReader, TableScan};
 use tidewater_types::FieldType;
 use tidewater_types::internal::Shortcut;
 
 use crate::accounting::Accounting;
-use crate::context::{CopStats, ReadContext};
+use crate::context::ReadContext;
 use crate::error::ReadError;
 use crate::key_ranges::KeyRanges;
 use crate::large_values::snapshot_for;
 use crate::rows::decode_rows;
+use crate::steps::Steps;
 
 const KEYS_MAX: usize = 128;
 /// Rows that may be large are fetched in groups no longer than the first chunk of a scan.
@@ -35,13 +35,9 @@ pub(crate) struct TableAccess {
     pub(crate) steps: Vec<CopNode>,
 }
 
-/// Whether a read of this size needs no fragment. Cached tables keep the pages of fragments, and EXPLAIN ANALYZE
-/// reports the stores' statistics of them.
+/// Whether a read of this size needs no fragment. Cached tables keep the pages of fragments.
 pub(crate) fn is_few(ctx: &ReadContext, rows: usize) -> bool {
-    rows <= KEYS_MAX
-        && ctx.protocol.target == PushdownTarget::Tidewater
-        && ctx.cached.is_none()
-        && ctx.cop_stats.as_ref().is_none_or(|stats| stats.row_counts().is_some())
+    rows <= KEYS_MAX && ctx.protocol.target == PushdownTarget::Tidewater && ctx.cached.is_none()
 }
 
 /// Whether this many rows are fetched by their keys.
@@ -55,52 +51,24 @@ impl TableAccess {
         let may_be_large = self.table.columns.iter().any(|column| may_be_omitted(&column.field_type));
         let group_rows = if may_be_large { LARGE_ROWS_MAX } else { KEYS_MAX };
         let snapshot = snapshot_for(&self.ctx, &self.table, &self.scan.columns);
-        let (mut chunks, mut found) = (Vec::new(), 0);
+        let mut steps = Steps::new(&self.ctx, &self.scan.base, &self.steps, None)?;
+        let (started, mut found, mut groups) = (self.ctx.start_scan(), 0, 0);
         for group in places.chunks(group_rows.min(self.ctx.exec.max_chunk_rows.max(1))) {
+            if groups > 0 && !steps.want_more() {
+                break;
+            }
             let keys: Vec<Key> =
                 group.iter().map(|place| physical_key::row_key(place.table, &place.handle)).collect();
             let keys: Vec<&Key> = keys.iter().collect();
             let values = snapshot.get_each(&keys).await.map_err(ReadError::from)?;
             let rows: Vec<_> =
                 group.iter().zip(values).filter_map(|(place, row)| Some((place.clone(), row?))).collect();
-            found += rows.len() as u64;
-            let rows = decode_rows(&self.ctx.exec.eval.time_zone, &self.table, &self.scan.columns, &rows)?;
-            count_rows(&self.ctx, &self.scan.base, rows.num_rows());
-            chunks.append(&mut run_steps(&self.ctx, &self.scan.base, &self.steps, vec![rows]).await?);
+            (found, groups) = (found + rows.len(), groups + 1);
+            steps.push(decode_rows(&self.ctx.exec.eval.time_zone, &self.table, &self.scan.columns, &rows)?);
         }
-        self.ctx.work.iter().for_each(|work| work.add(places.len(), found));
-        Ok((chunks, found))
-    }
-}
-
-/// Runs steps of a fragment on the rows of the node `input`.
-pub(crate) async fn run_steps<'p>(
-    ctx: &ReadContext,
-    mut input: &'p PlanBase,
-    steps: &'p [CopNode],
-    mut chunks: Vec<Chunk>,
-) -> Result<Vec<Chunk>, ExecError> {
-    chunks.retain(|chunk| !chunk.is_empty());
-    for step in steps {
-        if let CopOp::Selection(conditions) = &step.op {
-            for chunk in &mut chunks {
-                *chunk = chunk.filter(&filter_mask(conditions, &ctx.exec.eval, chunk)?);
-            }
-        } else if !chunks.is_empty() {
-            let rows = Box::new(Values::new(&ctx.exec, input.field_types(), chunks));
-            let mut operator = build_step(&ctx.exec, rows, step.op.clone())?;
-            chunks = collect(&mut *operator).await?;
-        }
-        chunks.retain(|chunk| !chunk.is_empty());
-        count_rows(ctx, &step.base, chunks.iter().map(Chunk::num_rows).sum());
-        input = &step.base;
-    }
-    Ok(chunks)
-}
-
-pub(crate) fn count_rows(ctx: &ReadContext, node: &PlanBase, rows: usize) {
-    if let Some(counts) = ctx.cop_stats.as_ref().and_then(CopStats::row_counts) {
-        counts.add(node.id, rows as u64);
+        self.ctx.record_scan(self.scan.base.id, found, groups, started);
+        self.ctx.work.iter().for_each(|work| work.add(places.len(), found as u64));
+        Ok((steps.finish().await?, found as u64))
     }
 }
 

@@ -16,6 +16,7 @@ use tidewater_plan::{LockWait, PushdownTarget};
 use tidewater_proto::tipb::ExecutorExecutionSummary as Summary;
 use tidewater_txn::{Snapshot, TxnClient, TxnError, WriteBuffer, WrittenValues};
 use tidewater_types::internal::Shortcut;
+use tokio::time::Instant;
 
 use crate::result_cache::ResultCache;
 
@@ -221,6 +222,17 @@ impl ReadContext {
         tidewater_txn::internal::shortcuts(&self.client).has(shortcut)
     }
 
+    /// The start of a read without a fragment, if its time is to be reported.
+    pub(crate) fn start_scan(&self) -> Option<Instant> {
+        self.cop_stats.as_ref().filter(|stats| stats.row_counts().is_none()).map(|_| Instant::now())
+    }
+
+    /// Reports a read without a fragment as a task of its scan node.
+    pub(crate) fn record_scan(&self, plan_id: u32, rows: usize, pages: u64, started: Option<Instant>) {
+        let time = started.map(|started| started.elapsed()).unwrap_or_default();
+        self.cop_stats.iter().for_each(|stats| stats.add(plan_id, rows as u64, pages, time));
+    }
+
     /// The same with another executor context (an apply binds values into it).
     #[must_use]
     pub fn with_exec(&self, exec: ExecContext) -> ReadContext {
@@ -330,13 +342,24 @@ impl CopStats {
         summaries
     }
 
+    /// Adds one task with its whole output.
     pub(crate) fn add(&self, plan_id: u32, rows: u64, loops: u64, time: Duration) {
+        self.add_task(plan_id);
+        self.add_output(plan_id, rows, loops, time);
+    }
+
+    pub(crate) fn add_task(&self, plan_id: u32) {
+        if let Detail::Full(steps) = &self.0 {
+            steps.lock().entry(plan_id).or_default().0.tasks += 1;
+        }
+    }
+
+    pub(crate) fn add_output(&self, plan_id: u32, rows: u64, loops: u64, time: Duration) {
         let mut steps = match &self.0 {
             Detail::Full(steps) => steps.lock(),
             Detail::Rows(counts) => return counts.add(plan_id, rows),
         };
         let (step, _) = steps.entry(plan_id).or_default();
-        step.tasks += 1;
         step.rows += rows;
         step.loops += loops;
         step.time += time;

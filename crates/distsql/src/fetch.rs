@@ -35,9 +35,10 @@ use crate::dag::Fragment;
 use crate::error::ReadError;
 use crate::key_ranges::KeyRanges;
 use crate::prefetch::Prefetch;
+use crate::responses::Response;
 use crate::result_cache::{ANSWER_BYTES_MAX, Look};
 use crate::runtime_filters::RuntimeFilters;
-use crate::table_cache::{Answer, Slot};
+use crate::table_cache::Slot;
 use crate::work::COLUMNAR_ROWS_PER_KEY;
 
 /// Rows of a scan's first page when nothing is known about how many are wanted.
@@ -306,7 +307,7 @@ async fn fetch_page(shared: Arc<Shared>, request: Bytes, pending: Pending) -> Re
     // The table cache keeps encoded pages.
     let handover = slot.is_none().then(Handover::default);
     let (data, rest, scanned) = match slot.as_ref().and_then(Slot::get) {
-        Some(Answer { data, rest }) => (data.unwrap_or_default(), rest, None),
+        Some(Response { data, rest, .. }) => (data.unwrap_or_default(), rest, None),
         None => {
             let (data, rest, scanned) = ask_store(&shared, &request, pending, handover.as_ref()).await?;
             // An answer may be an error, which need not come again.

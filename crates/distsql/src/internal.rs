@@ -1,3 +1,5 @@
 //! Items that only other Tidewater crates use. They are not part of the stable API.
 
 pub use crate::locking::{ScanLocker, locking_reader, scanned_ranges};
+pub use crate::point::{point_row, row_of};
+pub use crate::table_cache::table_cache_beside;

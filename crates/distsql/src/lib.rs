@@ -13,7 +13,8 @@
 //!
 //! # Tour
 //! [`build_reader`] makes the reader of a plan node. `key_ranges` turns value ranges into key ranges, `dag` writes plan
-//! fragments for the wire, `fetch` sends them region by region and page by page, `result_cache` keeps answers;
+//! fragments for the wire, `fetch` sends them region by region and page by page, `responses` keeps answers;
+//! `scan` reads short scans of a local store itself, and `steps` runs their steps;
 //! `reader`, `lookup`, `by_key`, `point` and `union_scan` are the operators.
 //! `locking` reports what they scan to a statement that locks it. `columnar` declares column files to the stores.
 //!
@@ -37,10 +38,12 @@ mod lookup;
 mod point;
 mod prefetch;
 mod reader;
+mod responses;
 mod result_cache;
 mod rows;
 mod runtime_filters;
 mod scan;
+mod steps;
 mod table_cache;
 mod union_scan;
 mod unpartitioned;

@@ -2,7 +2,8 @@
 //!
 //! A scan that is read to its end reports its key ranges. One that a limit may end early must not report more than it
 //! needed, but readers fetch ahead and do not tell where they stopped. Such a scan is therefore read in *slices*: each
-//! is an ordinary reader over the next few keys, no more than the rows that are still wanted.
+//! is an ordinary reader over the next few keys, no more than the rows that are still wanted. The scan that finds
+//! the first keys also returns their values, so these slices need no further request.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
+use tidewater_codec::large_value::may_be_omitted;
 use tidewater_codec::{Key, RowPlace};
 use tidewater_executor::{BoxedOperator, ExecError, Limit, Operator};
 use tidewater_plan::PhysicalPlan;
@@ -17,10 +19,12 @@ use tidewater_txn::Scan;
 use tidewater_types::{Datum, FieldType};
 
 use crate::build::{lookup_ranges, range_reader};
+use crate::by_key::reads_by_key;
 use crate::context::ReadContext;
 use crate::error::ReadError;
 use crate::key_ranges::KeyRanges;
 use crate::reader::{index_scan_ranges, planned_ranges, rows_wanted};
+use crate::scan::Pairs;
 
 /// Until this many keys are scanned, a slice has no key beyond the rows that are wanted.
 const EXACT_KEYS_MAX: u64 = 64;
@@ -59,7 +63,7 @@ pub fn locking_reader(
     let paged = page.map(|(offset, count)| offset.saturating_add(count));
     let Some(wanted) = paged.or(wanted).or(own_limit) else {
         locker.note_ranges(&ranges);
-        return range_reader(ctx, plan, ranges, keys.is_some(), Some(locker));
+        return range_reader(ctx, plan, (ranges, None), keys.is_some(), Some(locker));
     };
     let mut plan = plan.clone();
     if let PhysicalPlan::IndexLookUp(node) = &mut plan {
@@ -70,7 +74,11 @@ pub fn locking_reader(
         ranges.make_contiguous().reverse();
     }
     let (schema, exec) = (plan.field_types(), &ctx.exec);
-    let slices = Slices { snapshot: ctx.snapshot.clone(), ranges, desc, keys: None, scanned: 0 };
+    // A page of keys is not limited in bytes.
+    let may_be_large = matches!(&plan, PhysicalPlan::TableReader(node)
+        if node.table.info.columns.iter().any(|column| may_be_omitted(&column.field_type)));
+    let has_values = !may_be_large && reads_by_key(ctx, usize::try_from(wanted).unwrap_or(usize::MAX));
+    let slices = Slices { snapshot: ctx.snapshot.clone(), ranges, desc, keys: None, has_values, scanned: 0 };
     let reader =
         Box::new(SlicedReader { ctx: ctx.clone(), plan, schema, locker, slices, wanted, current: None });
     Ok(Some(match page {
@@ -119,12 +127,18 @@ struct Slices {
     desc: bool,
     /// The remaining keys of the first range.
     keys: Option<Scan>,
+    /// Whether that scan returns values. It stops doing so when the slices begin to grow.
+    has_values: bool,
     scanned: u64,
 }
 
 impl Slices {
     /// Returns ascending ranges, or none at the end.
-    async fn next(&mut self, wanted: u64) -> Result<KeyRanges, ReadError> {
+    async fn next(&mut self, wanted: u64) -> Result<(KeyRanges, Option<Pairs>), ReadError> {
+        if self.has_values && self.scanned >= EXACT_KEYS_MAX {
+            (self.has_values, self.keys) = (false, None);
+        }
+        let mut pairs = self.has_values.then(Pairs::new);
         let least = if self.scanned < EXACT_KEYS_MAX { 1 } else { self.scanned / SLICE_GROWTH_DIVISOR };
         let (mut left, mut slice) = (wanted.max(least), KeyRanges::new());
         while let Some(range) = self.ranges.front_mut() {
@@ -134,13 +148,17 @@ impl Slices {
                 } else {
                     self.snapshot.scan(range.clone())
                 };
-                keys.key_only().expecting(u32::try_from(left).unwrap_or(u32::MAX).saturating_add(KEYS_AHEAD))
+                let keys = if self.has_values { keys } else { keys.key_only() };
+                keys.expecting(u32::try_from(left).unwrap_or(u32::MAX).saturating_add(KEYS_AHEAD))
             });
-            let Some((key, _)) = keys.next().await? else {
+            let Some((key, value)) = keys.next().await? else {
                 self.keys = None;
                 slice.extend(self.ranges.pop_front().filter(|range| range.start < range.end));
                 continue;
             };
+            if let Some(pairs) = &mut pairs {
+                pairs.push((key.clone(), value));
+            }
             (left, self.scanned) = (left - 1, self.scanned + 1);
             if left == 0 {
                 slice.push(match self.desc {
@@ -153,7 +171,7 @@ impl Slices {
         if self.desc {
             slice.reverse();
         }
-        Ok(slice)
+        Ok((slice, pairs))
     }
 }
 
@@ -177,12 +195,13 @@ impl Operator for SlicedReader {
                 return Ok(Some(chunk));
             }
             self.close().await;
-            let slice = self.slices.next(self.wanted).await?;
+            let (slice, pairs) = self.slices.next(self.wanted).await?;
             if slice.is_empty() {
                 return Ok(None);
             }
             self.locker.note_ranges(&slice);
-            self.current = range_reader(&self.ctx, &self.plan, slice, false, Some(Arc::clone(&self.locker)))?;
+            self.current =
+                range_reader(&self.ctx, &self.plan, (slice, pairs), false, Some(Arc::clone(&self.locker)))?;
             if let Some(reader) = &mut self.current {
                 reader.open().await?;
             }

@@ -27,7 +27,7 @@ use crate::key_ranges::{KeyRanges, place_ranges};
 use crate::locking::ScanLocker;
 use crate::prefetch::Prefetch;
 use crate::reader::{index_scan_ranges, order, rows_wanted};
-use crate::scan::{Scan, ScanPlan};
+use crate::scan::{Pairs, Scan, ScanPlan};
 
 /// Handles of the first batch.
 const BATCH_ROWS_FIRST: usize = 512;
@@ -84,13 +84,22 @@ impl IndexLookUpReader {
         plan: &IndexLookUp,
         ranges: Option<KeyRanges>,
     ) -> Result<IndexLookUpReader, ExecError> {
+        let ranges = ranges.map_or_else(|| index_scan_ranges(ctx, &plan.table, &plan.index_scan), Ok)?;
+        Self::over(ctx, plan, ranges, None)
+    }
+
+    pub(crate) fn over(
+        ctx: &ReadContext,
+        plan: &IndexLookUp,
+        ranges: KeyRanges,
+        pairs: Option<Pairs>,
+    ) -> Result<Self, ExecError> {
         let table = &plan.table.info;
         let time_zone = &ctx.exec.eval.time_zone;
-        let ranges = ranges.map_or_else(|| index_scan_ranges(ctx, &plan.table, &plan.index_scan), Ok)?;
         let (skip, take) = plan.limit.unwrap_or((0, u64::MAX));
         let mut scan = ScanPlan::index(&plan.table, &plan.index_scan, &plan.index_cop, HandleForm::Keys);
         scan.limit = plan.limit.map(|_| skip.saturating_add(take));
-        scan.rows_taken = Some(plan.base.rows);
+        (scan.rows_taken, scan.pairs) = (Some(plan.base.rows), pairs);
         let wanted = rows_wanted(&plan.index_cop).into_iter().chain(scan.limit).min();
         let index = scan.build(ctx, ranges, |ranges, accounting| {
             let mut dag = DagBuilder::handle_scan(ctx, table, &plan.index_scan)?.steps(&plan.index_cop)?;

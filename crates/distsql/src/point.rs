@@ -79,6 +79,21 @@ pub async fn read_point(
     Ok(read)
 }
 
+/// The place and the key of the row that a plan names by its primary key; `None` for any other plan.
+pub fn row_of(plan: &PointGet, eval: &EvalContext) -> Result<Option<(RowPlace, Key)>, ExecError> {
+    let target = Locator { eval, table: &plan.table, access: &plan.access }.locate(&plan.key)?;
+    let Some(Target::Row(place)) = target else { return Ok(None) };
+    let key = physical_key::row_key(place.table, &place.handle);
+    Ok(Some((place, key)))
+}
+
+/// Like [`read_point`], for a value that the caller has obtained with a lock on the key of [`row_of`].
+pub fn point_row(plan: &PointGet, place: RowPlace, key: Key, value: Option<Bytes>) -> PointRow {
+    tidewater_meter::record(|usage| usage.keys_read += u64::from(value.is_some()));
+    record(&plan.table.info, None, 1, usize::from(value.is_some()));
+    PointRow { keys: vec![key], row: value.map(|value| (place, value)) }
+}
+
 fn place_of_entry(table: &TableInfo, index: IndexId, key: &Key, value: &[u8]) -> Result<RowPlace, ReadError> {
     let (stored_in, ..) = physical_key::decode_index_key(key.as_bytes())?;
     let value = index_value::decode(value)?;

@@ -15,7 +15,7 @@ use crate::error::ReadError;
 use crate::fetch::{Fetch, FetchOrder, FetchPlan};
 use crate::key_ranges::{KeyRanges, physical_index_ranges, physical_row_ranges};
 use crate::runtime_filters::scan_column;
-use crate::scan::{Scan, ScanPlan};
+use crate::scan::{Pairs, Scan, ScanPlan};
 
 /// Reads rows or index entries through the stores' pipelines.
 pub struct CopReader {
@@ -33,8 +33,17 @@ impl CopReader {
         ranges: Option<KeyRanges>,
     ) -> Result<CopReader, ExecError> {
         let ranges = ranges.map_or_else(|| planned_ranges(ctx, &plan.table, None, &plan.scan.ranges), Ok)?;
+        Self::table_over(ctx, plan, ranges, None)
+    }
+
+    pub(crate) fn table_over(
+        ctx: &ReadContext,
+        plan: &TableReader,
+        ranges: KeyRanges,
+        pairs: Option<Pairs>,
+    ) -> Result<CopReader, ExecError> {
         let mut scan = ScanPlan::table(&plan.table, &plan.scan, &plan.cop);
-        scan.rows_taken = Some(plan.base.rows);
+        (scan.rows_taken, scan.pairs) = (Some(plan.base.rows), pairs);
         Ok(Self::of_table(
             plan,
             scan.build(ctx, ranges, |ranges, _| table_request(ctx, plan, Some(ranges), 0))?,
@@ -70,9 +79,18 @@ impl CopReader {
         ranges: Option<KeyRanges>,
     ) -> Result<CopReader, ExecError> {
         let ranges = ranges.map_or_else(|| index_scan_ranges(ctx, &plan.table, &plan.scan), Ok)?;
+        Self::index_over(ctx, plan, ranges, None)
+    }
+
+    pub(crate) fn index_over(
+        ctx: &ReadContext,
+        plan: &IndexReader,
+        ranges: KeyRanges,
+        pairs: Option<Pairs>,
+    ) -> Result<CopReader, ExecError> {
         let form = HandleForm::for_reading(&plan.scan.index);
         let mut scan = ScanPlan::index(&plan.table, &plan.scan, &plan.cop, form);
-        scan.rows_taken = Some(plan.base.rows);
+        (scan.rows_taken, scan.pairs) = (Some(plan.base.rows), pairs);
         let scan = scan.build(ctx, ranges, |ranges, accounting| {
             let dag = DagBuilder::index_scan(ctx, &plan.table.info, &plan.scan)?
                 .steps(&plan.cop)?

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use tidewater_catalog::{EntryText, HandleKind, TableInfo};
 use tidewater_chunk::{Chunk, ColumnBuilder, ColumnToDecode, IndexDecoder, RowDecoder};
-use tidewater_codec::{IndexId, RowPlace, physical_key};
+use tidewater_codec::{IndexId, Key, RowPlace, physical_key};
 use tidewater_executor::ExecContext;
 use tidewater_plan::{IndexScan, ScanColumn};
 use tidewater_types::{Collation, ConvertContext, FieldType, TimeZone};
@@ -106,6 +106,12 @@ impl Decoder {
             Self::Rows(reader) => reader.decoder.builders(rows),
             Self::Entries(_, types) => types.iter().map(|own| ColumnBuilder::new(own, rows)).collect(),
         }
+    }
+
+    pub(crate) fn decode_all(&mut self, pairs: &[(Key, Bytes)]) -> Result<Chunk, ReadError> {
+        let mut builders = self.builders(pairs.len());
+        pairs.iter().try_for_each(|(key, value)| self.decode(key.as_bytes(), value, &mut builders))?;
+        Ok(Chunk::new(builders.into_iter().map(ColumnBuilder::finish).collect(), pairs.len()))
     }
 
     pub(crate) fn decode(

@@ -1,35 +1,38 @@
 //! The output of a scan and of the steps above it.
 //!
 //! Encoding a plan fragment and building its operators costs more than reading a hundred rows. If few rows are expected
-//! and the store is in this process, the first pages are read directly while the reader is built, and the steps run
-//! here. A fragment reads whatever is left, including a page that met a lock. The operators above already merge the
+//! and the store is in this process, the first pages are read directly while the reader is built, and the [steps](crate::steps)
+//! run here. A fragment reads whatever is left, including a page that met a lock. The operators above already merge the
 //! partial results of several regions, so they cannot tell the difference.
 
 use std::collections::VecDeque;
 
-use futures::future::BoxFuture;
+use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_catalog::HandleKind;
 use tidewater_chunk::{Chunk, ColumnBuilder};
 use tidewater_codec::Key;
 use tidewater_executor::{ExecError, MemoryReservation, RuntimeFilter};
-use tidewater_expr::filter_mask;
 use tidewater_plan::{CopNode, CopOp, IndexScan, PlanBase, TableScan, TableSource};
 use tidewater_proto::Keys;
 use tidewater_types::internal::Shortcut;
 
 use crate::accounting::Accounting;
-use crate::by_key::{count_rows, is_few, run_steps};
+use crate::by_key::is_few;
 use crate::context::ReadContext;
 use crate::dag::HandleForm;
 use crate::fetch::{Fetch, FetchPlan};
 use crate::key_ranges::KeyRanges;
 use crate::large_values::snapshot_for;
 use crate::rows::{Decoded, Decoder};
+use crate::steps::Steps;
 
 /// A scan that turns out to be longer continues as a fragment.
 const DIRECT_ROWS_MAX: usize = 512;
 const DIRECT_BYTES_MAX: usize = 256 << 10;
+
+/// All keys and values of a scan's ranges, in its order.
+pub(crate) type Pairs = Vec<(Key, Bytes)>;
 
 /// A scan node with the steps above it.
 pub(crate) struct ScanPlan<'p> {
@@ -43,9 +46,16 @@ pub(crate) struct ScanPlan<'p> {
     pub(crate) limit: Option<u64>,
     /// The estimated rows that are taken from the last step, which anticipates a limit further up.
     pub(crate) rows_taken: Option<f64>,
+    /// Present if the caller has read the ranges already.
+    pub(crate) pairs: Option<Pairs>,
 }
 
-type Steps = BoxFuture<'static, Result<Vec<Chunk>, ExecError>>;
+/// How a short scan is read directly.
+struct Paging {
+    first_rows: usize,
+    rows_max: usize,
+    by_handle: bool,
+}
 
 #[derive(Default)]
 pub(crate) struct Scan {
@@ -71,6 +81,7 @@ impl<'p> ScanPlan<'p> {
             accounting,
             limit: None,
             rows_taken: None,
+            pairs: None,
         }
     }
 
@@ -91,6 +102,7 @@ impl<'p> ScanPlan<'p> {
             accounting,
             limit: None,
             rows_taken: None,
+            pairs: None,
         }
     }
 
@@ -118,14 +130,62 @@ impl<'p> ScanPlan<'p> {
         ranges: &mut KeyRanges,
         scan: &mut Scan,
     ) -> Result<(), ExecError> {
-        let (filters, others) = self
-            .steps
-            .split_at(self.steps.iter().take_while(|step| matches!(step.op, CopOp::Selection(_))).count());
-        let (limit, limit_step, others) = match others {
-            [step @ CopNode { op: CopOp::Limit(rows), .. }, others @ ..] => (Some(*rows), Some(step), others),
-            _ => (self.limit.filter(|_| others.is_empty()), None, others),
+        let range_count = ranges.len();
+        let paging = self.paging(ctx, range_count);
+        if paging.is_none() && self.pairs.is_none() {
+            return Ok(());
+        }
+        let (started, zone) = (ctx.start_scan(), &ctx.exec.eval.time_zone);
+        let (mut steps, mut scanned, mut bytes, mut pages) = (None::<Steps>, 0, 0, 0);
+        while !ranges.is_empty() {
+            let read = |decoder: &mut Decoder| match (&self.pairs, &paging) {
+                (Some(pairs), _) => {
+                    ranges.clear();
+                    bytes = pairs.iter().map(|(key, value)| key.as_bytes().len() + value.len()).sum();
+                    decoder.decode_all(pairs).map(Some)
+                }
+                (None, Some(paging)) if scanned < paging.rows_max && bytes < DIRECT_BYTES_MAX => {
+                    let rows = paging.first_rows.max(4 * scanned).min(paging.rows_max - scanned);
+                    let rows = rows.min(ctx.exec.max_chunk_rows).max(1);
+                    Ok(self.read_page(ctx, decoder, ranges, rows, paging.by_handle, &mut bytes))
+                }
+                (None, _) => Ok(None),
+            };
+            let Some(page) = self.decoded.with_decoder(zone, read)?? else { break };
+            (scanned, pages) = (scanned + page.num_rows(), pages + 1);
+            // The steps are built last, because a store in another process returns no page.
+            let steps = match &mut steps {
+                Some(steps) => steps,
+                None => steps.insert(Steps::new(ctx, self.base, self.steps, self.limit)?),
+            };
+            steps.push(page);
+            if !ranges.is_empty() && !steps.want_more() {
+                ranges.clear();
+            }
+        }
+        let Some(steps) = steps else { return Ok(()) };
+        ctx.record_scan(self.base.id, scanned, pages, started);
+        self.accounting.record_read(range_count - ranges.len(), scanned as u64);
+        ctx.work.iter().for_each(|work| work.add(range_count - ranges.len(), scanned as u64));
+        scan.memory.insert(ctx.exec.memory.reservation()).grow(bytes)?;
+        match steps {
+            Steps::None(pages) => scan.ready.extend(pages.into_iter().map(Ok)),
+            Steps::Running { .. } if scanned == 0 => {}
+            steps => scan.steps = Some(Mutex::new(steps)),
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if the scan is expected to be long, or cannot be read directly.
+    fn paging(&self, ctx: &ReadContext, range_count: usize) -> Option<Paging> {
+        let filter_count =
+            self.steps.iter().take_while(|step| matches!(step.op, CopOp::Selection(_))).count();
+        let (filters, others) = self.steps.split_at(filter_count);
+        let limit = match others {
+            [CopNode { op: CopOp::Limit(rows), .. }, ..] => Some(*rows),
+            _ => self.limit.filter(|_| others.is_empty()),
         };
-        let mut wanted = limit.map_or(usize::MAX, |rows| rows as usize);
+        let wanted = limit.map_or(usize::MAX, |rows| rows as usize);
         let passing = filters.last().map_or(self.base.rows, |step| step.base.rows);
         let may_end_early = self.keep_order && limit.is_none() && others.is_empty();
         let mut expected = (self.base.rows * (wanted as f64 / passing).min(1.0)) as usize;
@@ -133,55 +193,18 @@ impl<'p> ScanPlan<'p> {
         if let Some(taken) = self.rows_taken.filter(|_| may_end_early && !is_few(ctx, expected)) {
             expected = expected.min(taken as usize);
         }
-        if !is_few(ctx, expected.max(ranges.len()))
-            || !ctx.uses(Shortcut::DirectScans)
-            || self.accounting.columnar_scan.is_some()
-            || others.iter().any(|step| matches!(step.op, CopOp::Sample { .. }))
-        {
-            return Ok(());
-        }
-        let rows_max = if may_end_early { 2 * expected.max(ranges.len()) + 8 } else { DIRECT_ROWS_MAX };
-        // The store looks up all handles of a range before it returns the first row, which a limit would waste.
-        let by_handle = limit.is_none()
-            && self.decoded.index.is_none()
-            && !matches!(self.decoded.table.handle(), HandleKind::Common(_));
-        let (mut chunks, mut scanned, mut bytes, range_count) = (Vec::new(), 0, 0, ranges.len());
-        while !ranges.is_empty() && wanted > 0 && scanned < rows_max && bytes < DIRECT_BYTES_MAX {
-            let page_rows =
-                wanted.max(4 * scanned).min(rows_max - scanned).min(ctx.exec.max_chunk_rows.max(1));
-            let read = |decoder: &mut Decoder| {
-                self.read_page(ctx, decoder, ranges, page_rows, by_handle, &mut bytes)
-            };
-            let Some(mut chunk) = self.decoded.with_decoder(&ctx.exec.eval.time_zone, read)? else { break };
-            scanned += chunk.num_rows();
-            for step in filters {
-                if let CopOp::Selection(conditions) = &step.op
-                    && !chunk.is_empty()
-                {
-                    chunk = chunk.filter(&filter_mask(conditions, &ctx.exec.eval, &chunk)?);
-                }
-                count_rows(ctx, &step.base, chunk.num_rows());
-            }
-            let chunk = if chunk.num_rows() > wanted { chunk.slice(0, wanted) } else { chunk };
-            limit_step.inspect(|step| count_rows(ctx, &step.base, chunk.num_rows()));
-            wanted -= chunk.num_rows();
-            chunks.extend((!chunk.is_empty()).then_some(chunk));
-        }
-        if wanted == 0 {
-            ranges.clear();
-        }
-        count_rows(ctx, self.base, scanned);
-        self.accounting.record_read(range_count - ranges.len(), scanned as u64);
-        ctx.work.iter().for_each(|work| work.add(range_count - ranges.len(), scanned as u64));
-        scan.memory.insert(ctx.exec.memory.reservation()).grow(bytes)?;
-        if others.is_empty() {
-            scan.ready.extend(chunks.into_iter().map(Ok));
-        } else if !chunks.is_empty() {
-            let (ctx, input, steps) = (ctx.clone(), self.base.clone(), others.to_vec());
-            let steps: Steps = Box::pin(async move { run_steps(&ctx, &input, &steps, chunks).await });
-            scan.steps = Some(Mutex::new(steps));
-        }
-        Ok(())
+        let is_short = is_few(ctx, expected.max(range_count))
+            && ctx.uses(Shortcut::DirectScans)
+            && self.accounting.columnar_scan.is_none()
+            && !others.iter().any(|step| matches!(step.op, CopOp::Sample { .. }));
+        is_short.then(|| Paging {
+            first_rows: wanted,
+            rows_max: if may_end_early { 2 * expected.max(range_count) + 8 } else { DIRECT_ROWS_MAX },
+            // The store looks up all handles of a range before it returns the first row, which a limit would waste.
+            by_handle: limit.is_none()
+                && self.decoded.index.is_none()
+                && !matches!(self.decoded.table.handle(), HandleKind::Common(_)),
+        })
     }
 
     /// Returns `None`, and leaves `ranges` unchanged, if a fragment has to read the page or report its error.
@@ -254,20 +277,25 @@ impl Scan {
 
     /// Whether the next rows need a request.
     pub(crate) fn must_fetch(&self) -> bool {
-        self.ready.is_empty() && self.rest.is_some()
+        self.is_drained() && self.rest.is_some()
     }
 
     /// Sends the first requests, unless the rows at hand may be enough.
     pub(crate) async fn start(&mut self) -> Result<(), ExecError> {
+        let is_drained = self.is_drained();
         match &mut self.rest {
-            Some(rest) if self.ready.is_empty() => Box::pin(rest.start()).await,
+            Some(rest) if is_drained => Box::pin(rest.start()).await,
             _ => Ok(()),
         }
     }
 
+    fn is_drained(&self) -> bool {
+        self.ready.is_empty() && self.steps.is_none()
+    }
+
     pub(crate) async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         if let Some(steps) = &mut self.steps {
-            let chunks = steps.get_mut().await;
+            let chunks = steps.get_mut().finish().await;
             self.steps = None;
             self.ready.extend(chunks?.into_iter().map(Ok));
         }

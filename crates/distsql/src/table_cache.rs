@@ -6,18 +6,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use moka::sync::Cache;
 use tidewater_codec::{Key, PhysicalTableId, physical_key};
 use tidewater_txn::RegionTask;
 
-/// Bytes of all requests and answers.
-const CACHE_BYTES_MAX: u64 = 128 << 20;
-/// What an entry takes beside them.
-const ENTRY_BYTES: usize = 160;
+use crate::responses::{Request, Response, Responses, describe};
+use crate::result_cache::ResultCache;
 
 /// Answers of stores about cached tables; shared by the sessions of a SQL node.
+#[derive(Default)]
 pub struct TableCache {
-    answers: Cache<(TableState, Bytes), Answer>,
+    responses: Responses,
     hits: AtomicU64,
 }
 
@@ -32,32 +30,15 @@ pub struct CachedReads {
     pub states: BTreeMap<PhysicalTableId, TableState>,
 }
 
-#[derive(Clone)]
-pub(crate) struct Answer {
-    /// `None`: the key has no value.
-    pub(crate) data: Option<Bytes>,
-    /// What is left of a scan.
-    pub(crate) rest: Vec<RegionTask>,
-}
-
 /// The place of one request's answer.
 pub(crate) struct Slot<'c> {
     cache: &'c TableCache,
-    key: (TableState, Bytes),
+    key: Request,
 }
 
-impl Default for TableCache {
-    fn default() -> Self {
-        let weight = |(_, request): &(TableState, Bytes), answer: &Answer| {
-            let rest = if answer.rest.is_empty() { 0 } else { request.len() };
-            let bytes = ENTRY_BYTES + request.len() + answer.data.as_ref().map_or(0, Bytes::len) + rest;
-            u32::try_from(bytes).unwrap_or(u32::MAX)
-        };
-        Self {
-            answers: Cache::builder().max_capacity(CACHE_BYTES_MAX).weigher(weight).build(),
-            hits: 0.into(),
-        }
-    }
+/// A table cache that shares the entries and the budget of a result cache.
+pub fn table_cache_beside(results: &ResultCache) -> TableCache {
+    TableCache { responses: results.responses.clone(), hits: AtomicU64::new(0) }
 }
 
 impl TableCache {
@@ -75,29 +56,24 @@ impl CachedReads {
 
     /// For a page of a scan.
     pub(crate) fn of_page(&self, fragment: &Bytes, task: &RegionTask, page_rows: u64) -> Option<Slot<'_>> {
-        let request = || {
-            Some(
-                [&b"s"[..], &page_rows.to_be_bytes()[..], &crate::result_cache::key(fragment, task)?]
-                    .concat(),
-            )
-        };
+        let request = || Some([&b"s"[..], &page_rows.to_be_bytes()[..], &describe(fragment, task)?].concat());
         self.slot(&task.ranges.first()?.start, request)
     }
 
     fn slot(&self, key: &Key, request: impl FnOnce() -> Option<Vec<u8>>) -> Option<Slot<'_>> {
         let state = *self.states.get(&physical_key::table_of(key.as_bytes())?)?;
-        Some(Slot { cache: &self.cache, key: (state, request()?.into()) })
+        Some(Slot { cache: &self.cache, key: Request { lease: Some(state), bytes: request()?.into() } })
     }
 }
 
 impl Slot<'_> {
-    pub(crate) fn get(&self) -> Option<Answer> {
-        self.cache.answers.get(&self.key).inspect(|_| _ = self.cache.hits.fetch_add(1, Ordering::Relaxed))
+    pub(crate) fn get(&self) -> Option<Response> {
+        self.cache.responses.get(&self.key).inspect(|_| _ = self.cache.hits.fetch_add(1, Ordering::Relaxed))
     }
 
     pub(crate) fn put(self, data: Option<&Bytes>, rest: &[RegionTask]) {
-        // A copy: the answer may be a part of a greater buffer.
-        let data = data.map(|data| Bytes::copy_from_slice(data));
-        self.cache.answers.insert(self.key, Answer { data, rest: rest.to_vec() });
+        self.cache
+            .responses
+            .put(self.key, Response { data: data.cloned(), rest: rest.to_vec(), ..Response::default() });
     }
 }

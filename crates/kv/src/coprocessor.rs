@@ -38,7 +38,6 @@ use std::task::Poll;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use tidewater_codec::large_value::parse_hint;
 use tidewater_columnar::replica::{FLAG_COLUMNAR, SEARCH_WIDTH_SHIFT, ScanCounts};
 use tidewater_executor::{ExecError, Handover, MemoryTracker};
 use tidewater_meter::{current_governor, inherit};
@@ -50,11 +49,10 @@ use crate::mvcc::IsolationLevel;
 use answer::Answer;
 use cuts::{Cutting, Scanned, find_cuts};
 use pipeline::Pipeline;
-use source::RangeSource;
 
 pub(crate) use outputs::Outputs;
 pub(crate) use scan::ScanError;
-pub(crate) use source::{CachedRegion, ReadView};
+pub(crate) use source::{CachedRegion, RangeSource, ReadView};
 
 /// Request type of plan fragments.
 pub(crate) const REQUEST_TYPE_DAG: i64 = 103;
@@ -260,8 +258,6 @@ fn prepare(
         cuts::file_pieces(request.pieces_max, threads)
     };
     let mut source = RangeSource::new(view, request.ranges, layout.direction, layout.int_handles);
-    source.omitted.listed =
-        request.context.and_then(|context| parse_hint(&context.request_source)).unwrap_or_default();
     if dag.collect_range_counts {
         source.count_ranges();
     }

@@ -6,9 +6,11 @@
 
 #[cfg(test)]
 pub(crate) mod conformance;
+pub(crate) mod journal;
 mod memory;
 #[cfg(feature = "rocksdb")]
 mod rocks;
+mod tracking;
 
 use std::sync::Arc;
 
@@ -22,6 +24,7 @@ pub use memory::MemoryEngine;
 pub use rocks::{
     KeySpan, Loss, OfflineStore, RocksConfig, RocksEngine, StoreProblem, StoreSurvey, VerifiedEngine,
 };
+pub(crate) use tracking::TrackingEngine;
 
 /// A column family: one ordered map of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -314,4 +317,19 @@ pub trait Engine: Send + Sync {
     fn damaged_files(&self) -> Vec<std::path::PathBuf> {
         Vec::new()
     }
+    /// The controls of a simulator.
+    #[doc(hidden)]
+    fn simulated(&self) -> Option<&dyn Simulated> {
+        None
+    }
+}
+
+/// Lets a memory engine reach, without threads and with few rows, the states that a device reaches under load.
+pub trait Simulated {
+    /// How long the next write waits, with its latches and its locks in memory, before it reaches the engine.
+    fn write_latency(&self) -> std::time::Duration;
+    /// Whether the next write reports each table and index in which it deletes a row.
+    fn reports_deletions(&self) -> bool;
+    /// A planted bug: writes do not cut their rows out of dead spans.
+    fn forgets_cuts(&self) -> bool;
 }

@@ -5,6 +5,7 @@ use tidewater_codec::{
     CommitTs, DecodeError, Key, StartTs, TimeStamp,
     mvcc::{Lock, LockType},
 };
+use tidewater_proto::internal::command::Refusal;
 use tidewater_proto::{deadlock, errorpb, kvrpcpb};
 
 use crate::{EngineError, api::ApiError, deadlock::WaitEdge, limits::LimitError, replication::WriteError};
@@ -168,6 +169,16 @@ pub(crate) enum WireError {
 }
 
 /// Nobody knows whether a write happened.
+impl CommandError {
+    #[cold]
+    pub(crate) fn to_refusal(&self) -> Refusal {
+        match self.to_wire() {
+            WireError::Region(error) => Refusal::Region(error),
+            WireError::Key(error) => Refusal::Keys(vec![*error]),
+        }
+    }
+}
+
 pub(crate) fn undetermined(error: &EngineError) -> Box<errorpb::Error> {
     let message = error.to_string();
     Box::new(errorpb::Error {

@@ -6,6 +6,8 @@ use futures::future::BoxFuture;
 use tidewater_proto::{PdService, StoreConnector};
 use tidewater_types::internal::Shortcuts;
 
+pub use crate::engine::Simulated;
+pub use crate::engine::journal::{Database, JournalDevice, JournalWriter, Lap, Recovered, Salt, Synced};
 use crate::{Engine, Node, NodeConfig, NodeError};
 
 /// Like [`Node::open_in_cluster`] with `peers`, and like [`Node::open`] without. The engine has its own shortcuts.

@@ -25,7 +25,7 @@
 //! out data without versions; `replica` keeps copies of regions equal over stores by Raft, where the node is opened
 //! with a log for that; the leader serves. `data_version` tells whether a fragment's answer still
 //! holds; `region` decides whether a request is meant for us, `api` and `limits` whether it may ask for
-//! that; `node` speaks the protocol. `replicas` starts, serves and removes Raft members; `manager` splits
+//! that; `node` has the handlers of the commands. `replicas` starts, serves and removes Raft members; `manager` splits
 //! regions and exchanges heartbeats with PD; `apply` announces every change, also to `columnar` and `feed`.
 //!
 //! # What is not here

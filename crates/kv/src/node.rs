@@ -1,12 +1,13 @@
-//! The node: every command of the protocol in, one answer out.
-//!
-//! HOT for reads of single keys: `try_get` allocates nothing for a cached row.
+//! The node: dispatches typed commands, and the messages that it decodes to them, to their handlers.
 
 mod admin;
 mod backdate;
+mod commit;
 mod convert;
 mod debug;
+mod direct;
 mod follower;
+mod lock;
 mod metrics;
 mod open;
 mod range_locks;
@@ -19,25 +20,27 @@ mod write;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_meter::{Span, as_store, attribute_to_store};
+use tidewater_proto::internal::command::{Command, EntryVisitor, Outcome, Read};
 use tidewater_proto::internal::rangelockpb;
-use tidewater_proto::{DirectStore, KeyLock, Keys, Visitor};
+use tidewater_proto::internal::wire::{self, Decoded, Invalid};
 use tidewater_proto::{
-    PdService, StoreRequest, StoreResponse, StoreService, TransportError, command_index, context_of,
+    Keys, PdService, StoreRequest, StoreResponse, StoreService, TransportError, command_index, context_of,
     diagnosticspb, errorpb, kvrpcpb, metapb, raftpb, tikvpb,
 };
 use tidewater_types::internal::Shortcuts;
 use tidewater_types::on_heap;
 use tokio::time::{Duration, Instant};
 
+use self::range_locks::RangeHandler;
 use crate::{
     Engine,
     columnar::ColumnStore,
     config::NodeConfig,
     detector::DeadlockService,
     diagnostics,
+    error::CommandError,
     feed::ChangeFeed,
     gc::Collector,
     health::{DiskSpace, Health},
@@ -204,37 +207,41 @@ impl Drop for Node {
     }
 }
 
-impl DirectStore for Node {
-    fn get(&self, context: &kvrpcpb::Context, key: &[u8], version: u64) -> Option<(Option<Bytes>, Duration)> {
-        self.metrics.time_direct(metrics::GET, || self.try_read_key(context, key, version))
-    }
-
-    fn read(
-        &self,
-        context: &kvrpcpb::Context,
-        parts: &[Keys<'_>],
-        version: u64,
-        visit: &mut Visitor<'_>,
-    ) -> Option<(u64, Duration)> {
-        let command = if let [Keys::One(_), ..] = parts { metrics::BATCH_GET } else { metrics::SCAN };
-        self.metrics.time_direct(command, || self.try_read(context, parts, version, visit))
-    }
-
-    fn lock(&self, context: &kvrpcpb::Context, lock: &KeyLock<'_>) -> Option<((bool, u64), Duration)> {
-        self.metrics.time_direct(metrics::PESSIMISTIC_LOCK, || self.try_lock(context, lock))
-    }
-}
-
 impl StoreService for Node {
-    fn direct(&self) -> Option<&dyn DirectStore> {
+    #[expect(deprecated, reason = "it stays for programs that use it")]
+    fn direct(&self) -> Option<&dyn tidewater_proto::DirectStore> {
         Some(self)
+    }
+
+    fn is_local(&self) -> bool {
+        true
+    }
+
+    fn read_now(&self, read: Read<'_>, visit: &mut EntryVisitor<'_>) -> Option<Duration> {
+        let command = match read.parts {
+            [Keys::One(_)] => metrics::GET,
+            [Keys::One(_), ..] => metrics::BATCH_GET,
+            _ => metrics::SCAN,
+        };
+        let (_span, started, context) =
+            (Span::start(metrics::SPAN_NAMES[command]), Instant::now(), Some(read.context));
+        let at = self.as_leader(context).ok().filter(|_| self.is_plain_read(context, read.ts))?;
+        read::read(self, &at, read, visit).ok()?;
+        let elapsed = started.elapsed();
+        attribute_to_store(elapsed);
+        self.metrics.record(command, elapsed);
+        Some(elapsed)
+    }
+
+    fn execute(&self, command: Command) -> BoxFuture<'_, Result<Outcome, TransportError>> {
+        self.dispatch(command, std::convert::identity)
     }
 
     fn range_lock(
         &self,
         request: rangelockpb::Request,
     ) -> BoxFuture<'_, Result<Option<rangelockpb::Response>, TransportError>> {
-        self.measured(range_locks::metric_of(&request), move || self.handle_range_lock(request), Some)
+        self.dispatch_range_lock(request, Some)
     }
 
     // Written out, so that the frequent commands get small futures of their own.
@@ -243,6 +250,22 @@ impl StoreService for Node {
         's: 'f,
         Self: 'f,
     {
+        let request = match wire::decode(request) {
+            Decoded::Command(Ok(command), form) => {
+                return self.dispatch(command, move |outcome| form.encode(outcome));
+            }
+            Decoded::Command(Err(invalid), form) => {
+                let error = match invalid {
+                    Invalid::UnknownNumber(what, number) => CommandError::UnknownNumber { what, number },
+                    Invalid::Fields(reason) => CommandError::Invalid { reason },
+                };
+                return Box::pin(std::future::ready(Ok(form.encode(Err(error.to_refusal())))));
+            }
+            Decoded::RangeLock(request) => {
+                return self.dispatch_range_lock(request, rangelockpb::Response::into_store_response);
+            }
+            Decoded::Other(request) => request,
+        };
         let command = command_index(&request);
         match request {
             StoreRequest::Get(request) if self.is_plain_read(request.context.as_ref(), request.version) => {
@@ -250,7 +273,7 @@ impl StoreService for Node {
                     let _span = Span::start(metrics::SPAN_NAMES[command]);
                     self.scheduler.await_commit_of(&request.key, request.version).await;
                     let started = Instant::now();
-                    let mut response = Some(self.get(&request));
+                    let mut response = Some(self.get(&request, self.as_leader(request.context.as_ref())));
                     // Dropped before anything is waited for: the future stays small.
                     response.take_if(|response| may_pass(response.region_error.as_ref()));
                     if let Some(response) = response {
@@ -260,7 +283,7 @@ impl StoreService for Node {
                         return Ok(StoreResponse::Get(response));
                     }
                     self.await_service(request.context.as_ref()).await;
-                    let response = self.get(&request);
+                    let response = self.get(&request, self.as_leader(request.context.as_ref()));
                     self.metrics.record(command, started.elapsed());
                     Ok(StoreResponse::Get(response))
                 })
@@ -295,19 +318,6 @@ impl StoreService for Node {
                     Ok(StoreResponse::Coprocessor(self.columns.control(&request.data, &self.held_regions())))
                 })
             }
-            StoreRequest::Coprocessor(request) if request.tp == rangelockpb::Request::TYPE => {
-                // A request without a command is refused like an unknown one.
-                let request = rangelockpb::Request::from_envelope(request).unwrap_or_default();
-                let (command, respond) =
-                    (range_locks::metric_of(&request), rangelockpb::Response::into_store_response);
-                self.measured(command, move || self.handle_range_lock(request), respond)
-            }
-            StoreRequest::PessimisticLock(request) if self.is_ready_for(request.context.as_ref()) => {
-                self.measured(command, move || self.pessimistic_lock(request), StoreResponse::PessimisticLock)
-            }
-            StoreRequest::Prewrite(request) if self.is_ready_for(request.context.as_ref()) => {
-                self.measured(command, move || self.prewrite(request, None), StoreResponse::Prewrite)
-            }
             StoreRequest::Coprocessor(request)
                 if self.is_ready_for(request.context.as_ref())
                     && self.is_plain_read(request.context.as_ref(), request.start_ts) =>
@@ -322,12 +332,74 @@ impl StoreService for Node {
                 let response = legacy_move::respond(&*self.scheduler.engine, &request);
                 response.map(StoreResponse::InstallRegion).map_err(|_| TransportError::Closed)
             }),
-            request => self.measured(command, move || self.execute(request), std::convert::identity),
+            request => self.measured(command, move || self.respond(request), std::convert::identity),
         }
     }
 }
 
 impl Node {
+    fn dispatch<'n, R>(
+        &'n self,
+        command: Command,
+        respond: impl Fn(Outcome) -> R + Send + 'n,
+    ) -> BoxFuture<'n, Result<R, TransportError>> {
+        let refuse = |error: CommandError| error.to_refusal();
+        let served = self.until_served(Some(command.context()));
+        match command {
+            Command::Lock(lock) => {
+                let run = move || async move {
+                    after(served).await;
+                    self.lock(lock).await.map_err(refuse)
+                };
+                self.measured(metrics::PESSIMISTIC_LOCK, run, respond)
+            }
+            Command::Confirm(confirm) => {
+                let run = move || async move {
+                    after(served).await;
+                    self.confirm(confirm).await.map_err(refuse)
+                };
+                self.measured(metrics::PESSIMISTIC_LOCK, run, respond)
+            }
+            Command::Commit(commit) => {
+                let run = move || async move {
+                    after(served).await;
+                    self.commit(commit).await
+                };
+                self.measured(metrics::PREWRITE, run, respond)
+            }
+            Command::Compact(context) => {
+                let run = move || async move { self.compact(context).await.map_err(refuse) };
+                self.measured(metrics::GC, run, respond)
+            }
+        }
+    }
+
+    fn dispatch_range_lock<'n, R>(
+        &'n self,
+        request: rangelockpb::Request,
+        respond: fn(rangelockpb::Response) -> R,
+    ) -> BoxFuture<'n, Result<R, TransportError>>
+    where
+        R: 'n,
+    {
+        let (command, served) =
+            (range_locks::metric_of(&request), self.until_served(request.context.as_ref()));
+        self.measured(
+            command,
+            move || async move {
+                after(served).await;
+                RangeHandler::of(self).handle(request).await
+            },
+            respond,
+        )
+    }
+
+    /// The wait for a region that this store is about to serve, if there is one.
+    fn until_served(&self, context: Option<&kvrpcpb::Context>) -> Option<BoxFuture<'_, ()>> {
+        let context = context.filter(|context| !self.is_ready_for(Some(context)))?.clone();
+        Some(Box::pin(async move { self.await_service(Some(&context)).await }))
+    }
+
     /// Runs a command with its span and metrics. Its future is built in place, because each wrapper would copy it.
     fn measured<'n, F: Future + Send + 'n, R>(
         &'n self,
@@ -368,7 +440,7 @@ impl Node {
         }
     }
 
-    async fn execute(&self, mut request: StoreRequest) -> StoreResponse {
+    async fn respond(&self, mut request: StoreRequest) -> StoreResponse {
         let context = context_of(&request);
         // Who asks for the past at a follower holds others up while the leader is asked, and had better come again.
         let is_hurried = matches!(&request, StoreRequest::ReadIndex(request) if request.start_ts == 0);
@@ -398,19 +470,27 @@ impl Node {
             self.safe_ts.refresh(read_ts).await;
         }
         match request {
-            StoreRequest::Get(request) => StoreResponse::Get(self.get(&request)),
-            StoreRequest::BatchGet(request) => StoreResponse::BatchGet(self.batch_get(&request)),
-            StoreRequest::Scan(request) => StoreResponse::Scan(self.scan(&request)),
+            StoreRequest::Get(request) => {
+                StoreResponse::Get(self.get(&request, self.as_leader(request.context.as_ref())))
+            }
+            StoreRequest::BatchGet(request) => {
+                StoreResponse::BatchGet(self.batch_get(&request, self.as_leader(request.context.as_ref())))
+            }
+            StoreRequest::Scan(request) => {
+                let (start, end) = read::bounds_of(&request);
+                let range = tidewater_proto::coprocessor::KeyRange { start: start.clone(), end: end.clone() };
+                self.scheduler.await_commits_in(&[range], request.version).await;
+                StoreResponse::Scan(self.scan(&request, self.as_leader(request.context.as_ref())))
+            }
             StoreRequest::Coprocessor(request) => StoreResponse::Coprocessor(self.coprocessor(request).await),
-            StoreRequest::Prewrite(request) => StoreResponse::Prewrite(self.prewrite(request, None).await),
-            StoreRequest::Commit(request) => StoreResponse::Commit(self.commit(request).await),
+            StoreRequest::Prewrite(request) => {
+                StoreResponse::Prewrite(Box::pin(self.backdate(request)).await)
+            }
+            StoreRequest::Commit(request) => StoreResponse::Commit(self.commit_keys(request).await),
             StoreRequest::BatchRollback(request) => {
                 StoreResponse::BatchRollback(self.batch_rollback(request).await)
             }
             StoreRequest::Cleanup(request) => StoreResponse::Cleanup(self.cleanup(request).await),
-            StoreRequest::PessimisticLock(request) => {
-                StoreResponse::PessimisticLock(self.pessimistic_lock(request).await)
-            }
             StoreRequest::PessimisticRollback(request) => {
                 StoreResponse::PessimisticRollback(self.pessimistic_rollback(request).await)
             }
@@ -470,7 +550,9 @@ impl Node {
                 StoreResponse::MvccGetByKey(self.mvcc_get_by_key(&request))
             }
             StoreRequest::GetLockWaitInfo(_) => StoreResponse::GetLockWaitInfo(self.lock_wait_info()),
-            StoreRequest::InstallRegion(_) => unreachable!("`call` responds to it"),
+            StoreRequest::InstallRegion(_) | StoreRequest::PessimisticLock(_) => {
+                unreachable!("`call` responds to it")
+            }
             StoreRequest::ReadIndex(request) => StoreResponse::ReadIndex(self.read_index(request).await),
             StoreRequest::CheckMerge(request) => StoreResponse::CheckMerge(match &self.replicas {
                 Some(replicas) => replicas.check_merge(&request).await,
@@ -494,6 +576,12 @@ impl Node {
                 StoreResponse::Empty(tikvpb::BatchCommandsEmptyResponse { test_id: request.test_id })
             }
         }
+    }
+}
+
+async fn after(wait: Option<BoxFuture<'_, ()>>) {
+    if let Some(wait) = wait {
+        wait.await;
     }
 }
 

@@ -41,6 +41,7 @@ use crate::shared_locks::Holder;
 
 /// The modes in which ranges are kept, in the order of their protocol numbers, which serve as indexes.
 const MODES: [Mode; 3] = [Mode::Shared, Mode::Exclusive, Mode::Gap];
+const _: () = assert!(MODES[0] as usize == 0 && MODES[1] as usize == 1 && MODES[2] as usize == 2);
 /// Expired intentions are purged whenever the number of their transactions has doubled, from this number on.
 const PURGE_TRANSACTIONS_MIN: usize = 64;
 
@@ -270,9 +271,14 @@ impl RangeLocks {
         spans.iter().all(|span| own.of(mode).covers(span)).then_some(own.lease)
     }
 
+    /// The lease of a transaction, if it holds any range.
+    pub(crate) fn current_lease(&self, start_ts: StartTs) -> Option<u64> {
+        self.state.lock().ranges.get(&start_ts).filter(|own| self.is_live(&own.holder)).map(|own| own.lease)
+    }
+
     /// Whether a transaction has kept all its ranges since it was given a lease.
     pub(crate) fn is_held(&self, start_ts: StartTs, lease: u64) -> bool {
-        self.lease(start_ts, &[], Mode::Shared) == Some(lease)
+        self.current_lease(start_ts) == Some(lease)
     }
 
     /// The first key of a span that another transaction is prewriting.
@@ -450,6 +456,10 @@ impl Prewriting {
     pub(crate) fn complete(self) -> Option<StartTs> {
         let state = &mut *self.locks.state.lock();
         let (start_ts, keys) = state.prewrites.remove(&self.number)?;
+        debug_assert!(
+            keys.iter().all(|key| self.locks.blockers_in(state, key, start_ts, Access::Write).is_empty()),
+            "the transaction of {start_ts} has written inside a range that another holds"
+        );
         state.withdraw(start_ts, &keys).then_some(start_ts)
     }
 }

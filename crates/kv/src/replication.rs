@@ -31,6 +31,7 @@ use tokio::{
 use self::lone::{Traffic, Watch};
 use crate::{
     Durability, Engine, EngineError, WriteBatch, WriteCost,
+    engine::Simulated,
     region::{Region, RegionError, not_leader},
     replica::{Lead, answer_error, encode_write},
 };
@@ -277,7 +278,10 @@ impl LocalReplication {
         }
         let _span = Span::start("engine.write");
         let Some(queue) = self.writer.as_ref().and_then(|writer| writer.queue.as_ref()) else {
-            return self.write_here(batch, durability, release);
+            return match self.engine.simulated().map(Simulated::write_latency) {
+                Some(latency) => Box::pin(self.write_later(latency, batch, durability, release)).await,
+                None => self.write_here(batch, durability, release),
+            };
         };
         let (_passage, is_lone) = self.traffic.enter();
         if is_lone && waiting == Waiting::MayBlock {
@@ -293,12 +297,33 @@ impl LocalReplication {
         result.await.unwrap_or_else(|_| Err(WriteError::Unknown(stopped())))
     }
 
+    /// Stands for the writer thread in a simulation. Like that thread, the task outlives a caller that goes away.
+    async fn write_later(
+        &self,
+        latency: Duration,
+        batch: WriteBatch,
+        durability: Durability,
+        release: Release,
+    ) -> Result<(), WriteError> {
+        let (engine, failure, traffic) = (self.engine.clone(), self.failure.clone(), self.traffic.clone());
+        let task = tokio::spawn(async move {
+            sleep(latency).await;
+            Self { engine, failure, writer: None, traffic }.write_here(batch, durability, release)
+        });
+        task.await.unwrap_or_else(|_| Err(WriteError::Unknown(stopped())))
+    }
+
     fn write_here(
         &self,
         batch: WriteBatch,
         durability: Durability,
         release: Release,
     ) -> Result<(), WriteError> {
+        // A write that has waited must not follow a failed one.
+        if let Err(error) = self.failure.check() {
+            release(Outcome::Refused);
+            return Err(WriteError::Refused(error));
+        }
         let result = self.engine.write(batch, durability).map_err(|error| {
             self.failure.note(&error);
             WriteError::Unknown(error)

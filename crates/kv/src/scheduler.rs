@@ -5,7 +5,6 @@ mod range_requests;
 
 use std::sync::Arc;
 
-use futures::FutureExt;
 use smallvec::SmallVec;
 use tidewater_codec::{StartTs, mvcc::LockType};
 use tidewater_meter::{Span, Timer, current_tag};
@@ -174,17 +173,6 @@ impl Scheduler {
         }
     }
 
-    /// Locks all keys if that needs no wait, and otherwise none.
-    pub(crate) fn try_lock(
-        &self,
-        region: &Region,
-        command: &PessimisticLock<'_>,
-    ) -> Option<Vec<LockedValue>> {
-        self.replication.check_writable().ok()?;
-        let _latches = self.latches.acquire(command.keys().map(DataKey::as_bytes)).now_or_never()?;
-        self.lock_latched(region, command).ok()
-    }
-
     /// Queues a request for a key whose latch the caller holds. `locked` counts the keys that it has so far.
     fn enqueue(
         &self,
@@ -210,7 +198,16 @@ impl Scheduler {
         let mut context =
             CommandContext::new(&*self.engine, &self.pessimistic, &self.rows, &self.concurrency, &self.waits);
         context.reader.survey(command.keys())?;
-        command.execute(&mut context)
+        let (txn, answer) = command.execute(&mut context)?;
+        if cfg!(debug_assertions) {
+            let latched: std::collections::BTreeSet<_> = command.keys().collect();
+            let mut changed = txn.acquired.iter().map(|(key, _)| key).chain(&txn.released);
+            assert!(
+                changed.all(|key| latched.contains(key)),
+                "a command locks and unlocks only its latched keys"
+            );
+        }
+        Ok((txn, answer))
     }
 
     /// Runs a lock command under its latches. It changes nothing that readers see, so the caches stay valid.

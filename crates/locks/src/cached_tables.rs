@@ -32,8 +32,8 @@ struct Known {
 }
 
 impl CachedTables {
-    pub(crate) fn new(ddl: &Arc<Ddl>) -> Self {
-        Self { ddl: Arc::clone(ddl), answers: Arc::default(), leases: Arc::default() }
+    pub(crate) fn new(ddl: &Arc<Ddl>, answers: TableCache) -> Self {
+        Self { ddl: Arc::clone(ddl), answers: Arc::new(answers), leases: Arc::default() }
     }
 
     /// Returns the number of reads that the cache has answered.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidewater_ddl::{Ddl, DdlError};
+use tidewater_distsql::TableCache;
 use tidewater_expr::NamedLocks;
 use tidewater_types::SqlError;
 
@@ -26,6 +27,12 @@ pub struct NodeLocks {
 impl NodeLocks {
     /// Creates the locks of a node. Requests for named locks will run on the current Tokio runtime.
     pub fn new(ddl: &Arc<Ddl>) -> Arc<Self> {
+        Self::with_cache(ddl, TableCache::default())
+    }
+
+    /// Like [`Self::new`], with the cache for the reads of cached tables.
+    #[doc(hidden)]
+    pub fn with_cache(ddl: &Arc<Ddl>, cache: TableCache) -> Arc<Self> {
         let (tables, stored) = (Arc::default(), StoredLocks::new(ddl));
         Arc::new(Self {
             ddl: Arc::clone(ddl),
@@ -34,7 +41,7 @@ impl NodeLocks {
             waits: MetadataWaits::default(),
             named: stored.lock_table(),
             stored,
-            cached_tables: CachedTables::new(ddl),
+            cached_tables: CachedTables::new(ddl, cache),
         })
     }
 

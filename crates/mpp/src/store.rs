@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message;
 use tidewater_executor::ExecContext;
+use tidewater_proto::internal::command::{self, EntryVisitor, Outcome, Read};
 use tidewater_proto::internal::rangelockpb;
 use tidewater_proto::{
     PdService, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, coprocessor,
@@ -180,8 +182,21 @@ impl StoreService for MppStore {
         })
     }
 
+    #[expect(deprecated, reason = "it stays for programs that use it")]
     fn direct(&self) -> Option<&dyn tidewater_proto::DirectStore> {
         self.store.direct()
+    }
+
+    fn execute(&self, command: command::Command) -> BoxFuture<'_, Result<Outcome, TransportError>> {
+        self.store.execute(command)
+    }
+
+    fn is_local(&self) -> bool {
+        self.store.is_local()
+    }
+
+    fn read_now(&self, read: Read<'_>, visit: &mut EntryVisitor<'_>) -> Option<Duration> {
+        self.store.read_now(read, visit)
     }
 
     fn range_lock(

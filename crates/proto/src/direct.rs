@@ -56,6 +56,10 @@ pub struct KeyLock<'k> {
 ///
 /// Each returns its result and the time that it took. It returns `None`, having changed nothing, if it would wait or
 /// fail. The caller then sends the equivalent message, whose response tells why.
+#[deprecated(
+    since = "0.1.2",
+    note = "use `StoreService::call`; Tidewater's client no longer calls this trait"
+)]
 pub trait DirectStore {
     /// Reads one key.
     fn get(&self, context: &Context, key: &[u8], version: u64) -> Option<(Option<Bytes>, Duration)>;

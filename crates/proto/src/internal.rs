@@ -1,5 +1,8 @@
 //! Items that only other Tidewater crates use. They are not part of the stable API.
 
+pub mod command;
+pub mod wire;
+
 pub use crate::cluster_version::{
     ClusterVersion, NodeVersions, VersionRange, VersionRequest, VersionResponse,
 };

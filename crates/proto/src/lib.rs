@@ -4,7 +4,7 @@
 //! sockets alike.
 //!
 //! # Invariants
-//! * **No logic.** Messages, service traits, transport errors and cluster versions; conversions live with their users.
+//! * **No logic.** Messages, typed commands and their encoding, service traits, transport errors and cluster versions.
 //! * **Generated code is never edited**: `build.rs` compiles `proto/*.proto` with `protox`, no `protoc` needed.
 //! * Field numbers are the public protocol's; fields numbered 1000 and above are ours and skipped by strangers.
 //! * All `bytes` fields are [`bytes::Bytes`]: cloning one is a reference count.
@@ -51,7 +51,9 @@ mod packages {
 pub const COMPACTION_SOURCE: &str = "internal_compaction";
 
 pub use diagnostics::RequestCost;
-pub use direct::{DirectStore, KeyLock, Keys, Visitor};
+#[expect(deprecated, reason = "it stays for programs that use it")]
+pub use direct::DirectStore;
+pub use direct::{KeyLock, Keys, Visitor};
 pub use key_values::{KeyValueError, KeyValues, KeyWatch};
 pub use lock_hint::{AMEND_LOCKS_SOURCE, LockHint, STRICT_PREWRITE_SOURCE};
 pub use packages::{

@@ -1,11 +1,13 @@
 //! The seam between a client and a storage node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 
-use crate::internal::rangelockpb;
+use crate::internal::command::{Command, EntryVisitor, Outcome, Read};
+use crate::internal::{rangelockpb, wire};
 use crate::{kvrpcpb, tikvpb};
 
 /// Every command a store understands.
@@ -40,7 +42,30 @@ pub trait StoreService: Send + Sync {
     async fn call(&self, request: StoreRequest) -> Result<StoreResponse, TransportError>;
 
     /// The direct interface of a store in this process.
+    #[deprecated(since = "0.1.2", note = "use `call`; Tidewater's client no longer calls this method")]
+    #[expect(deprecated, reason = "the method is deprecated with its trait")]
     fn direct(&self) -> Option<&dyn crate::DirectStore> {
+        None
+    }
+
+    /// Executes a typed command. By default it is sent as a message.
+    #[doc(hidden)]
+    fn execute(&self, command: Command) -> BoxFuture<'_, Result<Outcome, TransportError>> {
+        let (request, form) = wire::encode(command);
+        let call = self.call(request);
+        Box::pin(async move { call.await.map(|response| form.decode(response)) })
+    }
+
+    /// Whether the store is in this process. Its commands then usually complete when they are first polled.
+    #[doc(hidden)]
+    fn is_local(&self) -> bool {
+        false
+    }
+
+    /// Executes a read of a local store, and returns the time that it took. Returns `None` if it would wait or fail,
+    /// possibly after visiting some keys; the caller then sends a message, whose response tells why.
+    #[doc(hidden)]
+    fn read_now(&self, _read: Read<'_>, _visit: &mut EntryVisitor<'_>) -> Option<Duration> {
         None
     }
 

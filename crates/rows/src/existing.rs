@@ -7,6 +7,7 @@ use tidewater_catalog::IndexInfo;
 use tidewater_codec::{ColumnId, Key, RowPlace, index_value, physical_key};
 use tidewater_table::{NewPlace, TableError, TableLayout, mutation};
 use tidewater_txn::LockOptions;
+use tidewater_txn::internal::{release_vacant, uses_range_locks};
 use tidewater_types::Datum;
 
 use crate::error::DmlError;
@@ -20,6 +21,8 @@ pub(crate) struct Existing {
     pub(crate) only_reads: bool,
     /// The columns whose large values are not read.
     pub(crate) omitted: Vec<ColumnId>,
+    /// The keys that were locked in case a row takes them.
+    reserved: Vec<Key>,
 }
 
 /// A row that stands in the way of another.
@@ -52,14 +55,17 @@ impl Existing {
                 open.lock_keys_shared(shared, LockOptions::default()).await?;
                 self.known.extend(found.into_iter().map(|(key, value)| (key, Some(value))));
             }
+            if uses_range_locks(&open.txn) {
+                self.reserved.extend(keys.iter().filter(|key| !open.txn.holds_lock(key)).cloned());
+            }
             // A lock returns whole rows.
             if self.omitted.is_empty() || self.only_reads {
                 let options = LockOptions { return_values: true, ..LockOptions::default() };
-                let locked = open.lock_keys(keys, options).await?;
+                let locked = open.lock_unique_keys(keys, options).await?;
                 self.known.extend(locked.values);
                 return Ok(());
             }
-            open.lock_keys(keys.clone(), LockOptions::default()).await?;
+            open.lock_unique_keys(keys.clone(), LockOptions::default()).await?;
         }
         let mut found = open.writer_snapshot().omitting_large_values(&self.omitted).batch_get(&keys).await?;
         for key in keys {
@@ -67,6 +73,26 @@ impl Existing {
             self.known.insert(key, value);
         }
         Ok(())
+    }
+
+    /// Unlocks the missing keys that no row has taken. Scans would wait for them, which they do not in InnoDB.
+    pub(crate) async fn release_unused(self, open: &mut WriteTransaction) {
+        if !self.reserved.is_empty() {
+            release_vacant(&mut open.txn, self.reserved).await;
+        }
+    }
+
+    /// The row of a unique entry. The entry's lock keeps a duplicate in place, so a row that is only read needs none.
+    async fn row_of_entry(
+        &mut self,
+        open: &mut WriteTransaction,
+        key: &Key,
+    ) -> Result<Option<Bytes>, DmlError> {
+        if self.only_reads && open.txn.buffer().get(key.as_bytes()).is_none() && !self.known.contains_key(key)
+        {
+            return Ok(open.writer_snapshot().omitting_large_values(&self.omitted).get(key).await?);
+        }
+        self.get(open, key).await
     }
 
     /// The value of a key: what the transaction wrote, or else what is stored.
@@ -136,7 +162,9 @@ impl Existing {
                 let value = decode(layout, index_value::decode(&value))?;
                 let (table, Some(handle)) = (value.row_table(table), value.handle) else { return Ok(None) };
                 let place = RowPlace { table, handle };
-                let Some(stored) = self.get(open, &layout.key_at(&place)).await? else { return Ok(None) };
+                let Some(stored) = self.row_of_entry(open, &layout.key_at(&place)).await? else {
+                    return Ok(None);
+                };
                 (place, stored)
             }
         };

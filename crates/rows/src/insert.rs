@@ -461,6 +461,7 @@ impl InsertTarget {
         while let Some(value) = unused.pop_back() {
             self.reservation.give_back(value);
         }
+        existing.release_unused(session.writing()?).await;
         Ok(())
     }
 

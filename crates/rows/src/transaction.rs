@@ -13,6 +13,7 @@ use tidewater_statement::error::{SCHEMA_CHANGED, from_table, sql_error};
 use tidewater_statement::{Interrupt, Planned};
 use tidewater_sysvars::Isolation;
 use tidewater_table::TableLayout;
+use tidewater_txn::internal::{lock_in_order, lock_written_in_order};
 use tidewater_txn::{
     Isolation as ReadIsolation, LockOptions, Locked, Presumption, Snapshot, Stage, Transaction, TxnError,
 };
@@ -121,6 +122,15 @@ impl WriteTransaction {
         Ok(self.interrupt.interruptible(on_heap(|| self.txn.lock_keys(keys, options))).await??)
     }
 
+    /// Locks the keys that new rows would take.
+    pub(crate) async fn lock_unique_keys(
+        &mut self,
+        keys: Vec<Key>,
+        options: LockOptions,
+    ) -> Result<Locked, DmlError> {
+        Ok(self.interrupt.interruptible(lock_in_order(&mut self.txn, keys, options, is_row_key)).await??)
+    }
+
     pub(crate) async fn lock_keys_shared(
         &mut self,
         keys: Vec<Key>,
@@ -130,7 +140,7 @@ impl WriteTransaction {
     }
 
     pub(crate) async fn lock_written_since(&mut self, point: &UndoPoint) -> Result<(), DmlError> {
-        let locking = on_heap(|| self.txn.lock_written_since(point.stage, LockOptions::default()));
+        let locking = lock_written_in_order(&mut self.txn, point.stage, is_row_key);
         self.interrupt.interruptible(locking).await??;
         Ok(())
     }
@@ -318,4 +328,9 @@ impl WriteTransaction {
         let owns = |table: &&Arc<TableInfo>| table.all_physical_tables().contains(&physical);
         self.touched.values().find(owns)
     }
+}
+
+/// InnoDB writes a row before its index entries, so a statement that waits for the row holds none of its unique keys.
+fn is_row_key(key: &[u8]) -> bool {
+    physical_key::decode_row_key_ref(key).is_ok()
 }

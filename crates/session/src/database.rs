@@ -175,7 +175,8 @@ impl Database {
         )
         .await
         .map_err(from_ddl)?;
-        let locks = NodeLocks::new(&ddl);
+        let results = options.result_cache.clone().unwrap_or_default();
+        let locks = NodeLocks::with_cache(&ddl, tidewater_distsql::internal::table_cache_beside(&results));
         let shortcuts = tidewater_txn::internal::shortcuts(&options.txn);
         let database = Arc::new_cyclic(|database| {
             let (services, stats) =
@@ -197,7 +198,7 @@ impl Database {
                 cancelled: Cancelled::default(),
                 locks,
                 binlog: Binlog::new(Arc::clone(&services)),
-                results: options.result_cache.clone().unwrap_or_default(),
+                results,
                 services,
                 plans: Arc::new(tidewater_tuning::internal::new_node_plans(result_fields, shortcuts)),
                 views,

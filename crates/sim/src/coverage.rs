@@ -13,7 +13,7 @@ pub enum Path {
     DirectGet,
     /// A range scan without a message.
     DirectScan,
-    /// A row lock without a message.
+    /// A row lock that was granted without a pause.
     DirectLock,
     /// A one-phase commit of keys in several regions.
     CommitAcrossRegions,

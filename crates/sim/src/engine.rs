@@ -3,15 +3,19 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_codec::mvcc::{Write, WriteType};
+use tidewater_kv::internal::Simulated;
 use tidewater_kv::{
     Cf, Durability, Engine, EngineError, EngineIterator, IteratorOptions, MemoryEngine, Snapshot, WriteBatch,
     WriteCost, WriteOp,
 };
 
+use crate::StandaloneBug;
+use crate::commit_journal::{CommitJournal, Files};
 use crate::disk::Disk;
 use crate::sabotage::Sabotage;
 
@@ -25,10 +29,16 @@ const DATA_PREFIX: u8 = b'z';
 /// Every so many writes one is carried out again, so many writes later.
 const AGAIN_EVERY: u64 = 8;
 const AGAIN_AFTER: usize = 3;
+/// One in so many writes of a standalone server looks for dead spans.
+const REPORTS_EVERY: u64 = 3;
 
 /// A memory engine over a disk.
 pub(crate) struct SimEngine {
-    inner: MemoryEngine,
+    inner: Arc<MemoryEngine>,
+    /// Present in a standalone server. The stores of a cluster have their Raft logs instead.
+    journal: Option<CommitJournal>,
+    bug: Option<StandaloneBug>,
+    reports: AtomicU64,
     disk: Arc<Disk>,
     sabotage: Option<Sabotage>,
     writes: AtomicU64,
@@ -37,36 +47,76 @@ pub(crate) struct SimEngine {
     again: Mutex<VecDeque<Option<WriteBatch>>>,
 }
 
-/// A crash between two writes.
+/// What is on the disk.
+type Remains = (MemoryEngine, Option<Files>);
+
+/// A crash between two writes, or during the sync of a journal record.
 #[derive(Default)]
 struct Trap {
     /// Writes until then.
     left: u64,
     spring: Option<Box<dyn FnOnce() + Send>>,
     /// What was left at that moment: what is written later is not.
-    survivor: Option<MemoryEngine>,
+    survivor: Option<Remains>,
 }
 
 impl SimEngine {
     pub(crate) fn new(disk: Arc<Disk>, sabotage: Option<Sabotage>) -> Arc<Self> {
-        Self::over(MemoryEngine::with_crashes(), disk, sabotage)
+        Self::over((MemoryEngine::with_crashes(), None), disk, sabotage, None)
     }
 
-    fn over(inner: MemoryEngine, disk: Arc<Disk>, sabotage: Option<Sabotage>) -> Arc<Self> {
-        let writes = AtomicU64::new(0);
-        Arc::new(Self { inner, disk, sabotage, writes, trap: Mutex::default(), again: Mutex::default() })
+    pub(crate) fn standalone(
+        disk: Arc<Disk>,
+        sabotage: Option<Sabotage>,
+        files: Files,
+        bug: Option<StandaloneBug>,
+    ) -> Arc<Self> {
+        Self::over((MemoryEngine::with_crashes(), Some(files)), disk, sabotage, bug)
+    }
+
+    fn over(
+        (inner, files): Remains,
+        disk: Arc<Disk>,
+        sabotage: Option<Sabotage>,
+        bug: Option<StandaloneBug>,
+    ) -> Arc<Self> {
+        let inner = Arc::new(inner);
+        Arc::new(Self {
+            journal: files.map(|files| CommitJournal::recover(inner.clone(), files)),
+            inner,
+            bug,
+            reports: AtomicU64::new(0),
+            disk,
+            sabotage,
+            writes: AtomicU64::new(0),
+            trap: Mutex::default(),
+            again: Mutex::default(),
+        })
     }
 
     /// What a power failure leaves.
     pub(crate) fn crash(&self) -> Arc<Self> {
         let survivor = self.trap.lock().survivor.take();
-        Self::over(survivor.unwrap_or_else(|| self.remains()), self.disk.clone(), self.sabotage)
+        Self::over(
+            survivor.unwrap_or_else(|| self.remains(false)),
+            self.disk.clone(),
+            self.sabotage,
+            self.bug,
+        )
     }
 
     /// What was synced, and some of the rest: the engine may be ahead of the Raft logs, whose entries are applied
     /// before they are durable here.
-    fn remains(&self) -> MemoryEngine {
-        self.inner.crash_keeping(self.disk.draw_survivors(self.inner.unsynced_batches()))
+    fn remains(&self, is_in_write: bool) -> Remains {
+        let data = self.inner.crash_keeping(self.disk.draw_survivors(self.inner.unsynced_batches()));
+        (data, self.journal.as_ref().map(|journal| journal.remains(is_in_write)))
+    }
+
+    fn store(&self, batch: WriteBatch, durability: Durability) -> Result<(), EngineError> {
+        match &self.journal {
+            Some(journal) => journal.write(&batch, durability),
+            None => self.inner.write(batch, durability),
+        }
     }
 
     /// Has something happen right after so many more writes.
@@ -85,7 +135,7 @@ impl SimEngine {
             if trap.left > 0 || trap.spring.is_none() {
                 return;
             }
-            trap.survivor = Some(self.remains());
+            trap.survivor = Some(self.remains(true));
             trap.spring.take()
         };
         // Outside of the lock: it will want to crash us.
@@ -130,7 +180,7 @@ impl SimEngine {
         if self.sabotage == Some(Sabotage::ApplyTwice) {
             self.apply_again(&kept, number)?;
         }
-        self.inner.write(kept, if forgets { Durability::Buffered } else { durability })
+        self.store(kept, if forgets { Durability::Buffered } else { durability })
     }
 
     /// What a log that is applied twice does to the data.
@@ -166,7 +216,8 @@ fn data_of(batch: &WriteBatch) -> WriteBatch {
 
 impl Engine for SimEngine {
     fn snapshot(&self) -> Arc<dyn Snapshot> {
-        let snapshot = self.inner.snapshot();
+        let snapshot =
+            self.journal.as_ref().map_or_else(|| self.inner.snapshot(), |journal| journal.writer.snapshot());
         match self.sabotage {
             Some(Sabotage::SnapshotWithoutLocks) => Arc::new(Lockless(snapshot)),
             _ => snapshot,
@@ -180,7 +231,7 @@ impl Engine for SimEngine {
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<(), EngineError> {
         self.ask_disk("write")?;
         match self.sabotage {
-            None => self.inner.write(batch, durability)?,
+            None => self.store(batch, durability)?,
             Some(_) => self.write_broken(batch, durability)?,
         }
         self.step_on_trap();
@@ -189,6 +240,10 @@ impl Engine for SimEngine {
 
     fn delete_range(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
         self.ask_disk("delete a range")?;
+        // As in RocksDB, the deletion bypasses the journal, and is durable with the next sync.
+        self.journal
+            .iter()
+            .try_for_each(|journal| journal.write(&WriteBatch::new(), Durability::Buffered))?;
         self.inner.delete_range(cf, start, end)?;
         self.step_on_trap();
         Ok(())
@@ -196,6 +251,7 @@ impl Engine for SimEngine {
 
     fn flush(&self) -> Result<(), EngineError> {
         self.ask_disk("flush")?;
+        self.journal.iter().try_for_each(|journal| journal.writer.end_lap())?;
         self.inner.flush()
     }
 
@@ -205,6 +261,24 @@ impl Engine for SimEngine {
 
     fn write_cost(&self) -> WriteCost {
         WriteCost::Memory
+    }
+
+    fn simulated(&self) -> Option<&dyn Simulated> {
+        self.journal.is_some().then_some(self)
+    }
+}
+
+impl Simulated for SimEngine {
+    fn write_latency(&self) -> Duration {
+        self.disk.sync_time()
+    }
+
+    fn reports_deletions(&self) -> bool {
+        self.reports.fetch_add(1, Ordering::Relaxed).is_multiple_of(REPORTS_EVERY)
+    }
+
+    fn forgets_cuts(&self) -> bool {
+        self.bug == Some(StandaloneBug::UncutDeadSpan)
     }
 }
 

@@ -35,6 +35,7 @@ mod check;
 mod client;
 mod clock;
 mod columnar;
+mod commit_journal;
 mod coverage;
 mod disk;
 mod engine;

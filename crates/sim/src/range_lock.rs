@@ -3,7 +3,7 @@
 use prost::Message;
 use tidewater_proto::internal::rangelockpb;
 use tidewater_proto::internal::rangelockpb::request::Command;
-use tidewater_proto::{StoreRequest, StoreResponse, coprocessor, kvrpcpb};
+use tidewater_proto::{StoreRequest, coprocessor, kvrpcpb};
 
 /// Returns `None` for all other requests.
 pub(crate) fn decode(request: &StoreRequest) -> Option<rangelockpb::Request> {
@@ -65,14 +65,4 @@ pub(crate) fn with_prewrite<T>(
     envelope.context = prewrite.context.take();
     replace(request, &command);
     Some(result)
-}
-
-/// Whether the response to a request that is or contains a prewrite reports a one-phase commit.
-pub(crate) fn has_committed(response: &StoreResponse) -> bool {
-    match response {
-        StoreResponse::Prewrite(response) => response.one_pc_commit_ts != 0,
-        StoreResponse::Coprocessor(envelope) => rangelockpb::Response::decode(envelope.data.clone())
-            .is_ok_and(|response| response.commit.is_some_and(|commit| commit.one_pc_commit_ts != 0)),
-        _ => false,
-    }
 }

@@ -1,7 +1,7 @@
 //! The standalone topology: the single process of `tidewater serve`, opened by the same function.
 //!
 //! ```text
-//!  SQL clients ─► sessions ─► client ─┬─ direct reads and locks ──┬─► store ─► engine      ┐
+//!  SQL clients ─► sessions ─► client ─┬─ direct reads and locks ──┬─► store ─► journal     ┐
 //!                                     ├─ requests, with pauses ───┘                        ├ one disk
 //!                                     └─ direct timestamps ─► placement driver ─► records  ┘
 //! ```

@@ -8,6 +8,7 @@ use tidewater_codec::{Key, StartTs, TimeStamp};
 use tidewater_proto::{PdService, StoreConnector, StoreService, kvrpcpb, pdpb};
 
 use crate::cluster::{Cluster, Sent};
+use crate::command::Compact;
 use crate::keyspace::Mode;
 use crate::resolver::earlier_end;
 use crate::snapshot::{Isolation, Snapshot};
@@ -262,13 +263,11 @@ impl TxnClient {
         for task in self.split_ranges(ranges).await? {
             let region = self.collect_region(task.region.start(), in_force).await?;
             for store_id in stores.iter().copied().filter(|store_id| region.has_peer_on(*store_id)) {
-                let request_source = tidewater_proto::COMPACTION_SOURCE.to_owned();
-                let context =
-                    Some(kvrpcpb::Context { region_id: region.id(), request_source, ..Default::default() });
-                let command = kvrpcpb::GcRequest { context, safe_point: 0 };
+                let command =
+                    Compact { context: kvrpcpb::Context { region_id: region.id(), ..Default::default() } };
                 let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
                 let response = self.cluster.call(store_id, &region, command, &mut backoff).await?;
-                if let Some(error) = response.and_then(|response| response.error) {
+                if let Some(error) = response.and_then(|outcome| outcome.err()) {
                     tracing::warn!(?error, store_id, "failed to compact a region");
                 }
             }

@@ -17,8 +17,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_codec::{Key, TimeStamp};
 use tidewater_meter::{Span, current_trace};
-use tidewater_proto::{DirectStore, StoreService};
-use tidewater_proto::{PdError, PdService, StoreConnector, errorpb, kvrpcpb, metapb, pdpb};
+use tidewater_proto::{PdError, PdService, StoreConnector, StoreService, errorpb, kvrpcpb, metapb, pdpb};
 use tidewater_types::internal::{Shortcut, Shortcuts};
 use tidewater_types::on_heap;
 use tokio::time::Instant;
@@ -343,29 +342,18 @@ impl Cluster {
         }
     }
 
-    /// Calls the leader of a key without a message, if it is in this process.
-    pub(crate) fn call_directly<T>(
+    /// Addresses the leader of a key, if it is in this process and the shortcut may be taken. The keys of a keyspace
+    /// get their prefix only in [`Self::call`].
+    pub(crate) fn local_leader(
         &self,
         shortcut: Shortcut,
         context: &mut kvrpcpb::Context,
         key: &[u8],
-        call: impl FnOnce(&dyn DirectStore, &kvrpcpb::Context) -> Option<(T, Duration)>,
-    ) -> Option<T> {
-        if !self.shortcuts.has(shortcut) {
+    ) -> Option<Arc<dyn StoreService>> {
+        if !self.shortcuts.has(shortcut) || self.key_form.prefix().is_some() {
             return None;
         }
-        let store = self.direct_leader(context, key)?;
-        let (result, elapsed) = call(store.direct()?, context)?;
-        record_request(None, elapsed);
-        Some(result)
-    }
-
-    /// Addresses the leader of a key. Keyspaces and traces need messages.
-    fn direct_leader(&self, context: &mut kvrpcpb::Context, key: &[u8]) -> Option<Arc<dyn StoreService>> {
-        if self.key_form.prefix().is_some() || current_trace().is_some() {
-            return None;
-        }
-        self.stores.opened(self.regions.find(key)?.address(context))
+        self.stores.opened(self.regions.find(key)?.address(context)).filter(|store| store.is_local())
     }
 
     fn handle<'a>(

@@ -1,6 +1,9 @@
 //! The commands this client sends, as one table: how each is wrapped, unwrapped, addressed and refused.
 
 use futures::future::BoxFuture;
+use tidewater_proto::internal::command::{
+    self, Commit, Confirm, Lock, LockedKey, Outcome, Output, Prewritten, Refusal,
+};
 use tidewater_proto::internal::rangelockpb;
 use tidewater_proto::{
     StoreRequest, StoreResponse, StoreService, TransportError, coprocessor, errorpb, kvrpcpb,
@@ -52,6 +55,54 @@ impl Command for rangelockpb::Request {
     }
 }
 
+/// Compacts one replica of a region.
+pub(crate) struct Compact {
+    pub(crate) context: kvrpcpb::Context,
+}
+
+/// `Type as "name in traces": how it becomes a command, the pattern of its output => its result: type;`
+macro_rules! typed_commands {
+    ($($typed:ty as $name:literal: $wrap:expr, $output:pat => $result:expr => $response:ty;)*) => {$(
+        impl Command for $typed {
+            type Response = Outcome<$response>;
+            type Reply = Outcome;
+            const NAME: &'static str = $name;
+            const SPAN: &'static str = concat!("txn.", $name);
+
+            fn context_mut(&mut self) -> &mut kvrpcpb::Context {
+                &mut self.context
+            }
+
+            fn send(self, store: &dyn StoreService) -> BoxFuture<'_, Result<Outcome, TransportError>> {
+                store.execute($wrap(self))
+            }
+
+            fn as_message(_: &Outcome) -> Option<&StoreResponse> {
+                None
+            }
+
+            fn from_reply(reply: Outcome) -> Option<Box<Self::Response>> {
+                match reply {
+                    Ok($output) => Some(Box::new(Ok($result))),
+                    Ok(_) | Err(Refusal::Malformed) => None,
+                    Err(refusal) => Some(Box::new(Err(refusal))),
+                }
+            }
+
+            fn take_region_error(response: &mut Self::Response) -> Option<Box<errorpb::Error>> {
+                if let Err(Refusal::Region(error)) = response { Some(std::mem::take(error)) } else { None }
+            }
+        }
+    )*};
+}
+
+typed_commands! {
+    Lock as "PessimisticLock": command::Command::Lock, Output::Locked(keys) => keys => Vec<LockedKey>;
+    Confirm as "PessimisticLock": command::Command::Confirm, Output::Done => () => ();
+    Commit as "Prewrite": command::Command::Commit, Output::Prewritten(done) => done => Prewritten;
+    Compact as "Gc": (|compact: Compact| command::Command::Compact(compact.context)), Output::Done => () => ();
+}
+
 macro_rules! commands {
     ($($variant:ident: $request:ty => $response:ty;)*) => {$(
         impl Command for $request {
@@ -98,7 +149,6 @@ commands! {
     Prewrite: kvrpcpb::PrewriteRequest => kvrpcpb::PrewriteResponse;
     Commit: kvrpcpb::CommitRequest => kvrpcpb::CommitResponse;
     BatchRollback: kvrpcpb::BatchRollbackRequest => kvrpcpb::BatchRollbackResponse;
-    PessimisticLock: kvrpcpb::PessimisticLockRequest => kvrpcpb::PessimisticLockResponse;
     PessimisticRollback: kvrpcpb::PessimisticRollbackRequest => kvrpcpb::PessimisticRollbackResponse;
     TxnHeartBeat: kvrpcpb::TxnHeartBeatRequest => kvrpcpb::TxnHeartBeatResponse;
     CheckTxnStatus: kvrpcpb::CheckTxnStatusRequest => kvrpcpb::CheckTxnStatusResponse;

@@ -13,7 +13,7 @@ use tidewater_types::on_heap;
 use crate::cluster::Cluster;
 use crate::keyspace::Mode;
 use crate::transaction::RangeLocks;
-use crate::{LockWait, Stage, StoreReport, Transaction, TxnClient, TxnConfig, TxnError};
+use crate::{LockOptions, LockWait, Locked, Stage, StoreReport, Transaction, TxnClient, TxnConfig, TxnError};
 
 /// Like [`TxnClient::new`]. The shortcuts apply to the client and to the SQL node that reads through it.
 pub fn new_client(
@@ -31,6 +31,42 @@ pub fn new_client(
 #[inline]
 pub fn shortcuts(client: &TxnClient) -> Shortcuts {
     client.cluster.shortcuts
+}
+
+/// Whether a read followed by a lock costs a transaction two messages, so that the lock should return the value.
+#[inline]
+pub fn prefers_values_with_locks(txn: &Transaction) -> bool {
+    txn.prefers_values_with_locks()
+}
+
+/// Whether the value of a key has to come from a store, which has not locked it for the transaction yet.
+pub fn is_unseen(txn: &Transaction, key: &Key) -> bool {
+    txn.is_unseen(key)
+}
+
+/// Like [`Transaction::lock_written_since`]. It waits for the keys that `goes_first` selects before it locks others.
+pub fn lock_written_in_order(
+    txn: &mut Transaction,
+    stage: Stage,
+    goes_first: fn(&[u8]) -> bool,
+) -> BoxFuture<'_, Result<Locked, TxnError>> {
+    on_heap(move || txn.lock_written_in_order(stage, LockOptions::default(), goes_first))
+}
+
+/// Like [`Transaction::lock_keys`], in the order of [`lock_written_in_order`].
+pub fn lock_in_order(
+    txn: &mut Transaction,
+    keys: Vec<Key>,
+    options: LockOptions,
+    goes_first: fn(&[u8]) -> bool,
+) -> BoxFuture<'_, Result<Locked, TxnError>> {
+    let keys = keys.into_iter().map(|key| key.into_bytes().into()).collect();
+    on_heap(move || txn.lock_in_order(keys, options, goes_first))
+}
+
+/// Releases the locks on those of the keys that neither exist nor have been written.
+pub fn release_vacant(txn: &mut Transaction, keys: Vec<Key>) -> BoxFuture<'_, ()> {
+    on_heap(move || txn.release_vacant(keys))
 }
 
 /// Makes a transaction announce the writes that have no lock of their own at the end of each statement, so that they

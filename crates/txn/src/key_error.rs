@@ -1,6 +1,7 @@
 //! What a store says about a key, in our words. Wire structs stop here.
 
 use tidewater_codec::{CommitTs, Key, StartTs};
+use tidewater_proto::internal::command::Refusal;
 use tidewater_proto::kvrpcpb;
 
 use crate::error::start;
@@ -56,6 +57,21 @@ impl KeyFailure {
             Self::PrimaryMismatch => TxnError::Protocol { reason: "primary lock mismatch".to_owned() },
         }
     }
+}
+
+/// The locks for which a command was refused. Any other refusal is an error.
+pub(crate) fn locks_of(refusal: Refusal, our_start: StartTs) -> Result<Vec<kvrpcpb::LockInfo>, TxnError> {
+    let Refusal::Keys(errors) = refusal else {
+        return Err(TxnError::Protocol { reason: format!("unexpected refusal: {refusal:?}") });
+    };
+    let mut locks = Vec::new();
+    for error in errors {
+        match KeyFailure::new(error, our_start) {
+            KeyFailure::Locked(lock) => locks.extend(of_each_holder(*lock)),
+            failure => return Err(failure.into_error(our_start)),
+        }
+    }
+    Ok(locks)
 }
 
 /// The locks that a store tells of as one: of those who share a key each has its own.

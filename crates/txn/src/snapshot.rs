@@ -1,14 +1,15 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tidewater_codec::{ColumnId, Key, StartTs, TimeStamp, large_value};
+use tidewater_codec::{ColumnId, Key, StartTs, TimeStamp};
+use tidewater_proto::internal::command::{Entry, EntryVisitor, Read};
+use tidewater_proto::internal::wire;
 use tidewater_proto::kvrpcpb::{self, LockInfo};
-use tidewater_proto::{DirectStore, Keys, Visitor};
+use tidewater_proto::{Keys, Visitor};
 use tidewater_types::internal::Shortcut;
 use tidewater_types::on_heap;
 
@@ -17,6 +18,7 @@ use crate::backoff::Backoff;
 use crate::cluster::{Cluster, Sent, context};
 use crate::grouping::{Batch, Done};
 use crate::key_error::KeyFailure;
+use crate::metering::record_request;
 use crate::open_snapshots::Open;
 use crate::scan::{Direction, Scan};
 
@@ -61,7 +63,8 @@ pub struct Snapshot {
     stale: bool,
     pub(crate) preferred_store: Option<u64>,
     columnar_fallback: bool,
-    large_value_hint: Option<Arc<str>>,
+    /// The IDs of the columns whose large values are not needed.
+    omitted: Option<Arc<[i64]>>,
     shared: Arc<Shared>,
 }
 
@@ -101,7 +104,7 @@ impl Snapshot {
             stale: false,
             preferred_store: None,
             columnar_fallback: true,
-            large_value_hint: None,
+            omitted: None,
             shared,
         }
     }
@@ -148,11 +151,11 @@ impl Snapshot {
         self
     }
 
-    /// The same snapshot, whose reads may return [`large_value::PLACEHOLDER`] for large values of these columns.
+    /// The same snapshot, whose reads may return [placeholders](tidewater_codec::large_value::PLACEHOLDER) for large values of these columns.
     #[must_use]
     pub fn omitting_large_values(mut self, columns: &[ColumnId]) -> Self {
         let omits = !columns.is_empty() && self.cluster.shortcuts.has(Shortcut::LargeValueHints);
-        self.large_value_hint = omits.then(|| large_value::hint(columns).into());
+        self.omitted = omits.then(|| columns.iter().map(|column| column.0).collect());
         self
     }
 
@@ -170,32 +173,42 @@ impl Snapshot {
     }
 
     fn try_get(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        let value =
-            self.read_directly(key, |store, context| store.get(context, key, self.ts.into_inner()))?;
-        tidewater_meter::record(|usage| usage.keys_read += u64::from(value.is_some()));
+        let mut value = None;
+        self.read_locally(&[Keys::One(key)], |_, _, entry| {
+            value = entry.into_value().ok();
+            true
+        })?;
         Some(value)
     }
 
     /// Reads from one region of a store in this process, without waiting. If this returns `None`, any visited rows must
     /// be discarded and read in another way.
     pub fn try_read(&self, parts: &[Keys<'_>], visit: &mut Visitor<'_>) -> Option<()> {
-        let (first, version) = (parts.first()?.start(), self.ts.into_inner());
-        let count = self.read_directly(first, |store, context| store.read(context, parts, version, visit))?;
-        tidewater_meter::record(|usage| usage.keys_read += count);
-        Some(())
+        self.read_locally(parts, |position, key, entry| {
+            entry.value().is_some_and(|value| visit(position, key, value))
+        })
     }
 
-    fn read_directly<T>(
+    /// Gives up at a lock, so `visit` receives only values.
+    fn read_locally(
         &self,
-        key: &[u8],
-        read: impl FnOnce(&dyn DirectStore, &kvrpcpb::Context) -> Option<(T, Duration)>,
-    ) -> Option<T> {
+        parts: &[Keys<'_>],
+        mut visit: impl FnMut(usize, &[u8], Entry<'_>) -> bool,
+    ) -> Option<()> {
         if self.replica != ReplicaRead::Leader {
             return None;
         }
-        self.cluster
-            .call_directly(Shortcut::DirectReads, &mut self.context(), key, read)
-            .filter(|_| self.is_claimed())
+        let mut context = self.read_context();
+        let store = self.cluster.local_leader(Shortcut::DirectReads, &mut context, parts.first()?.start())?;
+        let omitted = self.omitted.as_deref().unwrap_or_default();
+        let read = Read { context: &context, ts: self.ts.into_inner(), parts, omitted, keys_only: false };
+        let (mut count, mut is_locked) = (0, false);
+        let visit: &mut EntryVisitor<'_> = &mut |position, key, entry| {
+            (count, is_locked) = (count + 1, matches!(entry, Entry::Locked(_)));
+            !is_locked && visit(position, key, entry)
+        };
+        record_request(None, store.read_now(read, visit)?);
+        (!is_locked && self.is_claimed()).then(|| tidewater_meter::record(|usage| usage.keys_read += count))
     }
 
     /// The value of each key, in the order of the keys.
@@ -206,11 +219,11 @@ impl Snapshot {
         if keys.len() <= DIRECT_KEYS_MAX {
             let parts: Vec<_> = keys.iter().map(|key| Keys::One(key.as_bytes())).collect();
             let mut values = vec![None; keys.len()];
-            let mut keep = |position: usize, _: &[u8], value: &[u8]| {
-                values[position] = Some(Bytes::copy_from_slice(value));
+            let keep = |position: usize, _: &[u8], entry: Entry<'_>| {
+                values[position] = entry.into_value().ok();
                 true
             };
-            if keys.is_empty() || self.try_read(&parts, &mut keep).is_some() {
+            if keys.is_empty() || self.read_locally(&parts, keep).is_some() {
                 return Ok(values);
             }
         }
@@ -333,15 +346,19 @@ impl Snapshot {
         backoff
     }
 
+    /// The context of a read that is sent as a message.
     pub(crate) fn context(&self) -> kvrpcpb::Context {
+        let mut context = self.read_context();
+        wire::set_omitted(&mut context, self.omitted.as_deref().unwrap_or_default());
+        context
+    }
+
+    fn read_context(&self) -> kvrpcpb::Context {
         let mut context = context(match self.isolation {
             Isolation::Snapshot => kvrpcpb::IsolationLevel::Si,
             Isolation::ReadCommitted => kvrpcpb::IsolationLevel::Rc,
         });
         context.stale_read = self.stale;
-        if let Some(hint) = &self.large_value_hint {
-            context.request_source.push_str(hint);
-        }
         context.resolved_locks.clone_from(&self.shared.ignored.lock());
         context
     }

@@ -11,6 +11,7 @@ mod prewrite;
 mod ranges;
 mod scan;
 mod shared;
+mod statement_locks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

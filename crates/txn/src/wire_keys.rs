@@ -1,9 +1,13 @@
 //! Where keys are in the messages: the table by which those of a keyspace get their prefix and lose it again.
 
 use bytes::Bytes;
+use tidewater_proto::internal::command::{
+    Claim, Commit, CommitPath, Confirm, KeyToLock, Lock, Outcome, Refusal,
+};
 use tidewater_proto::internal::rangelockpb::{self, request::Command};
 use tidewater_proto::{coprocessor, kvrpcpb};
 
+use crate::command::Compact;
 use crate::keyspace::Prefix;
 
 /// A request whose keys can be told.
@@ -31,11 +35,12 @@ macro_rules! keys {
 keys! { Outgoing add:
     kvrpcpb::GetRequest: add_to key;
     kvrpcpb::BatchGetRequest: add_to_all keys;
-    kvrpcpb::PrewriteRequest: add_to primary_lock, add_to_all secondaries, add_to_mutations mutations,
-        add_to_mutations backdated;
+    kvrpcpb::PrewriteRequest: add_to_mutations backdated;
     kvrpcpb::CommitRequest: add_to_all keys;
     kvrpcpb::BatchRollbackRequest: add_to_all keys;
-    kvrpcpb::PessimisticLockRequest: add_to primary_lock, add_to_mutations mutations;
+    Lock: add_to primary, add_to_wanted keys;
+    Confirm: add_to primary, add_to_shared claims;
+    Compact: ;
     kvrpcpb::PessimisticRollbackRequest: add_to_all keys;
     kvrpcpb::TxnHeartBeatRequest: add_to primary_lock;
     kvrpcpb::CheckTxnStatusRequest: add_to primary_key;
@@ -65,7 +70,6 @@ keys! { Incoming strip:
     kvrpcpb::PrewriteResponse: strip_from_errors errors;
     kvrpcpb::CommitResponse: strip_from_error error;
     kvrpcpb::BatchRollbackResponse: strip_from_error error;
-    kvrpcpb::PessimisticLockResponse: strip_from_errors errors;
     kvrpcpb::PessimisticRollbackResponse: strip_from_errors errors;
     kvrpcpb::TxnHeartBeatResponse: strip_from_error error;
     kvrpcpb::CheckTxnStatusResponse: strip_from_error error, strip_from_lock lock_info;
@@ -115,13 +119,9 @@ impl Outgoing for rangelockpb::Request {
                 intend.writes.iter_mut().for_each(|write| prefix.add_to(&mut write.key))
             }
             Some(Command::Confirm(confirm)) => prefix.add_to_claims(&mut confirm.claims),
-            Some(Command::Commit(commit)) => {
-                commit.prewrite.iter_mut().for_each(|prewrite| prewrite.add(prefix));
-                prefix.add_to_claims(&mut commit.claims);
-            }
             Some(Command::Withdraw(withdraw)) => prefix.add_to_all(&mut withdraw.keys),
             Some(Command::AwaitKeys(wanted)) => prefix.add_to_all(&mut wanted.keys),
-            Some(Command::Renew(_) | Command::Release(_) | Command::List(_)) | None => {}
+            Some(Command::Renew(_) | Command::Release(_) | Command::List(_) | Command::Commit(_)) | None => {}
         }
     }
 }
@@ -129,12 +129,41 @@ impl Outgoing for rangelockpb::Request {
 impl Incoming for rangelockpb::Response {
     fn strip(&mut self, prefix: &Prefix) {
         self.error.iter_mut().for_each(|error| prefix.strip_from_errors(std::slice::from_mut(error)));
-        self.commit.iter_mut().for_each(|commit| commit.strip(prefix));
         prefix.strip_from(&mut self.conflict_key);
     }
 }
 
+impl Outgoing for Commit {
+    fn add(&mut self, prefix: &Prefix) {
+        prefix.add_to(&mut self.primary);
+        self.mutations.iter_mut().for_each(|mutation| prefix.add_to(&mut mutation.key));
+        prefix.add_to_shared(&mut self.claims);
+        self.ranges.iter_mut().for_each(|claims| prefix.add_to_claims(claims));
+        if let CommitPath::Async { secondaries } | CommitPath::OnePhase { or_async: Some(secondaries) } =
+            &mut self.path
+        {
+            prefix.add_to_all(secondaries);
+        }
+    }
+}
+
+impl<T> Incoming for Outcome<T> {
+    fn strip(&mut self, prefix: &Prefix) {
+        if let Err(Refusal::Keys(errors)) = self {
+            prefix.strip_from_errors(errors);
+        }
+    }
+}
+
 impl Prefix {
+    fn add_to_wanted(&self, keys: &mut [KeyToLock]) {
+        keys.iter_mut().for_each(|wanted| self.add_to(&mut wanted.key));
+    }
+
+    fn add_to_shared(&self, claims: &mut [Claim]) {
+        claims.iter_mut().for_each(|claim| self.add_to(&mut claim.key));
+    }
+
     fn add_to_claims(&self, claims: &mut [rangelockpb::Claim]) {
         for claim in claims {
             self.add_to(&mut claim.start);

@@ -239,6 +239,10 @@ fn infer_nullif(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let equal = crate::infer::build_function("eq", i.args.clone(), i.ctx)?;
     let mut field_type = without_column_traits(value_type(&i.args[0]));
     field_type.flags.remove(tidewater_types::TypeFlags::NOT_NULL);
+    if field_type.is_string() {
+        // The second argument decides only how the two are compared.
+        (i.collation, i.coercibility) = crate::collate::of(&i.args[0]);
+    }
     i.args[1] = equal;
     Ok(field_type)
 }

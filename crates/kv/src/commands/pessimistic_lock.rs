@@ -180,7 +180,11 @@ impl PessimisticLock<'_> {
         // Only a key inside some range has to be read.
         if !context.ranges.blockers(key, self.start_ts, Access::Insert).is_empty() {
             let access = self.access(&mut context.reader, key)?;
-            if let Some(holder) = context.ranges.blockers(key, self.start_ts, access).first() {
+            // A missing key that stays unlocked is not inserted.
+            let takes_lock = !(self.lock_only_if_exists && access == Access::Insert);
+            if let Some(holder) =
+                context.ranges.blockers(key, self.start_ts, access).first().filter(|_| takes_lock)
+            {
                 if to_lock.must_not_exist
                     && context.ranges.blockers(key, self.start_ts, Access::Read).is_empty()
                 {

@@ -17,6 +17,7 @@ use tidewater_codec::{
     CommitTs, Key, StartTs, TimeStamp,
     mvcc::{Lock, LockType, SHORT_VALUE_LEN_MAX, Write, WriteType},
 };
+use tidewater_proto::kvrpcpb::AssertionLevel;
 
 use super::{CommandContext, WriteCommand, pessimistic_lock::conflict_of};
 use crate::{
@@ -67,15 +68,6 @@ pub(crate) enum CommitPath {
         /// The secondaries, if an async commit will do as well where one phase is not possible.
         or_async: Option<Vec<Key>>,
     },
-}
-
-/// How far the client's beliefs about keys are checked.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AssertionLevel {
-    Off,
-    /// Where it costs no extra read.
-    Fast,
-    Strict,
 }
 
 #[derive(Debug, Clone, PartialEq)]

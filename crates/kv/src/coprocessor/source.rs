@@ -12,7 +12,7 @@ mod top_rows;
 
 use std::sync::Arc;
 
-use tidewater_codec::TimeStamp;
+use tidewater_codec::{ColumnId, TimeStamp};
 use tidewater_executor::ExecError;
 use tidewater_expr::EvalContext;
 use tidewater_types::internal::Shortcuts;
@@ -29,7 +29,7 @@ use crate::row_cache::{RowCache, Ticket};
 pub(super) use extremes::Extremes;
 pub(super) use files::Nearest;
 pub(crate) use memory::CachedRegion;
-pub(super) use ranges::RangeSource;
+pub(crate) use ranges::RangeSource;
 #[cfg(test)]
 pub(super) use ranges::is_point;
 pub(super) use rows::RowSource;
@@ -64,6 +64,8 @@ pub(crate) struct ReadView {
     pub(crate) passable: PassableLocks,
     pub(crate) fill_cache: bool,
     pub(crate) shortcuts: Shortcuts,
+    /// The columns whose large values the read need not return.
+    pub(crate) omitted: Vec<ColumnId>,
     /// The newest versions of hot keys, where the read may go by them. The ticket is older than `snapshot`.
     pub(crate) hot_rows: Option<(Arc<RowCache>, Ticket)>,
     /// The region's decoded columns, where the read may go by them.

@@ -73,6 +73,7 @@ fn engine() -> MemoryEngine {
 
 fn view(engine: &MemoryEngine, read_ts: u64) -> ReadView {
     ReadView {
+        omitted: Vec::new(),
         traffic: None,
         hot_rows: None,
         cached: None,

@@ -1,4 +1,4 @@
-//! The RocksDB engine: one database with a column family for each [`Cf`]; `writer` tells how batches become durable.
+//! The RocksDB engine: one database with a column family for each [`Cf`]; `journal` tells how batches become durable.
 //!
 //! Reads of one key are what this store does most. Hence whole-key bloom filters on `default` and `lock`, a filter over
 //! the key without its timestamp on `write` (an iterator opened for `IteratorUse::Versions` asks it), index and
@@ -6,12 +6,12 @@
 
 #[cfg(test)]
 mod damage_tests;
-mod dead_spans;
-mod empty_locks;
 mod gauges;
 mod ingest;
 mod iterator;
-mod journal;
+#[cfg(test)]
+mod journal_tests;
+mod journaled;
 mod offline;
 mod quarantine;
 mod reclaim;
@@ -21,7 +21,6 @@ mod shortcut_tests;
 mod snapshot;
 mod table_file;
 mod verify;
-mod writer;
 
 use std::{
     mem::ManuallyDrop,
@@ -44,14 +43,12 @@ use tidewater_types::internal::{Shortcut, Shortcuts};
 pub use self::offline::{KeySpan, Loss, OfflineStore, StoreProblem, StoreSurvey};
 pub use self::verify::VerifiedEngine;
 use self::{
-    dead_spans::{DeadSpans, Verifier},
-    empty_locks::EmptyLocks,
     ingest::Ingester,
+    journaled::Writer,
     quarantine::Quarantine,
     reclaim::{CollectedVersions, DeletedRanges},
     settler::Settler,
-    snapshot::take_snapshot,
-    writer::Writer,
+    snapshot::RocksSnapshot,
 };
 use super::{Cf, Durability, Engine, EngineError, IteratorOptions, Snapshot, WriteBatch, WriteCost, WriteOp};
 
@@ -60,7 +57,7 @@ type Db = DBWithThreadMode<MultiThreaded>;
 const TS_LEN: usize = 8;
 const PREFIX_EXTRACTOR: &str = "tidewater.key-without-timestamp";
 /// All column families, in the order of their RocksDB ids.
-const FAMILIES: [&str; 4] = [Cf::Default.name(), Cf::Lock.name(), Cf::Write.name(), writer::FAMILY];
+const FAMILIES: [&str; 4] = [Cf::Default.name(), Cf::Lock.name(), Cf::Write.name(), journaled::FAMILY];
 
 /// Sizes of the RocksDB engine.
 #[derive(Debug, Clone)]
@@ -97,7 +94,6 @@ pub struct RocksEngine {
     settler: Settler,
     /// With its capacity.
     block_cache: parking_lot::Mutex<(Cache, usize)>,
-    _verifier: Verifier,
 }
 
 impl RocksEngine {
@@ -133,14 +129,12 @@ impl RocksEngine {
         let progress = if let RocksState::Marked(progress) = state { progress } else { [0; 3] };
         let watermark = RocksWatermark::start(path, progress).map_err(io_failed("write the watermark"))?;
         let db = OpenDb::new(db, quarantine, watermark, lock, shortcuts)?;
-        let writer = Arc::new(Writer::recover(db.clone(), path)?);
+        let writer = Arc::new(journaled::recover(db.clone(), path, shortcuts.has(Shortcut::Journal))?);
         let ingester = Ingester::new(path, Cf::ALL.map(|cf| family_options(cf, config, &cache)));
         let settler =
             Settler::start(db.clone(), writer.clone(), config.memtable_bytes, settler::LOOK_INTERVAL)?;
-        let source = (db.clone(), writer.clone());
-        let _verifier = Verifier::start(db.dead.clone(), move || take_snapshot(&source.0, &source.1))?;
         let block_cache = (cache, config.block_cache_bytes).into();
-        Ok(Self { db, writer, block_cache, ingester, settler, _verifier })
+        Ok(Self { db, writer, block_cache, ingester, settler })
     }
 
     /// A plain iterator over a family, for comparisons: what the engine itself can do.
@@ -159,7 +153,7 @@ impl RocksEngine {
 
     /// Compacts everything, so that reads meet one sorted run.
     pub fn compact(&self) {
-        self.writer.latest.release();
+        self.writer.db.latest.release();
         for cf in Cf::ALL {
             self.db.db.compact_range_cf(self.db.family(cf), None::<&[u8]>, None::<&[u8]>);
         }
@@ -214,7 +208,7 @@ fn options_of(family: &str, config: &RocksConfig, cache: &Cache) -> Options {
         return family_options(cf, config, cache);
     }
     let mut options = Options::default();
-    options.set_write_buffer_size(writer::MEMTABLE_BYTES);
+    options.set_write_buffer_size(journaled::MEMTABLE_BYTES);
     options
 }
 
@@ -336,11 +330,7 @@ impl Engine for RocksEngine {
     }
 
     fn snapshot(&self) -> Arc<dyn Snapshot> {
-        take_snapshot(&self.db, &self.writer)
-    }
-
-    fn may_hold_locks(&self) -> bool {
-        !self.db.locks.is_empty()
+        Arc::new(RocksSnapshot(self.writer.snapshot()))
     }
 
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
@@ -363,16 +353,8 @@ impl Engine for RocksEngine {
             }
         }
         let bytes = writes.size_in_bytes();
-        let writing = self.db.dead.begin_write(&batch);
         self.db.collected.add(&batch);
-        let affects = |family| {
-            batch.ops().iter().any(|(WriteOp::Put { cf, .. } | WriteOp::Delete { cf, .. })| *cf == family)
-        };
-        self.db.locks.around_write(affects, || self.writer.write(writes, durability))?;
-        drop(writing);
-        if self.db.shortcuts.has(Shortcut::DeadSpans) {
-            self.db.dead.report_deletions(&batch);
-        }
+        self.writer.write(writes, durability)?;
         self.settler.note_written(bytes);
         Ok(())
     }
@@ -381,9 +363,11 @@ impl Engine for RocksEngine {
         if run.size() < ingest::FILE_BYTES_MIN {
             return self.write(WriteBatch::of_pairs(cf, run), Durability::Sync);
         }
-        let _ingesting = (cf == Cf::Write).then(|| self.db.dead.begin_ingestion(&mut run.iter()));
-        let ingest = || self.writer.ingest(|| self.ingester.ingest(&self.db, cf, run));
-        self.db.locks.around_write(|family| family == cf, ingest)?;
+        self.writer.ingest(|| {
+            let added = self.ingester.ingest(&self.db, cf, run);
+            self.writer.db.latest.release();
+            added.inspect(|()| self.db.watermark.refresh())
+        })?;
         self.settler.note_written(run.size());
         Ok(())
     }
@@ -395,24 +379,20 @@ impl Engine for RocksEngine {
         // Whole files first: they give their space back at once. RocksDB counts the last key in here, unlike everywhere
         // else.
         let last = below(end);
-        self.db.locks.around_write(
-            |family| family == cf,
-            || {
-                self.db
-                    .db
-                    .delete_file_in_range_cf(self.db.family(cf), start, &last)
-                    .map_err(failed("delete files"))?;
-                let mut writes = rocksdb::WriteBatch::default();
-                writes.delete_range_cf(self.db.family(cf), start, end);
-                self.writer.write(writes, Durability::Buffered)
-            },
-        )?;
-        self.writer.latest.release();
+        self.db
+            .db
+            .delete_file_in_range_cf(self.db.family(cf), start, &last)
+            .map_err(failed("delete files"))?;
+        let mut writes = rocksdb::WriteBatch::default();
+        writes.delete_range_cf(self.db.family(cf), start, end);
+        self.writer.write(writes, Durability::Buffered)?;
+        self.writer.db.latest.release();
         self.db.deleted.add(cf, start, end);
         Ok(())
     }
 
     fn flush(&self) -> Result<(), EngineError> {
+        self.writer.db.latest.release();
         self.writer.end_lap()?;
         self.db.flush().map_err(failed("flush"))
     }
@@ -420,7 +400,7 @@ impl Engine for RocksEngine {
     fn compact_range(&self, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
         self.flush()?;
         Cf::ALL.into_iter().for_each(|cf| reclaim::compact(&self.db, cf, start, end));
-        self.writer.latest.release();
+        self.writer.db.latest.release();
         self.db.background_error().map_or(Ok(()), Err)
     }
 
@@ -464,8 +444,6 @@ struct OpenDb {
     corruptions: AtomicU64,
     quarantine: Quarantine,
     deleted: DeletedRanges,
-    locks: EmptyLocks,
-    dead: Arc<DeadSpans>,
     collected: CollectedVersions,
     shortcuts: Shortcuts,
     // After `db`: the watermark covers the final manifest, and the lock is released last.
@@ -502,8 +480,6 @@ impl OpenDb {
             corruptions: AtomicU64::new(0),
             quarantine,
             deleted: DeletedRanges::default(),
-            locks: EmptyLocks::new(),
-            dead: Arc::new(DeadSpans::new()),
             collected: CollectedVersions::default(),
             shortcuts,
             watermark,

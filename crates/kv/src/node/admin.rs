@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use tidewater_codec::TimeStamp;
-use tidewater_proto::{COMPACTION_SOURCE, kvrpcpb};
+use tidewater_proto::internal::command::Output;
+use tidewater_proto::kvrpcpb;
 
 use super::{Node, try_command, try_region};
 use crate::{
     Cf, Durability, IteratorOptions, WriteBatch,
     api::{self, KeyMode},
     apply::RegionEvent,
+    error::CommandError,
     meta,
     mvcc::data_range,
     raw::RawSpace,
@@ -18,18 +20,16 @@ use crate::{
 };
 
 impl Node {
-    pub(super) async fn gc_region(&self, request: kvrpcpb::GcRequest) -> kvrpcpb::GcResponse {
-        if let Some(context) =
-            request.context.as_ref().filter(|context| context.request_source == COMPACTION_SOURCE)
-        {
-            try_region!(self.regions.check_cluster(context));
-            if let Some(region) =
-                self.held_regions().into_iter().find(|region| region.id == context.region_id)
-            {
-                try_command!(self.collector.compact(&region).await);
-            }
-            return kvrpcpb::GcResponse::default();
+    /// Any replica compacts, whether or not it leads.
+    pub(super) async fn compact(&self, context: kvrpcpb::Context) -> Result<Output, CommandError> {
+        self.regions.check_cluster(&context).map_err(CommandError::Region)?;
+        if let Some(region) = self.held_regions().into_iter().find(|region| region.id == context.region_id) {
+            self.collector.compact(&region).await?;
         }
+        Ok(Output::Done)
+    }
+
+    pub(super) async fn gc_region(&self, request: kvrpcpb::GcRequest) -> kvrpcpb::GcResponse {
         let region = try_region!(self.regions.check(request.context.as_ref()));
         try_command!(self.collector.collect(&region, TimeStamp::new(request.safe_point)).await);
         kvrpcpb::GcResponse::default()

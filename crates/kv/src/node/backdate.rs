@@ -14,15 +14,20 @@ use crate::api::{self, KeyMode};
 use crate::apply::RegionEvent;
 use crate::commands::backdate::{Backdate, may_backdate};
 use crate::mvcc::{DataKey, write_data_key};
-use crate::region::{Region, RegionGuard, Written};
+use crate::region::{RegionGuard, Written};
 use crate::{Cf, EngineError, WriteCost};
 
 impl Node {
-    pub(super) async fn backdate(
-        &self,
-        region: &Arc<Region>,
-        request: kvrpcpb::PrewriteRequest,
-    ) -> kvrpcpb::PrewriteResponse {
+    pub(super) async fn backdate(&self, request: kvrpcpb::PrewriteRequest) -> kvrpcpb::PrewriteResponse {
+        let context = request.context.as_ref();
+        let region = try_region!(self.regions.check(context));
+        try_region!(self.check_room(context));
+        if !request.backdated_run.is_empty() {
+            return self.backdate_run(region, request).await;
+        }
+        let written = request.backdated.iter().map(|mutation| (&mutation.key[..], &mutation.value[..]));
+        try_command!(api::check_keys(context, KeyMode::Txn, written.clone().map(|(key, _)| key)));
+        try_command!(self.config.limits().check(written));
         let mut pairs = Vec::with_capacity(request.backdated.len());
         for mutation in request.backdated {
             try_region!(region.check_key(&mutation.key));
@@ -34,12 +39,12 @@ impl Node {
             commit_ts: CommitTs::new(request.min_commit_ts),
         };
         kvrpcpb::PrewriteResponse {
-            backdated: try_command!(self.run(region, &command).await),
+            backdated: try_command!(self.run(&region, &command).await),
             ..Default::default()
         }
     }
 
-    pub(super) async fn backdate_run(
+    async fn backdate_run(
         &self,
         region: RegionGuard,
         request: kvrpcpb::PrewriteRequest,
@@ -48,7 +53,6 @@ impl Node {
             (StartTs::new(request.start_version), CommitTs::new(request.min_commit_ts));
         let pairs = try_command!(Pairs::from_bytes(request.backdated_run.into()));
         let keys = || pairs.iter().map(|(key, _)| key);
-        try_region!(self.check_room(request.context.as_ref()));
         try_command!(api::check_keys(request.context.as_ref(), KeyMode::Txn, keys()));
         let (limits, mut last, mut is_sorted) = (self.config.limits(), None, true);
         for pair @ (key, _) in pairs.iter() {

@@ -1,14 +1,14 @@
-//! Wire fields into inner types.
+//! The fields of commands and messages as inner types.
 
 use bytes::Bytes;
-use tidewater_codec::{TimeStamp, large_value};
-use tidewater_proto::{LockHint, kvrpcpb};
+use tidewater_codec::{ColumnId, TimeStamp};
+use tidewater_proto::internal::command::{self, Read};
+use tidewater_proto::kvrpcpb;
 
 use crate::{
     api::{self, ApiError, KeyMode},
     commands::{
-        pessimistic_lock::KeyToLock,
-        prewrite::{AssertionLevel, Change, Mutation, PessimisticAction},
+        prewrite::{Change, Mutation, PessimisticAction},
         read::ReadOptions,
     },
     error::{Assertion, CommandError},
@@ -17,20 +17,22 @@ use crate::{
     shared_locks::Claim,
 };
 
-/// How a request wants to read.
-pub(super) fn read_options(context: Option<&kvrpcpb::Context>, version: u64) -> ReadOptions {
+/// The isolation level has passed [`check_isolation`].
+pub(super) fn read_options(Read { context, ts, omitted, .. }: Read<'_>) -> ReadOptions {
     ReadOptions {
-        read_ts: TimeStamp::new(version),
-        isolation: isolation(context),
-        passable: PassableLocks {
-            resolved: context.map(|context| context.resolved_locks.clone()).unwrap_or_default(),
-            committed: context.map(|context| context.committed_locks.clone()).unwrap_or_default(),
+        read_ts: TimeStamp::new(ts),
+        isolation: match context.isolation_level() {
+            kvrpcpb::IsolationLevel::Rc => IsolationLevel::ReadCommitted,
+            kvrpcpb::IsolationLevel::RcCheckTs => IsolationLevel::RcCheckTs,
+            kvrpcpb::IsolationLevel::Si => IsolationLevel::Snapshot,
         },
-        fill_cache: context.is_none_or(|context| !context.not_fill_cache),
+        passable: PassableLocks {
+            resolved: context.resolved_locks.clone(),
+            committed: context.committed_locks.clone(),
+        },
+        fill_cache: !context.not_fill_cache,
         is_follower: false,
-        omitted: context
-            .and_then(|context| large_value::parse_hint(&context.request_source))
-            .unwrap_or_default(),
+        omitted: omitted.iter().copied().map(ColumnId).collect(),
     }
 }
 
@@ -44,15 +46,6 @@ pub(super) fn known<T: TryFrom<i32>>(what: &'static str, number: i32) -> Result<
 pub(super) fn check_isolation(context: Option<&kvrpcpb::Context>) -> Result<(), CommandError> {
     let level = context.map_or(0, |context| context.isolation_level);
     known::<kvrpcpb::IsolationLevel>("isolation level", level).map(drop)
-}
-
-/// After [`check_isolation`].
-fn isolation(context: Option<&kvrpcpb::Context>) -> IsolationLevel {
-    match context.map(kvrpcpb::Context::isolation_level) {
-        Some(kvrpcpb::IsolationLevel::Rc) => IsolationLevel::ReadCommitted,
-        Some(kvrpcpb::IsolationLevel::RcCheckTs) => IsolationLevel::RcCheckTs,
-        Some(kvrpcpb::IsolationLevel::Si) | None => IsolationLevel::Snapshot,
-    }
 }
 
 /// Keys of a transactional request: what its API version says about them.
@@ -71,16 +64,9 @@ pub(super) fn data_keys(region: &Region, keys: &[Bytes]) -> Result<Vec<DataKey>,
 }
 
 /// One mutation of a prewrite.
-pub(super) fn mutation(
-    mutation: kvrpcpb::Mutation,
-    action: Option<i32>,
-    is_pessimistic: bool,
-) -> Result<Mutation, CommandError> {
+pub(super) fn mutation(mutation: command::Mutation, is_pessimistic: bool) -> Result<Mutation, CommandError> {
     use kvrpcpb::prewrite_request::PessimisticAction as Action;
-    let assertion = assertion(&mutation)?;
-    let action = action.map(|action| known("pessimistic action", action)).transpose()?;
-    let key = DataKey::from_raw(&mutation.key);
-    let change = match known("operation", mutation.op)? {
+    let change = match mutation.op {
         kvrpcpb::Op::Put => Change::Put(mutation.value),
         kvrpcpb::Op::Del => Change::Delete,
         // The shared locks of TiKV's protocol are exclusive here: that is more than was asked for, never less.
@@ -91,51 +77,23 @@ pub(super) fn mutation(
             return Err(CommandError::Invalid { reason: "invalid mutation type in a prewrite request" });
         }
     };
-    let pessimistic = match action {
-        Some(Action::DoPessimisticCheck) if is_pessimistic => PessimisticAction::LockIsHeld,
-        Some(Action::DoConstraintCheck) => PessimisticAction::CheckConstraint,
-        Some(Action::SkipPessimisticCheck) => PessimisticAction::Skip,
-        None if is_pessimistic => PessimisticAction::Skip,
-        Some(Action::DoPessimisticCheck) | None => PessimisticAction::CheckConstraint,
-    };
-    Ok(Mutation { key, change, pessimistic, assertion, known_conflict_ts: TimeStamp::ZERO })
-}
-
-/// One key of a pessimistic lock request.
-pub(super) fn key_to_lock(mutation: &kvrpcpb::Mutation) -> Result<KeyToLock, CommandError> {
-    match known("operation", mutation.op)? {
-        kvrpcpb::Op::PessimisticLock | kvrpcpb::Op::SharedPessimisticLock => {}
-        _ => return Err(CommandError::Invalid { reason: "invalid mutation type in a lock request" }),
-    }
-    let must_not_exist = assertion(mutation)? == Assertion::NotExist;
-    Ok(KeyToLock { key: DataKey::from_raw(&mutation.key), must_not_exist })
-}
-
-/// The shared lock that a mutation asks to confirm, if any.
-pub(super) fn claim(mutation: &kvrpcpb::Mutation) -> Option<Claim> {
-    if !matches!(mutation.op(), kvrpcpb::Op::SharedLock | kvrpcpb::Op::PessimisticLock) {
-        return None;
-    }
-    let LockHint::Confirm { locked_ts } = LockHint::decode(&mutation.value)? else { return None };
-    Some(Claim { key: DataKey::from_raw(&mutation.key), locked_ts: TimeStamp::new(locked_ts) })
-}
-
-fn assertion(mutation: &kvrpcpb::Mutation) -> Result<Assertion, CommandError> {
-    Ok(match known("assertion", mutation.assertion)? {
-        kvrpcpb::Assertion::None => Assertion::None,
-        kvrpcpb::Assertion::Exist => Assertion::Exist,
-        kvrpcpb::Assertion::NotExist => Assertion::NotExist,
+    Ok(Mutation {
+        key: DataKey::from_raw(&mutation.key),
+        change,
+        pessimistic: match mutation.check {
+            Action::DoPessimisticCheck if is_pessimistic => PessimisticAction::LockIsHeld,
+            Action::DoPessimisticCheck | Action::DoConstraintCheck => PessimisticAction::CheckConstraint,
+            Action::SkipPessimisticCheck => PessimisticAction::Skip,
+        },
+        assertion: match mutation.assertion {
+            kvrpcpb::Assertion::None => Assertion::None,
+            kvrpcpb::Assertion::Exist => Assertion::Exist,
+            kvrpcpb::Assertion::NotExist => Assertion::NotExist,
+        },
+        known_conflict_ts: TimeStamp::new(mutation.conflict_ts),
     })
 }
 
-pub(super) fn assertion_level(level: i32) -> Result<AssertionLevel, CommandError> {
-    // A prewrite with placeholders for large values has this level, so that older stores refuse it.
-    if level == -1 {
-        return Ok(AssertionLevel::Off);
-    }
-    Ok(match known("assertion level", level)? {
-        kvrpcpb::AssertionLevel::Off => AssertionLevel::Off,
-        kvrpcpb::AssertionLevel::Fast => AssertionLevel::Fast,
-        kvrpcpb::AssertionLevel::Strict => AssertionLevel::Strict,
-    })
+pub(super) fn claim(claim: &command::Claim) -> Claim {
+    Claim { key: DataKey::from_raw(&claim.key), locked_ts: TimeStamp::new(claim.locked_ts) }
 }

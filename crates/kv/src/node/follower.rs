@@ -15,7 +15,7 @@ use tidewater_codec::TimeStamp;
 use tidewater_proto::{StoreRequest, StoreResponse, coprocessor as wire, errorpb, kvrpcpb};
 use tokio::time::timeout;
 
-use super::{ErrorSlots, Node, convert};
+use super::{ErrorSlots, Node, read::bounds_of};
 use crate::{
     commands::read::ReadOptions,
     mvcc::{IsolationLevel, PassableLocks},
@@ -46,15 +46,6 @@ impl Deref for ReadAt {
     }
 }
 
-impl ReadAt {
-    /// The options of a read at a follower, which are not those of the leader's.
-    pub(super) fn follower_options(&self, options: ReadOptions) -> Option<ReadOptions> {
-        let Self::Follower(read) = self else { return None };
-        let isolation = if read.is_stale { IsolationLevel::ReadCommitted } else { options.isolation };
-        Some(ReadOptions { isolation, is_follower: true, ..options })
-    }
-}
-
 /// What a request that a follower may serve reads: its context, timestamp and ranges.
 fn demand(request: &StoreRequest) -> Option<(&kvrpcpb::Context, u64, Vec<kvrpcpb::KeyRange>)> {
     let point = |key: &bytes::Bytes| {
@@ -67,10 +58,7 @@ fn demand(request: &StoreRequest) -> Option<(&kvrpcpb::Context, u64, Vec<kvrpcpb
             (&request.context, request.version, request.keys.iter().map(point).collect())
         }
         StoreRequest::Scan(request) => {
-            let (start, end) = match request.reverse {
-                false => (&request.start_key, &request.end_key),
-                true => (&request.end_key, &request.start_key),
-            };
+            let (start, end) = bounds_of(request);
             let range = kvrpcpb::KeyRange { start_key: start.clone(), end_key: end.clone() };
             (&request.context, request.version, vec![range])
         }
@@ -93,21 +81,25 @@ pub(super) fn may_follow(context: Option<&kvrpcpb::Context>) -> bool {
 }
 
 impl Node {
-    /// How a request reads, if it may.
+    pub(super) fn as_leader(&self, context: Option<&kvrpcpb::Context>) -> Result<ReadAt, RegionError> {
+        self.regions.check(context).map(ReadAt::Leader)
+    }
+
+    /// Adapts the options of a read to the replica that serves it.
     pub(super) fn read_options(
         &self,
         region: &ReadAt,
-        context: Option<&kvrpcpb::Context>,
-        version: u64,
+        context: &kvrpcpb::Context,
+        options: ReadOptions,
     ) -> Result<ReadOptions, RegionError> {
-        let options = convert::read_options(context, version);
-        if let Some(options) = region.follower_options(options.clone()) {
+        if let ReadAt::Follower(read) = region {
+            let isolation = if read.is_stale { IsolationLevel::ReadCommitted } else { options.isolation };
+            return Ok(ReadOptions { isolation, is_follower: true, ..options });
+        }
+        if !is_stale(Some(context)) {
             return Ok(options);
         }
-        if !is_stale(context) {
-            return Ok(options);
-        }
-        let safe_ts = self.safe_ts.get();
+        let (safe_ts, version) = (self.safe_ts.get(), options.read_ts.into_inner());
         if version <= safe_ts {
             return Ok(ReadOptions { isolation: IsolationLevel::ReadCommitted, ..options });
         }
@@ -143,11 +135,11 @@ impl Node {
         let check = read.clone();
         let at = Ok(ReadAt::Follower(read));
         let response = match request {
-            StoreRequest::Get(request) => StoreResponse::Get(self.get_at(&request, at)),
-            StoreRequest::BatchGet(request) => StoreResponse::BatchGet(self.batch_get_at(&request, at)),
-            StoreRequest::Scan(request) => StoreResponse::Scan(self.scan_at(&request, at)),
+            StoreRequest::Get(request) => StoreResponse::Get(self.get(&request, at)),
+            StoreRequest::BatchGet(request) => StoreResponse::BatchGet(self.batch_get(&request, at)),
+            StoreRequest::Scan(request) => StoreResponse::Scan(self.scan(&request, at)),
             StoreRequest::Coprocessor(request) => {
-                StoreResponse::Coprocessor(self.coprocessor_at(request, at).await)
+                StoreResponse::Coprocessor(self.fragment(request, at).await)
             }
             request => return Err(request),
         };

@@ -23,6 +23,7 @@ pub(super) const SCAN: usize = index_of("scan");
 pub(super) const PESSIMISTIC_LOCK: usize = index_of("pessimistic_lock");
 pub(super) const PESSIMISTIC_ROLLBACK: usize = index_of("pessimistic_rollback");
 pub(super) const PREWRITE: usize = index_of("prewrite");
+pub(super) const GC: usize = index_of("gc");
 pub(super) const SCAN_LOCK: usize = index_of("scan_lock");
 pub(super) const TXN_HEART_BEAT: usize = index_of("txn_heart_beat");
 
@@ -46,19 +47,6 @@ impl CommandMetrics {
                 (count, metrics::histogram!("tidewater_kv_command_duration_seconds", "command" => name))
             }),
         }
-    }
-
-    /// Times a direct call. One that gives up is repeated as a message, and is counted then.
-    pub(super) fn time_direct<T>(
-        &self,
-        command: usize,
-        run: impl FnOnce() -> Option<T>,
-    ) -> Option<(T, Duration)> {
-        let started = tokio::time::Instant::now();
-        let (result, elapsed) = (run()?, started.elapsed());
-        tidewater_meter::attribute_to_store(elapsed);
-        self.record(command, elapsed);
-        Some((result, elapsed))
     }
 
     pub(super) fn record(&self, command: usize, duration: Duration) {

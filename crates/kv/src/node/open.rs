@@ -161,6 +161,7 @@ impl Node {
     ) -> BoxFuture<'static, Result<Arc<Self>, NodeError>> {
         Box::pin(async move {
             meta::check_format(&*engine)?;
+            let engine: Arc<dyn Engine> = Arc::new(crate::engine::TrackingEngine::start(engine, shortcuts)?);
             check_cluster(&*engine, &*pd).await?;
             if peers.is_some() {
                 check_clock(&config, &*pd).await?;

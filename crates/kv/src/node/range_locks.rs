@@ -2,9 +2,10 @@
 
 use tidewater_codec::{StartTs, TimeStamp};
 use tidewater_meter::current_tag;
+use tidewater_proto::internal::command::Commit;
 use tidewater_proto::internal::rangelockpb::request::Command;
 use tidewater_proto::internal::rangelockpb::{
-    AwaitKeys, Claim, Commit, Confirm, Intend, Lease, Lock, Mode, Request, Response,
+    AwaitKeys, Claim, Confirm, Intend, Lease, Lock, Mode, Request, Response,
 };
 use tidewater_proto::kvrpcpb::Context;
 use tidewater_types::on_heap;
@@ -12,12 +13,13 @@ use tokio::time::{Duration, Instant};
 
 use super::{Node, convert, metrics};
 use crate::api::{self, KeyMode};
+use crate::config::NodeConfig;
 use crate::error::{CommandError, WireError};
 use crate::lock_wait::LockMode;
 use crate::mvcc::DataKey;
 use crate::range_locks::{Access, Span};
-use crate::region::Region;
-use crate::scheduler::RangeRequest;
+use crate::region::{Region, RegionTable};
+use crate::scheduler::{RangeRequest, Scheduler};
 use crate::shared_locks::Holder;
 
 /// Ranges in the response to a `List`.
@@ -36,21 +38,33 @@ pub(super) fn metric_of(request: &Request) -> usize {
     }
 }
 
-impl Node {
-    pub(super) async fn handle_range_lock(&self, mut request: Request) -> Response {
-        if !self.is_ready_for(request.context.as_ref()) {
-            self.await_service(request.context.as_ref()).await;
+pub(super) struct RangeHandler<'n> {
+    scheduler: &'n Scheduler,
+    regions: &'n RegionTable,
+    config: &'n NodeConfig,
+    store_id: u64,
+}
+
+impl<'n> RangeHandler<'n> {
+    pub(super) fn of(node: &'n Node) -> Self {
+        Self {
+            scheduler: &node.scheduler,
+            regions: &node.regions,
+            config: &node.config,
+            store_id: node.store_id,
         }
+    }
+
+    pub(super) async fn handle(self, mut request: Request) -> Response {
         let (start_ts, ranges) = (StartTs::new(request.start_ts), &self.scheduler.pessimistic.ranges);
         let result = match request.command.take() {
             Some(Command::Intend(intend)) => self.intend(&request, intend).await,
             Some(Command::Lock(lock)) => on_heap(|| self.lock_ranges(&request, lock)).await,
             Some(Command::AwaitKeys(wanted)) => on_heap(|| self.await_keys(&request, wanted)).await,
             Some(Command::Confirm(confirm)) => on_heap(|| self.confirm_ranges(&request, confirm)).await,
-            Some(Command::Commit(commit)) => on_heap(|| self.commit_ranges(request, *commit)).await,
             Some(Command::Renew(_)) => self.as_leader(&request, || {
                 ranges.renew(start_ts, request.ttl_ms);
-                ranges.lease(start_ts, &[], Mode::Shared)
+                ranges.current_lease(start_ts)
             }),
             Some(Command::Release(_)) => self.as_leader(&request, || self.scheduler.release_ranges(start_ts)),
             Some(Command::Withdraw(withdraw)) => self.as_leader(&request, || {
@@ -64,7 +78,10 @@ impl Node {
             Some(Command::List(list)) => {
                 Ok(Response { held: ranges.list(list.limit.min(LISTED_MAX) as usize), ..Default::default() })
             }
-            None => Err(CommandError::Invalid { reason: "unknown range lock command" }),
+            // A commit is a command of its own, which only travels in this message.
+            Some(Command::Commit(_)) | None => {
+                Err(CommandError::Invalid { reason: "unknown range lock command" })
+            }
         };
         result.unwrap_or_else(|error| refusal(&error))
     }
@@ -144,33 +161,15 @@ impl Node {
         Ok(Response::default())
     }
 
-    async fn commit_ranges(&self, request: Request, commit: Commit) -> Result<Response, CommandError> {
-        let (context, start_ts) = (request.context, StartTs::new(request.start_ts));
-        let mut prewrite = commit.prewrite.unwrap_or_default();
-        if prewrite.start_version != request.start_ts || prewrite.use_async_commit {
-            return Err(CommandError::Invalid {
-                reason: "range locks need a one-phase commit of their transaction",
-            });
-        }
-        let region = self.regions.check(context.as_ref()).map_err(CommandError::Region)?;
+    /// The lease under which the store holds all ranges that a commit claims.
+    pub(super) fn covering_lease(&self, region: &Region, commit: &Commit) -> Option<u64> {
         // A replica vouches only for the region whose log receives the commit.
         let is_covered = |claim: &Claim| {
-            region.lead.is_none() || span_in(&region, context.as_ref(), &claim.start, &claim.end).is_ok()
+            region.lead.is_none() || span_in(region, Some(&commit.context), &claim.start, &claim.end).is_ok()
         };
-        let lease = commit.claims.first().and_then(|first| self.lease_of(first));
-        let lease = lease
-            .filter(|_| commit.claims.iter().all(|claim| self.lease_of(claim) == lease && is_covered(claim)));
-        prewrite.try_one_pc &= lease.is_some() || commit.claims.is_empty();
-        prewrite.context = context;
-        let floor = TimeStamp::new(prewrite.min_commit_ts);
-        let mut committed = self.prewrite(prewrite, lease).await;
-        if committed.one_pc_commit_ts != 0 {
-            // The writers that have waited must not commit below this transaction.
-            self.scheduler.concurrency.note_read(floor);
-            self.scheduler.release_ranges(start_ts);
-        }
-        let region_error = committed.region_error.take().map(Box::new);
-        Ok(Response { region_error, commit: Some(Box::new(committed)), ..Default::default() })
+        let claims = commit.ranges.as_ref()?;
+        let lease = self.lease_of(claims.first()?);
+        lease.filter(|_| claims.iter().all(|claim| self.lease_of(claim) == lease && is_covered(claim)))
     }
 
     /// Runs a command for the whole store, which returns a lease. If the request names a region, the store must lead it

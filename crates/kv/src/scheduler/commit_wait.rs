@@ -24,15 +24,10 @@ impl Scheduler {
     }
 
     pub(crate) async fn await_commits_in(&self, ranges: &[KeyRange], read_ts: u64) {
-        let read_ts = TimeStamp::new(read_ts);
-        for range in ranges.iter().take(RANGES_MAX) {
-            if self
-                .concurrency
-                .check_range(&range.start, &range.end, read_ts, &PassableLocks::default())
-                .is_err()
-            {
-                let _ = Box::pin(timeout(WAIT_MAX, self.await_writers_in(&range.start, &range.end, read_ts)))
-                    .await;
+        let (read_ts, none) = (TimeStamp::new(read_ts), PassableLocks::default());
+        for KeyRange { start, end } in ranges.iter().take(RANGES_MAX) {
+            if self.concurrency.check_range(start, end, read_ts, &none).is_err() {
+                let _ = Box::pin(timeout(WAIT_MAX, self.await_writers_in(start, end, read_ts))).await;
             }
         }
     }

@@ -1,5 +1,7 @@
 //! Point reads beside writes on the same keys, from many threads: what was acknowledged is seen, and nobody goes back.
 
+#![expect(deprecated, reason = "the released interface must keep working")]
+
 use std::sync::{
     Arc,
     atomic::{AtomicBool, AtomicU64, Ordering},

@@ -1,5 +1,7 @@
 //! Large values that versions share, long histories, and their garbage collection.
 
+#![expect(deprecated, reason = "the store must understand the hint of release 0.1.1")]
+
 use std::sync::Arc;
 
 use bytes::Bytes;

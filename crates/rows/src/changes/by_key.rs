@@ -4,11 +4,14 @@
 //! for the writer to take the values out again, which costs more than the rest of the statement.
 
 use tidewater_codec::{ColumnId, Handle, RowPlace};
-use tidewater_distsql::{read_point, unread_large_columns};
+use tidewater_distsql::internal::{point_row, row_of};
+use tidewater_distsql::{PointRow, read_point, unread_large_columns};
 use tidewater_expr::Expr;
 use tidewater_planner::{Assignment, PhysicalPlan, PointGet, ScanColumn, WriteTable};
 use tidewater_statement::Planned;
-use tidewater_types::{Datum, FieldType};
+use tidewater_txn::LockOptions;
+use tidewater_txn::internal::{is_unseen, prefers_values_with_locks};
+use tidewater_types::{Datum, FieldType, on_heap};
 
 use super::{FoundRow, OldRow, Target, is_changing};
 use crate::error::DmlError;
@@ -79,8 +82,17 @@ impl<'p> KeyLookup<'p> {
         target: &Target<'_>,
         context: &WriteContext<'_>,
     ) -> Result<Option<FoundRow>, DmlError> {
-        let snapshot = open.writer_snapshot().omitting_large_values(self.omitted);
-        let read = read_point(self.point, context.eval, Some(open.txn.buffer()), &snapshot).await?;
+        let locked = match self.omitted.is_empty() && prefers_values_with_locks(&open.txn) {
+            true => on_heap(|| self.read_with_lock(open, context)).await?,
+            false => None,
+        };
+        let read = match locked {
+            Some(read) => read,
+            None => {
+                let snapshot = open.writer_snapshot().omitting_large_values(self.omitted);
+                read_point(self.point, context.eval, Some(open.txn.buffer()), &snapshot).await?
+            }
+        };
         let exists = read.row.is_some();
         let mut found = read.row.map(|(place, stored)| self.decode(target, place, &stored)).transpose()?;
         for condition in self.conditions {
@@ -92,6 +104,22 @@ impl<'p> KeyLookup<'p> {
         }
         LockKind::EXCLUSIVE.lock_lookup(open, context, read.keys, exists).await?;
         Ok(found)
+    }
+
+    /// Locks the row if it exists, and takes it from the response. Returns `None` if the row needs a read.
+    async fn read_with_lock(
+        &self,
+        open: &mut WriteTransaction,
+        context: &WriteContext<'_>,
+    ) -> Result<Option<PointRow>, DmlError> {
+        let Some((place, key)) =
+            row_of(self.point, context.eval)?.filter(|(_, key)| is_unseen(&open.txn, key))
+        else {
+            return Ok(None);
+        };
+        let options = LockOptions { return_values: true, only_if_exists: true, ..LockOptions::default() };
+        let value = open.lock_keys(vec![key.clone()], options).await?.values.remove(&key);
+        Ok(value.map(|value| point_row(self.point, place, key, value)))
     }
 
     fn decode(&self, target: &Target<'_>, place: RowPlace, stored: &[u8]) -> Result<FoundRow, DmlError> {

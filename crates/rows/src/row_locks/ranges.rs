@@ -79,7 +79,8 @@ impl RangeLocking {
         if self == Self::Off {
             return kind.lock(open, keys).await.map(drop);
         }
-        keys.retain(|key| !open.txn.holds_lock(key));
+        // The lock of a key that was not written can be released before the transaction ends.
+        keys.retain(|key| !(open.txn.holds_lock(key) && open.txn.buffer().get(key.as_bytes()).is_some()));
         self.protect(open, keys.into_iter().map(|key| key.clone()..key.next()).collect(), kind).await
     }
 }

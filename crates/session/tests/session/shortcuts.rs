@@ -22,13 +22,15 @@ use self::watched_store::{Traffic, WatchedStore};
 use crate::harness::{SimulatedClock, root};
 use crate::nodes::{must, values};
 
-/// `kv` tests the switches of RocksDB. Key lookups differ only in their allocations, which the server's tests count.
-const TESTED_ELSEWHERE: [Shortcut; 5] = [
+/// `kv` tests the switches of engines. Key lookups differ only in their allocations, which the server's tests count.
+/// Values come with locks only while another shortcut is off.
+const TESTED_ELSEWHERE: [Shortcut; 6] = [
     Shortcut::DeadSpans,
     Shortcut::EmptyLocks,
     Shortcut::SharedSnapshots,
     Shortcut::Journal,
     Shortcut::KeyLookups,
+    Shortcut::ValuesWithLocks,
 ];
 
 const TABLE: &str = "DROP TABLE IF EXISTS t;
@@ -58,6 +60,20 @@ async fn the_switch_of_hot_ranges_applies_to_fragments_too() {
     let base = Shortcuts::ALL.without(Shortcut::DirectScans).without(Shortcut::ColumnCache);
     assert!(Server::open(base).await.takes(Shortcut::HotRanges).await);
     assert!(!Server::open(base.without(Shortcut::HotRanges)).await.takes(Shortcut::HotRanges).await);
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_lock_returns_the_row_if_a_read_would_need_a_message() {
+    let remote = Shortcuts::ALL.without(Shortcut::DirectReads);
+    for (shortcuts, locks) in
+        [(remote, 1), (remote.without(Shortcut::ValuesWithLocks), 0), (Shortcuts::ALL, 0)]
+    {
+        let mut server = Server::open(shortcuts).await;
+        server.run("CREATE TABLE t (id INT PRIMARY KEY, v INT); INSERT INTO t VALUES (1, 1)").await;
+        let twice = "BEGIN; UPDATE t SET v = v + 1 WHERE id = 1; UPDATE t SET v = v * 5 WHERE id = 1; COMMIT";
+        assert_eq!(server.run(twice).await.locks_with_values, locks, "{shortcuts:?}");
+        assert_eq!(server.text("SELECT v FROM t").await, "10");
+    }
 }
 
 struct Server {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use parking_lot::Mutex;
 use tidewater_codec::Key;
 use tidewater_kv::Node;
+use tidewater_proto::internal::command::Commit;
 use tidewater_proto::internal::rangelockpb::request::Command;
 use tidewater_proto::{StoreRequest, StoreService, coprocessor, metapb};
 
@@ -53,6 +54,13 @@ struct Observed {
 impl RangeMeddler {
     pub(crate) fn plant(&self, bug: Option<RangeBug>) {
         self.0.lock().bug = bug;
+    }
+
+    /// Does to a typed commit what [`Self::arrival`] does to its message.
+    pub(crate) fn alter_commit(&self, commit: &mut Commit) {
+        if self.0.lock().victims.contains(&commit.start_ts) {
+            commit.ranges.iter_mut().for_each(Vec::clear);
+        }
     }
 
     pub(crate) async fn arrival(&self, request: &mut StoreRequest, node: &Node) {

@@ -1,9 +1,9 @@
 //! Planted bugs in the paths of a standalone server.
 
-use tidewater_codec::large_value;
-use tidewater_proto::{AMEND_LOCKS_SOURCE, kvrpcpb};
+use tidewater_proto::internal::command::{Commit, CommitPath};
+use tidewater_proto::kvrpcpb;
 
-/// A bug that is planted between the SQL layer and the store of a standalone server.
+/// A bug that is planted in a standalone server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StandaloneBug {
@@ -17,6 +17,12 @@ pub enum StandaloneBug {
     StorePlaceholder,
     /// The locks of a prepared XA transaction expire like any others.
     PreparedLocksExpire,
+    /// Reads ignore the in-memory locks of a commit that is being written.
+    SkipMemoryLocks,
+    /// A commit is acknowledged before its journal record is synced.
+    UnsyncedJournal,
+    /// A write does not cut its row out of a span that is known to hold only deleted rows.
+    UncutDeadSpan,
 }
 
 impl StandaloneBug {
@@ -27,6 +33,9 @@ impl StandaloneBug {
         Self::StaleCachedResponse,
         Self::StorePlaceholder,
         Self::PreparedLocksExpire,
+        Self::SkipMemoryLocks,
+        Self::UnsyncedJournal,
+        Self::UncutDeadSpan,
     ];
 
     /// Finds a bug by its name, in any letter case.
@@ -35,18 +44,15 @@ impl StandaloneBug {
     }
 
     /// `last_region` is the index of the first mutation in the last region of a commit across regions.
-    pub(super) fn alter_prewrite(self, request: &mut kvrpcpb::PrewriteRequest, last_region: Option<usize>) {
-        let source = &mut request.context.get_or_insert_default().request_source;
+    pub(super) fn alter_commit(self, commit: &mut Commit, last_region: Option<usize>) {
         match (self, last_region) {
             (Self::TornCommit, Some(first)) => {
-                request.mutations[first..].iter_mut().for_each(|mutation| mutation.set_op(kvrpcpb::Op::Lock));
+                commit.mutations[first..].iter_mut().for_each(|mutation| mutation.op = kvrpcpb::Op::Lock);
             }
             (Self::StorePlaceholder, _) => {
-                if let Some(kept) = large_value::parse_hint(source) {
-                    *source = source.replace(&large_value::hint(&kept), &large_value::hint(&[]));
-                }
+                commit.large_values.iter_mut().for_each(|values| values.kept.clear())
             }
-            (Self::PreparedLocksExpire, _) if *source == AMEND_LOCKS_SOURCE => request.lock_ttl = 0,
+            (Self::PreparedLocksExpire, _) if commit.path == CommitPath::Amend => commit.ttl_ms = 0,
             _ => {}
         }
     }

@@ -4,15 +4,16 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::SmallRng;
-use tidewater_codec::{Key, large_value, physical_key};
+use tidewater_codec::{Key, physical_key};
 use tidewater_kv::Node;
+use tidewater_proto::internal::command::{Command, Commit, EntryVisitor, Mutation, Outcome, Output, Read};
+use tidewater_proto::internal::wire;
 use tidewater_proto::{
-    COMMAND_NAMES, DirectStore, KeyLock, Keys, StoreRequest, StoreResponse, StoreService, TransportError,
-    Visitor, command_index, kvrpcpb,
+    COMMAND_NAMES, Keys, StoreRequest, StoreResponse, StoreService, TransportError, command_index,
 };
 
 use super::StandaloneBug;
@@ -21,7 +22,6 @@ use crate::history::History;
 use crate::journal::Journal;
 use crate::life::Life;
 use crate::network::Place;
-use crate::range_lock;
 use crate::sabotage::RangeMeddler;
 use crate::store::{brief, encode};
 
@@ -29,6 +29,8 @@ const WAY: (Place, Place) = (Place::Sql(0), Place::Store(0));
 /// How often a thread is descheduled for long, and for how long.
 const STALL_PROBABILITY: f64 = 0.005;
 const STALL_MILLIS: std::ops::Range<u64> = 20..300;
+/// How often a lock that does not wait is executed without a pause.
+const AT_ONCE_PROBABILITY: f64 = 0.9;
 
 /// Delays and records the calls of one process, and applies its planted bug.
 pub(super) struct Link {
@@ -68,32 +70,42 @@ impl Link {
     }
 
     /// The index of the first mutation in the last region, if a one-phase commit of table data has several regions.
-    fn last_region(&self, request: &kvrpcpb::PrewriteRequest) -> Option<usize> {
+    fn last_region(&self, request: &Commit) -> Option<usize> {
         let is_table_data = physical_key::table_of(&request.mutations.first()?.key).is_some();
         let node = self.node.get()?.upgrade().filter(|_| request.across_regions && is_table_data)?;
         let regions = node.served_regions();
-        let region_of = |mutation: &kvrpcpb::Mutation| {
+        let region_of = |mutation: &Mutation| {
             let key = Key::new(&mutation.key[..]).encode().into_bytes();
             regions.iter().filter(|region| region.start_key[..] <= key[..]).count()
         };
-        // Shared locks to confirm follow the writes.
-        let writes = request.mutations.iter().take_while(|mutation| mutation.op() != kvrpcpb::Op::SharedLock);
-        let places: Vec<_> = writes.map(region_of).collect();
+        let places: Vec<_> = request.mutations.iter().map(region_of).collect();
         places.iter().position(|place| Some(place) == places.last()).filter(|first| *first > 0)
     }
 
-    /// Returns the paths that a prewrite uses if it commits.
-    fn inspect_prewrite(&self, request: &mut kvrpcpb::PrewriteRequest) -> Vec<Path> {
-        let last_region = self.last_region(request);
-        let kept =
-            request.context.as_ref().and_then(|context| large_value::parse_hint(&context.request_source));
+    /// Returns the paths that a commit uses if it takes one phase.
+    fn inspect_commit(&self, commit: &mut Commit) -> Vec<Path> {
+        let last_region = self.last_region(commit);
+        let keeps_values = commit.large_values.as_ref().is_some_and(|values| !values.kept.is_empty());
         if let Some(bug) = self.bug() {
-            bug.alter_prewrite(request, last_region);
+            bug.alter_commit(commit, last_region);
         }
-        let keeps_values = kept.is_some_and(|columns| !columns.is_empty());
+        self.range_meddler.alter_commit(commit);
         let paths =
             [last_region.map(|_| Path::CommitAcrossRegions), keeps_values.then_some(Path::KeptLargeValue)];
         paths.into_iter().flatten().collect()
+    }
+
+    /// Delays and records a request on its way to the store.
+    async fn arrive(&self, request: &mut StoreRequest) {
+        self.pause().await;
+        // A crashed process continues on an engine that nobody reads again, so that its tasks can end.
+        if self.life.is_over() {
+            return;
+        }
+        self.journal.message(WAY, COMMAND_NAMES[command_index(request)], &encode(request), || brief(request));
+        if let Some(node) = self.node.get().and_then(Weak::upgrade) {
+            self.range_meddler.arrival(request, &node).await;
+        }
     }
 
     fn note_direct(&self, path: Path, key: &[u8], ts: u64) {
@@ -115,27 +127,12 @@ impl Link {
 #[async_trait]
 impl StoreService for Link {
     async fn call(&self, mut request: StoreRequest) -> Result<StoreResponse, TransportError> {
-        self.pause().await;
-        // A crashed process continues on an engine that nobody reads again, so that its tasks can end.
-        if !self.life.is_over() {
-            self.journal
-                .message(WAY, COMMAND_NAMES[command_index(&request)], &encode(&request), || brief(&request));
-        }
-        if let Some(node) = self.node.get().and_then(Weak::upgrade).filter(|_| !self.life.is_over()) {
-            self.range_meddler.arrival(&mut request, &node).await;
-        }
-        let commit_paths =
-            range_lock::with_prewrite(&mut request, |prewrite| self.inspect_prewrite(prewrite));
+        self.arrive(&mut request).await;
         let cached_version = match &request {
             StoreRequest::Coprocessor(request) => request.cache_if_match_version,
             _ => 0,
         };
         let mut response = self.store.call(request).await;
-        if let Some(paths) = commit_paths
-            && response.as_ref().is_ok_and(range_lock::has_committed)
-        {
-            paths.into_iter().for_each(|path| self.count(path));
-        }
         match &mut response {
             Ok(StoreResponse::Coprocessor(response)) if response.is_cache_hit => {
                 self.count(Path::CachedResponse)
@@ -151,36 +148,45 @@ impl StoreService for Link {
         response
     }
 
-    fn direct(&self) -> Option<&dyn DirectStore> {
-        self.store.direct().map(|_| self as &dyn DirectStore)
+    fn execute(&self, mut command: Command) -> BoxFuture<'_, Result<Outcome, TransportError>> {
+        Box::pin(async move {
+            // The client polls such a command only once, unless it is asking again.
+            if let Command::Lock(lock) = &command
+                && let ([wanted], None) = (&lock.keys[..], lock.wait)
+                && self.rng.lock().random_bool(AT_ONCE_PROBABILITY)
+            {
+                let (key, ts) = (wanted.key.clone(), lock.for_update_ts);
+                let outcome = self.store.execute(command).await;
+                if matches!(outcome, Ok(Ok(_))) {
+                    self.note_direct(Path::DirectLock, &key, ts);
+                }
+                return outcome;
+            }
+            self.arrive(&mut wire::encode(command.clone()).0).await;
+            let paths = if let Command::Commit(commit) = &mut command {
+                self.inspect_commit(commit)
+            } else {
+                Vec::new()
+            };
+            let outcome = self.store.execute(command).await;
+            if matches!(&outcome, Ok(Ok(Output::Prewritten(prewritten))) if prewritten.commit_ts != 0) {
+                paths.into_iter().for_each(|path| self.count(path));
+            }
+            self.pause().await;
+            outcome
+        })
     }
-}
 
-impl DirectStore for Link {
-    fn get(&self, context: &kvrpcpb::Context, key: &[u8], version: u64) -> Option<(Option<Bytes>, Duration)> {
-        let found = self.store.direct()?.get(context, key, self.read_version(key, version))?;
-        self.note_direct(Path::DirectGet, key, version);
-        Some(found)
+    fn is_local(&self) -> bool {
+        self.store.is_local()
     }
 
-    fn read(
-        &self,
-        context: &kvrpcpb::Context,
-        parts: &[Keys<'_>],
-        version: u64,
-        visit: &mut Visitor<'_>,
-    ) -> Option<(u64, Duration)> {
-        let first = *parts.first()?;
-        let found =
-            self.store.direct()?.read(context, parts, self.read_version(first.start(), version), visit)?;
+    fn read_now(&self, read: Read<'_>, visit: &mut EntryVisitor<'_>) -> Option<Duration> {
+        let first = *read.parts.first()?;
+        let elapsed =
+            self.store.read_now(Read { ts: self.read_version(first.start(), read.ts), ..read }, visit)?;
         let path = if matches!(first, Keys::One(_)) { Path::DirectGet } else { Path::DirectScan };
-        self.note_direct(path, first.start(), version);
-        Some(found)
-    }
-
-    fn lock(&self, context: &kvrpcpb::Context, lock: &KeyLock<'_>) -> Option<((bool, u64), Duration)> {
-        let locked = self.store.direct()?.lock(context, lock)?;
-        self.note_direct(Path::DirectLock, lock.key, lock.for_update_ts);
-        Some(locked)
+        self.note_direct(path, first.start(), read.ts);
+        Some(elapsed)
     }
 }

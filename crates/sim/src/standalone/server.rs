@@ -9,14 +9,16 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tidewater_embedded::internal::{Setup, open_database};
 use tidewater_embedded::{Database, Extensions, NewDatabase, OpenError, OpenOptions};
-use tidewater_kv::NodeConfig;
+use tidewater_kv::{Flaws, NodeConfig};
 use tidewater_session::ResultCache;
+use tidewater_types::internal::Shortcut;
 use tokio::time::sleep;
 
-use super::Standalone;
 use super::link::Link;
+use super::{Standalone, StandaloneBug};
 use crate::clock::SimClock;
 use crate::columnar::Columnar;
+use crate::commit_journal::Files;
 use crate::coverage::Path;
 use crate::disk::{Disk, Trouble};
 use crate::engine::SimEngine;
@@ -69,8 +71,12 @@ impl Server {
     pub(crate) fn new(run: &Standalone, history: Arc<History>, journal: Arc<Journal>) -> Arc<Self> {
         let (seed, sabotage) = (run.options.seed, run.options.sabotage);
         let disk = Disk::new(seed ^ (1 << 44));
-        let (engine, storage) =
-            (SimEngine::new(disk.clone(), sabotage), SimStorage::new(disk.clone(), sabotage));
+        let skips_sync = run.bug == Some(StandaloneBug::UnsyncedJournal);
+        let files = Files::new(seed, run.shortcuts.has(Shortcut::Journal), skips_sync);
+        let (engine, storage) = (
+            SimEngine::standalone(disk.clone(), sabotage, files, run.bug),
+            SimStorage::new(disk.clone(), sabotage),
+        );
         Arc::new(Self {
             run: run.clone(),
             range_meddler: Arc::default(),
@@ -153,6 +159,10 @@ impl Server {
             region_keys_split: SQL_REGION_KEYS_MAX / 2,
             column_cache_segment_rows: self.columnar.map_or(4, |columnar| columnar.segment_rows),
             clock: self.clock.clone(),
+            flaws: Flaws {
+                ignores_memory_locks: self.run.bug == Some(StandaloneBug::SkipMemoryLocks),
+                ..Flaws::default()
+            },
             ..NodeConfig::default()
         };
         let node = Arc::new(OnceLock::new());

@@ -87,9 +87,13 @@ fn options_of_clusters_are_refused() {
 /// Requires a run that fails with the planted bug and passes without it. All shortcuts are enabled, and there are no
 /// columnar replicas.
 fn find(first_seed: u64, spared: &[Incident], plant: impl Fn(&mut Standalone)) -> String {
+    find_in(SqlTable::Accounts, first_seed, spared, plant)
+}
+
+fn find_in(table: SqlTable, first_seed: u64, spared: &[Incident], plant: impl Fn(&mut Standalone)) -> String {
     let mut seeds = (first_seed..first_seed + SABOTAGE_SEEDS).filter(|seed| seed % 3 != 2);
     let found = seeds.find_map(|seed| {
-        let mut healthy = short(seed, SqlTable::Accounts);
+        let mut healthy = short(seed, table);
         (healthy.shortcuts, healthy.options.spared) = (Shortcuts::ALL, spared.to_vec());
         let mut broken = healthy.clone();
         plant(&mut broken);
@@ -137,4 +141,20 @@ fn prepared_transactions_that_lose_their_locks_are_found() {
 #[test]
 fn commits_that_a_crash_loses_are_found() {
     find(0, &[], |run| run.options.sabotage = Some(Sabotage::ForgetSync));
+}
+
+#[test]
+fn reads_that_skip_locks_in_memory_are_found() {
+    find_bug(StandaloneBug::SkipMemoryLocks, 0);
+}
+
+#[test]
+fn journal_records_that_are_acknowledged_before_their_sync_are_found() {
+    let finding = find(0, &[], |run| run.bug = Some(StandaloneBug::UnsyncedJournal));
+    assert!(finding.contains("journal"), "{finding}");
+}
+
+#[test]
+fn writes_that_do_not_cut_dead_spans_are_found() {
+    find_in(SqlTable::Items, 0, &Incident::ALL, |run| run.bug = Some(StandaloneBug::UncutDeadSpan));
 }

@@ -33,9 +33,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use tidewater_codec::CommitTs;
-use tidewater_proto::kvrpcpb;
+use tidewater_proto::internal::command::{Commit, CommitPath, Mutation};
 
-use super::commit::{Mutation, TwoPhase, is_lockable};
+use super::commit::{TwoPhase, is_lockable};
 use super::prewrite::Floor;
 use crate::TxnError;
 use crate::backoff::Backoff;
@@ -86,19 +86,13 @@ impl TwoPhase {
     }
 
     /// Makes a prewrite part of an async commit.
-    pub(super) fn made_async(
-        &self,
-        command: kvrpcpb::PrewriteRequest,
-        floor: &Floor,
-        max_commit_ts: u64,
-    ) -> kvrpcpb::PrewriteRequest {
+    pub(super) fn made_async(&self, command: Commit, floor: &Floor, max_commit_ts: u64) -> Commit {
         let mut secondaries = Vec::new();
         if command.mutations.iter().any(|mutation| mutation.key == self.primary) {
             secondaries = self.secondaries();
         }
-        kvrpcpb::PrewriteRequest {
-            use_async_commit: true,
-            secondaries,
+        Commit {
+            path: CommitPath::Async { secondaries },
             min_commit_ts: floor.at_least.into_inner().max(command.min_commit_ts),
             max_commit_ts,
             ..command

@@ -22,7 +22,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_codec::{ColumnId, CommitTs, Key, StartTs, TimeStamp};
 use tidewater_meter::{Span, Timer};
-use tidewater_proto::internal::rangelockpb::{self, request::Command};
+use tidewater_proto::internal::command::{Claim, Commit, CommitPath, Mutation, Refusal};
+use tidewater_proto::internal::rangelockpb;
 use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use tidewater_proto::kvrpcpb::{self, Op};
 use tidewater_types::on_heap;
@@ -33,30 +34,18 @@ use super::gate::{CommitAt, CommitGate};
 use super::heart_beat::HeartBeat;
 use super::lock::{Held, LockPolicy, rollback_locks};
 use super::prewrite::Floor;
-use super::shared::Claim;
 use super::{State, Transaction, TxnKind, ranges};
+use crate::TxnError;
 use crate::backoff::{Backoff, Pause};
 use crate::buffer::{Locking, Presumption, Write};
 use crate::cluster::{Cluster, Sent};
 use crate::config::OnePhaseCommit;
 use crate::grouping::{Batch, Done, Keyed};
-use crate::key_error::{KeyFailure, rolled_back};
+use crate::key_error::{KeyFailure, locks_of, rolled_back};
 use crate::metering::{CommitMode, record_failed_commit};
-use crate::{Region, TxnError};
 
 /// A request to a lone store crosses no network and enters no log, so it may be as large as so many others.
 const LONE_STORE_REQUESTS: usize = 16;
-
-/// One key of a commit.
-#[derive(Debug, Clone)]
-pub(super) struct Mutation {
-    pub(super) op: Op,
-    pub(super) key: Bytes,
-    pub(super) value: Bytes,
-    pub(super) check: PessimisticAction,
-    /// The commit in spite of which the key was locked; zero if there is none.
-    pub(super) conflict_ts: TimeStamp,
-}
 
 impl Keyed for Mutation {
     fn key(&self) -> &[u8] {
@@ -251,10 +240,14 @@ impl Transaction {
             self.state = State::Undecided(two_phase.clone());
             self.enter_mode(CommitMode::OnePhase);
             let _timer = Timer::start(|usage| &mut usage.prewrite_ns);
-            match two_phase.one_phase(batches, &floor, &mut backoff).await {
+            let ranges = match two_phase.range_claims.is_empty() {
+                true => self.ranges.gaps_within(&batches[0].region).map(|claim| vec![claim]),
+                false => Some(two_phase.range_claims.clone()),
+            };
+            match two_phase.one_phase(batches, &ranges, &floor, &mut backoff).await {
                 Ok(OnePhase::Committed(commit)) => {
                     self.shared.forget_claims();
-                    if !two_phase.range_claims.is_empty() && backoff.lost_answers == 0 {
+                    if ranges.is_some() && backoff.lost_answers == 0 {
                         self.ranges.forget_store(backoff.store_id);
                     }
                     return Ok(commit);
@@ -336,7 +329,8 @@ impl Transaction {
             key: key.clone(),
             value: Bytes::new(),
             check: self.held_check(),
-            conflict_ts: held.conflict_ts,
+            conflict_ts: held.conflict_ts.into_inner(),
+            assertion: Default::default(),
         }));
         mutations.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         assert!(mutations.is_sorted_by(|a, b| a.key < b.key), "a key is written once in a commit");
@@ -396,7 +390,8 @@ impl Transaction {
         };
         // A lock must become something: an insert that was taken back keeps its lock as a lock.
         let op = if held && op == Op::CheckNotExists { Op::Lock } else { op };
-        Mutation { op, key: key.clone(), value: write.value.clone().unwrap_or_default(), check, conflict_ts }
+        let (value, conflict_ts) = (write.value.clone().unwrap_or_default(), conflict_ts.into_inner());
+        Mutation { op, key: key.clone(), value, check, conflict_ts, assertion: Default::default() }
     }
 }
 
@@ -441,6 +436,7 @@ impl TwoPhase {
     async fn one_phase(
         &self,
         mut batches: Vec<Batch<Mutation>>,
+        ranges: &Option<Vec<rangelockpb::Claim>>,
         floor: &Floor,
         backoff: &mut Backoff,
     ) -> Result<OnePhase, TxnError> {
@@ -455,35 +451,36 @@ impl TwoPhase {
                 return Ok(OnePhase::TooWide(batches));
             };
             let asked = Instant::now();
-            let command = |max_commit_ts| {
-                let mut command = self.prewrite_command(&batch.items);
-                command.mutations.extend(self.claims.iter().map(|claim| claim.mutation(Op::SharedLock)));
-                kvrpcpb::PrewriteRequest {
-                    try_one_pc: true,
-                    across_regions: self.cluster.config.one_phase_commit == OnePhaseCommit::AcrossRegions,
-                    min_commit_ts: floor.at_least.into_inner(),
-                    max_commit_ts,
-                    ..command
-                }
+            let command = |max_commit_ts| Commit {
+                path: CommitPath::OnePhase { or_async: None },
+                claims: self.claims.clone(),
+                ranges: ranges.clone(),
+                across_regions: self.cluster.config.one_phase_commit == OnePhaseCommit::AcrossRegions,
+                min_commit_ts: floor.at_least.into_inner(),
+                max_commit_ts,
+                ..self.prewrite_command(&batch.items)
             };
-            let sent = match self.range_claims.is_empty() {
-                true => self.send_to_commit(&batch.region, backoff, CommitAt::Above(floor), command).await?,
-                false => {
-                    match on_heap(|| self.send_with_ranges(&batch.region, backoff, floor, &command)).await? {
-                        Some(sent) => sent,
-                        None => {
-                            return Ok(OnePhase::TooWide(
-                                self.cluster.batches(self.mutations.clone(), backoff).await?,
-                            ));
-                        }
-                    }
-                }
-            };
-            let Sent::Answer(response) = sent else {
+            let sent = self.send_to_commit(&batch.region, backoff, CommitAt::Above(floor), command).await?;
+            let Sent::Answer(outcome) = sent else {
                 batches = self.fewest_batches(backoff).await?;
                 continue;
             };
-            let locks = match self.read_prewrite_errors(response.errors) {
+            let refusal = match *outcome {
+                Ok(prewritten) if prewritten.commit_ts == 0 => return Ok(OnePhase::Locked),
+                Ok(prewritten) => return Ok(OnePhase::Committed(CommitTs::new(prewritten.commit_ts))),
+                // The store has no range locks, and has executed nothing.
+                Err(Refusal::Unsupported) if backoff.lost_answers == 0 => {
+                    return Ok(OnePhase::TooWide(
+                        self.cluster.batches(self.mutations.clone(), backoff).await?,
+                    ));
+                }
+                // An earlier attempt may have committed on another store.
+                Err(Refusal::Unsupported) => {
+                    return Err(rolled_back(self.start, "its region moved after a response was lost"));
+                }
+                Err(refusal) => refusal,
+            };
+            let locks = match locks_of(refusal, self.start) {
                 Ok(locks) => locks,
                 // The rival is ourselves: a lost answer said "committed".
                 Err(TxnError::WriteConflict { conflict_start, conflict_commit, .. })
@@ -502,45 +499,8 @@ impl TwoPhase {
                     return Err(error);
                 }
             };
-            if !locks.is_empty() {
-                // This does not: after our commit the next transaction may have locked the key.
-                Box::pin(self.clear_way(locks, &mut waiting, asked, backoff)).await?;
-                continue;
-            }
-            return Ok(match response.one_pc_commit_ts {
-                0 => OnePhase::Locked,
-                commit => OnePhase::Committed(CommitTs::new(commit)),
-            });
-        }
-    }
-
-    /// Sends a one-phase commit together with the ranges that it relies on. Returns `None` if the store has no range
-    /// locks, and so has executed nothing.
-    async fn send_with_ranges(
-        &self,
-        region: &Region,
-        backoff: &mut Backoff,
-        floor: &Floor,
-        prewrite: &(dyn Fn(u64) -> kvrpcpb::PrewriteRequest + Sync),
-    ) -> Result<Option<Sent<kvrpcpb::PrewriteResponse>>, TxnError> {
-        let request = |max_commit_ts| {
-            let mut prewrite = prewrite(max_commit_ts);
-            let context = prewrite.context.take();
-            let commit = rangelockpb::Commit { prewrite: Some(prewrite), claims: self.range_claims.clone() };
-            let command = Some(Command::Commit(Box::new(commit)));
-            rangelockpb::Request { context, start_ts: self.start.into_inner(), command, ..Default::default() }
-        };
-        let Sent::Answer(response) =
-            self.send_to_commit(region, backoff, CommitAt::Above(floor), request).await?
-        else {
-            return Ok(Some(Sent::RegionChanged));
-        };
-        match (response.commit, response.error) {
-            (Some(committed), _) => Ok(Some(Sent::Answer(committed))),
-            (None, Some(error)) => Err(KeyFailure::new(*error, self.start).into_error(self.start)),
-            (None, None) if backoff.lost_answers == 0 => Ok(None),
-            // An earlier attempt may have committed on another store.
-            (None, None) => Err(rolled_back(self.start, "its region moved after a response was lost")),
+            // This does not: after our commit the next transaction may have locked the key.
+            Box::pin(self.clear_way(locks, &mut waiting, asked, backoff)).await?;
         }
     }
 

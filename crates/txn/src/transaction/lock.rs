@@ -14,22 +14,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
-use tidewater_proto::KeyLock;
-use tidewater_proto::{LockHint, kvrpcpb};
+use tidewater_proto::internal::command::{Command, KeyToLock, Lock, LockMode, Output};
+use tidewater_proto::kvrpcpb;
 use tidewater_types::internal::Shortcut;
 use tidewater_types::on_heap;
 use tokio::time::Instant;
 
 use super::heart_beat::HeartBeat;
-use super::lock_request::{Got, Request, Wanted};
+use super::lock_request::{Got, Request};
 use super::{Transaction, TxnKind};
 use crate::backoff::Backoff;
-use crate::buffer::{Locking, Presumption, Stage, Write};
+use crate::buffer::{Presumption, Write};
 use crate::cluster::{Cluster, Sent};
 use crate::grouping::{Batch, Done};
 use crate::key_error::KeyFailure;
+use crate::metering::record_request;
 use crate::{ConflictReason, Remedy, TxnError};
 
 /// A call that skips locked keys keeps its locks after a conflict only from this size on. Smaller ones take jobs from a
@@ -98,7 +100,7 @@ pub(super) struct LockPolicy {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Mode {
+pub(super) enum Mode {
     Shared,
     Exclusive,
 }
@@ -181,11 +183,11 @@ impl Transaction {
         on_heap(|| self.unlock(unused.into_iter().collect(), Mode::Exclusive)).await;
     }
 
-    fn holds(&self, key: &[u8], mode: Mode) -> bool {
+    pub(super) fn holds(&self, key: &[u8], mode: Mode) -> bool {
         self.held.get(key).is_some_and(|held| held.sure) || (mode == Mode::Shared && self.shared.holds(key))
     }
 
-    async fn lock(
+    pub(super) async fn lock(
         &mut self,
         mut keys: Vec<Bytes>,
         options: LockOptions,
@@ -208,10 +210,16 @@ impl Transaction {
         {
             return self.check_conflict().map(|()| Locked::default());
         }
-        on_heap(|| self.lock_sorted(keys, options, mode)).await
+        let locked = on_heap(|| self.lock_sorted(keys, options, mode)).await;
+        // The transaction may have seen that the key is missing. Then the error is that it has lost the range.
+        if matches!(&locked, Err(TxnError::KeyExists { key }) if self.ranges.has_claim_on(key.as_bytes())) {
+            on_heap(|| self.confirm_ranges_now()).await?;
+        }
+        locked
     }
 
-    /// Takes an exclusive lock if that needs no message.
+    /// Takes an exclusive lock if a store in this process grants it at once. Otherwise the caller asks again, with all
+    /// that waits and retries need.
     fn lock_directly(&mut self, key: &Bytes) -> Option<()> {
         if self.holds(key, Mode::Exclusive) {
             self.retained.remove(key);
@@ -220,19 +228,27 @@ impl Transaction {
         if !self.policy.is_fair || (self.primary.is_none() && !self.held.is_empty()) {
             return None;
         }
-        let mut lock = KeyLock::default();
-        (lock.key, lock.primary) = (key, self.primary.as_ref().unwrap_or(key));
-        (lock.start_ts, lock.for_update_ts) = (self.start_ts.into_inner(), self.for_update_ts.into_inner());
-        lock.ttl_ms = millis(self.begun.elapsed() + self.cluster.config.lock_ttl);
-        lock.must_not_exist = self.wanted(key, Mode::Exclusive).must_not_exist;
-        let (exists, conflict_ts) = self.cluster.call_directly(
-            Shortcut::DirectLocks,
-            &mut Default::default(),
-            key,
-            |store, context| store.lock(context, &lock),
-        )?;
+        let (mut context, asked) = (kvrpcpb::Context::default(), Instant::now());
+        let store = self.cluster.local_leader(Shortcut::DirectLocks, &mut context, key)?;
+        let lock = Lock {
+            context,
+            keys: vec![self.wanted(key, Mode::Exclusive)],
+            primary: self.primary.as_ref().unwrap_or(key).clone(),
+            is_first: self.primary.is_none(),
+            start_ts: self.start_ts.into_inner(),
+            for_update_ts: self.for_update_ts.into_inner(),
+            min_commit_ts: self.for_update_ts.next().into_inner(),
+            ttl_ms: millis(asked - self.begun + self.cluster.config.lock_ttl),
+            mode: LockMode::Exclusive { weight: self.weight() },
+            checks_existence: true,
+            ..Lock::default()
+        };
+        let outcome = store.execute(Command::Lock(lock)).now_or_never()?;
+        record_request(None, asked.elapsed());
+        let Ok(Ok(Output::Locked(mut locked))) = outcome else { return None };
+        let (exists, conflict_ts) =
+            locked.pop().map(|locked| (locked.exists, TimeStamp::new(locked.conflict_ts)))?;
         tidewater_meter::record(|usage| usage.keys_locked += 1);
-        let (exists, conflict_ts) = (Some(exists), TimeStamp::new(conflict_ts));
         if self.primary.is_none() {
             self.take_primary(key, Held { exists, sure: true, conflict_ts });
         }
@@ -262,45 +278,6 @@ impl Transaction {
                 self.snapshot_for_update().batch_get_bytes(held.clone()).await?.into_iter().collect();
             let values = held.into_iter().map(|key| (Key::new(&key[..]), found.get(&key).cloned()));
             locked.values.extend(values);
-        }
-        Ok(locked)
-    }
-
-    /// Locks what was written since a stage was opened and needs a lock: the end of a statement that writes.
-    pub async fn lock_written_since(
-        &mut self,
-        stage: Stage,
-        options: LockOptions,
-    ) -> Result<Locked, TxnError> {
-        if self.kind == TxnKind::Optimistic {
-            return Ok(Locked::default());
-        }
-        let written = self.buffer.written_since(stage);
-        // Most written rows were locked when they were read.
-        let may_skip_held = self.conflict.is_none() && !options.return_values && self.check_active().is_ok();
-        let needs_lock = |key: &Bytes| {
-            self.buffer.get(key).is_some_and(|write| {
-                write.locking == Locking::WithStatement
-                    && !(may_skip_held
-                        && write.presumption == Presumption::None
-                        && self.holds(key, Mode::Exclusive))
-            })
-        };
-        let needs_intention = |key: &&Bytes| {
-            self.ranges.is_enabled
-                && self.buffer.get(key).is_some_and(|write| write.locking != Locking::WithStatement)
-                && !self.is_own(key)
-        };
-        let (intended, wait): (Vec<_>, _) =
-            (written.iter().filter(needs_intention).cloned().collect(), options.wait);
-        let keys: Vec<_> = written.into_iter().filter(needs_lock).collect();
-        let locked = if keys.is_empty() {
-            Locked::default()
-        } else {
-            self.lock(keys, options, Mode::Exclusive).await?
-        };
-        if !intended.is_empty() {
-            on_heap(|| self.intend(intended, wait)).await?;
         }
         Ok(locked)
     }
@@ -433,12 +410,13 @@ impl Transaction {
             on_heap(|| self.unlock(keys, Mode::Exclusive)).await;
         }
         let weight = self.weight();
-        let hint = match mode {
+        let lock_mode = match mode {
             Mode::Shared => {
                 self.shared.request(&self.cluster, self.start_ts, self.begun, &keys);
-                Some(LockHint::Shared { weight })
+                LockMode::Shared { weight }
             }
-            Mode::Exclusive => self.policy.is_fair.then_some(LockHint::Exclusive { weight }),
+            Mode::Exclusive if self.policy.is_fair => LockMode::Exclusive { weight },
+            Mode::Exclusive => LockMode::Plain,
         };
         let wanted: Vec<_> = keys.iter().map(|key| self.wanted(key, mode)).collect();
         // Noted before they are sent for: whoever drops this future half-way still gives them back.
@@ -454,7 +432,7 @@ impl Transaction {
             deadline: wait.map(|wait| called + wait),
             called,
             options: options.clone(),
-            hint,
+            mode: lock_mode,
         };
         let keeps = options.wait != LockWait::SkipLocked || keys.len() >= SKIPPING_KEYS_KEPT_MIN;
         let error = match self.lock_all(request, wanted).await {
@@ -480,7 +458,7 @@ impl Transaction {
     fn lock_all(
         &mut self,
         mut request: Request,
-        wanted: Vec<Wanted>,
+        wanted: Vec<KeyToLock>,
     ) -> BoxFuture<'_, Result<Vec<Got>, TxnError>> {
         on_heap(move || async move {
             let mut backoff = self.cluster.backoff(self.cluster.config.patience.lock);
@@ -488,14 +466,14 @@ impl Transaction {
             let mut rest = self.cluster.batches(wanted, &mut backoff).await?;
             rest.reverse();
             let mut got = Vec::new();
-            let in_order = request.hint.is_some() && request.deadline.is_some();
+            let in_order = request.mode != LockMode::Plain && request.deadline.is_some();
             while (request.primary.is_none() || in_order || rest.len() == 1)
                 && let Some(batch) = rest.pop()
             {
                 let (batch, later) =
                     if request.primary.is_none() { request.cut_first(batch) } else { (batch, None) };
                 rest.extend(later);
-                match request.try_lock(batch, &mut backoff).await? {
+                match request.lock_batch(batch, &mut backoff).await? {
                     Done::Answer(found) => {
                         found.iter().for_each(|got| self.note_conflict(got));
                         if request.primary.is_none()
@@ -508,7 +486,7 @@ impl Transaction {
                                 Held { exists: *exists, sure: true, conflict_ts: *conflict_ts },
                             );
                         }
-                        if let Some(LockHint::Exclusive { weight }) = &mut request.hint {
+                        if let LockMode::Exclusive { weight } = &mut request.mode {
                             *weight += found.len() as u64;
                         }
                         got.extend(found);
@@ -561,10 +539,10 @@ impl Transaction {
             Some(HeartBeat::start(self.cluster.clone(), self.start_ts, primary.clone(), self.begun));
     }
 
-    fn wanted(&self, key: &Bytes, mode: Mode) -> Wanted {
+    fn wanted(&self, key: &Bytes, mode: Mode) -> KeyToLock {
         let must_not_exist = mode == Mode::Exclusive
             && self.buffer.get(key).is_some_and(|write| write.presumption == Presumption::NotExists);
-        Wanted { key: key.clone(), must_not_exist }
+        KeyToLock { key: key.clone(), must_not_exist }
     }
 
     fn take_in(&mut self, got: impl IntoIterator<Item = Got>, options: &LockOptions, mode: Mode) -> Locked {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidewater_codec::{StartTs, TimeStamp};
-use tidewater_proto::LockHint;
-use tidewater_proto::kvrpcpb::{self, LockInfo, Op};
+use tidewater_proto::internal::command::{KeyToLock, Lock, LockMode, LockedKey};
+use tidewater_proto::kvrpcpb::{LockInfo, Op};
 use tokio::time::Instant;
 
 use super::lock::{LockOptions, LockWait, millis};
@@ -15,7 +15,7 @@ use crate::backoff::{Backoff, Pause};
 use crate::cluster::{Cluster, Sent};
 use crate::error::start;
 use crate::grouping::{Batch, Done};
-use crate::key_error::{KeyFailure, key, of_each_holder};
+use crate::key_error::{key, locks_of};
 use crate::resolver::Met;
 
 /// After so many abandoned locks in a row the next one is probably abandoned too, and is not waited for in the store.
@@ -25,14 +25,7 @@ pub(super) const ABANDONED_LOCKS_MIN: usize = 2;
 /// lose our turn.
 const STORE_WAITED_MIN: Duration = Duration::from_millis(100);
 
-/// A key to lock, and what to check with it.
-#[derive(Debug, Clone)]
-pub(super) struct Wanted {
-    pub(super) key: Bytes,
-    pub(super) must_not_exist: bool,
-}
-
-impl crate::grouping::Keyed for Wanted {
+impl crate::grouping::Keyed for KeyToLock {
     fn key(&self) -> &[u8] {
         &self.key
     }
@@ -57,6 +50,10 @@ pub(super) enum Got {
 }
 
 impl Got {
+    fn of(key: &Bytes, LockedKey { exists, value, is_shared, conflict_ts }: LockedKey) -> Self {
+        Self::Locked { key: key.clone(), exists, value, is_shared, conflict_ts: TimeStamp::new(conflict_ts) }
+    }
+
     /// The key, if it is locked exclusively.
     pub(super) fn locked(&self, options: &LockOptions) -> Option<&Bytes> {
         match self {
@@ -77,37 +74,36 @@ pub(super) struct Request {
     pub(super) deadline: Option<Instant>,
     pub(super) called: Instant,
     pub(super) options: LockOptions,
-    /// Present if the request is fair.
-    pub(super) hint: Option<LockHint>,
+    pub(super) mode: LockMode,
 }
 
 impl Request {
     pub(super) async fn lock(
         &self,
-        batch: Batch<Wanted>,
+        batch: Batch<KeyToLock>,
         mut backoff: Backoff,
-    ) -> (Result<Done<Vec<Got>, Wanted>, TxnError>, Backoff) {
-        let result = self.try_lock(batch, &mut backoff).await;
+    ) -> (Result<Done<Vec<Got>, KeyToLock>, TxnError>, Backoff) {
+        let result = self.lock_batch(batch, &mut backoff).await;
         (result, backoff)
     }
 
     /// Where a store tells only afterwards which keys it has locked, the first is asked for alone while there is no
     /// primary.
-    pub(super) fn cut_first(&self, batch: Batch<Wanted>) -> (Batch<Wanted>, Option<Batch<Wanted>>) {
+    pub(super) fn cut_first(&self, batch: Batch<KeyToLock>) -> (Batch<KeyToLock>, Option<Batch<KeyToLock>>) {
         match batch.items.split_first() {
             Some((first, others)) if self.options.only_if_exists && !others.is_empty() => {
-                let cut = |items: &[Wanted]| Batch { region: batch.region.clone(), items: items.into() };
+                let cut = |items: &[KeyToLock]| Batch { region: batch.region.clone(), items: items.into() };
                 (cut(std::slice::from_ref(first)), Some(cut(others)))
             }
             _ => (batch, None),
         }
     }
 
-    pub(super) async fn try_lock(
+    pub(super) async fn lock_batch(
         &self,
-        batch: Batch<Wanted>,
+        batch: Batch<KeyToLock>,
         backoff: &mut Backoff,
-    ) -> Result<Done<Vec<Got>, Wanted>, TxnError> {
+    ) -> Result<Done<Vec<Got>, KeyToLock>, TxnError> {
         let mut waiting = None;
         let mut skipped: Vec<Bytes> = Vec::new();
         let mut abandoned = 0;
@@ -118,31 +114,25 @@ impl Request {
             }
             let asked = Instant::now();
             let is_probe = abandoned >= ABANDONED_LOCKS_MIN;
-            let command = || {
-                let mut command = self.command(&wanted);
-                if is_probe {
-                    command.wait_timeout = command.wait_timeout.min(1);
-                }
-                command
-            };
-            let Sent::Answer(response) = self.cluster.send(&batch.region, backoff, command).await? else {
+            let command = || self.command(&wanted, is_probe);
+            let Sent::Answer(outcome) = self.cluster.send(&batch.region, backoff, command).await? else {
                 return Ok(Done::Again(batch.items));
             };
-            let mut locks = Vec::new();
-            for error in response.errors {
-                match KeyFailure::new(error, self.start) {
-                    KeyFailure::Locked(lock) => locks.extend(of_each_holder(*lock)),
-                    failure => return Err(failure.into_error(self.start)),
+            let locks = match *outcome {
+                Ok(locked) => {
+                    tidewater_meter::record(|usage| usage.keys_locked += locked.len() as u64);
+                    let got = wanted.iter().zip(locked).map(|(wanted, locked)| Got::of(&wanted.key, locked));
+                    return Ok(Done::Answer(got.chain(skipped.into_iter().map(Got::Skipped)).collect()));
                 }
-            }
-            if locks.is_empty() {
-                let mut got = match response.results.is_empty() {
-                    true => self.read(&wanted, response.values, response.not_founds)?,
-                    false => self.read_results(&wanted, response.results)?,
-                };
-                tidewater_meter::record(|usage| usage.keys_locked += got.len() as u64);
-                got.extend(skipped.into_iter().map(Got::Skipped));
-                return Ok(Done::Answer(got));
+                Err(refusal) => locks_of(refusal, self.start)?,
+            };
+            if let [lock] = &locks[..]
+                && self.skips_at_once(lock)
+                && wanted.iter().any(|wanted| wanted.key == lock.key)
+            {
+                metrics::counter!("tidewater_txn_locks_met_total").increment(1);
+                skipped.push(lock.key.clone());
+                continue;
             }
             let left = self.cluster.resolve_locks(locks, Met::ByWrite, backoff).await?;
             abandoned = if left.wait.is_none() { abandoned + 1 } else { 0 };
@@ -163,96 +153,37 @@ impl Request {
         }
     }
 
-    /// Stores lock by existence only when they read the value anyway.
-    fn returns_values(&self) -> bool {
-        self.options.return_values || self.options.only_if_exists
+    /// A pessimistic lock that has not expired counts as held, so its transaction need not be asked.
+    fn skips_at_once(&self, lock: &LockInfo) -> bool {
+        let now_ms = self.start.0.physical_ms().saturating_add(millis(self.begun.elapsed()));
+        self.options.wait == LockWait::SkipLocked
+            && lock.lock_type() == Op::PessimisticLock
+            && now_ms < start(lock.lock_version).0.physical_ms().saturating_add(lock.lock_ttl)
     }
 
-    fn command(&self, wanted: &[&Wanted]) -> kvrpcpb::PessimisticLockRequest {
-        let mutation = |wanted: &&Wanted| kvrpcpb::Mutation {
-            op: Op::PessimisticLock as i32,
-            key: wanted.key.clone(),
-            assertion: if wanted.must_not_exist { kvrpcpb::Assertion::NotExist as i32 } else { 0 },
-            ..Default::default()
-        };
+    /// A probe hardly waits in the store.
+    fn command(&self, wanted: &[&KeyToLock], is_probe: bool) -> Lock {
         let now = Instant::now();
-        let mut mutations: Vec<_> = wanted.iter().map(mutation).collect();
-        mutations[0].value = self.hint.map(LockHint::encode).unwrap_or_default();
-        kvrpcpb::PessimisticLockRequest {
-            mutations,
-            primary_lock: self.primary.as_ref().unwrap_or(&wanted[0].key).clone(),
-            start_version: self.start.into_inner(),
-            lock_ttl: millis(now - self.begun + self.cluster.config.lock_ttl),
-            for_update_ts: self.for_update_ts.into_inner(),
-            is_first_lock: self.primary.is_none(),
-            wait_timeout: match self.deadline {
-                None => -1,
-                // Zero would mean the store's default.
-                Some(deadline) => {
-                    i64::try_from(millis(deadline.saturating_duration_since(now))).unwrap_or(i64::MAX).max(1)
-                }
-            },
-            return_values: self.returns_values(),
-            check_existence: true,
-            lock_only_if_exists: self.options.only_if_exists,
-            min_commit_ts: self.for_update_ts.next().into_inner(),
-            ..Default::default()
-        }
-    }
-
-    /// Reads the response of a store that has followed the hint.
-    fn read_results(
-        &self,
-        wanted: &[&Wanted],
-        results: Vec<kvrpcpb::PessimisticLockKeyResult>,
-    ) -> Result<Vec<Got>, TxnError> {
-        if results.len() != wanted.len() {
-            return Err(TxnError::Protocol {
-                reason: format!("{} results for {} locks", results.len(), wanted.len()),
-            });
-        }
-        let is_shared = matches!(self.hint, Some(LockHint::Shared { .. }));
-        let got = wanted.iter().zip(results).map(|(wanted, result)| Got::Locked {
-            key: wanted.key.clone(),
-            exists: (!is_shared || self.returns_values()).then_some(result.existence),
-            value: result.existence.then_some(result.value),
-            is_shared,
-            conflict_ts: TimeStamp::new(result.locked_with_conflict_ts),
-        });
-        Ok(got.collect())
-    }
-
-    fn read(
-        &self,
-        wanted: &[&Wanted],
-        values: Vec<Bytes>,
-        not_founds: Vec<bool>,
-    ) -> Result<Vec<Got>, TxnError> {
-        let misfit = |what: &str, count: usize| TxnError::Protocol {
-            reason: format!("{count} {what} for {} locks", wanted.len()),
+        // Zero would mean the store's default.
+        let wait_ms = |deadline: Instant| {
+            if is_probe { 1 } else { millis(deadline.saturating_duration_since(now)).max(1) }
         };
-        if self.returns_values() && values.len() != wanted.len() {
-            return Err(misfit("values", values.len()));
+        Lock {
+            context: Default::default(),
+            keys: wanted.iter().copied().cloned().collect(),
+            primary: self.primary.as_ref().unwrap_or(&wanted[0].key).clone(),
+            is_first: self.primary.is_none(),
+            start_ts: self.start.into_inner(),
+            for_update_ts: self.for_update_ts.into_inner(),
+            min_commit_ts: self.for_update_ts.next().into_inner(),
+            ttl_ms: millis(now - self.begun + self.cluster.config.lock_ttl),
+            mode: self.mode,
+            wait: self.deadline.map(wait_ms).map(Duration::from_millis),
+            // Stores lock by existence only when they read the value anyway.
+            returns_values: self.options.return_values || self.options.only_if_exists,
+            checks_existence: true,
+            only_if_exists: self.options.only_if_exists,
         }
-        if !not_founds.is_empty() && not_founds.len() != wanted.len() {
-            return Err(misfit("existence flags", not_founds.len()));
-        }
-        let got = wanted.iter().enumerate().map(|(index, wanted)| {
-            let exists = match not_founds.get(index) {
-                Some(&not_found) => Some(!not_found),
-                // A store that does not say: a value shows that the key exists, no value shows nothing.
-                None => values.get(index).filter(|value| !value.is_empty()).map(|_| true),
-            };
-            let value = if exists == Some(false) { None } else { values.get(index).cloned() };
-            Got::Locked {
-                key: wanted.key.clone(),
-                exists,
-                value,
-                is_shared: false,
-                conflict_ts: TimeStamp::ZERO,
-            }
-        });
-        Ok(got.collect())
     }
 }
 

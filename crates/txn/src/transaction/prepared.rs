@@ -20,13 +20,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
-use tidewater_proto::AMEND_LOCKS_SOURCE;
+use tidewater_proto::internal::command::{Claim, Commit, CommitPath, Mutation, Refusal};
 use tidewater_proto::kvrpcpb::{self, Op};
 use tidewater_types::on_heap;
 
-use super::commit::{Mutation, TwoPhase};
+use super::commit::TwoPhase;
 use super::lock::{LockOptions, rollback_locks};
-use super::shared::Claim;
 use super::{State, Transaction, TxnOptions};
 use crate::backoff::Backoff;
 use crate::cluster::Sent;
@@ -125,7 +124,9 @@ impl Transaction {
         let batches =
             claims.chunk_by(|a, b| a.locked_ts == b.locked_ts).flat_map(|same| same.chunks(CHECKED_KEYS_MAX));
         let batches: Vec<(StartTs, Vec<Key>)> = batches
-            .map(|batch| (StartTs(batch[0].locked_ts), batch.iter().map(|claim| key(&claim.key)).collect()))
+            .map(|batch| {
+                (StartTs::new(batch[0].locked_ts), batch.iter().map(|claim| key(&claim.key)).collect())
+            })
             .collect();
         for (locked_ts, keys) in batches {
             let before = self.snapshot_at(locked_ts, Isolation::ReadCommitted).batch_get(&keys).await?;
@@ -256,18 +257,21 @@ impl TwoPhase {
     /// Puts the writes into their locks, and raises their time to live. Fails as rolled back if a lock is gone.
     fn amend(&self, lock_ttl: u64) -> BoxFuture<'_, Result<(), TxnError>> {
         let amend = move |batch: Batch<Mutation>, mut backoff: Backoff| async move {
-            let command = || {
-                let mut command = self.prewrite_command(&batch.items);
-                command.context.get_or_insert_default().request_source = AMEND_LOCKS_SOURCE.to_owned();
-                kvrpcpb::PrewriteRequest { lock_ttl, ..command }
+            let command = || Commit {
+                path: CommitPath::Amend,
+                ttl_ms: lock_ttl,
+                ..self.prewrite_command(&batch.items)
             };
             let result = match self.cluster.send(&batch.region, &mut backoff, command).await {
                 Ok(Sent::RegionChanged) => Ok(Done::Again(batch.items)),
-                Ok(Sent::Answer(response)) if response.errors.is_empty() && response.min_commit_ts == 0 => {
-                    let reason = "prepared transactions need Tidewater stores of this release or later";
-                    Err(backoff.refused(None, reason.to_owned()))
-                }
-                Ok(Sent::Answer(mut response)) => refuse(response.errors.pop(), self.start).map(Done::Answer),
+                Ok(Sent::Answer(outcome)) => match *outcome {
+                    Ok(_) => Ok(Done::Answer(())),
+                    Err(Refusal::Keys(mut errors)) => refuse(errors.pop(), self.start).map(Done::Answer),
+                    Err(_) => {
+                        let reason = "prepared transactions need Tidewater stores of this release or later";
+                        Err(backoff.refused(None, reason.to_owned()))
+                    }
+                },
                 Err(error) => Err(error),
             };
             (result, backoff)

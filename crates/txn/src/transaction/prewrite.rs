@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use tidewater_codec::{CommitTs, TimeStamp, large_value, row::RowView};
-use tidewater_proto::STRICT_PREWRITE_SOURCE;
-use tidewater_proto::kvrpcpb::prewrite_request::ForUpdateTsConstraint;
+use tidewater_proto::internal::command::{Commit, CommitPath, LargeValues, Mutation};
 use tidewater_proto::kvrpcpb::{self, LockInfo};
 use tokio::time::Instant;
 
 use super::TxnKind;
-use super::commit::{Mutation, TwoPhase, is_lockable};
+use super::commit::{TwoPhase, is_lockable};
 use super::gate::{CommitAt, CommitPass};
 use super::lock::millis;
 use super::lock_request::Waiting;
@@ -18,7 +17,7 @@ use crate::backoff::Backoff;
 use crate::cluster::Sent;
 use crate::error::start;
 use crate::grouping::{Batch, Done, Keyed};
-use crate::key_error::{KeyFailure, key, of_each_holder};
+use crate::key_error::{key, locks_of};
 use crate::resolver::{Met, is_pessimistic};
 use crate::{ConflictReason, TxnError};
 
@@ -26,9 +25,6 @@ use crate::{ConflictReason, TxnError};
 const OPTIMISTIC_TTL_MIN: Duration = Duration::from_secs(3);
 const OPTIMISTIC_TTL_MAX: Duration = Duration::from_secs(120);
 const OPTIMISTIC_TTL_PER_ROOT_MIB: Duration = Duration::from_secs(6);
-
-/// An assertion level that stores of release 0.1.0 refuse. They would take placeholders for data.
-const KEEPS_LARGE_VALUES: i32 = -1;
 
 /// So long a pessimistic transaction that commits waits for an optimistic one, and so much longer for each of its keys.
 const OPTIMIST_WAITED_FOR: Duration = Duration::from_millis(500);
@@ -88,15 +84,16 @@ impl TwoPhase {
                 }
                 None => self.cluster.send(&batch.region, backoff, command).await?,
             };
-            let Sent::Answer(response) = sent else { return Ok(Done::Again(batch.items)) };
-            let first = batch.items.first().map(Keyed::key);
-            let locks = self
-                .read_prewrite_errors(response.errors)
-                .map_err(|error| backoff.locate_refusal(error, first))?;
-            if locks.is_empty() {
-                let locked = batch.items.iter().any(is_lockable);
-                return Ok(Done::Answer(locked.then_some(response.min_commit_ts)));
-            }
+            let Sent::Answer(outcome) = sent else { return Ok(Done::Again(batch.items)) };
+            let locks = match *outcome {
+                Ok(prewritten) => {
+                    return Ok(Done::Answer(
+                        batch.items.iter().any(is_lockable).then_some(prewritten.min_commit_ts),
+                    ));
+                }
+                Err(refusal) => locks_of(refusal, self.start)
+                    .map_err(|error| backoff.locate_refusal(error, batch.items.first().map(Keyed::key)))?,
+            };
             self.clear_way(locks, &mut waiting, asked, backoff).await?;
         }
     }
@@ -162,52 +159,37 @@ impl TwoPhase {
         self.kind == TxnKind::Optimistic && (yields || lock.lock_version > self.start.into_inner())
     }
 
-    pub(super) fn prewrite_command(&self, mutations: &[Mutation]) -> kvrpcpb::PrewriteRequest {
-        let wire = |mutation: &Mutation| kvrpcpb::Mutation {
-            op: mutation.op as i32,
-            key: mutation.key.clone(),
-            value: mutation.value.clone(),
-            assertion: 0,
-        };
-        let for_update_ts = match self.kind {
-            TxnKind::Optimistic => 0,
-            TxnKind::Pessimistic => self.for_update_ts.into_inner(),
-        };
+    pub(super) fn prewrite_command(&self, mutations: &[Mutation]) -> Commit {
         let disk_full_opt = match self.on_full_disk {
             true => kvrpcpb::DiskFullOpt::AllowedOnAlmostFull,
             false => kvrpcpb::DiskFullOpt::NotAllowedOnFull,
-        };
-        let constraint = |(mutation, index): (&Mutation, u32)| {
-            let expected_for_update_ts = mutation.conflict_ts.into_inner();
-            (expected_for_update_ts != 0).then_some(ForUpdateTsConstraint { index, expected_for_update_ts })
         };
         // Every push by a reader would need another confirmation, during which the next reader pushes. So readers wait
         // for a small commit with shared locks, as they do for an async commit.
         let refuses_pushes =
             self.has_claims() && self.mutations.len() <= self.cluster.config.async_commit_keys_max;
-        let min_commit_ts =
-            if refuses_pushes { 0 } else { self.start.0.max(self.for_update_ts).next().into_inner() };
-        let mut request_source = if self.policy.is_strict { STRICT_PREWRITE_SOURCE } else { "" }.to_owned();
-        if self.bytes >= large_value::LEN_MIN || !self.kept_columns.is_empty() {
-            request_source += &large_value::hint(&self.kept_columns);
-        }
-        let context =
-            kvrpcpb::Context { request_source, disk_full_opt: disk_full_opt.into(), ..Default::default() };
-        kvrpcpb::PrewriteRequest {
-            context: Some(context),
-            mutations: mutations.iter().map(wire).collect(),
-            primary_lock: self.primary.clone(),
-            start_version: self.start.into_inner(),
-            lock_ttl: millis(self.begun.elapsed() + self.ttl()),
-            // TiKV does not look at them in an optimistic transaction, and then checks every key.
-            pessimistic_actions: mutations.iter().map(|mutation| mutation.check as i32).collect(),
-            guarded: true,
-            assertion_level: if self.has_placeholders(mutations) { KEEPS_LARGE_VALUES } else { 0 },
+        let large_values =
+            (self.bytes >= large_value::LEN_MIN || !self.kept_columns.is_empty()).then(|| LargeValues {
+                kept: self.kept_columns.iter().map(|column| column.0).collect(),
+                has_placeholders: self.has_placeholders(mutations),
+            });
+        Commit {
+            context: kvrpcpb::Context { disk_full_opt: disk_full_opt.into(), ..Default::default() },
+            mutations: mutations.to_vec(),
+            primary: self.primary.clone(),
+            start_ts: self.start.into_inner(),
+            for_update_ts: match self.kind {
+                TxnKind::Optimistic => 0,
+                TxnKind::Pessimistic => self.for_update_ts.into_inner(),
+            },
+            min_commit_ts: self.start.0.max(self.for_update_ts).next().into_inner(),
+            ttl_ms: millis(self.begun.elapsed() + self.ttl()),
             txn_size: self.mutations.len() as u64,
-            for_update_ts,
-            min_commit_ts,
-            for_update_ts_constraints: mutations.iter().zip(0..).filter_map(constraint).collect(),
-            ..Default::default()
+            path: CommitPath::TwoPhase { refuses_pushes },
+            large_values,
+            is_guarded: true,
+            is_strict: self.policy.is_strict,
+            ..Commit::default()
         }
     }
 
@@ -228,20 +210,5 @@ impl TwoPhase {
                     .min(OPTIMISTIC_TTL_MAX)
             }
         }
-    }
-
-    /// The locks among the errors; other errors end the commit.
-    pub(super) fn read_prewrite_errors(
-        &self,
-        errors: Vec<kvrpcpb::KeyError>,
-    ) -> Result<Vec<LockInfo>, TxnError> {
-        let mut locks = Vec::new();
-        for error in errors {
-            match KeyFailure::new(error, self.start) {
-                KeyFailure::Locked(lock) => locks.extend(of_each_holder(*lock)),
-                failure => return Err(failure.into_error(self.start)),
-            }
-        }
-        Ok(locks)
     }
 }

@@ -25,7 +25,7 @@ pub(super) use self::request::{await_admission, confirm};
 use super::heart_beat::HeartBeat;
 use super::{LockWait, Transaction};
 use crate::buffer::Stage;
-use crate::{ConflictReason, TxnError};
+use crate::{ConflictReason, Region, TxnError};
 
 /// Dropping it releases the locks in the background.
 #[derive(Default)]
@@ -204,6 +204,16 @@ impl RangeLocks {
     /// In the order of their starts.
     pub(super) fn claims(&self) -> Vec<Claim> {
         self.claims.values().map(|(_, claim)| claim.clone()).collect()
+    }
+
+    /// Whether the commit relies on a range that contains a key.
+    pub(super) fn has_claim_on(&self, key: &[u8]) -> bool {
+        self.claims.keys().any(|(start, end)| (&start[..]..&end[..]).contains(&key))
+    }
+
+    /// A claim with which a one-phase commit in this region can release gap locks, which need none otherwise.
+    pub(super) fn gaps_within(&self, region: &Region) -> Option<Claim> {
+        self.holdings.as_ref()?.0.extent_within(region)
     }
 
     /// Buffered writes were undone.

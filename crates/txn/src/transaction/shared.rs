@@ -11,8 +11,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_codec::{CommitTs, StartTs, TimeStamp};
-use tidewater_proto::LockHint;
-use tidewater_proto::kvrpcpb::{self, Op};
+use tidewater_proto::internal::command::{Claim, Confirm};
+use tidewater_proto::kvrpcpb;
 use tidewater_types::on_heap;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -24,7 +24,7 @@ use crate::TxnError;
 use crate::backoff::Backoff;
 use crate::cluster::{Cluster, Sent};
 use crate::grouping::{Batch, Done, Keyed};
-use crate::key_error::{KeyFailure, rolled_back};
+use crate::key_error::rolled_back;
 
 /// Dropping it releases the locks in the background.
 #[derive(Default)]
@@ -40,13 +40,6 @@ struct Lease {
     start: StartTs,
     /// Since when each key is locked; `None` while the outcome of its request is unknown.
     keys: Mutex<BTreeMap<Bytes, Option<TimeStamp>>>,
-}
-
-/// A shared lock that a commit relies on.
-#[derive(Debug, Clone)]
-pub(super) struct Claim {
-    pub(super) key: Bytes,
-    pub(super) locked_ts: TimeStamp,
 }
 
 impl SharedLocks {
@@ -91,7 +84,7 @@ impl SharedLocks {
             .keys
             .lock()
             .iter()
-            .filter_map(|(key, ts)| Some(Claim { key: key.clone(), locked_ts: (*ts)? }))
+            .filter_map(|(key, ts)| Some(Claim { key: key.clone(), locked_ts: (*ts)?.into_inner() }))
             .collect()
     }
 
@@ -164,13 +157,6 @@ impl Lease {
     }
 }
 
-impl Claim {
-    pub(super) fn mutation(&self, op: Op) -> kvrpcpb::Mutation {
-        let value = LockHint::Confirm { locked_ts: self.locked_ts.into_inner() }.encode();
-        kvrpcpb::Mutation { op: op.into(), key: self.key.clone(), value, ..Default::default() }
-    }
-}
-
 impl Keyed for Claim {
     fn key(&self) -> &[u8] {
         &self.key
@@ -198,26 +184,21 @@ impl TwoPhase {
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.prewrite);
         let batches = self.cluster.batches(self.claims.clone(), &mut backoff).await?;
         let confirm = |batch: Batch<Claim>, mut backoff: Backoff| async move {
-            let command = || kvrpcpb::PessimisticLockRequest {
-                mutations: batch.items.iter().map(|claim| claim.mutation(Op::PessimisticLock)).collect(),
-                primary_lock: self.primary.clone(),
-                start_version: self.start.into_inner(),
+            let command = || Confirm {
+                context: Default::default(),
+                claims: batch.items.to_vec(),
+                start_ts: self.start.into_inner(),
+                commit_ts: commit.into_inner(),
+                primary: self.primary.clone(),
                 for_update_ts: self.for_update_ts.into_inner(),
-                lock_ttl: millis(self.begun.elapsed() + self.cluster.config.lock_ttl),
-                min_commit_ts: commit.into_inner(),
-                wait_timeout: -1,
-                ..Default::default()
+                ttl_ms: millis(self.begun.elapsed() + self.cluster.config.lock_ttl),
             };
             let result = match self.cluster.send(&batch.region, &mut backoff, command).await {
                 Ok(Sent::RegionChanged) => Ok(Done::Again(batch.items)),
-                Ok(Sent::Answer(response)) if response.results.len() == batch.items.len() => {
-                    Ok(Done::Answer(()))
-                }
-                Ok(Sent::Answer(mut response)) => {
-                    let failure = response.errors.pop().map(|error| KeyFailure::new(error, self.start));
-                    tracing::debug!(start = %self.start, ?failure, "failed to confirm shared locks");
-                    Err(rolled_back(self.start, "a shared lock was lost"))
-                }
+                Ok(Sent::Answer(outcome)) => outcome.map(Done::Answer).map_err(|refusal| {
+                    tracing::debug!(start = %self.start, ?refusal, "failed to confirm shared locks");
+                    rolled_back(self.start, "a shared lock was lost")
+                }),
                 Err(error) => Err(error),
             };
             (result, backoff)

@@ -107,3 +107,49 @@ async fn a_store_without_range_locks_makes_the_statement_run_again_without_them(
     assert!(!uses_range_locks(&txn));
     assert_eq!(commit(txn, "b=1").await, "ok");
 }
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_duplicate_in_a_lost_range_is_reported_as_the_loss() {
+    with_each_commit(async |cluster, store| {
+        let mut txn = begin(&cluster).await;
+        assert_eq!(lock(&mut txn, "e", "g").await, "ok");
+        store.restart(&cluster).await;
+        cluster.write("f=1").await;
+        txn.refresh_for_update_ts().await.unwrap();
+        let stage = txn.savepoint();
+        txn.insert(key("f"), "2").unwrap();
+        assert_eq!(name(&txn.lock_written_since(stage, LockOptions::default()).await), "rolled back");
+    })
+    .await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_commit_releases_gap_locks_even_if_a_store_has_lost_them() {
+    with_each_commit(async |cluster, store| {
+        for is_lost in [false, true] {
+            let mut txn = begin(&cluster).await;
+            lock_ranges(&mut txn, vec![key("e")..key("g")], RangeMode::Gap, LockWait::NoWait).await.unwrap();
+            assert_eq!(write(&mut begin(&cluster).await, "f", Locking::Guarded).await, BUSY);
+            if is_lost {
+                store.restart(&cluster).await;
+            }
+            assert_eq!(commit(txn, "e=1").await, "ok");
+            let mut writer = begin(&cluster).await;
+            assert_eq!(write(&mut writer, "f", Locking::Guarded).await, "ok");
+            writer.rollback().await.unwrap();
+        }
+    })
+    .await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_missing_key_that_stays_unlocked_passes_a_range() {
+    with_each_commit(async |cluster, _| {
+        let (mut holder, mut other) = (begin(&cluster).await, begin(&cluster).await);
+        assert_eq!(lock(&mut holder, "e", "g").await, "ok");
+        let options = LockOptions { wait: LockWait::NoWait, return_values: true, only_if_exists: true };
+        assert_eq!(other.lock_keys([key("f")], options).await.unwrap().values[&key("f")], None);
+        assert_eq!(write(&mut other, "f", Locking::WithStatement).await, BUSY);
+    })
+    .await;
+}

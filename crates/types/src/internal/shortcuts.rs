@@ -43,7 +43,7 @@ shortcuts! {
     RowsByKey "rows-by-key",
     /// A store in the same process is read without a message.
     DirectReads "direct-reads",
-    /// A store in the same process locks one key without a message.
+    /// A store in the same process is asked for one lock without the machinery for waits and retries.
     DirectLocks "direct-locks",
     /// Responses to plan fragments are reused while their region is unchanged.
     ResultCache "result-cache",
@@ -69,14 +69,16 @@ shortcuts! {
     LooseScans "loose-scans",
     /// A scan applies the conditions and bounds of its fragment before it decodes rows, and skips blocks by them.
     ScanFilters "scan-filters",
-    /// RocksDB scans seek past ranges of deleted rows.
+    /// Scans seek past ranges of deleted rows.
     DeadSpans "dead-spans",
-    /// RocksDB reads skip the lock column family while it is known to be empty.
+    /// Reads skip the lock column family while it is known to be empty.
     EmptyLocks "empty-locks",
     /// RocksDB reads between two writes share a snapshot and its iterators.
     SharedSnapshots "shared-snapshots",
     /// Small commits are synced in the journal instead of RocksDB's log.
     Journal "journal",
+    /// An UPDATE or DELETE by primary key gets its row from the lock request, unless it reads without a message.
+    ValuesWithLocks "values-with-locks",
 }
 
 /// The shortcuts that a node uses. The default is all of them.

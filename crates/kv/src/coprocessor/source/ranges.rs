@@ -1,4 +1,4 @@
-//! Key ranges over the MVCC reader: the bytes a scan leaf decodes.
+//! The cursor of all range reads: the rows of key ranges, from the row cache or the MVCC scanner.
 //!
 //! HOT: rows are borrowed from the scanner, nothing is copied here.
 
@@ -35,7 +35,7 @@ impl ReadView {
         cache.read_through(DataKey::from_raw(raw_key), self.read_ts, self.fill_cache.then_some(*ticket), read)
     }
 
-    fn scanner(&self, start: Vec<u8>, end: Vec<u8>, direction: Direction) -> Scanner {
+    fn scanner(&self, start: Vec<u8>, end: Vec<u8>, direction: Direction, key_only: bool) -> Scanner {
         let options = ScannerOptions {
             start,
             end,
@@ -43,7 +43,7 @@ impl ReadView {
             read_ts: self.read_ts,
             isolation: self.isolation,
             passable: self.passable.clone(),
-            key_only: false,
+            key_only,
             fill_cache: self.fill_cache,
         };
         Scanner::new(&self.snapshot, options)
@@ -72,6 +72,8 @@ pub(crate) struct RangeSource {
     given: u64,
     /// Whoever takes the rows of ranges does not need their keys.
     without_keys: bool,
+    /// Nor their values, which may then come empty.
+    pub(crate) without_values: bool,
     /// Rows after which it gives no more, though there may be some.
     stop_after: u64,
     /// Bytes held by the request at which it gives no more.
@@ -104,6 +106,7 @@ impl RangeSource {
             ranges.make_contiguous().reverse();
         }
         RangeSource {
+            omitted: Omitted { listed: view.omitted.clone(), decoder: None },
             view,
             direction,
             int_handles,
@@ -116,6 +119,7 @@ impl RangeSource {
             key_buffer: Vec::new(),
             given: 0,
             without_keys: false,
+            without_values: false,
             stop_after: u64::MAX,
             stop_at_bytes: u64::MAX,
             range_counts: None,
@@ -125,7 +129,6 @@ impl RangeSource {
             window_end: None,
             has_deferred_rows: false,
             counts: ScanCounts::default(),
-            omitted: Omitted::default(),
         }
     }
 
@@ -316,7 +319,7 @@ impl RangeSource {
         batch
     }
 
-    /// Hands up to `rows` rows to `take`.
+    /// Hands up to `rows` rows to `take`. After [`CommandError::Locked`], the next call continues past the locked key.
     pub(crate) fn read<E: From<CommandError>>(
         &mut self,
         rows: usize,
@@ -382,8 +385,8 @@ impl RangeSource {
             }
         }
         while count < rows
-            && let Some(range) = self.ranges.front()
-            && is_point(range, self.int_handles)
+            && self.ranges.front().is_some_and(|range| is_point(range, self.int_handles))
+            && let Some(range) = self.ranges.pop_front()
         {
             let found = view.get(&mut getter, &range.start)?;
             if let Some(value) = &found {
@@ -395,7 +398,6 @@ impl RangeSource {
             }
             self.last_key.clear();
             self.last_key.extend_from_slice(&range.start);
-            self.ranges.pop_front();
         }
         Ok(count)
     }
@@ -462,7 +464,8 @@ impl RangeSource {
         }
         // One pair of cursors serves all ranges that follow.
         let last = self.ranges.back().filter(|_| forward).unwrap_or(&range);
-        let mut scanner = self.view.scanner(range.start.to_vec(), last.end.to_vec(), self.direction);
+        let mut scanner =
+            self.view.scanner(range.start.to_vec(), last.end.to_vec(), self.direction, self.without_values);
         if forward && !self.ranges.is_empty() {
             scanner.restart(&range.start, &range.end);
         }
@@ -486,7 +489,8 @@ impl RangeSource {
         if !loose.needs_ends {
             return Ok(0);
         }
-        let mut rest = self.view.scanner([&self.last_key[..], &[0]].concat(), end, Direction::Backward);
+        let mut rest =
+            self.view.scanner([&self.last_key[..], &[0]].concat(), end, Direction::Backward, false);
         if rest.next()? == ScanStep::End {
             return Ok(0);
         }

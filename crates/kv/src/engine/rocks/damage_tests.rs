@@ -259,7 +259,7 @@ fn a_deleted_range_returns_its_space_without_further_writes() {
     engine.db.deleted.reclaim(&engine.db);
     assert!((0..600).any(|_| {
         std::thread::park_timeout(Duration::from_millis(50));
-        files(directory.path()).values().map(Vec::len).sum::<usize>() < super::journal::CAPACITY + 500_000
+        files(directory.path()).values().map(Vec::len).sum::<usize>() < super::journaled::CAPACITY + 500_000
     }));
     assert_eq!(entries(&engine, Cf::Default).len(), 2);
 }

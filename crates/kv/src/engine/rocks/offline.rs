@@ -22,7 +22,7 @@ use tidewater_codec::{Key, TimeStamp};
 use tidewater_disk::{DirectoryLock, RocksState, RocksWatermark};
 
 use self::{logs::Logs, records::Records, tables::Table};
-use super::{Db, RocksConfig, database_options, io_failed, verify, writer};
+use super::{Db, RocksConfig, database_options, io_failed, journaled, verify};
 use crate::{Cf, Engine, EngineError, mvcc::data_range, raw::all_raw};
 
 /// The engine directory of a stopped store, locked for reading. It may be damaged.
@@ -128,7 +128,7 @@ impl OfflineStore {
         };
         let logs = Logs::read(path, db.as_ref(), &mut problems)?;
         if let Some(db) = &db
-            && let Some(family) = db.cf_handle(writer::FAMILY)
+            && let Some(family) = db.cf_handle(journaled::FAMILY)
             && let Some(error) = db.iterator_cf(&family, IteratorMode::Start).find_map(Result::err)
         {
             problems.push(StoreProblem::in_file(path, error, Loss::Nothing));

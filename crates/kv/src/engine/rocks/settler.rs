@@ -13,7 +13,7 @@ use std::time::Duration;
 use crossbeam_channel::{RecvTimeoutError, Sender};
 
 use super::OpenDb;
-use super::writer::Writer;
+use super::journaled::Writer;
 use crate::{Cf, EngineError};
 
 /// Files in level 0 at which a store that does not rest compacts them.
@@ -43,11 +43,9 @@ impl Settler {
         let (counter, mut policy) = (written.clone(), Policy::new(bytes_min));
         let look = move || {
             db.quarantine.scrub(&db.db);
-            db.locks.probe(&db);
             while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-                writer.latest.release();
+                writer.db.latest.release();
                 db.quarantine.release_deleted(&db.db);
-                db.locks.probe(&db);
                 db.deleted.reclaim(&db);
                 db.collected.reclaim(&db);
                 if let Some(mode) = policy.look(counter.swap(0, Ordering::Relaxed))

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use tidewater_types::internal::{Shortcut, Shortcuts};
 
-use super::{RocksConfig, RocksEngine, VerifiedEngine, journal};
+use super::{RocksConfig, RocksEngine, VerifiedEngine, journaled};
 use crate::{Cf, Durability, Engine, WriteBatch};
 
-pub(super) fn check_switch(shortcut: Shortcut, is_taken: impl Fn(&mut RocksEngine) -> bool) {
+fn check_switch(shortcut: Shortcut, is_taken: impl Fn(&mut RocksEngine) -> bool) {
     for shortcuts in [Shortcuts::ALL, Shortcuts::ALL.without(shortcut)] {
         let folder = tempfile::tempdir().unwrap();
         let verified = VerifiedEngine::new(folder.path()).unwrap();
@@ -20,14 +20,6 @@ fn put(engine: &RocksEngine, value: &[u8]) {
     let mut batch = WriteBatch::new();
     batch.put(Cf::Default, b"key".to_vec(), value.to_vec());
     engine.write(batch, Durability::Sync).unwrap();
-}
-
-#[test]
-fn empty_locks_can_be_disabled() {
-    check_switch(Shortcut::EmptyLocks, |engine| {
-        engine.db.locks.probe(&engine.db);
-        !engine.may_hold_locks()
-    });
 }
 
 #[test]
@@ -44,7 +36,7 @@ fn the_journal_can_be_disabled() {
     const VALUE: &[u8] = b"a value that is easy to find";
     check_switch(Shortcut::Journal, |engine| {
         put(engine, VALUE);
-        let journal = std::fs::read(engine.directory().unwrap().join(journal::FILE_NAME)).unwrap();
+        let journal = std::fs::read(engine.directory().unwrap().join(journaled::FILE_NAME)).unwrap();
         journal.windows(VALUE.len()).any(|bytes| bytes == VALUE)
     });
 }

@@ -9,14 +9,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rocksdb::{DBRawIteratorWithThreadMode, ReadOptions, SnapshotWithThreadMode};
-use tidewater_codec::TimeStamp;
 use tidewater_types::internal::Shortcut;
 
-use super::empty_locks::NoEntries;
 use super::iterator::RocksIterator;
-use super::writer::Writer;
 use super::{Db, OpenDb, read_failed};
-use crate::mvcc::Direction;
 use crate::{Cf, EngineError, EngineIterator, IteratorOptions, IteratorUse, Snapshot};
 
 /// Of each use. An idle iterator holds one block of each sorted run.
@@ -127,40 +123,14 @@ impl LatestSnapshot {
     }
 }
 
-struct RocksSnapshot {
-    inner: Arc<HeldSnapshot>,
-    has_no_locks: bool,
-    dead_epoch: u64,
-}
-
-pub(super) fn take_snapshot(db: &OpenDb, writer: &Writer) -> Arc<dyn Snapshot> {
-    let dead_epoch = db.dead.epoch();
-    let (inner, has_no_locks) = db.locks.around_read(|| writer.snapshot());
-    Arc::new(RocksSnapshot { inner, has_no_locks, dead_epoch })
-}
+pub(super) struct RocksSnapshot(pub(super) Arc<HeldSnapshot>);
 
 impl Snapshot for RocksSnapshot {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        if cf == Cf::Lock && self.has_no_locks {
-            return Ok(None);
-        }
-        self.inner.get(cf, key)
+        self.0.get(cf, key)
     }
 
     fn iterator(&self, cf: Cf, options: IteratorOptions) -> Box<dyn EngineIterator> {
-        if cf == Cf::Lock && self.has_no_locks {
-            return Box::new(NoEntries);
-        }
-        Box::new(RocksIterator::new(self.inner.clone(), cf, options))
-    }
-
-    fn skip_deleted(&self, key: &[u8], direction: Direction, read_ts: TimeStamp) -> Option<Vec<u8>> {
-        self.inner.db.dead.skip(key, direction, read_ts, self.dead_epoch)
-    }
-
-    fn report_deleted(&self, start: &[u8], end: &[u8]) {
-        if self.inner.db.shortcuts.has(Shortcut::DeadSpans) {
-            self.inner.db.dead.report(start, end);
-        }
+        Box::new(RocksIterator::new(self.0.clone(), cf, options))
     }
 }

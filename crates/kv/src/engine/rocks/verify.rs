@@ -13,9 +13,9 @@ use tidewater_disk::{
 use tidewater_proto::PdService;
 use tidewater_types::internal::Shortcuts;
 
-use super::journal::{self, Lap};
-use super::writer::{Recovered, Synced};
+use super::journaled::{self, read_lap, read_marks};
 use super::{Db, FAMILIES, RocksConfig, RocksEngine, database_options, failed, io_failed, options_of};
+use crate::engine::journal::Synced;
 use crate::{Cf, Durability, Engine, EngineError, MemoryEngine, NodeError, WriteBatch, meta};
 
 const CACHE_BYTES: usize = 8 << 20;
@@ -106,7 +106,7 @@ impl VerifiedEngine {
 pub(super) fn verify(path: &Path) -> Result<(RocksState, Option<Db>), EngineError> {
     let state = RocksWatermark::verify(path).map_err(io_failed("verify its files"))?;
     if state == RocksState::Empty {
-        return match path.join(journal::FILE_NAME).exists() {
+        return match path.join(journaled::FILE_NAME).exists() {
             true => Err(corrupt(path, "CURRENT", "is missing")),
             false => Ok((state, None)),
         };
@@ -118,24 +118,23 @@ pub(super) fn verify(path: &Path) -> Result<(RocksState, Option<Db>), EngineErro
 
 /// Checks that the write-ahead log and the journal reach the watermark.
 pub(super) fn check_logs(db: &Db, state: RocksState) -> Result<(), EngineError> {
-    let (path, recovered) = (db.path(), Recovered::read(db)?);
+    let (path, recovered) = (db.path(), read_marks(db)?);
     let synced = match state {
         RocksState::Marked(progress) => Synced::from(progress),
         _ if recovered.log_syncs > 0 => return Err(corrupt(path, "WATERMARK", "is missing")),
         _ => Synced::default(),
     };
-    if recovered.log_syncs < synced.log_syncs {
+    if recovered.has_lost_log(synced) {
         return Err(corrupt(
             path,
             "*.log",
             "(the write-ahead log) is missing, truncated or damaged: commits are lost",
         ));
     }
-    if let Some(salt) = recovered.salt {
-        let last_record = Lap::read(path, salt)?.last_offset().max(recovered.last_record);
-        if salt == synced.salt && last_record < synced.last_record {
-            return Err(journal::corrupt(path, "has lost synced records at its end"));
-        }
+    if let Some(salt) = recovered.salt
+        && recovered.has_lost_records(&read_lap(path, salt)?, synced)
+    {
+        return Err(journaled::corrupt(path, "has lost synced records at its end"));
     }
     Ok(())
 }
@@ -165,8 +164,8 @@ fn copy_metadata(db: &Db) -> Result<MemoryEngine, EngineError> {
         let (key, value) = entry.map_err(failed("read"))?;
         batch.put(Cf::Default, key.into_vec(), value.into_vec());
     }
-    if let Some(salt) = Recovered::read(db)?.salt {
-        for (_, payload) in Lap::read(db.path(), salt)?.records() {
+    if let Some(salt) = read_marks(db)?.salt {
+        for (_, payload) in read_lap(db.path(), salt)?.records() {
             rocksdb::WriteBatch::from_data(payload).iterate_cf(&mut MetadataChanges(&mut batch));
         }
     }

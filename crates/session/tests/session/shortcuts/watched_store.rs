@@ -4,13 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_codec::{PhysicalTableId, physical_key};
-use tidewater_proto::kvrpcpb::Context;
-use tidewater_proto::{
-    DirectStore, KeyLock, Keys, StoreRequest, StoreResponse, StoreService, TransportError, Visitor,
-};
+use tidewater_proto::internal::command::{Command, EntryVisitor, Outcome, Read};
+use tidewater_proto::{Keys, StoreRequest, StoreResponse, StoreService, TransportError};
 
 #[derive(Clone, Default)]
 pub struct Traffic {
@@ -21,7 +19,9 @@ pub struct Traffic {
     pub latest_gets: usize,
     pub direct_get_bytes: usize,
     pub direct_scans: usize,
+    /// Locks of one key that do not wait.
     pub direct_locks: usize,
+    pub locks_with_values: usize,
     pub fragments: usize,
     pub fragment_bytes: usize,
     pub cache_hits: usize,
@@ -44,50 +44,51 @@ impl StoreService for WatchedStore {
     async fn call(&self, request: StoreRequest) -> Result<StoreResponse, TransportError> {
         let key = match &request {
             StoreRequest::Coprocessor(request) => request.ranges.first().map(|range| range.start.to_vec()),
-            StoreRequest::Prewrite(request) => request.mutations.first().map(|first| first.key.to_vec()),
             _ => None,
         };
         let response = self.0.call(request).await?;
-        self.record(&key.unwrap_or_default(), |traffic| match &response {
-            StoreResponse::Coprocessor(page) => {
+        if let StoreResponse::Coprocessor(page) = &response {
+            self.record(&key.unwrap_or_default(), |traffic| {
                 traffic.fragments += 1;
                 traffic.fragment_bytes += page.data.len();
                 traffic.cache_hits += usize::from(page.is_cache_hit);
-            }
-            _ => traffic.prewrites += 1,
-        });
+            });
+        }
         Ok(response)
     }
 
-    fn direct(&self) -> Option<&dyn DirectStore> {
-        Some(self)
+    fn execute(&self, command: Command) -> BoxFuture<'_, Result<Outcome, TransportError>> {
+        match &command {
+            Command::Lock(lock) => self.record(&lock.keys[0].key, |traffic| {
+                traffic.direct_locks += usize::from(lock.wait.is_none());
+                traffic.locks_with_values += usize::from(lock.returns_values);
+            }),
+            Command::Commit(commit) => {
+                self.record(&commit.mutations[0].key, |traffic| traffic.prewrites += 1)
+            }
+            Command::Confirm(_) | Command::Compact(_) => {}
+        }
+        self.0.execute(command)
     }
-}
 
-impl DirectStore for WatchedStore {
-    fn get(&self, context: &Context, key: &[u8], version: u64) -> Option<(Option<Bytes>, Duration)> {
-        let (value, elapsed) = self.0.direct()?.get(context, key, version)?;
-        self.record(key, |traffic| {
-            traffic.direct_gets += 1;
-            traffic.latest_gets += usize::from(version == u64::MAX);
-            traffic.direct_get_bytes += value.as_ref().map_or(0, Bytes::len);
+    fn is_local(&self) -> bool {
+        true
+    }
+
+    fn read_now(&self, read: Read<'_>, visit: &mut EntryVisitor<'_>) -> Option<Duration> {
+        let mut bytes = 0;
+        let elapsed = self.0.read_now(read, &mut |position, key, entry| {
+            bytes += entry.value().map_or(0, <[u8]>::len);
+            visit(position, key, entry)
         });
-        Some((value, elapsed))
-    }
-
-    fn read(
-        &self,
-        context: &Context,
-        parts: &[Keys<'_>],
-        version: u64,
-        visit: &mut Visitor<'_>,
-    ) -> Option<(u64, Duration)> {
-        self.record(parts.first()?.start(), |traffic| traffic.direct_scans += 1);
-        self.0.direct()?.read(context, parts, version, visit)
-    }
-
-    fn lock(&self, context: &Context, lock: &KeyLock<'_>) -> Option<((bool, u64), Duration)> {
-        self.record(lock.key, |traffic| traffic.direct_locks += 1);
-        self.0.direct()?.lock(context, lock)
+        self.record(read.parts.first()?.start(), |traffic| match read.parts {
+            [Keys::One(_)] => {
+                traffic.direct_gets += 1;
+                traffic.latest_gets += usize::from(read.ts == u64::MAX);
+                traffic.direct_get_bytes += bytes;
+            }
+            _ => traffic.direct_scans += 1,
+        });
+        elapsed
     }
 }

@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use futures::future::BoxFuture;
-use tidewater_codec::{Key, StartTs, TimeStamp, meta_key};
+use tidewater_codec::{Key, StartTs, meta_key};
+use tidewater_proto::internal::command::Mutation;
 use tidewater_proto::kvrpcpb::Op;
 use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 
-use crate::transaction::commit::Mutation;
 use crate::{CommitGate, Snapshot, Transaction, TxnClient, TxnError, TxnOptions};
 
 const HEADERS: &[u8] = b"PreparedTxn";
@@ -186,7 +186,14 @@ fn decode_writes(mut encoded: Bytes) -> Option<Vec<Mutation>> {
 }
 
 fn held(op: Op, key: Bytes, value: Bytes) -> Mutation {
-    Mutation { op, key, value, check: PessimisticAction::DoPessimisticCheck, conflict_ts: TimeStamp::ZERO }
+    Mutation {
+        op,
+        key,
+        value,
+        check: PessimisticAction::DoPessimisticCheck,
+        conflict_ts: 0,
+        assertion: Default::default(),
+    }
 }
 
 fn put_string(encoded: &mut Vec<u8>, string: &[u8]) {

@@ -20,7 +20,7 @@ use super::request::Parts;
 use crate::cluster::{Cluster, Sent};
 use crate::transaction::lock::millis;
 use crate::wire_keys::Outgoing;
-use crate::{Region, TxnError};
+use crate::{OnePhaseCommit, Region, TxnError};
 
 /// The time allowed for one request. Entries that no attempt reaches expire.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -66,6 +66,18 @@ impl Holdings {
         let places = &mut *self.places.lock();
         let known = places.stores.entry(store_id).or_default();
         places.may_have_moved |= lease.is_some_and(|lease| *known.get_or_insert(lease) != lease);
+    }
+
+    /// The extent of all ranges with their lease, if the leader of this region can vouch for them.
+    pub(super) fn extent_within(&self, region: &Region) -> Option<Claim> {
+        let places = self.places.lock();
+        let lease = (*places.stores.get(&region.leader_store())?).filter(|_| !places.may_have_moved)?;
+        let extent = places.extents.values().next()?;
+        let is_inside =
+            region.contains(&extent.start) && (region.end().is_empty() || extent.end <= *region.end());
+        let is_lone = self.cluster.config.one_phase_commit == OnePhaseCommit::AcrossRegions;
+        (is_lone || (is_inside && places.extents.len() == 1))
+            .then(|| Claim { lease: Some(lease), ..extent.clone() })
     }
 
     pub(super) fn forget_store(&self, store_id: u64) {

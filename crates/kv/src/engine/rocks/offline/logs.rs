@@ -11,12 +11,12 @@ use std::path::Path;
 
 use tidewater_disk::{RocksWatermark, files_with_extension};
 
-use super::super::journal::Lap;
+use super::super::journaled::{read_file, read_marks};
 use super::super::table_file::{read_length, read_slice};
-use super::super::writer::{Recovered, Synced};
 use super::super::{Db, FAMILIES, io_failed};
 use super::operation::{DELETE, DELETE_RANGE, FAMILY_DELETE, FAMILY_DELETE_RANGE, FAMILY_PUT, PUT};
 use super::{Loss, RangeDeletion, StoreProblem, Version};
+use crate::engine::journal::{Lap, Recovered, Synced};
 use crate::{Cf, EngineError};
 
 const BLOCK_BYTES: usize = 32 << 10;
@@ -89,15 +89,14 @@ impl Logs {
     /// Verification has already reported any damage to the journal.
     fn add_journal(&mut self, directory: &Path, db: Option<&Db>) {
         let synced = RocksWatermark::read_progress(directory).ok().flatten().map(Synced::from);
-        let recovered = db.and_then(|db| Recovered::read(db).ok());
+        let recovered = db.and_then(|db| read_marks(db).ok());
         // A database that has lost the end of its log does not know the current lap.
-        let is_current =
-            |recovered: &Recovered| synced.is_none_or(|synced| recovered.log_syncs >= synced.log_syncs);
+        let is_current = |recovered: &Recovered| synced.is_none_or(|synced| !recovered.has_lost_log(synced));
         let (salt, applied) = match recovered.filter(is_current) {
             Some(recovered) => (recovered.salt, recovered.last_record),
             None => (synced.map(|synced| synced.salt), None),
         };
-        let Ok(lap) = Lap::read_unchecked(directory, salt) else { return };
+        let Ok(lap) = read_file(directory).map(|bytes| Lap::new(bytes, salt)) else { return };
         let mut sequence = JOURNAL_SEQUENCE;
         for payload in lap.payloads_to_replay(applied) {
             self.add_batch(payload, &mut sequence);

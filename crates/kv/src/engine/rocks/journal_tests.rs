@@ -8,9 +8,9 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tidewater_codec::Pairs;
 
-use super::super::journal::{CAPACITY, FILE_NAME};
-use super::JOURNALED_BYTES_MAX;
+use super::journaled::{CAPACITY, FILE_NAME};
 use crate::Durability::{Buffered, Sync};
+use crate::engine::journal::JOURNALED_BYTES_MAX;
 use crate::{Cf, Durability, Engine, EngineError, IteratorOptions, RocksEngine, Snapshot, WriteBatch};
 
 struct Running {
@@ -48,7 +48,7 @@ impl Running {
     ) -> Result<(), EngineError> {
         let (mut batch, writer) = (rocksdb::WriteBatch::default(), &self.engine.writer);
         batch.put(key, value);
-        writer.journal(&mut writer.state.write(), batch, |_| sync())
+        writer.write_syncing(batch, sync)
     }
 
     fn kill(&self) -> TempDir {
@@ -109,7 +109,7 @@ fn a_lap_is_not_replayed_over_what_has_bypassed_it() {
     check(Some(&large));
     running.engine.delete_range(Cf::Default, b"a", b"z").unwrap();
     check(None);
-    let (mut run, long) = (Pairs::default(), "v".repeat(super::super::ingest::FILE_BYTES_MIN));
+    let (mut run, long) = (Pairs::default(), "v".repeat(super::ingest::FILE_BYTES_MIN));
     run.push(b"k", long.as_bytes());
     running.engine.ingest(Cf::Default, &run).unwrap();
     check(Some(&long));
@@ -191,11 +191,11 @@ fn a_reused_iterator_sees_exactly_its_snapshot() {
     for key in ["a", "b", "c", "d", "e"] {
         let (mut batch, writer) = (rocksdb::WriteBatch::default(), &engine.writer);
         batch.put_cf(engine.db.family(Cf::Write), key, "");
-        let read = |_: &_| {
+        let read = || {
             assert_eq!(keys(&*engine.snapshot()), expected, "the batch is not synced yet");
             Ok(())
         };
-        writer.journal(&mut writer.state.write(), batch, read).unwrap();
+        writer.write_syncing(batch, read).unwrap();
         expected += key;
         match key {
             "b" => engine.db.flush().unwrap(),
@@ -251,6 +251,7 @@ fn a_file_is_seen_though_it_comes_while_a_batch_is_hidden() {
             scope.spawn(move || running.put_syncing("k", "v", slow_sync).unwrap());
             step.wait();
             let added = engine.ingester.ingest(&engine.db, Cf::Default, &run);
+            engine.writer.db.latest.release();
             step.wait();
             added
         };

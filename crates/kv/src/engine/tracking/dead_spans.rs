@@ -1,7 +1,7 @@
 //! Remembers key ranges in which every row is deleted, so that scans can seek past them.
 //!
 //! Deleted rows stay until garbage collection, and each read from the front of a queue would step over all of them. A
-//! write that deletes many, or a scan that has passed many, reports the range. A background thread verifies it, so
+//! write that deletes many, or a scan that has passed many, reports the range. A [`Verifier`] reads it, so
 //! reports need not be accurate.
 //!
 //! # Invariants
@@ -16,20 +16,16 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
 
-use crossbeam_channel::{Receiver, Sender};
 use parking_lot::{RwLock, RwLockReadGuard};
 use tidewater_codec::{TimeStamp, mvcc::WriteType};
 use tokio::time::{Duration, Instant};
 
 use crate::error::CommandError;
 use crate::mvcc::{Direction, split_ts, write_head};
-use crate::{Cf, EngineError, IteratorOptions, Snapshot, WriteBatch, WriteOp};
+use crate::{Cf, IteratorOptions, Snapshot, WriteBatch, WriteOp};
 
 const SPANS_MAX: usize = 4096;
-/// Further reports are dropped. Scans repeat them.
-const REPORTS_MAX: usize = 64;
 /// A write that deletes this many rows of one table or index reports them.
 const DELETIONS_REPORTED_MIN: usize = 128;
 /// A verification ends after this many records, or this many live rows.
@@ -41,8 +37,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 const MERGE_DELAY: Duration = Duration::from_secs(2);
 const UNVERIFIED: u64 = u64::MAX;
 
-type KeyRange = std::ops::Range<Vec<u8>>;
+pub(super) type KeyRange = std::ops::Range<Vec<u8>>;
 
+#[derive(Default)]
 pub(super) struct DeadSpans {
     spans: RwLock<Spans>,
     /// The number of verifications.
@@ -51,7 +48,6 @@ pub(super) struct DeadSpans {
     writes: RwLock<()>,
     /// Shared by the ingestions in progress, which take too long to wait for.
     ingestions: RwLock<()>,
-    reports: (Sender<KeyRange>, Receiver<KeyRange>),
 }
 
 /// Disjoint spans by their first key.
@@ -68,16 +64,6 @@ struct Span {
 }
 
 impl DeadSpans {
-    pub(super) fn new() -> Self {
-        Self {
-            spans: RwLock::default(),
-            epoch: AtomicU64::new(0),
-            writes: RwLock::default(),
-            ingestions: RwLock::default(),
-            reports: crossbeam_channel::bounded(REPORTS_MAX),
-        }
-    }
-
     /// To be read before a snapshot is taken.
     pub(super) fn epoch(&self) -> u64 {
         self.epoch.load(Ordering::SeqCst)
@@ -142,30 +128,6 @@ impl DeadSpans {
         reached.cloned()
     }
 
-    pub(super) fn report(&self, start: &[u8], end: &[u8]) {
-        let _ = self.reports.0.try_send(start.to_vec()..end.to_vec());
-    }
-
-    /// Reports the long runs of deletions in a batch that is visible.
-    pub(super) fn report_deletions(&self, batch: &WriteBatch) {
-        if batch.ops().len() < DELETIONS_REPORTED_MIN {
-            return;
-        }
-        let deleted = batch.ops().iter().filter_map(|op| match op {
-            WriteOp::Put { cf: Cf::Write, key, value }
-                if matches!(write_head(value), Ok(WriteType::Delete)) =>
-            {
-                Some(split_ts(key).ok()?.0)
-            }
-            WriteOp::Put { .. } | WriteOp::Delete { .. } => None,
-        });
-        let deleted: Vec<&[u8]> = deleted.collect();
-        let runs = deleted.chunk_by(|key, next| key < next && scope(key) == scope(next));
-        for run in runs.filter(|run| run.len() >= DELETIONS_REPORTED_MIN) {
-            self.report(run[0], &after_versions(run[run.len() - 1]));
-        }
-    }
-
     /// The keys between a reported range and the previous span of its table or index. If they are dead too, the batches
     /// of a purge form one span.
     fn gap_before(&self, start: &[u8]) -> Option<KeyRange> {
@@ -213,6 +175,10 @@ impl Spans {
             }
         }
         if range.start < range.end {
+            debug_assert!(
+                self.0.range(..range.end.clone()).next_back().is_none_or(|(_, span)| span.end <= range.start),
+                "spans are disjoint"
+            );
             self.0.insert(
                 range.start,
                 Span { end: range.end, deleted_ts, epoch, is_used: AtomicBool::new(false) },
@@ -272,6 +238,31 @@ impl Spans {
     }
 }
 
+/// The long runs of deletions in a batch.
+pub(super) fn runs_of_deletions(batch: &WriteBatch) -> Vec<KeyRange> {
+    let deleted = if batch.ops().len() < DELETIONS_REPORTED_MIN { Vec::new() } else { deleted_keys(batch) };
+    let runs = deleted.chunk_by(|key, next| key < next && scope(key) == scope(next));
+    let long = runs.filter(|run| run.len() >= DELETIONS_REPORTED_MIN);
+    long.map(|run| run[0].to_vec()..after_versions(run[run.len() - 1])).collect()
+}
+
+/// The whole tables and indexes in which a batch deletes a row.
+pub(super) fn scopes_with_deletions(batch: &WriteBatch) -> Vec<KeyRange> {
+    let mut scopes: Vec<_> = deleted_keys(batch).into_iter().map(scope).collect();
+    scopes.dedup();
+    scopes.into_iter().map(|scope| scope.to_vec()..after_versions(scope)).collect()
+}
+
+fn deleted_keys(batch: &WriteBatch) -> Vec<&[u8]> {
+    let deleted = batch.ops().iter().filter_map(|op| match op {
+        WriteOp::Put { cf: Cf::Write, key, value } if matches!(write_head(value), Ok(WriteType::Delete)) => {
+            Some(split_ts(key).ok()?.0)
+        }
+        WriteOp::Put { .. } | WriteOp::Delete { .. } => None,
+    });
+    deleted.collect()
+}
+
 /// The part of a data key that identifies the rows of a table or the entries of an index.
 fn scope(key: &[u8]) -> &[u8] {
     const ROW_PREFIX_LEN: usize = 13;
@@ -282,7 +273,7 @@ fn scope(key: &[u8]) -> &[u8] {
 
 /// A key between the versions of `key` and the next data key. No data key is a prefix of another.
 fn after_versions(key: &[u8]) -> Vec<u8> {
-    [key, &[0xff; super::TS_LEN + 1]].concat()
+    [key, &[0xff; size_of::<u64>() + 1]].concat()
 }
 
 /// The parts of `gaps` without a live row, in order, each with its newest deletion.
@@ -326,43 +317,30 @@ fn find_dead(
     Ok(dead)
 }
 
-/// Owns the thread that verifies reports, and ends it when dropped.
-pub(super) struct Verifier(Option<(Sender<()>, JoinHandle<()>)>);
-
-impl Verifier {
-    pub(super) fn start(
-        spans: Arc<DeadSpans>,
-        snapshot: impl Fn() -> Arc<dyn Snapshot> + Send + 'static,
-    ) -> Result<Self, EngineError> {
-        let (stop, stopped) = crossbeam_channel::bounded::<()>(0);
-        let run = move || {
-            let (mut merged_at, mut epoch_then) = (Instant::now(), 0);
-            loop {
-                let report = crossbeam_channel::select_biased! {
-                    recv(stopped) -> _ => None,
-                    recv(spans.reports.1) -> range => range.ok(),
-                };
-                let Some(range) = report else { return };
-                spans.verify(&range, &snapshot);
-                if let Some(gap) = spans.gap_before(&range.start) {
-                    spans.verify(&gap, &snapshot);
-                }
-                if merged_at.elapsed() >= MERGE_DELAY {
-                    spans.spans.write().merge(epoch_then);
-                    (merged_at, epoch_then) = (Instant::now(), spans.epoch());
-                }
-            }
-        };
-        let thread = std::thread::Builder::new().name("kv-dead-spans".into()).spawn(run);
-        Ok(Self(Some((stop, thread.map_err(super::io_failed("start a thread"))?))))
-    }
+/// Turns reports into spans, and merges those from time to time.
+pub(super) struct Verifier {
+    merged_at: Instant,
+    epoch_then: u64,
 }
 
-impl Drop for Verifier {
-    fn drop(&mut self) {
-        if let Some((stop, thread)) = self.0.take() {
-            drop(stop);
-            let _ = thread.join();
+impl Verifier {
+    pub(super) fn new() -> Self {
+        Self { merged_at: Instant::now(), epoch_then: 0 }
+    }
+
+    pub(super) fn verify(
+        &mut self,
+        spans: &DeadSpans,
+        range: &KeyRange,
+        snapshot: &dyn Fn() -> Arc<dyn Snapshot>,
+    ) {
+        spans.verify(range, snapshot);
+        if let Some(gap) = spans.gap_before(&range.start) {
+            spans.verify(&gap, snapshot);
+        }
+        if self.merged_at.elapsed() >= MERGE_DELAY {
+            spans.spans.write().merge(self.epoch_then);
+            (self.merged_at, self.epoch_then) = (Instant::now(), spans.epoch());
         }
     }
 }

@@ -1,17 +1,17 @@
 use std::ops::Range;
 
 use tidewater_codec::{Pairs, StartTs, mvcc::Write};
+use tidewater_types::internal::{Shortcut, Shortcuts};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::*;
+use crate::engine::TrackingEngine;
 use crate::mvcc::{DataKey, ScanStep, Scanner, ScannerOptions};
-use crate::{Durability, Engine, MemoryEngine, RocksEngine};
+use crate::{Durability, Engine, MemoryEngine};
 
 /// An engine whose reports the test verifies itself.
-fn open(folder: &tempfile::TempDir) -> RocksEngine {
-    let mut engine = RocksEngine::open(folder.path()).unwrap();
-    engine._verifier = Verifier(None);
-    engine
+fn open(shortcuts: Shortcuts) -> TrackingEngine {
+    TrackingEngine::unattended(Arc::new(MemoryEngine::new()), shortcuts, false)
 }
 
 fn key(row: u64) -> DataKey {
@@ -54,9 +54,8 @@ fn scan(snapshot: &Arc<dyn Snapshot>, rows: Range<u64>, direction: Direction, ts
 #[test]
 fn scans_agree_with_an_engine_that_skips_nothing() {
     for seed in 0..6 {
-        let folder = tempfile::tempdir().unwrap();
-        let (engine, model) = (open(&folder), MemoryEngine::new());
-        let (spans, draws) = (&engine.db.dead, std::cell::Cell::new(0_u64));
+        let (engine, model) = (open(Shortcuts::ALL), MemoryEngine::new());
+        let (spans, draws) = (&engine.shared.dead, std::cell::Cell::new(0_u64));
         let draw =
             |below: u64| xxh3_64_with_seed(&draws.replace(draws.get() + 1).to_le_bytes(), seed) % below;
         let write = |ts: u64| {
@@ -86,7 +85,7 @@ fn scans_agree_with_an_engine_that_skips_nothing() {
                     "seed {seed}"
                 );
             }
-            if let Ok(report) = spans.reports.1.try_recv() {
+            if let Ok(report) = engine.shared.reports.1.try_recv() {
                 spans.verify(&report, &|| {
                     let snapshot = engine.snapshot();
                     write(ts + 5);
@@ -101,9 +100,8 @@ fn scans_agree_with_an_engine_that_skips_nothing() {
 
 #[test]
 fn a_write_in_progress_prevents_verification() {
-    let folder = tempfile::tempdir().unwrap();
-    let engine = open(&folder);
-    let spans = &engine.db.dead;
+    let engine = open(Shortcuts::ALL);
+    let spans = &engine.shared.dead;
     let verifies = |_guard: Option<RwLockReadGuard<'_, ()>>| {
         spans.verify(&range(0..100), &|| engine.snapshot());
         !spans.spans.read().0.is_empty()
@@ -115,26 +113,27 @@ fn a_write_in_progress_prevents_verification() {
 
 #[test]
 fn ingested_rows_are_found_and_spans_stay_bounded() {
-    let folder = tempfile::tempdir().unwrap();
-    let engine = open(&folder);
-    engine.db.dead.verify(&range(0..1 << 40), &|| engine.snapshot());
+    let engine = open(Shortcuts::ALL);
+    engine.shared.dead.verify(&range(0..1 << 40), &|| engine.snapshot());
     let record = Write::new(WriteType::Put, StartTs::new(1), Some(vec![1; 200])).to_bytes();
     let (mut run, mut rows) = (Pairs::default(), 0);
-    while run.size() < super::super::ingest::FILE_BYTES_MIN || rows <= SPANS_MAX as u64 {
+    while rows <= SPANS_MAX as u64 {
         run.push(&key(rows).with_ts(TimeStamp::new(2)), &record);
         rows += 1;
     }
     engine.ingest(Cf::Write, &run).unwrap();
-    assert!(engine.db.dead.spans.read().0.len() <= SPANS_MAX);
+    assert!(engine.shared.dead.spans.read().0.len() <= SPANS_MAX);
     assert_eq!(scan(&engine.snapshot(), 0..rows, Direction::Forward, 2), Vec::from_iter(0..rows));
 }
 
 #[test]
+#[cfg(feature = "rocksdb")]
 fn the_batches_of_a_purge_form_one_span_without_a_scan() {
     use tidewater_codec::{Handle, PhysicalTableId, physical_key::row_key};
 
-    let folder = tempfile::tempdir().unwrap();
-    let engine = RocksEngine::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let engine = crate::RocksEngine::open(directory.path()).unwrap();
+    let engine = TrackingEngine::start(Arc::new(engine), Shortcuts::ALL).unwrap();
     let key = |row| DataKey::from_raw(row_key(PhysicalTableId(7), &Handle::Int(row)).as_bytes());
     let (record, ts) = (Write::new(WriteType::Delete, StartTs::new(1), None).to_bytes(), TimeStamp::new(2));
     for rows in [0..200, 200..400] {
@@ -151,22 +150,21 @@ fn the_batches_of_a_purge_form_one_span_without_a_scan() {
 #[test]
 fn disabled_spans_receive_no_reports() {
     use tidewater_codec::{Handle, PhysicalTableId, physical_key::row_key};
-    use tidewater_types::internal::Shortcut;
 
     let by_scan =
-        |engine: &RocksEngine| engine.snapshot().report_deleted(key(0).as_bytes(), key(9).as_bytes());
-    let by_write = |engine: &RocksEngine| {
+        |engine: &TrackingEngine| engine.snapshot().report_deleted(key(0).as_bytes(), key(9).as_bytes());
+    let by_write = |engine: &TrackingEngine| {
         let key = |row| DataKey::from_raw(row_key(PhysicalTableId(7), &Handle::Int(row)).as_bytes());
         let (record, mut batch) = (Write::new(WriteType::Delete, StartTs::new(1), None), WriteBatch::new());
         (0..200).for_each(|row| batch.put(Cf::Write, key(row).with_ts(TimeStamp::new(2)), record.to_bytes()));
         engine.write(batch, Durability::Buffered).unwrap();
     };
-    for report in [by_scan as fn(&RocksEngine), by_write] {
+    for report in [by_scan as fn(&TrackingEngine), by_write] {
         // Spans come only from reports, which stay in their queue without a verifier.
-        super::super::shortcut_tests::check_switch(Shortcut::DeadSpans, |engine| {
-            engine._verifier = Verifier(None);
-            report(engine);
-            !engine.db.dead.reports.1.is_empty()
-        });
+        for shortcuts in [Shortcuts::ALL, Shortcuts::ALL.without(Shortcut::DeadSpans)] {
+            let engine = open(shortcuts);
+            report(&engine);
+            assert_eq!(engine.shared.reports.1.is_empty(), !shortcuts.has(Shortcut::DeadSpans));
+        }
     }
 }

@@ -5,10 +5,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
-use tidewater_types::internal::Shortcut;
-
-use super::OpenDb;
-use crate::{Cf, EngineError, EngineIterator};
+use crate::{Cf, Engine, EngineError, EngineIterator, IteratorOptions};
 
 pub(super) struct EmptyLocks {
     begun: AtomicU64,
@@ -23,13 +20,12 @@ impl EmptyLocks {
         Self { begun: AtomicU64::new(0), finished: AtomicU64::new(0), empty_at: AtomicU64::new(u64::MAX) }
     }
 
-    /// Runs a write to the families for which `affects` is true.
     pub(super) fn around_write(
         &self,
-        affects: impl FnOnce(Cf) -> bool,
+        affects_locks: bool,
         write: impl FnOnce() -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
-        if !affects(Cf::Lock) {
+        if !affects_locks {
             return write();
         }
         self.begun.fetch_add(1, SeqCst);
@@ -48,14 +44,14 @@ impl EmptyLocks {
         self.around_read(|| ()).1
     }
 
-    pub(super) fn probe(&self, db: &OpenDb) {
+    pub(super) fn probe(&self, engine: &dyn Engine) {
         let finished = self.finished.load(SeqCst);
-        if !db.shortcuts.has(Shortcut::EmptyLocks) || self.is_empty() || self.begun.load(SeqCst) != finished {
+        if self.is_empty() || self.begun.load(SeqCst) != finished {
             return;
         }
-        let mut locks = db.db.raw_iterator_cf(db.family(Cf::Lock));
-        locks.seek_to_first();
-        if !locks.valid() && locks.status().is_ok() {
+        if engine.snapshot().iterator(Cf::Lock, IteratorOptions::range(Vec::new(), None)).seek(&[])
+            == Ok(false)
+        {
             self.empty_at.store(finished, SeqCst);
         }
     }
@@ -101,15 +97,26 @@ impl EngineIterator for NoEntries {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::sync::Arc;
 
+    use tidewater_types::internal::{Shortcut, Shortcuts};
     use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-    use crate::{Cf, Durability, Engine, IteratorOptions, RocksEngine, WriteBatch};
+    use super::super::TrackingEngine;
+    use crate::{Cf, Durability, Engine, IteratorOptions, MemoryEngine, WriteBatch};
+
+    #[test]
+    fn the_probe_can_be_disabled() {
+        for shortcuts in [Shortcuts::ALL, Shortcuts::ALL.without(Shortcut::EmptyLocks)] {
+            let engine = TrackingEngine::start(Arc::new(MemoryEngine::new()), shortcuts).unwrap();
+            engine.write(WriteBatch::new(), Durability::Buffered).unwrap();
+            assert_eq!(engine.may_hold_locks(), !shortcuts.has(Shortcut::EmptyLocks));
+        }
+    }
 
     #[test]
     fn snapshots_agree_with_a_model() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = RocksEngine::open(folder.path()).unwrap();
+        let engine = TrackingEngine::unattended(Arc::new(MemoryEngine::new()), Shortcuts::ALL, false);
         let (mut model, mut snapshots) = (BTreeSet::new(), Vec::new());
         for step in 0..500 {
             let (draw, mut batch) = (xxh3_64_with_seed(b"locks", step), WriteBatch::new());
@@ -124,7 +131,7 @@ mod tests {
                     batch.delete(Cf::Lock, key);
                 }
                 2 => batch.put(Cf::Default, key, vec![1]),
-                _ => engine.db.locks.probe(&engine.db),
+                _ => engine.shared.locks.probe(&*engine.shared.engine),
             }
             engine.write(batch, Durability::Buffered).unwrap();
             snapshots.push((engine.snapshot(), engine.may_hold_locks(), model.clone()));

@@ -1,7 +1,7 @@
-//! How a batch becomes durable: by the journal if it is small, by RocksDB's own log otherwise.
+//! How a batch becomes durable: by the journal if it is small, by the database's own log otherwise.
 //!
 //! RocksDB's log grows with every write, so that its sync also waits for the file system's records of the file. The
-//! [`Journal`] does not grow. A batch that is synced there goes into RocksDB's log as well, but only into its buffer.
+//! journal does not grow. A batch that is synced there goes into RocksDB's log as well, but only into its buffer.
 //!
 //! The database holds the salt of the journal's lap, and opening replays that lap. Puts and deletes may be repeated as
 //! long as nothing else has come between or behind them. Hence the invariants:
@@ -17,57 +17,72 @@
 //! * **A lap is not replayed over a batch whose record was lost.** Each batch carries its record's position.
 //!
 //! Every sync of RocksDB's log increments a counter in the database. The watermark holds that counter and the position
-//! of the last synced record, so that opening detects the loss of either (see `verify`).
+//! of the last synced record, so that opening detects the loss of either.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use rocksdb::{WriteBatch, WriteOptions};
 use tidewater_disk::Progress;
-use tidewater_types::internal::Shortcut;
 
-use super::journal::{Journal, Lap, Salt, new_salt};
-use super::snapshot::{HeldSnapshot, LatestSnapshot};
-use super::{Db, OpenDb, failed, read_failed};
+use super::{Journal, JournalDevice, Lap, Salt};
 use crate::{Durability, EngineError};
 
-/// The family that holds the salt. A release that knows no journal refuses a database with it.
-pub(super) const FAMILY: &str = "journal";
-/// Of that family, to which every journaled batch adds a version of one key.
-pub(super) const MEMTABLE_BYTES: usize = 8 << 20;
 const SALT_KEY: &[u8] = b"salt";
 const APPLIED_KEY: &[u8] = b"applied";
 const LOG_SYNCS_KEY: &[u8] = b"log-syncs";
 /// A write that takes longer makes the store unhealthy.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Writing a larger batch twice takes longer than what the journal saves.
-const JOURNALED_BYTES_MAX: usize = 64 << 10;
+pub(crate) const JOURNALED_BYTES_MAX: usize = 64 << 10;
+
+/// A database with a log of its own, of which a crash leaves a prefix: RocksDB, or a simulator's.
+pub trait Database: Send + Sync {
+    /// Changes that are applied together.
+    type Batch: Default;
+    /// The state at one moment.
+    type Snapshot: Clone;
+
+    /// A batch as bytes.
+    fn payload(batch: &Self::Batch) -> &[u8];
+    /// The inverse of [`Self::payload`].
+    fn batch_of(payload: &[u8]) -> Self::Batch;
+    /// Adds a key of the journal's own to a batch, where [`Recovered::read`] will find it.
+    fn put_mark(&self, batch: &mut Self::Batch, key: &[u8], value: &[u8]);
+    /// Applies a batch, and leaves it in the buffer of the log.
+    fn apply(&self, batch: Self::Batch) -> Result<(), EngineError>;
+    /// Applies a batch, and writes the log.
+    fn log(&self, batch: Self::Batch, durability: Durability) -> Result<(), EngineError>;
+    /// The current state.
+    fn snapshot(&self) -> Self::Snapshot;
+    /// Called while the device syncs a batch, so that the next snapshot can be prepared.
+    fn prepare_snapshot(&self) {}
+}
 
 /// The one way of batches into the database.
-pub(super) struct Writer {
-    db: Arc<OpenDb>,
+pub struct JournalWriter<D: Database> {
+    /// Writing to it directly would break the invariants.
+    pub(crate) db: D,
+    uses_journal: bool,
     state: RwLock<State>,
     /// What readers see while the database is ahead of the journal. After a failed sync it stays.
-    synced: RwLock<Option<Arc<HeldSnapshot>>>,
-    pub(super) latest: LatestSnapshot,
+    synced: RwLock<Option<D::Snapshot>>,
 }
 
 struct State {
     journal: Journal,
-    /// Whether all that was written is durable, in RocksDB's log or in the journal.
+    /// Whether all that was written is durable, in the database's log or in the journal.
     is_durable: bool,
     progress: Synced,
 }
 
 /// What is known to be durable: the content of the watermark.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Synced {
-    pub(super) log_syncs: u64,
-    pub(super) salt: Salt,
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Synced {
+    pub(crate) log_syncs: u64,
+    pub(crate) salt: Salt,
     /// The offset of the last synced record of that lap.
-    pub(super) last_record: Option<u64>,
+    last_record: Option<u64>,
 }
 
 impl From<Progress> for Synced {
@@ -82,59 +97,65 @@ impl From<Synced> for Progress {
     }
 }
 
-/// How far RocksDB has recovered on its own, without the journal.
+/// How far the database has recovered on its own, without the journal.
 #[derive(Default)]
-pub(super) struct Recovered {
-    pub(super) log_syncs: u64,
-    pub(super) salt: Option<Salt>,
+pub struct Recovered {
+    pub(crate) log_syncs: u64,
+    /// The salt of the lap to replay.
+    pub salt: Option<Salt>,
     /// The offset of the last record of that lap whose batch is in the database.
-    pub(super) last_record: Option<u64>,
+    pub(crate) last_record: Option<u64>,
 }
 
 impl Recovered {
-    pub(super) fn read(db: &Db) -> Result<Self, EngineError> {
-        let Some(family) = db.cf_handle(FAMILY) else { return Ok(Self::default()) };
-        let get = |key| db.get_cf(&family, key).map(Option::unwrap_or_default).map_err(failed("read"));
+    /// `mark` reads what [`Database::put_mark`] has written.
+    pub fn read(mark: impl Fn(&[u8]) -> Result<Option<Vec<u8>>, EngineError>) -> Result<Self, EngineError> {
+        let get = |key| mark(key).map(Option::unwrap_or_default);
         let number = |bytes: &[u8]| bytes.try_into().ok().map(u64::from_be_bytes);
         let (salt, applied) = (Salt::try_from(get(SALT_KEY)?).ok(), get(APPLIED_KEY)?);
         let last_record = salt.and_then(|salt| number(applied.strip_prefix(&salt)?));
         Ok(Self { log_syncs: number(&get(LOG_SYNCS_KEY)?).unwrap_or(0), salt, last_record })
     }
+
+    /// Whether the database's log ends before the watermark.
+    pub fn has_lost_log(&self, synced: Synced) -> bool {
+        self.log_syncs < synced.log_syncs
+    }
+
+    /// Whether the journal ends before the watermark.
+    pub fn has_lost_records(&self, lap: &Lap, synced: Synced) -> bool {
+        lap.salt == synced.salt && lap.last_offset().max(self.last_record) < synced.last_record
+    }
 }
 
-impl Writer {
-    /// Gives the database what only the journal has, and begins a lap.
-    pub(super) fn recover(db: Arc<OpenDb>, folder: &Path) -> Result<Self, EngineError> {
-        let recovered = Recovered::read(&db.db)?;
-        let lap = recovered.salt.map(|salt| Lap::read(folder, salt)).transpose()?;
-        let salt = new_salt()?;
-        // This also syncs a last record that a killed process left unsynced, before it is replayed.
-        let journal = Journal::open(folder, salt)?;
+impl<D: Database> JournalWriter<D> {
+    /// Gives the database what only the journal has, and begins a lap. The device has synced `lap`.
+    pub fn recover(
+        db: D,
+        device: Arc<dyn JournalDevice>,
+        recovered: &Recovered,
+        lap: Option<Lap>,
+        uses_journal: bool,
+    ) -> Result<Self, EngineError> {
         if let Some(lap) = lap {
             if lap.is_torn() {
                 tracing::warn!("discarding an incomplete record at the end of the journal");
             }
             let payloads = lap.payloads_to_replay(recovered.last_record);
-            for payload in &payloads {
-                db.db.write(WriteBatch::from_data(payload)).map_err(read_failed(&db, "recover"))?;
-            }
+            payloads.iter().try_for_each(|payload| db.apply(D::batch_of(payload)))?;
             if !payloads.is_empty() {
                 tracing::info!(records = payloads.len(), "replayed the journal");
             }
         }
+        let salt = device.new_salt()?;
         let progress = Synced { log_syncs: recovered.log_syncs, ..Synced::default() };
-        let mut state = State { journal, is_durable: false, progress };
-        state.log(&db, WriteBatch::default(), Some(salt), Durability::Sync)?;
-        Ok(Self {
-            db,
-            state: RwLock::new(state),
-            synced: RwLock::default(),
-            latest: LatestSnapshot::default(),
-        })
+        let mut state = State { journal: Journal { device, salt, end: 0 }, is_durable: false, progress };
+        state.log(&db, D::Batch::default(), Some(salt), Durability::Sync)?;
+        Ok(Self { db, uses_journal, state: RwLock::new(state), synced: RwLock::default() })
     }
 
     /// Fails if a write is stuck or the journal has failed.
-    pub(super) fn check_responsive(&self) -> Result<(), EngineError> {
+    pub fn check_responsive(&self) -> Result<(), EngineError> {
         let state = self.state.try_read_for(STALL_TIMEOUT).ok_or_else(|| EngineError::Failed {
             operation: "write",
             reason: format!("a write has been stalled for more than {STALL_TIMEOUT:?}"),
@@ -143,70 +164,74 @@ impl Writer {
     }
 
     /// All batches whose writes have returned, and none that waits for its sync.
-    pub(super) fn snapshot(&self) -> Arc<HeldSnapshot> {
+    pub fn snapshot(&self) -> D::Snapshot {
         // The lock keeps the next batch out until the snapshot is taken.
         let synced = self.synced.read();
-        synced.clone().unwrap_or_else(|| self.latest.get(&self.db))
+        synced.clone().unwrap_or_else(|| self.db.snapshot())
     }
 
     /// Asked after a read without snapshot: where to read again, if it may have seen a batch that waits for its sync.
-    pub(super) fn hidden_behind(&self) -> Option<Arc<HeldSnapshot>> {
+    pub fn hidden_behind(&self) -> Option<D::Snapshot> {
         self.synced.read().clone()
     }
 
-    pub(super) fn write(&self, batch: WriteBatch, durability: Durability) -> Result<(), EngineError> {
+    /// Applies a batch, as durably as asked.
+    pub fn write(&self, batch: D::Batch, durability: Durability) -> Result<(), EngineError> {
         if durability == Durability::Buffered {
             // Replicas apply their logs side by side.
             let state = self.state.read();
             if !state.is_durable && state.journal.is_empty() {
-                return log(&self.db, batch, durability);
+                return self.db.log(batch, durability);
             }
         }
         let mut state = self.state.write();
-        let bytes = batch.data();
+        let bytes = D::payload(&batch);
         let fits = bytes.len() <= JOURNALED_BYTES_MAX && state.journal.has_room_for(bytes);
-        if !(durability == Durability::Sync
-            && state.is_durable
-            && fits
-            && self.db.shortcuts.has(Shortcut::Journal))
-        {
+        if !(durability == Durability::Sync && state.is_durable && fits && self.uses_journal) {
             return self.bypass(&mut state, batch, durability);
         }
-        self.journal(&mut state, batch, Journal::sync)
+        self.journal(&mut state, batch, |device| device.sync())
+    }
+
+    /// Journals a batch with `sync` in place of the device's.
+    #[cfg(all(test, feature = "rocksdb"))]
+    pub(crate) fn write_syncing(
+        &self,
+        batch: D::Batch,
+        sync: impl FnOnce() -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        self.journal(&mut self.state.write(), batch, |_| sync())
     }
 
     fn journal(
         &self,
         state: &mut State,
-        mut batch: WriteBatch,
-        sync: impl FnOnce(&Journal) -> Result<(), EngineError>,
+        mut batch: D::Batch,
+        sync: impl FnOnce(&dyn JournalDevice) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         state.is_durable = false;
-        let offset = state.journal.end();
-        let position = state.journal.append(batch.data())?;
-        batch.put_cf(self.db.journal_family(), APPLIED_KEY, position);
+        let offset = state.journal.end as u64;
+        let position = state.journal.append(D::payload(&batch))?;
+        self.db.put_mark(&mut batch, APPLIED_KEY, &position);
         let before = self.snapshot();
         let earlier = self.synced.write().replace(before.clone());
         assert!(earlier.is_none(), "each record is synced before the next one is written");
-        let written = self.db.db.write(batch);
+        let written = self.db.apply(batch);
         // Covers the previous record while the device writes this one, which keeps it out of the commit's latency.
-        self.db.watermark.publish();
-        self.latest.renew(&self.db);
-        sync(&state.journal)?;
+        state.journal.device.publish_watermark();
+        self.db.prepare_snapshot();
+        sync(&*state.journal.device)?;
         *self.synced.write() = None;
         state.progress.last_record = Some(offset);
-        self.db.watermark.record(state.progress.into());
+        state.journal.device.record_watermark(state.progress);
         state.is_durable = written.is_ok();
-        written.map_err(read_failed(&self.db, "write"))
+        written
     }
 
     /// Lets `add` give the database a file, which readers see when this returns.
-    pub(super) fn ingest(&self, add: impl FnOnce() -> Result<(), EngineError>) -> Result<(), EngineError> {
+    pub fn ingest(&self, add: impl FnOnce() -> Result<(), EngineError>) -> Result<(), EngineError> {
         self.end_lap()?;
-        let added = add();
-        self.latest.release();
-        added?;
-        self.db.watermark.refresh();
+        add()?;
         // A batch that waits for its sync may hold readers at a snapshot without the file.
         self.check_synced(&self.state.read())
     }
@@ -220,66 +245,46 @@ impl Writer {
     }
 
     /// Makes all batches durable without the journal: none of them is replayed over what comes next.
-    pub(super) fn end_lap(&self) -> Result<(), EngineError> {
-        self.latest.release();
-        self.bypass(&mut self.state.write(), WriteBatch::default(), Durability::Sync)
+    pub fn end_lap(&self) -> Result<(), EngineError> {
+        self.bypass(&mut self.state.write(), D::Batch::default(), Durability::Sync)
     }
 
-    fn bypass(
-        &self,
-        state: &mut State,
-        batch: WriteBatch,
-        durability: Durability,
-    ) -> Result<(), EngineError> {
+    fn bypass(&self, state: &mut State, batch: D::Batch, durability: Durability) -> Result<(), EngineError> {
         self.check_synced(state)?;
         state.is_durable = false;
-        let salt = (!state.journal.is_empty()).then(new_salt).transpose()?;
+        let salt = (!state.journal.is_empty()).then(|| state.journal.device.new_salt()).transpose()?;
         state.log(&self.db, batch, salt, durability)
     }
 }
 
 impl State {
-    /// Writes a batch through RocksDB's log, with the salt of the next lap if one ends, and advances the watermark.
-    fn log(
+    /// Writes a batch through the database's log, with the salt of the next lap if one ends, and advances the watermark.
+    fn log<D: Database>(
         &mut self,
-        db: &OpenDb,
-        mut batch: WriteBatch,
+        db: &D,
+        mut batch: D::Batch,
         salt: Option<Salt>,
         durability: Durability,
     ) -> Result<(), EngineError> {
         let mut progress = self.progress;
         if let Some(salt) = salt {
-            batch.put_cf(db.journal_family(), SALT_KEY, salt);
+            db.put_mark(&mut batch, SALT_KEY, &salt);
             (progress.salt, progress.last_record) = (salt, None);
         }
         if durability == Durability::Sync {
             progress.log_syncs += 1;
-            batch.put_cf(db.journal_family(), LOG_SYNCS_KEY, progress.log_syncs.to_be_bytes());
+            db.put_mark(&mut batch, LOG_SYNCS_KEY, &progress.log_syncs.to_be_bytes());
         }
-        log(db, batch, durability)?;
+        db.log(batch, durability)?;
         if let Some(salt) = salt {
             self.journal.restart(salt);
         }
         (self.progress, self.is_durable) = (progress, durability == Durability::Sync);
         // Until the end of a lap is synced, recovery may still need that lap.
         if self.is_durable {
-            db.watermark.record(progress.into());
-            db.watermark.publish();
+            self.journal.device.record_watermark(progress);
+            self.journal.device.publish_watermark();
         }
         Ok(())
     }
 }
-
-fn log(db: &OpenDb, batch: WriteBatch, durability: Durability) -> Result<(), EngineError> {
-    let mut options = WriteOptions::default();
-    options.set_sync(durability == Durability::Sync);
-    db.db.write_opt(batch, &options).map_err(read_failed(db, "write"))?;
-    match durability {
-        Durability::Sync => Ok(()),
-        // It outlives the process, if not the machine.
-        Durability::Buffered => db.db.flush_wal(false).map_err(failed("write")),
-    }
-}
-
-#[cfg(test)]
-mod tests;

@@ -89,6 +89,8 @@ enum What {
     Tpcc,
     /// The same for page views that are modeled on WordPress and Django.
     Pages,
+    /// The same for a job queue with `FOR UPDATE SKIP LOCKED`.
+    Queue,
     /// Page views that are recorded from real WordPress and Django sites, beside MariaDB and MySQL: pages per second,
     /// and the latency of each statement. Results are compared. Needs the packages php-cli and php-mysql.
     Recorded,
@@ -167,6 +169,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         }
         What::Oltp => oltp::run(&options, &program()?),
         What::Tpcc => workloads::run(&["tpcc"], &options, &program()?),
+        What::Queue => workloads::run(&["queue"], &options, &program()?),
         What::Pages => workloads::run(&["blog", "shop"], &options, &program()?),
         What::Recording => recording::run(&options, &program()?),
         What::Audit => recording::run_audit(&options, &program()?),

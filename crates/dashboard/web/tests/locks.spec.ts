@@ -35,3 +35,22 @@ test("a deadlock shows both statements", async ({ page, server }) => {
     await expect(card(page, "Recent deadlocks").getByRole("row", { name })).toBeVisible();
   }
 });
+
+test("an insert waits for a range, and a deadlock over one is reported", async ({ page, server }) => {
+  const [reader, writer] = [await server.connect(), await server.connect()];
+  await reader.query("BEGIN; SELECT * FROM shop.stock WHERE id > 1000 FOR UPDATE");
+  await writer.query("SET innodb_lock_wait_timeout = 300");
+  await writer.query("BEGIN; SELECT * FROM shop.stock WHERE id > 1000 FOR UPDATE");
+  const waiting = Promise.allSettled([writer.query("INSERT INTO shop.stock VALUES (1001, 0)")]);
+
+  await logIn(page, server.url);
+  await open(page, "Sessions and locks");
+  const holder = page.getByRole("group", { name: `Session ${reader.threadId}`, exact: true });
+  await expect(holder).toContainText(/Blocking.*for update/i);
+  await expect(card(page, "Wait graph")).toContainText("shop.stock (1001)");
+  await Promise.allSettled([reader.query("INSERT INTO shop.stock VALUES (1002, 0)"), waiting]);
+  await Promise.all([reader.query("ROLLBACK"), writer.query("ROLLBACK")]);
+  for (const name of [/insert into.*\(1001\)/i, /insert into.*\(1002\)/i]) {
+    await expect(card(page, "Recent deadlocks").getByRole("row", { name })).toBeVisible();
+  }
+});

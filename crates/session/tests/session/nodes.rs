@@ -577,6 +577,36 @@ fn an_empty_cluster_is_set_up_once() {
     }
 }
 
+/// An insert on another node must wait for the range that `holder` locks, and complete soon after `end`.
+fn range_is_freed(holder: &str, end: impl AsyncFn(&Sql, &Sql), within: Duration) {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let (a, b) = (cluster.sql(1).await, cluster.sql(2).await);
+        let mut session = a.session();
+        must(&mut session, "CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1)").await;
+        must(&mut session, holder).await;
+        let insert = b.spawn("INSERT INTO t VALUES (7)");
+        sleep(Duration::from_secs(10)).await;
+        assert!(!insert.is_finished());
+        end(&a, &b).await;
+        tokio::time::timeout(within, insert).await.expect("the range is free").unwrap().unwrap();
+    });
+}
+
+#[test]
+fn the_ranges_of_a_lost_node_expire() {
+    let holder = "BEGIN; SELECT * FROM t WHERE id > 5 FOR UPDATE";
+    range_is_freed(holder, async |a, _| a.plug(false), Duration::from_secs(30));
+}
+
+#[test]
+fn an_xa_commit_on_another_node_frees_the_ranges_of_the_branch() {
+    let holder =
+        "XA START 'x'; DELETE FROM t WHERE id > 5; INSERT INTO t VALUES (2); XA END 'x'; XA PREPARE 'x'";
+    let commit = async |_: &Sql, b: &Sql| drop(must(&mut b.session(), "XA COMMIT 'x'").await);
+    range_is_freed(holder, commit, Duration::from_secs(3));
+}
+
 #[test]
 fn nobody_waits_for_a_node_that_was_closed() {
     simulate(1, async {

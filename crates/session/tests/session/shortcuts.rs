@@ -76,6 +76,29 @@ async fn a_lock_returns_the_row_if_a_read_would_need_a_message() {
     }
 }
 
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn analysis_and_traces_describe_the_direct_scan() {
+    const SCAN: &str = "SELECT v FROM t WHERE id BETWEEN 1 AND 9 AND v > 5";
+    let mut server = Server::open(Shortcuts::ALL).await;
+    server.run(TABLE).await;
+    for prefix in ["EXPLAIN ANALYZE", "TRACE"] {
+        let traffic = server.run(&format!("{prefix} {SCAN}")).await;
+        assert_eq!((traffic.direct_scans, traffic.fragments), (1, 0), "{prefix}");
+    }
+    let plan = server.text(&format!("EXPLAIN ANALYZE {SCAN}")).await;
+    assert!(plan.contains(" 4 cop[tikv]") && plan.contains(" 9 cop[tikv]"), "{plan}");
+    let trace = server.text(&format!("TRACE {SCAN}")).await;
+    assert!(trace.contains("store.scan") && !trace.contains("store.coprocessor"), "{trace}");
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_scan_takes_one_range_lock_for_any_number_of_rows() {
+    let mut server = Server::open(Shortcuts::ALL).await;
+    server.run(TABLE).await;
+    server.run("BEGIN; SELECT v FROM t FOR SHARE").await;
+    assert_eq!(server.text("SELECT lock_mode FROM performance_schema.data_locks").await, "S");
+}
+
 struct Server {
     database: Database,
     session: Session,

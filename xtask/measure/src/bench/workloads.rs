@@ -1,4 +1,4 @@
-//! Application workloads beside MariaDB and MySQL: TPC-C and page views.
+//! Application workloads beside MariaDB and MySQL: TPC-C, page views and a job queue.
 //!
 //! They are Lua scripts for sysbench, because the client shares the processors with the server and must be cheap.
 

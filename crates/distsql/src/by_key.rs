@@ -66,7 +66,7 @@ impl TableAccess {
             (found, groups) = (found + rows.len(), groups + 1);
             steps.push(decode_rows(&self.ctx.exec.eval.time_zone, &self.table, &self.scan.columns, &rows)?);
         }
-        self.ctx.record_scan(self.scan.base.id, found, groups, started);
+        self.ctx.record_scan((self.scan.base.id, &self.steps), found, groups, started);
         self.ctx.work.iter().for_each(|work| work.add(places.len(), found as u64));
         Ok((steps.finish().await?, found as u64))
     }

@@ -12,7 +12,7 @@ use tidewater_catalog::{IndexInfo, TableInfo};
 use tidewater_codec::{Key, PhysicalTableId};
 use tidewater_columnar::replica::ScanCounts;
 use tidewater_executor::{ExecContext, ExecError, OperatorRows, SortOrder};
-use tidewater_plan::{LockWait, PushdownTarget};
+use tidewater_plan::{CopNode, LockWait, PushdownTarget};
 use tidewater_proto::tipb::ExecutorExecutionSummary as Summary;
 use tidewater_txn::{Snapshot, TxnClient, TxnError, WriteBuffer, WrittenValues};
 use tidewater_types::internal::Shortcut;
@@ -227,10 +227,20 @@ impl ReadContext {
         self.cop_stats.as_ref().filter(|stats| stats.row_counts().is_none()).map(|_| Instant::now())
     }
 
-    /// Reports a read without a fragment as a task of its scan node.
-    pub(crate) fn record_scan(&self, plan_id: u32, rows: usize, pages: u64, started: Option<Instant>) {
-        let time = started.map(|started| started.elapsed()).unwrap_or_default();
-        self.cop_stats.iter().for_each(|stats| stats.add(plan_id, rows as u64, pages, time));
+    /// Reports a read without a fragment as a task of its scan node. The times of the steps include it.
+    pub(crate) fn record_scan(
+        &self,
+        (plan_id, steps): (u32, &[CopNode]),
+        rows: usize,
+        pages: u64,
+        started: Option<Instant>,
+    ) {
+        let Some(stats) = &self.cop_stats else { return };
+        let time = started.map(|started| started.elapsed());
+        stats.add(plan_id, rows as u64, pages, time.unwrap_or_default());
+        if let Some(time) = time {
+            steps.iter().for_each(|step| stats.add_output(step.base.id, 0, 0, time));
+        }
     }
 
     /// The same with another executor context (an apply binds values into it).

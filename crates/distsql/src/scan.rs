@@ -164,7 +164,7 @@ impl<'p> ScanPlan<'p> {
             }
         }
         let Some(steps) = steps else { return Ok(()) };
-        ctx.record_scan(self.base.id, scanned, pages, started);
+        ctx.record_scan((self.base.id, self.steps), scanned, pages, started);
         self.accounting.record_read(range_count - ranges.len(), scanned as u64);
         ctx.work.iter().for_each(|work| work.add(range_count - ranges.len(), scanned as u64));
         scan.memory.insert(ctx.exec.memory.reservation()).grow(bytes)?;

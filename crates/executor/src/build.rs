@@ -143,7 +143,12 @@ impl<L: Leaves> Builder<L> {
     /// The operators of a plan.
     pub fn build(&self, plan: &PhysicalPlan) -> Result<BoxedOperator, ExecError> {
         let level = self.level.0.fetch_add(1, Ordering::Relaxed);
+        // A reader of few rows reads them while it is built.
+        let timed = self.stats_of(plan).map(|stats| (stats, tokio::time::Instant::now()));
         let operator = deeper(|| self.node(plan));
+        if let Some((stats, started)) = timed {
+            stats.add(0, 0, started.elapsed());
+        }
         self.level.0.fetch_sub(1, Ordering::Relaxed);
         let operator = self.measured(plan, operator?);
         let is_far_down = level > 0 && level.is_multiple_of(LEVELS_PER_STACK);

@@ -65,7 +65,7 @@ impl RuntimeStats {
         self.loops.load(Ordering::Relaxed)
     }
 
-    /// Time in `open` and `next`; of several workers the mean.
+    /// Time in construction, `open` and `next`; of several workers the mean.
     pub fn time(&self) -> Duration {
         let all = self.open_nanos.load(Ordering::Relaxed) + self.next_nanos.load(Ordering::Relaxed);
         Duration::from_nanos(all / self.timed.load(Ordering::Relaxed).max(1) as u64)

@@ -44,13 +44,15 @@ struct WithoutMarks(Arc<dyn Snapshot>);
 
 struct Device(Mutex<State>);
 
+/// The offset of each record that is not durable, with the bytes that it has replaced.
+type Unsynced = Vec<(usize, Vec<u8>)>;
+
 struct State {
     /// As the process sees them.
     files: Files,
-    /// The offset of each record that is not durable, with the bytes that it has replaced.
-    unsynced: Vec<(usize, Vec<u8>)>,
+    unsynced: Unsynced,
     /// The same, and the watermark, as they were when the last sync began.
-    before_sync: Option<(Vec<(usize, Vec<u8>)>, Synced)>,
+    before_sync: Option<(Unsynced, Synced)>,
     recorded: Synced,
 }
 

@@ -193,7 +193,7 @@ impl<'n> RangeHandler<'n> {
         let (start_ts, wait) = (StartTs::new(request.start_ts), Duration::from_millis(request.wait_ms));
         let tag = current_tag().unwrap_or_default();
         RangeRequest {
-            scheduler: &self.scheduler,
+            scheduler: self.scheduler,
             region,
             holder: Holder { start_ts, ttl_ms: request.ttl_ms, locked_ts: start_ts.0, tag },
             weight: request.weight,

@@ -91,6 +91,22 @@ async fn analysis_and_traces_describe_the_direct_scan() {
     assert!(trace.contains("store.scan") && !trace.contains("store.coprocessor"), "{trace}");
 }
 
+#[tokio::test(crate = "testkit")]
+async fn the_time_of_an_operator_includes_the_direct_scan_below_it() {
+    let mut server = Server::open(Shortcuts::ALL).await;
+    server.run(TABLE).await;
+    let plan = server.text("EXPLAIN ANALYZE SELECT v FROM t WHERE id BETWEEN 1 AND 9 AND v > 5").await;
+    let seconds = |text: &str| {
+        let (time, _) = text.split_once("s,").unwrap();
+        let units = [('n', 1e-9), ('µ', 1e-6), ('m', 1e-3)];
+        let unit = units.iter().find(|(prefix, _)| time.ends_with(*prefix)).map_or(1.0, |(_, unit)| *unit);
+        time.trim_end_matches(char::is_alphabetic).parse::<f64>().unwrap() * unit
+    };
+    let times: Vec<f64> = plan.split("time:").skip(1).map(seconds).collect();
+    let [.., reader, selection, scan] = times[..] else { panic!("{plan}") };
+    assert!(reader >= scan && selection >= scan && scan > 0.0, "{plan}");
+}
+
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_scan_takes_one_range_lock_for_any_number_of_rows() {
     let mut server = Server::open(Shortcuts::ALL).await;

@@ -143,14 +143,22 @@ async fn summaries_and_the_slow_log_count_allocations_and_engine_reads() {
     let folder = tempfile::tempdir().unwrap();
     let server = ServerProcess::start(folder.path());
     let mut root = server.connect().await;
-    root.query_drop("CREATE TABLE test.t (id INT PRIMARY KEY); SET long_query_time = 0").await.unwrap();
-    root.query_drop("SELECT id FROM test.t").await.unwrap();
-    let summary = "SELECT max_server_allocations, max_local_engine_reads
-        FROM information_schema.statements_summary_history WHERE digest_text = 'select id from test.t'";
-    let (allocations, reads): (u64, u64) = root.query_first(summary).await.unwrap().unwrap();
-    assert!(allocations > 0 && reads > 0);
+    root.query_drop("SET long_query_time = 0").await.unwrap();
+    let mut lines = Vec::new();
+    // The scan runs on another thread, so one query rarely shows that its work is counted too late.
+    for table in 0..20 {
+        root.query_drop(format!("CREATE TABLE test.t{table} (id INT PRIMARY KEY)")).await.unwrap();
+        root.query_drop(format!("SELECT id FROM test.t{table}")).await.unwrap();
+        let summary = format!(
+            "SELECT max_server_allocations, max_local_engine_reads
+            FROM information_schema.statements_summary_history WHERE digest_text = 'select id from test.t{table}'"
+        );
+        let (allocations, reads): (u64, u64) = root.query_first(summary).await.unwrap().unwrap();
+        assert!(allocations > 0 && reads > 0, "{allocations} allocations and {reads} reads");
+        lines.push(format!("# Server_allocations: {allocations}  Local_engine_reads: {reads}\n"));
+    }
     root.query_drop("FLUSH SLOW LOGS").await.unwrap();
     let file: String = root.query_first("SELECT @@slow_query_log_file").await.unwrap().unwrap();
-    let line = format!("# Server_allocations: {allocations}  Local_engine_reads: {reads}\n");
-    assert!(std::fs::read_to_string(file).unwrap().contains(&line));
+    let log = std::fs::read_to_string(file).unwrap();
+    assert!(lines.iter().all(|line| log.contains(line)));
 }

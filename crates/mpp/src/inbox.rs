@@ -60,7 +60,8 @@ impl ChunkSource for Inbox {
         for (upstream, deliveries) in self.unstarted.drain(..) {
             let (ctx, types, filters) = (self.ctx.clone(), Arc::clone(&self.types), filters.clone());
             self.pulls.spawn(inherit(async move {
-                let end = upstream.pull_all(&ctx, &types, credit_bytes, filters, &deliveries).await;
+                // The inner scope charges the work before the reader learns of its end.
+                let end = inherit(upstream.pull_all(&ctx, &types, credit_bytes, filters, &deliveries)).await;
                 let _ = deliveries.send(end.map(|()| None)).await;
             }));
         }

@@ -524,7 +524,8 @@ impl Session {
 
 /// Runs operators on the compute runtime and hands the chunks over.
 async fn drive(mut operator: BoxedOperator, sender: mpsc::Sender<Result<Option<Chunk>, SqlError>>) {
-    let run = async {
+    // The inner scope charges the work when it ends, before the session can learn of that and read its meter.
+    let run = tidewater_meter::inherit(async {
         operator.open().await?;
         while let Some(chunk) = operator.next().await? {
             if sender.send(Ok(Some(chunk))).await.is_err() {
@@ -533,7 +534,7 @@ async fn drive(mut operator: BoxedOperator, sender: mpsc::Sender<Result<Option<C
             }
         }
         Ok::<(), ExecError>(())
-    };
+    });
     let result = run.await;
     operator.close().await;
     // What operators share, as a common table, is freed only now. The session's next statement has the same quota.

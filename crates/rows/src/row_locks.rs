@@ -111,6 +111,9 @@ pub struct LockList {
     at_once: Option<mpsc::UnboundedSender<LockAtOnce>>,
 }
 
+// Part of the released API. Its shared parts are lists of keys that belong to one statement, which a panic ends.
+impl std::panic::UnwindSafe for LockList {}
+
 /// In the order of locking, which is InnoDB's: constant keys before scans, and outer tables before inner ones.
 #[derive(Default)]
 struct Noted {

@@ -115,7 +115,7 @@ impl Operator for Pages {
     }
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
-        // No waker is needed: whoever adds to the input polls next.
+        // No waker is needed: the caller polls again after it adds a page.
         std::future::poll_fn(|_| {
             let mut input = self.input.lock();
             let page = input.pages.pop_front();

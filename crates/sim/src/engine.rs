@@ -29,7 +29,7 @@ const DATA_PREFIX: u8 = b'z';
 /// Every so many writes one is carried out again, so many writes later.
 const AGAIN_EVERY: u64 = 8;
 const AGAIN_AFTER: usize = 3;
-/// One in so many writes of a standalone server looks for dead spans.
+/// The number of writes between two searches for dead spans in a standalone server.
 const REPORTS_EVERY: u64 = 3;
 
 /// A memory engine over a disk.

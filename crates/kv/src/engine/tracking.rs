@@ -42,9 +42,9 @@ struct Shared {
     dead: DeadSpans,
     locks: EmptyLocks,
     reports: (Sender<KeyRange>, Receiver<KeyRange>),
-    /// Whether whoever writes or reports also does the upkeep.
+    /// Whether upkeep runs on the thread that writes or reports.
     is_inline: bool,
-    /// Held by whoever does the upkeep.
+    /// Held during upkeep.
     upkeep: Mutex<Upkeep>,
 }
 

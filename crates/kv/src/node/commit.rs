@@ -30,8 +30,8 @@ impl Node {
             }));
         }
         let mut errors: Vec<_> = answer.locked.iter().map(CommandError::to_key_error).collect();
-        // A pessimistic transaction holds its rows, so whoever has locked its other keys will fail. In TiKV's protocol,
-        // a time to live of zero tells the client to resolve such a lock at once.
+        // A pessimistic transaction holds its rows, so a transaction that has locked its other keys will fail. In
+        // TiKV's protocol, a time to live of zero tells the client to resolve such a lock at once.
         for lock in errors.iter_mut().filter_map(|error| error.locked.as_mut()).filter(|_| resolves_at_once) {
             lock.lock_ttl = 0;
         }
@@ -128,7 +128,8 @@ impl Node {
     }
 }
 
-/// The client's path, or two phases if the store cannot confirm its claims while it commits. `None` stands for amending.
+/// The client's path, or two phases if the store cannot confirm its claims while it commits.
+/// `None` stands for amending.
 fn path_of(commit: &Commit, region: &Region, range_lease: Option<u64>) -> Option<CommitPath> {
     let keys = |keys: &Vec<bytes::Bytes>| keys.iter().map(|key| Key::new(&key[..])).collect();
     let claims_ranges = commit.ranges.as_ref().is_some_and(|claims| !claims.is_empty());

@@ -98,7 +98,7 @@ impl Link {
     /// Delays and records a request on its way to the store.
     async fn arrive(&self, request: &mut StoreRequest) {
         self.pause().await;
-        // A crashed process continues on an engine that nobody reads again, so that its tasks can end.
+        // A crashed process continues on a discarded engine, so that its tasks can end.
         if self.life.is_over() {
             return;
         }

@@ -258,7 +258,8 @@ impl<D: Database> JournalWriter<D> {
 }
 
 impl State {
-    /// Writes a batch through the database's log, with the salt of the next lap if one ends, and advances the watermark.
+    /// Writes a batch through the database's log, with the salt of the next lap if one ends, and advances the
+    /// watermark.
     fn log<D: Database>(
         &mut self,
         db: &D,

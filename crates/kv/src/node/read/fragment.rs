@@ -18,7 +18,7 @@ use crate::node::Node;
 use crate::node::follower::ReadAt;
 use crate::region::{Region, RegionError};
 
-/// So many of a fragment's ranges tell where a region is read.
+/// The maximum number of a fragment's ranges that are sampled for the region's read load.
 const SAMPLED_RANGES_MAX: usize = 16;
 
 impl Node {

@@ -72,6 +72,7 @@ impl StatementKind {
     pub fn of_command(command: &Command) -> Self {
         match command {
             Command::Statement(statement) => Self::of(statement),
+            Command::Export(_) => Self::Select,
             Command::ShowProfile(_) => Self::ShowProfile,
             Command::Plugin(PluginCommand::Flush(_)) => Self::Flush,
             Command::Import(_) => Self::Import,

@@ -17,6 +17,7 @@ mod compound;
 mod condition;
 mod config;
 mod dml;
+mod export;
 mod flashback;
 mod handler;
 mod import;

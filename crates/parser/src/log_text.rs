@@ -98,6 +98,8 @@ fn mask_strings(sql: &str, sql_mode: SqlMode, secret_start: usize) -> Option<Str
         let is_secret = match lexeme.kind {
             Kind::String | Kind::NationalString | Kind::Hex | Kind::Bit => copied > secret_start,
             Kind::Integer => ["password", "passwd", "pwd"].into_iter().any(is_assigned_to),
+            // A file that is named as a table.
+            Kind::QuotedName if source(lexeme).to_ascii_lowercase().contains("s3:/") => true,
             // System variables accept unquoted text.
             Kind::Word | Kind::QuotedName => is_assigned_to("_root_pwd"),
             _ => false,

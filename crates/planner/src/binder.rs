@@ -19,6 +19,7 @@ mod definition;
 mod dml;
 mod errors;
 mod expr;
+pub(crate) mod file;
 mod from;
 mod fulltext;
 mod function;

@@ -102,6 +102,12 @@ pub use tidewater_plan::*;
 pub use trace::TraceStep;
 pub use traits::PlanTraits;
 
+/// Items for other Tidewater crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::binder::file::file_table_name;
+}
+
 /// A planned statement.
 #[derive(Clone, Debug)]
 pub struct Plan {

@@ -12,6 +12,7 @@ use tidewater_sysviews::VirtualRows;
 use tidewater_types::Datum;
 
 use crate::error::unsupported;
+use crate::files::StatementFiles;
 
 /// Builds the operators of a statement.
 pub(crate) type Builder = tidewater_executor::Builder<StatementLeaves>;
@@ -21,6 +22,8 @@ pub(crate) type Builder = tidewater_executor::Builder<StatementLeaves>;
 pub(crate) struct StatementLeaves {
     pub(crate) read: ReadContext,
     pub(crate) virtual_rows: Option<VirtualRows>,
+    /// With the number of threads that a scan may use.
+    pub(crate) files: Option<(Arc<StatementFiles>, usize)>,
     /// Keys that locking reads have seen; locked when the statement has run.
     pub(crate) locks: Arc<LockList>,
     /// Where calls of stored functions go.
@@ -51,7 +54,9 @@ impl Leaves for StatementLeaves {
         }
         match plan {
             PhysicalPlan::VirtualTableScan(node) => {
-                Ok(self.virtual_rows.as_ref().map(|rows| rows.scan(self.exec(), node)))
+                let file =
+                    self.files.as_ref().and_then(|(files, workers)| files.scan(self.exec(), node, *workers));
+                Ok(file.or_else(|| self.virtual_rows.as_ref().map(|rows| rows.scan(self.exec(), node))))
             }
             PhysicalPlan::TableReader(node) if matches!(node.scan.method(), ScanMethod::VectorIndex(_)) => {
                 self.locks.note_scans(&self.read, plan)?;

@@ -34,6 +34,7 @@ mod database;
 mod dml;
 mod environment;
 pub mod extensions;
+mod files;
 mod function_services;
 mod infile;
 mod jobs;
@@ -88,3 +89,9 @@ pub use stack::on_growing_stack;
 pub use tidewater_distsql::{AnswerEncoding, ResultCache, StoreProtocol};
 pub use tidewater_planner::PushdownTarget;
 pub use tracking::StateChange;
+
+/// Items for other Tidewater crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::files::{FileAccess, FileSink, FileSource, OutputFormat};
+}

@@ -48,10 +48,18 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
         transaction.lock_set(env).show_staged(database, &table);
     }
     let mut wait: Option<StatementWait> = None;
-    let warnings = context.eval.warnings.count();
+    let mut warnings = context.eval.warnings.count();
     loop {
-        let planned = plan(session, context)?;
+        let planned = plan(session, context);
         let (env, transaction) = session.state();
+        if planned.is_err() && env.statement.execution.files.as_ref().is_some_and(|files| files.wants_file())
+        {
+            context.eval.warnings.rewind(warnings);
+            on_heap(|| crate::files::examine_wanted(env, transaction)).await?;
+            warnings = context.eval.warnings.count();
+            continue;
+        }
+        let planned = planned?;
         if let Some(open) = transaction.with_omitted_values() {
             open.load_omitted_values(Some(&planned)).await?;
         }

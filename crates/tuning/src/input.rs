@@ -10,7 +10,10 @@ use tidewater_expr::EvalContext;
 use tidewater_parser::ast::Statement;
 use tidewater_planner::{self as planner, PlanContext, PlannerVars, VariableScope};
 use tidewater_statement::Planned;
+use tidewater_stats::StatsProvider;
 use tidewater_types::{Datum, FieldType, SqlError};
+
+use crate::file_tables::{FileTables, WithFiles};
 
 /// Read-only access to the parts of a session that plans depend on.
 pub trait PlanView: SessionView + Sync {
@@ -24,6 +27,11 @@ pub trait PlanView: SessionView + Sync {
     fn has_own_rows(&self, table: TableId) -> bool;
     /// The value of `@@scope.name`.
     fn system_variable(&self, scope: Option<VariableScope>, name: &str) -> Option<(Datum, FieldType)>;
+    /// The files of the running statement, if it has any.
+    #[doc(hidden)]
+    fn file_tables(&self) -> Option<&FileTables> {
+        None
+    }
 }
 
 /// A session with the values of one execution.
@@ -47,9 +55,15 @@ impl<'a> PlanInput<'a> {
     /// Calls `plan` with the session's planning context, which it may adjust first.
     pub fn with_context<T>(&self, schema: &InfoSchema, plan: impl FnOnce(PlanContext<'_>) -> T) -> T {
         let session = self.session;
+        let files =
+            session.file_tables().map(|files| (files.over(schema), WithFiles(files, session.statistics())));
+        let (info_schema, stats): (_, &dyn StatsProvider) = match &files {
+            Some((schema, stats)) => (schema, stats),
+            None => (schema, session.statistics()),
+        };
         plan(PlanContext {
-            info_schema: schema,
-            stats: session.statistics(),
+            info_schema,
+            stats,
             current_db: session.current_db().map(|name| &**name),
             eval: self.eval,
             param_types: self.param_types,

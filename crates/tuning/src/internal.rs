@@ -4,6 +4,7 @@ use tidewater_planner::Plan;
 use tidewater_types::internal::Shortcuts;
 
 use crate::NodePlans;
+pub use crate::file_tables::FileTables;
 
 /// Like [`NodePlans::new`], with a choice of shortcuts.
 pub fn new_node_plans<A: Clone>(attach: fn(&Plan) -> A, shortcuts: Shortcuts) -> NodePlans<A> {

@@ -18,6 +18,7 @@
 mod bindings;
 mod column_use;
 mod explain;
+mod file_tables;
 mod hints;
 mod input;
 #[doc(hidden)]

@@ -53,6 +53,8 @@ pub enum Command {
     Import(Box<Import>),
     /// A statement on the binary log.
     Binlog(BinlogCommand),
+    /// A query that writes a file in a named format.
+    Export(Box<super::Export>),
 }
 
 /// A statement on columnar replicas. `COLUMNAR` is a synonym of `TIFLASH`.

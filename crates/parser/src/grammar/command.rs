@@ -42,7 +42,7 @@ impl Cursor<'_> {
         let verb = self.source(self.peek());
         let is = |word: &str| verb.eq_ignore_ascii_case(word.as_bytes());
         let command = if STATEMENT_VERBS.iter().any(|word| is(word)) {
-            return self.whole_statement().map(Command::Statement);
+            return self.statement_or_export();
         } else if let Some(command) = self.family_command()? {
             command
         } else if is("TRACE") && !self.is_word_at(1, "PLAN") {
@@ -73,7 +73,7 @@ impl Cursor<'_> {
         {
             Command::Columnar(command)
         } else {
-            return self.whole_statement().map(Command::Statement);
+            return self.statement_or_export();
         };
         if self.at_end() { Ok(command) } else { self.fail() }
     }

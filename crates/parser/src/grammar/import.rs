@@ -33,7 +33,7 @@ impl Cursor<'_> {
         }
     }
 
-    fn import_option(&mut self) -> Result<(String, String)> {
+    pub(super) fn import_option(&mut self) -> Result<(String, String)> {
         let name = self.ident_or_text()?.to_lowercase();
         let value = if !self.eat(Kind::Eq) {
             "true".to_owned()

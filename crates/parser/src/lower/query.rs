@@ -608,7 +608,12 @@ impl Lowering<'_, '_> {
                 // DUAL is a reserved word and not a table; an empty name stands for it.
                 let dual = matches!(name.0.as_slice(), [upstream::ObjectNamePart::Identifier(ident)]
                     if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("DUAL"));
-                let name = if dual { ObjectName::bare("") } else { self.object_name(name)? };
+                let is_string = matches!(name.0.as_slice(), [upstream::ObjectNamePart::Identifier(ident)]
+                    if ident.quote_style == Some('\''));
+                let mut name = if dual { ObjectName::bare("") } else { self.object_name(name)? };
+                if is_string && name.name.contains(['.', '/']) {
+                    name.schema = Some(crate::ast::FILE_DATABASE.into());
+                }
                 if dual && alias.is_some() {
                     return self.cursor.fail();
                 }

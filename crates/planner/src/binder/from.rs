@@ -89,6 +89,9 @@ impl Binder<'_> {
     }
 
     fn bind_table_factor(&mut self, factor: &ast::TableFactor) -> Result<From, PlanError> {
+        if self.names_file(&factor.name) {
+            return self.bind_file(factor);
+        }
         if factor.as_of.is_some() {
             self.cacheable = false;
             if !self.cx.vars.reads_past {
@@ -182,6 +185,7 @@ impl Binder<'_> {
     pub(super) fn data_source(&mut self, table: TableSource, hints: AccessHints) -> Result<From, PlanError> {
         let info = Arc::clone(&table.info);
         let mut columns = Vec::with_capacity(info.columns.len() + 2);
+        let is_system_view = info.is_virtual() && &*table.database != ast::FILE_DATABASE;
         let mut computed = Vec::new();
         let mut scope = Scope { columns: Vec::with_capacity(info.columns.len() + 1) };
         let org_table: Arc<str> = info.name.as_str().into();
@@ -196,7 +200,7 @@ impl Binder<'_> {
             path.truncate(qualifiers);
             path.push_str(column.name.lower());
             let mut field_type = column.field_type.clone();
-            if info.is_virtual() {
+            if is_system_view {
                 field_type.collation = three_byte_collation(field_type.collation);
             }
             let column_ref = self.new_column(path.as_str(), field_type);
@@ -245,11 +249,8 @@ impl Binder<'_> {
         let stored = columns.len();
         let is_unchanged = self.cx.stats.is_unchanged(info.id);
         let storage = Storage::new(&table, self.writing, self.cx);
-        let mut table_stats = if info.is_virtual() {
-            Arc::new(TableStats::pseudo())
-        } else {
-            self.cx.stats.table_stats(info.id)
-        };
+        let mut table_stats =
+            if is_system_view { Arc::new(TableStats::pseudo()) } else { self.cx.stats.table_stats(info.id) };
         // Analytical queries often follow a load before ANALYZE does, and must not hash the largest table.
         if table_stats.pseudo && storage.replica.is_some() {
             let written = self.cx.stats.written_rows(info.id) as f64;

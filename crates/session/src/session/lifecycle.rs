@@ -26,6 +26,7 @@ use crate::batch::Batch;
 use crate::context::Arguments;
 use crate::error::sql_error;
 use crate::extensions::resource_groups;
+use crate::files::OutputFormat;
 use crate::prepared::{Parameter, Prepared};
 use crate::result::StatementResult;
 use crate::statement::keeps_diagnostics;
@@ -213,6 +214,11 @@ impl Session {
                 (_, Work::Diagnostic(Command::Columnar(command))) => {
                     on_heap(|| self.run_columnar(command)).await.map(StatementResult::Ok)
                 }
+                (_, Work::Diagnostic(Command::Export(export))) => {
+                    self.env.statement.execution.files.get_or_insert_default().output =
+                        Some(OutputFormat { name: export.format.clone(), options: export.options.clone() });
+                    on_heap(|| self.execute_statement(&export.query, running.sql(), arguments)).await
+                }
                 (_, Work::Diagnostic(command)) => {
                     on_heap(|| self.run_diagnostic(command, running.sql(), arguments)).await
                 }
@@ -221,7 +227,9 @@ impl Session {
                 }
             };
             crate::tracking::note(&mut self.env, &self.transaction, statement.filter(|_| result.is_ok()));
-            if !statement.is_some_and(Statement::is_plannable) {
+            if !statement.is_some_and(Statement::is_plannable)
+                && !matches!(work, Work::Diagnostic(Command::Export(_)))
+            {
                 // Any plan is that of an expression or a query within the statement.
                 (self.env.statement.execution.plan, self.env.statement.execution.plan_fingerprint) =
                     (None, 0);

@@ -44,7 +44,10 @@ impl Session {
         let execution = &mut self.env.statement.execution;
         (execution.text, execution.is_explain) = (Some(sql.into()), true);
         let mut planned = self.plan_watched(statement, Some(sql), &context);
-        if planned.is_err() && crate::stale_read::choose_as_of(self, statement).await? {
+        while planned.is_err()
+            && (crate::files::examine_wanted(&mut self.env, &self.transaction).await?
+                || crate::stale_read::choose_as_of(self, statement).await?)
+        {
             planned = self.plan_watched(statement, Some(sql), &context);
         }
         let mut planned = planned?;

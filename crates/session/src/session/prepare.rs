@@ -102,6 +102,10 @@ impl Session {
             cx.vars.reads_past |= is_query;
             planner::plan(statement, &cx)
         });
+        // A file has the columns that it has when the statement runs.
+        if plan.as_ref().is_err_and(|error| crate::files::missing_file(error).is_some()) {
+            return Ok(Arc::from([]));
+        }
         let plan = plan.map_err(|error| from_plan(&error))?;
         tidewater_checks::check_access(self, &plan)?;
         Ok(result_fields(&plan))

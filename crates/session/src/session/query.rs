@@ -22,6 +22,7 @@ use tokio::sync::mpsc;
 use crate::context::{Arguments, Statement};
 use crate::dml;
 use crate::error::{SCHEMA_CHANGED, from_exec, from_expr, sql_error, tidb_error};
+use crate::files::examine_wanted;
 use crate::leaves::{Builder, StatementLeaves};
 use crate::metadata_locks::plan_and_lock;
 use crate::planned::{Planned, reads, scans_without_index};
@@ -80,7 +81,7 @@ impl Session {
                 self.select_into(rows, names.iter().cloned().map(Target::User).collect()).await
             }
             Some(SelectInto::Targets(targets)) => self.select_into(rows, targets.clone()).await,
-            Some(into) => crate::outfile::write(&self.env, rows, into).await,
+            Some(into) => on_heap(|| crate::outfile::write(&self.env, &self.transaction, rows, into)).await,
         }
     }
 
@@ -168,6 +169,9 @@ impl Session {
         let mut chosen = match self.plans.plan(&input, statement, context.key.as_ref()) {
             Ok(chosen) => chosen,
             Err(error) => {
+                if let Some(location) = crate::files::missing_file(&error) {
+                    return Err(crate::files::want(&mut self.env, location));
+                }
                 // This spares all other statements the search for an AS OF TIMESTAMP.
                 self.env.statement.wants_as_of = matches!(error, PlanError::ReadsPast);
                 return Err(tidewater_checks::plan_error(self, statement, &error));
@@ -394,12 +398,14 @@ impl Session {
         });
         // Workers read ahead, which would reorder the calls.
         let workers = if plan.traits.calls_functions { Workers::ONE } else { self.env.workers() };
+        let files = self.env.statement.execution.files.as_deref();
         let vector_search_width = self.env.vars.hot.vector_search_width;
         let lookup_join_concurrency = self.env.vars.hot.lookup_join_concurrency;
         let mut builder = Builder::new(
             StatementLeaves {
                 read,
                 virtual_rows,
+                files: files.map(|files| (Arc::new(files.clone()), workers.sorts)),
                 locks,
                 calls,
                 vector_search_width,
@@ -454,7 +460,13 @@ impl Session {
         arguments: Arguments,
     ) -> Result<Parameter, SqlError> {
         let context = self.env.statement_with(&self.transaction, arguments);
-        let planned = self.plan_expression(statement, &context)?;
+        // The condition of a loop must see the current files.
+        self.env.statement.execution.files.take_if(|files| files.output.is_none());
+        let mut planned = self.plan_expression(statement, &context);
+        while planned.is_err() && on_heap(|| examine_wanted(&mut self.env, &self.transaction)).await? {
+            planned = self.plan_expression(statement, &context);
+        }
+        let planned = planned?;
         let field_type =
             planned.fields.first().map_or_else(FieldType::null, |field| field.field_type.clone());
         if let PhysicalPlan::Projection(node) = &*planned.plan.root

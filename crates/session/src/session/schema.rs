@@ -36,8 +36,14 @@ impl Host<'_> {
             }
             _ => {}
         }
-        let Outcome { affected_rows, last_insert_id, info, dropped_current_database, .. } =
-            tidewater_schema::define(cx, &mut self, statement, sql).await?;
+        let Outcome { affected_rows, last_insert_id, info, dropped_current_database, .. } = loop {
+            let outcome = tidewater_schema::define(cx, &mut self, statement, sql).await;
+            // The query of a new table is planned before anything is created.
+            let reads_files = outcome.is_err() && matches!(statement, Statement::CreateTable(_));
+            if !reads_files || !crate::files::examine_wanted(&mut self.0.env, &self.0.transaction).await? {
+                break outcome?;
+            }
+        };
         let env = &mut self.0.env;
         if matches!(statement, Statement::DropDatabase(_)) {
             env.statement.execution.status |= StatusFlags::DB_DROPPED;

@@ -81,6 +81,10 @@ impl PlanView for Session {
         self.transaction.has_own_rows(table)
     }
 
+    fn file_tables(&self) -> Option<&tidewater_tuning::internal::FileTables> {
+        self.env.statement.execution.files.as_ref().map(|files| &files.tables)
+    }
+
     fn planner_vars(&self) -> PlannerVars {
         let (factors, cache_bytes) =
             (self.env.vars.hot.planner.cost_factors, self.env.db.column_cache_bytes.get());

@@ -105,6 +105,7 @@ pub(crate) struct Execution {
     pub(crate) operator_rows: Option<OperatorRows>,
     pub(crate) analysis: Option<Analysis>,
     pub(crate) parameters: Option<BoundParameters>,
+    pub(crate) files: Option<Box<crate::files::StatementFiles>>,
     /// An observer of this statement alone, which judges its plan.
     pub(crate) watch: Option<Arc<tidewater_tuning::Watch>>,
     /// The text of a write or an EXPLAIN, by which plan regressions are looked up.

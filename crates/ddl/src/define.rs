@@ -29,7 +29,7 @@ pub use column::{ColumnParts, build_column, set_default};
 pub(crate) use column::{check_identifier, check_place, store_literal};
 pub use data_type::{auto_increment_max, build_field_type};
 pub(crate) use default_text::parse_expression;
-pub(crate) use expression_index::{drop_hidden_keys, is_hidden_key, rename_hidden_keys};
+pub(crate) use expression_index::{current_index_name, drop_hidden_keys, is_hidden_key, rename_hidden_keys};
 pub use generated::check_generated;
 pub(crate) use generated::dependencies;
 pub use index::{add_index, add_index_in_zone, check_index_columns, free_index_name};

@@ -10,11 +10,22 @@ use tidewater_parser::ast::{
 };
 
 use super::{no_such_key, unknown_column};
+use crate::define::current_index_name;
 use crate::error::{DdlError, cant_drop};
 
 /// Moves the DROP clauses to the front, each object before those that it depends on.
 pub(super) fn drops_first(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterAction> {
-    let mut actions = [actions, &recreated_indexes(table, actions)].concat();
+    let mut actions = actions.to_vec();
+    for action in &mut actions {
+        if let AlterAction::DropIndex { name, .. }
+        | AlterAction::AlterIndex { name, .. }
+        | AlterAction::RenameIndex { from: name, .. } = action
+            && let Some(current) = current_index_name(table, name)
+        {
+            *name = current;
+        }
+    }
+    actions.extend(recreated_indexes(table, &actions));
     actions.sort_by_key(|action| match action {
         AlterAction::DropForeignKey { .. }
         | AlterAction::DropCheck(_)

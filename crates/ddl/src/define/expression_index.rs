@@ -13,12 +13,31 @@ use super::generated::dependencies;
 use crate::codes;
 use crate::error::{DdlError, raise, reject};
 
-/// The name of an index whose first part is an expression, where it was given none.
-pub(super) const UNNAMED: &str = "expression_index";
+/// The name of an unnamed index that has an expression in any of its parts, as in MySQL.
+pub(super) const UNNAMED: &str = "functional_index";
+/// The name that TiDB and earlier releases give such an index, if the expression is its first part.
+const FORMERLY_UNNAMED: &str = "expression_index";
 /// How the names of such columns begin, before that of the index.
 pub(crate) const HIDDEN_PREFIX: &str = "_V$_";
 /// Characters of a key part whose longest text is not known.
 const UNKNOWN_LENGTH: i32 = 768;
+
+/// Whether any part of the index is an expression.
+pub(super) fn has_expression(definition: &IndexDef) -> bool {
+    definition.parts.iter().any(|part| matches!(part.key, IndexPartKey::Expr(_)))
+}
+
+/// Returns the name of the unnamed index that a script for TiDB or an earlier release means by `name`.
+pub(crate) fn current_index_name(table: &TableInfo, name: &str) -> Option<Ident> {
+    let current = format!("{UNNAMED}{}", name.to_lowercase().strip_prefix(FORMERLY_UNNAMED)?);
+    // Indexes that begin with a column were named after it, so the numbers would not correspond.
+    let has_same_numbers =
+        table.indices.iter().filter(|index| index.name.lower().starts_with(UNNAMED)).all(|index| {
+            index.columns.first().is_some_and(|part| part.name.as_str().starts_with(HIDDEN_PREFIX))
+        });
+    (has_same_numbers && table.index(name).is_none() && table.index(&current).is_some())
+        .then(|| current.as_str().into())
+}
 
 /// Gives the table a hidden column for each expression of an index; gives the index's definition with these in their
 /// place, and the columns.

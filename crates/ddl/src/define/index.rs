@@ -11,7 +11,7 @@ use tidewater_types::{ErrorCode, FieldType, SqlError, TypeCode, TypeFlags};
 
 use crate::error::{DdlError, reject};
 
-use super::expression_index::{UNNAMED, hide_expressions};
+use super::expression_index::{UNNAMED, has_expression, hide_expressions};
 use super::index_rules::{check_index_name, check_kind};
 use super::{refuse, vector_index};
 
@@ -51,18 +51,12 @@ pub fn add_index_in_zone<'t>(
     }
     check_kind(table, definition)?;
     let (definition, condition) = &with_condition(table, definition)?;
-    let is_expression = |part: &IndexPart| matches!(part.key, IndexPartKey::Expr(_));
-    let unnamed =
-        definition.parts.first().is_some_and(is_expression).then(|| free_index_name(table, UNNAMED));
-    let (definition, expressions) = match definition.parts.iter().any(is_expression) {
-        false => (Cow::Borrowed(definition), Vec::new()),
-        true => {
-            let name = match (&definition.name, &unnamed) {
-                (Some(name), _) => CiName::new(name.as_str()),
-                (None, Some(name)) => name.clone(),
-                (None, None) => CiName::new(UNNAMED),
-            };
-            let (definition, hidden) = hide_expressions(table, definition, name.as_str(), time_zone)?;
+    let unnamed = has_expression(definition).then(|| free_index_name(table, UNNAMED));
+    let (definition, expressions) = match &unnamed {
+        None => (Cow::Borrowed(definition), Vec::new()),
+        Some(unnamed) => {
+            let name = definition.name.as_ref().map_or(unnamed.as_str(), |name| name.as_str());
+            let (definition, hidden) = hide_expressions(table, definition, name, time_zone)?;
             (Cow::Owned(definition), hidden)
         }
     };

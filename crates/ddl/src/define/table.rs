@@ -16,7 +16,7 @@ use tidewater_types::{Charset, Collation, ConvertContext, ErrorCode};
 use crate::error::{DdlError, reject};
 
 use super::column::{check_identifier, check_place, primary_cant_be_null};
-use super::expression_index::UNNAMED;
+use super::expression_index::{UNNAMED, has_expression};
 use super::{
     ColumnParts, add_index_in_zone, build_check_in_mode, build_column, check_generated, check_global,
     partition_table,
@@ -389,8 +389,8 @@ fn name_indexes(definitions: &mut [IndexDef]) {
         .collect();
     for definition in definitions {
         let name: tidewater_parser::ast::Ident = match definition.parts.first().map(|part| &part.key) {
-            Some(IndexPartKey::Column { name, .. }) => name.clone(),
-            Some(IndexPartKey::Expr(_)) => UNNAMED.into(),
+            Some(IndexPartKey::Column { name, .. }) if !has_expression(definition) => name.clone(),
+            Some(_) => UNNAMED.into(),
             None => continue,
         };
         if definition.name.is_some() || definition.kind == IndexKind::Primary {

@@ -41,6 +41,8 @@ mod error;
 mod fingerprint;
 mod grammar;
 mod hint;
+#[doc(hidden)]
+pub mod internal;
 mod lexer;
 mod literal;
 mod log_text;

@@ -169,7 +169,10 @@ impl Display for StringLiteral {
         match std::str::from_utf8(&self.value) {
             Ok(text) => Quoted(text).fmt(f),
             // No text can hold it.
-            Err(_) => write_hex(f, &self.value),
+            Err(_) => {
+                write_if(f, self.charset.is_some(), " ")?;
+                write_hex(f, &self.value)
+            }
         }
     }
 }

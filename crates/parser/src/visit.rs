@@ -20,6 +20,14 @@ pub trait Visitor {
 
     /// An expression; those within it come next.
     fn expression(&mut self, _expr: &Expr) {}
+
+    /// May replace an expression, before [`Self::expression`] sees it.
+    #[doc(hidden)]
+    fn rewrite_expression(&mut self, _expr: &mut Expr) {}
+
+    /// May replace a query, before its parts are visited.
+    #[doc(hidden)]
+    fn rewrite_query(&mut self, _query: &mut Query) {}
 }
 
 /// Gives all tables their database.
@@ -68,6 +76,7 @@ pub fn walk(statement: &mut Statement, visitor: &mut dyn Visitor) {
 /// `common` are the names of the tables of WITH that are in sight.
 fn walk_query(query: &mut Query, common: &mut Vec<String>, visitor: &mut dyn Visitor) {
     let in_sight = common.len();
+    visitor.rewrite_query(query);
     deeper(|| walk_body(&mut query.body, query.with.as_mut(), common, visitor));
     query.order_by.iter_mut().for_each(|item| walk_condition(Some(&mut item.expr), common, visitor));
     common.truncate(in_sight);
@@ -109,6 +118,12 @@ fn walk_body(
             conditions
                 .chain(&mut select.group_by)
                 .for_each(|expr| walk_condition(Some(expr), common, visitor));
+            for window in &mut select.windows {
+                let order = window.spec.order_by.iter_mut().map(|item| &mut item.expr);
+                for key in window.spec.partition_by.iter_mut().chain(order) {
+                    walk_condition(Some(key), common, visitor);
+                }
+            }
         }
         QueryBody::Table(name) => {
             let mut table = TableFactor::new(name.clone());
@@ -155,6 +170,7 @@ fn walk_tables(tables: &mut [TableRef], common: &mut Vec<String>, visitor: &mut 
 
 fn walk_condition(condition: Option<&mut Expr>, common: &mut Vec<String>, visitor: &mut dyn Visitor) {
     let Some(condition) = condition else { return };
+    visitor.rewrite_expression(condition);
     visitor.expression(condition);
     if let Expr::Exists(query)
     | Expr::Subquery(query)

@@ -123,7 +123,7 @@ impl Condition<'_> {
                         let side = side.text().to_lowercase();
                         write!(f, "trim({side} {} from {})", Condition(remove), Condition(text))
                     }
-                    ("trim", [_, _, ..]) | ("get_format", _) => self.0.fmt(f),
+                    ("trim", [_, _, ..]) | ("json_value", [_, _, _, ..]) | ("get_format", _) => self.0.fmt(f),
                     ("substring", args) => write!(f, "substr({})", List(args)),
                     ("current_date", []) => f.write_str("curdate()"),
                     (name, args) => write!(f, "{name}({})", List(args)),

@@ -3,8 +3,8 @@
 /// Operators that need no blanks around them.
 const OPERATORS: [&str; 17] =
     ["<=>", "!=", ">=", "<=", "<<", ">>", "=", "<", ">", "+", "-", "*", "/", "%", "|", "&", "^"];
-/// Words before a string that already say what it is.
-const INTRODUCERS: [&str; 7] = ["using", "date", "time", "timestamp", "x", "b", "n"];
+/// Words after which MySQL accepts no character set introducer.
+const INTRODUCERS: [&str; 9] = ["using", "date", "time", "timestamp", "x", "b", "n", "separator", "zone"];
 
 /// A statement without the blanks that it can do without, as TiDB shows the queries of views and bindings. With
 /// `introduce` strings say their character set, so that the text means the same whatever the connection's is.
@@ -78,14 +78,17 @@ pub fn quoted_length(text: &str) -> usize {
     text.len()
 }
 
-/// Whether the word that a text ends in says what the string behind it is.
+/// Whether a string after this text already has an introducer, or cannot have one.
 pub fn is_introduced(text: &str) -> bool {
     let text = text.trim_end();
     let start = text
         .rfind(|char: char| !char.is_alphanumeric() && char != '_')
         .map_or(0, |at| at + text[at..].chars().next().map_or(0, char::len_utf8));
     let word = &text[start..];
-    word.starts_with('_') || INTRODUCERS.iter().any(|introducer| word.eq_ignore_ascii_case(introducer))
+    word.starts_with('_')
+        || text.ends_with("->")
+        || text.ends_with("->>")
+        || INTRODUCERS.iter().any(|introducer| word.eq_ignore_ascii_case(introducer))
 }
 
 #[cfg(test)]

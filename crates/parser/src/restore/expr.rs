@@ -21,7 +21,9 @@ fn binding(expr: &Expr) -> u8 {
         Expr::Unary { op: UnaryOp::Not, .. } => 20,
         Expr::Unary { .. } => 70,
         Expr::Literal(Literal::Int(value)) if *value < 0 => 70,
-        Expr::IsNull { .. } | Expr::IsTruth { .. } | Expr::Quantified { .. } => 30,
+        // MySQL accepts no comparison or second IS after IS TRUE.
+        Expr::IsTruth { .. } => 25,
+        Expr::IsNull { .. } | Expr::Quantified { .. } => 30,
         Expr::Between { .. }
         | Expr::InList { .. }
         | Expr::InSubquery { .. }
@@ -131,6 +133,8 @@ impl Expr {
     fn write(&self, f: &mut Formatter<'_>) -> fmt::Result {
         // Operands of a predicate are bit expressions.
         const BIT_EXPR: u8 = 36;
+        // Where MySQL's grammar has `simple_expr`, no infix operator may appear.
+        const SIMPLE_EXPR: u8 = 70;
         match self {
             Self::Literal(literal) => literal.fmt(f),
             Self::Column(column) => column.fmt(f),
@@ -212,10 +216,10 @@ impl Expr {
                     "{} {}LIKE {}",
                     Operand(expr, BIT_EXPR),
                     not(*negated),
-                    Operand(pattern, BIT_EXPR)
+                    Operand(pattern, SIMPLE_EXPR)
                 )?;
                 match escape {
-                    Some(escape) => write!(f, " ESCAPE {}", Operand(escape, BIT_EXPR)),
+                    Some(escape) => write!(f, " ESCAPE {}", Operand(escape, SIMPLE_EXPR)),
                     None => Ok(()),
                 }
             }
@@ -228,7 +232,9 @@ impl Expr {
                     Operand(pattern, BIT_EXPR)
                 )
             }
-            Self::MemberOf { value, array } => write!(f, "{} MEMBER OF ({array})", Operand(value, BIT_EXPR)),
+            Self::MemberOf { value, array } => {
+                write!(f, "{} MEMBER OF ({})", Operand(value, BIT_EXPR), Operand(array, SIMPLE_EXPR))
+            }
             Self::Case(case) => case.fmt(f),
             Self::Cast { expr, to, array } => {
                 let array = if *array { " ARRAY" } else { "" };
@@ -244,6 +250,10 @@ impl Expr {
                 }
             }
             Self::ConvertUsing { expr, charset } => write!(f, "CONVERT({expr} USING {})", Quoted(charset)),
+            // The only collation whose name is a reserved word.
+            Self::Collate { expr, collation } if collation == "binary" => {
+                write!(f, "{} COLLATE `binary`", Operand(expr, 81))
+            }
             Self::Collate { expr, collation } => {
                 write!(f, "{} COLLATE {}", Operand(expr, 81), CharsetName(collation))
             }
@@ -254,6 +264,7 @@ impl Expr {
             Self::Unit(unit) => f.write_str(unit.name()),
             Self::Row(members) => write!(f, "ROW({})", List(members)),
             Self::Match { columns, against, modifier } => {
+                let against = Operand(against, BIT_EXPR);
                 write!(f, "MATCH ({}) AGAINST ({against}{})", List(columns), modifier.sql())
             }
         }
@@ -334,6 +345,9 @@ impl Display for FunctionCall {
         if let Some(collect) = crate::collect::Collect::from_call(self) {
             return collect.fmt(f);
         }
+        if let Some(call) = JsonValue::from_call(self) {
+            return call.fmt(f);
+        }
         match (self.name.as_str(), self.args.as_slice()) {
             ("extract", [unit, value]) => write!(f, "EXTRACT({unit} FROM {value})"),
             ("trim", [string, remove, Expr::Literal(Literal::String(side))]) => {
@@ -351,6 +365,65 @@ impl Display for FunctionCall {
                 write!(f, "({})", List(args))
             }
         }
+    }
+}
+
+/// `JSON_VALUE` with clauses, which the tree holds as further arguments.
+struct JsonValue<'a> {
+    document: &'a Expr,
+    path: &'a Expr,
+    returning: Option<&'a DataType>,
+    on_empty: JsonValueResponse<'a>,
+    on_error: JsonValueResponse<'a>,
+}
+
+enum JsonValueResponse<'a> {
+    Null,
+    Error,
+    Default(&'a Expr),
+}
+
+impl<'a> JsonValue<'a> {
+    fn from_call(call: &'a FunctionCall) -> Option<Self> {
+        let ("json_value", [document, path, returning, empty, empty_value, error, error_value]) =
+            (call.name.as_str(), call.args.as_slice())
+        else {
+            return None;
+        };
+        let response = |word: &Expr, value: &'a Expr| {
+            let Expr::Literal(Literal::String(word)) = word else { return None };
+            match word.value.as_slice() {
+                b"null" => Some(JsonValueResponse::Null),
+                b"error" => Some(JsonValueResponse::Error),
+                b"default" => Some(JsonValueResponse::Default(value)),
+                _ => None,
+            }
+        };
+        let returning = match returning {
+            Expr::Literal(Literal::Null) => None,
+            Expr::Cast { to, .. } => Some(to),
+            _ => return None,
+        };
+        let (on_empty, on_error) = (response(empty, empty_value)?, response(error, error_value)?);
+        Some(Self { document, path, returning, on_empty, on_error })
+    }
+}
+
+impl Display for JsonValue<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "JSON_VALUE({}, {}", Operand(self.document, 70), self.path)?;
+        write_some(f, " RETURNING ", self.returning.map(CastTarget).as_ref())?;
+        let mut has_clause = self.returning.is_some();
+        for (response, event) in [(&self.on_empty, "EMPTY"), (&self.on_error, "ERROR")] {
+            match response {
+                JsonValueResponse::Null => continue,
+                JsonValueResponse::Error => write!(f, " ERROR ON {event}")?,
+                JsonValueResponse::Default(value) => write!(f, " DEFAULT {value} ON {event}")?,
+            }
+            has_clause = true;
+        }
+        // Without any clause, the text would parse to a call of two arguments.
+        f.write_str(if has_clause { ")" } else { " NULL ON ERROR)" })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt;
 use serde::{Deserialize, Serialize};
 use tidewater_backup::{BackupError, KeyspaceEntry};
 use tidewater_codec::Key;
@@ -13,9 +14,9 @@ use crate::location::Location;
 use crate::ranges::Ranges;
 use crate::scope::Scope;
 use crate::seal::{Seal, random_id};
-use crate::storage::{self, Storage};
+use crate::storage::{self, HEADER, Patience, Storage};
+use crate::transfer::Transfer;
 
-const HEADER: &str = "archive.json";
 const MANIFEST_SUFFIX: &str = "manifest";
 const FORMAT: u32 = 1;
 
@@ -67,7 +68,15 @@ pub(crate) struct Archive {
 
 impl Archive {
     pub(crate) async fn open(location: &Location) -> Result<Self> {
-        let storage = storage::open(&location.place).map_err(failure(location))?;
+        Self::open_with(location, Patience::Long).await
+    }
+
+    pub(crate) async fn open_with(location: &Location, patience: Patience) -> Result<Self> {
+        let storage = storage::open(&location.place, patience).await.map_err(failure(location))?;
+        Self::open_in(location, storage).await
+    }
+
+    async fn open_in(location: &Location, storage: Box<dyn Storage>) -> Result<Self> {
         let header = storage.get(HEADER).await.map_err(failure(location))?;
         let header = header.ok_or_else(|| invalid(format!("{location} holds no backup archive")))?;
         let header: Header =
@@ -93,7 +102,7 @@ impl Archive {
 
     /// Opens an archive of this origin for writing, or creates it in an empty location.
     pub(crate) async fn open_or_create(location: &Location, origin: &Origin) -> Result<Self> {
-        let storage = storage::open(&location.place).map_err(failure(location))?;
+        let storage = storage::open(&location.place, Patience::Long).await.map_err(failure(location))?;
         if storage.get(HEADER).await.map_err(failure(location))?.is_none() {
             let names = storage.list().await.map_err(failure(location))?;
             if names.iter().any(|name| !name.starts_with(HEADER) && name != "lost+found") {
@@ -105,7 +114,7 @@ impl Archive {
             let header = Header { format: FORMAT, id, is_encrypted, origin: hex::encode(sealed) };
             storage.create(HEADER, serde_json::to_vec_pretty(&header)?).await.map_err(failure(location))?;
         }
-        let archive = Self::open(location).await?;
+        let archive = Self::open_in(location, storage).await?;
         archive.check_origin(origin)?;
         Ok(archive)
     }
@@ -171,11 +180,17 @@ impl Archive {
         let mut names = self.storage.list().await.map_err(failure(&self.location))?;
         names.retain(|name| Segment::of_object(name).is_some_and(|(segment, _)| segment.until < base.until));
         // Manifests go first, so that an interruption leaves no segment without its data.
-        names.sort_by_key(|name| !name.ends_with(MANIFEST_SUFFIX));
-        for name in names {
-            self.storage.delete(&name).await.map_err(failure(&self.location))?;
+        let (manifests, data): (Vec<_>, Vec<_>) =
+            names.iter().partition(|name| name.ends_with(MANIFEST_SUFFIX));
+        for names in [manifests, data] {
+            let deletes: Vec<_> = names.into_iter().map(|name| self.delete(name).boxed()).collect();
+            Transfer::of_small_requests().run_all(deletes).await?;
         }
         Ok(())
+    }
+
+    async fn delete(&self, name: &str) -> Result<()> {
+        self.storage.delete(name).await.map_err(failure(&self.location))
     }
 }
 

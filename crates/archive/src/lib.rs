@@ -19,6 +19,8 @@ mod archive;
 mod capture;
 mod chain;
 mod error;
+#[doc(hidden)]
+pub mod internal;
 mod location;
 mod log;
 mod plan;

@@ -9,8 +9,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Result, invalid};
 
-const S3_PARAMETERS: [&str; 6] =
-    ["access-key", "secret-access-key", "session-token", "endpoint", "region", "force-path-style"];
+const S3_PARAMETERS: [&str; 7] = [
+    "access-key",
+    "secret-access-key",
+    "session-token",
+    "endpoint",
+    "region",
+    "force-path-style",
+    "conditional-writes",
+];
 
 /// Where a backup is. It is displayed without credentials.
 #[derive(Clone, Serialize, Deserialize)]
@@ -54,12 +61,23 @@ impl Location {
     }
 }
 
+/// Returns an S3 URL without its parameters, or without any detail if it is malformed. Other text is unchanged.
+pub fn redact_url(url: &str) -> String {
+    if !url.get(..3).is_some_and(|scheme| scheme.eq_ignore_ascii_case("s3:")) {
+        return url.to_owned();
+    }
+    let location = Location::parse(url, None).ok().filter(|location| location.directory().is_none());
+    location.map_or_else(|| "s3://***".to_owned(), |location| location.to_string())
+}
+
 /// Errors quote no part of the URL, because a mistyped one can have a secret anywhere.
 fn parse_s3(url: &str) -> Result<Place> {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    if bucket.is_empty() || !bucket.bytes().all(is_name) || prefix.contains(['&', '@']) {
+    // Parameters after `&` instead of `?` would be displayed and stored as a part of the prefix.
+    let has_parameters = prefix.split_once('&').is_some_and(|(_, rest)| rest.contains('='));
+    if bucket.is_empty() || !bucket.bytes().all(is_name) || has_parameters {
         return Err(invalid("an S3 location has the form s3://bucket/prefix?name=value&..."));
     }
     let mut parameters = BTreeMap::new();

@@ -2,12 +2,15 @@
 //!
 //! The task is a record in the cluster. Any node can extend the log: it writes a segment and then advances the record's
 //! checkpoint. A crash between the two, or a second writer, only produces segments that overlap.
+//!
+//! While nothing is committed, the periodic flush only notes that in the record. The next segment covers the idle time.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tidewater_backup::BackupError;
 use tidewater_cdc::KeyFeed;
+use tidewater_codec::meta_key;
 use tidewater_txn::{Remedy, TxnClient};
 
 use crate::archive::{Archive, Origin};
@@ -18,11 +21,17 @@ use crate::location::Location;
 use crate::plan::begin;
 use crate::scope::Scope;
 use crate::seal::random_id;
+use crate::storage::Patience;
+use crate::time::micros;
 use crate::transfer::Transfer;
 
 const FORMAT: u32 = 1;
 /// Garbage collection waits this long for a log that makes no progress.
 const GC_HOLD: Duration = Duration::from_secs(24 * 3600);
+/// An idle log writes a segment this often, so that the archive alone shows how recent it is.
+const IDLE_MICROS_MAX: i64 = 300_000_000;
+/// The hash in which SQL nodes renew their leases every few seconds.
+const NODE_LEASES: &[u8] = b"SqlNodes";
 const ATTEMPTS_MAX: usize = 10;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -36,6 +45,9 @@ pub(crate) struct LogTask {
     /// The latest restorable time; `None` until the first backup is complete.
     pub checkpoint: Option<u64>,
     pub error: Option<String>,
+    /// No data was committed between the checkpoint and this time.
+    #[serde(default)]
+    idle_until: Option<u64>,
 }
 
 impl LogTask {
@@ -61,8 +73,16 @@ impl LogTask {
         interval_secs: u64,
     ) -> Result<Self> {
         let (id, location) = (random_id(), location.clone());
-        let task =
-            Self { format: FORMAT, id, location, interval_secs, start: None, checkpoint: None, error: None };
+        let task = Self {
+            format: FORMAT,
+            id,
+            location,
+            interval_secs,
+            start: None,
+            checkpoint: None,
+            error: None,
+            idle_until: None,
+        };
         let replace = |stored: Option<Self>| match stored.filter(|other| other.checkpoint.is_some()) {
             Some(other) => {
                 Err(invalid(format!("log backup to {} is running; use STOP BACKUP LOGS", other.location)))
@@ -93,11 +113,56 @@ impl LogTask {
         Ok(until)
     }
 
+    /// Returns the time up to which the archive has all commits.
+    pub(crate) fn complete_until(&self) -> Option<u64> {
+        self.checkpoint.map(|checkpoint| checkpoint.max(self.idle_until.unwrap_or(0)))
+    }
+
+    /// Flushes, unless the segment would be empty and the last one is recent.
+    pub(crate) async fn advance(&self, client: &TxnClient, until: u64) -> Result<()> {
+        // If the feed fails, the flush records why.
+        if self.error.is_none() && self.is_idle(client, until).await.unwrap_or(false) {
+            return self.update(client, &|task| task.idle_until = task.idle_until.max(Some(until))).await;
+        }
+        self.flush(client, until, Patience::Short).await
+    }
+
+    async fn is_idle(&self, client: &TxnClient, until: u64) -> Result<bool> {
+        let (Some(checkpoint), Some(after)) = (self.checkpoint, self.complete_until()) else {
+            return Ok(false);
+        };
+        if micros(until) - micros(checkpoint) >= IDLE_MICROS_MAX {
+            return Ok(false);
+        }
+        let (feed, leases) = (self.feed(client, checkpoint), meta_key::hash_prefix(NODE_LEASES));
+        let mut interval = feed.read(after.into(), until.into()).await?;
+        while let Some(page) = interval.next_page().await? {
+            if page.changes()?.iter().any(|change| !change.key.starts_with(leases.as_bytes())) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Writes the idle time at the end of the log, if that is at this location and lacks `time`.
+    pub(crate) async fn cover(client: &TxnClient, location: &Location, time: u64) -> Result<()> {
+        match Self::load(client).await? {
+            Some((task, now))
+                if task.location.to_string() == location.to_string()
+                    && task.checkpoint < Some(time)
+                    && task.complete_until() >= Some(time) =>
+            {
+                task.flush(client, now, Patience::Long).await
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Extends the log to the timestamp that [`Self::load`] returned, or records why that failed.
-    pub(crate) async fn flush(&self, client: &TxnClient, until: u64) -> Result<()> {
+    pub(crate) async fn flush(&self, client: &TxnClient, until: u64, patience: Patience) -> Result<()> {
         let after =
             self.checkpoint.ok_or_else(|| invalid("log backup has not completed its first backup"))?;
-        if let Err(error) = self.write(client, Segment { after, until, kind: Kind::Log }).await {
+        if let Err(error) = self.write(client, Segment { after, until, kind: Kind::Log }, patience).await {
             metrics::counter!("tidewater_backup_log_errors_total").increment(1);
             let message = error.to_string();
             self.update(client, &|task| task.error = Some(message.clone())).await?;
@@ -109,8 +174,8 @@ impl LogTask {
             .await
     }
 
-    async fn write(&self, client: &TxnClient, segment: Segment) -> Result<()> {
-        let (archive, transfer) = (&Archive::open(&self.location).await?, &Transfer::silent());
+    async fn write(&self, client: &TxnClient, segment: Segment, patience: Patience) -> Result<()> {
+        let (archive, transfer) = (&Archive::open_with(&self.location, patience).await?, &Transfer::silent());
         archive.check_origin(&origin(client).await?)?;
         Capture { client, archive, transfer, segment }.log(&self.feed(client, segment.after)).await?;
         metrics::counter!("tidewater_backup_log_bytes_total").increment(transfer.progress().bytes);

@@ -75,7 +75,7 @@ impl RestorePlan {
         let time = time.or(chain.latest()).ok_or_else(|| invalid("the archive has no finished backup"))?;
         let path = chain.path_to(time)?;
         let reads: Vec<_> = path.iter().map(|segment| archive.manifest(*segment).boxed()).collect();
-        let manifests = Transfer::silent().run_all(reads).await?;
+        let manifests = Transfer::of_small_requests().run_all(reads).await?;
         let keyspaces = manifests.last().map(|manifest| manifest.keyspaces.clone()).unwrap_or_default();
         let (mut layers, mut superseded, mut until) = (Vec::new(), Arc::<Ranges>::default(), time);
         for (index, manifest) in manifests.into_iter().enumerate().rev() {

@@ -84,7 +84,7 @@ pub(crate) fn random_id() -> String {
     hex::encode(random::<8>())
 }
 
-fn random<const N: usize>() -> [u8; N] {
+pub(crate) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).expect("the operating system provides random numbers");
     bytes

@@ -1,5 +1,6 @@
 //! Registers the statements, the status table and the job of log backup.
 
+mod names;
 mod options;
 mod restore;
 mod rewrite;
@@ -48,17 +49,19 @@ impl Backups {
     async fn round(&self, db: &Database) -> Result<()> {
         let (services, lag) = (db.services(), metrics::gauge!("tidewater_backup_log_lag_seconds"));
         let task = if services.ddl.is_owner() { LogTask::load(&services.client).await? } else { None };
-        let Some((task @ LogTask { checkpoint: Some(checkpoint), .. }, now)) = task else {
+        let Some((complete, task, now)) =
+            task.and_then(|(task, now)| Some((task.complete_until()?, task, now)))
+        else {
             lag.set(0.0);
             return Ok(());
         };
         let seconds_since = |ts| (micros(now) - micros(ts)) as f64 / 1e6;
-        lag.set(seconds_since(checkpoint));
-        if seconds_since(checkpoint.max(*self.attempted.lock())) < task.interval_secs as f64 {
+        lag.set(seconds_since(complete));
+        if seconds_since(complete.max(*self.attempted.lock())) < task.interval_secs as f64 {
             return Ok(());
         }
         *self.attempted.lock() = now;
-        task.flush(&services.client, now).await
+        task.advance(&services.client, now).await
     }
 }
 

@@ -9,6 +9,8 @@ use tidewater_resource::TokenBucket;
 use crate::error::Result;
 
 pub(crate) const CONCURRENCY_DEFAULT: usize = 4;
+/// For requests whose time is all latency.
+const CONCURRENCY_SMALL: usize = 32;
 
 pub(crate) struct Transfer<'a> {
     pub concurrency: usize,
@@ -30,6 +32,10 @@ impl<'a> Transfer<'a> {
 
     pub(crate) fn silent() -> Self {
         Self::new(&|_| {})
+    }
+
+    pub(crate) fn of_small_requests() -> Self {
+        Self { concurrency: CONCURRENCY_SMALL, ..Self::silent() }
     }
 
     pub(crate) fn progress(&self) -> Progress {

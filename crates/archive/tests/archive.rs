@@ -1,5 +1,12 @@
 //! Backups and restores of an embedded database.
 
+#[cfg(feature = "s3")]
+#[path = "archive/mock_s3.rs"]
+mod mock_s3;
+#[cfg(feature = "s3")]
+#[path = "archive/s3.rs"]
+mod s3;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
@@ -205,6 +212,7 @@ async fn a_restarted_log_continues_and_purging_keeps_later_times() {
         .await;
     fixture.run("DELETE FROM t WHERE id = 1").await;
     let time = now(fixture.database.client()).await;
+    fixture.run("DELETE FROM t WHERE id = 2").await;
     let flushed = async {
         while fixture.run("SHOW BACKUP LOGS STATUS").await[4].parse::<u64>().unwrap() < time {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -324,4 +332,54 @@ async fn destroyed_tables_stay_gone_and_recovered_ones_do_not() {
     let time = now(&client).await;
     fixture.run("STOP BACKUP LOGS").await;
     fixture.assert_restores(time).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_log_writes_nothing_and_stays_restorable() {
+    let mut fixture = Fixture::local().await;
+    fixture.run("BACKUP LOGS TO $archive FLUSH_INTERVAL = 1").await;
+    let client = fixture.database.client().clone();
+    // Background jobs of a new database may still commit, so wait for a round that finds nothing.
+    let idle = async {
+        loop {
+            let (time, files) = (now(&client).await, fixture.files(""));
+            let idle_until = async || {
+                let record = snapshot(&client, now(&client).await).await.remove(&TxnClient::log_backup_key());
+                let task: serde_json::Value = serde_json::from_slice(&record.unwrap()).unwrap();
+                task["idle_until"].as_u64().unwrap_or(0)
+            };
+            while idle_until().await < time {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            if fixture.files("") == files {
+                return time;
+            }
+        }
+    };
+    let time = tokio::time::timeout(Duration::from_secs(60), idle).await.unwrap();
+    let restore =
+        format!("RESTORE TABLE t AS copy FROM $archive RESTORED_TS = {time}; SELECT SUM(v) FROM copy");
+    assert_eq!(fixture.run(&restore).await, ["6"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_leaves_the_constraints_and_triggers_to_its_original() {
+    let mut fixture = Fixture::local().await;
+    let orders = "CREATE TABLE audit (id INT); CREATE TABLE orders (id INT PRIMARY KEY, t INT,
+        CONSTRAINT positive CHECK (id > 0), CONSTRAINT owner FOREIGN KEY (t) REFERENCES t (id));
+        INSERT INTO orders VALUES (1, 1);
+        CREATE TRIGGER noted AFTER INSERT ON orders FOR EACH ROW INSERT INTO audit VALUES (NEW.id)";
+    fixture.run(orders).await;
+    fixture.run("BACKUP DATABASE shop TO $archive; DROP TABLE orders").await;
+    fixture.run("RESTORE TABLE orders AS copy FROM $archive; RESTORE TABLE orders FROM $archive").await;
+    fixture.refuse("INSERT INTO orders VALUES (-1, 1)", "'positive'").await;
+    fixture.refuse("INSERT INTO orders VALUES (2, 99)", "`owner`").await;
+    fixture.refuse("INSERT INTO copy VALUES (-1, 1)", "'copy_chk_1'").await;
+    let inserts = "INSERT INTO copy VALUES (7, 99); INSERT INTO orders VALUES (8, 1); SELECT id FROM audit";
+    assert_eq!(fixture.run(inserts).await, ["8"]);
+
+    // A renamed original keeps its names, but the restored table must not lose its constraints.
+    fixture.run("RENAME TABLE orders TO damaged; RESTORE TABLE orders FROM $archive").await;
+    fixture.refuse("INSERT INTO orders VALUES (-1, 1)", "'orders_chk_1'").await;
+    fixture.refuse("INSERT INTO orders VALUES (2, 99)", "`orders_ibfk_1`").await;
 }

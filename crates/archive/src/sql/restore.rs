@@ -10,10 +10,12 @@ use tidewater_schema::{adapt_database, adapt_table};
 use tidewater_statement::StatementContext;
 use tidewater_types::{ErrorCode, SqlError};
 
+use super::names;
 use super::options::Options;
 use super::rewrite::Rewriter;
 use super::statements::{killable, warn};
 use crate::error::{Result, invalid};
+use crate::log::LogTask;
 use crate::plan::{RestorePlan, Write, commit};
 use crate::scope::Scope;
 use crate::transfer::Transfer;
@@ -48,9 +50,11 @@ pub(super) async fn run(
 ) -> Result<u64> {
     let (cx, (rewriter, targets, counters, staged)) = (options.cx, Default::default());
     let mut restore = Restore { cx, scope, new_name, rewriter, targets, counters, staged };
-    let plan =
-        killable(cx, RestorePlan::open(&options.location, options.time("RESTORED_TS")?.map(Into::into)))
-            .await?;
+    let time = options.time("RESTORED_TS")?;
+    if let Some(time) = time {
+        killable(cx, LogTask::cover(&cx.services.client, &options.location, time).boxed()).await?;
+    }
+    let plan = killable(cx, RestorePlan::open(&options.location, time.map(Into::into))).await?;
     killable(cx, restore.load(&plan, transfer).boxed()).await?;
     restore.publish(&format!("RESTORE FROM '{}'", options.location)).await?;
     restore.report_outside_parents();
@@ -102,6 +106,11 @@ impl Restore<'_> {
         let table_name = self.new_name.filter(|_| !is_whole).map(|name| Ident(name.to_owned()));
         for old in tables {
             let mut table = self.rewriter.adopt(&cx.services.ddl, &old).await?;
+            let copy = table_name.as_ref().filter(|name| !name.eq_ignore_case(old.name.as_str()));
+            if let Some(copy) = copy {
+                names::detach(cx, source, &mut table, copy.as_str());
+            }
+            names::rename_constraints(cx, &target.database, &mut table, copy.map(Ident::as_str));
             adapt_table(cx, &mut table, source, &target.database, table_name.as_ref())?;
             let counters = schema.counters((source.id, old.id), (target.database.id, table.id));
             self.counters.extend(counters.into_iter().map(|(key, value)| (key, Some(value))));

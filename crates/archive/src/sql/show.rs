@@ -58,8 +58,8 @@ async fn log_rows(client: &TxnClient, zone: &TimeZone) -> Result<Vec<Row>> {
         task.start.map_or(Datum::Null, |start| first_time(zone, start)),
         task.checkpoint.map_or(Datum::Null, |checkpoint| time(zone, micros(checkpoint))),
         task.checkpoint.map_or(Datum::Null, Datum::UInt),
-        task.checkpoint
-            .map_or(Datum::Null, |checkpoint| Datum::Double((micros(now) - micros(checkpoint)) as f64 / 1e6)),
+        task.complete_until()
+            .map_or(Datum::Null, |complete| Datum::Double((micros(now) - micros(complete)) as f64 / 1e6)),
         optional(task.error),
     ]])
 }

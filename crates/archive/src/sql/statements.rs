@@ -19,6 +19,7 @@ use crate::error::{ArchiveError, Result, invalid};
 use crate::log::LogTask;
 use crate::plan::RestorePlan;
 use crate::scope::Scope;
+use crate::storage::Patience;
 use crate::time::describe;
 use crate::transfer::Transfer;
 
@@ -50,7 +51,9 @@ pub(super) async fn run(cx: &StatementContext, command: &BackupCommand) -> Resul
         }
         BackupCommand::FlushLog => {
             let (task, now) = running_log(cx).await?;
-            return killable(cx, task.flush(&cx.services.client, now).boxed()).await.map(|()| None);
+            return killable(cx, task.flush(&cx.services.client, now, Patience::Long).boxed())
+                .await
+                .map(|()| None);
         }
         BackupCommand::StopLog => return stop_log(cx).await.map(|()| None),
         BackupCommand::Purge(clause) => {
@@ -167,8 +170,9 @@ async fn running_log(cx: &StatementContext) -> Result<(LogTask, u64)> {
 /// A task whose storage is gone must still be able to stop.
 async fn stop_log(cx: &StatementContext) -> Result<()> {
     let (task, now) = running_log(cx).await?;
+    let patience = if task.error.is_some() { Patience::Short } else { Patience::Long };
     if let Some(checkpoint) = task.checkpoint
-        && let Err(error) = killable(cx, task.flush(&cx.services.client, now).boxed()).await
+        && let Err(error) = killable(cx, task.flush(&cx.services.client, now, patience).boxed()).await
     {
         warn(cx, format!("The log ends at {}: {error}", describe(checkpoint)));
     }

@@ -5,21 +5,22 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use http_body_util::{BodyExt, Limited};
-use hyper::Uri;
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::HOST;
+use hyper::{Response, Uri};
 use hyper_util::rt::TokioIo;
-use object_store::ClientOptions;
 use object_store::client::{
-    CryptoProvider, DigestAlgorithm, DigestContext, HmacContext, HttpClient, HttpConnector, HttpError,
-    HttpErrorKind, HttpRequest, HttpResponse, HttpService, Signer, SigningAlgorithm,
+    CryptoProvider, DigestAlgorithm, DigestContext, HmacContext, HttpRequest, HttpRequestBody, Signer,
+    SigningAlgorithm,
 };
+use parking_lot::Mutex;
 use ring::{digest, hmac};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
@@ -29,17 +30,26 @@ use crate::seal::OBJECT_BYTES_MAX;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(100);
+/// Services and firewalls drop idle connections, sometimes without notice.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+const IDLE_CONNECTIONS_MAX: usize = 64;
 const CA_FILES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
-/// Sends every request to one endpoint, on a new connection. It follows no redirect.
-#[derive(Debug, Clone)]
+/// Sends every request to one endpoint. It follows no redirect.
 pub(super) struct Transport {
     host: String,
     port: u16,
     tls: Option<Arc<ClientConfig>>,
+    idle: Mutex<Vec<(Connection, Instant)>>,
+}
+
+struct Connection {
+    sender: SendRequest<HttpRequestBody>,
+    /// Dropping the set closes the connection.
+    _driver: JoinSet<hyper::Result<()>>,
 }
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -56,28 +66,64 @@ impl Transport {
             _ => return Err(malformed()),
         };
         let host = uri.host().ok_or_else(malformed)?.trim_matches(['[', ']']).to_owned();
-        Ok(Self { host, port: uri.port_u16().unwrap_or(default_port), tls })
+        Ok(Self { host, port: uri.port_u16().unwrap_or(default_port), tls, idle: Mutex::default() })
     }
 
-    async fn exchange(&self, mut request: HttpRequest) -> Result<HttpResponse, BoxError> {
-        let tcp = timeout(CONNECT_TIMEOUT, TcpStream::connect((self.host.as_str(), self.port))).await??;
+    /// Reads the whole response, so that the caller can repeat a request whose response breaks off.
+    pub(super) async fn send(&self, request: &HttpRequest) -> io::Result<Response<Bytes>> {
+        let (mut request, uri) = (request.clone(), request.uri());
+        let host = uri.authority().map_or("", |it| it.as_str()).parse().map_err(io::Error::other)?;
+        request.headers_mut().entry(HOST).or_insert(host);
+        *request.uri_mut() =
+            uri.path_and_query().map_or("/", |it| it.as_str()).parse().map_err(io::Error::other)?;
+        let mut connection = match self.take_idle() {
+            Some(connection) => connection,
+            None => timeout(CONNECT_TIMEOUT, self.connect()).await??,
+        };
+        let response = timeout(REQUEST_TIMEOUT, connection.exchange(request)).await??;
+        let mut idle = self.idle.lock();
+        if idle.len() < IDLE_CONNECTIONS_MAX {
+            idle.push((connection, Instant::now()));
+        }
+        Ok(response)
+    }
+
+    fn take_idle(&self) -> Option<Connection> {
+        let mut idle = self.idle.lock();
+        idle.retain(|(connection, since)| !connection.sender.is_closed() && since.elapsed() < IDLE_TIMEOUT);
+        idle.pop().map(|(connection, _)| connection)
+    }
+
+    async fn connect(&self) -> io::Result<Connection> {
+        let tcp = TcpStream::connect((self.host.as_str(), self.port)).await?;
+        tcp.set_nodelay(true)?;
         let stream: Box<dyn Stream> = match &self.tls {
             Some(config) => {
-                let name = ServerName::try_from(self.host.clone())?;
+                let name = ServerName::try_from(self.host.clone()).map_err(io::Error::other)?;
                 Box::new(TlsConnector::from(Arc::clone(config)).connect(name, tcp).await?)
             }
             None => Box::new(tcp),
         };
-        let uri = request.uri().clone();
-        request.headers_mut().entry(HOST).or_insert(uri.authority().map_or("", |it| it.as_str()).parse()?);
-        *request.uri_mut() = uri.path_and_query().map_or("/", |it| it.as_str()).parse()?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        // Dropping the set closes the connection.
+        let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
         let mut driver = JoinSet::new();
         driver.spawn(connection);
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, OBJECT_BYTES_MAX).collect().await?.to_bytes();
-        Ok(HttpResponse::from_parts(head, body.into()))
+        Ok(Connection { sender, _driver: driver })
+    }
+}
+
+impl Connection {
+    async fn exchange(&mut self, request: HttpRequest) -> io::Result<Response<Bytes>> {
+        self.sender.ready().await.map_err(io::Error::other)?;
+        let (head, mut body) =
+            self.sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
+        let mut content = Vec::new();
+        while let Some(frame) = body.frame().await {
+            content.extend_from_slice(&frame.map_err(io::Error::other)?.into_data().unwrap_or_default());
+            if content.len() > OBJECT_BYTES_MAX {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "the response exceeds 2 GiB"));
+            }
+        }
+        Ok(Response::from_parts(head, content.into()))
     }
 }
 
@@ -89,22 +135,6 @@ fn tls_config() -> Result<ClientConfig, BoxError> {
     roots.add_parsable_certificates(CertificateDer::pem_file_iter(file)?.flatten());
     let builder = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
     Ok(builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth())
-}
-
-impl HttpConnector for Transport {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.clone()))
-    }
-}
-
-#[async_trait]
-impl HttpService for Transport {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let result =
-            timeout(REQUEST_TIMEOUT, self.exchange(request)).await.unwrap_or_else(|late| Err(late.into()));
-        // This kind is always retried, which is safe for all our requests.
-        result.map_err(|error| HttpError::new_boxed(HttpErrorKind::Request, error))
-    }
 }
 
 /// SHA-256 and its HMAC, for request signatures.

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use tidewater_codec::Key;
+use tidewater_codec::{Key, Pairs};
 pub use tidewater_proto::internal::rangelockpb::{HeldRange, Mode as RangeMode};
 use tidewater_proto::{PdService, StoreConnector};
 use tidewater_types::internal::Shortcuts;
@@ -13,7 +13,7 @@ use tidewater_types::on_heap;
 use crate::cluster::Cluster;
 use crate::keyspace::Mode;
 use crate::transaction::RangeLocks;
-use crate::{LockOptions, LockWait, Locked, Stage, StoreReport, Transaction, TxnClient, TxnConfig, TxnError};
+use crate::{LockOptions, LockWait, Locked, Presumption, Stage, StoreReport, Transaction, TxnClient, TxnConfig, TxnError};
 
 /// Like [`TxnClient::new`]. The shortcuts apply to the client and to the SQL node that reads through it.
 pub fn new_client(
@@ -62,6 +62,23 @@ pub fn lock_in_order(
 ) -> BoxFuture<'_, Result<Locked, TxnError>> {
     let keys = keys.into_iter().map(|key| key.into_bytes().into()).collect();
     on_heap(move || txn.lock_in_order(keys, options, goes_first))
+}
+
+/// Prewrites new keys of a pessimistic transaction without keeping them in its buffer. They commit with it.
+///
+/// The pairs must be sorted, and no key may be written twice in the transaction. The transaction cannot read them or
+/// undo them in part, and must be rolled back after an error. Without a presumption, the keys are not checked.
+pub fn prewrite_early<'t>(
+    txn: &'t mut Transaction,
+    pairs: &'t Pairs,
+    presumption: Presumption,
+) -> BoxFuture<'t, Result<(), TxnError>> {
+    on_heap(move || txn.prewrite_early(pairs, presumption))
+}
+
+/// Allows the commit after the last [`prewrite_early`]. Without it, as after a dropped future, the commit fails.
+pub fn complete_early_prewrites(txn: &mut Transaction) {
+    txn.complete_early_prewrites();
 }
 
 /// Releases the locks on those of the keys that neither exist nor have been written.

@@ -68,7 +68,7 @@
 //! ```
 //!
 //! # What it does not do yet
-//! Pipelined flushing of very large transactions; choosing the nearest replica; buckets of regions; asking the
+//! Flushing of very large transactions, other than imports; choosing the nearest replica; buckets of regions; asking the
 //! placement driver for the id of a keyspace by its name.
 
 mod backdate;

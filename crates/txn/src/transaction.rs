@@ -2,6 +2,7 @@
 
 mod async_commit;
 mod commit;
+mod early_prewrite;
 mod gate;
 mod heart_beat;
 mod lock;
@@ -38,6 +39,7 @@ use crate::own_rows::{Borrowed, OwnRows};
 use crate::resolver::Outcome;
 use crate::snapshot::{Isolation, Snapshot};
 use commit::TwoPhase;
+use early_prewrite::EarlyLocks;
 use heart_beat::HeartBeat;
 pub(crate) use heart_beat::PendingHeartBeats;
 use lock::{Held, LockPolicy};
@@ -96,6 +98,7 @@ pub struct Transaction {
     /// The key whose lock decides about the transaction, once one is locked.
     primary: Option<Bytes>,
     heart_beat: Option<HeartBeat>,
+    early_locks: Option<Box<EarlyLocks>>,
     commit_gate: Option<Arc<dyn CommitGate>>,
     two_phases: bool,
     allows_one_phase: bool,
@@ -139,6 +142,7 @@ impl Transaction {
             retained: BTreeSet::new(),
             primary: None,
             heart_beat: None,
+            early_locks: None,
             commit_gate: None,
             two_phases: false,
             allows_one_phase: true,
@@ -405,6 +409,9 @@ impl Transaction {
     /// [`TxnError::Finished`].
     pub fn rollback(&mut self) -> BoxFuture<'_, Result<(), TxnError>> {
         Box::pin(async move {
+            if let Some(locks) = self.early_locks.take() {
+                Box::pin(locks.resolve()).await;
+            }
             self.shared.release().await;
             self.ranges.release().await;
             match std::mem::replace(&mut self.state, State::Over) {
@@ -473,6 +480,9 @@ impl Transaction {
     #[cold]
     fn abandon(&mut self) {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        if let Some(locks) = self.early_locks.take() {
+            drop(runtime.spawn(Box::pin(locks.resolve())));
+        }
         match std::mem::replace(&mut self.state, State::Over) {
             State::Over => {}
             State::Prewriting(two_phase) => drop(runtime.spawn(async move { two_phase.rollback().await })),

@@ -96,7 +96,7 @@ impl Transaction {
     /// Returns where the writes became visible; for a transaction without writes, where it began.
     pub fn commit(&mut self) -> BoxFuture<'_, Result<CommitTs, TxnError>> {
         on_heap(move || async move {
-            if let Err(error) = self.check_active() {
+            if let Err(error) = self.check_active().and_then(|()| self.check_early_prewrites()) {
                 if !self.is_over() {
                     self.rollback().await?;
                 }
@@ -172,6 +172,9 @@ impl Transaction {
                     self.shared.release().await;
                     self.ranges.release_committed().await;
                 }
+            }
+            if let Some(locks) = self.early_locks.take() {
+                Box::pin(locks.resolve()).await;
             }
             result
         })
@@ -371,7 +374,7 @@ impl Transaction {
         }
     }
 
-    fn mutation(&self, key: &Bytes, write: &Write) -> Mutation {
+    pub(super) fn mutation(&self, key: &Bytes, write: &Write) -> Mutation {
         let op = match (&write.value, write.presumption) {
             (Some(_), Presumption::None) => Op::Put,
             (Some(_), Presumption::NotExists) => Op::Insert,

@@ -47,7 +47,7 @@ pub use expr::*;
 pub use file::*;
 pub use flashback::*;
 pub use handler::*;
-pub use import::Import;
+pub use import::{Import, ShowImport};
 pub use name::*;
 pub use placement::*;
 pub use plugin::*;

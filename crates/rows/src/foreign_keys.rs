@@ -13,11 +13,14 @@ use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use tidewater_catalog::{CiName, ForeignKeyInfo, InfoSchema, TableInfo};
 use tidewater_codec::{Key, RowPlace, TableId};
 use tidewater_expr::EvalContext;
+use tidewater_statement::convert_context;
 use tidewater_statement::error::from_plan;
 use tidewater_table::TableLayout;
+use tidewater_txn::LockOptions;
 use tidewater_types::{ConvertContext, Datum, ErrorCode, FieldType, SqlError};
 
 use crate::changes::OldRow;
@@ -32,6 +35,7 @@ use crate::writer::Change;
 
 /// Most levels of a cascade, as in MySQL.
 const CASCADE_DEPTH_MAX: usize = 15;
+const LOCK_ATTEMPTS_MAX: usize = 32;
 
 /// Enforces the keys for one statement.
 pub(crate) struct ForeignKeys {
@@ -241,6 +245,38 @@ impl ForeignKeys {
         open.charge_writes()?;
         Ok(steps_after(schema, child.id, change, &parent.path))
     }
+}
+
+/// Checks one foreign key of rows that the caller writes itself, and locks their parents in a pessimistic transaction.
+/// Returns the position of the first row that has no parent, with its error.
+pub fn lock_parents<'a>(
+    open: &'a mut WriteTransaction,
+    schema: &'a InfoSchema,
+    eval: &'a EvalContext,
+    (table, key): (TableId, &'a ForeignKeyInfo),
+    rows: &'a [Vec<Datum>],
+) -> BoxFuture<'a, Result<Option<(usize, SqlError)>, DmlError>> {
+    Box::pin(async move {
+        let Some((database, table)) = schema.located_table(table) else { return Ok(None) };
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            open.txn.refresh_for_update_ts().await?;
+            let mut keys = ForeignKeys::new(eval, convert_context(eval));
+            for (position, row) in rows.iter().enumerate() {
+                eval.check_killed()?;
+                let row = Written { table, before: None, after: Some(row.clone()), path: Vec::new() };
+                match keys.require_parent(schema, open, (database, table, key), &row).await {
+                    Err(DmlError::Constraint(error)) => return Ok(Some((position, error))),
+                    other => other?,
+                }
+            }
+            match open.lock_keys_shared(keys.parents_to_lock, LockOptions::default()).await {
+                Err(error) if error.may_retry(false) && attempts < LOCK_ATTEMPTS_MAX => {}
+                locked => return locked.map(|_| None),
+            }
+        }
+    })
 }
 
 /// Makes the statement lock the index entries that a changed child has removed. A RESTRICT check waits for such a lock

@@ -64,3 +64,9 @@ pub use session::{Scope, WriteContext, WriteSession};
 pub use source::{RowsRead, read_rows};
 pub use transaction::{UndoPoint, WriteTransaction};
 pub use written_rows::WrittenRows;
+
+/// Items that only other Tidewater crates use. They are not part of the stable API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::foreign_keys::lock_parents;
+}

@@ -81,6 +81,7 @@ pub struct Session {
     /// LASTVAL of each sequence.
     sequence_values: crate::sequences::SequenceValues,
     programs: Programs,
+    import_reports: Option<Box<import::Reports>>,
     /// Counts this connection towards the resource limits of its account.
     permit: Option<tidewater_accounts::ConnectionPermit>,
 }
@@ -114,6 +115,7 @@ impl Session {
             handlers: Default::default(),
             sequence_values: Default::default(),
             programs: Programs::default(),
+            import_reports: None,
             permit: None,
         };
         if !session.env.internal {
@@ -349,6 +351,7 @@ impl Session {
         self.env.statement = Default::default();
         self.transaction = TransactionState::default();
         self.handlers = Default::default();
+        self.import_reports = None;
         self.sequence_values = Default::default();
         self.env.user_vars = Arc::default();
         self.env.tracker = Default::default();

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::{
     BinlogCommand, Flashback, Ident, Import, ObjectName, PluginCommand, ReplicaCommand, ResourceCommand,
-    SetConfig, Statement, XaCommand,
+    SetConfig, ShowImport, Statement, XaCommand,
 };
 
 /// A top-level statement. Only [`Self::Statement`] can occur inside a stored program.
@@ -55,6 +55,8 @@ pub enum Command {
     Binlog(BinlogCommand),
     /// A query that writes a file in a named format.
     Export(Box<super::Export>),
+    /// `SHOW IMPORT ...`.
+    ShowImport(ShowImport),
 }
 
 /// A statement on columnar replicas. `COLUMNAR` is a synonym of `TIFLASH`.

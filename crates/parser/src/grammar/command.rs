@@ -29,6 +29,7 @@ const FAMILIES: &[Family] = &[
     |cursor| Ok(cursor.backup_command()?.map(Command::Backup)),
     |cursor| Ok(cursor.replica_command()?.map(Command::Replica)),
     |cursor| Ok(cursor.import_command()?.map(Command::Import)),
+    |cursor| Ok(cursor.show_import()?.map(Command::ShowImport)),
     |cursor| Ok(cursor.plugin_command()?.map(Command::Plugin)),
     |cursor| Ok(cursor.binlog_command()?.map(Command::Binlog)),
 ];

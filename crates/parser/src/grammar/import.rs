@@ -1,6 +1,6 @@
-//! `IMPORT INTO`.
+//! `IMPORT INTO` and `SHOW IMPORT`.
 
-use crate::ast::{Import, LoadTarget};
+use crate::ast::{Import, LoadTarget, ShowImport};
 use crate::cursor::{Cursor, Result};
 use crate::lexer::Kind;
 
@@ -24,6 +24,21 @@ impl Cursor<'_> {
         let options =
             if self.eat_word("WITH") { self.comma_separated(Self::import_option)? } else { Vec::new() };
         Ok(Some(Box::new(Import { table, columns, assignments, local, path, format, options })))
+    }
+
+    /// Parses `SHOW IMPORT`, if it begins here.
+    pub fn show_import(&mut self) -> Result<Option<ShowImport>> {
+        if !self.eat_words(&["SHOW", "IMPORT"]) {
+            return Ok(None);
+        }
+        Ok(Some(match self.eat_one_of(&["JOBS", "JOB", "PREVIEW", "ERRORS"]) {
+            Some("JOBS") if self.eat_word("WHERE") => ShowImport::Jobs(Some(Box::new(self.expr()?))),
+            Some("JOBS") => ShowImport::Jobs(None),
+            Some("JOB") => ShowImport::Job(self.unsigned()?),
+            Some("PREVIEW") => ShowImport::Preview,
+            Some(_) => ShowImport::Errors,
+            None => return self.fail(),
+        }))
     }
 
     fn import_target(&mut self) -> Result<LoadTarget> {

@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use tidewater_catalog::{InfoSchema, TableInfo};
 use tidewater_codec::PhysicalTableId;
 use tidewater_expr::EvalContext;
 use tidewater_parser::ast::{Import, Statement};
 use tidewater_planner::Plan;
+use tidewater_rows::WriteTransaction;
 use tidewater_schema::{Outcome, SchemaHost};
 use tidewater_types::SqlError;
 
-use super::StatementContext;
+use super::{ResultTable, StatementContext};
+use crate::error::unsupported;
 
 /// Checks the options and privileges of `IMPORT INTO`. Register it with [`Extensions::provide`](super::Extensions).
 pub type Importer =
@@ -46,4 +49,31 @@ pub trait ImportHost: SchemaHost {
 
     /// Counts the new rows of a table or partition for the statistics.
     fn count_rows(&self, table: &TableInfo, partition: PhysicalTableId, rows: u64);
+
+    /// Opens a pessimistic transaction that holds the table and metadata locks of an INSERT, and returns its schema.
+    /// [`Self::end_append`] must follow, even after an error.
+    #[doc(hidden)]
+    fn begin_append<'a>(&'a mut self, _insert: &'a Statement) -> BoxFuture<'a, Result<Arc<InfoSchema>, SqlError>> {
+        Box::pin(async { Err(unsupported("appending in this session")) })
+    }
+
+    /// Returns the transaction of [`Self::begin_append`].
+    #[doc(hidden)]
+    fn append_transaction(&mut self) -> Result<&mut WriteTransaction, SqlError> {
+        Err(unsupported("appending in this session"))
+    }
+
+    /// Commits the transaction if the rows were written, and otherwise rolls it back.
+    #[doc(hidden)]
+    fn end_append(&mut self, written: Result<(), SqlError>) -> BoxFuture<'_, Result<(), SqlError>> {
+        Box::pin(async { written })
+    }
+
+    /// Keeps the result of `SHOW IMPORT PREVIEW`.
+    #[doc(hidden)]
+    fn keep_preview(&mut self, _preview: ResultTable) {}
+
+    /// Keeps the result of `SHOW IMPORT ERRORS`.
+    #[doc(hidden)]
+    fn keep_errors(&mut self, _errors: ResultTable) {}
 }

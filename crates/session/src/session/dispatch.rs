@@ -6,7 +6,7 @@ use tidewater_accounts::{Rights, StatementKind};
 use tidewater_checks as checks;
 use tidewater_parser::ast::{
     AlterDatabase, AlterTable, BinlogCommand, ColumnarCommand, Command, Flush, FlushTarget, HandlerStatement,
-    Kill, ReplicaAction, Show, ShowFilter, ShowKind, Statement, Tuning,
+    Kill, ReplicaAction, Show, ShowFilter, ShowImport, ShowKind, Statement, Tuning,
 };
 use tidewater_statement::ResultTable;
 use tidewater_sysviews as sysviews;
@@ -199,7 +199,7 @@ impl Session {
         Ok(self.computed_result(table?))
     }
 
-    fn computed_result(&self, table: Option<ResultTable>) -> StatementResult {
+    pub(super) fn computed_result(&self, table: Option<ResultTable>) -> StatementResult {
         match table {
             Some(table) => {
                 StatementResult::Rows(RecordSet::from_table(table).ending(QueryEnd::new(&self.env)))
@@ -238,6 +238,9 @@ impl Session {
                 filter => sysviews::filter_like(table, filter.as_ref()),
             }
         }
+        if let (Command::ShowImport(ShowImport::Jobs(Some(condition))), Some(table)) = (command, &mut table) {
+            on_heap(|| self.filter(table, condition)).await?;
+        }
         Ok(self.computed_result(table))
     }
 
@@ -271,11 +274,11 @@ impl Session {
         }
         on_heap(|| resource_groups::admit_command(&self.env, command, sql)).await?;
         if let Command::Import(import) = command {
-            self.guard(&Statement::AlterTable(AlterTable {
-                table: import.table.clone(),
-                actions: Vec::new(),
-            }))
-            .await?;
+            let equivalent = match import.is_preview() {
+                true => Statement::Do(Vec::new()),
+                false => Statement::AlterTable(AlterTable { table: import.table.clone(), actions: Vec::new() }),
+            };
+            self.guard(&equivalent).await?;
             return on_heap(|| super::import::begin(self, import)).await;
         }
         // The same limits apply as to any statement that uses no table. TRACE is checked as its statement.
@@ -317,6 +320,7 @@ impl Session {
                 let source = sysviews::Source::new(&self.env.db.views, cx, self.env.db.schema());
                 on_heap(|| sysviews::show_slow(&source, show)).await?
             }
+            (Command::ShowImport(show), _) => self.import_reports.get_or_insert_default().show(show)?,
             (Command::ShowProfile(show), Some(recorder)) => sysviews::show_profile(recorder, show),
             (Command::Binlog(BinlogCommand::PurgeBefore(time)), _) => {
                 self.env.statement.arguments = arguments.values;

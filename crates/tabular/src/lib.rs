@@ -29,6 +29,16 @@ pub use options::{Format, Options};
 pub use reader::{Layout, Reader};
 pub use writer::{OutputType, Writer};
 
+/// Items that only other Tidewater crates use. They are not part of the stable API.
+#[doc(hidden)]
+pub mod internal {
+    /// The parts of the Parquet reader.
+    #[cfg(feature = "parquet")]
+    pub mod parquet {
+        pub use crate::parquet_file::parts::*;
+    }
+}
+
 /// Why a file cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

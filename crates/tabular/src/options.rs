@@ -33,11 +33,20 @@ pub struct Options {
     pub(crate) date_order: Option<DateOrder>,
     /// One of the given options that only CSV has.
     pub(crate) csv_option: Option<String>,
+    #[cfg(feature = "parquet")]
+    pub(crate) parquet: crate::parquet_file::parts::Conversion,
+    /// One of the given options that only Parquet has.
+    pub(crate) parquet_option: Option<String>,
 }
 
 impl Options {
     /// Sets an option of the `WITH` clause, or `format`.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), Error> {
+        #[cfg(feature = "parquet")]
+        if self.parquet.set(name, value)? {
+            self.parquet_option = Some(name.to_owned());
+            return Ok(());
+        }
         let invalid = |expected: &str| {
             Error::Option(format!("invalid value {value:?} for {name}: expected {expected}"))
         };

@@ -1,22 +1,38 @@
-//! Reads flat Parquet files, column by column.
+//! Reads Parquet files. Each top-level field is one column, and a nested one is JSON.
+//!
+//! `footer` reads the metadata, from which `schema` derives the fields. A `field_reader` decodes the `pages` of each
+//! `leaf` of a field, and writes their `values` directly or through `nested`.
 
+mod annotations;
+mod field_reader;
+mod footer;
+mod leaf;
+mod meaning;
+mod nested;
+mod pages;
+mod schema;
 mod values;
 pub(crate) mod write;
-mod zstd_pages;
+
+/// The parts of the reader, for scans that read only some fields and row groups.
+pub mod parts {
+    pub use super::field_reader::FieldReader;
+    pub use super::footer::read_metadata;
+    pub use super::meaning::Meaning;
+    pub use super::pages::open_pages;
+    pub use super::schema::{Field, fields};
+    pub use super::values::{Conversion, Losses, Nanoseconds, NonFinite};
+}
 
 use std::fs::File;
-use std::ops::Range;
 use std::sync::Arc;
 
-use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader};
-use parquet::data_type::DataType;
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
-use tidewater_types::TimeZone;
+use parquet::file::metadata::ParquetMetaData;
 
-use self::values::Meaning;
+use self::parts::{Conversion, Field, FieldReader, Losses, Meaning};
 use crate::reader::RowSource;
-use crate::{Batch, Error, Expected, Layout, Options};
+use crate::{Batch, Error, Expected, Kind, Layout, Options};
 
 /// Small, because the size of a row is not known in advance.
 const READ_ROWS: usize = 64;
@@ -26,35 +42,54 @@ pub(crate) fn open(
     options: &Options,
     expected: Expected<'_>,
 ) -> Result<(Layout, Box<dyn RowSource>), Error> {
-    let metadata = ParquetMetaDataReader::new().parse_and_finish(&file)?;
+    let metadata = parts::read_metadata(&file)?;
+    let fields = parts::fields(&metadata)?;
+    let conversion = Conversion { time_zone: options.time_zone.clone(), ..options.parquet.clone() };
     let mut layout = Layout { has_header: true, description: "Parquet".to_owned(), ..Layout::default() };
     layout.notation.is_typed = true;
-    let mut meanings = Vec::new();
-    for column in metadata.file_metadata().schema_descr().columns() {
-        let unsupported =
-            || Error::File(format!("column {} is nested or has an unsupported type", column.path()));
-        let meaning = Meaning::of(column).ok_or_else(unsupported)?;
-        let unnamed = || format!("column_{}", meanings.len() + 1);
-        layout.names.push(if column.name().is_empty() { unnamed() } else { column.name().to_owned() });
-        layout.types.push(meaning.sql_type(column));
-        meanings.push(meaning);
+    for field in &fields {
+        layout.names.push(field.name.clone());
+        layout.types.push(match (field.flat, field.dimensions) {
+            (Some((_, Meaning::Geometry { .. })), _) if conversion.keeps_wkb => Some("LONGBLOB".to_owned()),
+            (_, Some(dimensions)) => Some(format!("VECTOR({dimensions})")),
+            _ => field.sql_type.clone(),
+        });
+        if let Some((_, Meaning::Geometry { srid: 0 })) = field.flat
+            && conversion.srid.is_none()
+            && !conversion.keeps_wkb
+        {
+            let name = &field.name;
+            layout
+                .warnings
+                .push(format!("column '{name}' has no EPSG code, so its SRID is 0; set srid to change it"));
+        }
     }
-    layout.targets = expected.targets(Some(&layout.names), meanings.len())?;
-    if layout.targets.len() != meanings.len() || meanings.is_empty() {
+    layout.targets = expected.targets(Some(&layout.names), fields.len())?;
+    if layout.targets.len() != fields.len() {
         return Err(Error::File(format!(
             "expected {} columns, but found {}",
             layout.targets.len(),
-            meanings.len()
+            fields.len()
         )));
     }
-    let (file, zone) = (Arc::new(file), options.time_zone.clone().unwrap_or_else(TimeZone::utc));
+    let is_unused = |target: &Option<usize>| {
+        target
+            .and_then(|target| expected.columns().get(target))
+            .is_some_and(|(_, kind)| *kind == Kind::Generated)
+    };
+    let columns = fields.into_iter().zip(&layout.targets).map(|(field, target)| Column {
+        field,
+        is_unused: is_unused(target),
+        reader: None,
+        losses: Losses::default(),
+    });
     let rows = ParquetRows {
-        file,
+        file: Arc::new(file),
         metadata,
-        meanings,
-        zone,
+        conversion,
+        columns: columns.collect(),
+        is_for_new_table: matches!(expected, Expected::Unknown),
         next_group: 0,
-        columns: Vec::new(),
         rows_left: 0,
         rows_read: 0,
     };
@@ -63,20 +98,43 @@ pub(crate) fn open(
 
 impl From<ParquetError> for Error {
     fn from(error: ParquetError) -> Self {
-        Self::File(error.to_string())
+        match error {
+            ParquetError::General(message) if message.contains("CRC") => {
+                Self::File("a Parquet page does not match its checksum".to_owned())
+            }
+            error => Self::File(error.to_string()),
+        }
     }
 }
 
 struct ParquetRows {
     file: Arc<File>,
     metadata: ParquetMetaData,
-    meanings: Vec<Meaning>,
-    zone: TimeZone,
+    conversion: Conversion,
+    columns: Vec<Column>,
+    is_for_new_table: bool,
     next_group: usize,
-    /// The readers of the current row group.
-    columns: Vec<ColumnReader>,
+    /// In the current row group.
     rows_left: usize,
     rows_read: u64,
+}
+
+struct Column {
+    field: Field,
+    /// Nothing takes its values, so they are not read, and cannot fail.
+    is_unused: bool,
+    reader: Option<FieldReader>,
+    /// Those of earlier row groups.
+    losses: Losses,
+}
+
+impl Column {
+    fn close(&mut self) {
+        let Some(losses) = self.reader.take().map(|reader| reader.losses()) else { return };
+        self.losses.non_finite += losses.non_finite;
+        self.losses.nanoseconds += losses.nanoseconds;
+        self.losses.repeated_times += losses.repeated_times;
+    }
 }
 
 impl RowSource for ParquetRows {
@@ -84,81 +142,46 @@ impl RowSource for ParquetRows {
         while self.rows_left == 0 {
             let Some(group) = self.metadata.row_groups().get(self.next_group) else { return Ok(false) };
             (self.next_group, self.rows_left) = (self.next_group + 1, group.num_rows() as usize);
-            self.columns.clear();
-            for chunk in group.columns() {
-                let pages = zstd_pages::open(&self.file, chunk, self.rows_left)?;
-                self.columns.push(get_column_reader(chunk.column_descr_ptr(), pages));
+            for column in self.columns.iter_mut().filter(|column| !column.is_unused && self.rows_left > 0) {
+                column.close();
+                column.reader = Some(FieldReader::open(&self.file, group, &column.field, &self.conversion)?);
             }
         }
-        let (rows, width, first) = (self.rows_left.min(READ_ROWS), self.meanings.len(), batch.fields.len());
-        batch.fields.resize(first + rows * width, None);
-        for (index, (reader, meaning)) in self.columns.iter_mut().zip(&self.meanings).enumerate() {
-            let fields = batch.fields[first + index..].iter_mut().step_by(width).collect();
-            let (column, zone) = (Column { fields, bytes: &mut batch.bytes }, &self.zone);
-            let integer = |value, out: &mut Vec<u8>| meaning.write_integer(value, zone, out);
-            match reader {
-                ColumnReader::BoolColumnReader(reader) => {
-                    column.fill(reader, |value, out| integer((*value).into(), out))
-                }
-                ColumnReader::Int32ColumnReader(reader) if *meaning == Meaning::Unsigned => {
-                    column.fill(reader, |value, out| integer((*value as u32).into(), out))
-                }
-                ColumnReader::Int32ColumnReader(reader) => {
-                    column.fill(reader, |value, out| integer((*value).into(), out))
-                }
-                ColumnReader::Int64ColumnReader(reader) => {
-                    column.fill(reader, |value, out| integer(*value, out))
-                }
-                ColumnReader::Int96ColumnReader(reader) => {
-                    column.fill(reader, |value, out| integer(value.to_micros(), out))
-                }
-                ColumnReader::FloatColumnReader(reader) => {
-                    column.fill(reader, |value, out| values::put(out, format_args!("{value:?}")))
-                }
-                ColumnReader::DoubleColumnReader(reader) => {
-                    column.fill(reader, |value, out| values::put(out, format_args!("{value:?}")))
-                }
-                ColumnReader::ByteArrayColumnReader(reader) => {
-                    column.fill(reader, |value, out| meaning.write_bytes(value.data(), out))
-                }
-                ColumnReader::FixedLenByteArrayColumnReader(reader) => {
-                    column.fill(reader, |value, out| meaning.write_bytes(value.data(), out))
-                }
-            }?;
+        let rows = self.rows_left.min(READ_ROWS);
+        self.columns
+            .iter_mut()
+            .flat_map(|column| &mut column.reader)
+            .try_for_each(|reader| reader.load(rows))?;
+        for _ in 0..rows {
+            (self.rows_read, self.rows_left) = (self.rows_read + 1, self.rows_left - 1);
+            for column in &mut self.columns {
+                let cell =
+                    column.reader.as_mut().map_or(Ok(Ok(None)), |reader| reader.next(&mut batch.bytes))?;
+                batch.fields.push(cell.map_err(|problem| Error::Line(self.rows_read, problem))?);
+            }
+            batch.lines.push(self.rows_read);
         }
-        batch.lines.extend((self.rows_read + 1..).take(rows));
-        (self.rows_read, self.rows_left) = (self.rows_read + rows as u64, self.rows_left - rows);
         Ok(true)
     }
-}
 
-/// The part of a batch that one column fills.
-struct Column<'a> {
-    fields: Vec<&'a mut Option<Range<usize>>>,
-    bytes: &'a mut Vec<u8>,
-}
-
-impl Column<'_> {
-    fn fill<T: DataType>(
-        self,
-        reader: &mut ColumnReaderImpl<T>,
-        write: impl Fn(&T::T, &mut Vec<u8>) -> Option<()>,
-    ) -> Result<(), Error> {
-        let (mut levels, mut values) = (Vec::new(), Vec::new());
-        if reader.read_records(self.fields.len(), Some(&mut levels), None, &mut values)?.0
-            != self.fields.len()
-        {
-            return Err(Error::File("a column has fewer rows than its row group".to_owned()));
+    fn warnings(&mut self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for column in &mut self.columns {
+            column.close();
+            let Losses { non_finite, nanoseconds, repeated_times } = std::mem::take(&mut column.losses);
+            for (count, what) in [
+                (non_finite, "NaN or infinity was read as NULL"),
+                (nanoseconds, "nanoseconds were truncated"),
+                (
+                    if self.is_for_new_table { repeated_times } else { 0 },
+                    "DATETIME loses the instant of a local time that occurs twice; set time_zone to '+00:00'",
+                ),
+            ] {
+                let times = if count == 1 { "once".to_owned() } else { format!("{count} times") };
+                warnings
+                    .extend((count > 0).then(|| format!("column '{}' ({times}): {what}", column.field.name)));
+            }
         }
-        // A required column has no definition levels.
-        let present = self.fields.into_iter().enumerate().filter(|(row, _)| levels.get(*row) != Some(&0));
-        for ((_, field), value) in present.zip(&values) {
-            let start = self.bytes.len();
-            write(value, self.bytes).ok_or_else(|| {
-                Error::File(format!("the stored value {:.64} is out of range", format!("{value:?}")))
-            })?;
-            *field = Some(start..self.bytes.len());
-        }
-        Ok(())
+        warnings
     }
 }

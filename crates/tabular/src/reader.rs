@@ -28,6 +28,11 @@ pub struct Layout {
 pub(crate) trait RowSource: Send {
     /// Appends at least one row, or returns false at the end.
     fn read(&mut self, batch: &mut Batch) -> Result<bool, Error>;
+
+    /// Returns what the user must know about the rows. Is called once, at the end.
+    fn warnings(&mut self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// An open CSV or Parquet file.
@@ -44,6 +49,11 @@ impl Reader {
         (&file).take(4).read_to_end(&mut magic)?;
         file.rewind()?;
         let detected = if magic == b"PAR1" { Format::Parquet } else { Format::Csv };
+        if let Some(name) = options.parquet_option.as_ref()
+            && options.format.unwrap_or(detected) != Format::Parquet
+        {
+            return Err(Error::Option(format!("{name} applies only to Parquet")));
+        }
         let (mut layout, rows) = match (options.format.unwrap_or(detected), &options.csv_option, &magic[..]) {
             (Format::Parquet, Some(name), _) => {
                 return Err(Error::Option(format!("{name} does not apply to Parquet")));
@@ -79,6 +89,9 @@ impl Reader {
     pub fn next_batch(&mut self) -> Result<Option<Batch>, Error> {
         let mut batch = Batch::default();
         while !batch.is_full() && self.rows.read(&mut batch)? {}
+        if batch.lines.is_empty() {
+            self.layout.warnings.extend(self.rows.warnings());
+        }
         Ok((!batch.lines.is_empty()).then_some(batch))
     }
 

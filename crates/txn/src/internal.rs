@@ -13,7 +13,10 @@ use tidewater_types::on_heap;
 use crate::cluster::Cluster;
 use crate::keyspace::Mode;
 use crate::transaction::RangeLocks;
-use crate::{LockOptions, LockWait, Locked, Presumption, Stage, StoreReport, Transaction, TxnClient, TxnConfig, TxnError};
+use crate::{
+    LockOptions, LockWait, Locked, Presumption, Stage, StoreReport, Transaction, TxnClient, TxnConfig,
+    TxnError,
+};
 
 /// Like [`TxnClient::new`]. The shortcuts apply to the client and to the SQL node that reads through it.
 pub fn new_client(

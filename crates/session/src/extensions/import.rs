@@ -53,7 +53,10 @@ pub trait ImportHost: SchemaHost {
     /// Opens a pessimistic transaction that holds the table and metadata locks of an INSERT, and returns its schema.
     /// [`Self::end_append`] must follow, even after an error.
     #[doc(hidden)]
-    fn begin_append<'a>(&'a mut self, _insert: &'a Statement) -> BoxFuture<'a, Result<Arc<InfoSchema>, SqlError>> {
+    fn begin_append<'a>(
+        &'a mut self,
+        _insert: &'a Statement,
+    ) -> BoxFuture<'a, Result<Arc<InfoSchema>, SqlError>> {
         Box::pin(async { Err(unsupported("appending in this session")) })
     }
 

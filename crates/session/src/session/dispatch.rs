@@ -276,7 +276,9 @@ impl Session {
         if let Command::Import(import) = command {
             let equivalent = match import.is_preview() {
                 true => Statement::Do(Vec::new()),
-                false => Statement::AlterTable(AlterTable { table: import.table.clone(), actions: Vec::new() }),
+                false => {
+                    Statement::AlterTable(AlterTable { table: import.table.clone(), actions: Vec::new() })
+                }
             };
             self.guard(&equivalent).await?;
             return on_heap(|| super::import::begin(self, import)).await;

@@ -34,7 +34,9 @@ impl Reports {
     pub(super) fn show(&self, show: &ShowImport) -> Result<ResultTable, SqlError> {
         let (report, missing) = match show {
             ShowImport::Preview => (&self.preview, "The last import of this session was not a preview"),
-            ShowImport::Errors => (&self.errors, "The last import of this session did not set max_rejected_rows"),
+            ShowImport::Errors => {
+                (&self.errors, "The last import of this session did not set max_rejected_rows")
+            }
             _ => return Err(unsupported("SHOW IMPORT without the extension tidewater-import")),
         };
         report.clone().ok_or_else(|| SqlError::new(ErrorCode::UnknownError, missing))
@@ -110,7 +112,10 @@ impl ImportHost for Host<'_> {
         db.update_times.record(std::iter::once(table.id), db.options.clock.now_micros());
     }
 
-    fn begin_append<'a>(&'a mut self, insert: &'a Statement) -> BoxFuture<'a, Result<Arc<InfoSchema>, SqlError>> {
+    fn begin_append<'a>(
+        &'a mut self,
+        insert: &'a Statement,
+    ) -> BoxFuture<'a, Result<Arc<InfoSchema>, SqlError>> {
         Box::pin(async move {
             let session: &mut Session = &mut *self.0;
             let mut context = session.env.statement(&session.transaction, Vec::new());
@@ -118,7 +123,8 @@ impl ImportHost for Host<'_> {
             session.transaction.next.pessimistic = Some(true);
             session.transaction.open(&session.env).await?;
             let session: &mut dyn DmlSession = session;
-            let planned = plan_and_lock(session, &context, |session, context| session.plan_generic(insert, context));
+            let planned =
+                plan_and_lock(session, &context, |session, context| session.plan_generic(insert, context));
             Ok(Arc::clone(&planned.await?.schema))
         })
     }

@@ -38,11 +38,16 @@ impl Transaction {
     ) -> Result<(), TxnError> {
         assert!(self.is_pessimistic(), "only a pessimistic primary lock has a heartbeat before the commit");
         self.check_active()?;
-        let locking = if presumption == Presumption::None { Locking::Guarded } else { Locking::WithStatement };
+        let locking =
+            if presumption == Presumption::None { Locking::Guarded } else { Locking::WithStatement };
         let (limit, mut writes) = (self.cluster.config.entry_bytes_max, Vec::new());
         for (key, value) in pairs.iter() {
             if key.len() + value.len() > limit {
-                return Err(TxnError::EntryTooLarge { key: Key::new(key), bytes: key.len() + value.len(), limit });
+                return Err(TxnError::EntryTooLarge {
+                    key: Key::new(key),
+                    bytes: key.len() + value.len(),
+                    limit,
+                });
             }
             // A store does not check a key that we have locked.
             if self.held.get(key).is_some_and(|held| held.exists != Some(false)) {
@@ -69,13 +74,15 @@ impl Transaction {
         two_phase.mutations.extend(others);
         two_phase.mutations.sort_by(|one, other| one.key.cmp(&other.key));
         two_phase.bytes = two_phase.mutations.iter().map(Keyed::bytes).sum();
-        let locks = self.early_locks.get_or_insert_with(|| Box::new(EarlyLocks {
-            cluster: Arc::clone(&two_phase.cluster),
-            start: two_phase.start,
-            primary: two_phase.primary.clone(),
-            ranges: Vec::new(),
-            is_complete: false,
-        }));
+        let locks = self.early_locks.get_or_insert_with(|| {
+            Box::new(EarlyLocks {
+                cluster: Arc::clone(&two_phase.cluster),
+                start: two_phase.start,
+                primary: two_phase.primary.clone(),
+                ranges: Vec::new(),
+                is_complete: false,
+            })
+        });
         locks.ranges.push(first.clone()..=last.clone());
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.prewrite);
         backoff.interrupt.clone_from(&self.interrupt);
@@ -122,7 +129,8 @@ impl EarlyLocks {
             let mut patience = backoff();
             while resolved_to <= *range.end() {
                 let region = cluster.locate(range.start().max(&resolved_to), &mut patience).await?;
-                let Sent::Answer(response) = cluster.send(&region, &mut patience, || request.clone()).await? else {
+                let Sent::Answer(response) = cluster.send(&region, &mut patience, || request.clone()).await?
+                else {
                     continue;
                 };
                 match response.error.map(|error| KeyFailure::new(error, self.start)) {

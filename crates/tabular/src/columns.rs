@@ -4,6 +4,9 @@ use tidewater_types::{FieldType, TypeCode};
 
 use crate::Error;
 
+/// MySQL's limit on columns.
+pub(crate) const COLUMNS_MAX: usize = 4096;
+
 /// The names and kinds of the columns for which a file is read.
 #[derive(Debug, Clone, Copy)]
 pub enum Expected<'a> {
@@ -23,7 +26,7 @@ pub enum Kind {
     Text,
     /// Bytes, which CSV can spell as `\x` and hexadecimal digits.
     Binary,
-    /// An integer or a Boolean.
+    /// An integer, `true` or `false`.
     Integer,
     /// Any number.
     Number,
@@ -31,21 +34,26 @@ pub enum Kind {
     Date,
     /// A time.
     Time,
-    /// Text that cannot be empty, such as JSON.
+    /// Text that cannot be empty, such as an ENUM.
     Structured,
     /// The column is computed, so a file may omit it.
     Generated,
+    /// An integer, or a word such as `t` or `no`.
+    Boolean,
+    /// A JSON document.
+    Json,
 }
 
 impl Kind {
     /// Returns the kind of a stored column.
     pub fn of(field_type: &FieldType) -> Self {
         match field_type.code {
+            TypeCode::Bit | TypeCode::Tiny if field_type.length == 1 => Self::Boolean,
             TypeCode::Bit | TypeCode::Year => Self::Integer,
             TypeCode::Float | TypeCode::Double | TypeCode::NewDecimal => Self::Number,
             TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp => Self::Date,
             TypeCode::Duration => Self::Time,
-            TypeCode::Json => Self::Structured,
+            TypeCode::Json => Self::Json,
             TypeCode::Enum if field_type.enum_index(b"").is_none() => Self::Structured,
             TypeCode::Enum | TypeCode::Set => Self::Text,
             TypeCode::Geometry => Self::Binary,

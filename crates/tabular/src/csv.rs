@@ -1,199 +1,313 @@
 //! Reads delimited text.
 
-mod decode;
+mod columns;
 mod dialect;
+mod header;
 mod sample;
 
-use std::io::Read;
-
-use self::decode::Text;
-use self::dialect::{Dialect, Problem, Record};
+use self::dialect::{Dialect, Problem, Record, line_end};
 use self::sample::{Row, Sample};
+use crate::batch::Mark;
+use crate::columns::COLUMNS_MAX;
+use crate::options::EmptyRows;
 use crate::reader::RowSource;
-use crate::{Batch, Error, Expected, Kind, Layout, Notation, Options};
-
-/// Twice the largest row, which hexadecimal doubles, and some more.
-const RECORD_BYTES_MAX: usize = 16 << 20;
-/// MySQL's limit on columns.
-const FIELDS_MAX: usize = 4096;
+use crate::text::{RECORD_BYTES_MAX, Text, trim_line_end};
+use crate::{Batch, Error, Expected, Layout, Options};
 
 pub(crate) struct CsvRows {
     text: Text,
     dialect: Dialect,
-    header: Vec<String>,
-    targets: Vec<Option<usize>>,
+    /// The header as it is written, if a row that repeats it is an error.
+    header: Option<Vec<u8>>,
+    /// Whether each field may have a value.
+    is_used: Vec<bool>,
+    /// A record has at least this many fields.
+    fields_min: usize,
+    keeps_rejected: bool,
+    has_rows: bool,
+    empty: EmptyRowState,
+}
+
+/// Decides about rows whose fields are all empty. Programs write rows of NULLs like that, and spreadsheets gaps.
+struct EmptyRowState {
+    /// If this is `None`, such rows are kept unless they end the file.
+    rule: Option<EmptyRows>,
+    /// The file or the user has not settled the rule.
+    is_guess: bool,
+    /// The lines of rows that wait for a row with values. Each is taken to follow the one before.
+    waiting: std::ops::Range<u64>,
+    is_releasing: bool,
+    kept: u64,
+    skipped: u64,
+}
+
+/// What is at the beginning of the unread text.
+enum Next {
+    Record(Record),
+    Malformed { bytes: usize, problem: &'static str },
+    End,
 }
 
 impl CsvRows {
     pub(crate) fn open(
-        input: Box<dyn Read + Send>,
+        mut text: Text,
         options: &Options,
         expected: Expected<'_>,
     ) -> Result<(Layout, Box<dyn RowSource>), Error> {
-        let (mut text, mut options) = (Text::open(input, options.encoding)?, options.clone());
+        let mut options = options.clone();
         skip_lines(&mut text, options.skip_rows)?;
         // Excel's declaration of the separator.
         if let [b's', b'e', b'p', b'=', separator, b'\r' | b'\n', ..] = *text.unread() {
             options.separator.get_or_insert(vec![separator]);
             skip_lines(&mut text, 1)?;
         }
-        let mut sample = Sample::best(&text, &options, expected)?;
-        let (mut layout, mut header) = (Layout::default(), Vec::new());
-        if let Some(index) = sample.header(&options, expected) {
-            text.consume(sample.rows[index].end);
-            header = std::mem::take(&mut sample.rows[index].cells);
-            sample.rows.drain(..=index);
-            layout.warnings.extend(
-                (index > 0).then(|| format!("skipped the text above the header in line {}", text.line - 1)),
-            );
-        }
-        if options.encoding.is_none() && text.encoding().is_single_byte() {
-            layout
-                .warnings
-                .push(format!("assumed {}; set character_set if that is wrong", text.encoding().name()));
-        }
+        let mut sample = take_sample(&mut text, &options, expected)?;
+        let mut layout = Layout { separator: sample.dialect.separator.clone(), ..Layout::default() };
+        layout.warnings.extend(sample.warning.map(str::to_owned));
         layout
             .warnings
             .extend(sample.dialect.trims.then(|| "removed the spaces around unquoted fields".to_owned()));
-        match_columns(&mut layout, &sample, &header, &options, expected)?;
-        let (encoding, separator) =
-            (text.encoding().name(), String::from_utf8_lossy(&sample.dialect.separator));
+        let header = match sample.header(&options, expected) {
+            Some(index) => Some(take_header(&mut layout, &mut text, &mut sample, index)?),
+            None => None,
+        };
+        let (header, is_new) = (header.as_ref(), matches!(expected, Expected::Unknown));
+        match is_new {
+            true => columns::for_new_table(&mut layout, &sample, header, &options)?,
+            false => columns::for_table(&mut layout, &sample, header, &options, expected)?,
+        }
+        let is_settled =
+            options.header.is_some() || layout.marks_strings || (!is_new && options.skip_rows > 0);
+        if !is_settled && columns::is_header_doubtful(&layout, &sample, header, expected) {
+            let assumption = if layout.has_header { "a header" } else { "data" };
+            layout
+                .warnings
+                .push(format!("assumed that the first row is {assumption}; set header if that is wrong"));
+        }
+        let mut dialect = sample.dialect;
+        dialect.is_empty_null = layout.marks_strings && options.null.is_none();
+        dialect.lists_quoted = layout.marks_strings && is_new;
         layout.description = format!(
-            "CSV, {encoding}, separator {separator:?}, {}",
-            if layout.has_header { "header" } else { "no header" }
+            "CSV, {}, separator {:?}, {}{}",
+            text.describe(),
+            String::from_utf8_lossy(&dialect.separator),
+            if layout.has_header { "header" } else { "no header" },
+            if dialect.is_empty_null { ", quoted strings, empty fields as NULL" } else { "" }
         );
-        let rows = Self { text, dialect: sample.dialect, header, targets: layout.targets.clone() };
+        let writes_nulls_so = dialect.is_empty_null || options.null.as_ref().is_some_and(Vec::is_empty);
+        let rule = options.empty_rows.or(writes_nulls_so.then_some(EmptyRows::Keep));
+        let rows = Self {
+            text,
+            dialect,
+            header: layout.header_text.clone().filter(|_| layout.targets.len() > 1),
+            is_used: layout.targets.iter().map(Option::is_some).collect(),
+            fields_min: layout.targets.iter().rposition(Option::is_some).map_or(0, |last| last + 1),
+            keeps_rejected: options.keep_rejected,
+            has_rows: false,
+            empty: EmptyRowState {
+                // A row of NULLs would get a generated key in an existing table, or violate its constraints.
+                rule: rule.or((!is_new).then_some(EmptyRows::Skip)),
+                is_guess: rule.is_none(),
+                waiting: 0..0,
+                is_releasing: false,
+                kept: 0,
+                skipped: 0,
+            },
+        };
         Ok((layout, Box::new(rows)))
     }
 
-    /// Brings the record that begins at field `first` to the width of the file.
-    fn check(&self, batch: &mut Batch, first: usize) -> Result<(), String> {
-        let (fields, width) = (|| batch.values(first..batch.fields.len()), self.targets.len());
-        let found = batch.fields.len() - first;
+    /// Brings the record that was appended after the mark to the width of the file.
+    fn check(&self, batch: &mut Batch, mark: Mark, bytes: usize) -> Result<(), String> {
+        let (found, width) = (batch.fields.len() - mark.fields, self.is_used.len());
         let is_stray = |(index, field): (usize, Option<&[u8]>)| {
-            self.targets.get(index).is_none_or(Option::is_none)
-                && !field.unwrap_or_default().trim_ascii().is_empty()
+            self.is_used.get(index) != Some(&true) && !field.unwrap_or_default().trim_ascii().is_empty()
         };
-        let stray = fields().enumerate().position(is_stray);
-        let is_header = width > 1
-            && !self.header.is_empty()
-            && fields().zip(&self.header).all(|(field, name)| field == Some(name.as_bytes()));
-        if found < width || stray >= Some(width) {
+        let stray = batch.values(mark.fields..batch.fields.len()).enumerate().position(is_stray);
+        if let Some(problem) = self.text.damage(bytes) {
+            return Err(problem);
+        } else if found < self.fields_min || stray >= Some(width) {
             let separator = String::from_utf8_lossy(&self.dialect.separator);
-            return Err(format!("expected {width} fields separated by {separator:?}, but found {found}"));
+            let hint = if self.has_rows { "" } else { "; if the table begins further down, set skip_rows" };
+            return Err(format!(
+                "expected {width} fields separated by {separator:?}, but found {found}{hint}"
+            ));
         } else if let Some(index) = stray {
             return Err(format!(
                 "field {} has a value, but no name in the header; give a column list",
                 index + 1
             ));
-        } else if is_header {
+        } else if self.header.as_deref() == Some(trim_line_end(&self.text.unread()[..bytes])) {
             return Err(
                 "the header is repeated; if this is data, set skip_rows = 1 and header = false".to_owned()
             );
         }
-        batch.fields.truncate(first + width);
+        batch.fields.resize(mark.fields + width, None);
+        while batch.strings.pop_if(|index| *index >= mark.fields + width).is_some() {}
         Ok(())
+    }
+
+    fn record(&self, bytes: usize) -> Option<&[u8]> {
+        self.keeps_rejected.then(|| &self.text.unread()[..bytes])
+    }
+
+    fn append_nulls(&mut self, batch: &mut Batch, line: u64) {
+        batch.fields.resize(batch.fields.len() + self.is_used.len(), None);
+        let record = self.keeps_rejected.then(|| self.dialect.separator.repeat(self.is_used.len() - 1));
+        batch.accept(line, record.as_deref());
+        self.empty.kept += 1;
     }
 }
 
 impl RowSource for CsvRows {
     fn read(&mut self, batch: &mut Batch) -> Result<bool, Error> {
-        let first = batch.fields.len();
         loop {
-            let (line, bytes) = (self.text.line, batch.bytes.len());
-            let Some(record) = next_record(&mut self.text, &self.dialect, batch)? else { return Ok(false) };
-            if !record.is_blank {
-                self.check(batch, first).map_err(|problem| Error::Line(line, problem))?;
-                batch.lines.push(line);
-                return Ok(true);
+            if self.empty.is_releasing {
+                if let Some(line) = self.empty.waiting.next() {
+                    self.append_nulls(batch, line);
+                    return Ok(true);
+                }
+                self.empty.is_releasing = false;
             }
-            batch.fields.truncate(first);
-            batch.bytes.truncate(bytes);
+            let (line, mark) = (self.text.line, batch.mark());
+            let (bytes, checked) = match peek(&mut self.text, &self.dialect, batch)? {
+                Next::End => return Ok(false),
+                Next::Record(Record { bytes, is_blank: true }) => {
+                    let is_row = batch.fields.len() - mark.fields > 1 || self.is_used.len() == 1;
+                    batch.rewind(mark);
+                    self.text.consume(bytes);
+                    match self.empty.rule {
+                        _ if !is_row => {}
+                        Some(EmptyRows::Keep) => {
+                            (self.empty.waiting, self.empty.is_releasing) = (line..line + 1, true)
+                        }
+                        Some(EmptyRows::Skip) => self.empty.skipped += 1,
+                        None if self.empty.waiting.is_empty() => self.empty.waiting = line..line + 1,
+                        None => self.empty.waiting.end += 1,
+                    }
+                    continue;
+                }
+                _ if !self.empty.waiting.is_empty() => {
+                    batch.rewind(mark);
+                    self.empty.is_releasing = true;
+                    continue;
+                }
+                Next::Record(Record { bytes, .. }) => (bytes, self.check(batch, mark, bytes)),
+                Next::Malformed { bytes, problem } => (bytes, Err(problem.to_owned())),
+            };
+            match checked {
+                Ok(()) => {
+                    batch.accept(line, self.record(bytes));
+                    self.has_rows = true;
+                }
+                Err(problem) => {
+                    batch.rewind(mark);
+                    batch.reject(line, problem, self.record(bytes))?;
+                }
+            }
+            self.text.consume(bytes);
+            return Ok(true);
         }
     }
-}
 
-fn match_columns(
-    layout: &mut Layout,
-    sample: &Sample,
-    header: &[String],
-    options: &Options,
-    expected: Expected<'_>,
-) -> Result<(), Error> {
-    (layout.has_header, layout.names) = (!header.is_empty(), header.to_vec());
-    let is_new = matches!(expected, Expected::Unknown);
-    if is_new {
-        layout.names.resize(if layout.has_header { header.len() } else { sample.width }, String::new());
-        for (field, name) in layout.names.iter_mut().enumerate() {
-            if name.is_empty() && !sample.column(field).is_empty() {
-                *name = format!("column_{}", field + 1);
-            }
-        }
-    }
-    while layout.names.pop_if(|name| name.is_empty()).is_some() {}
-    if layout.names.len() > FIELDS_MAX || (is_new && layout.names.is_empty()) {
-        return Err(Error::File(format!(
-            "the file does not begin with a valid record of 1 to {FIELDS_MAX} fields"
-        )));
-    }
-    layout.targets =
-        expected.targets((is_new || layout.has_header).then_some(&layout.names[..]), sample.width)?;
-    let is_text = |target: usize| {
-        expected.columns().get(target).is_some_and(|(_, kind)| matches!(kind, Kind::Text | Kind::Binary))
-    };
-    let typed = layout.targets.iter().enumerate().filter(|(_, target)| !target.is_none_or(is_text));
-    let columns: Vec<_> = typed.map(|(field, _)| sample.column(field)).collect();
-    layout.notation = Notation::detect(options, &sample.dialect.separator, &columns);
-    // Only a failed conversion would otherwise reveal a wrong guess.
-    let is_doubtful = match (is_new, layout.has_header) {
-        (true, true) => !sample.rows.iter().any(Row::has_values),
-        (true, false) => true,
-        (false, has_header) => !has_header && columns.is_empty() && options.skip_rows == 0,
-    };
-    if is_doubtful && options.header.is_none() {
-        let assumption = if layout.has_header { "a header" } else { "data" };
-        layout
-            .warnings
-            .push(format!("assumed that the first row is {assumption}; set header if that is wrong"));
-    }
-    Ok(())
-}
-
-fn next_record(text: &mut Text, dialect: &Dialect, batch: &mut Batch) -> Result<Option<Record>, Error> {
-    let (fields, bytes) = (batch.fields.len(), batch.bytes.len());
-    while !(text.is_complete && text.unread().is_empty()) {
-        let problem = match dialect.parse(text.unread(), text.is_complete, batch) {
-            Ok(record) => {
-                text.consume(record.bytes);
-                return Ok(Some(record));
-            }
-            Err(Problem::TextAfterQuote) => {
-                r"text follows a closing quote; set fields_escaped_by = '\\' or fields_enclosed_by = ''"
-            }
-            Err(_) if text.is_complete => "a quote is not closed",
-            Err(_) if text.unread().len() > RECORD_BYTES_MAX => {
-                "the record exceeds 16 MiB, or a quote is not closed"
-            }
-            Err(_) if batch.fields.len() - fields > 4 * FIELDS_MAX => "the record has too many fields",
-            Err(Problem::Incomplete) => {
-                batch.fields.truncate(fields);
-                batch.bytes.truncate(bytes);
-                text.read_more()?;
-                continue;
-            }
+    fn warnings(&mut self) -> Vec<String> {
+        let EmptyRowState { is_guess, waiting, kept, skipped, .. } = &self.empty;
+        // With one column, they are merely blank lines at the end of the file.
+        let skipped = skipped + if self.is_used.len() > 1 { waiting.end - waiting.start } else { 0 };
+        let counts = [(*kept, "read as rows of NULLs", "skip"), (skipped, "skipped", "keep")];
+        let describe = |(count, action, other): (u64, &str, &str)| {
+            format!(
+                "rows of empty fields were {action} ({count} in all); set empty_rows = '{other}' if that is wrong"
+            )
         };
-        return Err(Error::Line(text.line, problem.to_owned()));
+        counts.into_iter().filter(|(count, ..)| *is_guess && *count > 0).map(describe).collect()
     }
-    Ok(None)
+
+    fn admit_unnamed(&mut self) {
+        self.is_used.fill(true);
+    }
+}
+
+/// Widens the window until it holds two records, so that a long first row does not hide the dialect.
+fn take_sample(text: &mut Text, options: &Options, expected: Expected<'_>) -> Result<Sample, Error> {
+    loop {
+        let (sample, bytes) = (Sample::best(text, options, expected)?, text.unread().len());
+        if sample.rows.len() >= 2 || text.is_complete || bytes > RECORD_BYTES_MAX {
+            return Ok(sample);
+        }
+        while !text.is_complete && text.unread().len() <= (2 * bytes).min(RECORD_BYTES_MAX) {
+            text.read_more()?;
+        }
+    }
+}
+
+/// Removes the header and the titles above it from the text and the sample.
+fn take_header(
+    layout: &mut Layout,
+    text: &mut Text,
+    sample: &mut Sample,
+    index: usize,
+) -> Result<Row, Error> {
+    let header = sample.rows.drain(..=index).next_back().expect("the header is a row of the sample");
+    let above = String::from_utf8_lossy(text.unread()[..header.start].trim_ascii()).into_owned();
+    text.consume(header.start);
+    if !above.trim_matches(|letter: char| letter.is_whitespace() || letter.is_ascii_punctuation()).is_empty()
+    {
+        layout.warnings.push(format!(
+            "skipped the text above the header in line {}, which begins with '{:.64}'; set skip_rows and header if \
+             that is wrong",
+            text.line,
+            above.lines().next().unwrap_or_default()
+        ));
+    }
+    let bytes = header.end - header.start;
+    if let Some(problem) = text.damage(bytes) {
+        return Err(Error::Line(text.line, problem));
+    }
+    layout.header_text = Some(trim_line_end(&text.unread()[..bytes]).to_vec());
+    text.consume(bytes);
+    layout.names = header.cells.iter().map(|cell| cell.text.clone()).collect();
+    (layout.has_header, layout.marks_strings) = (true, sample.marks_strings(&header));
+    Ok(header)
+}
+
+/// Appends the fields of the next record without consuming it.
+fn peek(text: &mut Text, dialect: &Dialect, batch: &mut Batch) -> Result<Next, Error> {
+    let mark = batch.mark();
+    while !(text.is_complete && text.unread().is_empty()) {
+        match dialect.parse(text.unread(), text.is_complete, batch) {
+            Ok(record) => return Ok(Next::Record(record)),
+            Err(Problem::TextAfterQuote(offset)) => {
+                if let Some(bytes) = line_end(text.unread(), offset, text.is_complete) {
+                    let problem = r"text follows a closing quote; set fields_escaped_by = '\\' or fields_enclosed_by = ''";
+                    return Ok(Next::Malformed { bytes, problem });
+                }
+            }
+            Err(Problem::Incomplete) if text.is_complete => {
+                return Ok(Next::Malformed { bytes: text.unread().len(), problem: "a quote is not closed" });
+            }
+            Err(Problem::Incomplete) => {}
+        }
+        if text.unread().len() > RECORD_BYTES_MAX {
+            return Err(Error::Line(
+                text.line,
+                "the record exceeds 16 MiB, or a quote is not closed".to_owned(),
+            ));
+        } else if batch.fields.len() - mark.fields > 4 * COLUMNS_MAX {
+            return Err(Error::Line(text.line, "the record has too many fields".to_owned()));
+        }
+        batch.rewind(mark);
+        text.read_more()?;
+    }
+    Ok(Next::End)
 }
 
 /// Ignores quotes, because the lines need not be CSV.
 fn skip_lines(text: &mut Text, count: u64) -> Result<(), Error> {
     let lines = Dialect::new(&Options { quote: Some(None), ..Options::default() }, b"\0");
     for _ in 0..count {
-        if next_record(text, &lines, &mut Batch::default())?.is_none() {
-            break;
-        }
+        let Next::Record(record) = peek(text, &lines, &mut Batch::default())? else { break };
+        text.consume(record.bytes);
     }
     // Detection needs a full window.
     if count > 0 && !text.is_complete { text.read_more() } else { Ok(()) }

@@ -1,9 +1,10 @@
-//! CSV and Parquet files as rows of text in MySQL's notation.
+//! CSV, JSON Lines and Parquet files as rows of text in MySQL's notation.
 //!
 //! Sits above `types`, and below `import` and `shell`.
 //!
 //! # Invariants
 //! * **An ambiguous file is an error** that names the option which resolves it. Lesser assumptions are warnings.
+//! * **An inferred type holds every value of its column without loss.** When in doubt, it is text.
 //! * **Files are streamed.** Detection sees only their beginning, and a later value that contradicts it is an error.
 //! * **Nothing here knows tables or SQL statements.**
 //!
@@ -15,11 +16,15 @@ mod batch;
 mod columns;
 mod csv;
 mod infer;
+mod input;
+mod json_lines;
+mod names;
 mod notation;
 mod options;
 #[cfg(feature = "parquet")]
 mod parquet_file;
 mod reader;
+mod text;
 mod writer;
 
 pub use batch::Batch;
@@ -32,6 +37,9 @@ pub use writer::{OutputType, Writer};
 /// Items that only other Tidewater crates use. They are not part of the stable API.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::batch::Rejected;
+    pub use crate::writer::WriterOptions;
+
     /// The parts of the Parquet reader.
     #[cfg(feature = "parquet")]
     pub mod parquet {
@@ -60,4 +68,8 @@ pub enum Error {
 #[cfg(not(feature = "parquet"))]
 fn without_parquet() -> Error {
     Error::File("this program was built without the feature parquet".to_owned())
+}
+
+fn cancelled() -> Error {
+    Error::Io(std::io::ErrorKind::Interrupted.into())
 }

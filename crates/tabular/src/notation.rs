@@ -3,81 +3,94 @@
 //! MySQL's own conversions are too lenient for this: they read `01/02/24` as 24 February 2001 and round `1.234` to 1.
 //! Hot path: a value that needs no rewriting is scanned once and not copied.
 
+pub(crate) mod date;
+pub(crate) mod number;
+
 use std::borrow::Cow;
 
+use self::date::{Date, DateOrder, Time};
+use self::number::{Number, is_digits, is_number_like};
 use crate::{Kind, Options};
 
-const MONTHS: [&str; 12] = [
-    "january",
-    "february",
-    "march",
-    "april",
-    "may",
-    "june",
-    "july",
-    "august",
-    "september",
-    "october",
-    "november",
-    "december",
-];
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DateOrder {
-    DayFirst,
-    MonthFirst,
-}
+/// Pairs of false and true. Integer columns accept only the first.
+const BOOLEANS: [[&str; 2]; 5] = [["false", "true"], ["f", "t"], ["no", "yes"], ["n", "y"], ["off", "on"]];
 
 /// How a file writes its values.
 #[derive(Debug, Clone, Default)]
 pub struct Notation {
-    /// The file declares its types, so no value is rewritten.
+    /// The format has its own numbers, so a decimal separator is a point and digits are not grouped.
     pub(crate) is_typed: bool,
-    decimal_separator: Option<u8>,
+    /// Bytes can be spelled as `\x` and hexadecimal digits.
+    pub(crate) has_hex: bool,
+    pub(crate) decimal_separator: Option<u8>,
     /// Nothing suggests a decimal comma, so `1.234` is a fraction.
-    presumes_point: bool,
-    date_order: Option<DateOrder>,
+    pub(crate) presumes_point: bool,
+    pub(crate) date_order: Option<DateOrder>,
+    /// The user has given the order, so it is known which part of `01/02/03` is the year.
+    pub(crate) accepts_short_years: bool,
 }
 
 impl Notation {
-    /// Draws conclusions from the columns of a sample. Those that hold anything but numbers or dates are ignored.
-    pub(crate) fn detect(options: &Options, separator: &[u8], columns: &[Vec<&str>]) -> Self {
+    /// Draws conclusions from the sample of columns that must hold numbers or dates. Other columns are ignored.
+    pub(crate) fn detect(separator: &[u8], columns: &[Vec<&str>]) -> Self {
         let all = |test: fn(&str) -> bool| {
             columns.iter().filter(move |values| values.iter().all(|value| test(value))).flatten()
         };
-        let rules_out = |point| all(is_number_like).any(|value| number(value, point).is_none());
-        let dates: Vec<_> = all(is_date_like).filter_map(|value| Date::split(value)?.unordered()).collect();
+        let rules_out = |point| all(is_number_like).any(|value| Number::parse(value, point).is_none());
+        let dates = all(date::is_date_like).filter_map(|value| Date::parse(value));
+        let dates: Vec<_> = dates.filter(|date| !date.is_ordered).collect();
         let (has_points, has_commas) = (rules_out(b','), rules_out(b'.'));
-        let [day_first, month_first] = [0, 1].map(|part| dates.iter().any(|date| date[part] > 12));
+        let [day_first, month_first] = [0, 1].map(|part| dates.iter().any(|date| date.parts[part] > 12));
         let order = if day_first { DateOrder::DayFirst } else { DateOrder::MonthFirst };
         Self {
-            is_typed: false,
-            decimal_separator: options
-                .decimal_separator
-                .or((has_points != has_commas).then_some(if has_points { b'.' } else { b',' })),
+            has_hex: true,
+            decimal_separator: (has_points != has_commas).then_some(if has_points { b'.' } else { b',' }),
             presumes_point: !has_commas && separator != b";",
-            date_order: options.date_order.or((day_first != month_first).then_some(order)),
+            date_order: (day_first != month_first).then_some(order),
+            ..Self::default()
         }
+    }
+
+    /// Lets the options override what was detected.
+    pub(crate) fn apply(&mut self, options: &Options) {
+        self.decimal_separator = options.decimal_separator.or(self.decimal_separator);
+        self.date_order = options.date_order.or(self.date_order);
+        self.accepts_short_years = options.date_order.is_some();
+    }
+
+    /// Continues the description of a file.
+    pub(crate) fn describe(&self) -> String {
+        let numbers = if self.decimal_separator == Some(b',') { ", decimal comma" } else { "" };
+        let dates = match self.date_order {
+            Some(DateOrder::DayFirst) => ", day before month",
+            Some(DateOrder::MonthFirst) => ", month before day",
+            None => "",
+        };
+        [numbers, dates].concat()
     }
 
     /// Returns a field as MySQL writes it, `None` for NULL, or the reason why it cannot be read safely.
     #[inline]
     pub fn normalize<'a>(&self, kind: Kind, field: &'a [u8]) -> Result<Option<Cow<'a, [u8]>>, String> {
-        let is_plain = self.is_typed
-            || match kind {
-                Kind::Text | Kind::Generated => true,
-                Kind::Number if self.decimal_separator == Some(b'.') => {
-                    field.strip_prefix(b"-").unwrap_or(field).splitn(2, |byte| *byte == b'.').all(is_digits)
-                }
-                Kind::Integer | Kind::Number => is_digits(field.strip_prefix(b"-").unwrap_or(field)),
-                Kind::Date => matches!(
+        let is_plain = match kind {
+            Kind::Text | Kind::Generated => true,
+            Kind::Number if self.is_typed || self.decimal_separator == Some(b'.') => {
+                field.strip_prefix(b"-").unwrap_or(field).splitn(2, |byte| *byte == b'.').all(is_digits)
+            }
+            Kind::Integer | Kind::Boolean | Kind::Number => {
+                is_digits(field.strip_prefix(b"-").unwrap_or(field))
+            }
+            Kind::Date => {
+                matches!(
                     field,
-                    [b'0'..=b'9', _, _, _, b'-', _, _, b'-', _, _]
-                        | [b'0'..=b'9', _, _, _, b'-', _, _, b'-', _, _, b' ', _, _, b':', _, _, b':', _, _]
-                ),
-                Kind::Binary => !field.starts_with(br"\x"),
-                Kind::Time | Kind::Structured => false,
-            };
+                    [_, _, _, _, b'-', _, _, b'-', _, _]
+                        | [_, _, _, _, b'-', _, _, b'-', _, _, b' ', _, _, b':', _, _, b':', _, _]
+                ) && is_digits(&field[..4])
+            }
+            Kind::Binary => !(self.has_hex && field.starts_with(br"\x")),
+            Kind::Structured | Kind::Json => field.first().is_some_and(u8::is_ascii_graphic),
+            Kind::Time => false,
+        };
         if is_plain { Ok(Some(field.into())) } else { Ok(self.rewrite(kind, field)?.map(Cow::Owned)) }
     }
 
@@ -91,22 +104,29 @@ impl Notation {
                     .map_err(|error| format!("invalid hexadecimal value: {error}"));
             }
             _ if text.is_empty() => return Ok(None),
-            Kind::Text | Kind::Generated | Kind::Structured => return Ok(Some(field.to_vec())),
+            Kind::Text | Kind::Generated | Kind::Structured | Kind::Json => return Ok(Some(field.to_vec())),
             _ if text.eq_ignore_ascii_case("null") => return Ok(None),
-            Kind::Integer => self.integer(text),
+            Kind::Integer => self.integer(text, &BOOLEANS[..1]),
+            Kind::Boolean => self.integer(text, &BOOLEANS),
             Kind::Number => self.number(text, kind),
             Kind::Date => self.date(text),
-            Kind::Time => time(text),
+            Kind::Time => Time::parse(text).and_then(|time| match time.offset_minutes {
+                None => Ok(time.to_string()),
+                Some(_) => Err("has a time zone, which a TIME column cannot hold"),
+            }),
         };
         rewritten.map(|text| Some(text.into_bytes())).map_err(|problem| format!("'{text:.64}' {problem}"))
     }
 
-    fn integer(&self, text: &str) -> Result<String, &'static str> {
-        if let Some(value) = ["false", "true"].iter().position(|word| text.eq_ignore_ascii_case(word)) {
-            return Ok(value.to_string());
+    fn integer(&self, text: &str, booleans: &[[&str; 2]]) -> Result<String, &'static str> {
+        if let Some(index) = booleans.iter().flatten().position(|word| text.eq_ignore_ascii_case(word)) {
+            return Ok((index % 2).to_string());
         }
         let number = self.number(text, Kind::Integer)?;
         match number.split_once('.').unwrap_or((&number, "")) {
+            _ if number.contains('e') && self.is_typed => {
+                whole_double(&number).ok_or("is not an exact integer")
+            }
             _ if number.contains('e') => Err("has an exponent, so a spreadsheet may have dropped digits"),
             (whole, fraction) if fraction.bytes().all(|digit| digit == b'0') => Ok(whole.to_owned()),
             _ => Err("is not an integer"),
@@ -114,8 +134,15 @@ impl Notation {
     }
 
     fn number(&self, text: &str, kind: Kind) -> Result<String, &'static str> {
-        match (number(text, b'.'), number(text, b','), self.decimal_separator) {
-            (None, None, _) => Err("is not a number; if it means NULL, set fields_defined_null_by"),
+        let [with_point, with_comma] = [b'.', b','].map(|point| Number::parse(text, point));
+        if with_point.is_none() && with_comma.is_none() {
+            return Err(number::diagnose(text));
+        } else if self.is_typed {
+            let plain = with_point.filter(|number| number.group_separator.is_none());
+            return plain.map(|number| number.to_string()).ok_or("has grouped digits or a decimal comma");
+        }
+        let [with_point, with_comma] = [with_point, with_comma].map(|number| Some(number?.to_string()));
+        match (with_point, with_comma, self.decimal_separator) {
             (Some(value), _, Some(b'.')) | (_, Some(value), Some(b',')) | (Some(value), None, None) => {
                 Ok(value)
             }
@@ -135,121 +162,42 @@ impl Notation {
         if is_digits(text.as_bytes()) && matches!(text.len(), 8 | 14) {
             return Ok(text.to_owned());
         }
-        let date = Date::split(text)
-            .ok_or("is not a date with a four-digit year; convert it with SET and STR_TO_DATE")?;
-        let [month, day] = match (date.unordered(), self.date_order) {
-            (None, _) | (_, Some(DateOrder::MonthFirst)) => date.parts,
-            (Some([day, month]), Some(DateOrder::DayFirst)) => [month, day],
-            (Some([day, month]), None) if day > 12 || day == month || date.is_dotted => [month, day],
-            (Some([_, day]), None) if day > 12 => date.parts,
-            (Some(_), None) => return Err("is ambiguous; set date_order to 'dmy' or 'mdy'"),
-        };
-        if month > 12 {
-            return Err("has no valid month; check date_order");
+        let date = Date::parse(text).ok_or("is not a date with a four-digit year")?;
+        if date.has_short_year && !self.accepts_short_years {
+            return Err(
+                "is not a date with a four-digit year; if the year is last and between 1970 and 2069, set \
+                        date_order to 'dmy' or 'mdy'",
+            );
         }
-        let day = format!("{}-{month:02}-{day:02}", date.year);
-        Ok(if date.time.is_empty() { day } else { format!("{day} {}", time(date.time)?) })
-    }
-}
-
-pub(crate) fn is_number_like(text: &str) -> bool {
-    number(text, b'.').or_else(|| number(text, b',')).is_some()
-}
-
-pub(crate) fn is_date_like(text: &str) -> bool {
-    Date::split(text).is_some_and(|date| {
-        date.parts.iter().all(|part| *part <= 31) && (date.time.is_empty() || time(date.time).is_ok())
-    })
-}
-
-fn is_digits(text: &[u8]) -> bool {
-    !text.is_empty() && text.iter().all(u8::is_ascii_digit)
-}
-
-/// Parses a number with this decimal separator, whose digits may be grouped in threes.
-fn number(text: &str, point: u8) -> Option<String> {
-    let (sign, text) = text
-        .strip_prefix(['-', '−'])
-        .map_or(("", text.strip_prefix('+').unwrap_or(text)), |rest| ("-", rest));
-    let (mantissa, exponent) = text.split_once(['e', 'E']).unzip();
-    let mantissa = mantissa.unwrap_or(text);
-    let (whole, fraction) = mantissa.split_once(char::from(point)).unwrap_or((mantissa, ""));
-    let groups: Vec<_> = whole.split(['.', ',', ' ', '\'', '’', '\u{a0}', '\u{202f}']).collect();
-    let is_grouped = (1..=3).contains(&groups[0].len())
-        && !whole.starts_with('0')
-        && exponent.is_none()
-        && groups[1..].iter().all(|group| group.len() == 3);
-    let whole = groups.concat();
-    if !(groups.len() == 1 || is_grouped) || !is_digits([&whole, fraction].concat().as_bytes()) {
-        return None;
-    }
-    let number = [
-        sign,
-        if whole.is_empty() { "0" } else { &whole },
-        if fraction.is_empty() { "" } else { "." },
-        fraction,
-    ]
-    .concat();
-    match exponent {
-        Some(exponent) => Some(format!("{number}e{}", exponent.parse::<i16>().ok()?)),
-        None => Some(number),
-    }
-}
-
-/// Converts the 12-hour clock and the zone `Z`.
-fn time(text: &str) -> Result<String, &'static str> {
-    const INVALID: &str = "has no time of the form hh:mm[:ss]";
-    let text = text.to_ascii_uppercase();
-    let (hour, rest) = text.split_once(':').ok_or(INVALID)?;
-    let half =
-        [("AM", 0), ("PM", 12)].into_iter().find_map(|(word, hours)| Some((rest.strip_suffix(word)?, hours)));
-    match (half, hour.parse::<i16>()) {
-        (Some((rest, hours)), Ok(hour @ 1..=12)) => Ok(format!("{}:{}", hour % 12 + hours, rest.trim_end())),
-        (None, Ok(_)) => Ok(text.replace('Z', "+00:00").replace(',', ".")),
-        _ => Err(INVALID),
-    }
-}
-
-struct Date<'a> {
-    year: &'a str,
-    /// The month and the day if `is_ordered`, otherwise as written.
-    parts: [u8; 2],
-    is_ordered: bool,
-    /// No locale puts the month first when it uses periods.
-    is_dotted: bool,
-    time: &'a str,
-}
-
-impl<'a> Date<'a> {
-    fn split(text: &'a str) -> Option<Self> {
-        const SEPARATORS: [char; 5] = ['-', '/', '.', ' ', ','];
-        let (first, rest) = text.split_once(SEPARATORS)?;
-        let (second, rest) = rest.split_once(SEPARATORS)?;
-        let rest = rest.trim_start();
-        let (third, time) = rest.split_once([' ', 'T', ',']).unwrap_or((rest, ""));
-        let small = |text: &str| text.parse::<u8>().ok().filter(|_| text.len() <= 2);
-        let named = |text: &str| {
-            let is_named =
-                |month: &&str| month.eq_ignore_ascii_case(text) || month[..3].eq_ignore_ascii_case(text);
-            Some(MONTHS.iter().position(is_named)? as u8 + 1)
+        let order = match (self.date_order, date.parts) {
+            (Some(order), _) => order,
+            // No locale puts the month first when it uses periods.
+            (None, [first, second])
+                if date.is_ordered || first > 12 || first == second || date.is_dotted() =>
+            {
+                DateOrder::DayFirst
+            }
+            (None, [_, second]) if second > 12 => DateOrder::MonthFirst,
+            (None, _) => return Err("is ambiguous; set date_order to 'dmy' or 'mdy'"),
         };
-        let (year, parts, is_ordered) = match (named(first), named(second)) {
-            (Some(month), _) => (third, [month, small(second)?], true),
-            (_, Some(month)) => (third, [month, small(first)?], true),
-            _ if first.len() == 4 => (first, [small(second)?, small(third)?], true),
-            _ => (third, [small(first)?, small(second)?], false),
-        };
-        let date = Self {
-            year,
-            parts,
-            is_ordered,
-            is_dotted: text[first.len()..].starts_with('.'),
-            time: time.trim(),
-        };
-        (year.len() == 4 && is_digits(year.as_bytes())).then_some(date)
+        let [month, day] = date.month_and_day(order);
+        // The error of the column would quote the rewritten value, which is not in the file.
+        if !date.is_ordered && !date.exists(order) && (date.year, month, day) != (0, 0, 0) {
+            return Err(if month > 12 {
+                "has no valid month; check date_order"
+            } else {
+                "is not a valid date"
+            });
+        }
+        let day = format!("{:04}-{month:02}-{day:02}", date.year);
+        Ok(if date.time.is_empty() { day } else { format!("{day} {}", Time::parse(date.time)?) })
     }
+}
 
-    fn unordered(&self) -> Option<[u8; 2]> {
-        (!self.is_ordered).then_some(self.parts)
-    }
+/// Returns the digits of a number such as `1e16` if it is an integer that a double holds exactly.
+fn whole_double(text: &str) -> Option<String> {
+    let value = text.parse::<f64>().ok().filter(|value| value.fract() == 0.0)?;
+    let digits = format!("{value:.0}");
+    let significant = |text: &str| text.replace(['-', '.'], "").trim_matches('0').to_owned();
+    (significant(&digits) == significant(text.split_once('e')?.0)).then_some(digits)
 }

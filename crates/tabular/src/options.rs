@@ -1,10 +1,13 @@
 //! The options of an import. Their names are TiDB's where it has them.
 
-use encoding_rs::Encoding;
+use std::sync::Arc;
+
 use tidewater_types::TimeZone;
 
-use crate::Error;
-use crate::notation::DateOrder;
+use crate::infer::Override;
+use crate::notation::date::DateOrder;
+use crate::text::Charset;
+use crate::{Error, Layout};
 
 /// The format of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,6 +17,25 @@ pub enum Format {
     Csv,
     /// Apache Parquet.
     Parquet,
+    /// One JSON object in each line.
+    JsonLines,
+}
+
+impl Format {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Csv => "CSV",
+            Self::Parquet => "Parquet",
+            Self::JsonLines => "JSON Lines",
+        }
+    }
+}
+
+/// What becomes of a row whose fields are all empty.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EmptyRows {
+    Keep,
+    Skip,
 }
 
 /// What the user has said about a file. Everything else is detected.
@@ -21,8 +43,11 @@ pub enum Format {
 pub struct Options {
     /// The zone in which the instants of a Parquet file are shown; UTC if absent.
     pub time_zone: Option<TimeZone>,
+    /// Malformed records are returned with the batches instead of ending the reading.
+    #[doc(hidden)]
+    pub keep_rejected: bool,
     pub(crate) format: Option<Format>,
-    pub(crate) encoding: Option<&'static Encoding>,
+    pub(crate) charset: Option<Charset>,
     pub(crate) separator: Option<Vec<u8>>,
     pub(crate) quote: Option<Option<u8>>,
     pub(crate) escape: Option<u8>,
@@ -31,6 +56,11 @@ pub struct Options {
     pub(crate) header: Option<bool>,
     pub(crate) decimal_separator: Option<u8>,
     pub(crate) date_order: Option<DateOrder>,
+    pub(crate) empty_rows: Option<EmptyRows>,
+    pub(crate) overrides: Vec<Override>,
+    pub(crate) is_all_text: bool,
+    /// What an earlier reading of the whole file has shown.
+    pub(crate) settled: Option<Arc<Layout>>,
     /// One of the given options that only CSV has.
     pub(crate) csv_option: Option<String>,
     #[cfg(feature = "parquet")]
@@ -58,10 +88,12 @@ impl Options {
         match (name, value.to_ascii_lowercase().as_str()) {
             ("format", "csv") => self.format = Some(Format::Csv),
             ("format", "parquet") => self.format = Some(Format::Parquet),
-            ("format", _) => return Err(invalid("csv or parquet")),
+            ("format", "jsonl" | "ndjson" | "json") => self.format = Some(Format::JsonLines),
+            ("format", _) => return Err(invalid("csv, jsonl or parquet")),
             ("character_set", label) => {
-                self.encoding =
-                    Some(encoding(label).ok_or_else(|| invalid("a name such as utf8mb4, latin1 or gbk"))?)
+                self.charset = Some(
+                    Charset::named(label).ok_or_else(|| invalid("a name such as utf8mb4, latin1 or gbk"))?,
+                )
             }
             ("fields_terminated_by", text) if text.is_empty() || text.contains(['\r', '\n']) => {
                 return Err(invalid("characters other than line ends"));
@@ -81,23 +113,32 @@ impl Options {
             ("date_order", "dmy") => self.date_order = Some(DateOrder::DayFirst),
             ("date_order", "mdy") => self.date_order = Some(DateOrder::MonthFirst),
             ("date_order", _) => return Err(invalid("dmy or mdy")),
+            ("empty_rows", "keep") => self.empty_rows = Some(EmptyRows::Keep),
+            ("empty_rows", "skip") => self.empty_rows = Some(EmptyRows::Skip),
+            ("empty_rows", _) => return Err(invalid("keep or skip")),
+            ("column_types", _) => self.overrides.extend(Override::parse_list(value)?),
+            ("all_text", "true" | "1") => self.is_all_text = true,
+            ("all_text", "false" | "0") => self.is_all_text = false,
+            ("all_text", _) => return Err(invalid("true or false")),
             _ => return Err(Error::Option(format!("unknown or unsupported option {name}"))),
         }
-        if name != "format" {
+        if !matches!(name, "format" | "character_set" | "date_order" | "column_types" | "all_text") {
             self.csv_option = Some(name.to_owned());
         }
         Ok(())
     }
-}
 
-/// Accepts MySQL's names and those of the WHATWG Encoding Standard.
-fn encoding(name: &str) -> Option<&'static Encoding> {
-    let label = match name {
-        "utf8mb4" | "utf8mb3" => "utf-8",
-        "utf16" => "utf-16be",
-        "utf16le" => "utf-16le",
-        "macroman" => "macintosh",
-        other => other,
-    };
-    Encoding::for_label_no_replacement(label.as_bytes())
+    /// Fails if an option was given that the format would ignore.
+    pub(crate) fn check_format(&self, format: Format) -> Result<(), Error> {
+        if let Some(name) = self.parquet_option.as_ref().filter(|_| format != Format::Parquet) {
+            return Err(Error::Option(format!("{name} applies only to Parquet")));
+        }
+        let ignored = match (format, self.csv_option.as_deref()) {
+            (Format::Csv, _) => None,
+            (Format::Parquet, None) => self.charset.map(|_| "character_set"),
+            (_, name) => name,
+        };
+        ignored
+            .map_or(Ok(()), |name| Err(Error::Option(format!("{name} does not apply to {}", format.name()))))
+    }
 }

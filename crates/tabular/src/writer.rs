@@ -1,7 +1,12 @@
-//! Writes rows in either format.
+//! Writes rows in any format.
 
-use std::io::{BufWriter, Write};
+mod csv;
+mod json_lines;
 
+use std::io::Write;
+
+use self::csv::CsvSink;
+use self::json_lines::JsonSink;
 use crate::{Error, Format};
 
 /// The type of an exported column.
@@ -32,6 +37,49 @@ pub enum OutputType {
     Binary,
 }
 
+/// How CSV is written. By default it has commas and a header, and NULL is an unquoted empty field.
+#[derive(Debug, Clone, Default)]
+pub struct WriterOptions {
+    null: Option<Vec<u8>>,
+    separator: Option<Vec<u8>>,
+    has_header: Option<bool>,
+}
+
+impl WriterOptions {
+    /// Sets `fields_defined_null_by`, `fields_terminated_by` or `header`, as for reading.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), Error> {
+        let invalid = |expected: &str| {
+            Error::Option(format!("invalid value {value:?} for {name}: expected {expected}"))
+        };
+        match (name, value.to_ascii_lowercase().as_str()) {
+            ("fields_defined_null_by" | "fields_terminated_by", text) if text.contains(['"', '\r', '\n']) => {
+                return Err(invalid("no quotes or line ends"));
+            }
+            ("fields_defined_null_by", _) => self.null = Some(value.into()),
+            ("fields_terminated_by", "") => return Err(invalid("at least one character")),
+            ("fields_terminated_by", _) => self.separator = Some(value.into()),
+            ("header", "true" | "1") => self.has_header = Some(true),
+            ("header", "false" | "0") => self.has_header = Some(false),
+            ("header", _) => return Err(invalid("true or false")),
+            _ => return Err(Error::Option(format!("unknown or unsupported option {name}"))),
+        }
+        Ok(())
+    }
+
+    /// Fails if an option was given that the format would ignore.
+    pub fn check_format(&self, format: Format) -> Result<(), Error> {
+        let given = [
+            (self.null.is_some(), "fields_defined_null_by"),
+            (self.separator.is_some(), "fields_terminated_by"),
+            (self.has_header.is_some(), "header"),
+        ];
+        match given.into_iter().find(|(is_given, _)| *is_given && format != Format::Csv) {
+            Some((_, name)) => Err(Error::Option(format!("{name} does not apply to {}", format.name()))),
+            None => Ok(()),
+        }
+    }
+}
+
 pub(crate) trait RowSink {
     fn write(&mut self, row: &[Option<Vec<u8>>]) -> Result<(), Error>;
     fn finish(self: Box<Self>) -> Result<(), Error>;
@@ -41,28 +89,33 @@ pub(crate) trait RowSink {
 pub struct Writer(Box<dyn RowSink>);
 
 impl Writer {
-    /// Begins a file with these columns.
+    /// Begins a file with these columns. CSV has `\N` for NULL.
     pub fn new(
         output: Box<dyn Write + Send>,
         format: Format,
         columns: Vec<(String, OutputType)>,
     ) -> Result<Self, Error> {
-        match format {
+        let null = (format == Format::Csv).then(|| br"\N".to_vec());
+        Self::with_options(output, format, columns, &WriterOptions { null, ..WriterOptions::default() })
+    }
+
+    /// Begins a file with these columns and options.
+    #[doc(hidden)]
+    pub fn with_options(
+        output: Box<dyn Write + Send>,
+        format: Format,
+        columns: Vec<(String, OutputType)>,
+        options: &WriterOptions,
+    ) -> Result<Self, Error> {
+        options.check_format(format)?;
+        Ok(Self(match format {
             #[cfg(feature = "parquet")]
-            Format::Parquet => {
-                Ok(Self(Box::new(crate::parquet_file::write::ParquetSink::new(output, columns)?)))
-            }
+            Format::Parquet => Box::new(crate::parquet_file::write::ParquetSink::new(output, columns)?),
             #[cfg(not(feature = "parquet"))]
-            Format::Parquet => Err(crate::without_parquet()),
-            Format::Csv => {
-                let (header, types): (Vec<_>, Vec<_>) =
-                    columns.into_iter().map(|(name, kind)| (Some(name.into_bytes()), kind)).unzip();
-                let mut sink =
-                    CsvSink { output: BufWriter::new(output), types: vec![OutputType::Text; types.len()] };
-                sink.write(&header)?;
-                Ok(Self(Box::new(CsvSink { types, ..sink })))
-            }
-        }
+            Format::Parquet => return Err(crate::without_parquet()),
+            Format::Csv => Box::new(CsvSink::new(output, columns, options)?),
+            Format::JsonLines => Box::new(JsonSink::new(output, columns)?),
+        }))
     }
 
     /// Adds a row that has one value for each column, in MySQL's notation.
@@ -73,35 +126,5 @@ impl Writer {
     /// Completes the file.
     pub fn finish(self) -> Result<(), Error> {
         self.0.finish()
-    }
-}
-
-struct CsvSink {
-    output: BufWriter<Box<dyn Write + Send>>,
-    types: Vec<OutputType>,
-}
-
-impl RowSink for CsvSink {
-    fn write(&mut self, row: &[Option<Vec<u8>>]) -> Result<(), Error> {
-        let output = &mut self.output;
-        for (index, (value, kind)) in row.iter().zip(&self.types).enumerate() {
-            output.write_all(if index > 0 { b"," } else { b"" })?;
-            match (value, kind) {
-                (None, _) => output.write_all(br"\N")?,
-                (Some(bytes), OutputType::Binary) => write!(output, r"\x{}", hex::encode(bytes))?,
-                // Quoting all text keeps it apart from NULL and padding. Adjacent parts double the quote between them.
-                (Some(text), OutputType::Text | OutputType::Json) => {
-                    let mut parts =
-                        text.split(|byte| *byte == b'"').flat_map(|part| [&b"\""[..], part, b"\""]);
-                    parts.try_for_each(|part| output.write_all(part))?;
-                }
-                (Some(text), _) => output.write_all(text)?,
-            }
-        }
-        Ok(output.write_all(b"\n")?)
-    }
-
-    fn finish(mut self: Box<Self>) -> Result<(), Error> {
-        Ok(self.output.flush()?)
     }
 }

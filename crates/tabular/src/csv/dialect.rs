@@ -3,7 +3,7 @@
 //! The `csv` crate is not used because it accepts unbalanced quotes, which silently merges rows, and does not tell a
 //! quoted `\N` from NULL. Hot path: nothing is allocated per record.
 
-use memchr::memchr3;
+use memchr::{memchr2, memchr3};
 
 use crate::{Batch, Options};
 
@@ -12,8 +12,14 @@ pub(super) struct Dialect {
     pub(super) separator: Vec<u8>,
     /// Spaces around fields are padding.
     pub(super) trims: bool,
-    quote: Option<u8>,
+    /// An unquoted empty field is NULL.
+    pub(super) is_empty_null: bool,
+    /// Quoted fields are listed in the batch.
+    pub(super) lists_quoted: bool,
+    pub(super) quote: Option<u8>,
     escape: Option<u8>,
+    /// A backslash escapes only a quote or a backslash, and only within quotes.
+    pub(super) escapes_quotes: bool,
     null: Vec<u8>,
     /// The bytes at which an unquoted field may end or need unescaping.
     is_special: [bool; 256],
@@ -22,7 +28,8 @@ pub(super) struct Dialect {
 pub(super) enum Problem {
     /// The record continues beyond the text.
     Incomplete,
-    TextAfterQuote,
+    /// The text begins at this offset.
+    TextAfterQuote(usize),
 }
 
 pub(super) struct Record {
@@ -42,7 +49,17 @@ impl Dialect {
             .chain(escape)
             .for_each(|byte| is_special[usize::from(byte)] = true);
         let null = options.null.clone().unwrap_or_else(|| br"\N".to_vec());
-        Self { separator: separator.to_vec(), trims: false, quote, escape, null, is_special }
+        Self {
+            separator: separator.to_vec(),
+            trims: false,
+            is_empty_null: false,
+            lists_quoted: false,
+            quote,
+            escape,
+            escapes_quotes: false,
+            null,
+            is_special,
+        }
     }
 
     /// Appends the fields of the first record. `is_complete` says that no text follows.
@@ -61,7 +78,8 @@ impl Dialect {
         let (offset, mut start) = (batch.bytes.len(), 0);
         batch.bytes.extend_from_slice(line);
         let mut end_field = |end: usize| {
-            let is_null = end - start == self.null.len() && line[start..end].iter().eq(&self.null);
+            let is_null = (end == start && self.is_empty_null)
+                || (end - start == self.null.len() && line[start..end].iter().eq(&self.null));
             batch.fields.push((!is_null).then_some(offset + start..offset + end));
             start = end + 1;
         };
@@ -79,6 +97,9 @@ impl Dialect {
                 field.split_first().filter(|(first, _)| Some(**first) == self.quote)
             {
                 rest = self.skip_padding(self.quoted(content, quote, &mut batch.bytes)?);
+                if self.lists_quoted {
+                    batch.strings.push(batch.fields.len());
+                }
                 batch.fields.push(Some(start..batch.bytes.len()));
                 is_blank = false;
             } else {
@@ -88,7 +109,8 @@ impl Dialect {
                     raw = raw.trim_ascii_end();
                     batch.bytes.truncate(start + batch.bytes[start..].trim_ascii_end().len());
                 }
-                batch.fields.push((raw != self.null).then_some(start..batch.bytes.len()));
+                let is_null = raw == self.null || (raw.is_empty() && self.is_empty_null);
+                batch.fields.push((!is_null).then_some(start..batch.bytes.len()));
                 is_blank = is_blank && raw.trim_ascii().is_empty();
             }
             match rest {
@@ -98,7 +120,7 @@ impl Dialect {
                 [b'\r', b'\n', after @ ..] | [b'\r' | b'\n', after @ ..] | after @ [] => {
                     return Ok(Record { bytes: text.len() - after.len(), is_blank });
                 }
-                _ => return Err(Problem::TextAfterQuote),
+                _ => return Err(Problem::TextAfterQuote(text.len() - rest.len())),
             }
         }
     }
@@ -129,19 +151,30 @@ impl Dialect {
     }
 
     fn quoted<'a>(&self, mut text: &'a [u8], quote: u8, value: &mut Vec<u8>) -> Result<&'a [u8], Problem> {
+        let escape = if self.escapes_quotes { b'\\' } else { self.escape.unwrap_or(quote) };
         loop {
-            let length = text
-                .iter()
-                .position(|byte| *byte == quote || Some(*byte) == self.escape)
-                .unwrap_or(text.len());
+            let length = text.iter().position(|byte| *byte == quote || *byte == escape).unwrap_or(text.len());
             value.extend_from_slice(&text[..length]);
             match &text[length..] {
+                [b'\\', next, ..] if self.escapes_quotes && *next != quote && *next != b'\\' => {
+                    value.extend_from_slice(&[b'\\', *next]);
+                }
                 [first, next, ..] if *first != quote || *next == quote => value.push(unescape(*next)),
                 [first, after @ ..] if *first == quote => return Ok(after),
                 _ => return Err(Problem::Incomplete),
             }
             text = &text[length + 2..];
         }
+    }
+}
+
+/// Returns the offset after the end of the line that contains `offset`, or `None` if more text is needed to tell.
+pub(super) fn line_end(text: &[u8], offset: usize, is_complete: bool) -> Option<usize> {
+    let end = memchr2(b'\n', b'\r', &text[offset..]).map_or(text.len(), |length| offset + length);
+    match text[end..] {
+        [b'\r', b'\n', ..] => Some(end + 2),
+        [] | [b'\r'] => is_complete.then_some(text.len()),
+        _ => Some(end + 1),
     }
 }
 

@@ -1,16 +1,15 @@
-//! Detects the separator and the header from the first records.
+//! Detects the separator and the quoting from the first records.
 
 use std::collections::BTreeMap;
 
-use super::decode::Text;
-use super::dialect::Dialect;
-use crate::notation::{is_date_like, is_number_like};
+use super::dialect::{Dialect, Problem, line_end};
+use crate::text::Text;
 use crate::{Batch, Error, Expected, Options};
 
 const SEPARATORS: [u8; 4] = *b",;\t|";
 const ROWS_MAX: usize = 1000;
 /// The header is among this many records.
-const HEADER_ROWS_MAX: usize = 20;
+pub(super) const HEADER_ROWS_MAX: usize = 20;
 
 /// The first records that are not blank, in one dialect.
 pub(super) struct Sample {
@@ -18,29 +17,29 @@ pub(super) struct Sample {
     pub(super) rows: Vec<Row>,
     /// The most frequent number of fields.
     pub(super) width: usize,
+    /// Describes a quoting that was detected and is not the default.
+    pub(super) warning: Option<&'static str>,
+    has_malformed: bool,
 }
 
 pub(super) struct Row {
-    /// Trimmed; NULL is empty.
-    pub(super) cells: Vec<String>,
-    /// The offset of the next record.
+    pub(super) cells: Vec<Cell>,
+    /// The offsets of this record and of the next.
+    pub(super) start: usize,
     pub(super) end: usize,
+    /// The number of fields of the next record, if that is blank.
+    pub(super) blank_below: Option<usize>,
+}
+
+pub(super) struct Cell {
+    /// Trimmed; NULL is empty.
+    pub(super) text: String,
+    pub(super) is_quoted: bool,
 }
 
 impl Row {
-    fn filled(&self) -> impl Iterator<Item = &String> {
-        self.cells.iter().filter(|cell| !cell.is_empty())
-    }
-
-    pub(super) fn has_values(&self) -> bool {
-        self.filled().any(|cell| is_number_like(cell) || is_date_like(cell))
-    }
-
-    /// Whether at least half of the cells are names of columns.
-    fn names(&self, expected: Expected<'_>) -> bool {
-        let known = self.filled().filter(|cell| expected.position(cell).is_some()).count();
-        known > 0
-            && (known == self.filled().count() || (2 * known >= self.filled().count() && !self.has_values()))
+    pub(super) fn filled(&self) -> impl Iterator<Item = &Cell> {
+        self.cells.iter().filter(|cell| !cell.text.is_empty())
     }
 }
 
@@ -48,10 +47,10 @@ impl Sample {
     /// Chooses the separator that yields a header, else the expected width, else the most regular rows.
     pub(super) fn best(text: &Text, options: &Options, expected: Expected<'_>) -> Result<Self, Error> {
         if let Some(separator) = &options.separator {
-            return Ok(Self::new(text, Dialect::new(options, separator)));
+            return Ok(Self::with_separator(text, options, separator));
         }
         let mut samples = SEPARATORS.map(|separator| {
-            let sample = Self::new(text, Dialect::new(options, &[separator]));
+            let sample = Self::with_separator(text, options, &[separator]);
             let regular = sample.rows.iter().filter(|row| row.cells.len() == sample.width);
             let has_header = regular.clone().take(HEADER_ROWS_MAX).any(|row| row.names(expected));
             let columns = expected.columns().len();
@@ -59,10 +58,20 @@ impl Sample {
                 sample.width >= columns && sample.width <= columns + 1 && sample.column(columns).is_empty();
             // Decimal commas can divide all rows evenly, but then they cut through fields of another separator.
             let is_cut = separator == b','
-                && regular.clone().all(|row| row.filled().any(|cell| cell.contains([';', '\t'])));
-            ((sample.width > 1).then_some((has_header, fits, regular.count(), !is_cut)), sample)
+                && regular
+                    .clone()
+                    .all(|row| row.filled().any(|cell| !cell.is_quoted && cell.text.contains([';', '\t'])));
+            let score = (has_header, fits, !sample.has_malformed, regular.count(), !is_cut);
+            (Some(score).filter(|_| sample.width > 1), sample)
         });
-        samples.sort_by_key(|(score, _)| std::cmp::Reverse(*score));
+        // A separator under which the quotes make no sense does not win against a single column of quoted text.
+        let has_clean = samples.iter().any(|(_, sample)| !sample.has_malformed && sample.has_quoted());
+        samples
+            .iter_mut()
+            .filter(|(_, sample)| has_clean && sample.has_malformed)
+            .for_each(|(score, _)| *score = None);
+        samples
+            .sort_by_key(|(score, sample)| std::cmp::Reverse((*score, has_clean && !sample.has_malformed)));
         let [(score, best), (next_score, next), ..] = samples;
         if score.is_some() && score == next_score {
             let [one, other] = [best, next].map(|sample| char::from(sample.dialect.separator[0]));
@@ -73,61 +82,117 @@ impl Sample {
         Ok(best)
     }
 
+    /// Departs from RFC 4180 only if that does not fit, and another quoting fits every record.
+    fn with_separator(text: &Text, options: &Options, separator: &[u8]) -> Self {
+        let with_quote = |quote| Dialect::new(&Options { quote: Some(quote), ..options.clone() }, separator);
+        let usual = Self::new(text, Dialect::new(options, separator));
+        let attempt = |dialect: Dialect, warning: &'static str| {
+            Some(Self { warning: Some(warning), ..Self::new(text, dialect) }).filter(Self::is_regular)
+        };
+        let has = |part: &[u8]| memchr::memmem::find(text.unread(), part).is_some();
+        let mut other = None;
+        if !usual.is_regular() && options.escape.is_none() && has(br#"\""#) {
+            let mut dialect = Dialect::new(options, separator);
+            dialect.escapes_quotes = true;
+            other = attempt(dialect, r#"assumed that \" is a quote; set fields_escaped_by if that is wrong"#);
+        }
+        if other.is_none()
+            && options.quote.is_none()
+            && usual.has_malformed
+            && matches!(separator, b"\t" | b"|")
+        {
+            let warning =
+                "assumed that quotes are part of the values; set fields_enclosed_by if that is wrong";
+            other = attempt(with_quote(None), warning).filter(|sample| sample.width > 1);
+        }
+        let is_enclosed =
+            |cell: &Cell| cell.text.len() > 1 && cell.text.starts_with('\'') && cell.text.ends_with('\'');
+        let suggests_apostrophes = match usual.is_regular() {
+            true => usual.rows[0].cells.iter().all(is_enclosed),
+            false => usual.rows.iter().flat_map(Row::filled).any(|cell| cell.text.starts_with('\'')),
+        };
+        if other.is_none() && options.quote.is_none() && suggests_apostrophes && !usual.has_quoted() {
+            let warning = "assumed that ' encloses fields; set fields_enclosed_by if that is wrong";
+            other = attempt(with_quote(Some(b'\'')), warning).filter(|sample| sample.width > 1);
+        }
+        other.unwrap_or(usual)
+    }
+
     fn new(text: &Text, mut dialect: Dialect) -> Self {
         let unread = text.unread();
         if let [separator @ (b',' | b';' | b'|' | b'\t')] = dialect.separator[..] {
-            let count =
-                |text: &[u8], part: &[u8]| text.windows(part.len()).filter(|own| *own == part).count();
+            let count = |text: &[u8], part: &[u8]| memchr::memmem::find_iter(text, part).count();
             let first_line = unread.split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default();
             let (bare, padded) = (&[separator], &[separator, b' ']);
             dialect.trims = count(first_line, padded) == count(first_line, bare).max(1)
                 && 2 * count(unread, padded) > count(unread, bare);
         }
-        let (mut rows, mut end, mut widths) = (Vec::new(), 0, BTreeMap::<usize, usize>::new());
-        while end < unread.len() && rows.len() < ROWS_MAX {
-            let mut batch = Batch::default();
-            let Ok(record) = dialect.parse(&unread[end..], text.is_complete, &mut batch) else { break };
+        dialect.lists_quoted = true;
+        let (mut rows, mut widths) = (Vec::<Row>::new(), BTreeMap::<usize, usize>::new());
+        let (mut end, mut malformed) = (0, 0);
+        while end < unread.len() && rows.len() + malformed < ROWS_MAX {
+            let (mut batch, start) = (Batch::default(), end);
+            let record = match dialect.parse(&unread[start..], text.is_complete, &mut batch) {
+                Ok(record) => record,
+                Err(Problem::TextAfterQuote(offset)) => {
+                    malformed += 1;
+                    end = line_end(unread, start + offset, true).unwrap_or(unread.len());
+                    continue;
+                }
+                Err(Problem::Incomplete) => {
+                    malformed += usize::from(text.is_complete);
+                    break;
+                }
+            };
             end += record.bytes;
             if !record.is_blank {
-                let cell = |field: Option<&[u8]>| {
-                    String::from_utf8_lossy(field.unwrap_or_default()).trim().to_owned()
+                let cell = |(index, field): (usize, Option<&[u8]>)| Cell {
+                    text: String::from_utf8_lossy(field.unwrap_or_default()).trim().to_owned(),
+                    is_quoted: batch.strings.binary_search(&index).is_ok(),
                 };
-                rows.push(Row { cells: batch.values(0..batch.fields.len()).map(cell).collect(), end });
+                let cells = batch.values(0..batch.fields.len()).enumerate().map(cell).collect();
+                rows.push(Row { cells, start, end, blank_below: None });
                 *widths.entry(batch.fields.len()).or_default() += 1;
+            } else if let Some(above) = rows.last_mut() {
+                above.blank_below.get_or_insert(batch.fields.len());
             }
         }
+        dialect.lists_quoted = false;
         let width = widths.into_iter().max_by_key(|(_, count)| *count).map_or(0, |(width, _)| width);
-        Self { dialect, rows, width }
+        Self { dialect, rows, width, warning: None, has_malformed: malformed > 0 }
     }
 
-    /// Returns the index of the header. Only titles, which fill fewer cells than it, can precede it.
-    pub(super) fn header(&self, options: &Options, expected: Expected<'_>) -> Option<usize> {
-        let top = &self.rows[..self.rows.len().min(HEADER_ROWS_MAX)];
-        let filled = |index: usize| top[index].filled().count();
-        let is_title =
-            |row: &Row| row.filled().count() <= 2 && !row.filled().take(1).any(|cell| is_number_like(cell));
-        let mut candidates = (0..top.len())
-            .filter(|index| (0..*index).all(|above| filled(above) < filled(*index) && is_title(&top[above])));
-        match (options.header, expected) {
-            (Some(false), _) => None,
-            (Some(true), _) => candidates.next(),
-            (None, Expected::Unknown) => {
-                // The index column of a data frame has no name.
-                let fullest = (0..top.len()).map(filled).max()?;
-                let is_full = |index: &usize| {
-                    filled(*index) == fullest
-                        || filled(*index) > 2
-                        || (filled(*index) + 1 == fullest && top[*index].cells[0].is_empty())
-                };
-                candidates.find(is_full).filter(|index| !top[*index].has_values())
-            }
-            (None, _) => candidates.rfind(|index| top[*index].names(expected)),
-        }
+    fn is_regular(&self) -> bool {
+        !self.has_malformed
+            && !self.rows.is_empty()
+            && self.rows.iter().all(|row| row.cells.len() == self.width)
+    }
+
+    fn has_quoted(&self) -> bool {
+        self.rows.iter().flat_map(|row| &row.cells).any(|cell| cell.is_quoted)
+    }
+
+    /// Whether the rows below this header have quotes around all strings and nothing else, as an export does.
+    ///
+    /// A file that quotes everything shows nothing about its types, so the header or some value must be unquoted.
+    pub(super) fn marks_strings(&self, header: &Row) -> bool {
+        let unquoted = || self.rows.iter().flat_map(Row::filled).filter(|cell| !cell.is_quoted);
+        let is_value = |text: &str| {
+            text.starts_with(r"\x")
+                || ["true", "false"].iter().any(|word| text.eq_ignore_ascii_case(word))
+                || text.bytes().all(|byte| b"0123456789+-.,:/ eETZ".contains(&byte))
+                    && text.contains(|letter: char| letter.is_ascii_digit())
+        };
+        let is_marked = match header.cells.iter().all(|cell| cell.is_quoted) {
+            true => unquoted().next().is_some() || header.blank_below == Some(header.cells.len()),
+            false => self.rows.first().is_some_and(|first| first.filled().all(|cell| cell.is_quoted)),
+        };
+        is_marked && unquoted().all(|cell| is_value(&cell.text))
     }
 
     /// Returns the values of a field that are not empty or NULL.
     pub(super) fn column(&self, field: usize) -> Vec<&str> {
-        let cells = self.rows.iter().filter_map(|row| row.cells.get(field)).map(String::as_str);
+        let cells = self.rows.iter().filter_map(|row| row.cells.get(field)).map(|cell| cell.text.as_str());
         cells.filter(|cell| !cell.is_empty() && !cell.eq_ignore_ascii_case("null")).collect()
     }
 }

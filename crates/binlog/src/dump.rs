@@ -23,6 +23,8 @@ use crate::{Binlog, Replica};
 
 const NEEDS_CHECKSUM: &str =
     "Replica can not handle replication events with the checksum that source is configured to log";
+const SUPERSEDED: &str =
+    "A replica with the same server_uuid/server_id as this replica has connected to the source";
 const BATCH_BYTES: usize = 256 << 10;
 
 /// A connection that is reading the log.
@@ -33,6 +35,14 @@ pub(crate) struct Consumer {
     pub replica: Option<Replica>,
     pub file: File,
     pub position: u64,
+}
+
+impl Consumer {
+    /// As in MySQL, the server ID identifies only replicas without a UUID, and 0 identifies none.
+    fn is_same_replica(&self, other: &Self) -> bool {
+        self.uuid == other.uuid
+            && (!self.uuid.is_empty() || (self.server_id != 0 && self.server_id == other.server_id))
+    }
 }
 
 /// The events for one replica.
@@ -81,14 +91,17 @@ impl Binlog {
                 batch: Vec::new(),
             };
             match start {
-                Start::Position(name, position) => {
+                Start { file, executed: Some(executed), .. } if file.is_empty() => {
+                    dump.open_after(&head, &files, &executed).await?
+                }
+                Start { file: name, position, executed } => {
+                    dump.executed = own_ranges(&head, &executed.unwrap_or_default()).into();
                     let file = files.iter().find(|file| name.is_empty() || file.name() == name);
                     let file = file.ok_or_else(|| {
                         fatal("Could not find first log file name in binary log index file")
                     })?;
                     dump.open(*file, position).await?;
                 }
-                Start::Gtids(executed) => dump.open_after(&head, &files, &executed).await?,
             }
             let uuid = user_variable(cx, ["replica_uuid", "slave_uuid"]).unwrap_or_default();
             let consumer = Consumer {
@@ -98,10 +111,19 @@ impl Binlog {
                 file: dump.reader.file,
                 position: dump.reader.position(),
             };
-            dump.binlog.consumers.lock().insert(dump.connection_id, consumer);
-            metrics::gauge!("tidewater_binlog_consumers").increment(1);
+            dump.binlog.add_consumer(dump.connection_id, consumer);
             Ok(dump)
         })
+    }
+
+    /// Replaces any earlier connection of the same replica. That one's dump ends when it next looks for events.
+    fn add_consumer(&self, connection_id: u64, consumer: Consumer) {
+        let mut consumers = self.consumers.lock();
+        let count = consumers.len();
+        consumers.retain(|_, other| !consumer.is_same_replica(other));
+        metrics::gauge!("tidewater_binlog_consumers").decrement((count - consumers.len()) as f64);
+        consumers.insert(connection_id, consumer);
+        metrics::gauge!("tidewater_binlog_consumers").increment(1);
     }
 }
 
@@ -111,6 +133,9 @@ impl Dump {
         Box::pin(async move {
             let (started, mut published) = (Instant::now(), self.binlog.progress.published.subscribe());
             while self.batch.is_empty() {
+                if !self.binlog.consumers.lock().contains_key(&self.connection_id) {
+                    return Err(fatal(SUPERSEDED));
+                }
                 if self.reader.position() < self.reader.file.size
                     || self.advance().await.map_err(fatal_if_disabled)?
                 {
@@ -159,10 +184,7 @@ impl Dump {
         files: &[File],
         executed: &[GtidRange],
     ) -> Result<(), SqlError> {
-        let uuid = head.uuid();
-        let mut own: Vec<_> =
-            executed.iter().filter(|(source, _)| *source == uuid).map(|(_, range)| range.clone()).collect();
-        own.sort_by_key(|range| range.start);
+        let (uuid, own) = (head.uuid(), own_ranges(head, executed));
         if own.is_empty() && executed.iter().any(|(source, _)| source[..8] == uuid[..8]) {
             return Err(fatal(
                 "The replica follows a binary log that has been reset. Load a new snapshot and reset its GTIDs",
@@ -266,6 +288,15 @@ impl Drop for Dump {
             metrics::gauge!("tidewater_binlog_consumers").decrement(1);
         }
     }
+}
+
+/// Returns the transactions of this log among `executed`, in order.
+fn own_ranges(head: &Head, executed: &[GtidRange]) -> Vec<Range<u64>> {
+    let uuid = head.uuid();
+    let mut own: Vec<_> =
+        executed.iter().filter(|(source, _)| *source == uuid).map(|(_, range)| range.clone()).collect();
+    own.sort_by_key(|range| range.start);
+    own
 }
 
 fn user_variable(cx: &StatementContext, names: [&str; 2]) -> Option<String> {

@@ -187,16 +187,25 @@ impl Encoder {
 
     fn schema_change(&mut self, change: &SchemaChange) {
         let utf8 = tidewater_types::Collation::Utf8mb4Bin.id();
+        let charsets =
+            |connection: u16| [&[4][..], &[utf8, connection, utf8].map(u16::to_le_bytes).concat()].concat();
+        // MariaDB lacks the `utf8mb4_0900` collations, and stops reading at the first variable that it does not know.
+        // It therefore sees a substitute, which MySQL replaces by the variable at the end.
+        let substitute = match change.collation.name() {
+            name if !name.contains("_0900_") => None,
+            name if name.ends_with("_ci") => Some(tidewater_types::Collation::Utf8mb4GeneralCi.id()),
+            _ => Some(utf8),
+        };
         let status: [&[u8]; 9] = [
             &[0],
             &QUERY_NO_FOREIGN_KEY_CHECKS.to_le_bytes(),
             &[1],
             &change.sql_mode.difference(SqlMode::NO_AUTO_CREATE_USER).bits().to_le_bytes(),
-            &[4],
-            &[utf8, change.collation.id(), utf8].map(u16::to_le_bytes).concat(),
+            &charsets(substitute.unwrap_or(change.collation.id())),
             &[5, change.time_zone.len() as u8],
             change.time_zone.as_bytes(),
-            &[16, 1], // explicit_defaults_for_timestamp
+            &[16, 1], // explicit_defaults_for_timestamp, which MariaDB does not know
+            &substitute.map(|_| charsets(change.collation.id())).unwrap_or_default(),
         ];
         let flags = if change.uses_database { 0 } else { SUPPRESS_USE };
         let body = query_body(&status.concat(), &change.database, &change.sql);

@@ -41,11 +41,12 @@ pub(crate) struct DumpRequest {
 /// The UUID of a server, and numbers of its transactions.
 pub(crate) type GtidRange = (Vec<u8>, Range<u64>);
 
-pub(crate) enum Start {
-    /// An empty name means the oldest file.
-    Position(String, u64),
-    /// The untagged transactions that the replica has.
-    Gtids(Vec<GtidRange>),
+pub(crate) struct Start {
+    /// If empty, the first file that `executed` does not cover, or the oldest file.
+    pub file: String,
+    pub position: u64,
+    /// The untagged transactions that the replica has, if it sent `COM_BINLOG_DUMP_GTID`.
+    pub executed: Option<Vec<GtidRange>>,
 }
 
 impl DumpRequest {
@@ -54,16 +55,21 @@ impl DumpRequest {
         let position = (input.number(1)? == COM_BINLOG_DUMP).then(|| input.number(4)).transpose()?;
         let (flags, server_id) = (input.number(2)?, input.number(4)?);
         let start = match position {
-            Some(position) => {
-                Start::Position(String::from_utf8_lossy(input.0).trim_end_matches('\0').to_owned(), position)
-            }
+            Some(position) => Start { file: file_name(input.0), position, executed: None },
             None => {
-                let (_file, _position) = (input.string(4)?, input.number(8)?);
-                Start::Gtids(if input.0.is_empty() { Vec::new() } else { Input(input.string(4)?).gtids()? })
+                let (file, position) = (file_name(input.string(4)?), input.number(8)?);
+                let executed =
+                    if input.0.is_empty() { Vec::new() } else { Input(input.string(4)?).gtids()? };
+                Start { file, position, executed: Some(executed) }
             }
         };
         Ok(Self { server_id, follows: server_id != 0 && flags & NON_BLOCKING == 0, start })
     }
+}
+
+/// Some clients pad the name, or an empty one, with zeros.
+fn file_name(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).trim_end_matches('\0').to_owned()
 }
 
 struct Input<'a>(&'a [u8]);

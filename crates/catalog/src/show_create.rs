@@ -44,10 +44,8 @@ pub fn show_create_database(database: &DbInfo, if_not_exists: bool) -> String {
         text.push_str("/*!32312 IF NOT EXISTS*/ ");
     }
     text.push_str(&quote_identifier(database.name.as_str(), '`'));
-    let _ = write!(text, " /*!40100 DEFAULT CHARACTER SET {}", charset.name());
-    if collation != charset.default_collation() {
-        let _ = write!(text, " COLLATE {}", collation.name());
-    }
+    // The default collation of a character set depends on the server that reads the statement.
+    let _ = write!(text, " /*!40100 DEFAULT CHARACTER SET {} COLLATE {}", charset.name(), collation.name());
     text + " */" + &placement(database.placement_policy.as_ref(), '`')
 }
 
@@ -274,6 +272,8 @@ impl Printer<'_> {
                 text.push_str(" DEFAULT (0x");
                 text.extend(bytes.iter().map(|byte| format!("{byte:02X}")));
                 text.push(')');
+            } else if field_type.is_blob() {
+                text.push_str(" DEFAULT ('')");
             } else if std::str::from_utf8(bytes).is_err() {
                 text.push_str(" DEFAULT 0x");
                 text.extend(bytes.iter().map(|byte| format!("{byte:02X}")));
@@ -295,7 +295,7 @@ impl Printer<'_> {
         let is_time = matches!(field_type.code, TypeCode::Timestamp | TypeCode::DateTime | TypeCode::Date);
         if column.default_is_expr {
             let _ = write!(text, " DEFAULT ({value})");
-        } else if (field_type.is_blob() || field_type.code == TypeCode::Json) && !value.is_empty() {
+        } else if field_type.is_blob() || field_type.code == TypeCode::Json {
             // These types accept a default only in parentheses.
             let _ = write!(text, " DEFAULT ('{}')", escape(value.as_bytes()));
         } else if is_time && is_current_timestamp(value) {

@@ -7,14 +7,17 @@ mod alter;
 mod checks;
 mod partitions;
 mod portable;
+mod programs;
+mod references;
 
 use std::sync::Arc;
 
 use tidewater_catalog::{
-    CiName, DbInfo, InfoSchema, Job, ProgramInfo, ShowCreateOptions, TableInfo, quote_identifier,
-    show_create_table_of, show_create_view,
+    CiName, DbInfo, InfoSchema, Job, ShowCreateOptions, TableInfo, quote_identifier, show_create_table_of,
+    show_create_view,
 };
 use tidewater_codec::{CommitTs, PhysicalTableId, TableId};
+use tidewater_portable::printable_table;
 use tidewater_types::{Collation, ConvertContext, SqlMode, TimeZone};
 
 use self::alter::Alteration;
@@ -102,6 +105,7 @@ impl Difference<'_> {
                 self.create((database, after));
             }
         }
+        self.respell_references();
         self.steps
     }
 
@@ -119,36 +123,6 @@ impl Difference<'_> {
         let [before, after] =
             [self.old, self.new].map(|schema| schema.programs(name.lower()).cloned().collect::<Vec<_>>());
         self.programs(name, "", &before, &after);
-    }
-
-    fn programs(
-        &mut self,
-        database: &CiName,
-        table: &str,
-        before: &[Arc<ProgramInfo>],
-        after: &[Arc<ProgramInfo>],
-    ) {
-        if before.iter().map(Arc::as_ptr).eq(after.iter().map(Arc::as_ptr)) {
-            return;
-        }
-        for program in before.iter().filter(|program| !after.contains(program)) {
-            self.statement(database, format!("DROP {} IF EXISTS {}", program.kind, quoted(&program.name)));
-        }
-        for (position, program) in after.iter().enumerate().filter(|(_, program)| !before.contains(program)) {
-            let mut program = ProgramInfo::clone(program);
-            let next = after[position..]
-                .iter()
-                .find(|other| !table.is_empty() && other.firing == program.firing && before.contains(other));
-            if let Some(next) = next {
-                program.body = format!("PRECEDES {} {}", quoted(&next.name), program.body);
-            }
-            let change = self.statement(database, program.create_statement(table));
-            change.sql_mode = program.sql_mode.parse().unwrap_or(change.sql_mode);
-            change.collation = Collation::from_name(&program.collation).unwrap_or(change.collation);
-            if let Some(schedule) = program.schedule {
-                change.time_zone = schedule.time_zone;
-            }
-        }
     }
 
     /// Renames in one statement. A cycle is broken by a temporary name.
@@ -180,16 +154,15 @@ impl Difference<'_> {
         let options =
             ShowCreateOptions { next_auto_increment: table.auto_inc_id.cast_unsigned(), ansi_quotes: false };
         if table.is_view() {
-            self.statement(
-                database,
-                show_create_view(table, options).replacen("CREATE", "CREATE OR REPLACE", 1),
-            );
+            let sql = show_create_view(&printable_table(self.new, database.as_str(), table), options);
+            self.statement(database, sql.replacen("CREATE", "CREATE OR REPLACE", 1)).collation =
+                table.default_collation();
             return;
         }
         let context = ConvertContext { time_zone: TimeZone::utc(), ..ConvertContext::new(SqlMode::empty()) };
         self.statement(
             database,
-            show_create_table_of(database.as_str(), &portable(self.new, table), options, &context),
+            show_create_table_of(database.as_str(), &portable(self.new, database, table), options, &context),
         );
         // CREATE TABLE .. SELECT and FLASHBACK publish tables that already have rows.
         table.physical_tables().for_each(|physical| self.copy((database, table), physical, Phase::Insert));
@@ -197,7 +170,7 @@ impl Difference<'_> {
     }
 
     fn alter(&mut self, database: &CiName, before: &Arc<TableInfo>, after: &Arc<TableInfo>) {
-        let (old, new) = (portable(self.old, before), portable(self.new, after));
+        let (old, new) = (portable(self.old, database, before), portable(self.new, database, after));
         let jobs = if before.physical_tables().eq(after.physical_tables()) { &[] } else { self.jobs };
         let alteration = Alteration::new(&old, &new, jobs);
         let existed = |id| {

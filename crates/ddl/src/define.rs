@@ -28,6 +28,8 @@ pub(crate) use column::primary_cant_be_null;
 pub use column::{ColumnParts, build_column, set_default};
 pub(crate) use column::{check_identifier, check_place, store_literal};
 pub use data_type::{auto_increment_max, build_field_type};
+#[doc(hidden)]
+pub use default_text::column_expression_text;
 pub(crate) use default_text::parse_expression;
 pub(crate) use expression_index::{current_index_name, drop_hidden_keys, is_hidden_key, rename_hidden_keys};
 pub use generated::check_generated;
@@ -49,4 +51,6 @@ pub use table::{
     DefineContext, build_table, build_table_like, build_table_with, foreign_key_info, resolve_charset,
 };
 pub(crate) use table_rules::check_changed_table;
+#[doc(hidden)]
+pub use table_rules::row_bytes;
 pub(crate) use ttl::{build_ttl, check_ttl};

@@ -1,4 +1,4 @@
 //! Items for other Tidewater crates. They are not part of the stable API.
 
-pub use crate::define::catalog_text;
+pub use crate::define::{catalog_text, column_expression_text, row_bytes};
 pub use crate::members::versions::node_versions;

@@ -16,6 +16,7 @@ use crate::create::create_table;
 use crate::database::{alter_database, create_database, drop_database};
 use crate::drop::{drop_table, drop_view, truncate_table};
 use crate::host::SchemaHost;
+use crate::incompatible::warn_of_incompatibilities;
 use crate::options::{warn_of_actions, warn_of_options};
 use crate::policy::change_policy;
 use crate::program::{alter_program, create_program, drop_program};
@@ -80,7 +81,8 @@ pub fn define<'a>(
         {
             return Ok(Outcome::default());
         }
-        match statement {
+        let before = cx.services.schema();
+        let outcome = match statement {
             // These repeat only a part of their work after a concurrent change.
             Statement::DropTable(drop) => on_heap(|| drop_table(cx, host, drop, sql)).await,
             Statement::DropView(drop) => on_heap(|| drop_view(cx, host, drop, sql)).await,
@@ -91,7 +93,9 @@ pub fn define<'a>(
             Statement::DropSequence(drop) => on_heap(|| drop_sequence(cx, host, drop, sql)).await,
             Statement::ChangePolicy(change) => on_heap(|| change_policy(cx, host, change, sql)).await,
             _ => define_with_retries(cx, host, statement, sql).await,
-        }
+        }?;
+        warn_of_incompatibilities(cx, &before, statement);
+        Ok(outcome)
     })
 }
 

@@ -39,6 +39,7 @@ mod drop;
 mod flashback;
 mod gc;
 mod host;
+mod incompatible;
 mod jobs;
 mod lookup;
 mod maintain;

@@ -32,7 +32,7 @@ const TRIGGER_ON_OTHER_TABLE: ErrorDefinition = ErrorDefinition::new(
      associated with the same table.",
 );
 
-fn kind_of(kind: ast::ProgramKind) -> ProgramKind {
+pub(crate) fn kind_of(kind: ast::ProgramKind) -> ProgramKind {
     match kind {
         ast::ProgramKind::Procedure => ProgramKind::Procedure,
         ast::ProgramKind::Function => ProgramKind::Function,
@@ -50,7 +50,7 @@ fn exists(program: &ProgramInfo) -> SqlError {
 }
 
 /// A program, and the table of a trigger.
-fn find<'s>(
+pub(crate) fn find<'s>(
     schema: &'s InfoSchema,
     database: &str,
     kind: ProgramKind,

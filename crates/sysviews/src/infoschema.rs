@@ -4,6 +4,7 @@ mod catalog_tables;
 mod cluster_tables;
 pub(crate) mod columns;
 mod definitions;
+mod incompatibilities;
 pub(crate) mod jobs;
 mod keys;
 mod metadata_locks;
@@ -66,6 +67,8 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
         table("FILES", FILES, Rows::Empty),
         table("KEYWORDS", KEYWORDS, Rows::computed(|_| server_tables::keywords())),
         table("KEY_COLUMN_USAGE", KEY_COLUMN_USAGE, Rows::per_table(BY_TABLE, keys::key_column_usage)),
+        table("MYSQL_INCOMPATIBILITIES", incompatibilities::COLUMNS, Rows::computed(incompatibilities::rows))
+            .requiring(Privilege::Process),
         table("OPTIMIZER_TRACE", OPTIMIZER_TRACE, Rows::Empty),
         table("PARAMETERS", PARAMETERS, Rows::computed(programs::parameters)),
         table("PARTITIONS", PARTITIONS, Rows::per_table(BY_TABLE, catalog_tables::partitions)),

@@ -112,7 +112,7 @@ fn databases_and_views() {
     let database = DbInfo::new(DbId(1), "shop");
     assert_eq!(
         show_create_database(&database, true),
-        "CREATE DATABASE /*!32312 IF NOT EXISTS*/ `shop` /*!40100 DEFAULT CHARACTER SET utf8mb4 */"
+        "CREATE DATABASE /*!32312 IF NOT EXISTS*/ `shop` /*!40100 DEFAULT CHARACTER SET utf8mb4 COLLATE utf8mb4_bin */"
     );
     let mut view = TableInfo::new(TableId(2), "v");
     view.view = Some(ViewInfo {

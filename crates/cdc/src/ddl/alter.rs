@@ -60,7 +60,7 @@ impl<'t> Alteration<'t> {
         self.column_clauses(&mut main, &mut last);
         self.index_clauses(&mut main);
         let lacks_key = |table: &TableInfo, key: &ForeignKeyInfo| {
-            table.foreign_keys.iter().all(|other| other.id != key.id)
+            table.foreign_keys.iter().all(|other| other.id != key.id || is_respelled(other, key))
         };
         for key in old.foreign_keys.iter().filter(|key| lacks_key(new, key)) {
             first.push(format!("DROP FOREIGN KEY {}", quoted(&key.name)));
@@ -149,6 +149,13 @@ impl<'t> Alteration<'t> {
             .find(|(source, _)| source.is_some_and(|source| source.id == old.id))
             .map(|(_, column)| *column)
     }
+}
+
+/// Whether two versions of a foreign key name their parent in different case, which is another table for MySQL.
+fn is_respelled(old: &ForeignKeyInfo, new: &ForeignKeyInfo) -> bool {
+    (&old.ref_schema, &old.ref_table) == (&new.ref_schema, &new.ref_table)
+        && (old.ref_schema.as_str(), old.ref_table.as_str())
+            != (new.ref_schema.as_str(), new.ref_table.as_str())
 }
 
 fn rebuild_of(kind: &JobKind) -> Option<(&TableInfo, &[JobKind])> {

@@ -2,22 +2,21 @@
 
 use tidewater_catalog::{Caching, CiName, IndexInfo, InfoSchema, TableInfo};
 use tidewater_codec::IndexId;
+use tidewater_portable::{partitioning_obstacle, printable_table};
 use tidewater_types::{Collation, FieldType, TypeCode};
 
-pub(super) fn portable(schema: &InfoSchema, table: &TableInfo) -> TableInfo {
+pub(super) fn portable(schema: &InfoSchema, database: &CiName, table: &TableInfo) -> TableInfo {
+    let table = printable_table(schema, database.as_str(), table);
     // Expired rows arrive as deletes, so a replica must not expire them itself.
-    let mut table =
-        TableInfo { ttl: None, placement_policy: None, caching: Caching::default(), ..table.clone() };
+    let mut table = TableInfo { ttl: None, placement_policy: None, caching: Caching::default(), ..table };
     table.foreign_keys.retain(|key| key.state.is_public());
     table.checks.retain(|check| check.state.is_public());
     table.checks.iter_mut().for_each(super::checks::make_portable);
     table.indices.retain(|index| {
         index.state.is_public() && index.condition.is_none() && index.vector_metric().is_none()
     });
-    // MySQL has neither global indexes nor default list partitions. The keys matter more than the partitions.
-    if table.indices.iter().any(|index| index.global && index.unique)
-        || table.partitions().iter().any(|partition| partition.is_default())
-    {
+    // Keys and columns matter more than partitions.
+    if partitioning_obstacle(&table).is_some() {
         table.partition = None;
     }
     table.indices.iter_mut().for_each(|index| index.global = false);

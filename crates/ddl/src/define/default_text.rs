@@ -27,6 +27,11 @@ pub(super) fn default_text(expr: &Expr) -> String {
     text + &rest.to_ascii_lowercase()
 }
 
+/// Returns the stored expression of a default or a generated column as this release writes it.
+pub fn column_expression_text(stored: &str) -> String {
+    parse_expression(stored).map_or_else(|| stored.to_owned(), |expr| default_text(&expr))
+}
+
 /// Removes the table names before columns, which would be wrong after RENAME TABLE.
 pub(super) fn unqualified(expr: &Expr) -> Expr {
     let mut copy = expr.clone();

@@ -82,7 +82,8 @@ pub(super) fn check_row_size(table: &TableInfo) -> Result<(), DdlError> {
     Ok(())
 }
 
-fn row_bytes(column: &ColumnInfo) -> usize {
+/// Returns the bytes that a column takes in a MySQL row.
+pub fn row_bytes(column: &ColumnInfo) -> usize {
     let field_type = &column.field_type;
     let fraction = || usize::from(field_type.fsp()).div_ceil(2);
     let value = || part_bytes(field_type, FULL_LENGTH);

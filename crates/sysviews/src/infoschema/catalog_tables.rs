@@ -186,11 +186,13 @@ pub(super) fn views(source: &Source, tables: &[Located<'_>]) -> Vec<Row> {
         .iter()
         .filter_map(|(database, table)| {
             let view = table.view.as_ref()?;
+            let printable =
+                tidewater_portable::printable_table(&source.schema, database.name.as_str(), table);
             Some(vec![
                 text("def"),
                 text(database.name.as_str()),
                 text(table.name.as_str()),
-                text(super::views::visible_definition(source, database, table).unwrap_or_default()),
+                text(super::views::visible_definition(source, database, &printable).unwrap_or_default()),
                 text(view.check_kind().unwrap_or("NONE")),
                 text(if !table.is_virtual() && tidewater_planner::is_updatable(table) {
                     "YES"

@@ -5,6 +5,7 @@ use tidewater_catalog::{
     InfoSchema, ShowCreateOptions, show_create_database, show_create_table_of, show_create_view,
 };
 use tidewater_parser::ast::ObjectName;
+use tidewater_portable::printable_table;
 use tidewater_statement::error::{from_table, unknown_database, wrong_object};
 use tidewater_statement::{StatementContext, convert_context};
 use tidewater_types::{FieldType, SqlError};
@@ -118,6 +119,7 @@ pub(super) async fn create_table(
     let next = next.get(&table.id).copied().unwrap_or(0);
     let options = ShowCreateOptions { next_auto_increment: next, ..options_of(cx) };
     let context = convert_context(&cx.eval);
+    let table = printable_table(&cx.services.schema(), &database, &table);
     Ok(Table::of_text(
         &["Table", "Create Table"],
         vec![vec![
@@ -147,12 +149,15 @@ pub(super) fn create_view(cx: &StatementContext, name: &ObjectName) -> Result<Ta
         return Err(wrong_object(format!("'{database}.{}' is not VIEW", table.name)));
     }
     privileges.check_table(&home, &name.name, Rights::SHOW_VIEW, "SHOW VIEW")?;
+    let table = printable_table(&cx.services.schema(), &database, &table);
+    // The text is UTF-8 whatever the client that created the view used, and dumps reload it in this character set.
+    let charset = Some(table.default_collation().charset()).filter(|charset| charset.is_utf8());
     Ok(Table::of_text(
         &["View", "Create View", "character_set_client", "collation_connection"],
         vec![vec![
             text(table.name.as_str()),
             text(show_create_view(&table, options_of(cx))),
-            text(table.default_collation().charset().name()),
+            text(charset.map_or("utf8mb4", |charset| charset.name())),
             text(table.default_collation().name()),
         ]],
     ))

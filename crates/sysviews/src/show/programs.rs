@@ -1,9 +1,10 @@
 //! SHOW of stored programs. The lists are those of `information_schema` under other headings.
 
 use tidewater_accounts::Rights;
-use tidewater_catalog::ProgramKind;
+use tidewater_catalog::{ProgramInfo, ProgramKind};
 use tidewater_ddl::no_such_program;
 use tidewater_parser::ast::ObjectName;
+use tidewater_portable::printable_program;
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::no_such_table;
 use tidewater_types::{FieldType, SqlError};
@@ -105,10 +106,13 @@ pub(super) fn create(
 ) -> Result<Table, SqlError> {
     let database = cx.database_name(name.schema.as_deref())?;
     let missing = || no_such_program(kind, &database, &name.name);
+    let definition = |program: &ProgramInfo, table: &str| {
+        printable_program(&source.schema, &database, program).create_statement(table)
+    };
     let (program, heading, statement) = if kind == ProgramKind::Trigger {
         let (table, trigger) = source.schema.trigger(&database, &name.name).ok_or_else(missing)?;
         source.privileges.check_table(&database, table.name.lower(), Rights::TRIGGER, "TRIGGER")?;
-        (trigger, "SQL Original Statement".to_owned(), Some(trigger.create_statement(table.name.as_str())))
+        (trigger, "SQL Original Statement".to_owned(), Some(definition(trigger, table.name.as_str())))
     } else {
         let program = source
             .schema
@@ -116,7 +120,7 @@ pub(super) fn create(
             .filter(|program| is_visible(source, &database, program))
             .ok_or_else(missing)?;
         let is_shown = kind == ProgramKind::Event || shows_body(source, program);
-        (program, format!("Create {kind:?}"), is_shown.then(|| program.create_statement("")))
+        (program, format!("Create {kind:?}"), is_shown.then(|| definition(program, "")))
     };
     let first = format!("{kind:?}");
     let mut cells =

@@ -1,0 +1,97 @@
+//! Objects that must be logged again because a table that they name has appeared or disappeared.
+//!
+//! A trigger may write to `audit` before the table `Audit` exists. A replica that distinguishes case then holds a
+//! trigger with the wrong spelling, although nothing has changed the trigger here.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tidewater_catalog::{CiName, InfoSchema, ProgramInfo, TableInfo};
+use tidewater_expr::EvalContext;
+use tidewater_parser::{ParserOptions, parse_one};
+use tidewater_planner::{PlanContext, PlannerVars};
+use tidewater_portable::printable_table;
+
+use super::Difference;
+use super::programs::are_same;
+use crate::schema::{captured, is_system};
+
+impl Difference<'_> {
+    pub(super) fn respell_references(&mut self) {
+        let (old, new, names) = (self.old, self.new, self.respelled_tables());
+        if names.is_empty() {
+            return;
+        }
+        let mentions = |text: &str| {
+            let text = text.to_lowercase();
+            names.iter().any(|name| text.contains(name.as_str()))
+        };
+        let any_mentions =
+            |programs: &[Arc<ProgramInfo>]| programs.iter().any(|program| mentions(&program.body));
+        for database in new.databases().map(|database| &database.name).filter(|name| !is_system(name)) {
+            let [before, after] =
+                [old, new].map(|schema| schema.programs(database.lower()).cloned().collect::<Vec<_>>());
+            if are_same(&before, &after) && any_mentions(&after) {
+                self.compare_programs(database, "", &before, &after);
+            }
+            for table in new.tables(database.lower()) {
+                let is_affected = any_mentions(&table.triggers)
+                    || table.foreign_keys.iter().any(|key| names.contains(key.ref_table.lower()))
+                    || table.view.as_ref().is_some_and(|view| mentions(&view.select));
+                if is_affected {
+                    self.respell_table(database, table);
+                }
+            }
+        }
+    }
+
+    fn respell_table(&mut self, database: &CiName, table: &Arc<TableInfo>) {
+        let Some((_, before)) = captured(self.old, table.id) else { return };
+        if are_same(&before.triggers, &table.triggers) {
+            self.compare_programs(database, table.name.as_str(), &before.triggers, &table.triggers);
+        }
+        if self.changed.contains(&table.id) {
+            return;
+        }
+        if !table.is_view() {
+            return self.alter(database, before, table);
+        }
+        let [old, new] = [self.old, self.new].map(|schema| printable_table(schema, database.as_str(), table));
+        if old.view != new.view && is_valid_view(self.new, database, table) {
+            self.create((database, table));
+        }
+    }
+
+    /// Returns the lower-case names that lead to a differently spelled table than before, or to none.
+    fn respelled_tables(&self) -> BTreeSet<String> {
+        let mut names = BTreeSet::new();
+        for (schema, other) in [(self.old, self.new), (self.new, self.old)] {
+            for (database, table) in self.changed.iter().filter_map(|id| captured(schema, *id)) {
+                let counterpart = other.table(database.lower(), table.name.lower());
+                if counterpart.is_none_or(|counterpart| counterpart.name.as_str() != table.name.as_str()) {
+                    names.insert(table.name.lower().to_owned());
+                }
+            }
+        }
+        names
+    }
+}
+
+/// Whether the tables and columns of a view exist. Creating it would otherwise stop a replica.
+fn is_valid_view(schema: &InfoSchema, database: &CiName, table: &TableInfo) -> bool {
+    let context = PlanContext {
+        info_schema: schema,
+        stats: &tidewater_stats::PseudoStats,
+        current_db: Some(database.as_str()),
+        eval: &EvalContext::default(),
+        param_types: &[],
+        vars: PlannerVars::default(),
+        dirty_tables: &|_| false,
+        system_variable: &|_, _| None,
+    };
+    let Some(view) = &table.view else { return false };
+    parse_one(&view.select, &ParserOptions::default())
+        .ok()
+        .and_then(|parsed| tidewater_planner::plan(&parsed.statement, &context).ok())
+        .is_some_and(|plan| plan.output.len() == view.columns.len())
+}

@@ -33,6 +33,7 @@ impl ExtensionOptions {
         tidewater_replica::register(&mut extensions, on_start);
         tidewater_archive::register(&mut extensions);
         self.plugins.register(&mut extensions, log_directory)?;
+        tidewater_files::register(&mut extensions);
         tidewater_import::register(&mut extensions);
         if self.enable_sem {
             extensions.enhance_security();

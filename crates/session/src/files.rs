@@ -40,8 +40,8 @@ pub trait FileSource: Send + Sync {
     /// Returns the number of rows.
     fn rows(&self) -> u64;
 
-    /// Builds an operator that uses up to `workers` threads.
-    fn scan(self: Arc<Self>, ctx: &ExecContext, plan: &VirtualTableScan, workers: usize) -> BoxedOperator;
+    /// Builds the operator that reads them.
+    fn scan(self: Arc<Self>, ctx: &ExecContext, plan: &VirtualTableScan) -> BoxedOperator;
 }
 
 /// A file that is being written. Dropping it leaves no file.
@@ -80,14 +80,9 @@ impl StatementFiles {
     }
 
     /// Returns the operator of a scan, if its table is a file.
-    pub(crate) fn scan(
-        &self,
-        ctx: &ExecContext,
-        plan: &VirtualTableScan,
-        workers: usize,
-    ) -> Option<BoxedOperator> {
+    pub(crate) fn scan(&self, ctx: &ExecContext, plan: &VirtualTableScan) -> Option<BoxedOperator> {
         let source = &self.sources[self.tables.position(plan.table.info.id)?];
-        Some(Arc::clone(source).scan(ctx, plan, workers))
+        Some(Arc::clone(source).scan(ctx, plan))
     }
 }
 

@@ -22,8 +22,7 @@ pub(crate) type Builder = tidewater_executor::Builder<StatementLeaves>;
 pub(crate) struct StatementLeaves {
     pub(crate) read: ReadContext,
     pub(crate) virtual_rows: Option<VirtualRows>,
-    /// With the number of threads that a scan may use.
-    pub(crate) files: Option<(Arc<StatementFiles>, usize)>,
+    pub(crate) files: Option<Arc<StatementFiles>>,
     /// Keys that locking reads have seen; locked when the statement has run.
     pub(crate) locks: Arc<LockList>,
     /// Where calls of stored functions go.
@@ -54,8 +53,7 @@ impl Leaves for StatementLeaves {
         }
         match plan {
             PhysicalPlan::VirtualTableScan(node) => {
-                let file =
-                    self.files.as_ref().and_then(|(files, workers)| files.scan(self.exec(), node, *workers));
+                let file = self.files.as_ref().and_then(|files| files.scan(self.exec(), node));
                 Ok(file.or_else(|| self.virtual_rows.as_ref().map(|rows| rows.scan(self.exec(), node))))
             }
             PhysicalPlan::TableReader(node) if matches!(node.scan.method(), ScanMethod::VectorIndex(_)) => {

@@ -80,7 +80,7 @@ impl WriterOptions {
     }
 }
 
-pub(crate) trait RowSink {
+pub(crate) trait RowSink: Send {
     fn write(&mut self, row: &[Option<Vec<u8>>]) -> Result<(), Error>;
     fn finish(self: Box<Self>) -> Result<(), Error>;
 }

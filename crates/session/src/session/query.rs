@@ -405,7 +405,7 @@ impl Session {
             StatementLeaves {
                 read,
                 virtual_rows,
-                files: files.map(|files| (Arc::new(files.clone()), workers.sorts)),
+                files: files.cloned().map(Arc::new),
                 locks,
                 calls,
                 vector_search_width,

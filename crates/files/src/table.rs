@@ -1,0 +1,135 @@
+//! The table of one location: its files and their combined columns.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use tidewater_chunk::Chunk;
+use tidewater_executor::{BoxedOperator, ExecContext};
+use tidewater_planner::VirtualTableScan;
+use tidewater_session::internal::FileSource;
+use tidewater_statement::StatementContext;
+use tidewater_types::{ErrorCode, SqlError, Warning};
+
+use crate::columns::{Column, Union};
+use crate::location::Location;
+use crate::scan::{Request, Scan};
+use crate::storage::{self, Object};
+use crate::text;
+
+/// MySQL's limit for a table.
+const COLUMNS_MAX: usize = 4096;
+
+/// What examining a file has shown.
+pub(crate) struct Examined {
+    pub(crate) columns: Vec<Column>,
+    /// Can be an estimate, but is zero only if there are no rows.
+    pub(crate) rows: u64,
+    pub(crate) warnings: Vec<String>,
+    pub(crate) contents: Box<dyn Contents>,
+}
+
+/// The rows of a file in some format.
+#[async_trait]
+pub(crate) trait Contents: Send + Sync {
+    /// Divides the file into parts, without those in which no row can match. `fields` has the file's own number for
+    /// each requested column that it has.
+    async fn parts(
+        &self,
+        request: &Arc<Request>,
+        fields: Vec<Option<usize>>,
+    ) -> Result<Vec<Box<dyn Part>>, SqlError>;
+}
+
+/// Rows that one worker reads.
+#[async_trait]
+pub(crate) trait Part: Send {
+    /// The bytes of memory that it holds once it is open.
+    fn memory_size(&self) -> usize;
+
+    async fn open(self: Box<Self>) -> Result<Box<dyn Chunks>, SqlError>;
+}
+
+/// An open part.
+pub(crate) trait Chunks: Send {
+    /// Returns the next rows, at least one, or `None` at the end.
+    fn next(&mut self) -> Result<Option<Chunk>, SqlError>;
+}
+
+pub(crate) struct File {
+    /// The position of each of its columns in the table.
+    pub(crate) positions: Vec<usize>,
+    pub(crate) contents: Box<dyn Contents>,
+}
+
+pub(crate) struct Table {
+    pub(crate) columns: Vec<Column>,
+    pub(crate) files: Vec<File>,
+    rows: u64,
+}
+
+impl Table {
+    pub(crate) async fn describe(cx: &StatementContext, location: &str) -> Result<Self, SqlError> {
+        let Location { path, options } = Location::parse(location)?;
+        let warn = |text: String| cx.warnings.push(Warning::new(ErrorCode::UnknownError, text));
+        let (mut union, mut files, mut rows) = (Union::new(cx.eval.utf8mb4_collation), Vec::new(), 0_u64);
+        let mut columns_of_empty = None;
+        let objects = storage::find(cx, &path).await?;
+        // Jobs that write many files leave markers and empty files among them.
+        for object in objects.iter().filter(|object| object.size() > 0) {
+            let examined = examine(cx, object, &options, objects.len() == 1).await?;
+            examined.warnings.iter().for_each(|text| warn(format!("{}: {text}", object.name())));
+            // A header alone says nothing about types.
+            if examined.rows == 0 {
+                columns_of_empty.get_or_insert(examined.columns);
+                continue;
+            }
+            rows = rows.saturating_add(examined.rows);
+            files.push(File {
+                positions: union.add(object.name(), &examined.columns),
+                contents: examined.contents,
+            });
+            if union.columns.len() > COLUMNS_MAX {
+                return Err(crate::invalid(object.name(), format_args!("more than {COLUMNS_MAX} columns")));
+            }
+        }
+        union.warnings.into_iter().for_each(warn);
+        let columns = if files.is_empty() { columns_of_empty.unwrap_or_default() } else { union.columns };
+        if columns.is_empty() {
+            return Err(crate::invalid(objects[0].name(), "the file is empty"));
+        }
+        Ok(Self { columns, files, rows })
+    }
+}
+
+async fn examine(
+    cx: &StatementContext,
+    object: &Arc<dyn Object>,
+    options: &[(String, String)],
+    is_only_file: bool,
+) -> Result<Examined, SqlError> {
+    let is_parquet = match options.iter().rfind(|(name, _)| name == "format") {
+        Some((_, format)) => format.eq_ignore_ascii_case("parquet"),
+        None => object.read(0..object.size().min(4)).await? == b"PAR1"[..],
+    };
+    match (is_parquet, is_only_file) {
+        (false, _) => text::examine(cx, object, options).await,
+        #[cfg(feature = "parquet")]
+        (true, _) => crate::parquet::examine(cx, object, options, is_only_file).await,
+        #[cfg(not(feature = "parquet"))]
+        (true, _) => Err(crate::invalid(object.name(), "this program was built without the feature parquet")),
+    }
+}
+
+impl FileSource for Table {
+    fn columns(&self) -> &[Column] {
+        &self.columns
+    }
+
+    fn rows(&self) -> u64 {
+        self.rows
+    }
+
+    fn scan(self: Arc<Self>, ctx: &ExecContext, plan: &VirtualTableScan) -> BoxedOperator {
+        Box::new(Scan::new(self, ctx, plan))
+    }
+}

@@ -2,6 +2,7 @@
 
 import getpass
 import os
+import re
 import shutil
 import socket
 import subprocess
@@ -33,6 +34,7 @@ class Server:
 
     def __init__(self, name, command, port, log):
         self.name, self.command, self.port, self.log = name, command, port, log
+        self.user, self.password = "root", ""
 
     def start(self):
         with self.log.open("ab") as log:
@@ -43,8 +45,9 @@ class Server:
         self.process.kill()
         self.process.wait()
 
-    def connect(self):
-        return pymysql.connect(host=HOST, port=self.port, user="root", autocommit=True, ssl_disabled=True)
+    def connect(self, **options):
+        account = {"user": self.user, "password": self.password}
+        return pymysql.connect(host=HOST, port=self.port, autocommit=True, ssl_disabled=True, **account, **options)
 
     def sql(self, *statements):
         """Returns the rows of the last statement."""
@@ -63,25 +66,28 @@ class Server:
         # MariaDB has the older column names.
         return {name.replace("Master", "Source").replace("Slave", "Replica"): value for name, value in status.items()}
 
-    def follow(self, source, gtids=True):
+    def follow(self, source, gtids=True, position=None):
+        plugin = "WITH mysql_native_password " if self.name == "mariadb" else ""
         # The next server of a chain creates its own account. Tidewater never logs accounts.
         source.sql(
             *(["SET sql_log_bin = 0"] if source.name in ("mysql", "mariadb") else []),
-            f"CREATE USER IF NOT EXISTS repl IDENTIFIED BY '{PASSWORD}'",
+            f"CREATE USER IF NOT EXISTS repl IDENTIFIED {plugin}BY '{PASSWORD}'",
             "GRANT REPLICATION SLAVE ON *.* TO repl",
         )
+        start = ", SOURCE_LOG_FILE = '{}', SOURCE_LOG_POS = {}".format(*position) if position else ""
         if self.name == "mariadb":
+            start = start.replace("SOURCE", "MASTER")
             self.sql(
                 f"CHANGE MASTER TO MASTER_HOST = '{HOST}', MASTER_PORT = {source.port}, MASTER_USER = 'repl', "
-                f"MASTER_PASSWORD = '{PASSWORD}', MASTER_USE_GTID = no",
+                f"MASTER_PASSWORD = '{PASSWORD}', MASTER_USE_GTID = no{start}",
                 "START REPLICA",
             )
             return
         self.sql(
             f"CHANGE REPLICATION SOURCE TO SOURCE_HOST = '{HOST}', SOURCE_PORT = {source.port}, SOURCE_USER = 'repl', "
             f"SOURCE_PASSWORD = '{PASSWORD}', SOURCE_SSL = {int(source.name != 'mariadb')}, "
-            f"SOURCE_AUTO_POSITION = {int(gtids)}, SOURCE_CONNECT_RETRY = 1, SOURCE_RETRY_COUNT = 1000, "
-            "SOURCE_HEARTBEAT_PERIOD = 1",
+            f"SOURCE_AUTO_POSITION = {int(gtids and not position)}, SOURCE_CONNECT_RETRY = 1, "
+            f"SOURCE_RETRY_COUNT = 1000, SOURCE_HEARTBEAT_PERIOD = 1{start}",
             "START REPLICA",
         )
 
@@ -105,6 +111,9 @@ class Server:
 
     def _is_ready(self):
         assert self.process.poll() is None, f"{self.name} has exited"
+        if "--mysql-defaults" in self.command and not self.password:
+            printed = re.search(r"password: (\S+) is", self.log.read_text(errors="replace"))
+            self.password = printed[1] if printed else ""
         try:
             return self.port is None or self.sql("SELECT 1")
         except pymysql.OperationalError:
@@ -131,18 +140,25 @@ class Lab:
     def source(self, kind):
         return self.mariadb() if kind == "mariadb" else self.mysql("mysql")
 
+    def quick_pair(self, kind: str) -> tuple[Server, Server]:
+        """A peer that does not sync its files, and a Tidewater with MySQL's defaults and a binary log."""
+        options = ["--innodb-flush-log-at-trx-commit=0", "--sync-binlog=0", "--character-set-server=utf8mb4"]
+        peer = self.mariadb(*options) if kind == "mariadb" else self.mysql("mysql", *options)
+        return peer, self.tidewater("tidewater", "--mysql-defaults", "--log-bin")
+
     def mysql(self, name, *options):
         command = [self.mysqld, *self._data_options(name), "--innodb-buffer-pool-size=512M"]
         subprocess.run([*command, "--initialize-insecure"], check=True, capture_output=True)
         settings = ["--mysqlx=OFF", "--gtid-mode=ON", "--enforce-gtid-consistency", "--performance-schema=OFF"]
         return self._start_peer(name, [*command, *settings, "--relay-log-recovery", *options])
 
-    def mariadb(self):
+    def mariadb(self, *options):
         data = self._data_options("mariadb")
         install = ["mariadb-install-db", *data, "--auth-root-authentication-method=normal", "--skip-test-db"]
         subprocess.run(install, check=True, capture_output=True)
         program = shutil.which("mariadbd") or "/usr/sbin/mariadbd"
-        return self._start_peer("mariadb", [program, *data, "--log-bin=log", "--binlog-format=ROW", "--sync-binlog=1"])
+        settings = ["--log-bin=log", "--binlog-format=ROW", "--sync-binlog=1"]
+        return self._start_peer("mariadb", [program, *data, *settings, *options])
 
     def tidewater(self, name, *options):
         data = ["--data", self.root / name, "--reserve-space=0"]

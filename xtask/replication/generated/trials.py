@@ -1,0 +1,212 @@
+"""One run of a script between two servers, in either direction."""
+
+import re
+import subprocess
+from abc import ABC, abstractmethod
+from pathlib import Path
+
+from ..servers import HOST, PASSWORD, Server, wait_until
+from . import dump, snapshot, stops
+from .model import MOVED, ROLES, UNMOVED, UNMOVED_USERS, USERS
+from .script import OBJECT_NAME, START, Script, Step, execute
+from .snapshot import Difference, Snapshot
+
+MOVED_NAMES = {user.split("@")[0].strip("`") for user in (*USERS, *ROLES)}
+UNMOVED_NAMES = {user.split("@")[0] for user in UNMOVED_USERS}
+MOVER_PRIVILEGES = "SELECT, SHOW VIEW, TRIGGER, EVENT, RELOAD, LOCK TABLES, REPLICATION SLAVE, REPLICATION CLIENT"
+
+
+class Differs(Exception):
+    def __init__(self, difference: Difference) -> None:
+        self.difference = difference
+
+
+class Stopped(Exception):
+    """For a documented reason, which is its argument."""
+
+
+def require_equal(expected: Snapshot, found: Snapshot, where: str) -> None:
+    if difference := snapshot.compare(expected, found, where):
+        raise Differs(difference)
+
+
+def migrate(program: Path, source: Server, target: Server, *arguments: str) -> tuple[bool, str]:
+    """Returns whether the command succeeded, and its output."""
+    source_url = f"--from=mysql://mover:{PASSWORD}@{HOST}:{source.port}"
+    target_url = f"--to=mysql://{target.user}:{target.password}@{HOST}:{target.port}"
+    command = [str(program), "migrate", source_url, target_url, "--threads=1", *arguments]
+    result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=600)
+    return result.returncode == 0, result.stdout
+
+
+def prepare(peer: Server, tidewater: Server) -> None:
+    """Gives Tidewater an administrator that no generated statement names, and the peer a definer of that name."""
+    if tidewater.user != "lab":
+        tidewater.sql(f"CREATE USER lab IDENTIFIED BY '{PASSWORD}'", "GRANT ALL ON *.* TO lab WITH GRANT OPTION")
+        tidewater.user, tidewater.password = "lab", PASSWORD
+    peer.sql(
+        f"CREATE USER IF NOT EXISTS lab IDENTIFIED BY '{PASSWORD}', mover IDENTIFIED BY '{PASSWORD}'",
+        "GRANT ALL ON *.* TO lab WITH GRANT OPTION",
+        f"GRANT {MOVER_PRIVILEGES} ON *.* TO mover",
+        "SET GLOBAL log_bin_trust_function_creators = ON, GLOBAL read_only = OFF",
+    )
+    # The definers of generated objects then exist on both servers.
+    peer.user, peer.password = "lab", PASSWORD
+    [(modes, collation)] = peer.sql("SELECT @@global.sql_mode, @@global.collation_server")
+    modes = modes.replace("NO_AUTO_CREATE_USER,", "")
+    tidewater.sql(f"SET GLOBAL sql_mode = '{modes}', GLOBAL collation_server = {collation}")
+    tidewater.sql(f"SET GLOBAL default_collation_for_utf8mb4 = {collation}")
+    if peer.name != "mariadb":
+        # With workers, the status has neither the exact position nor the cause of an error.
+        peer.sql("SET GLOBAL replica_parallel_workers = 0")
+
+
+def clear(server: Server) -> None:
+    if server.replica_status():
+        server.sql("STOP REPLICA", "RESET REPLICA ALL")
+    server.sql(
+        "SET GLOBAL read_only = OFF, SESSION foreign_key_checks = 0",
+        *(f"DROP DATABASE IF EXISTS {database}" for database in (*MOVED, *UNMOVED)),
+        "DROP TABLE IF EXISTS mysql.tidewater_migration",
+        f"DROP USER IF EXISTS {', '.join((*USERS, *UNMOVED_USERS))}, repl",
+        f"DROP ROLE IF EXISTS {', '.join(ROLES)}",
+    )
+
+
+class Trial(ABC):
+    """Its methods raise `Differs` or `Stopped` to end it."""
+
+    def __init__(self, source: Server, replica: Server) -> None:
+        self.source, self.replica = source, replica
+        self.script: Script = []
+        self.accepted = 0
+        # The steps since the last comparison, each with the end of the source's log after it.
+        self.pending: list[tuple[tuple[str, int], Step]] = []
+        self.compared: Snapshot = {}
+        for server in (replica, source):
+            clear(server)
+
+    def send(self, step: Step) -> bool:
+        if step == START:
+            self.script.append(step)
+            self.start()
+            self.check()
+            return True
+        # A stop must leave the replica as it was, which only a comparison just before it can show.
+        is_alone = START in self.script and stops.may_stop(step)
+        if is_alone and self.pending:
+            self.check()
+        self.script.append(step)
+        has_succeeded = execute(self.source, step)
+        self.accepted += has_succeeded
+        self.pending.append((self.source.log_position(), step))
+        if is_alone:
+            self.check()
+        return has_succeeded
+
+    def check(self) -> None:
+        end, status = self.source.log_position(), {}
+
+        def has_ended() -> bool:
+            status.update(self.replica.replica_status())
+            status["position"] = (status["Relay_Source_Log_File"], int(status["Exec_Source_Log_Pos"]))
+            status["error"] = status["Last_SQL_Error"] or status["Last_IO_Error"]
+            return bool(status["position"] >= end or status["error"])
+
+        wait_until(f"{self.replica.name} to reach {end}", has_ended, interval=0.05)
+        if status["error"]:
+            self._judge_stop(status["position"], status["Last_SQL_Errno"], status["error"])
+        self.compared = self.read(self.source)
+        self.pending.clear()
+        self.compare()
+
+    def compare(self) -> None:
+        require_equal(self.compared, self.read(self.replica), "the replica")
+
+    @abstractmethod
+    def start(self) -> None: ...
+
+    @abstractmethod
+    def read(self, server: Server) -> Snapshot: ...
+
+    @abstractmethod
+    def finish(self) -> None: ...
+
+    def _judge_stop(self, position: tuple[str, int], code: int, error: str) -> None:
+        step = next((step for end, step in self.pending if end > position), self.script[-1])
+        if reason := stops.reason(stops.CHANNEL, [step], error):
+            if len(self.pending) == 1:
+                self.compare()
+            raise Stopped(reason)
+        last = len(self.script) - self.script[::-1].index(step)
+        self.script[last:] = [START] if START in self.script[last:] else []
+        hint = re.findall(OBJECT_NAME, " ".join([error, *step])) or ["USER"]
+        raise Differs(Difference(f"stop {code}", hint[0], f"the replica stops with {code}: {error:.600}"))
+
+
+class Inbound(Trial):
+    """`tidewater migrate` copies two databases and the accounts, and leaves its channel running."""
+
+    def __init__(self, program: Path, peer: Server, tidewater: Server) -> None:
+        super().__init__(peer, tidewater)
+        self.program = program
+        for server in (peer, tidewater):
+            server.sql(
+                "CREATE DATABASE other",
+                "CREATE TABLE other.kept (id INT PRIMARY KEY)",
+                "INSERT INTO other.kept VALUES (1)",
+                *(f"CREATE USER {user} IDENTIFIED BY '{server.name}'" for user in UNMOVED_USERS),
+                f"GRANT SELECT ON other.* TO {', '.join(UNMOVED_USERS)}",
+            )
+        peer.sql(*(f"CREATE DATABASE {database}" for database in MOVED))
+        self.own = snapshot.take(tidewater, UNMOVED, UNMOVED_NAMES)
+
+    def start(self) -> None:
+        self._migrate()
+
+    def read(self, server: Server) -> Snapshot:
+        return snapshot.take(server, MOVED, MOVED_NAMES)
+
+    def compare(self) -> None:
+        super().compare()
+        require_equal(self.own, snapshot.take(self.replica, UNMOVED, UNMOVED_NAMES), "the target's own data")
+
+    def finish(self) -> None:
+        """The servers are equal, so the command must agree."""
+        self._migrate()
+
+    def _migrate(self) -> None:
+        has_succeeded, output = migrate(self.program, self.source, self.replica, f"--databases={','.join(MOVED)}")
+        if has_succeeded:
+            return
+        errors = [line for line in output.splitlines() if not line.startswith("warning")]
+        text = "\n".join([line for line in errors if re.search("error|differ", line)] or errors)
+        if reason := stops.reason(stops.MIGRATE, self.script, text):
+            raise Stopped(reason)
+        hint = re.findall(OBJECT_NAME, text) or ["USER"]
+        raise Differs(Difference("refusal", hint[0], f"tidewater migrate fails:\n{text:.900}"))
+
+
+class Outbound(Trial):
+    """The peer follows Tidewater's log from empty databases. Finally it loads all output of `SHOW CREATE`."""
+
+    def __init__(self, peer: Server, tidewater: Server) -> None:
+        super().__init__(tidewater, peer)
+        peer.sql("CREATE DATABASE other")
+        self.position = tidewater.log_position()
+        tidewater.sql(*(f"CREATE DATABASE {database}" for database in MOVED))
+
+    def start(self) -> None:
+        self.replica.follow(self.source, position=self.position)
+
+    def read(self, server: Server) -> Snapshot:
+        return snapshot.take(server, MOVED)
+
+    def finish(self) -> None:
+        self.replica.sql("STOP REPLICA")
+        # MariaDB has another syntax for accounts.
+        users = MOVED_NAMES if self.replica.name != "mariadb" else set()
+        if difference := dump.load(self.source, self.replica, users):
+            raise Differs(difference)
+        expected, found = (snapshot.take(server, MOVED, users) for server in (self.source, self.replica))
+        require_equal(expected, found, "the loaded dump")

@@ -13,7 +13,8 @@ pub struct Options {
     /// The `tidewater` program to test, instead of a fresh release build.
     #[arg(long)]
     program: Option<PathBuf>,
-    /// `chain` (the default), `fanout`, `migrate`, `backlog`, `overhead` or `large`; `chain --help` lists the options.
+    /// `chain` (the default), `fanout`, `migrate`, `random`, `planted`, `short`, `backlog`, `overhead` or `large`;
+    /// `chain --help` lists the options.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     scenario: Vec<String>,
 }
@@ -24,17 +25,28 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     run_module("replication", options.program.as_deref(), &options.scenario)
 }
 
+/// Runs the scenario `short`, for CI. It uses only MariaDB, which Debian packages.
+pub fn check(program: &Path) -> anyhow::Result<()> {
+    system::ensure_mariadb()?;
+    command::run(module_command("replication", program)?.arg("short"))
+}
+
 /// Runs a Python package of `xtask` that starts its servers with `replication.servers`.
 pub fn run_module(module: &str, program: Option<&Path>, arguments: &[String]) -> anyhow::Result<()> {
+    let mut scenario = module_command(module, &command::release_program(program)?)?;
+    command::run(scenario.arg("--mysqld").arg(system::ensure_mysql()?).args(arguments))
+}
+
+fn module_command(module: &str, program: &Path) -> anyhow::Result<Command> {
     let environment = absolute(command::target_dir().join("python-replication"))?;
     let python = environment.join("bin/python");
-    if !python.exists() {
+    if !environment.join("bin/pip").exists() {
         system::ensure_python()?;
         command::run(Command::new("python3").args(["-m", "venv"]).arg(&environment))?;
     }
     command::output(Command::new(&python).args(["-m", "pip", "install", "pymysql[rsa]"]))?;
     let mut scenario = Command::new(python);
     scenario.env("PYTHONPATH", command::workspace_root().join("xtask")).args(["-B", "-m", module]);
-    scenario.arg("--program").arg(absolute(command::release_program(program)?)?);
-    command::run(scenario.arg("--mysqld").arg(system::ensure_mysql()?).args(arguments))
+    scenario.arg("--program").arg(absolute(program)?);
+    Ok(scenario)
 }

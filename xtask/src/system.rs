@@ -21,10 +21,7 @@ const BUILD: &[Package] = &[
 
 /// What the whole-system benchmarks need besides.
 const BENCH: &[Package] = &[
-    Package {
-        name: "mariadb-server",
-        present: || command::exists("mariadbd") || Path::new("/usr/sbin/mariadbd").exists(),
-    },
+    Package { name: "mariadb-server", present: has_mariadb },
     Package { name: "mariadb-client", present: || command::exists("mariadb") },
     Package { name: "sysbench", present: || command::exists("sysbench") },
 ];
@@ -37,6 +34,14 @@ pub fn ensure_build_packages() -> anyhow::Result<()> {
 /// Makes sure that the peers of the benchmarks are installed.
 pub fn ensure_bench_packages() -> anyhow::Result<()> {
     ensure(BENCH)
+}
+
+/// Makes sure that MariaDB's server can be run. Unlike `mariadb-server`, these packages start no service.
+pub fn ensure_mariadb() -> anyhow::Result<()> {
+    ensure(&[
+        Package { name: "mariadb-server-core", present: has_mariadb },
+        Package { name: "mariadb-client-core", present: || command::exists("mariadb") },
+    ])
 }
 
 /// Makes sure that PostgreSQL's programs are installed.
@@ -162,6 +167,10 @@ fn privileged(prefix: &str) -> Command {
     }
     command.arg("DEBIAN_FRONTEND=noninteractive");
     command
+}
+
+fn has_mariadb() -> bool {
+    command::exists("mariadbd") || Path::new("/usr/sbin/mariadbd").exists()
 }
 
 /// libclang's library and its resource headers lie in versioned folders; any version does.

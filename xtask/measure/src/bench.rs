@@ -120,6 +120,8 @@ enum What {
     Groups,
     /// Nearest-neighbor searches per second over `--rows` vectors, beside pgvector.
     Vectors,
+    /// TPC-H queries 6 and 1 on a Parquet file beside DuckDB, and peak memory, at the scale and at ten times the scale.
+    Files,
     /// TPC-H without columnar replicas beside MariaDB. Results are compared.
     TpchRows,
     /// Microseconds that statements of many shapes take to be planned.
@@ -163,6 +165,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         What::Htap => analytics::run("htap", &options, &program()?),
         What::Groups => analytics::run("groups", &options, &program()?),
         What::Vectors => analytics::run("vectors", &options, &program()?),
+        What::Files => analytics::run("files", &options, &program()?),
         What::Recorded => recorded::run(&options, &program()?),
         _ if !options.script_options.is_empty() => {
             anyhow::bail!("this benchmark takes no options after `--`")

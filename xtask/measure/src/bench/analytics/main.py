@@ -5,6 +5,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+import files
 import groups
 import htap
 import mpp
@@ -29,6 +30,8 @@ def run(options: Options, folder: Path) -> list[str]:
 
             vector_search.run(options.program, folder, options.rows, options.runs)
             return []
+        case "files":
+            return files.run(tpch, options, folder)
         case "mpp":
             return mpp.run(tpch, options, folder)
         case "growth":

@@ -45,13 +45,13 @@ def numbers(text: str) -> list[int]:
 def parse() -> Options:
     parser = argparse.ArgumentParser(description="Benchmarks of columnar replicas and MPP.")
     add = parser.add_argument
-    add("benchmark", choices=["tpch", "tpcds", "clicks", "growth", "mpp", "htap", "groups", "vectors"])
+    add("benchmark", choices=["tpch", "tpcds", "clicks", "growth", "mpp", "htap", "groups", "vectors", "files"])
     add("--program", type=Path, required=True, help="the tidewater binary")
     add("--generator", type=Path, help="the xtask-measure binary, which generates TPC-H")
     add("--scale", type=float, default=0.1, help="scale factor of newly generated data")
     add = parser.add_argument_group("tpch, tpcds, clicks, growth, mpp").add_argument
     add("--queries", type=numbers, default=[], help="numbers, separated by commas (default: all)")
-    add("--runs", type=positive, default=3, help="runs of each query, also for vectors (default: 3)")
+    add("--runs", type=positive, default=3, help="runs of each query, also for vectors and files (default: 3)")
     add("--timeout", type=float, default=60, help="seconds after which a query fails (default: 60)")
     add("--set", dest="settings", action="append", default=[], metavar="NAME=VALUE", help="a session variable")
     add("--explain", type=Path, help="write EXPLAIN ANALYZE of each query into this directory")
@@ -76,6 +76,8 @@ def parse() -> Options:
         parser.error("the plans phase replaces the statistics, and runs only for tpcds without --data")
     if options.benchmark == "mpp" and options.phases:
         parser.error("mpp does not take --phases")
+    if options.benchmark == "files" and (options.phases or options.queries or options.explain or options.memory_mib):
+        parser.error("files takes only --runs, --timeout, --set and --data")
     if options.benchmark in ("htap", "groups", "vectors") and (options.data or options.phases):
         parser.error(f"{options.benchmark} takes neither --data nor --phases")
     return options

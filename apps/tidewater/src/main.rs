@@ -34,9 +34,9 @@ enum Command {
     Serve(Box<serve::Options>),
     /// Run SQL interactively or from a script.
     Shell(tidewater_shell::Options),
-    /// Load a CSV or Parquet file into an empty or new table.
+    /// Load a CSV, JSON Lines or Parquet file into a table.
     Import(tidewater_shell::ImportOptions),
-    /// Write a table or the result of a query to a CSV or Parquet file.
+    /// Write a table or the result of a query to a CSV, JSON Lines or Parquet file.
     Export(tidewater_shell::ExportOptions),
     /// Start a temporary server with sample data and a running workload.
     Demo(demo::Options),

@@ -1,53 +1,66 @@
 //! Turns fields into rows: conversions, the SET clause, defaults and NOT NULL.
 
-use tidewater_catalog::ColumnInfo;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use tidewater_catalog::{ColumnInfo, InfoSchema, TableInfo};
 use tidewater_expr::{EvalContext, Expr};
-use tidewater_parser::ast::{self, Import, LoadTarget};
+use tidewater_parser::ast::{self, Import, LoadTarget, ObjectName};
 use tidewater_planner::{InsertSource, PhysicalPlan, WriteTable};
 use tidewater_rows::{RowMaker, layout_of};
-use tidewater_schema::BulkTarget;
 use tidewater_session::extensions::ImportHost;
 use tidewater_statement::error::unsupported;
-use tidewater_statement::{StatementContext, convert_context};
+use tidewater_statement::convert_context;
 use tidewater_table::TableLayout;
 use tidewater_tabular::{Batch, Expected, Kind, Layout};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeCode, deeper};
 
-use crate::files::Input;
+use crate::references::Reference;
 
-/// A row and the line in which it begins.
-pub(crate) type Row = (u64, Vec<Datum>);
+pub(crate) struct Row {
+    /// Where it begins.
+    pub(crate) line: u64,
+    pub(crate) values: Result<Vec<Datum>, SqlError>,
+}
 
 pub(crate) struct Converter {
     pub(crate) table: WriteTable,
     pub(crate) eval: EvalContext,
     /// The table was derived from the file, which must be read as it was then.
     pub(crate) is_inferred: bool,
+    /// A bad row is left out, and does not end the import.
+    pub(crate) keeps_rejected: bool,
+    /// The foreign keys that an append checks.
+    pub(crate) references: Vec<Reference>,
     has_column_list: bool,
     fields: Vec<(String, Kind)>,
     /// In step with `fields`: the offset of a stored column. A variable is the parameter with its field's number.
     offsets: Vec<Option<usize>>,
     assignments: Vec<(usize, Option<Expr>)>,
     types: Vec<FieldType>,
+    /// By column, the values whose fractional seconds were rounded. Other conversions have notes of their own.
+    rounded: Vec<AtomicU64>,
 }
 
 impl Converter {
     pub(crate) fn plan(
-        cx: &StatementContext,
         host: &mut dyn ImportHost,
-        target: &BulkTarget,
+        info: &TableInfo,
+        schema: &Arc<InfoSchema>,
         command: &Import,
     ) -> Result<Self, SqlError> {
-        let info = &target.table;
+        let (insert, used) = insert_of(command)?;
         let describe = |column: &ColumnInfo| match column.is_generated() {
             true => ((column.name.to_string(), Kind::Generated), None),
             false => ((column.name.to_string(), Kind::of(&column.field_type)), Some(column.offset)),
         };
         let mut fields =
             Vec::from_iter(info.visible_columns().filter(|_| command.columns.is_empty()).map(describe));
-        for listed in &command.columns {
+        for (position, listed) in command.columns.iter().enumerate() {
             let field = match listed {
-                LoadTarget::Variable(name) => ((name.clone(), Kind::Text), None),
+                LoadTarget::Variable(name) if used.contains(&position) => ((name.clone(), Kind::Text), None),
+                // Like the field of a generated column, it need not be readable.
+                LoadTarget::Variable(name) => ((name.clone(), Kind::Generated), None),
                 LoadTarget::Column(column) => {
                     let unknown =
                         || SqlError::with(ErrorCode::BadFieldError, &[&column.name.as_str(), &"field list"]);
@@ -59,7 +72,7 @@ impl Converter {
             }
             fields.push(field);
         }
-        let (plan, eval) = host.plan_insert(&target.schema(cx), &insert_of(command)?, fields.len())?;
+        let (plan, eval) = host.plan_insert(schema, &insert, fields.len())?;
         let too_complex = || unsupported("subqueries, sequences and stored functions in IMPORT INTO");
         let PhysicalPlan::Insert(insert) = &*plan.root else { return Err(too_complex()) };
         let InsertSource::Values(values) = &insert.source else { return Err(too_complex()) };
@@ -68,11 +81,29 @@ impl Converter {
             table: insert.table.clone(),
             eval,
             is_inferred: false,
+            keeps_rejected: false,
+            references: Vec::new(),
             has_column_list: !command.columns.is_empty(),
             fields,
             offsets,
             assignments: insert.columns.iter().copied().zip(values[0].clone()).collect(),
             types: info.columns.iter().map(|column| column.field_type.clone()).collect(),
+            rounded: info.columns.iter().map(|_| AtomicU64::new(0)).collect(),
+        })
+    }
+
+    /// Returns the number of streams to sort.
+    pub(crate) fn streams(&self) -> usize {
+        1 + self.table.source.info.indices.len() + self.references.len()
+    }
+
+    /// Returns a warning for each column that has rounded times so far.
+    pub(crate) fn roundings(&self) -> impl Iterator<Item = String> {
+        self.table.source.info.columns.iter().zip(&self.rounded).filter_map(|(column, count)| {
+            let (count, digits) = (count.load(Ordering::Relaxed), column.field_type.fsp());
+            (count > 0).then(|| {
+                format!("column '{}' keeps {digits} fractional digits of a second; values rounded: {count}", column.name)
+            })
         })
     }
 
@@ -93,10 +124,9 @@ impl Converter {
     /// Converts each row when it is asked for.
     pub(crate) fn convert<'a>(
         &'a self,
-        input: &'a Input,
         layout: &'a Layout,
         batch: &'a Batch,
-    ) -> Result<impl ExactSizeIterator<Item = Result<Row, SqlError>>, SqlError> {
+    ) -> Result<impl ExactSizeIterator<Item = Row>, SqlError> {
         let mut builder = RowBuilder {
             converter: self,
             layout,
@@ -108,13 +138,13 @@ impl Converter {
         };
         Ok(batch.rows().map(move |(line, fields)| {
             builder.maker.set_row(line);
-            let row = builder.build(fields).map_err(|mut error| {
+            let values = builder.build(fields).map_err(|mut error| {
                 if line == 1 && !layout.has_header {
                     error.message += " (if this line is a header, set skip_rows = 1)";
                 }
-                input.at_line(line, error)
+                error
             });
-            Ok((line, row?))
+            Row { line, values }
         }))
     }
 
@@ -191,6 +221,11 @@ impl RowBuilder<'_> {
         let Some(field) = self.layout.notation.normalize(*kind, field).map_err(invalid)? else {
             return Ok(());
         };
+        if matches!(to.code, TypeCode::DateTime | TypeCode::Timestamp | TypeCode::Duration)
+            && has_more_digits(&field, to.fsp())
+        {
+            self.converter.rounded[offset].fetch_add(1, Ordering::Relaxed);
+        }
         let [text, binary, unsigned] = &self.source_types;
         // As text, the digits themselves would be the bits, and the year 0 would be 2000.
         if to.code == TypeCode::Bit || (to.code == TypeCode::Year && *field == *b"0") {
@@ -210,22 +245,31 @@ impl RowBuilder<'_> {
     }
 }
 
-/// Returns an INSERT of the SET clause, whose plan also has the table's defaults and constraints.
-fn insert_of(command: &Import) -> Result<ast::Statement, SqlError> {
-    let sql = format!("INSERT INTO {} () VALUES ()", command.table);
-    let mut statement = tidewater_parser::parse_one(&sql, &Default::default())
-        .map_err(|error| error.to_sql_error())?
-        .statement;
+/// Whether a time has a nonzero fractional digit beyond the first `kept`.
+fn has_more_digits(time: &[u8], kept: u8) -> bool {
+    let fraction = time.splitn(2, |byte| *byte == b'.').nth(1).unwrap_or_default();
+    fraction.iter().take_while(|byte| byte.is_ascii_digit()).skip(kept.into()).any(|digit| *digit != b'0')
+}
+
+pub(crate) fn empty_insert(table: &ObjectName) -> Result<ast::Statement, SqlError> {
+    let parsed = tidewater_parser::parse_one(&format!("INSERT INTO {table} () VALUES ()"), &Default::default());
+    Ok(parsed.map_err(|error| error.to_sql_error())?.statement)
+}
+
+/// Returns an INSERT of the SET clause, whose plan also has the table's defaults and constraints, and the fields that
+/// the clause reads.
+fn insert_of(command: &Import) -> Result<(ast::Statement, Vec<usize>), SqlError> {
+    let (mut statement, mut used) = (empty_insert(&command.table)?, Vec::new());
     if let ast::Statement::Insert(insert) = &mut statement {
         let (columns, mut values): (Vec<_>, Vec<_>) =
             command.assignments.iter().map(|set| (set.column.clone(), set.value.clone())).unzip();
-        values.iter_mut().try_for_each(|value| bind_variables(value, &command.columns))?;
+        values.iter_mut().try_for_each(|value| bind_variables(value, &command.columns, &mut used))?;
         (insert.columns, insert.source) = (Some(columns), ast::InsertSource::Values(vec![values]));
     }
-    Ok(statement)
+    Ok((statement, used))
 }
 
-fn bind_variables(expr: &mut ast::Expr, targets: &[LoadTarget]) -> Result<(), SqlError> {
+fn bind_variables(expr: &mut ast::Expr, targets: &[LoadTarget], used: &mut Vec<usize>) -> Result<(), SqlError> {
     match expr {
         // Rows are converted in parallel.
         ast::Expr::Assign { .. } | ast::Expr::Parameter(_) => Err(unsupported(":= and ? in IMPORT INTO")),
@@ -236,9 +280,10 @@ fn bind_variables(expr: &mut ast::Expr, targets: &[LoadTarget]) -> Result<(), Sq
             };
             if let Some(field) = targets.iter().rposition(is_same) {
                 *expr = ast::Expr::Parameter(field);
+                used.push(field);
             }
             Ok(())
         }
-        _ => deeper(|| expr.children_mut().into_iter().try_for_each(|child| bind_variables(child, targets))),
+        _ => deeper(|| expr.children_mut().into_iter().try_for_each(|child| bind_variables(child, targets, used))),
     }
 }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use tidewater_accounts::Rights;
 use tidewater_delimited::statement_file;
-use tidewater_statement::StatementContext;
+use tidewater_statement::error::from_exec;
+use tidewater_statement::{Interrupt, StatementContext};
 use tidewater_tabular::{Expected, Options, Reader};
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
@@ -49,7 +50,7 @@ impl Input {
         if inputs.is_empty() { Err(not_found(&path, "no file matches")) } else { Ok(inputs) }
     }
 
-    pub(crate) fn open(&self, options: &Options, expected: Expected<'_>) -> Result<Reader, SqlError> {
+    pub(crate) fn open(&self, options: &Options, expected: Expected<'_>, interrupt: &Interrupt) -> Result<Reader, SqlError> {
         let file = match &self.upload {
             Some(file) => file.try_clone(),
             // Opening a pipe could block forever.
@@ -57,7 +58,14 @@ impl Input {
             None => File::open(&self.path),
         };
         let file = file.map_err(|error| not_found(&self.path, error))?;
-        Reader::open(file, options, expected).map_err(|error| self.invalid(&error))
+        let reader = Reader::open_cancellable(file, options, expected, &|| interrupt.check().is_err());
+        interrupt.check().map_err(from_exec)?;
+        reader.map_err(|error| self.invalid(&error))
+    }
+
+    /// Returns 0 for a file that cannot be opened.
+    pub(crate) fn size(&self) -> u64 {
+        self.upload.as_ref().map_or_else(|| self.path.metadata(), |file| file.metadata()).map_or(0, |found| found.len())
     }
 
     pub(crate) fn name(&self) -> impl std::fmt::Display {

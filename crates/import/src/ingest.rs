@@ -42,7 +42,7 @@ pub(crate) async fn write(
                 host.report_progress(format!("import: wrote {}%", 100 * (done + merge.entries) / total));
                 let pairs;
                 (pairs, merge) = blocking(move || Ok((merge.next_pairs(bytes), merge))).await?;
-                let pairs = pairs.map_err(|error| describe(table, stream, origins, error))?;
+                let pairs = pairs.map_err(|error| merge_error(table, stream, origins, error))?;
                 if pairs.size() == 0 {
                     break;
                 }
@@ -85,14 +85,16 @@ async fn write_pairs(client: &TxnClient, pairs: Pairs) -> Result<(), TxnError> {
     Ok(())
 }
 
-fn describe(table: &TableInfo, stream: usize, origins: &Origins, error: MergeError) -> SqlError {
+pub(crate) fn merge_error(table: &TableInfo, stream: usize, origins: &Origins, error: MergeError) -> SqlError {
     let [first, second] = match error {
         MergeError::Duplicate(both) => both.map(|origin| origins.describe(origin)),
         MergeError::Io(error) => return scratch_error(error),
     };
+    let key = key_name(table, stream);
+    SqlError::new(ErrorCode::DupEntry, format!("Duplicate entry for key '{key}' in {first} and {second}"))
+}
+
+pub(crate) fn key_name(table: &TableInfo, stream: usize) -> String {
     let key = stream.checked_sub(1).map_or("PRIMARY", |index| table.indices[index].name.as_str());
-    SqlError::new(
-        ErrorCode::DupEntry,
-        format!("Duplicate entry for key '{}.{key}' in {first} and {second}", table.name),
-    )
+    format!("{}.{key}", table.name)
 }

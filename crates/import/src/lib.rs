@@ -3,25 +3,36 @@
 //! ```text
 //! files ─► convert ─► number ─► encode ─► sorter ─► merge ─► ingest ─► publish
 //!         (parallel) (in order) (parallel) (disk)  (duplicates)       (foreign keys)
+//!                                                      └─► append, in one transaction
 //! ```
 //!
 //! # Invariants
 //! * **No client sees a row before all are checked.** They go to a staged table, which one schema change publishes.
+//!   An append commits them as one transaction.
 //! * **Memory hardly grows with the files.** Keys are sorted in a temporary file that has no name.
 //! * **Rows follow the rules of a strict INSERT**, and an error names the file and the line.
 //!
 //! # Tour
 //! `job` coordinates. `pipeline` passes the batches of the `files` through `convert`, `numbering` and `encode` to the
-//! `sorter`, and `ingest` writes its output to the regions that `borders` chooses.
+//! `sorter`, and `ingest` writes its output to the regions that `borders` chooses. `append` writes it to a
+//! table in use instead, after checking its `references`. Bad rows can go to `rejects`. `history` stores the records
+//! that `show` lists.
 
+mod append;
 mod borders;
 mod convert;
 mod encode;
 mod files;
+mod history;
 mod ingest;
 mod job;
 mod numbering;
 mod pipeline;
+mod preview;
+mod references;
+mod rejects;
+mod settings;
+mod show;
 mod sorter;
 
 use std::sync::Arc;
@@ -30,9 +41,10 @@ use tidewater_session::Extensions;
 use tidewater_session::extensions::Importer;
 use tidewater_types::{ErrorCode, SqlError};
 
-/// Enables `IMPORT INTO`.
+/// Enables `IMPORT INTO` and `SHOW IMPORT JOBS`.
 pub fn register(extensions: &mut Extensions) {
-    extensions.provide(Arc::<Importer>::new(job::begin));
+    let jobs = Arc::<history::RunningJobs>::default();
+    extensions.provide(Arc::<Importer>::new(job::begin)).provide(Arc::clone(&jobs)).add_commands(jobs);
 }
 
 fn failure(message: impl ToString) -> SqlError {

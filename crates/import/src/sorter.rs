@@ -50,6 +50,15 @@ impl Entries {
         self.bytes.extend_from_slice(value);
     }
 
+    pub(crate) fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Removes the entries that were added since [`Self::size`] returned this.
+    pub(crate) fn truncate(&mut self, size: usize) {
+        self.bytes.truncate(size);
+    }
+
     fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
         let mut rest = &self.bytes[..];
         std::iter::from_fn(move || Entry::first(rest).inspect(|entry| rest = &rest[entry.0.len()..]))
@@ -137,6 +146,7 @@ impl Runs {
             unopened,
             heads: BinaryHeap::new(),
             last: None,
+            origins: None,
             entries: 0,
         };
         self.extents.into_iter().map(merge).collect()
@@ -189,6 +199,8 @@ pub(crate) struct Merge {
     heads: BinaryHeap<Reverse<Box<Cursor>>>,
     /// The key and the origin of the previous entry.
     last: Option<(Vec<u8>, u64)>,
+    /// If present, it receives the origin of each entry that is returned.
+    pub(crate) origins: Option<Vec<u64>>,
     /// The number of entries returned.
     pub(crate) entries: u64,
 }
@@ -220,6 +232,9 @@ impl Merge {
             key.clone_into(&mut last.0);
             last.1 = origin;
             pairs.push(key, value);
+            if let Some(origins) = &mut self.origins {
+                origins.push(origin);
+            }
             self.entries += 1;
             let length = HEADER_BYTES + key.len() + value.len();
             head.0.position += length;

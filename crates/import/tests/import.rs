@@ -1,7 +1,12 @@
 //! Imports into an embedded database.
 
+#[path = "import/append.rs"]
+mod append;
+#[path = "import/reports.rs"]
+mod reports;
+
 use tidewater_embedded::blocking::{Connection, Database};
-use tidewater_embedded::{Extensions, OpenOptions};
+use tidewater_embedded::{Extensions, OpenOptions, Row};
 
 #[test]
 fn an_import_equals_load_data() {
@@ -80,7 +85,7 @@ fn a_row_that_commits_during_an_import_is_kept() {
 fn a_table_is_created_only_if_its_rows_load() {
     let mut fixture = Fixture::new();
     let import = format!(
-        "IMPORT INTO t FROM {} WITH create_table",
+        "IMPORT INTO t FROM {} WITH create_table, column_types = 'Day DATE'",
         fixture.file("a.csv", "a` INT;Day\n1,5;1/2/2024\n")
     );
     fixture.fails(&import, "date_order");
@@ -130,6 +135,16 @@ impl Fixture {
 
     fn value(&mut self, sql: &str) -> String {
         self.sql.query_one(sql, ()).expect(sql)
+    }
+
+    /// Returns these columns of a result, which must be text, with `|` between values and a line for each row.
+    fn rows(&mut self, sql: &str, columns: &[usize]) -> String {
+        let rows: Vec<Row> = self.sql.query(sql, ()).expect(sql).map(Result::unwrap).collect();
+        let line = |row: &Row| {
+            let value = |column: &usize| row.column::<Option<String>>(*column).unwrap().unwrap_or("NULL".to_owned());
+            Vec::from_iter(columns.iter().map(value)).join("|")
+        };
+        Vec::from_iter(rows.iter().map(line)).join("\n")
     }
 
     fn fails(&mut self, sql: &str, expected: &str) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{DbInfo, InfoSchema, InfoSchemaBuilder, JobKind, TableInfo};
-use tidewater_ddl::{JobOptions, StagedTable, foreign_keys};
+use tidewater_ddl::{DdlError, JobOptions, StagedTable, foreign_keys};
 use tidewater_parser::ast::{CreateTable, ObjectName, Temporary};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::{from_ddl, from_table, unsupported};
@@ -38,6 +38,49 @@ impl BulkTarget {
         name: &ObjectName,
         if_missing: IfMissing,
     ) -> Result<Option<Arc<TableInfo>>, SqlError> {
+        Self::find_with(cx, host, name, if_missing, (Rights::ALTER, "ALTER"))
+    }
+
+    /// Like [`Self::find`], for an import that inserts into the table instead of replacing it.
+    #[doc(hidden)]
+    pub fn find_to_append(
+        cx: &StatementContext,
+        host: &dyn SchemaHost,
+        name: &ObjectName,
+        if_missing: IfMissing,
+    ) -> Result<Option<Arc<TableInfo>>, SqlError> {
+        Self::find_with(cx, host, name, if_missing, (Rights::INSERT, "INSERT"))
+    }
+
+    /// Whether a table has no rows, so that it can be replaced.
+    #[doc(hidden)]
+    pub async fn is_empty(cx: &StatementContext, table: &Arc<TableInfo>) -> Result<bool, SqlError> {
+        match StagedTable::check_replaceable(&cx.services.ddl, table).await {
+            Ok(()) => Ok(true),
+            Err(DdlError::Rejected(_)) => Ok(false),
+            Err(error) => Err(from_ddl(error)),
+        }
+    }
+
+    /// Returns the table that [`Self::creating`] would stage, and a schema that has it. Nothing is stored.
+    #[doc(hidden)]
+    pub fn define(cx: &StatementContext, create: &CreateTable) -> Result<(Arc<TableInfo>, Arc<InfoSchema>), SqlError> {
+        let schema = cx.services.schema();
+        let database = writable_database(cx, &schema, create.name.schema.as_deref())?;
+        let table = Arc::new(define_table(cx, &database, create, &[])?);
+        let mut builder = InfoSchemaBuilder::from_schema(&schema);
+        builder.put_table(database.id, Arc::clone(&table));
+        Ok((table, Arc::new(builder.build(i64::MIN))))
+    }
+
+    /// An existing table also needs `right`.
+    fn find_with(
+        cx: &StatementContext,
+        host: &dyn SchemaHost,
+        name: &ObjectName,
+        if_missing: IfMissing,
+        (right, verb): (Rights, &str),
+    ) -> Result<Option<Arc<TableInfo>>, SqlError> {
         let schema = cx.services.schema();
         let database = writable_database(cx, &schema, name.schema.as_deref())?;
         check_right(cx, &database, &name.name, Rights::INSERT, "INSERT")?;
@@ -47,7 +90,7 @@ impl BulkTarget {
         if if_missing == IfMissing::Create && schema.table(database.name.lower(), &name.name).is_none() {
             return check_right(cx, &database, &name.name, Rights::CREATE, "CREATE").map(|()| None);
         }
-        check_right(cx, &database, &name.name, Rights::ALTER, "ALTER")?;
+        check_right(cx, &database, &name.name, right, verb)?;
         let table = base_table(&schema, &database, name)?;
         check_not_system(cx, &database, &table)?;
         if table.id.is_temporary()

@@ -20,7 +20,7 @@ use crate::options::{Connection, SslMode};
 use crate::output::{Column, Printer, Style, printable};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-const UPLOAD_BYTES: usize = 64 << 10;
+pub(crate) const UPLOAD_BYTES: usize = 64 << 10;
 
 pub(crate) struct Client {
     pub connection: Conn,

@@ -1,92 +1,140 @@
 //! `tidewater export`: writes a table or the result of a query to a file.
 
-use std::io::{self, Write};
+use std::fs::Permissions;
+use std::io::{self, IsTerminal, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
 use mysql_async::consts::{ColumnFlags, ColumnType};
-use mysql_async::prelude::Queryable;
-use mysql_async::{Column, Conn, Value};
+use mysql_async::prelude::{Protocol, Queryable};
+use mysql_async::{Column, QueryResult, Value};
+use tempfile::NamedTempFile;
+use tidewater_tabular::internal::WriterOptions;
 use tidewater_tabular::{Format, OutputType, Writer};
 use tokio::runtime::Builder;
 
 use crate::ShellError;
+use crate::import::{split_option, table_name};
 use crate::options::Connection;
 
 const BINARY_COLLATION: u16 = 63;
 const SETUP: &str =
     "SET time_zone = '+00:00', sql_select_limit = 18446744073709551615, SESSION transaction_read_only = ON";
+/// That of any new file; the umask restricts it.
+const FILE_MODE: u32 = 0o666;
 
-/// Write a table or the result of a query to a CSV or Parquet file.
+/// Write a table or the result of a query to a CSV, JSON Lines or Parquet file.
 #[derive(Parser)]
 #[command(disable_help_flag = true)]
 pub struct ExportOptions {
     /// The table, as DATABASE.TABLE; or a query, with --query.
     source: String,
-    /// The file, which must not exist. A name that ends in .parquet selects Parquet; - writes CSV to standard output.
+    /// The file, which must not exist, or - for standard output.
     file: PathBuf,
     /// The source is a query.
     #[arg(long)]
     query: bool,
+    /// The format. By default it follows from the file's extension, and is CSV if there is none.
+    #[arg(long, value_parser = ["csv", "jsonl", "parquet"])]
+    format: Option<String>,
+    /// An option for CSV: fields_defined_null_by, fields_terminated_by or header. Can be repeated.
+    #[arg(long, value_name = "OPTION=VALUE")]
+    with: Vec<String>,
     #[command(flatten)]
     connection: Connection,
 }
 
 /// Exports one snapshot of the rows. The file appears only when it is complete.
 pub fn export(options: &ExportOptions) -> Result<(), ShellError> {
-    let path = &options.file;
-    let unwritable =
-        |error: io::Error| ShellError::Usage(format!("cannot write {}: {error}", path.display()));
-    let format = match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
-        _ if path.exists() => return Err(unwritable(io::ErrorKind::AlreadyExists.into())),
-        Some("parquet") => Format::Parquet,
-        Some("csv" | "") => Format::Csv,
-        _ => return Err(unwritable(io::Error::other("the name must end in .csv or .parquet"))),
+    let destination = Destination::create(&options.file)?;
+    let extension = options.file.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+    let format = match options.format.as_deref().unwrap_or(&extension) {
+        "csv" | "" => Format::Csv,
+        "jsonl" | "ndjson" => Format::JsonLines,
+        "parquet" if destination.file.is_none() && io::stdout().is_terminal() => {
+            return Err(ShellError::Usage("cannot write Parquet to a terminal".to_owned()));
+        }
+        "parquet" => Format::Parquet,
+        _ => {
+            return Err(unwritable(&options.file, "the name must end in .csv, .jsonl or .parquet, or give --format"));
+        }
     };
+    let mut settings = WriterOptions::default();
+    for (name, value) in options.with.iter().map(|option| split_option(option)) {
+        settings.set(name, value).map_err(|error| ShellError::Usage(error.to_string()))?;
+    }
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let mut client = crate::shell::connect(&runtime, &options.connection, None)?;
-    let query = if options.query {
-        options.source.clone()
-    } else {
-        format!("SELECT * FROM {}", crate::import::table_name(&options.source))
-    };
-    let directory = path.parent().filter(|_| path != Path::new("-"));
-    let file = directory
-        .map(|directory| tempfile::NamedTempFile::new_in(Path::new(".").join(directory)))
-        .transpose()
-        .map_err(unwritable)?;
-    let output: Box<dyn Write + Send> = match &file {
-        Some(file) => Box::new(file.as_file().try_clone()?),
-        None => Box::new(io::stdout()),
+    let query =
+        if options.query { options.source.clone() } else { format!("SELECT * FROM {}", table_name(&options.source)) };
+    let copying = async {
+        client.connection.query_drop(SETUP).await?;
+        // The text protocol would round FLOAT to six digits.
+        copy(client.connection.exec_iter(query, ()).await?, destination.output()?, format, &settings).await
     };
     let rows = runtime.block_on(async {
         tokio::select! {
-            rows = copy(&mut client.connection, query, output, format) => rows,
+            rows = copying => rows,
             _ = tokio::signal::ctrl_c() => Err(io::Error::from(io::ErrorKind::Interrupted).into()),
         }
     });
     runtime.block_on(client.close());
-    if let (rows, Some(file)) = (rows?, file) {
-        file.as_file().sync_all()?;
-        file.persist_noclobber(path).map_err(|failed| unwritable(failed.error))?;
+    if let (rows, Some(path)) = (rows?, destination.keep()?) {
         eprintln!("Exported {rows} rows to {}", path.display());
     }
     Ok(())
 }
 
-async fn copy(
-    connection: &mut Conn,
-    query: String,
+/// Standard output, or a new file that is removed unless it is kept.
+pub(crate) struct Destination {
+    file: Option<(NamedTempFile, PathBuf)>,
+}
+
+impl Destination {
+    pub(crate) fn create(path: &Path) -> Result<Self, ShellError> {
+        if path == Path::new("-") {
+            return Ok(Self { file: None });
+        }
+        if path.symlink_metadata().is_ok() {
+            return Err(unwritable(path, io::Error::from(io::ErrorKind::AlreadyExists)));
+        }
+        let directory = Path::new(".").join(path.parent().unwrap_or(path));
+        let file = tempfile::Builder::new().permissions(Permissions::from_mode(FILE_MODE)).tempfile_in(directory);
+        Ok(Self { file: Some((file.map_err(|error| unwritable(path, error))?, path.to_owned())) })
+    }
+
+    pub(crate) fn output(&self) -> io::Result<Box<dyn Write + Send>> {
+        Ok(match &self.file {
+            Some((file, _)) => Box::new(file.as_file().try_clone()?),
+            None => Box::new(io::stdout()),
+        })
+    }
+
+    /// Gives the file its name, and returns that.
+    pub(crate) fn keep(self) -> Result<Option<PathBuf>, ShellError> {
+        let Some((file, path)) = self.file else { return Ok(None) };
+        file.as_file().sync_all()?;
+        file.persist_noclobber(&path).map_err(|failed| unwritable(&path, failed.error))?;
+        Ok(Some(path))
+    }
+}
+
+fn unwritable(path: &Path, reason: impl std::fmt::Display) -> ShellError {
+    ShellError::Usage(format!("cannot write {}: {reason}", path.display()))
+}
+
+/// Writes a result, and returns its number of rows.
+pub(crate) async fn copy<P: Protocol>(
+    mut result: QueryResult<'_, 'static, P>,
     output: Box<dyn Write + Send>,
     format: Format,
+    settings: &WriterOptions,
 ) -> Result<u64, ShellError> {
-    connection.query_drop(SETUP).await?;
-    // The text protocol would round FLOAT to six digits.
-    let mut result = connection.exec_iter(query, ()).await?;
     let columns = result.columns().filter(|columns| !columns.is_empty());
     let columns = columns.ok_or_else(|| ShellError::Usage("the statement is not a query".to_owned()))?;
     let types = columns.iter().map(|column| (column.name_str().into_owned(), output_type(column))).collect();
-    let (mut writer, mut rows) = (Writer::new(output, format, types).map_err(io::Error::other)?, 0);
+    let (mut writer, mut rows) = (Writer::with_options(output, format, types, settings).map_err(io::Error::other)?, 0);
     while let Some(row) = result.next().await? {
         let values: Vec<_> =
             columns.iter().zip(row.unwrap()).map(|(column, value)| text(column, value)).collect();

@@ -89,6 +89,7 @@ pub(crate) fn open(
         conversion,
         columns: columns.collect(),
         is_for_new_table: matches!(expected, Expected::Unknown),
+        keeps_rejected: options.keep_rejected,
         next_group: 0,
         rows_left: 0,
         rows_read: 0,
@@ -113,6 +114,7 @@ struct ParquetRows {
     conversion: Conversion,
     columns: Vec<Column>,
     is_for_new_table: bool,
+    keeps_rejected: bool,
     next_group: usize,
     /// In the current row group.
     rows_left: usize,
@@ -154,12 +156,23 @@ impl RowSource for ParquetRows {
             .try_for_each(|reader| reader.load(rows))?;
         for _ in 0..rows {
             (self.rows_read, self.rows_left) = (self.rows_read + 1, self.rows_left - 1);
+            let (mark, mut problem) = (batch.mark(), None);
             for column in &mut self.columns {
                 let cell =
                     column.reader.as_mut().map_or(Ok(Ok(None)), |reader| reader.next(&mut batch.bytes))?;
-                batch.fields.push(cell.map_err(|problem| Error::Line(self.rows_read, problem))?);
+                batch.fields.push(cell.unwrap_or_else(|reason| {
+                    problem.get_or_insert(reason);
+                    None
+                }));
             }
-            batch.lines.push(self.rows_read);
+            let Some(reason) = problem else {
+                batch.accept(self.rows_read, None);
+                continue;
+            };
+            let fields = batch.values(mark.fields..batch.fields.len());
+            let record = serde_json::Value::from_iter(fields.map(|field| field.map(String::from_utf8_lossy))).to_string();
+            batch.rewind(mark);
+            batch.reject(self.rows_read, reason, self.keeps_rejected.then_some(record.as_bytes()))?;
         }
         Ok(true)
     }

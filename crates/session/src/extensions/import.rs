@@ -14,6 +14,7 @@ use tidewater_schema::{Outcome, SchemaHost};
 use tidewater_types::SqlError;
 
 use super::{ResultTable, StatementContext};
+use crate::database::Database;
 use crate::error::unsupported;
 
 /// Checks the options and privileges of `IMPORT INTO`. Register it with [`Extensions::provide`](super::Extensions).
@@ -70,6 +71,12 @@ pub trait ImportHost: SchemaHost {
     #[doc(hidden)]
     fn end_append(&mut self, written: Result<(), SqlError>) -> BoxFuture<'_, Result<(), SqlError>> {
         Box::pin(async { written })
+    }
+
+    /// Returns the session's database, for the state of the extension.
+    #[doc(hidden)]
+    fn database(&self) -> Option<&Database> {
+        None
     }
 
     /// Keeps the result of `SHOW IMPORT PREVIEW`.

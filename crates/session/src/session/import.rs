@@ -15,6 +15,7 @@ use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, SqlMode, on_heap};
 
 use super::Session;
 use super::schema::Host;
+use crate::database::Database;
 use crate::dml::DmlSession;
 use crate::error::{from_plan, unsupported};
 use crate::extensions::{ImportHost, Importer, PendingImport};
@@ -143,6 +144,10 @@ impl ImportHost for Host<'_> {
             session.transaction.rollback(&session.env).await;
             written
         })
+    }
+
+    fn database(&self) -> Option<&Database> {
+        Some(&self.0.env.db)
     }
 
     fn keep_preview(&mut self, preview: ResultTable) {

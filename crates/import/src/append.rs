@@ -40,13 +40,19 @@ pub(crate) fn prepare(
         || table.change_log.is_some()
         || table.writes_wait
     {
-        return Err(failure(format!("Cannot import: table '{}' is being altered; try again afterwards", table.name)));
+        return Err(failure(format!(
+            "Cannot import: table '{}' is being altered; try again afterwards",
+            table.name
+        )));
     }
     Ok(if cx.vars.hot.foreign_key_checks { Reference::all(schema, table) } else { Vec::new() })
 }
 
 pub(crate) fn altered(table: &TableInfo) -> SqlError {
-    failure(format!("Cannot import: table '{}' was altered or replaced while the files were read", table.name))
+    failure(format!(
+        "Cannot import: table '{}' was altered or replaced while the files were read",
+        table.name
+    ))
 }
 
 /// Commits the rows together with the job's final record.
@@ -87,7 +93,8 @@ pub(crate) async fn write(
                 let prewrite = prewrite_early(&mut host.append_transaction()?.txn, &pairs, presumption);
                 if let Err(error) = cx.interrupt.interruptible(prewrite).await.map_err(from_exec)? {
                     let existing = existing_key(cx, &error).await;
-                    let position = existing.and_then(|key| pairs.iter().position(|pair| pair.0 == key.as_bytes()));
+                    let position =
+                        existing.and_then(|key| pairs.iter().position(|pair| pair.0 == key.as_bytes()));
                     return Err(position.map_or_else(
                         || from_txn(&error),
                         |position| duplicate(table, stream, &origins.describe(sources[position])),
@@ -111,11 +118,17 @@ struct Piece {
 }
 
 /// Starts to merge the next piece, while the previous one is written.
-fn next_piece(mut merge: Merge, table: &Arc<TableInfo>, stream: usize, origins: &Origins) -> Task<Option<Piece>> {
+fn next_piece(
+    mut merge: Merge,
+    table: &Arc<TableInfo>,
+    stream: usize,
+    origins: &Origins,
+) -> Task<Option<Piece>> {
     let (table, origins) = (Arc::clone(table), origins.clone());
     blocking(move || {
         merge.origins = Some(Vec::new());
-        let pairs = merge.next_pairs(PIECE_BYTES).map_err(|error| merge_error(&table, stream, &origins, error))?;
+        let pairs =
+            merge.next_pairs(PIECE_BYTES).map_err(|error| merge_error(&table, stream, &origins, error))?;
         let sources = merge.origins.take().unwrap_or_default();
         Ok((!sources.is_empty()).then_some(Piece { pairs, sources, rest: merge }))
     })
@@ -134,5 +147,8 @@ async fn existing_key<'e>(cx: &StatementContext, error: &'e TxnError) -> Option<
 
 fn duplicate(table: &TableInfo, stream: usize, origin: &str) -> SqlError {
     let key = key_name(table, stream);
-    SqlError::new(ErrorCode::DupEntry, format!("Duplicate entry for key '{key}' in {origin} and in the table"))
+    SqlError::new(
+        ErrorCode::DupEntry,
+        format!("Duplicate entry for key '{key}' in {origin} and in the table"),
+    )
 }

@@ -9,8 +9,8 @@ use tidewater_parser::ast::{self, Import, LoadTarget, ObjectName};
 use tidewater_planner::{InsertSource, PhysicalPlan, WriteTable};
 use tidewater_rows::{RowMaker, layout_of};
 use tidewater_session::extensions::ImportHost;
-use tidewater_statement::error::unsupported;
 use tidewater_statement::convert_context;
+use tidewater_statement::error::unsupported;
 use tidewater_table::TableLayout;
 use tidewater_tabular::{Batch, Expected, Kind, Layout};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeCode, deeper};
@@ -102,7 +102,10 @@ impl Converter {
         self.table.source.info.columns.iter().zip(&self.rounded).filter_map(|(column, count)| {
             let (count, digits) = (count.load(Ordering::Relaxed), column.field_type.fsp());
             (count > 0).then(|| {
-                format!("column '{}' keeps {digits} fractional digits of a second; values rounded: {count}", column.name)
+                format!(
+                    "column '{}' keeps {digits} fractional digits of a second; values rounded: {count}",
+                    column.name
+                )
             })
         })
     }
@@ -252,7 +255,8 @@ fn has_more_digits(time: &[u8], kept: u8) -> bool {
 }
 
 pub(crate) fn empty_insert(table: &ObjectName) -> Result<ast::Statement, SqlError> {
-    let parsed = tidewater_parser::parse_one(&format!("INSERT INTO {table} () VALUES ()"), &Default::default());
+    let parsed =
+        tidewater_parser::parse_one(&format!("INSERT INTO {table} () VALUES ()"), &Default::default());
     Ok(parsed.map_err(|error| error.to_sql_error())?.statement)
 }
 
@@ -269,7 +273,11 @@ fn insert_of(command: &Import) -> Result<(ast::Statement, Vec<usize>), SqlError>
     Ok((statement, used))
 }
 
-fn bind_variables(expr: &mut ast::Expr, targets: &[LoadTarget], used: &mut Vec<usize>) -> Result<(), SqlError> {
+fn bind_variables(
+    expr: &mut ast::Expr,
+    targets: &[LoadTarget],
+    used: &mut Vec<usize>,
+) -> Result<(), SqlError> {
     match expr {
         // Rows are converted in parallel.
         ast::Expr::Assign { .. } | ast::Expr::Parameter(_) => Err(unsupported(":= and ? in IMPORT INTO")),
@@ -284,6 +292,8 @@ fn bind_variables(expr: &mut ast::Expr, targets: &[LoadTarget], used: &mut Vec<u
             }
             Ok(())
         }
-        _ => deeper(|| expr.children_mut().into_iter().try_for_each(|child| bind_variables(child, targets, used))),
+        _ => deeper(|| {
+            expr.children_mut().into_iter().try_for_each(|child| bind_variables(child, targets, used))
+        }),
     }
 }

@@ -30,39 +30,41 @@ pub(crate) fn encode(
     rows: impl ExactSizeIterator<Item = Row>,
 ) -> Result<Encoded, SqlError> {
     let ((mut maker, mut layout), info) = (converter.row_maker(), &converter.table.source.info);
-    let (mut streams, mut counts) = (vec![Entries::expecting(rows.len()); converter.streams()], BTreeMap::new());
+    let (mut streams, mut counts) =
+        (vec![Entries::expecting(rows.len()); converter.streams()], BTreeMap::new());
     let shard = info.row_id_sharding().map_or(0, |bits| bits.shard_of(first_row_id));
     let (numbered, unsigned) = (info.auto_increment_column().map(|column| column.offset), FieldType::uint());
-    let mut add = |streams: &mut [Entries], row_id: u64, line: u64, mut row: Vec<Datum>| -> Result<(), DmlError> {
-        maker.set_row(line);
-        if let Some(offset) = numbered
-            && let Datum::UInt(value) = row[offset]
-        {
-            maker.assign(&mut row, offset, &Datum::UInt(value), &unsigned)?;
-        }
-        maker.generate(&mut row)?;
-        // Without IGNORE, a violation is an error.
-        maker.keeps_checks(&row)?;
-        let (place, origin) = (layout.place_for(&row)?, first_origin + line);
-        let place = RowPlace {
-            table: place.table,
-            handle: place.handle.unwrap_or(Handle::Int((shard + row_id) as i64)),
-        };
-        streams[0].push(layout.key_at(&place).as_bytes(), &layout.row_value(&row)?, origin);
-        let (indexes, references) = streams[1..].split_at_mut(info.indices.len());
-        for (index, stream) in info.indices.iter().zip(indexes) {
-            if layout.has_entries(index) {
-                for entry in layout.entries_at(index, &row, &place)? {
-                    stream.push(entry.key.as_bytes(), &entry.value, origin);
+    let mut add =
+        |streams: &mut [Entries], row_id: u64, line: u64, mut row: Vec<Datum>| -> Result<(), DmlError> {
+            maker.set_row(line);
+            if let Some(offset) = numbered
+                && let Datum::UInt(value) = row[offset]
+            {
+                maker.assign(&mut row, offset, &Datum::UInt(value), &unsigned)?;
+            }
+            maker.generate(&mut row)?;
+            // Without IGNORE, a violation is an error.
+            maker.keeps_checks(&row)?;
+            let (place, origin) = (layout.place_for(&row)?, first_origin + line);
+            let place = RowPlace {
+                table: place.table,
+                handle: place.handle.unwrap_or(Handle::Int((shard + row_id) as i64)),
+            };
+            streams[0].push(layout.key_at(&place).as_bytes(), &layout.row_value(&row)?, origin);
+            let (indexes, references) = streams[1..].split_at_mut(info.indices.len());
+            for (index, stream) in info.indices.iter().zip(indexes) {
+                if layout.has_entries(index) {
+                    for entry in layout.entries_at(index, &row, &place)? {
+                        stream.push(entry.key.as_bytes(), &entry.value, origin);
+                    }
                 }
             }
-        }
-        for (reference, stream) in converter.references.iter().zip(references) {
-            reference.add(info, &row, origin, stream)?;
-        }
-        *counts.entry(place.table).or_default() += 1;
-        Ok(())
-    };
+            for (reference, stream) in converter.references.iter().zip(references) {
+                reference.add(info, &row, origin, stream)?;
+            }
+            *counts.entry(place.table).or_default() += 1;
+            Ok(())
+        };
     let mut rejects = Vec::from_iter(batch.rejected().iter().map(|record| Reject {
         line: record.line,
         error: failure(&record.reason),

@@ -50,7 +50,12 @@ impl Input {
         if inputs.is_empty() { Err(not_found(&path, "no file matches")) } else { Ok(inputs) }
     }
 
-    pub(crate) fn open(&self, options: &Options, expected: Expected<'_>, interrupt: &Interrupt) -> Result<Reader, SqlError> {
+    pub(crate) fn open(
+        &self,
+        options: &Options,
+        expected: Expected<'_>,
+        interrupt: &Interrupt,
+    ) -> Result<Reader, SqlError> {
         let file = match &self.upload {
             Some(file) => file.try_clone(),
             // Opening a pipe could block forever.
@@ -65,7 +70,10 @@ impl Input {
 
     /// Returns 0 for a file that cannot be opened.
     pub(crate) fn size(&self) -> u64 {
-        self.upload.as_ref().map_or_else(|| self.path.metadata(), |file| file.metadata()).map_or(0, |found| found.len())
+        self.upload
+            .as_ref()
+            .map_or_else(|| self.path.metadata(), |file| file.metadata())
+            .map_or(0, |found| found.len())
     }
 
     pub(crate) fn name(&self) -> impl std::fmt::Display {

@@ -28,7 +28,8 @@ const ATTEMPTS_MAX: usize = 100;
 const MESSAGE_CHARACTERS_MAX: usize = 1024;
 /// So many schema changes are searched for the one that published a table.
 const SCHEMA_JOBS_SEARCHED: usize = 1000;
-const LOST: &str = "The import was interrupted by the end of its SQL node or connection; no rows were imported";
+const LOST: &str =
+    "The import was interrupted by the end of its SQL node or connection; no rows were imported";
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Record {
@@ -135,7 +136,8 @@ impl Entry {
 
     /// Records the outcome. If that fails, a later reader settles the record.
     pub(crate) async fn end(mut self, error: Option<&SqlError>) {
-        (self.record.status, self.record.end_micros) = (Status::Finished, Some(self.services.clock.now_micros()));
+        (self.record.status, self.record.end_micros) =
+            (Status::Finished, Some(self.services.clock.now_micros()));
         let stored = match error {
             None => self.store().await,
             Some(error) => settle(&self.services, self.record.id, Some(error)).await.map(drop),
@@ -178,7 +180,9 @@ impl Drop for Entry {
     fn drop(&mut self) {
         self.running.0.lock().remove(&self.record.token);
         // Other nodes see only that this one is alive.
-        if let (false, 1.., Ok(runtime)) = (self.has_ended, self.record.id, tokio::runtime::Handle::try_current()) {
+        if let (false, 1.., Ok(runtime)) =
+            (self.has_ended, self.record.id, tokio::runtime::Handle::try_current())
+        {
             let (services, id) = (Arc::clone(&self.services), self.record.id);
             runtime.spawn(async move { settle(&services, id, None).await.map(drop) });
         }
@@ -196,7 +200,8 @@ impl RunningJobs {
         for (_, value) in pairs {
             let mut record = Record::parse(&value)?;
             let progress = self.0.lock().get(&record.token).map(|rows| rows.load(Ordering::Relaxed));
-            let is_elsewhere = record.node != services.ddl.node() && nodes.iter().any(|node| node.0 == record.node);
+            let is_elsewhere =
+                record.node != services.ddl.node() && nodes.iter().any(|node| node.0 == record.node);
             match (record.status, progress) {
                 (Status::Running, Some(rows)) => record.rows = rows,
                 (Status::Running, None) if !is_elsewhere => {
@@ -253,7 +258,8 @@ async fn settle(services: &Services, id: u64, error: Option<&SqlError>) -> Resul
 
 impl Record {
     fn parse(value: &[u8]) -> Result<Self, SqlError> {
-        serde_json::from_slice(value).map_err(|error| failure(format!("The record of an import is damaged: {error}")))
+        serde_json::from_slice(value)
+            .map_err(|error| failure(format!("The record of an import is damaged: {error}")))
     }
 
     fn put(&self, txn: &mut Transaction) -> Result<(), TxnError> {
@@ -262,7 +268,8 @@ impl Record {
 }
 
 async fn begin(services: &Services) -> Result<Transaction, TxnError> {
-    let mut txn = services.client.begin(TxnOptions { kind: TxnKind::Optimistic, ..TxnOptions::default() }).await?;
+    let mut txn =
+        services.client.begin(TxnOptions { kind: TxnKind::Optimistic, ..TxnOptions::default() }).await?;
     txn.commit_on_full_disk();
     Ok(txn)
 }

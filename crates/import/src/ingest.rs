@@ -85,7 +85,12 @@ async fn write_pairs(client: &TxnClient, pairs: Pairs) -> Result<(), TxnError> {
     Ok(())
 }
 
-pub(crate) fn merge_error(table: &TableInfo, stream: usize, origins: &Origins, error: MergeError) -> SqlError {
+pub(crate) fn merge_error(
+    table: &TableInfo,
+    stream: usize,
+    origins: &Origins,
+    error: MergeError,
+) -> SqlError {
     let [first, second] = match error {
         MergeError::Duplicate(both) => both.map(|origin| origins.describe(origin)),
         MergeError::Io(error) => return scratch_error(error),

@@ -42,9 +42,11 @@ pub(crate) fn begin(
     command: &Import,
 ) -> Result<Box<dyn PendingImport>, SqlError> {
     let settings = Settings::of(cx, command)?;
-    let mut job = Job { command: command.clone(), settings, inputs: Vec::new(), upload: None, rejected_file: None };
+    let mut job =
+        Job { command: command.clone(), settings, inputs: Vec::new(), upload: None, rejected_file: None };
     job.find(cx, host)?;
-    job.rejected_file = job.settings.rejected_file.as_deref().map(|path| Rejects::place(cx, path)).transpose()?;
+    job.rejected_file =
+        job.settings.rejected_file.as_deref().map(|path| Rejects::place(cx, path)).transpose()?;
     job.upload = command.local.then(|| Scratch::new(cx)).transpose()?;
     job.inputs = match &job.upload {
         Some(upload) => {
@@ -131,10 +133,13 @@ impl Job {
         let rejected = rejects.summary();
         let reported = rejects.report(cx, host, self.rejected_file.clone()).await;
         let description = read.and_then(|description| reported.map(|()| description))?;
-        converter.roundings().for_each(|text| cx.warnings.push(Warning::new(ErrorCode::WarnDataTruncated, text)));
+        converter
+            .roundings()
+            .for_each(|text| cx.warnings.push(Warning::new(ErrorCode::WarnDataTruncated, text)));
         let runs = sorter.finish().await?;
         let total = rows.values().sum();
-        let info = format!("Records: {total}{rejected}  Warnings: {}  Format: {description}", cx.warnings.count());
+        let info =
+            format!("Records: {total}{rejected}  Warnings: {}  Format: {description}", cx.warnings.count());
         entry.set_result(total, info.clone());
         entry.enter(Phase::Writing, table.id).await?;
         match &staged {

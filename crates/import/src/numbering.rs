@@ -45,7 +45,11 @@ impl Numbering {
     }
 
     /// For a table that other sessions write to.
-    pub(crate) fn shared(cx: &StatementContext, schema: &InfoSchema, table: Arc<TableInfo>) -> Result<Self, SqlError> {
+    pub(crate) fn shared(
+        cx: &StatementContext,
+        schema: &InfoSchema,
+        table: Arc<TableInfo>,
+    ) -> Result<Self, SqlError> {
         let database = schema.located_table(table.id).and_then(|(name, _)| schema.database(name.lower()));
         let database = database.ok_or_else(|| altered(&table))?.id;
         let of = |kind| counter(cx, database, &table, kind);
@@ -91,8 +95,9 @@ impl Numbering {
             } else if self.shared_values.is_some() {
                 missing.push(&mut row[column.offset]);
             } else {
-                let step =
-                    (self.offset + self.increment - 1 - self.last_value % self.increment) % self.increment + 1;
+                let step = (self.offset + self.increment - 1 - self.last_value % self.increment)
+                    % self.increment
+                    + 1;
                 let next = self.last_value.checked_add(step).filter(|next| *next <= max);
                 self.last_value = next.ok_or_else(|| from_table(TableError::AutoIncrementExhausted))?;
                 row[column.offset] = Datum::UInt(shard + self.last_value);
@@ -103,7 +108,10 @@ impl Numbering {
             counter.rebase(given_max).await.map_err(from_table)?;
         }
         if !missing.is_empty() {
-            let start = counter.next(missing.len() as u64, self.increment, self.offset, max).await.map_err(from_table)?;
+            let start = counter
+                .next(missing.len() as u64, self.increment, self.offset, max)
+                .await
+                .map_err(from_table)?;
             for (position, value) in (0..).zip(missing) {
                 *value = Datum::UInt(shard + start + position * self.increment);
             }

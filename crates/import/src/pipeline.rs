@@ -49,7 +49,13 @@ impl Origins {
 }
 
 impl Pipeline {
-    pub(crate) fn new(cx: &StatementContext, converter: Converter, numbering: Numbering, settings: &Settings, progress: Arc<AtomicU64>) -> Result<Self, SqlError> {
+    pub(crate) fn new(
+        cx: &StatementContext,
+        converter: Converter,
+        numbering: Numbering,
+        settings: &Settings,
+        progress: Arc<AtomicU64>,
+    ) -> Result<Self, SqlError> {
         let streams = converter.streams();
         Ok(Self {
             converter: Arc::new(converter),

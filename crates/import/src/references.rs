@@ -34,18 +34,31 @@ impl Reference {
         let offsets = |names: &[CiName]| -> Option<Vec<usize>> {
             names.iter().map(|name| Some(table.public_column(name.lower())?.offset)).collect()
         };
-        let keys = table.foreign_keys.iter().enumerate().filter(|(_, key)| key.columns.len() == key.ref_columns.len());
+        let keys = table
+            .foreign_keys
+            .iter()
+            .enumerate()
+            .filter(|(_, key)| key.columns.len() == key.ref_columns.len());
         keys.filter_map(|(position, key)| {
             let parent = schema.table(key.ref_schema.lower(), key.ref_table.lower());
-            let own_columns = parent.filter(|parent| parent.id == table.id).and_then(|_| offsets(&key.ref_columns));
+            let own_columns =
+                parent.filter(|parent| parent.id == table.id).and_then(|_| offsets(&key.ref_columns));
             Some(Self { position, columns: offsets(&key.columns)?, own_columns })
         })
         .collect()
     }
 
-    pub(crate) fn add(&self, table: &TableInfo, row: &[Datum], origin: u64, stream: &mut Entries) -> Result<(), SqlError> {
+    pub(crate) fn add(
+        &self,
+        table: &TableInfo,
+        row: &[Datum],
+        origin: u64,
+        stream: &mut Entries,
+    ) -> Result<(), SqlError> {
         for (tag, columns) in [(PROVIDED, self.own_columns.as_ref()), (NEEDED, Some(&self.columns))] {
-            let Some(columns) = columns.filter(|columns| columns.iter().all(|offset| !row[*offset].is_null())) else {
+            let Some(columns) =
+                columns.filter(|columns| columns.iter().all(|offset| !row[*offset].is_null()))
+            else {
                 continue;
             };
             let (mut key, mut values) = (Vec::new(), Vec::new());
@@ -84,8 +97,8 @@ impl Reference {
                 if value != previous && *tag == NEEDED {
                     let mut row = vec![Datum::Null; table.columns.len()];
                     for offset in &self.columns {
-                        row[*offset] =
-                            decode_value_datum(&mut values, &table.columns[*offset].field_type).map_err(failure)?;
+                        row[*offset] = decode_value_datum(&mut values, &table.columns[*offset].field_type)
+                            .map_err(failure)?;
                     }
                     rows.push(row);
                     sources.push(u64::from_be_bytes(*origin));

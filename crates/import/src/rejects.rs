@@ -16,8 +16,12 @@ use crate::{blocking, failure};
 
 /// The session keeps the rows in memory.
 const BYTES_MAX: usize = 64 << 20;
-const COLUMNS: [(&str, OutputType); 4] =
-    [("File", OutputType::Text), ("Line", OutputType::UInt), ("Error", OutputType::Text), ("Record", OutputType::Text)];
+const COLUMNS: [(&str, OutputType); 4] = [
+    ("File", OutputType::Text),
+    ("Line", OutputType::UInt),
+    ("Error", OutputType::Text),
+    ("Record", OutputType::Text),
+];
 
 pub(crate) struct Reject {
     pub(crate) line: u64,
@@ -28,10 +32,12 @@ pub(crate) struct Reject {
 impl Reject {
     /// The record is the text of the file or, for Parquet, a JSON array of the fields.
     pub(crate) fn of_row(batch: &Batch, index: usize, line: u64, error: SqlError) -> Self {
-        let record = batch.raw(index).map(|raw| String::from_utf8_lossy(raw).into_owned()).unwrap_or_else(|| {
-            let fields = batch.rows().nth(index).into_iter().flat_map(|(_, fields)| fields);
-            serde_json::Value::from_iter(fields.map(|field| field.map(String::from_utf8_lossy))).to_string()
-        });
+        let record =
+            batch.raw(index).map(|raw| String::from_utf8_lossy(raw).into_owned()).unwrap_or_else(|| {
+                let fields = batch.rows().nth(index).into_iter().flat_map(|(_, fields)| fields);
+                serde_json::Value::from_iter(fields.map(|field| field.map(String::from_utf8_lossy)))
+                    .to_string()
+            });
         Self { line, error, record }
     }
 }
@@ -52,7 +58,8 @@ impl Rejects {
     /// Checks that the account may write this new file on the server.
     pub(crate) fn place(cx: &StatementContext, path: &str) -> Result<PathBuf, SqlError> {
         cx.privileges.check_global(Rights::FILE, "FILE")?;
-        let place = statement_file(&cx.services.global_variable("secure_file_priv").unwrap_or_default(), path)?;
+        let place =
+            statement_file(&cx.services.global_variable("secure_file_priv").unwrap_or_default(), path)?;
         if place.symlink_metadata().is_ok() {
             return Err(unwritable(&place, io::Error::from(io::ErrorKind::AlreadyExists)));
         }
@@ -71,7 +78,8 @@ impl Rejects {
         self.first.get_or_insert_with(|| error.message.clone());
         let limit = self.limit.unwrap_or(0);
         if self.rows.len() > limit {
-            error.message = format!("The rejected rows exceed max_rejected_rows = {limit} at {}", error.message);
+            error.message =
+                format!("The rejected rows exceed max_rejected_rows = {limit} at {}", error.message);
         } else if self.bytes > BYTES_MAX {
             error.message = format!("The rejected rows exceed {} MiB at {}", BYTES_MAX >> 20, error.message);
         } else {
@@ -98,14 +106,16 @@ impl Rejects {
         }
         let mut rows = self.rows;
         if let Some(first) = self.first {
-            let message = format!("Rejected rows: {} (see SHOW IMPORT ERRORS). The first is {first}", rows.len());
+            let message =
+                format!("Rejected rows: {} (see SHOW IMPORT ERRORS). The first is {first}", rows.len());
             cx.warnings.push(Warning::new(ErrorCode::UnknownError, message));
             if let Some(path) = file {
                 rows = blocking(move || write(&path, &rows).map(|()| rows)).await?;
             }
         }
-        let columns =
-            COLUMNS.map(|(name, kind)| (name, if kind == OutputType::UInt { FieldType::uint() } else { FieldType::string() }));
+        let columns = COLUMNS.map(|(name, kind)| {
+            (name, if kind == OutputType::UInt { FieldType::uint() } else { FieldType::string() })
+        });
         host.keep_errors(ResultTable::new(&columns, rows));
         Ok(())
     }

@@ -34,9 +34,13 @@ impl Settings {
         };
         settings.file.time_zone = Some(cx.eval.time_zone.clone());
         let format = command.format.iter().map(|format| ("format", format));
-        for (name, value) in format.chain(command.options.iter().map(|(name, value)| (name.as_str(), value))) {
+        for (name, value) in format.chain(command.options.iter().map(|(name, value)| (name.as_str(), value)))
+        {
             settings.set(name, value).map_err(|reason| {
-                SqlError::new(ErrorCode::WrongArguments, format!("Incorrect arguments to IMPORT INTO: {reason}"))
+                SqlError::new(
+                    ErrorCode::WrongArguments,
+                    format!("Incorrect arguments to IMPORT INTO: {reason}"),
+                )
             })?;
         }
         if settings.rejected_file.is_some() {
@@ -53,7 +57,9 @@ impl Settings {
             _ => Err(format!("{name} must be true or false")),
         };
         match (name, value.parse()) {
-            ("create_table", _) => self.if_missing = if flag()? { IfMissing::Create } else { IfMissing::Fail },
+            ("create_table", _) => {
+                self.if_missing = if flag()? { IfMissing::Create } else { IfMissing::Fail }
+            }
             ("append", _) => self.appends = flag()?,
             // The session needs this one too, so it is read through `Import::is_preview`.
             ("preview", _) => _ = flag()?,

@@ -16,7 +16,8 @@ const JOB_NOT_FOUND: ErrorDefinition = ErrorDefinition::new(8170, b"HY000", "Job
 #[async_trait]
 impl CommandHandler for RunningJobs {
     fn effect(&self, command: &Command) -> Option<Effect> {
-        matches!(command, Command::ShowImport(ShowImport::Jobs(_) | ShowImport::Job(_))).then_some(Effect::Read)
+        matches!(command, Command::ShowImport(ShowImport::Jobs(_) | ShowImport::Job(_)))
+            .then_some(Effect::Read)
     }
 
     async fn run(
@@ -30,7 +31,9 @@ impl CommandHandler for RunningJobs {
         let is_own = |record: &Record| record.account == cx.eval.session.current_user;
         match (id, records.first()) {
             (Some(id), None) => return Err(JOB_NOT_FOUND.with(&[&id])),
-            (Some(_), Some(record)) if !is_own(record) => cx.privileges.check_global(Rights::SUPER, "SUPER")?,
+            (Some(_), Some(record)) if !is_own(record) => {
+                cx.privileges.check_global(Rights::SUPER, "SUPER")?
+            }
             (None, _) if !cx.privileges.has_global(Rights::SUPER) => records.retain(is_own),
             _ => {}
         }

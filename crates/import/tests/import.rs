@@ -141,7 +141,8 @@ impl Fixture {
     fn rows(&mut self, sql: &str, columns: &[usize]) -> String {
         let rows: Vec<Row> = self.sql.query(sql, ()).expect(sql).map(Result::unwrap).collect();
         let line = |row: &Row| {
-            let value = |column: &usize| row.column::<Option<String>>(*column).unwrap().unwrap_or("NULL".to_owned());
+            let value =
+                |column: &usize| row.column::<Option<String>>(*column).unwrap().unwrap_or("NULL".to_owned());
             Vec::from_iter(columns.iter().map(value)).join("|")
         };
         Vec::from_iter(rows.iter().map(line)).join("\n")

@@ -64,7 +64,10 @@ impl BulkTarget {
 
     /// Returns the table that [`Self::creating`] would stage, and a schema that has it. Nothing is stored.
     #[doc(hidden)]
-    pub fn define(cx: &StatementContext, create: &CreateTable) -> Result<(Arc<TableInfo>, Arc<InfoSchema>), SqlError> {
+    pub fn define(
+        cx: &StatementContext,
+        create: &CreateTable,
+    ) -> Result<(Arc<TableInfo>, Arc<InfoSchema>), SqlError> {
         let schema = cx.services.schema();
         let database = writable_database(cx, &schema, create.name.schema.as_deref())?;
         let table = Arc::new(define_table(cx, &database, create, &[])?);

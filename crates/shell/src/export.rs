@@ -57,7 +57,10 @@ pub fn export(options: &ExportOptions) -> Result<(), ShellError> {
         }
         "parquet" => Format::Parquet,
         _ => {
-            return Err(unwritable(&options.file, "the name must end in .csv, .jsonl or .parquet, or give --format"));
+            return Err(unwritable(
+                &options.file,
+                "the name must end in .csv, .jsonl or .parquet, or give --format",
+            ));
         }
     };
     let mut settings = WriterOptions::default();
@@ -66,8 +69,11 @@ pub fn export(options: &ExportOptions) -> Result<(), ShellError> {
     }
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let mut client = crate::shell::connect(&runtime, &options.connection, None)?;
-    let query =
-        if options.query { options.source.clone() } else { format!("SELECT * FROM {}", table_name(&options.source)) };
+    let query = if options.query {
+        options.source.clone()
+    } else {
+        format!("SELECT * FROM {}", table_name(&options.source))
+    };
     let copying = async {
         client.connection.query_drop(SETUP).await?;
         // The text protocol would round FLOAT to six digits.
@@ -100,7 +106,8 @@ impl Destination {
             return Err(unwritable(path, io::Error::from(io::ErrorKind::AlreadyExists)));
         }
         let directory = Path::new(".").join(path.parent().unwrap_or(path));
-        let file = tempfile::Builder::new().permissions(Permissions::from_mode(FILE_MODE)).tempfile_in(directory);
+        let file =
+            tempfile::Builder::new().permissions(Permissions::from_mode(FILE_MODE)).tempfile_in(directory);
         Ok(Self { file: Some((file.map_err(|error| unwritable(path, error))?, path.to_owned())) })
     }
 
@@ -134,7 +141,8 @@ pub(crate) async fn copy<P: Protocol>(
     let columns = result.columns().filter(|columns| !columns.is_empty());
     let columns = columns.ok_or_else(|| ShellError::Usage("the statement is not a query".to_owned()))?;
     let types = columns.iter().map(|column| (column.name_str().into_owned(), output_type(column))).collect();
-    let (mut writer, mut rows) = (Writer::with_options(output, format, types, settings).map_err(io::Error::other)?, 0);
+    let (mut writer, mut rows) =
+        (Writer::with_options(output, format, types, settings).map_err(io::Error::other)?, 0);
     while let Some(row) = result.next().await? {
         let values: Vec<_> =
             columns.iter().zip(row.unwrap()).map(|(column, value)| text(column, value)).collect();

@@ -23,7 +23,8 @@ use crate::output::{Column, Layout, Printer, Style, printable};
 
 /// The server's default for a file of rejected rows.
 const REJECTED_ROWS_DEFAULT: u64 = 1000;
-const QUIET: Style = Style { layout: Layout::Tabs, has_header: false, has_summary: false, is_terminal: false };
+const QUIET: Style =
+    Style { layout: Layout::Tabs, has_header: false, has_summary: false, is_terminal: false };
 
 /// Load a CSV, JSON Lines or Parquet file into a table.
 #[derive(Parser)]
@@ -81,9 +82,12 @@ pub fn import(options: &ImportOptions) -> Result<(), ShellError> {
 
 fn open(name: &str) -> Result<File, ShellError> {
     if name == "-" && io::stdin().is_terminal() {
-        return Err(ShellError::Usage("standard input is a terminal; redirect a file or a pipe to it".to_owned()));
+        return Err(ShellError::Usage(
+            "standard input is a terminal; redirect a file or a pipe to it".to_owned(),
+        ));
     }
-    let file = if name == "-" { io::stdin().as_fd().try_clone_to_owned().map(File::from) } else { File::open(name) };
+    let file =
+        if name == "-" { io::stdin().as_fd().try_clone_to_owned().map(File::from) } else { File::open(name) };
     let file = file.ok().filter(|file| file.metadata().is_ok_and(|found| !found.is_dir()));
     file.ok_or_else(|| ShellError::Usage(format!("{name} is not a readable file")))
 }
@@ -135,7 +139,9 @@ async fn run(
             (Ok(()), None) => print_rejected(&mut client).await,
             _ => Ok(()),
         };
-        let unsaved = |error| ShellError::Usage(format!("the import succeeded, but its rejected rows are lost: {error}"));
+        let unsaved = |error| {
+            ShellError::Usage(format!("the import succeeded, but its rejected rows are lost: {error}"))
+        };
         outcome = outcome.and(reported.map_err(unsaved));
     }
     client.close().await;
@@ -152,7 +158,9 @@ fn statement(options: &ImportOptions, literal: &dyn Fn(&str) -> String) -> Strin
     }
     let name = if options.file == "-" { "stdin" } else { &options.file };
     sql += &format!(" FROM LOCAL {} WITH create_table = {}", literal(name), options.create);
-    for (name, is_set) in [("append", options.append), ("preview", options.preview), ("all_text", options.all_text)] {
+    for (name, is_set) in
+        [("append", options.append), ("preview", options.preview), ("all_text", options.all_text)]
+    {
         if is_set {
             sql += &format!(", {name}");
         }
@@ -200,8 +208,12 @@ async fn print_preview(client: &mut Client) -> Result<(), ShellError> {
     Ok(writeln!(io::stdout(), "Nothing was imported.")?)
 }
 
-fn print_table<'a>(names: impl IntoIterator<Item = &'a str>, rows: impl Iterator<Item = Vec<String>>) -> io::Result<()> {
-    let columns = Vec::from_iter(names.into_iter().map(|name| Column { name: name.into(), is_number: false }));
+fn print_table<'a>(
+    names: impl IntoIterator<Item = &'a str>,
+    rows: impl Iterator<Item = Vec<String>>,
+) -> io::Result<()> {
+    let columns =
+        Vec::from_iter(names.into_iter().map(|name| Column { name: name.into(), is_number: false }));
     let (style, width) = (Style { layout: Layout::Table, has_header: true, ..QUIET }, columns.len());
     let mut printer = Printer::new(io::stdout(), style, columns);
     for mut row in rows {

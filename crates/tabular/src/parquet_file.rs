@@ -170,7 +170,8 @@ impl RowSource for ParquetRows {
                 continue;
             };
             let fields = batch.values(mark.fields..batch.fields.len());
-            let record = serde_json::Value::from_iter(fields.map(|field| field.map(String::from_utf8_lossy))).to_string();
+            let record = serde_json::Value::from_iter(fields.map(|field| field.map(String::from_utf8_lossy)))
+                .to_string();
             batch.rewind(mark);
             batch.reject(self.rows_read, reason, self.keeps_rejected.then_some(record.as_bytes()))?;
         }

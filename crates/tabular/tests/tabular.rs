@@ -1,5 +1,9 @@
 //! Files in, rows or messages out.
 
+#[cfg(feature = "parquet")]
+#[path = "tabular/parquet_files.rs"]
+mod parquet_files;
+
 use std::fs::File;
 use std::io::Write;
 

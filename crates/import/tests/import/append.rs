@@ -23,7 +23,8 @@ fn an_append_equals_load_data() {
         .map(|load| {
             fixture.run(&format!("DROP TABLE IF EXISTS t; CREATE TABLE t (a INT, b CHAR(9) {rest}"));
             fixture.run(&format!("INSERT INTO t (a, b) VALUES (-1, 'old'); {load}"));
-            fixture.run("INSERT INTO t (a, b) VALUES (-2, ''); DELETE FROM t WHERE a = -2; ADMIN CHECK TABLE t");
+            fixture
+                .run("INSERT INTO t (a, b) VALUES (-2, ''); DELETE FROM t WHERE a = -2; ADMIN CHECK TABLE t");
             fixture.value(CHECKSUM)
         });
         assert_eq!(sums[0], sums[1], "{rest}");
@@ -81,7 +82,10 @@ fn an_append_waits_for_conflicting_transactions_and_obeys_their_outcome() {
         let error = running.join().unwrap();
         assert_eq!(error.is_some(), expected.is_some(), "{change} {end} {error:?}");
         assert!(error.unwrap_or_default().contains(expected.unwrap_or_default()), "{change} {end}");
-        assert_eq!(fixture.value("SELECT CONCAT(COUNT(p)) FROM t"), if expected.is_none() { "2" } else { "0" });
+        assert_eq!(
+            fixture.value("SELECT CONCAT(COUNT(p)) FROM t"),
+            if expected.is_none() { "2" } else { "0" }
+        );
     }
 }
 
@@ -91,7 +95,8 @@ fn a_killed_append_is_cancelled() {
     fixture.run("CREATE TABLE t (id INT PRIMARY KEY, n INT UNIQUE); BEGIN; INSERT INTO t VALUES (9, 1)");
     let running = start(&mut fixture, "id,n\n1,1\n2,2\n", "wrote 50");
     assert_eq!(fixture.rows("SHOW IMPORT JOB 1", &[4, 5]), "writing|running");
-    let id = fixture.value("SELECT CONCAT(id) FROM information_schema.processlist WHERE state LIKE 'import%'");
+    let id =
+        fixture.value("SELECT CONCAT(id) FROM information_schema.processlist WHERE state LIKE 'import%'");
     fixture.run(&format!("KILL QUERY {id}"));
     assert!(running.join().unwrap().unwrap().contains("interrupted"));
     fixture.run("INSERT INTO t VALUES (2, 2); COMMIT; ADMIN CHECK TABLE t");
@@ -104,7 +109,8 @@ fn start(fixture: &mut Fixture, rows: &str, state: &str) -> JoinHandle<Option<St
     let import = format!("IMPORT INTO test.t FROM {} WITH append", fixture.file("a.csv", rows));
     let mut other = fixture.database.connect().unwrap();
     let running = spawn(move || other.execute(&import, ()).err().map(|error| error.to_string()));
-    let reached = format!("SELECT CONCAT(COUNT(*)) FROM information_schema.processlist WHERE state RLIKE '{state}'");
+    let reached =
+        format!("SELECT CONCAT(COUNT(*)) FROM information_schema.processlist WHERE state RLIKE '{state}'");
     while fixture.value(&reached) == "0" && !running.is_finished() {}
     running
 }

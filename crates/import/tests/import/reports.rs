@@ -8,7 +8,9 @@ fn a_preview_writes_nothing() {
     let file = fixture.file("a.csv", "id,zip\n1,1234\n2,x\n");
     let preview = format!("IMPORT INTO t FROM {file} WITH preview, create_table, column_types = 'zip INT'");
     let report = fixture.rows(&preview, &[0, 1, 2]);
-    for line in ["format|a.csv|CSV", "column|id|bigint", "column|zip|int", r#"row|2|["1","1234"]"#, "error|3|"] {
+    for line in
+        ["format|a.csv|CSV", "column|id|bigint", "column|zip|int", r#"row|2|["1","1234"]"#, "error|3|"]
+    {
         assert!(report.contains(line), "{report}");
     }
     assert_eq!(fixture.rows("SHOW IMPORT PREVIEW", &[0, 1, 2]), report);
@@ -23,17 +25,23 @@ fn a_preview_writes_nothing() {
 #[test]
 fn bad_rows_are_rejected_up_to_the_limit() {
     let mut fixture = Fixture::new();
-    fixture.run("CREATE TABLE t (k INT AUTO_INCREMENT PRIMARY KEY, id INT CHECK (id > 0), name CHAR(3), KEY (name))");
+    fixture.run(
+        "CREATE TABLE t (k INT AUTO_INCREMENT PRIMARY KEY, id INT CHECK (id > 0), name CHAR(3), KEY (name))",
+    );
     let file = fixture.file("a.csv", "id,name\n1,a\nx,b\n3,c,extra\n0,d\n5,\"long\"\n6,f\n");
     let import = format!("IMPORT INTO t FROM {file} WITH");
-    fixture.fails(&format!("{import} max_rejected_rows = 3"), "exceed max_rejected_rows = 3 at a.csv: line 6");
+    fixture
+        .fails(&format!("{import} max_rejected_rows = 3"), "exceed max_rejected_rows = 3 at a.csv: line 6");
     assert_eq!(fixture.value("SELECT CONCAT(COUNT(*)) FROM t"), "0");
     let rejected = fixture.directory.path().join("rejected.csv");
     let import = format!("{import} append, rejected_file = '{}'", rejected.display());
     fixture.run(&import);
     assert_eq!(fixture.rows("SHOW IMPORT ERRORS", &[3]), "x,b\n3,c,extra\n0,d\n5,\"long\"");
     let written = std::fs::read_to_string(&rejected).unwrap();
-    assert!(written.contains("\"a.csv\",5,\"Check constraint") && written.ends_with("\"5,\"\"long\"\"\"\n"), "{written}");
+    assert!(
+        written.contains("\"a.csv\",5,\"Check constraint") && written.ends_with("\"5,\"\"long\"\"\"\n"),
+        "{written}"
+    );
     fixture.fails(&import, "already exists");
     fixture.run("ADMIN CHECK TABLE t");
     assert_eq!(fixture.value("SELECT GROUP_CONCAT(id ORDER BY k) FROM t"), "1,6");
@@ -53,7 +61,10 @@ fn rounded_values_are_reported() {
 #[test]
 fn jobs_are_listed_with_their_outcome() {
     let mut fixture = Fixture::new();
-    let import = format!("IMPORT INTO t FROM {} WITH create_table", fixture.file("a.jsonl", "{\"n\": 1}\n{\"n\": 2}\n"));
+    let import = format!(
+        "IMPORT INTO t FROM {} WITH create_table",
+        fixture.file("a.jsonl", "{\"n\": 1}\n{\"n\": 2}\n")
+    );
     fixture.run(&import);
     fixture.fails(&import, "is not empty");
     fixture.run(&format!("{import}, append"));

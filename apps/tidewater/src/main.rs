@@ -69,7 +69,11 @@ enum Command {
 fn main() -> std::process::ExitCode {
     tidewater_daemon::give_memory_back();
     let arguments = tidewater_daemon::parse_with_option_file(std::env::args_os().collect(), "serve");
-    tidewater_daemon::exit("tidewater", arguments.and_then(run))
+    let outcome = arguments.and_then(run);
+    let failure = outcome.as_ref().err().and_then(anyhow::Error::downcast_ref);
+    let rehearsal_status = failure.and_then(tidewater_migrate::internal::exit_status);
+    let status = tidewater_daemon::exit("tidewater", outcome);
+    rehearsal_status.map_or(status, Into::into)
 }
 
 fn run(arguments: Arguments) -> anyhow::Result<()> {

@@ -21,6 +21,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// MySQL's limit for an event, with room for its header.
 pub(crate) const PACKET_BYTES_MAX: usize = (1 << 30) + 1024;
 const READ_BYTES: usize = 64 << 10;
+const COM_QUIT: u8 = 0x01;
 const COM_QUERY: u8 = 0x03;
 const NULL: u8 = 0xfb;
 
@@ -75,6 +76,7 @@ pub struct Connection {
     read_timeout: Option<Duration>,
     server_version: String,
     has_unread_rows: bool,
+    column_types: Vec<u8>,
 }
 
 /// The values of a result row. `None` is NULL.
@@ -96,6 +98,7 @@ impl Connection {
                 read_timeout: None,
                 server_version: String::new(),
                 has_unread_rows: false,
+                column_types: Vec::new(),
             };
             login::log_in(connection, options).await
         };
@@ -121,7 +124,7 @@ impl Connection {
     pub async fn execute(&mut self, sql: &[u8]) -> Result<Vec<String>> {
         self.send_command(&[&[COM_QUERY][..], sql].concat()).await?;
         let count = Input::new(self.read().await?, "result header").packed()?;
-        let mut names = Vec::new();
+        let (mut names, mut types) = (Vec::new(), Vec::new());
         for _ in 0..count {
             let mut definition = Input::new(self.read().await?, "column definition");
             // The catalog, database, table alias and table precede the name.
@@ -129,12 +132,30 @@ impl Connection {
                 definition.packed_bytes()?;
             }
             names.push(lossy(definition.packed_bytes()?));
+            // The original name follows, and then the fixed fields: collation, length and type.
+            definition.packed_bytes()?;
+            types
+                .push(*definition.packed_bytes()?.get(6).ok_or(ClientError::Malformed("column definition"))?);
         }
+        self.column_types = types;
         if count > 0 {
             self.read().await?;
             self.has_unread_rows = true;
         }
         Ok(names)
+    }
+
+    /// Returns the protocol's type codes of the last statement's columns.
+    #[doc(hidden)]
+    pub fn column_types(&self) -> &[u8] {
+        &self.column_types
+    }
+
+    /// Closes the connection so that the server does not count it as aborted.
+    #[doc(hidden)]
+    pub async fn quit(mut self) {
+        // A connection that is already lost needs no notice.
+        self.send_command(&[COM_QUIT]).await.ok();
     }
 
     /// Returns the next row of the last statement.

@@ -36,6 +36,14 @@ pub enum MigrateError {
     /// The rows of this many tables differ.
     #[error("tables that differ from the source: {0}; do not switch, and copy again with --restart")]
     Mismatch(usize),
+    /// A rehearsal has found statements that need attention.
+    #[error("{summary}")]
+    Rehearsal {
+        /// The exit status of the program.
+        status: u8,
+        /// The most severe kind of finding.
+        summary: String,
+    },
     /// The runtime could not be started.
     #[error(transparent)]
     Io(#[from] std::io::Error),

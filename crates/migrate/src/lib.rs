@@ -19,6 +19,7 @@ mod error;
 mod inventory;
 mod migration;
 mod options;
+mod rehearse;
 mod schema;
 mod server;
 mod snapshot;
@@ -29,8 +30,17 @@ mod verify;
 pub use error::MigrateError;
 pub use options::Options;
 
+/// Items for the program `tidewater` and for tests. They are not part of the stable API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::rehearse::{exit_status, rehearse};
+}
+
 /// Runs or resumes a migration, and reports on standard output. It must not be called within an async runtime.
 pub fn run(options: &Options) -> Result<(), MigrateError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    if !options.rehearsal.rehearse.is_empty() {
+        return runtime.block_on(Box::pin(rehearse::rehearse(options, &mut std::io::stdout())));
+    }
     runtime.block_on(Box::pin(migration::run(options)))
 }

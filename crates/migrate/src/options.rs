@@ -40,6 +40,8 @@ pub struct Options {
     /// After writes to the source have stopped: apply the rest, end replication and enable events.
     #[arg(long)]
     pub(crate) switch: bool,
+    #[command(flatten)]
+    pub(crate) rehearsal: crate::rehearse::RehearsalOptions,
 }
 
 /// The validated options.

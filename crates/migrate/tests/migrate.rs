@@ -2,3 +2,5 @@
 
 #[path = "migrate/options.rs"]
 mod options;
+#[path = "migrate/rehearse.rs"]
+mod rehearse;

@@ -17,9 +17,21 @@ mod error;
 mod event;
 mod gtid;
 mod input;
+mod mariadb;
 
 pub use connection::{ConnectOptions, Connection, Row, TlsMode, TlsOptions};
 pub use dump::{BinlogStream, StartAt};
 pub use error::ClientError;
 pub use event::{Event, EventBody, EventReader, Image, Position, QueryEvent, RowChange, RowsEvent, TableMap};
 pub use gtid::{Gtid, GtidSet};
+
+/// Items for the other Tidewater crates, without a promise of stability.
+#[doc(hidden)]
+pub mod internal {
+    /// The translation of MariaDB's statements.
+    pub mod mariadb {
+        pub use crate::mariadb::{
+            Catalog, Definitions, LocalTable, Refusal, Step, Translated, Translation, collation, translate,
+        };
+    }
+}

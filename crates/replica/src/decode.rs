@@ -5,7 +5,7 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use tidewater_binlog_client::{Image, TableMap};
-use tidewater_catalog::{ColumnInfo, InfoSchema, TableInfo};
+use tidewater_catalog::{ColumnInfo, IndexInfo, InfoSchema, TableInfo};
 use tidewater_rows::{ImageChange, RowImage};
 use tidewater_statement::error::{no_such_table, tidb_error};
 use tidewater_types::{FieldType, SqlError};
@@ -15,6 +15,8 @@ use crate::progress::Unit;
 use crate::run::Context;
 
 const CONVERSION_FAILED: u16 = 13146;
+/// The kind of an index with `USING HASH`.
+const HASH_INDEX: u8 = 2;
 
 /// The rows of a batch.
 #[derive(Default)]
@@ -68,7 +70,17 @@ impl Changes {
         let wanted = logged.column_count();
         let columns: Vec<&ColumnInfo> =
             info.public_columns().filter(|column| !column.hidden).take(wanted).collect();
-        if columns.len() < wanted {
+        // MariaDB logs a hidden column for each unique key that it enforces through a hash.
+        let is_hashed = |index: &&IndexInfo| {
+            let is_hidden =
+                |offset| info.columns.get(offset).is_some_and(|column: &ColumnInfo| column.hidden);
+            index.unique
+                && (index.kind == HASH_INDEX || index.columns.iter().any(|part| is_hidden(part.offset)))
+        };
+        let hashes = columns.len()..wanted;
+        if hashes.len() > info.indices.iter().filter(is_hashed).count()
+            || !hashes.clone().all(|index| logged.may_be_key_hash(index))
+        {
             return Err(mismatch(format!(
                 "there are {} columns here, but {wanted} on the source",
                 columns.len()
@@ -93,7 +105,9 @@ impl Changes {
         }
         Ok(Mapping {
             table,
-            types: columns.iter().map(|column| column.field_type.clone()).collect(),
+            types: (columns.iter().map(|column| column.field_type.clone()))
+                .chain(hashes.map(|_| FieldType::uint()))
+                .collect(),
             offsets: columns.iter().map(|column| column.offset).collect(),
             has_foreign_keys: !info.foreign_keys.is_empty()
                 || !schema.references_to(&database.into(), &info.name).is_empty(),
@@ -105,7 +119,7 @@ impl Mapping {
     /// Leaves gaps for hidden columns and for those that a schema change is working on.
     fn arrange(&self, image: Image) -> RowImage {
         let width = self.offsets.last().map_or(0, |last| last + 1);
-        if width == image.len() {
+        if width == image.len() && width == self.offsets.len() {
             return image;
         }
         let mut arranged = vec![None; width];

@@ -5,6 +5,7 @@ use tidewater_types::{Charset, Collation, FieldType, TypeCode, TypeFlags};
 
 use crate::error::{ClientError, Result};
 use crate::input::{Input, lossy};
+use crate::mariadb::{self, value::TextType};
 
 const SIGNEDNESS: u8 = 1;
 const DEFAULT_CHARSET: u8 = 2;
@@ -62,6 +63,9 @@ pub(super) enum Format {
     Char(usize),
     VarChar(usize),
     Blob { length_bytes: usize },
+    // MariaDB's COMPRESSED columns. The size of a VARCHAR includes a header byte.
+    CompressedVarChar(usize),
+    CompressedBlob { length_bytes: usize },
     Geometry,
     Vector,
     Json,
@@ -84,9 +88,19 @@ impl TableMap {
         let column = self.columns.get(index).ok_or("missing")?;
         match &column.name {
             Some(logged) if logged.to_lowercase() != name.to_lowercase() => Err(format!("named '{logged}'")),
-            _ if column.fits(local) => Ok(()),
+            _ if column.fits(local, self.encoded.is_mariadb) => Ok(()),
             _ => Err(column.describe()),
         }
+    }
+
+    /// Whether a column may be one of those in which MariaDB keeps the hashes of long unique keys.
+    #[doc(hidden)]
+    pub fn may_be_key_hash(&self, index: usize) -> bool {
+        self.columns.get(index).is_some_and(|column| {
+            self.encoded.is_mariadb
+                && column.format == Format::Integer(8)
+                && column.name.as_ref().is_none_or(|name| name.starts_with("DB_ROW_HASH_"))
+        })
     }
 
     fn parse(encoded: &EncodedMap) -> Result<Self> {
@@ -125,13 +139,14 @@ impl TableMap {
 
     fn read_optional(&mut self, kind: u8, field: &mut Input<'_>) -> Result<()> {
         use Format::*;
-        let charset = |id: u64| Collation::from_id(id as u16).map(Collation::charset);
+        let collation = if self.encoded.is_mariadb { mariadb::collation } else { Collation::from_id };
+        let charset = |id: u64| collation(id as u16).map(Collation::charset);
         let has_sign = |format| matches!(format, Integer(_) | Float | Double | Decimal { .. } | Year);
-        let has_charset = |format| {
+        let has_charset = |format: Format| {
             if kind >= MEMBER_DEFAULT_CHARSET {
                 return matches!(format, Enum(_) | Set(_));
             }
-            matches!(format, Char(_) | VarChar(_) | Blob { .. } | Vector)
+            matches!(format.expanded(), Char(_) | VarChar(_) | Blob { .. } | Vector)
                 || (format == Geometry && self.encoded.is_mariadb)
         };
         let columns = self.columns.iter_mut();
@@ -215,17 +230,22 @@ impl Column {
                 FieldType { length: (bytes / charset.max_bytes()) as i32, ..text(TypeCode::String) }
             }
             Format::VarChar(_) | Format::Blob { .. } | Format::Vector => text(TypeCode::LongBlob),
+            Format::CompressedVarChar(_) | Format::CompressedBlob { .. } => text(TypeCode::LongBlob),
             Format::Geometry => text(TypeCode::Geometry),
             Format::Json => FieldType::json(),
             Format::Unknown { .. } => return None,
         })
     }
 
-    fn fits(&self, local: &FieldType) -> bool {
+    fn fits(&self, local: &FieldType, is_mariadb: bool) -> bool {
         use TypeCode as T;
         let length = local.length.max(0) as usize;
         let has_same_charset = self.charset.is_none_or(|charset| charset == local.charset());
-        match (self.format, local.code) {
+        match (self.format.expanded(), local.code) {
+            // The value is converted to text, so the column must be one of MariaDB's binary types.
+            (Format::Char(bytes), _) if TextType::of_logged(bytes, local).is_some() => {
+                is_mariadb && self.charset.is_none_or(|charset| charset == Charset::Binary)
+            }
             (Format::Integer(width), _) if local.is_integer() => {
                 let logged_max = u64::MAX >> (64 - 8 * width + usize::from(!local.is_unsigned()));
                 // Without the metadata, only an equal size is evidence of an equal definition.
@@ -264,7 +284,7 @@ impl Column {
     }
 
     fn describe(&self) -> String {
-        let format = match self.format {
+        let format = match self.format.expanded() {
             Format::Integer(bytes) => format!("{bytes}-byte integer"),
             Format::Decimal { precision, scale } => format!("decimal({precision},{scale})"),
             Format::Bit { bits } => format!("bit({bits})"),
@@ -285,6 +305,15 @@ impl Column {
 }
 
 impl Format {
+    /// Returns the format of the values after decompression.
+    fn expanded(self) -> Self {
+        match self {
+            Self::CompressedVarChar(bytes) => Self::VarChar(bytes.saturating_sub(1)),
+            Self::CompressedBlob { length_bytes } => Self::Blob { length_bytes },
+            plain => plain,
+        }
+    }
+
     /// `code` is a `MYSQL_TYPE_*` constant.
     fn parse(code: u8, metadata: &mut Input<'_>) -> Result<Self> {
         let mut at_most = |limit: u8| match metadata.byte()? {
@@ -306,6 +335,8 @@ impl Format {
             17 => Self::Timestamp(at_most(6)?),
             18 => Self::DateTime(at_most(6)?),
             19 => Self::Time(at_most(6)?),
+            140 => Self::CompressedBlob { length_bytes: at_most(4)?.into() },
+            141 => Self::CompressedVarChar(metadata.little(2)? as usize),
             242 => at_most(4).map(|_| Self::Vector)?,
             245 => at_most(4).map(|_| Self::Json)?,
             246 => Self::Decimal { precision: metadata.byte()?, scale: metadata.byte()? },

@@ -8,6 +8,7 @@ use super::json;
 use super::table_map::Format;
 use crate::error::{ClientError, Result};
 use crate::input::Input;
+use crate::mariadb::value::{TextType, decompress};
 
 /// Returns the bytes of the next value, without a length prefix.
 pub(super) fn take<'a>(input: &mut Input<'a>, format: Format) -> Result<&'a [u8]> {
@@ -25,8 +26,12 @@ pub(super) fn take<'a>(input: &mut Input<'a>, format: Format) -> Result<&'a [u8]
         Format::Time(digits) => input.take(3 + usize::from(digits).div_ceil(2)),
         Format::Timestamp(digits) => input.take(4 + usize::from(digits).div_ceil(2)),
         Format::DateTime(digits) => input.take(5 + usize::from(digits).div_ceil(2)),
-        Format::Char(bytes) | Format::VarChar(bytes) => input.counted(if bytes < 256 { 1 } else { 2 }),
-        Format::Blob { length_bytes } => input.counted(length_bytes),
+        Format::Char(bytes) | Format::VarChar(bytes) | Format::CompressedVarChar(bytes) => {
+            input.counted(if bytes < 256 { 1 } else { 2 })
+        }
+        Format::Blob { length_bytes } | Format::CompressedBlob { length_bytes } => {
+            input.counted(length_bytes)
+        }
         Format::Geometry | Format::Vector | Format::Json => input.counted(4),
         Format::Unknown { code } => Err(ClientError::Unsupported(format!("column type {code}"))),
     }
@@ -68,7 +73,12 @@ pub(super) fn decode(bytes: &[u8], format: Format, to: &FieldType) -> Result<Dat
         }
         Format::Json => Some(Datum::Json(json::decode(bytes)?.to_json())),
         Format::Geometry => Some(Datum::Bytes(bytes.to_vec())),
-        Format::Char(_) | Format::VarChar(_) | Format::Blob { .. } | Format::Vector => string(bytes, to),
+        Format::Char(size) => match TextType::of_logged(size, to) {
+            Some(own) => own.print(bytes).map(|text| Datum::Bytes(text.into_bytes())),
+            None => string(bytes, to),
+        },
+        Format::VarChar(_) | Format::Blob { .. } | Format::Vector => string(bytes, to),
+        Format::CompressedVarChar(_) | Format::CompressedBlob { .. } => string(&decompress(bytes)?, to),
         Format::Unknown { .. } => None,
     };
     value.ok_or_else(|| ClientError::InvalidValue(to.to_sql()))

@@ -33,7 +33,7 @@ use crate::define::{
     dependencies, foreign_key_info, refuse, resolve_charset, set_default, table_comment,
 };
 use crate::error::{DdlError, cant_drop, raise, reject};
-use crate::foreign_keys::{has_index, implicit_index, redundant_indexes};
+use crate::foreign_keys::{has_index, implicit_index, inherited_index, redundant_indexes};
 
 use partition::{is_on_partitions, replaces_partitioning};
 
@@ -426,6 +426,9 @@ impl<'a> Planner<'a> {
                 self.job(JobKind::AddForeignKey { foreign_key: info.clone() });
                 let undo = JobKind::DropForeignKey { name: info.name.clone() };
                 self.steps.push(Planned::Other(AlterStep::VerifyForeignKey { key: info.clone(), undo }));
+                if let Some((old, new)) = inherited_index(&self.table, key, &info) {
+                    self.rename_index(old.as_str(), new.as_str())?;
+                }
                 self.table.foreign_keys.push(info);
                 Ok(())
             }

@@ -208,6 +208,22 @@ pub(crate) fn implicit_index(table: &TableInfo, written: &ForeignKey, key: &Fore
     }
 }
 
+/// As in MySQL, an index that was created for a foreign key is named after the latest one on the same columns. Returns
+/// its old and new name if they differ.
+pub(crate) fn inherited_index(
+    table: &TableInfo,
+    written: &ForeignKey,
+    key: &ForeignKeyInfo,
+) -> Option<(CiName, CiName)> {
+    let mut rest = table.clone();
+    let position = rest.indices.iter().position(|index| {
+        index.kind == IndexInfo::IMPLICIT && index.columns.iter().map(|part| &part.name).eq(&key.columns)
+    })?;
+    let old = rest.indices.remove(position).name;
+    let new = CiName::new(implicit_index(&rest, written, key).name?.as_str());
+    (old != new && !has_index(&rest, &key.columns)).then_some((old, new))
+}
+
 /// The indexes that were created for foreign keys and whose columns lead another index.
 pub(crate) fn redundant_indexes(table: &TableInfo) -> Vec<CiName> {
     let (mut rest, mut redundant) = (table.clone(), Vec::new());

@@ -458,6 +458,11 @@ fn add_foreign_key_index(
     info: &ForeignKeyInfo,
     key: &ForeignKey,
 ) -> Result<(), DdlError> {
+    if let Some((old, new)) = crate::foreign_keys::inherited_index(table, key, info)
+        && let Some(index) = table.indices.iter_mut().find(|index| index.name == old)
+    {
+        index.name = new;
+    }
     if crate::foreign_keys::has_index(table, &info.columns) {
         return Ok(());
     }

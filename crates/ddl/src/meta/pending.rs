@@ -50,8 +50,10 @@ impl Meta<'_> {
     pub(crate) async fn check_empty(&mut self, table: &TableInfo) -> Result<(), DdlError> {
         for physical in Vec::from_iter(table.physical_tables()) {
             if !self.txn.scan(physical_key::row_range(physical)).collect(1).await?.is_empty() {
-                let message =
-                    format!("Cannot import: table '{}' is not empty; use LOAD DATA to add rows", table.name);
+                let message = format!(
+                    "Cannot import: table '{}' is not empty; set the option append to add rows",
+                    table.name
+                );
                 return Err(reject(ErrorCode::UnknownError, message));
             }
         }

@@ -125,7 +125,7 @@ pub(super) async fn rename(
     let mut changes = Changes { outcome: Some(Outcome::Finished), ..Changes::default() };
     // Names that the statement frees or takes, in order: `a TO tmp, b TO a, tmp TO b` must work.
     let mut taken: Vec<(tidewater_codec::DbId, String, bool)> = Vec::new();
-    for rename in renames {
+    for (position, rename) in renames.iter().enumerate() {
         let new_name = rename.new_name.lower().to_owned();
         let known = taken.iter().rev().find(|(db, name, _)| *db == rename.new_schema_id && *name == new_name);
         let is_taken = match known {
@@ -173,35 +173,43 @@ pub(super) async fn rename(
         }
         put(meta, rename.new_schema_id, &mut table)?;
         changes.diff.tables.push((rename.new_schema_id, rename.table_id));
-        rename_references(meta, schema, rename, &mut changes).await?;
+        rename_references(meta, schema, &renames[..=position], &mut changes).await?;
         taken.push((rename.old_schema_id, rename.old_name.lower().to_owned(), false));
         taken.push((rename.new_schema_id, new_name, true));
     }
     Ok(changes)
 }
 
-/// Foreign keys go on to refer to a table that has a new name.
+/// Foreign keys go on to refer to a table that has a new name. The last of `done` has just taken effect.
 async fn rename_references(
     meta: &mut Meta<'_>,
     schema: &InfoSchema,
-    rename: &TableRename,
+    done: &[TableRename],
     changes: &mut Changes,
 ) -> Result<(), DdlError> {
-    let databases = [rename.old_schema_id, rename.new_schema_id].map(|id| schema.database_by_id(id));
-    let ([Some(old), Some(new)], Some(table)) = (databases, schema.table_by_id(rename.table_id)) else {
+    let Some(rename) = done.last() else { return Ok(()) };
+    // `schema` has the tables as they were before the statement.
+    let first = done.iter().find(|earlier| earlier.table_id == rename.table_id).unwrap_or(rename);
+    let databases =
+        [first.old_schema_id, rename.old_schema_id, rename.new_schema_id].map(|id| schema.database_by_id(id));
+    let ([Some(origin), Some(old), Some(new)], Some(table)) =
+        (databases, schema.table_by_id(rename.table_id))
+    else {
         return Ok(());
     };
-    for (home, other, _) in references_to(schema, old, table) {
-        // As an earlier pair of the statement may have left it.
-        let Some(mut other) = meta.table(home.id, other.id).await? else { continue };
+    for (home, other, _) in references_to(schema, origin, table) {
+        // This pair or an earlier one may have moved and changed it.
+        let moved = done.iter().rfind(|earlier| earlier.table_id == other.id);
+        let home = moved.map_or(home.id, |moved| moved.new_schema_id);
+        let Some(mut other) = meta.table(home, other.id).await? else { continue };
         for key in &mut other.foreign_keys {
             if key.ref_schema == old.name && key.ref_table == rename.old_name {
                 key.ref_schema = new.name.clone();
                 key.ref_table = rename.new_name.clone();
             }
         }
-        put(meta, home.id, &mut other)?;
-        changes.diff.tables.push((home.id, other.id));
+        put(meta, home, &mut other)?;
+        changes.diff.tables.push((home, other.id));
     }
     Ok(())
 }

@@ -18,6 +18,7 @@ use crate::error::{ClientError, Result};
 use crate::gtid::{Gtid, Id};
 use crate::input::{Input, lossy};
 use compression::Payload;
+use query::Dialect;
 pub use query::QueryEvent;
 pub use rows::{Image, RowChange, RowsEvent};
 use table_map::EncodedMap;
@@ -36,11 +37,14 @@ mod code {
     pub const STOP: u8 = 3;
     pub const ROTATE: u8 = 4;
     pub const INTVAR: u8 = 5;
+    pub const APPEND_BLOCK: u8 = 9;
+    pub const DELETE_FILE: u8 = 11;
     pub const RAND: u8 = 13;
     pub const USER_VAR: u8 = 14;
     pub const FORMAT_DESCRIPTION: u8 = 15;
     pub const XID: u8 = 16;
     pub const BEGIN_LOAD_QUERY: u8 = 17;
+    pub const EXECUTE_LOAD_QUERY: u8 = 18;
     pub const TABLE_MAP: u8 = 19;
     pub const WRITE_ROWS_V1: u8 = 23;
     pub const DELETE_ROWS_V1: u8 = 25;
@@ -105,6 +109,8 @@ pub enum EventBody {
     Prepare,
     /// A statement.
     Query(Box<QueryEvent>),
+    /// A value or a piece of a file for the next statement, which is logged in place of the rows that it changed.
+    StatementInput,
     /// Changed rows of one table.
     Rows(RowsEvent),
     /// The source has nothing to send.
@@ -119,7 +125,7 @@ pub enum EventBody {
 #[derive(Default)]
 pub struct EventReader {
     pub(crate) has_checksums: bool,
-    is_mariadb: bool,
+    dialect: Dialect,
     position: Position,
     /// The source repeats a map before every statement; an unchanged one is not parsed again.
     tables: HashMap<u64, Arc<TableMap>>,
@@ -177,7 +183,8 @@ impl EventReader {
         }
         if header.code == code::FORMAT_DESCRIPTION {
             self.has_checksums = event[event.len() - 5] == 1;
-            self.is_mariadb = lossy(event).contains("MariaDB");
+            // The version of the log format precedes that of the server.
+            self.dialect = Dialect::of(&lossy(event.get(HEADER_BYTES + 2..).unwrap_or_default()));
         } else if self.has_checksums {
             let (covered, checksum) = event.split_at(event.len() - 4);
             if crc32fast::hash(covered).to_le_bytes() != checksum {
@@ -218,7 +225,7 @@ impl EventReader {
             TAGGED_GTID => EventBody::Gtid(Some(tagged_gtid(&mut input)?)),
             ANONYMOUS_GTID => EventBody::Gtid(None),
             MARIADB_GTID => mariadb_gtid(&mut input, header.server_id)?,
-            QUERY | QUERY_COMPRESSED => query::parse(&mut input, header)?,
+            QUERY | QUERY_COMPRESSED | EXECUTE_LOAD_QUERY => query::parse(&mut input, header, self.dialect)?,
             XID => EventBody::Commit,
             XA_PREPARE if input.rest.first() == Some(&1) => EventBody::Commit,
             XA_PREPARE => EventBody::Prepare,
@@ -231,7 +238,7 @@ impl EventReader {
                 if self.tables.get(&id).is_none_or(|known| known.encoded.bytes != input.rest) {
                     let table = TableMap::try_from(EncodedMap {
                         bytes: input.rest.to_vec(),
-                        is_mariadb: self.is_mariadb,
+                        is_mariadb: self.dialect.is_mariadb,
                     })?;
                     self.tables.insert(id, Arc::new(table));
                 }
@@ -247,8 +254,8 @@ impl EventReader {
             }
             HEARTBEAT | HEARTBEAT_V2 => EventBody::Heartbeat,
             INCIDENT => unsupported("an incident event (the source has lost changes)"),
-            INTVAR | RAND | USER_VAR | BEGIN_LOAD_QUERY => {
-                unsupported("statement-based logging (binlog_format)")
+            INTVAR | RAND | USER_VAR | BEGIN_LOAD_QUERY | APPEND_BLOCK | DELETE_FILE => {
+                EventBody::StatementInput
             }
             STOP | FORMAT_DESCRIPTION | ROWS_QUERY | PREVIOUS_GTIDS | VIEW_CHANGE | ANNOTATE_ROWS
             | CHECKPOINT | GTID_LIST | START_ENCRYPTION => EventBody::Other,

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use tidewater_binlog_client::{Event, EventBody, Gtid, GtidSet, Position, QueryEvent, RowsEvent};
-use tidewater_types::SqlError;
+use tidewater_types::{Collation, SqlError};
 
 use crate::config::{Config, Until};
 use crate::failure::{Failure, fatal};
-use crate::filter::is_system_database;
 use crate::pipeline::BATCH_COST;
 use crate::prepared::{PREPARED_COST_MAX, Prepared, XaStep};
-use crate::progress::{End, Origin, Partial, Progress, Unit};
+use crate::progress::{End, FilteredChange, Origin, Partial, Progress, Unit};
+use crate::run::Context;
 
 /// Memory per logged byte, row and column: the event, the decoded rows, the write buffer and the commit request.
 const BYTE_COST: usize = 5;
@@ -19,6 +19,7 @@ const ROW_COST: usize = 1024;
 const COLUMN_COST: usize = 64;
 
 pub(crate) struct Assembler<'a> {
+    cx: &'a Context,
     config: &'a Config,
     /// The end of the last complete transaction.
     position: Position,
@@ -48,6 +49,7 @@ struct Group {
     emitted_steps: u64,
     is_split: bool,
     pending: Vec<Step>,
+    filtered: BTreeSet<FilteredChange>,
     cost: usize,
     savepoints: Vec<(Vec<u8>, u64)>,
 }
@@ -60,9 +62,10 @@ struct Step {
 }
 
 impl<'a> Assembler<'a> {
-    pub(crate) fn new(config: &'a Config, progress: Progress, prepared: BTreeMap<String, Prepared>) -> Self {
+    pub(crate) fn new(cx: &'a Context, progress: Progress, prepared: BTreeMap<String, Prepared>) -> Self {
         Self {
-            config,
+            cx,
+            config: &cx.channel.config,
             position: progress.position,
             gtids: progress.gtids,
             resumed: progress.partial,
@@ -82,6 +85,16 @@ impl<'a> Assembler<'a> {
     /// The source's time of a transaction that has been read in part.
     pub(crate) fn incomplete_since(&self) -> Option<u32> {
         self.current.as_ref().map(|group| group.origin.timestamp)
+    }
+
+    /// The transaction that is being read, unless it is skipped or is a single statement.
+    pub(crate) fn open_transaction(&self) -> Option<&Origin> {
+        self.current.as_ref().filter(|group| group.has_begin && !group.is_skipped).map(|group| &group.origin)
+    }
+
+    /// Counts a statement of the open transaction that changes nothing here.
+    pub(crate) fn skip_statement(&mut self) {
+        self.group().next_step();
     }
 
     /// Whether the UNTIL condition holds.
@@ -121,7 +134,7 @@ impl<'a> Assembler<'a> {
         self.skip_counter = self.skip_counter.saturating_sub(1);
         let group = self.group();
         match event.body {
-            EventBody::Gtid(_) | EventBody::Other => {}
+            EventBody::Gtid(_) | EventBody::Other | EventBody::StatementInput => {}
             EventBody::Begin(_) => group.has_begin = true,
             EventBody::BeginXa(_) => (group.has_begin, group.xid) = (true, Some(String::new())),
             EventBody::Query(query) => self.query(query, end)?,
@@ -196,12 +209,20 @@ impl<'a> Assembler<'a> {
     }
 
     fn rows(&mut self, rows: RowsEvent) -> Result<(), SqlError> {
-        let Config { filter, transaction_memory_limit: limit, .. } = self.config;
+        let (cx, limit) = (self.cx, &self.config.transaction_memory_limit);
+        let filter = cx.filter();
         let (database, table) = (filter.rewrite(&rows.table.database), &rows.table.name);
-        if !self.group().next_step() || !filter.includes_table(database, table) {
+        if !self.group().next_step() {
             return Ok(());
         }
-        if is_system_database(database) {
+        if !filter.includes_table(database, table) {
+            if rows.checks_foreign_keys() && (rows.deletes() || rows.updates()) {
+                let (database, table) = (database.to_owned(), table.clone());
+                self.group().filtered.insert(FilteredChange { database, table, deletes: rows.deletes() });
+            }
+            return Ok(());
+        }
+        if filter.is_system_database(database) {
             if self.ignored_system_tables.insert(table.clone()) {
                 tracing::warn!(database, table, "rows of a system table are not replicated");
             }
@@ -273,17 +294,15 @@ impl<'a> Assembler<'a> {
             return self.xa_statement(&String::from_utf8_lossy(&query.sql), end);
         }
         if !group.has_begin {
-            let statement = (!group.is_skipped).then_some(query);
+            let statement = (!group.is_skipped && !query.is_tentative).then_some(query);
             self.close(statement, end);
         } else if query.sql == b"ROLLBACK" {
             group.roll_back_to(0)?;
             self.close(None, end);
         } else if let Some(name) = query.sql.strip_prefix(b"SAVEPOINT ") {
-            group.savepoints.push((name.to_vec(), group.steps));
+            group.savepoints.push((unquoted(name), group.steps));
         } else if let Some(name) = query.sql.strip_prefix(b"ROLLBACK TO ") {
-            // A savepoint before the first change is not logged.
-            let savepoint = group.savepoints.iter().rfind(|(known, _)| known.eq_ignore_ascii_case(name));
-            group.roll_back_to(savepoint.map_or(0, |(_, steps)| *steps))?;
+            group.roll_back_to_savepoint(&unquoted(name))?;
         } else if group.next_step() {
             // Only CREATE TABLE .. SELECT logs a statement in a row-based transaction, and that precedes the rows.
             if !group.pending.is_empty() {
@@ -293,6 +312,17 @@ impl<'a> Assembler<'a> {
             self.units.push(Unit { statement: Some(query), ..unit });
         }
         Ok(())
+    }
+}
+
+/// The source quotes the name of a savepoint according to the session's settings at the time of each statement.
+fn unquoted(name: &[u8]) -> Vec<u8> {
+    match name {
+        [quote @ (b'`' | b'"'), inner @ .., last] if quote == last => {
+            let quote = char::from(*quote).to_string();
+            String::from_utf8_lossy(inner).replace(&quote.repeat(2), &quote).into_bytes()
+        }
+        _ => name.to_vec(),
     }
 }
 
@@ -308,6 +338,21 @@ impl Group {
     fn next_step(&mut self) -> bool {
         self.steps += 1;
         !self.is_skipped && self.steps > self.emitted_steps
+    }
+
+    /// A return to a savepoint before the first change is not logged in this form, so the name must be known.
+    fn roll_back_to_savepoint(&mut self, name: &[u8]) -> Result<(), SqlError> {
+        // The source compares by this collation, but does not ignore trailing spaces.
+        let key = |name: &[u8]| [name, b"."].concat();
+        let is_named = |known: &[u8]| Collation::Utf8mb4GeneralCi.compare(&key(known), &key(name)).is_eq();
+        match self.savepoints.iter().rfind(|(known, _)| is_named(known)) {
+            _ if self.is_skipped => Ok(()),
+            Some(&(_, steps)) => self.roll_back_to(steps),
+            _ => Err(fatal(format!(
+                "the transaction rolls back to the unknown savepoint '{}'",
+                String::from_utf8_lossy(name)
+            ))),
+        }
     }
 
     fn roll_back_to(&mut self, steps: u64) -> Result<(), SqlError> {
@@ -340,6 +385,7 @@ impl Group {
 
     fn take_unit(&mut self, count: usize, end: End) -> Unit {
         let mut unit = Unit { origin: self.origin.clone(), end, ..Unit::default() };
+        unit.filtered = take(&mut self.filtered);
         for step in self.pending.drain(..count) {
             unit.rows.push(step.rows);
             unit.row_count += step.count as u64;

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use tidewater_binlog_client::{Image, TableMap};
-use tidewater_catalog::{ColumnInfo, IndexInfo, InfoSchema, TableInfo};
+use tidewater_binlog_client::{Image, RowsEvent, TableMap};
+use tidewater_catalog::{ColumnInfo, ForeignKeyInfo, IndexInfo, InfoSchema, TableInfo};
 use tidewater_rows::{ImageChange, RowImage};
 use tidewater_statement::error::{no_such_table, tidb_error};
-use tidewater_types::{FieldType, SqlError};
+use tidewater_types::{Datum, FieldType, SqlError};
 
 use crate::failure::fatal;
-use crate::progress::Unit;
+use crate::filter::Filter;
+use crate::progress::{FilteredChange, Unit};
 use crate::run::Context;
+use crate::statement::check_spelling;
 
 const CONVERSION_FAILED: u16 = 13146;
 /// The kind of an index with `USING HASH`.
@@ -38,16 +40,29 @@ struct Mapping {
 impl Changes {
     pub(crate) fn decode(cx: &Context, units: &[Unit]) -> Result<Self, SqlError> {
         let (schema, mut changes, mut mappings) = (cx.db.info_schema(), Self::default(), BTreeMap::new());
+        for change in units.iter().flat_map(|unit| &unit.filtered) {
+            check_cascades(cx.filter(), &schema, change)?;
+        }
         for event in units.iter().flat_map(|unit| &unit.rows) {
             let logged = &event.table;
-            let database = cx.channel.config.filter.rewrite(&logged.database);
+            let database = cx.filter().rewrite(&logged.database);
             let mapping = match mappings.entry(Arc::as_ptr(logged)) {
                 Entry::Occupied(known) => known.into_mut(),
-                Entry::Vacant(slot) => slot.insert(changes.map(&schema, database, logged)?),
+                Entry::Vacant(slot) => {
+                    check_spelling(cx.filter(), &schema, database, Some(&logged.name))?;
+                    slot.insert(changes.map(&schema, database, logged)?)
+                }
             };
             changes.uses_foreign_keys |= mapping.has_foreign_keys && event.checks_foreign_keys();
-            let rows = event.decode(&mapping.types);
-            for row in rows.map_err(|error| fatal(format!("table {database}.{}: {error}", logged.name)))? {
+            let rows = event.decode(&mapping.types).map_err(|error| {
+                let cause = mapping.invalid_text(event, &changes.tables[mapping.table]);
+                fatal(format!(
+                    "table {database}.{}: {}",
+                    logged.name,
+                    cause.unwrap_or_else(|| error.to_string())
+                ))
+            })?;
+            for row in rows {
                 let mut change = ImageChange::default();
                 change.table = mapping.table;
                 change.before = row.before.map(|image| mapping.arrange(image));
@@ -115,7 +130,64 @@ impl Changes {
     }
 }
 
+/// Fails if the change may have reached a replicated table through a foreign key.
+pub(crate) fn check_cascades(
+    filter: &Filter,
+    schema: &InfoSchema,
+    change: &FilteredChange,
+) -> Result<(), SqlError> {
+    let FilteredChange { database, table, deletes } = change;
+    for (home, child, key) in schema.references_to(&database.as_str().into(), &table.as_str().into()) {
+        let action = if *deletes { key.on_delete } else { key.on_update };
+        if [ForeignKeyInfo::CASCADE, ForeignKeyInfo::SET_NULL].contains(&action)
+            && filter.is_same(key.ref_schema.as_str(), database)
+            && filter.is_same(key.ref_table.as_str(), table)
+            && filter.includes_table(home.as_str(), child.name.as_str())
+        {
+            return Err(fatal(format!(
+                "a change to {database}.{table}, which is filtered out, may have cascaded to {home}.{} through the \
+                 foreign key '{}'; replicate both tables or neither",
+                child.name, key.name
+            )));
+        }
+    }
+    Ok(())
+}
+
 impl Mapping {
+    /// Describes the first text that cannot be stored exactly, with its column and row.
+    fn invalid_text(&self, event: &RowsEvent, table: &TableInfo) -> Option<String> {
+        let as_bytes = |to: &FieldType| if to.is_text() { FieldType::binary_string() } else { to.clone() };
+        let mut types: Vec<FieldType> = self.types.iter().map(as_bytes).collect();
+        let mut invalid = Vec::new();
+        for (index, offset) in self.offsets.iter().enumerate().filter(|(index, _)| self.types[*index].is_text()) {
+            types[index] = self.types[index].clone();
+            if event.decode(&types).is_err() {
+                types[index] = FieldType::binary_string();
+                invalid.push(&table.columns[*offset]);
+            }
+        }
+        event.decode(&types).ok()?.into_iter().find_map(|row| {
+            let images: Vec<RowImage> = row.before.into_iter().chain(row.after).map(|image| self.arrange(image)).collect();
+            let values = |column: &ColumnInfo| -> Vec<&Datum> {
+                images.iter().filter_map(|image| image.get(column.offset)?.as_ref()).collect()
+            };
+            let (column, code) = invalid.iter().find_map(|column| {
+                Some((column, values(column).into_iter().find_map(|value| invalid_code(value, &column.field_type))?))
+            })?;
+            let key: Vec<String> = (table.primary_key_columns().into_iter())
+                .filter_map(|part| Some(format!("{} = {}", part.name, shown(values(part).first()?, &part.field_type))))
+                .collect();
+            let row = if key.is_empty() { String::new() } else { format!(" of the row with {}", key.join(", ")) };
+            Some(format!(
+                "column '{}'{row} contains the {} code 0x{code}, which Unicode cannot represent distinctly; store \
+                 such values in a binary or utf8mb4 column on the source, and copy the table again",
+                column.name,
+                column.field_type.charset().name()
+            ))
+        })
+    }
+
     /// Leaves gaps for hidden columns and for those that a schema change is working on.
     fn arrange(&self, image: Image) -> RowImage {
         let width = self.offsets.last().map_or(0, |last| last + 1);
@@ -128,4 +200,28 @@ impl Mapping {
         }
         arranged
     }
+}
+
+/// Returns, in hexadecimal, the first code of a logged text that would not be read back as it is.
+fn invalid_code(value: &Datum, to: &FieldType) -> Option<String> {
+    let Datum::Bytes(bytes) = value else { return None };
+    let (charset, mut rest) = (to.charset(), bytes.as_slice());
+    while !rest.is_empty() {
+        let code = rest.split_off(..charset.code_length(rest).clamp(1, rest.len()))?;
+        if charset.decode_reversibly(code).is_none() {
+            return Some(hexadecimal(code));
+        }
+    }
+    None
+}
+
+/// Bytes that are not UTF-8 are shown in hexadecimal.
+fn shown(value: &Datum, to: &FieldType) -> String {
+    let mut text = Vec::new();
+    to.write_text(value, &mut text);
+    String::from_utf8(text).unwrap_or_else(|error| format!("0x{}", hexadecimal(error.as_bytes())))
+}
+
+fn hexadecimal(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02X}")).collect()
 }

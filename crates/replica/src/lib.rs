@@ -14,6 +14,8 @@
 //! * **Readers see a prefix of the source's transactions.** The exception is one that exceeds the memory limit of the
 //!   channel, which commits in parts.
 //! * **What cannot be applied stops the channel**, after everything before it has committed.
+//! * **A statement runs only if its result is known to be the source's** (`statement::hazards`), and one on objects
+//!   that are filtered out is not even parsed (`statement::subject`).
 //!
 //! # Tour
 //! `commands` changes the records in `store`. On the node that owns schema changes, `supervisor` starts a `run` for
@@ -31,6 +33,7 @@ mod prepared;
 mod progress;
 mod receiver;
 mod run;
+mod source;
 mod statement;
 mod status;
 mod store;

@@ -1,11 +1,13 @@
 //! How far a channel has applied its source's log, and the units in which it advances.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use tidewater_binlog_client::{Gtid, GtidSet, Position, QueryEvent, RowsEvent};
 
 use crate::prepared::XaStep;
+use crate::statement::Step;
 
 /// The record that commits with the rows.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -36,16 +38,34 @@ pub(crate) struct Partial {
 }
 
 /// Records that the next statement may have run.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Intent {
     /// The statement's jobs finish after this.
     pub(crate) timestamp: u64,
+    /// The text that ran. That of an account statement is not stored, because it may contain a password.
+    pub(crate) sql: Option<String>,
+    /// The translation of a schema change, which depends on the definitions before its first step.
+    pub(crate) steps: Vec<Step>,
+    /// The number of steps that are done.
+    pub(crate) step: usize,
+    /// Whether the next step is known to have had no effect.
+    pub(crate) is_settled: bool,
+}
+
+/// A delete or an update in a table that is filtered out. The actions of foreign keys on it are not in the log.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FilteredChange {
+    pub(crate) database: String,
+    pub(crate) table: String,
+    pub(crate) deletes: bool,
 }
 
 /// The smallest piece that commits: a transaction, a part of one, a statement, or only a new position.
 #[derive(Debug, Default)]
 pub(crate) struct Unit {
     pub(crate) rows: Vec<RowsEvent>,
+    pub(crate) filtered: BTreeSet<FilteredChange>,
     pub(crate) statement: Option<Box<QueryEvent>>,
     pub(crate) xa: Option<XaStep>,
     pub(crate) row_count: u64,

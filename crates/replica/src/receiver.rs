@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidewater_binlog_client::{BinlogStream, ClientError, Connection, StartAt};
+use tidewater_binlog_client::{BinlogStream, ClientError, Connection, EventBody, StartAt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::assembler::Assembler;
@@ -11,6 +11,8 @@ use crate::failure::Failure;
 use crate::prepared;
 use crate::progress::{Progress, Unit};
 use crate::run::{Context, setting};
+use crate::source::Source;
+use crate::statement::RowStatements;
 use crate::status::Activity;
 
 /// The memory of the units that are queued or being applied. A larger unit has the queue to itself.
@@ -27,12 +29,13 @@ pub(crate) async fn receive(
     queue: mpsc::UnboundedSender<Queued>,
 ) -> Result<(), Failure> {
     let prepared = prepared::load(&cx.db.services().client, &cx.channel.name).await?;
-    let mut assembler = Assembler::new(&cx.channel.config, progress.clone(), prepared);
+    let mut assembler = Assembler::new(&cx, progress.clone(), prepared);
     if assembler.is_finished() {
         return Ok(());
     }
     let (mut stream, connected) = connect(&cx, &progress).await?;
     let (space, mut connected) = (Arc::new(Semaphore::new(QUEUE_COST)), Some(connected));
+    let mut row_statements = RowStatements::default();
     while !assembler.is_finished() {
         let event = stream.next().await.map_err(|error| match assembler.position() {
             position if position.file.is_empty() => {
@@ -40,7 +43,20 @@ pub(crate) async fn receive(
             }
             position => Failure::from(error).at(position),
         })?;
-        assembler.push(event, stream.position())?;
+        let is_filtered = match (&event.body, assembler.open_transaction()) {
+            (EventBody::Query(query), Some(origin)) => Box::pin(row_statements.is_filtered(&cx, query))
+                .await
+                .map_err(|failure| failure.at(origin))?,
+            (EventBody::Query(_), None) => {
+                row_statements.forget();
+                false
+            }
+            _ => false,
+        };
+        match is_filtered {
+            true => assembler.skip_statement(),
+            false => assembler.push(event, stream.position())?,
+        }
         {
             let mut activity = cx.control.activity.lock();
             // The source reports a bad position or a missing privilege in place of the first event.
@@ -78,6 +94,8 @@ async fn connect(cx: &Context, progress: &Progress) -> Result<(BinlogStream, Act
     if services.global_variable("server_uuid").as_ref() == Some(&source_uuid) {
         return Err(ClientError::Unsupported("a source with the replica's own server_uuid".to_owned()));
     }
+    let source = Source::describe(&mut connection, &config.filter).await?;
+    cx.source.get_or_init(|| source);
     let source_secs = connection.value("SELECT UNIX_TIMESTAMP()").await?.parse::<i64>();
     let connected_micros = services.clock.now_micros();
     // A source disconnects an earlier replica that has the same id, so the default of 1 will not do.

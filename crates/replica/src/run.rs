@@ -1,7 +1,7 @@
 //! The life of a started channel: claim it, replicate, connect again, and record why it stopped.
 
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -12,7 +12,9 @@ use tidewater_types::SqlError;
 use tokio_util::sync::CancellationToken;
 
 use crate::failure::{Failure, fatal};
+use crate::filter::Filter;
 use crate::pipeline;
+use crate::source::Source;
 use crate::status::Activity;
 use crate::store::{self, Channel, LastError, Locked, State};
 
@@ -30,6 +32,17 @@ pub(crate) struct Context {
     pub(crate) db: Arc<Database>,
     pub(crate) channel: Channel,
     pub(crate) control: Arc<Control>,
+    pub(crate) source: OnceLock<Source>,
+}
+
+impl Context {
+    pub(crate) fn source(&self) -> &Source {
+        self.source.get().expect("the receiver describes the source before it reads an event")
+    }
+
+    pub(crate) fn filter(&self) -> &Filter {
+        &self.source().filter
+    }
 }
 
 /// Delays double up to `SOURCE_CONNECT_RETRY`. Only those of that length count towards `SOURCE_RETRY_COUNT`.
@@ -83,6 +96,7 @@ async fn attempt(
         db: Arc::clone(db),
         channel: locked.channel.clone(),
         control: Arc::clone(control),
+        source: OnceLock::new(),
     });
     let replication = Box::pin(pipeline::replicate(&cx, locked.progress.clone()));
     drop(locked);

@@ -1,23 +1,63 @@
 //! Applies schema changes and account statements, with the session settings that they had on the source.
+//!
+//! ```text
+//! subject ─► translate ─► for each step: parse ─► rewrite ─► recovery ─► spelling, timestamps, hazards ─► run
+//!    │                                               │                   (accounts, for account statements)
+//!    └─ filtered out, whatever its syntax            └─ filtered out
+//! ```
 
+mod accounts;
+mod hazards;
+mod local;
+mod probe;
 mod recovery;
 mod rewrite;
+mod row_statements;
+mod settings;
+mod spelling;
+mod subject;
+mod timestamps;
+mod tokens;
+mod zone;
 
+use serde::{Deserialize, Serialize};
 use tidewater_binlog_client::QueryEvent;
-use tidewater_parser::{ParserOptions, mask_passwords};
-use tidewater_session::{Batch, RowApplier, Session};
-use tidewater_types::{Charset, Collation, SqlError, SqlMode};
+use tidewater_parser::mask_passwords;
+use tidewater_session::{Batch, RowApplier};
+use tidewater_types::SqlError;
 
 use crate::failure::{Failure, fatal};
 use crate::progress::{Intent, Progress, Unit};
 use crate::run::Context;
 use crate::worker::Worker;
-use rewrite::Local;
+use local::Local;
+use probe::Probe;
+pub(crate) use row_statements::RowStatements;
+pub(crate) use spelling::check_spelling;
+use subject::Subject;
 
 const SHOWN_CHARS_MAX: usize = 300;
-/// The default collation of MariaDB 11, and its substitute.
-const MARIADB_UCA1400_AI_CI: u16 = 2304;
-const UTF8MB4_0900_AI_CI: u16 = 255;
+
+/// A part of the work that one logged statement needs here.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Step {
+    /// A statement in MySQL's dialect, with the source's names.
+    Statement(Vec<u8>),
+    /// Deletes rows, and may run twice.
+    Delete(String),
+    /// Stops the channel if the query returns a row.
+    Require { query: String, problem: String },
+}
+
+/// The application of one logged statement.
+struct Replay<'a> {
+    cx: &'a Context,
+    query: &'a QueryEvent,
+    worker: &'a mut Worker,
+    progress: &'a mut Progress,
+    /// The record for the current step.
+    intent: Intent,
+}
 
 /// Runs the unit's statement and commits the progress after it. No batch may be outstanding.
 pub(crate) async fn apply(
@@ -27,24 +67,10 @@ pub(crate) async fn apply(
     unit: &Unit,
 ) -> Result<(), Failure> {
     let query = unit.statement.as_deref().expect("the pipeline passes only statements");
-    let options = ParserOptions { sql_mode: sql_mode(query) };
-    let charset =
-        query.client_collation.and_then(Collation::from_id).map_or(Charset::Utf8mb4, Collation::charset);
-    let sql = tidewater_parser::transcode(&query.sql, charset, options.sql_mode);
-    let result = match rewrite::localize(cx, query, &sql, &options) {
-        Ok(Some(local)) => run_once(cx, worker, progress, query, local).await,
-        Ok(None) => Ok(()),
-        Err(error) => Err(error.into()),
-    };
-    if let Err(Failure::Apply(mut error)) = result {
-        let shown: String = mask_passwords(&String::from_utf8_lossy(&sql), options.sql_mode)
-            .chars()
-            .take(SHOWN_CHARS_MAX)
-            .collect();
-        error.message = format!("{}. Statement: {shown}", error.message.trim_end_matches('.'));
-        return Err(Failure::Apply(error));
-    }
-    result?;
+    let sql = settings::text(query);
+    let intent = progress.intent.clone().unwrap_or(Intent { is_settled: true, ..Intent::default() });
+    let mut replay = Replay { cx, query, worker: &mut *worker, progress: &mut *progress, intent };
+    replay.run(&sql).await.map_err(|failure| with_statement(failure, query))?;
     progress.advance(unit);
     worker.commit(None, std::slice::from_ref(unit), progress).await
 }
@@ -53,82 +79,116 @@ pub(crate) fn not_row_based() -> SqlError {
     fatal("the source has logged a statement instead of rows, but binlog_format must be ROW")
 }
 
-async fn run_once(
-    cx: &Context,
-    worker: &mut Worker,
-    progress: &mut Progress,
-    query: &QueryEvent,
-    mut local: Local,
-) -> Result<(), Failure> {
-    if query.error_code != 0 {
-        return Err(
-            fatal(format!("the statement failed on the source with error {}", query.error_code)).into()
-        );
-    }
-    let mut applier = RowApplier::new(&cx.db)?;
-    configure(cx, applier.session(), query).await?;
-    let is_repeated = match &progress.intent {
-        Some(intent) if recovery::has_completed(cx, intent, &mut local).await? => return Ok(()),
-        Some(_) => true,
-        None => false,
-    };
-    // This commit also proves that the run has not been superseded.
-    let timestamp = cx.db.services().current_ts().await?.into_inner();
-    record(worker, progress, Some(Intent { timestamp })).await?;
-    let result = applier.session().next_result(&mut Batch::single(&local.sql)).await.transpose().map(drop);
-    match result.map_err(Failure::from) {
-        Err(Failure::Apply(error)) if is_repeated && recovery::is_due_to_repetition(&local, &error) => Ok(()),
-        Err(Failure::Apply(error)) if !recovery::is_undecided(&error) => {
-            record(worker, progress, None).await?;
-            Err(Failure::Apply(error))
+fn with_statement(failure: Failure, query: &QueryEvent) -> Failure {
+    let Failure::Apply(mut error) = failure else { return failure };
+    let sql = settings::text(query);
+    let shown: String = mask_passwords(&String::from_utf8_lossy(&sql), settings::sql_mode(query))
+        .chars()
+        .take(SHOWN_CHARS_MAX)
+        .collect();
+    error.message = format!("{}. Statement: {shown}", error.message.trim_end_matches('.'));
+    Failure::Apply(error)
+}
+
+impl Replay<'_> {
+    async fn run(&mut self, sql: &[u8]) -> Result<(), Failure> {
+        let (cx, query) = (self.cx, self.query);
+        let subject = Subject::of(query, sql);
+        if !subject.is_replicated(cx, query)? {
+            return Ok(());
         }
-        result => result,
+        settings::check(query, sql)?;
+        let steps = match self.intent.steps.is_empty() {
+            true => translate(cx, query, sql).await?,
+            false => self.intent.steps.clone(),
+        };
+        if query.is_mariadb && !matches!(subject, Subject::Accounts(_)) {
+            self.intent.steps.clone_from(&steps);
+        }
+        for step in steps.iter().skip(self.intent.step) {
+            match step {
+                Step::Statement(sql) => self.statement(sql).await?,
+                Step::Delete(sql) => {
+                    // This commit proves that the run has not been superseded.
+                    self.record().await?;
+                    Probe::new(cx)?.delete(sql).await?;
+                }
+                Step::Require { query, problem } if Probe::new(cx)?.has_rows(query).await? => {
+                    return Err(fatal(problem).into());
+                }
+                Step::Require { .. } => {}
+            }
+            (self.intent.step, self.intent.is_settled) = (self.intent.step + 1, true);
+        }
+        Ok(())
+    }
+
+    async fn statement(&mut self, sql: &[u8]) -> Result<(), Failure> {
+        let (cx, query) = (self.cx, self.query);
+        let Some(mut local) = Local::parse(sql, settings::sql_mode(query))? else { return Ok(()) };
+        let is_on_accounts = accounts::is_on_accounts(&local.statement);
+        let is_repeated = !self.intent.is_settled;
+        let mut time_zone = None;
+        if is_on_accounts {
+            if !accounts::localize(cx, query, &mut local).await? {
+                return Ok(());
+            }
+        } else {
+            if !rewrite::localize(cx.filter(), query, &mut local)?
+                || (is_repeated && recovery::has_completed(cx, &self.intent, &mut local).await?)
+            {
+                return Ok(());
+            }
+            let schema = cx.db.info_schema();
+            if !spelling::resolve(cx.filter(), &schema, query, &mut local)? {
+                return Ok(());
+            }
+            timestamps::make_explicit(cx, &schema, query, &mut local)?;
+            Box::pin(hazards::check(cx, &schema, query, &local)).await?;
+            time_zone = zone::resolve(cx, &schema, query, &local).await?;
+        }
+        let mut applier = RowApplier::new(&cx.db)?;
+        settings::configure(cx, applier.session(), query, &local, time_zone).await?;
+        self.intent.timestamp = cx.db.services().current_ts().await?.into_inner();
+        self.intent.sql = (!is_on_accounts).then(|| String::from_utf8_lossy(&local.sql).into_owned());
+        self.intent.is_settled = false;
+        // This commit also proves that the run has not been superseded.
+        self.record().await?;
+        let result =
+            applier.session().next_result(&mut Batch::single(&local.sql)).await.transpose().map(drop);
+        match result.map_err(Failure::from) {
+            Err(Failure::Apply(error)) if is_repeated && recovery::is_due_to_repetition(&local, &error) => {
+                Ok(())
+            }
+            Err(Failure::Apply(error)) if !recovery::is_undecided(&error) => {
+                self.intent.is_settled = true;
+                self.record().await?;
+                Err(Failure::Apply(error))
+            }
+            result => result,
+        }
+    }
+
+    async fn record(&mut self) -> Result<(), Failure> {
+        let has_begun = self.intent.step > 0 || !self.intent.is_settled;
+        self.progress.intent = has_begun.then(|| self.intent.clone());
+        self.progress.sequence += 1;
+        self.worker.commit(None, &[], self.progress).await
     }
 }
 
-async fn record(worker: &mut Worker, progress: &mut Progress, intent: Option<Intent>) -> Result<(), Failure> {
-    progress.intent = intent;
-    progress.sequence += 1;
-    worker.commit(None, &[], progress).await
+/// Returns the steps that have the effect of a logged statement.
+async fn translate(cx: &Context, query: &QueryEvent, sql: &[u8]) -> Result<Vec<Step>, Failure> {
+    let sql = accounts::without_grantor(cx, query, sql).await?;
+    // MySQL marks the CREATE TABLE of CREATE TABLE .. SELECT in this way.
+    let sql =
+        sql.strip_suffix(b" START TRANSACTION").filter(|_| sql.starts_with(b"CREATE TABLE")).unwrap_or(sql);
+    Ok(vec![Step::Statement(sql.to_vec())])
 }
 
-async fn configure(cx: &Context, session: &mut Session, query: &QueryEvent) -> Result<(), SqlError> {
-    let mut settings = vec![
-        format!("sql_mode = '{}'", sql_mode(query)),
-        format!("timestamp = {}.{:06}", query.now_micros / 1_000_000, query.now_micros % 1_000_000),
-        format!("foreign_key_checks = {}", u8::from(query.foreign_key_checks.unwrap_or(true))),
-        "character_set_client = utf8mb4".to_owned(),
-    ];
-    // Servers that do not log the default collation of utf8mb4 have a fixed one.
-    for (name, id) in [
-        ("default_collation_for_utf8mb4", query.utf8mb4_collation.or(Some(Collation::Utf8mb4GeneralCi.id()))),
-        ("collation_connection", query.connection_collation),
-        ("collation_server", query.server_collation),
-    ] {
-        let Some(id) = id else { continue };
-        let id = if id == MARIADB_UCA1400_AI_CI { UTF8MB4_0900_AI_CI } else { id };
-        let collation =
-            Collation::from_id(id).ok_or_else(|| fatal(format!("{name} has the unknown id {id}")))?;
-        settings.push(format!("{name} = '{}'", collation.name()));
+impl std::fmt::Debug for Step {
+    /// Omits the text, which may contain a password.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Step").finish_non_exhaustive()
     }
-    settings.extend(
-        query.time_zone.iter().map(|zone| format!("time_zone = '{}'", zone.replace(['\'', '\\'], "?"))),
-    );
-    if let Some((increment, offset)) = query.auto_increment {
-        settings.push(format!("auto_increment_increment = {increment}, auto_increment_offset = {offset}"));
-    }
-    if query.explicit_timestamp_defaults == Some(false) {
-        return Err(fatal("explicit_defaults_for_timestamp = OFF is not supported"));
-    }
-    session.query(&format!("SET {}", settings.join(", "))).await?;
-    // The default database may be filtered out, or be the one that the statement creates.
-    let database = cx.channel.config.filter.rewrite(&query.database);
-    if cx.db.info_schema().database(database).is_some() {
-        session.use_database(database).await?;
-    }
-    Ok(())
-}
-
-fn sql_mode(query: &QueryEvent) -> SqlMode {
-    query.sql_mode.map_or(SqlMode::DEFAULT, SqlMode::from_bits_truncate) - SqlMode::NO_AUTO_CREATE_USER
 }

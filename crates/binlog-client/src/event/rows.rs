@@ -74,6 +74,16 @@ impl RowsEvent {
         self.flags & NO_FOREIGN_KEY_CHECKS == 0
     }
 
+    /// Whether the rows are deleted.
+    pub fn deletes(&self) -> bool {
+        self.kind == Kind::Delete
+    }
+
+    /// Whether the rows are updated.
+    pub fn updates(&self) -> bool {
+        matches!(self.kind, Kind::Update | Kind::PartialUpdate)
+    }
+
     pub(super) fn ends_statement(&self) -> bool {
         self.flags & STATEMENT_END != 0
     }

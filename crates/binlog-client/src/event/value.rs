@@ -98,7 +98,8 @@ fn string(bytes: &[u8], to: &FieldType) -> Option<Datum> {
     let mut value = match to.charset() {
         Charset::Binary => bytes.to_vec(),
         charset if charset.is_utf8() => charset.accepts(bytes).ok().map(|()| bytes.to_vec())?,
-        charset => charset.decode(bytes).ok()?.into_owned(),
+        // A second code of a character would silently become the first.
+        charset => charset.decode_reversibly(bytes)?.into_owned(),
     };
     // The log omits the padding of BINARY, which is part of the value. That of CHAR is not.
     if to.code == TypeCode::String && to.is_binary_string() {

@@ -12,7 +12,8 @@ use tidewater_statement::error::from_ddl;
 use tidewater_txn::TxnKind;
 use tidewater_types::SqlError;
 
-use super::rewrite::{Local, is_on_accounts};
+use super::accounts::is_on_accounts;
+use super::local::Local;
 use crate::failure::{Failure, fatal};
 use crate::progress::Intent;
 use crate::run::Context;
@@ -24,7 +25,8 @@ const HISTORY_JOBS: usize = 10_000;
 
 /// If this returns false, `local` is safe to run.
 pub(super) async fn has_completed(cx: &Context, intent: &Intent, local: &mut Local) -> Result<bool, Failure> {
-    let jobs = finished_jobs(cx, intent, &String::from_utf8_lossy(&local.sql)).await?;
+    let sql = intent.sql.clone().unwrap_or_else(|| String::from_utf8_lossy(&local.sql).into_owned());
+    let jobs = finished_jobs(cx, intent, &sql).await?;
     let is_done = |job: &Job| matches!(job.state, JobState::Done | JobState::Synced);
     match &mut local.statement {
         // These have one job for each name.
@@ -38,7 +40,7 @@ pub(super) async fn has_completed(cx: &Context, intent: &Intent, local: &mut Loc
         }
         _ => return Ok(jobs.iter().any(is_done)),
     }
-    local.sql = local.statement.to_string().into_bytes();
+    local.print();
     Ok(false)
 }
 

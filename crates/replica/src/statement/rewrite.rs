@@ -1,75 +1,58 @@
-//! Decides whether a logged statement applies here, and in which form.
+//! Decides whether a logged schema change applies here, and in which form. Nothing here depends on the local schema.
 
 use tidewater_binlog_client::QueryEvent;
-use tidewater_parser::ast::{AlterAction, Ident, ObjectName, ProgramKind, ProgramOption, Statement};
-use tidewater_parser::{ParserOptions, StatementIter};
-use tidewater_statement::error::tidb_error;
+use tidewater_parser::ast::{
+    AlterAction, Ident, ObjectName, OnlineOptions, ProgramKind, ProgramOption, Statement,
+};
 use tidewater_types::SqlError;
 
+use super::local::Local;
 use super::not_row_based;
+use super::tokens::Tokens;
 use crate::failure::fatal;
-use crate::filter::{Filter, is_system_database};
-use crate::run::Context;
-
-const PARSE_ERROR: u16 = 1064;
-
-/// A statement as it runs on the replica.
-pub(super) struct Local {
-    pub(super) statement: Statement,
-    pub(super) sql: Vec<u8>,
-}
+use crate::filter::Filter;
 
 /// Applies the filter to the names in a statement.
-struct Names<'a> {
+pub(super) struct Names<'a> {
     filter: &'a Filter,
     default_database: &'a str,
     has_changed: bool,
 }
 
-/// Returns `None` if the statement is filtered out or changes nothing that is replicated.
-pub(super) fn localize(
-    cx: &Context,
-    query: &QueryEvent,
-    sql: &[u8],
-    options: &ParserOptions,
-) -> Result<Option<Local>, SqlError> {
-    let starts_with =
-        |word: &str| sql.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word.as_bytes()));
-    if ["FLUSH ", "ANALYZE ", "OPTIMIZE ", "ALTER INSTANCE "].into_iter().any(starts_with) {
-        return Ok(None);
-    }
-    // MySQL marks the CREATE TABLE of CREATE TABLE .. SELECT in this way.
-    let sql = sql.strip_suffix(b" START TRANSACTION").filter(|_| starts_with("CREATE TABLE")).unwrap_or(sql);
-    let Some(mut local) = parse(sql, options)? else { return Ok(None) };
-    let mut names =
-        Names { filter: &cx.channel.config.filter, default_database: &query.database, has_changed: false };
+/// Returns false if the statement is filtered out or changes nothing that is replicated.
+pub(super) fn localize(filter: &Filter, query: &QueryEvent, local: &mut Local) -> Result<bool, SqlError> {
+    let mut names = Names::new(filter, query);
     if !names.include(&mut local.statement)? {
-        return Ok(None);
+        return Ok(false);
     }
-    match &local.statement {
-        Statement::CreateProgram(_) | Statement::AlterProgram(_) if names.has_changed => {
+    if let Statement::CreateProgram(_) | Statement::AlterProgram(_) = local.statement {
+        if names.has_changed {
             return Err(fatal("REPLICATE_REWRITE_DB cannot change the qualified name of a stored program"));
         }
-        Statement::CreateProgram(event) if event.kind == ProgramKind::Event && !is_disabled(&local) => {
-            return disable_event(&local.sql, options).map(Some);
-        }
-        Statement::AlterProgram(event) if event.options.contains(&ProgramOption::Enabled(true)) => {
-            return disable_event(&local.sql, options).map(Some);
-        }
-        statement if names.has_changed => local.sql = statement.to_string().into_bytes(),
-        _ => {}
+        name_definer(query, local)?;
+        disable_event(local)?;
+    } else if remove_online_options(&mut local.statement) || names.has_changed {
+        local.print();
     }
-    Ok(Some(local))
+    local.database = filter.rewrite(&query.database).to_owned();
+    Ok(!matches!(&local.statement, Statement::AlterTable(alter) if alter.actions.is_empty()))
 }
 
-fn parse(sql: &[u8], options: &ParserOptions) -> Result<Option<Local>, SqlError> {
-    // The parser's message quotes the text, which may contain a password.
-    let parsed = StatementIter::from_bytes(sql).next_statement(options).transpose();
-    let parsed = parsed.map_err(|_| tidb_error(PARSE_ERROR, "the syntax is not supported"))?;
-    Ok(parsed.map(|parsed| Local { statement: parsed.statement, sql: sql.to_vec() }))
-}
+impl<'a> Names<'a> {
+    pub(super) fn new(filter: &'a Filter, query: &'a QueryEvent) -> Self {
+        Self { filter, default_database: &query.database, has_changed: false }
+    }
 
-impl Names<'_> {
+    pub(super) fn database(&mut self, name: Option<&mut Ident>) -> bool {
+        let database = self.resolve(name);
+        self.filter.includes_database(&database) && self.is_replicable(&database)
+    }
+
+    pub(super) fn table(&mut self, table: &mut ObjectName) -> bool {
+        let database = self.resolve(table.schema.as_mut());
+        self.filter.includes_table(&database, &table.name) && self.is_replicable(&database)
+    }
+
     fn include(&mut self, statement: &mut Statement) -> Result<bool, SqlError> {
         use Statement as S;
         Ok(match statement {
@@ -81,8 +64,13 @@ impl Names<'_> {
             S::DropTable(drop) if drop.temporary && !drop.global => false,
             S::CreateTable(create) if create.query.is_some() => return Err(not_row_based()),
             S::CreateTable(create) => {
-                create.like.iter_mut().for_each(|model| _ = self.table(model));
-                self.table(&mut create.name)
+                let is_included = self.table(&mut create.name);
+                if is_included && create.like.as_mut().is_some_and(|model| !self.table(model)) {
+                    return Err(fatal(
+                        "the statement copies the definition of a table that is not replicated",
+                    ));
+                }
+                is_included
             }
             S::AlterTable(alter) => {
                 let others = alter.actions.iter_mut().filter_map(|action| match action {
@@ -91,10 +79,16 @@ impl Names<'_> {
                     }
                     _ => None,
                 });
-                self.all_or_none(others.chain([&mut alter.table]).collect())?
+                all_or_none(others.chain([&mut alter.table]).map(|table| self.table(table)).collect())?
             }
             S::RenameTable(rename) => {
-                self.all_or_none(rename.renames.iter_mut().flat_map(|(from, to)| [from, to]).collect())?
+                for (mut from, mut to) in std::mem::take(&mut rename.renames) {
+                    match all_or_none(vec![self.table(&mut from), self.table(&mut to)])? {
+                        true => rename.renames.push((from, to)),
+                        false => self.has_changed = true,
+                    }
+                }
+                !rename.renames.is_empty()
             }
             S::TruncateTable(table) => self.table(table),
             S::CreateIndex(create) => self.table(&mut create.table),
@@ -109,16 +103,20 @@ impl Names<'_> {
                     firing.table.schema = firing.table.schema.take().or_else(|| program.name.schema.clone());
                     self.table(&mut firing.table)
                 }
-                None => self.database(program.name.schema.as_mut()),
+                None => {
+                    let new_names = program.options.iter_mut().filter_map(|option| match option {
+                        ProgramOption::RenameTo(name) => Some(name),
+                        _ => None,
+                    });
+                    let names = new_names.chain([&mut program.name]);
+                    all_or_none(names.map(|name| self.database(name.schema.as_mut())).collect())?
+                }
             },
             S::DropProgram(drop) => {
-                // The statement does not name the trigger's table, which may be filtered out.
-                if drop.kind == ProgramKind::Trigger && *self.filter != Filter::default() {
-                    (drop.if_exists, self.has_changed) = (true, true);
-                }
+                // The statement may mean the trigger of a table that is filtered out, or a loadable function.
+                (drop.if_exists, self.has_changed) = (true, true);
                 self.database(drop.name.schema.as_mut())
             }
-            statement if is_on_accounts(statement) => self.filter.includes_table("mysql", "user"),
             _ => return Err(not_row_based()),
         })
     }
@@ -132,16 +130,6 @@ impl Names<'_> {
         local
     }
 
-    fn database(&mut self, name: Option<&mut Ident>) -> bool {
-        let database = self.resolve(name);
-        self.filter.includes_database(&database) && is_replicable(&database)
-    }
-
-    fn table(&mut self, table: &mut ObjectName) -> bool {
-        let database = self.resolve(table.schema.as_mut());
-        self.filter.includes_table(&database, &table.name) && is_replicable(&database)
-    }
-
     fn retain(&mut self, tables: &mut Vec<ObjectName>) -> bool {
         let count = tables.len();
         tables.retain_mut(|table| self.table(table));
@@ -149,44 +137,74 @@ impl Names<'_> {
         !tables.is_empty()
     }
 
-    fn all_or_none(&mut self, tables: Vec<&mut ObjectName>) -> Result<bool, SqlError> {
-        let included: Vec<bool> = tables.into_iter().map(|table| self.table(table)).collect();
-        match (included.contains(&true), included.contains(&false)) {
-            (true, true) => Err(fatal("the statement names both replicated and filtered tables")),
-            (is_included, _) => Ok(is_included),
+    fn is_replicable(&self, database: &str) -> bool {
+        let is_system = self.filter.is_system_database(database);
+        if is_system {
+            tracing::warn!(database, "a change in a system database is not replicated");
         }
+        !is_system
     }
 }
 
-fn is_replicable(database: &str) -> bool {
-    if is_system_database(database) {
-        tracing::warn!(database, "a schema change in a system database is not replicated");
+fn all_or_none(included: Vec<bool>) -> Result<bool, SqlError> {
+    match (included.contains(&true), included.contains(&false)) {
+        (true, true) => Err(fatal("the statement names both replicated and filtered objects")),
+        (is_included, _) => Ok(is_included),
     }
-    !is_system_database(database)
 }
 
-pub(super) fn is_on_accounts(statement: &Statement) -> bool {
-    use Statement as S;
-    matches!(
-        statement,
-        S::CreateUser(_) | S::AlterUser(_) | S::DropUser(_) | S::RenameUser(_) | S::SetPassword(_)
-    ) || matches!(statement, S::CreateRole(_) | S::SetDefaultRole(_))
-        || matches!(statement, S::Grant(_) | S::GrantRole(_) | S::Revoke(_) | S::RevokeRole(_))
+/// ALGORITHM and LOCK state what the change may cost in the source's engine. Returns whether there were any.
+fn remove_online_options(statement: &mut Statement) -> bool {
+    let remove = |online: &mut OnlineOptions| online.algorithm.take().or(online.lock.take()).is_some();
+    match statement {
+        Statement::CreateIndex(create) => remove(&mut create.online),
+        Statement::DropIndex(drop) => remove(&mut drop.online),
+        Statement::AlterTable(alter) => {
+            let count = alter.actions.len();
+            alter.actions.retain(|action| !matches!(action, AlterAction::Online(_)));
+            alter.actions.len() != count
+        }
+        _ => false,
+    }
+}
+
+/// ALTER EVENT makes its invoker the definer, and is the only such statement that the source logs without the name.
+fn name_definer(query: &QueryEvent, local: &mut Local) -> Result<(), SqlError> {
+    let Statement::AlterProgram(event) = &local.statement else { return Ok(()) };
+    let (ProgramKind::Event, None, Some((user, host))) = (event.kind, &event.definer, query.invoker.clone())
+    else {
+        return Ok(());
+    };
+    let start = Tokens::new(query, event.text.as_bytes()).seek(&["EVENT"]).map_or(0, |token| token.start);
+    let sql = format!("ALTER DEFINER = {}@{} {}", Ident(user), Ident(host), &event.text[start..]);
+    *local = Local::parse(sql.as_bytes(), local.sql_mode)?.expect("the text is not empty");
+    Ok(())
 }
 
 /// The source runs the event and logs its changes, so it must never run here. The syntax tree has no positions: each
 /// place where the status could stand is tried, and the parser confirms the right one.
-fn disable_event(sql: &[u8], options: &ParserOptions) -> Result<Local, SqlError> {
-    let upper = sql.to_ascii_uppercase();
+fn disable_event(local: &mut Local) -> Result<(), SqlError> {
+    let would_run = match &local.statement {
+        Statement::CreateProgram(event) => event.kind == ProgramKind::Event && !is_disabled(local),
+        Statement::AlterProgram(event) => event.options.contains(&ProgramOption::Enabled(true)),
+        _ => false,
+    };
+    if !would_run {
+        return Ok(());
+    }
+    let (sql, upper) = (&local.sql, local.sql.to_ascii_uppercase());
     let attempt = |start: usize| {
         let end = match &upper[start..] {
             rest if rest.starts_with(b"ENABLE") => start + "ENABLE".len(),
             rest if rest.starts_with(b"COMMENT") || rest.starts_with(b"DO") => start,
             _ => return None,
         };
-        parse(&[&sql[..start], b" DISABLE ", &sql[end..]].concat(), options).ok()?.filter(is_disabled)
+        Local::parse(&[&sql[..start], b" DISABLE ", &sql[end..]].concat(), local.sql_mode)
+            .ok()?
+            .filter(is_disabled)
     };
-    (0..sql.len()).find_map(attempt).ok_or_else(|| fatal("the event cannot be disabled"))
+    *local = (0..sql.len()).find_map(attempt).ok_or_else(|| fatal("the event cannot be disabled"))?;
+    Ok(())
 }
 
 fn is_disabled(local: &Local) -> bool {

@@ -1,5 +1,9 @@
 //! An in-memory replica of logs that were recorded from MySQL and MariaDB; see `logs/workload.sql`.
 
+mod accounts;
+mod log;
+mod names;
+mod schema_changes;
 mod source;
 
 use std::time::Duration;
@@ -28,12 +32,16 @@ fn find(log: &[u8], text: &str) -> usize {
 
 impl Replica {
     async fn of(log: Vec<u8>, events_per_connection: usize) -> Self {
+        Self::with_answers(log, events_per_connection, Vec::new()).await
+    }
+
+    async fn with_answers(log: Vec<u8>, events_per_connection: usize, answers: Vec<source::Answer>) -> Self {
         let mut extensions = Extensions::default();
         tidewater_replica::register(&mut extensions, Default::default());
         let database = Database::open_with_extensions(Default::default(), &Default::default(), extensions)
             .await
             .unwrap();
-        let port = source::serve(log.clone(), events_per_connection);
+        let port = source::serve(log.clone(), events_per_connection, answers);
         let mut replica = Self { connection: database.connect().unwrap(), database, log };
         replica
             .run(&format!(
@@ -68,6 +76,11 @@ impl Replica {
 
     async fn replicate(&mut self) -> String {
         self.replicate_to(self.log.len()).await
+    }
+
+    async fn assert_stops(&mut self, cause: &str) {
+        let outcome = self.replicate().await;
+        assert!(outcome.contains(cause), "expected {cause:?}, got {outcome:?}");
     }
 
     async fn assert_converges(&mut self) {

@@ -8,13 +8,18 @@ const EOF: &[u8] = b"\xfe\0\0\x02\0";
 const GREETING: &[u8] = b"\x0a8.4.0\0\x01\0\0\0nonce---\0\x01\x82\x2d\x02\0\x08\0\x15\0\0\0\0\0\0\0\0\0\0\
                           ------------\0mysql_native_password\0";
 
+/// The one row with which the source answers a query that contains a text.
+pub type Answer = (&'static str, Vec<String>);
+
 /// Returns the port. Connection `n` is closed after the first `n * events_per_connection` events of the file.
-pub fn serve(log: Vec<u8>, events_per_connection: usize) -> u16 {
+pub fn serve(log: Vec<u8>, events_per_connection: usize, answers: Vec<Answer>) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
         for (socket, number) in listener.incoming().zip(1..) {
-            _ = Peer { socket: socket.unwrap(), sequence: 0 }.run(&log, number * events_per_connection);
+            let (mut peer, log, answers) =
+                (Peer { socket: socket.unwrap(), sequence: 0 }, log.clone(), answers.clone());
+            std::thread::spawn(move || peer.run(&log, number * events_per_connection, &answers));
         }
     });
     port
@@ -26,15 +31,13 @@ struct Peer {
 }
 
 impl Peer {
-    fn run(&mut self, log: &[u8], limit: usize) -> io::Result<()> {
+    fn run(&mut self, log: &[u8], limit: usize, answers: &[Answer]) -> io::Result<()> {
         self.socket.set_nodelay(true)?;
         self.send(GREETING)?;
         loop {
             match &self.receive()?[..] {
-                [3, sql @ ..] if sql.starts_with(b"SELECT") => {
-                    for packet in [&b"\x01"[..], b"\0\0\0\0\x01v", EOF, b"\x04NONE", EOF] {
-                        self.send(packet)?;
-                    }
+                [3, sql @ ..] if !sql.starts_with(b"SET") => {
+                    self.answer(&String::from_utf8_lossy(sql), answers)?
                 }
                 [0x12, request @ ..] if matches!(&request[10..], b"" | b"log.1") => {
                     self.dump(log, number(request), limit)?
@@ -43,6 +46,27 @@ impl Peer {
                 _ => self.send(OK)?,
             }
         }
+    }
+
+    fn answer(&mut self, sql: &str, answers: &[Answer]) -> io::Result<()> {
+        // A list of offsets describes the system time zone, which is two hours east of UTC.
+        let row =
+            match (answers.iter().find(|(part, _)| sql.contains(part)), sql.matches("FROM_UNIXTIME").count())
+            {
+                (Some((_, row)), _) => row.clone(),
+                (None, 0) => vec!["NONE".to_owned()],
+                (None, instants) => vec![vec!["7200"; instants].join(",")],
+            };
+        if row.is_empty() {
+            return self.send(OK);
+        }
+        self.send(&[row.len() as u8])?;
+        row.iter().try_for_each(|_| self.send(b"\0\0\0\0\x01v"))?;
+        let counted =
+            |value: &String| [&[0xfc], &(value.len() as u16).to_le_bytes()[..], value.as_bytes()].concat();
+        [EOF, &row.iter().flat_map(counted).collect::<Vec<_>>()[..], EOF]
+            .into_iter()
+            .try_for_each(|packet| self.send(packet))
     }
 
     fn dump(&mut self, log: &[u8], start: usize, limit: usize) -> io::Result<()> {

@@ -1,0 +1,95 @@
+//! Schema changes give the rows that they gave on MySQL 8.4 or MariaDB 10.11, or stop the channel.
+
+use crate::log::{EXPLICIT_TIMESTAMP_DEFAULTS, Log};
+
+const INNODB: &str = "CREATE TABLE `t` (\n) ENGINE=InnoDB\n/*!50100 PARTITION BY HASH (`a`)\nPARTITIONS 3 */";
+const LINEAR: &str =
+    "CREATE TABLE `t` (\n) ENGINE=MyISAM\n/*!50100 PARTITION BY LINEAR HASH (`a`)\nPARTITIONS 3 */";
+
+fn defined(definition: &str) -> Log {
+    Log::mysql().answer("SHOW CREATE TABLE", &["t", definition])
+}
+
+/// `Ok` has the values of the column `a` afterward, and `Err` a part of the error.
+async fn check(log: Log, table: &str, rows: &str, change: &str, expected: Result<&str, &str>) {
+    let setup = format!("CREATE TABLE t {table}; INSERT INTO t VALUES {rows}");
+    let mut replica = log.run(&format!("ALTER TABLE t {change}")).replica(&setup).await;
+    match expected {
+        Ok(values) => {
+            assert_eq!(replica.replicate().await, "0", "{change}");
+            assert_eq!(replica.run("SELECT GROUP_CONCAT(a ORDER BY a) FROM t").await, values, "{change}");
+        }
+        Err(cause) => replica.assert_stops(cause).await,
+    }
+}
+
+#[tokio::test]
+async fn a_hashed_partition_is_truncated_only_if_it_has_the_same_rows() {
+    let (by_hash, by_key) =
+        ("(a INT) PARTITION BY HASH (a) PARTITIONS 3", "(a INT) PARTITION BY KEY (a) PARTITIONS 4");
+    let (rows, change) = ("(1), (2), (3)", "TRUNCATE PARTITION p1");
+    check(defined(INNODB), by_hash, rows, change, Ok("2,3")).await;
+    check(defined(LINEAR), by_hash, rows, change, Err("LINEAR is ignored")).await;
+    check(defined(INNODB), by_hash, "(NULL)", change, Err("places NULL")).await;
+    check(defined(INNODB), by_key, rows, change, Err("another hash function")).await;
+}
+
+#[tokio::test]
+async fn rows_are_numbered_only_in_the_order_of_a_primary_key() {
+    let (keyed, rows, change) = ("(k INT PRIMARY KEY)", "(3), (1)", "ADD a INT AUTO_INCREMENT UNIQUE");
+    check(defined(INNODB), keyed, rows, change, Ok("1,2")).await;
+    check(defined(LINEAR), keyed, rows, change, Err("the order in which")).await;
+    check(defined(INNODB), "(k INT NOT NULL UNIQUE)", rows, change, Err("the order in which")).await;
+    check(defined(INNODB).setting(3, &[5, 0, 2, 0]), keyed, rows, change, Err("auto_increment_increment"))
+        .await;
+}
+
+#[tokio::test]
+async fn values_are_converted_only_where_the_servers_agree() {
+    for (from, rows, to, expected) in [
+        ("FLOAT", "(19.99), (2.5)", "DECIMAL(12, 2)", Ok("2.50,19.99")),
+        ("FLOAT", "(1234567.9)", "DECIMAL(12, 2)", Err("may convert differently")),
+        ("VARCHAR(9)", "(' 12')", "INT", Ok("12")),
+        ("VARCHAR(9)", "('12')", "BIT(8)", Err("may convert differently")),
+        ("INT", "(7)", "ENUM('7')", Err("may convert differently")),
+        ("INT", "(7)", "BIGINT, ALGORITHM = INSTANT", Ok("7")),
+        ("TIMESTAMP NULL", "(NULL)", "TIMESTAMP NOT NULL", Err("may replace NULL")),
+    ] {
+        check(Log::mysql(), &format!("(a {from})"), rows, &format!("MODIFY a {to}"), expected).await;
+    }
+}
+
+#[tokio::test]
+async fn the_settings_of_a_statement_apply_or_stop_the_channel() {
+    let (table, row) = ("(d DATETIME(3))", "('2020-01-01 00:00:00.9')");
+    for (log, change, expected) in [
+        (Log::mysql(), "CHANGE d a DATETIME", Ok("2020-01-01 00:00:01")),
+        (Log::mariadb(), "CHANGE d a DATETIME", Ok("2020-01-01 00:00:00")),
+        (Log::mariadb().options(0), "ADD a TIMESTAMP", Ok("2020-09-13 12:26:40")),
+        (Log::mysql().setting(16, &[0]), "ADD a TIMESTAMP, ADD b TIMESTAMP FIRST", Ok("0000-00-00 00:00:00")),
+        (Log::mysql().setting(5, b"\x06SYSTEM"), "ADD a DATETIME DEFAULT NOW()", Ok("2020-09-13 14:26:40")),
+        (Log::mysql(), "ADD a CHAR(9) DEFAULT (MONTHNAME(d))", Ok("January")),
+        (Log::mysql().setting(7, &[4, 0]), "ADD a CHAR(9) DEFAULT (MONTHNAME(d))", Err("lc_time_names")),
+        (Log::mariadb(), "ADD a CHAR(36) DEFAULT (UUID())", Err("depend on UUID()")),
+        (Log::mysql().setting(99, &[1]), "ADD a INT", Err("unknown status variable 99")),
+        (Log::mysql().options(1 << 3), "ADD a INT", Err("unknown session option 0x8")),
+        (Log::mariadb().setting(1, &(1u64 << 9).to_le_bytes()), "ADD a DATE", Err("ORACLE")),
+        (Log::mysql(), "ENGINE = BLACKHOLE", Err("BLACKHOLE")),
+    ] {
+        check(log, table, row, change, expected).await;
+    }
+}
+
+#[tokio::test]
+async fn mariadb_may_name_missing_objects_and_alter_in_two_phases() {
+    let log = Log::mariadb().options(EXPLICIT_TIMESTAMP_DEFAULTS | (1 << 28));
+    let log =
+        log.run("RENAME TABLE gone TO u, s TO t; DROP VIEW gone; DROP DATABASE gone; DROP PROCEDURE gone");
+    let log = log.setting(130, &[2]).run("ALTER TABLE t ADD a INT DEFAULT 5");
+    let log = log.setting(130, &[4, 0, 0, 0, 0, 0, 0, 0, 0]).run("ALTER TABLE t ADD a INT DEFAULT 5");
+    let mut replica = log.replica("CREATE TABLE s (k INT); INSERT INTO s VALUES (1)").await;
+    assert_eq!(
+        (replica.replicate().await, replica.run("SELECT CONCAT(a) FROM t").await),
+        ("0".into(), "5".into())
+    );
+}

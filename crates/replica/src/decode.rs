@@ -160,7 +160,9 @@ impl Mapping {
         let as_bytes = |to: &FieldType| if to.is_text() { FieldType::binary_string() } else { to.clone() };
         let mut types: Vec<FieldType> = self.types.iter().map(as_bytes).collect();
         let mut invalid = Vec::new();
-        for (index, offset) in self.offsets.iter().enumerate().filter(|(index, _)| self.types[*index].is_text()) {
+        for (index, offset) in
+            self.offsets.iter().enumerate().filter(|(index, _)| self.types[*index].is_text())
+        {
             types[index] = self.types[index].clone();
             if event.decode(&types).is_err() {
                 types[index] = FieldType::binary_string();

@@ -9,6 +9,7 @@
 mod accounts;
 mod hazards;
 mod local;
+mod mariadb;
 mod probe;
 mod recovery;
 mod rewrite;
@@ -179,6 +180,9 @@ impl Replay<'_> {
 
 /// Returns the steps that have the effect of a logged statement.
 async fn translate(cx: &Context, query: &QueryEvent, sql: &[u8]) -> Result<Vec<Step>, Failure> {
+    if query.is_mariadb {
+        return Ok(mariadb::translate(cx, query, sql)?);
+    }
     let sql = accounts::without_grantor(cx, query, sql).await?;
     // MySQL marks the CREATE TABLE of CREATE TABLE .. SELECT in this way.
     let sql =

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 
 use tidewater_binlog_client::QueryEvent;
+use tidewater_binlog_client::internal::mariadb;
 use tidewater_parser::ast::Statement;
 use tidewater_session::Session;
 use tidewater_types::{Charset, Collation, SqlError, SqlMode};
@@ -12,10 +13,6 @@ use super::local::Local;
 use super::tokens::Tokens;
 use crate::failure::fatal;
 use crate::run::Context;
-
-/// The default collation of MariaDB 11, and its substitute.
-const MARIADB_UCA1400_AI_CI: u16 = 2304;
-const UTF8MB4_0900_AI_CI: u16 = 255;
 
 /// Bits of `sql_mode` that MySQL 8 does not have. These only change what SHOW prints or which options are accepted,
 /// or are combinations whose parts have bits of their own: IGNORE_BAD_TABLE_OPTIONS, POSTGRESQL, DB2, NO_KEY_OPTIONS,
@@ -171,5 +168,5 @@ pub(super) async fn configure(
 }
 
 fn collation(query: &QueryEvent, id: u16) -> Option<Collation> {
-    Collation::from_id(if query.is_mariadb && id == MARIADB_UCA1400_AI_CI { UTF8MB4_0900_AI_CI } else { id })
+    if query.is_mariadb { mariadb::collation(id) } else { Collation::from_id(id) }
 }

@@ -6,10 +6,12 @@ use indicatif::{ProgressBar, ProgressFinish};
 use tidewater_binlog_client::{GtidSet, Position, TlsMode};
 use tokio::time::{Instant, sleep};
 
+use crate::accounts;
 use crate::error::{MigrateError, Result};
-use crate::options::{Plan, Scope};
+use crate::options::Plan;
 use crate::server::{Server, identifier, list, literal, qualified};
 use crate::snapshot::Coordinates;
+use crate::state::Baseline;
 
 const NAME: &str = "'migrate'";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -45,17 +47,26 @@ pub(crate) async fn create(target: &mut Server, plan: &Plan, start: &Coordinates
     run(target, &format!("CHANGE REPLICATION SOURCE TO {}", options.join(", "))).await
 }
 
-/// Limits the channel to the scope, and to `only_tables` unless that is empty.
-pub(crate) async fn filter(target: &mut Server, scope: &Scope, only_tables: &[String]) -> Result<()> {
+/// Limits the channel to what is moved, and to `only_tables` unless that is empty.
+pub(crate) async fn filter(
+    target: &mut Server,
+    plan: &Plan,
+    baseline: &Baseline,
+    only_tables: &[String],
+) -> Result<()> {
+    let scope = &plan.scope;
     // Account statements count as changes to the database mysql.
-    let accounts = (scope.has_accounts && !scope.databases.is_empty()).then(|| "mysql".to_owned());
+    let accounts = (baseline.has_accounts && !scope.databases.is_empty()).then(|| "mysql".to_owned());
+    let left_out = baseline.accounts.iter().chain(&baseline.omitted_accounts);
     let statement = format!(
         "CHANGE REPLICATION FILTER REPLICATE_DO_DB = ({}), REPLICATE_IGNORE_DB = ({}), REPLICATE_DO_TABLE = ({}), \
-         REPLICATE_IGNORE_TABLE = ({})",
+         REPLICATE_IGNORE_TABLE = ({}), REPLICATE_IGNORE_USER = ({}), REPLICATE_IGNORE_ACCOUNT = ({})",
         list(scope.databases.iter().map(|name| identifier(name)).chain(accounts)),
-        if scope.has_accounts { "" } else { "mysql" },
+        if baseline.has_accounts { "" } else { "mysql" },
         only_tables.join(", "),
         list(scope.excluded.iter().map(|(database, name)| qualified(database, name))),
+        list(accounts::reserved_users(plan).into_iter().map(literal)),
+        list(left_out.map(|(user, host)| literal(&format!("{user}@{host}")))),
     );
     run(target, &statement).await
 }
@@ -124,7 +135,7 @@ pub(crate) async fn status(target: &mut Server) -> Result<[String; 7]> {
         .await
 }
 
-pub(crate) fn options_of(position: &Position) -> String {
+fn options_of(position: &Position) -> String {
     format!("SOURCE_LOG_FILE = {}, SOURCE_LOG_POS = {}", literal(&position.file), position.offset)
 }
 

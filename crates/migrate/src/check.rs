@@ -1,18 +1,30 @@
-//! The report of incompatibilities, and the checks of settings and tables.
+//! The report of incompatibilities and differences, and the checks of the source.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crate::accounts::rights::{self, Object, Right};
 use crate::error::{MigrateError, Result};
-use crate::inventory::Table;
-use crate::server::Server;
+use crate::inventory::{Inventory, Table};
+use crate::options::Scope;
+use crate::server::{Server, identifier, literal};
+use crate::tokens::{self, Kind};
 
 #[derive(Default)]
 pub(crate) struct Report {
     errors: BTreeSet<String>,
+    /// These prevent the switch, but not the copy. Each has the subject by which `--accept` names it.
+    differences: BTreeMap<String, String>,
     warnings: BTreeSet<String>,
+    /// A warning is printed once, although several steps find it.
+    printed: BTreeSet<String>,
+    accepted: Vec<String>,
 }
 
 impl Report {
+    pub(crate) fn new(accepted: Vec<String>) -> Self {
+        Self { accepted, ..Self::default() }
+    }
+
     pub(crate) fn error(&mut self, text: String) {
         self.errors.insert(text);
     }
@@ -21,16 +33,62 @@ impl Report {
         self.warnings.insert(text);
     }
 
-    /// Prints the findings, and fails if one is an error.
-    pub(crate) fn conclude(self) -> Result<()> {
-        for (level, findings) in [("warning", &self.warnings), ("error", &self.errors)] {
+    pub(crate) fn differ(&mut self, subject: &str, text: String) {
+        if self.accepts(subject) {
+            self.warn(format!("{text} (accepted)"));
+        } else {
+            self.differences.insert(text, subject.to_owned());
+        }
+    }
+
+    pub(crate) fn accepts(&self, subject: &str) -> bool {
+        self.accepted.iter().any(|accepted| accepted == subject)
+    }
+
+    /// Prints the findings before the copy, and fails if one is an error. Returns the number of differences.
+    pub(crate) fn conclude(&mut self) -> Result<usize> {
+        let differences = std::mem::take(&mut self.differences);
+        self.warnings.extend(differences.keys().map(|text| format!("{text} (this prevents the switch)")));
+        match self.print() {
+            0 => Ok(differences.len()),
+            count => Err(MigrateError::Incompatible(count)),
+        }
+    }
+
+    /// Prints the findings of a comparison, and returns the number of errors and differences.
+    pub(crate) fn conclude_comparison(&mut self) -> usize {
+        let differences = std::mem::take(&mut self.differences);
+        let subjects: BTreeSet<String> = differences.values().cloned().collect();
+        self.errors.extend(differences.into_keys());
+        let count = self.print();
+        if !subjects.is_empty() {
+            let options = subjects.iter().map(|subject| format!("--accept {}", shell_word(subject)));
+            let options = options.take(10).collect::<Vec<_>>().join(" ").replace(char::is_control, " ");
+            println!("A difference that is intended can be allowed by name: {options}");
+        }
+        count
+    }
+
+    fn print(&mut self) -> usize {
+        let (mut warnings, errors) = (std::mem::take(&mut self.warnings), std::mem::take(&mut self.errors));
+        warnings.retain(|text| self.printed.insert(text.clone()));
+        for (level, findings) in [("warning", &warnings), ("error", &errors)] {
             findings.iter().for_each(|text| println!("{level}: {}", text.replace(char::is_control, " ")));
         }
-        if self.errors.is_empty() { Ok(()) } else { Err(MigrateError::Incompatible(self.errors.len())) }
+        errors.len()
     }
 }
 
-pub(crate) async fn settings(source: &mut Server, target: &mut Server, report: &mut Report) -> Result<()> {
+/// Quotes a name for a command line that the user may paste.
+pub(crate) fn shell_word(text: &str) -> String {
+    match text.chars().all(|character| character.is_alphanumeric() || "_.@%-".contains(character)) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', "'\\''")),
+    }
+}
+
+/// Checks that the source can be replicated.
+pub(crate) async fn binary_log(source: &mut Server, report: &mut Report) -> Result<()> {
     for (name, required) in [("log_bin", "ON"), ("binlog_format", "ROW")] {
         let value = variable(source, name).await?;
         if value != required {
@@ -43,27 +101,93 @@ pub(crate) async fn settings(source: &mut Server, target: &mut Server, report: &
         report
             .error("with binlog_row_value_options = PARTIAL_JSON, binlog_row_image must be FULL".to_owned());
     }
-    for name in ["sql_mode", "time_zone", "collation_server", "transaction_isolation"] {
-        let (theirs, ours) = (variable(source, name).await?, variable(target, name).await?);
-        if theirs != ours && (name == "sql_mode" || !theirs.is_empty()) {
-            report.warn(format!("{name} is '{theirs}' on the source, but '{ours}' on the target"));
-        }
-    }
-    if variable(target, "log_bin").await? != "ON" {
-        report.warn(
-            "the target runs without --log-bin, so the source cannot follow it after the switch".to_owned(),
-        );
-    }
-    let grants = source.rows::<1>("SHOW GRANTS").await?.into_flattened().join("\n");
-    if !grants.contains("REPLICATION SLAVE") && !grants.contains("ALL PRIVILEGES ON *.*") {
+    if !own_rights(source).await?.iter().any(|right| right.name == "REPLICATION SLAVE") {
         report.error("the source account needs the REPLICATION SLAVE privilege".to_owned());
     }
-    for (privilege, objects) in [("SELECT", "tables"), ("TRIGGER", "triggers"), ("EVENT", "events")] {
-        let mut on_databases = grants.lines().filter(|grant| grant.contains(".* TO "));
-        if !on_databases.any(|grant| grant.contains(privilege) || grant.contains("ALL PRIVILEGES")) {
-            report.warn(format!(
-                "the source account lacks {privilege} on whole databases, so {objects} may be left out"
+    Ok(())
+}
+
+/// A server hides objects without an error, so a comparison proves nothing about what the account cannot see.
+pub(crate) async fn visibility(source: &mut Server, databases: &[String], report: &mut Report) -> Result<()> {
+    let rights = own_rights(source).await?;
+    let holds =
+        |name: &str, database: &str| rights.iter().any(|right| right.name == name && right.covers(database));
+    let sees_all_routines = rights.iter().any(|right| match &right.object {
+        Object::Server => ["SELECT", "SHOW_ROUTINE"].contains(&right.name.as_str()),
+        Object::Named { database, name, .. } => {
+            right.name == "SELECT" && database == "mysql" && name == "proc"
+        }
+        _ => source.connection.is_mariadb() && right.name == "SELECT" && right.covers("mysql"),
+    });
+    for database in databases {
+        let sees_routines =
+            sees_all_routines || holds("EXECUTE", database) || holds("ALTER ROUTINE", database);
+        for (privilege, objects, is_held) in [
+            ("SELECT", "tables", holds("SELECT", database)),
+            ("TRIGGER", "triggers", holds("TRIGGER", database)),
+            ("EVENT", "events", holds("EVENT", database)),
+            ("a global SELECT", "routines", sees_routines),
+        ] {
+            if !is_held {
+                let name = identifier(database);
+                let text =
+                    format!("the source account lacks {privilege}, so {objects} of {name} may be left out");
+                report.differ("privileges", text);
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn own_rights(server: &mut Server) -> Result<Vec<Right>> {
+    let lines = server.rows::<1>("SHOW GRANTS").await?.into_flattened();
+    Ok(lines.iter().filter_map(|line| rights::parse(line)).flat_map(|(_, rights)| rights).collect())
+}
+
+/// Finds names that differ only in case. They are two objects on the source, but one on the target.
+pub(crate) async fn names(
+    source: &mut Server,
+    scope: &Scope,
+    inventory: &Inventory,
+    report: &mut Report,
+) -> Result<()> {
+    let mut seen = BTreeMap::new();
+    for definition in &inventory.definitions {
+        let (kind, name) = (definition.kind.replace("VIEW", "TABLE"), &definition.name);
+        if let Some(other) = seen.insert((kind, name.to_lowercase()), name) {
+            report.error(format!(
+                "{other} and {name} differ only in case, which the target ignores; rename one of them"
             ));
+        }
+    }
+    if !source.has_case_sensitive_names {
+        return Ok(());
+    }
+    let mut warn = |left_out: &str, moved: &str| {
+        report.warn(format!("{left_out} is not moved; on the target, this name means {moved}"));
+    };
+    for (database, name) in &scope.excluded {
+        let name = crate::server::qualified(database, name);
+        let twin = seen.get(&("TABLE".to_owned(), name.to_lowercase()));
+        twin.into_iter().for_each(|moved| warn(&name, moved));
+    }
+    let mut twins = Vec::new();
+    for [name] in source.rows("SHOW DATABASES").await? {
+        let twin = inventory.databases.iter().find(|moved| moved.to_lowercase() == name.to_lowercase());
+        if let Some(moved) = twin.filter(|_| !inventory.databases.contains(&name)) {
+            warn(&format!("database {}", identifier(&name)), &identifier(moved));
+            twins.push(name);
+        }
+    }
+    for definition in inventory.definitions.iter().filter(|_| !twins.is_empty()) {
+        for pair in tokens::split(definition.sql.as_bytes()).windows(2) {
+            if pair[0].kind != Kind::Text && pair[1].is(".") && twins.contains(&pair[0].text()) {
+                let (name, twin) = (&definition.name, identifier(&pair[0].text()));
+                report.differ(
+                    &definition.subject,
+                    format!("{name} uses {twin}, which is another database on the target"),
+                );
+            }
         }
     }
     Ok(())
@@ -90,6 +214,6 @@ pub(crate) fn tables(tables: &[Table], report: &mut Report) {
 
 /// Returns an empty string if the server has no such global variable.
 pub(crate) async fn variable(server: &mut Server, name: &str) -> Result<String> {
-    let [_, value] = server.row(&format!("SHOW GLOBAL VARIABLES LIKE '{name}'")).await?;
+    let [_, value] = server.row(&format!("SHOW GLOBAL VARIABLES LIKE {}", literal(name))).await?;
     Ok(value)
 }

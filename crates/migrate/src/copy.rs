@@ -1,26 +1,28 @@
 //! Copies the rows of a snapshot. Each connection holds one INSERT statement in memory.
 
+mod writer;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
 use indicatif::ProgressBar;
 
-use crate::chunks::{self, Chunk, Transfer};
-use crate::error::Result;
+use crate::chunks::{self, Chunk};
+use crate::error::{Result, refuse};
 use crate::inventory::Table;
 use crate::options::Plan;
 use crate::server::{Server, list};
 use crate::snapshot::Snapshot;
 use crate::state;
-
-const STATEMENT_BYTES: usize = 512 << 10;
+use writer::Writer;
 
 struct Work<'a> {
     chunks: RefCell<std::vec::IntoIter<Chunk<'a>>>,
     /// By table: the unfinished chunks, and the rows copied.
     tables: RefCell<BTreeMap<&'a str, (usize, u64)>>,
     bar: ProgressBar,
+    accepted: &'a [String],
 }
 
 /// Fills empty tables, and records each one that is complete.
@@ -30,19 +32,20 @@ pub(crate) async fn copy(plan: &Plan, mut snapshot: Snapshot, tables: &[&Table])
         counts.entry(chunk.table.name.as_str()).or_insert((0, 0)).0 += 1;
     }
     let bar = chunks::progress_bar("Copying", tables);
-    let work = Work { chunks: chunks.into_iter().into(), tables: counts.into(), bar };
+    let work =
+        Work { chunks: chunks.into_iter().into(), tables: counts.into(), bar, accepted: &plan.accepted };
     try_join_all(snapshot.readers.iter_mut().map(|source| work.run(plan, source))).await.map(drop)
 }
 
 impl<'a> Work<'a> {
     async fn run(&self, plan: &Plan, source: &mut Server) -> Result<()> {
-        let mut target = Server::target(plan).await?;
+        let mut writer = Writer::open(plan).await?;
         let next = || self.chunks.borrow_mut().next();
         while let Some(chunk) = next() {
             let rows =
-                self.copy_chunk(source, &mut target, &chunk).await.map_err(|error| chunk.failure(error))?;
+                self.copy_chunk(source, &mut writer, &chunk).await.map_err(|error| chunk.failure(error))?;
             if let Some(rows) = self.finish(chunk.table, rows) {
-                state::mark_copied(&mut target, &chunk.table.name).await?;
+                state::mark_copied(&mut writer.target, &chunk.table.name).await?;
                 self.bar.suspend(|| println!("  {}: {rows} rows", chunk.table.name));
             }
         }
@@ -58,52 +61,28 @@ impl<'a> Work<'a> {
         (*unfinished == 0).then_some(*total)
     }
 
-    async fn copy_chunk(&self, source: &mut Server, target: &mut Server, chunk: &Chunk<'_>) -> Result<u64> {
-        let columns: Vec<_> = chunk.table.columns.iter().filter(|column| !column.is_generated).collect();
-        let transfers: Vec<_> = columns.iter().copied().map(Transfer::of).collect();
+    async fn copy_chunk(&self, source: &mut Server, writer: &mut Writer, chunk: &Chunk<'_>) -> Result<u64> {
+        let table = chunk.table;
+        let columns: Vec<_> = table.columns.iter().filter(|column| !column.is_generated).collect();
         let names = list(columns.iter().map(|column| column.name.clone()));
-        let mut total = 0;
+        let (head, mut total) = (format!("INSERT INTO {} ({names}) VALUES ", table.name), 0);
         source.execute(chunk.query(&columns).as_bytes()).await?;
-        loop {
-            let (mut sql, mut rows) =
-                (format!("INSERT INTO {} ({names}) VALUES", chunk.table.name).into_bytes(), 0);
-            while sql.len() < STATEMENT_BYTES
-                && let Some(row) = source.next_row().await?
-            {
-                sql.push(if rows == 0 { b' ' } else { b',' });
-                for (index, (value, transfer)) in row.into_iter().zip(&transfers).enumerate() {
-                    sql.push(if index == 0 { b'(' } else { b',' });
-                    write_value(&mut sql, value, *transfer);
-                }
-                sql.push(b')');
-                rows += 1;
-            }
-            if rows == 0 {
-                return Ok(total);
-            }
-            target.execute(&sql).await?;
-            self.bar.inc(rows);
-            total += rows;
-        }
-    }
-}
-
-fn write_value(sql: &mut Vec<u8>, value: Option<&[u8]>, transfer: Transfer) {
-    match value {
-        None => sql.extend(b"NULL"),
-        Some(digits) if transfer == Transfer::Number && digits.iter().all(u8::is_ascii_digit) => {
-            sql.extend(digits)
-        }
-        Some(bytes) => {
-            sql.extend(if transfer == Transfer::Bytes { "_binary'" } else { "'" }.as_bytes());
-            for &byte in bytes {
-                match byte {
-                    b'\'' | b'\\' => sql.extend([b'\\', byte]),
-                    0 => sql.extend(b"\\0"),
-                    _ => sql.push(byte),
+        while let Some(row) = source.next_row().await? {
+            let cells = chunks::cells(&columns, row);
+            for cell in &cells {
+                if let Some(obstacle) =
+                    cell.obstacle().filter(|_| !self.accepted.contains(&table.subject_of(cell.column)))
+                {
+                    let (place, advice) =
+                        (table.place(&cells, cell.column), table.advice_on_unstorable(cell.column));
+                    return refuse(format!("{place} is {} and {obstacle}{advice}", cell.shown()));
                 }
             }
-            sql.push(b'\'');
+            writer.add(table, &head, &cells).await?;
+            self.bar.inc(1);
+            total += 1;
         }
+        writer.flush(table, &head).await?;
+        Ok(total)
     }
 }

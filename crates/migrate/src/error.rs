@@ -26,15 +26,16 @@ pub enum MigrateError {
         error: Box<MigrateError>,
     },
     /// The report lists this many errors.
-    #[error(
-        "incompatibilities found: {0}; correct them on the source, or leave the objects out with --exclude"
-    )]
+    #[error("incompatibilities found: {0}; correct them, or leave the objects out with --exclude")]
     Incompatible(usize),
     /// The target has stopped replicating.
     #[error("replication has failed: {0}")]
     Replication(String),
     /// The rows of this many tables differ.
-    #[error("tables that differ from the source: {0}; do not switch, and copy again with --restart")]
+    #[error(
+        "tables that differ from the source: {0}; do not switch. If the target was changed, correct it or copy again \
+         with --restart"
+    )]
     Mismatch(usize),
     /// A rehearsal has found statements that need attention.
     #[error("{summary}")]
@@ -47,6 +48,9 @@ pub enum MigrateError {
     /// The runtime could not be started.
     #[error(transparent)]
     Io(#[from] std::io::Error),
+    /// The rows are equal, but this many definitions, accounts or settings are not.
+    #[error("differences found: {0}; do not switch until they are corrected")]
+    Differences(usize),
 }
 
 pub(crate) type Result<T, E = MigrateError> = std::result::Result<T, E>;

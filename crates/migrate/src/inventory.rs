@@ -1,35 +1,43 @@
-//! The tables and other definitions that the source has.
+//! The tables and other definitions that a server has.
 
 use std::collections::BTreeMap;
 
+use tidewater_types::Charset;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::accounts::{self, Account};
-use crate::check::Report;
+use crate::check::{Report, shell_word, variable};
+use crate::chunks::{Cell, Transfer};
+use crate::constants;
 use crate::error::{Result, refuse};
 use crate::options::Scope;
-use crate::server::{Server, identifier, literal, qualified, rejection};
+use crate::server::{Server, identifier, list, literal, qualified, rejection};
 
 const SYSTEM_DATABASES: [&str; 5] =
     ["mysql", "sys", "information_schema", "performance_schema", "metrics_schema"];
+/// How many columns name a row in a table without a primary key.
+const NAMING_COLUMNS_MAX: usize = 6;
 
 pub(crate) struct Inventory {
     pub(crate) databases: Vec<String>,
     pub(crate) tables: Vec<Table>,
     /// In the order of creation, except that views may depend on later views.
     pub(crate) definitions: Vec<Definition>,
-    pub(crate) accounts: Vec<Account>,
+    /// `None` if accounts are not moved or cannot be read.
+    pub(crate) accounts: Option<Vec<Account>>,
+    /// Why objects are missing from `definitions`.
+    pub(crate) unreadable: Vec<String>,
 }
 
 #[derive(Default)]
 pub(crate) struct Table {
     /// Quoted and qualified, as are the parents.
     pub(crate) name: String,
+    pub(crate) subject: String,
     pub(crate) parents: Vec<String>,
     pub(crate) is_transactional: bool,
     pub(crate) estimated_rows: u64,
     pub(crate) estimated_bytes: u64,
-    /// Without virtual columns.
     pub(crate) columns: Vec<Column>,
     /// The first column of the primary key.
     pub(crate) key: Option<String>,
@@ -38,40 +46,85 @@ pub(crate) struct Table {
 pub(crate) struct Column {
     /// Quoted.
     pub(crate) name: String,
+    plain_name: String,
     pub(crate) data_type: String,
+    pub(crate) transfer: Transfer,
+    /// Whether a query returns a second field for it.
+    pub(crate) has_detail: bool,
+    /// `None` for binary strings and other types.
+    pub(crate) charset: Option<Charset>,
+    pub(crate) collation: String,
     pub(crate) is_generated: bool,
+    /// Whether it is a part of the primary key.
+    pub(crate) is_key: bool,
 }
 
+#[derive(Default)]
 pub(crate) struct Definition {
     /// The word in `CREATE`.
     pub(crate) kind: String,
     pub(crate) database: String,
     /// Quoted and qualified.
     pub(crate) name: String,
+    /// The name in `--accept`.
+    pub(crate) subject: String,
     pub(crate) sql: String,
     /// Assignments of the session variables under which it was created.
     pub(crate) settings: Vec<String>,
+    /// What the text does not show: other columns of `SHOW CREATE`, and facts from `information_schema`.
+    pub(crate) context: BTreeMap<String, String>,
+}
+
+/// A database, or something in it.
+pub(crate) struct Object {
+    pub(crate) kind: String,
+    /// Quoted and qualified.
+    pub(crate) name: String,
+    subject: String,
+    context: BTreeMap<String, String>,
 }
 
 impl Inventory {
     pub(crate) async fn read(source: &mut Server, scope: &Scope, report: &mut Report) -> Result<Self> {
-        let (databases, mut definitions) = (databases(source, scope).await?, Vec::new());
+        let databases = databases(source, scope).await?;
+        let tables = tables(source, scope, &databases, report).await?;
+        Ok(Self { tables, ..Self::of(source, scope, databases, report).await? })
+    }
+
+    /// Reads the definitions in some databases, and the accounts. It leaves `tables` empty.
+    pub(crate) async fn of(
+        server: &mut Server,
+        scope: &Scope,
+        databases: Vec<String>,
+        report: &mut Report,
+    ) -> Result<Self> {
+        let (mut definitions, mut unreadable) = (Vec::new(), Vec::new());
+        // MySQL omits the default collation of a character set, and the default of utf8mb4 depends on its version.
+        let is_recent = !variable(server, "default_collation_for_utf8mb4").await?.is_empty();
         for database in &databases {
-            for (kind, name) in objects(source, scope, database).await? {
-                match rejection(definition(source, database, &kind, &name).await)? {
+            for mut object in objects(server, scope, database).await? {
+                let (kind, name) = (object.kind.clone(), object.name.clone());
+                if is_recent {
+                    object
+                        .context
+                        .insert("default_collation_for_utf8mb4".into(), "utf8mb4_0900_ai_ci".into());
+                }
+                match rejection(definition(server, database, object).await)? {
                     _ if kind == "SEQUENCE" || kind == "SYSTEM VERSIONED" => {
-                        report.error(format!("{name} has the type {kind}, which cannot be replicated"));
+                        unreadable.push(format!("{name} has the type {kind}, which cannot be replicated"));
                     }
                     Ok(definition) if !definition.sql.is_empty() => definitions.push(definition),
-                    Ok(_) => report.error(format!("{kind} {name}: the account may not read its definition")),
-                    Err(rejected) => report.error(format!("{kind} {name}: {}", rejected.message)),
+                    Ok(_) => {
+                        unreadable.push(format!("{kind} {name}: the account may not read its definition"))
+                    }
+                    Err(rejected) => unreadable.push(format!("{kind} {name}: {}", rejected.message)),
                 }
             }
         }
         let order = ["DATABASE", "TABLE", "FUNCTION", "PROCEDURE", "VIEW", "TRIGGER", "EVENT"];
         definitions.sort_by_key(|definition| order.iter().position(|kind| *kind == definition.kind));
-        let accounts = if scope.has_accounts { accounts::read(source, report).await? } else { Vec::new() };
-        Ok(Self { tables: tables(source, scope).await?, databases, definitions, accounts })
+        let accounts = if scope.has_accounts { accounts::read(server, report).await? } else { None };
+        Ok(Self { tables: Vec::new(), databases, definitions, accounts, unreadable })
     }
 
     pub(crate) fn triggers(&self) -> impl Iterator<Item = &Definition> {
@@ -81,14 +134,56 @@ impl Inventory {
     /// Changes with any definition or account, but not with the counter of a table.
     pub(crate) fn fingerprint(&self) -> u64 {
         let mut hash = Xxh3::new();
-        let definitions = self.definitions.iter().flat_map(|definition| [&definition.name, &definition.sql]);
-        let accounts =
-            self.accounts.iter().flat_map(|account| account.grants.iter().chain([&account.create]));
-        for text in definitions.chain(accounts) {
-            let words = text.split_inclusive(' ').filter(|word| !word.starts_with("AUTO_INCREMENT="));
-            words.for_each(|word| hash.update(word.as_bytes()));
+        for Definition { name, sql, context, .. } in &self.definitions {
+            let words = sql.split_inclusive(' ').filter(|word| !word.starts_with("AUTO_INCREMENT="));
+            words
+                .chain(context.values().chain([name]).map(String::as_str))
+                .for_each(|word| hash.update(word.as_bytes()));
+        }
+        for account in self.accounts.iter().flatten() {
+            let texts =
+                account.restrictions.iter().chain([&account.create, &account.second_password]).cloned();
+            texts
+                .chain(account.rights.iter().map(ToString::to_string))
+                .for_each(|text| hash.update(text.as_bytes()));
         }
         hash.digest()
+    }
+}
+
+impl Definition {
+    /// Whether the case of its name can matter to MySQL.
+    pub(crate) fn is_named_exactly(&self) -> bool {
+        ["DATABASE", "TABLE", "VIEW"].contains(&self.kind.as_str())
+    }
+}
+
+impl Table {
+    /// Returns the name of a column in `--accept`.
+    pub(crate) fn subject_of(&self, column: &Column) -> String {
+        format!("{}.{}", self.subject, column.plain_name)
+    }
+
+    /// Whether the value at this index of a row is a part of the row's name.
+    pub(crate) fn identifies(&self, index: usize, column: &Column) -> bool {
+        if self.key.is_some() { column.is_key } else { index < NAMING_COLUMNS_MAX }
+    }
+
+    pub(crate) fn row_name(&self, row: &[Cell<'_>]) -> String {
+        let cells = row.iter().enumerate().filter(|(index, cell)| self.identifies(*index, cell.column));
+        format!("({})", list(cells.map(|(_, cell)| format!("{} = {}", cell.column.name, cell.shown()))))
+    }
+
+    pub(crate) fn place(&self, row: &[Cell<'_>], column: &Column) -> String {
+        format!("column {} of the row {} of {}", column.name, self.row_name(row), self.name)
+    }
+
+    pub(crate) fn advice_on_unstorable(&self, column: &Column) -> String {
+        format!(
+            "; the target cannot hold this value, so change it on the source, or allow the column to differ with \
+             --accept {}",
+            shell_word(&self.subject_of(column))
+        )
     }
 }
 
@@ -107,89 +202,167 @@ pub(crate) async fn databases(source: &mut Server, scope: &Scope) -> Result<Vec<
     }
 }
 
-/// Returns the kinds and quoted names of a database and of everything in it.
-pub(crate) async fn objects(
-    server: &mut Server,
-    scope: &Scope,
-    database: &str,
-) -> Result<Vec<(String, String)>> {
-    let mut objects = vec![("DATABASE".to_owned(), identifier(database))];
+/// Returns a database and everything in it.
+pub(crate) async fn objects(server: &mut Server, scope: &Scope, database: &str) -> Result<Vec<Object>> {
+    let (kind, context) = ("DATABASE".to_owned(), BTreeMap::new());
+    let mut objects =
+        vec![Object { kind, name: identifier(database), subject: database.to_owned(), context }];
+    let mut collations = BTreeMap::<_, Vec<String>>::new();
+    let columns = "routine_type, specific_name, collation_name";
+    let rest = "AND collation_name IS NOT NULL AND data_type <> 'json' ORDER BY ordinal_position";
+    for [_, kind, name, collation] in
+        select(server, database, columns, "parameters", "specific", rest).await?
+    {
+        collations.entry((kind, name)).or_default().push(collation);
+    }
+    let mut last_triggers = BTreeMap::new();
+    let trigger = "'TRIGGER', trigger_name, event_object_table, CONCAT(action_timing, event_manipulation)";
     for (family, columns, order) in [
-        ("table", "REPLACE(table_type, 'BASE ', ''), table_name", "2"),
-        ("routine", "routine_type, routine_name", "2, 1"),
-        ("trigger", "'TRIGGER', trigger_name, event_object_table", "action_order, 2"),
-        ("event", "'EVENT', event_name", "2"),
+        ("table", "REPLACE(table_type, 'BASE ', ''), table_name", "ORDER BY 3"),
+        ("routine", "routine_type, routine_name", "ORDER BY 3, 2"),
+        ("trigger", trigger, "ORDER BY action_order, 3"),
+        ("event", "'EVENT', event_name", "ORDER BY 3"),
     ] {
-        let schema = literal(database);
-        let sql = format!(
-            "SELECT {columns} FROM information_schema.{family}s WHERE {family}_schema = {schema} ORDER BY {order}"
-        );
-        for [kind, name, table] in server.rows(&sql).await? {
-            if !scope.excludes(database, &name) && !scope.excludes(database, &table) {
-                objects.push((kind, qualified(database, &name)));
+        for [_, kind, name, table, timing] in
+            select(server, database, columns, &format!("{family}s"), family, order).await?
+        {
+            if scope.excludes(database, &name) || scope.excludes(database, &table) {
+                continue;
             }
+            let mut context = BTreeMap::new();
+            if let Some(collations) = collations.get(&(kind.clone(), name.clone())) {
+                context.insert("parameter collations".to_owned(), collations.join(", "));
+            }
+            if let Some(previous) =
+                last_triggers.insert((table, timing), name.clone()).filter(|_| kind == "TRIGGER")
+            {
+                context.insert("follows".to_owned(), identifier(&previous));
+            }
+            objects.push(Object {
+                kind,
+                name: qualified(database, &name),
+                subject: format!("{database}.{name}"),
+                context,
+            });
         }
     }
     Ok(objects)
 }
 
-async fn definition(source: &mut Server, database: &str, kind: &str, name: &str) -> Result<Definition> {
-    let columns = source.execute(format!("SHOW CREATE {kind} {name}").as_bytes()).await?;
-    let (mut sql, mut settings) = (String::new(), Vec::new());
-    for (column, value) in columns.iter().zip(source.next_row().await?.unwrap_or_default()) {
-        let value = String::from_utf8_lossy(value.unwrap_or_default());
-        if column.starts_with("Create ") || column == "SQL Original Statement" {
-            sql = value.into_owned();
-        } else if ["sql_mode", "time_zone", "collation_connection"].contains(&column.as_str()) {
-            settings.push(format!("{column} = {}", literal(&value)));
-        }
-    }
-    Ok(Definition {
-        kind: kind.to_owned(),
-        database: database.to_owned(),
-        name: name.to_owned(),
-        sql,
-        settings,
-    })
+/// Reads the rows of an `information_schema` view that belong to a database. The first value is the database.
+async fn select<const N: usize>(
+    server: &mut Server,
+    database: &str,
+    columns: &str,
+    view: &str,
+    prefix: &str,
+    rest: &str,
+) -> Result<Vec<[String; N]>> {
+    let schema = literal(database);
+    let sql = format!(
+        "SELECT {prefix}_schema, {columns} FROM information_schema.{view} WHERE {prefix}_schema = {schema} {rest}"
+    );
+    let mut rows = server.rows::<N>(&sql).await?;
+    // MariaDB compares the names without case, even if they are different databases.
+    rows.retain(|row| row[0] == database || !server.has_case_sensitive_names);
+    Ok(rows)
 }
 
-pub(crate) async fn tables(source: &mut Server, scope: &Scope) -> Result<Vec<Table>> {
-    let mut all = Vec::new();
-    for database in databases(source, scope).await? {
-        let select = |columns: &str, view: &str, rest: &str| {
-            let schema = literal(&database);
-            format!(
-                "SELECT table_name, {columns} FROM information_schema.{view} WHERE table_schema = {schema} {rest}"
-            )
-        };
+async fn definition(server: &mut Server, database: &str, object: Object) -> Result<Definition> {
+    let Object { kind, name, subject, mut context } = object;
+    // A conversion would lose the characters of expressions that utf8mb3 lacks.
+    let charset = if kind == "TABLE" { "binary" } else { "utf8mb4" };
+    server.run(&format!("SET character_set_results = {charset}")).await?;
+    let shown = show_create(server, &kind, &name).await;
+    server.run("SET character_set_results = utf8mb4").await?;
+    let (mut text, mut client) = (Vec::new(), Charset::Utf8mb4);
+    for (column, value) in shown? {
+        let word = String::from_utf8_lossy(&value).into_owned();
+        match column.as_str() {
+            _ if column.starts_with("Create ") || column == "SQL Original Statement" => text = value,
+            "character_set_client" => client = Charset::from_name(&word).unwrap_or(client),
+            "sql_mode" | "time_zone" | "collation_connection" | "Database Collation" => {
+                _ = context.insert(column, word)
+            }
+            _ => {}
+        }
+    }
+    let sql = match kind.as_str() {
+        "TABLE" => constants::with_exact_defaults(server, &name, &constants::table_text(&text)).await?,
+        _ => constants::program_text(&text, client),
+    };
+    let variables = ["sql_mode", "time_zone", "collation_connection", "default_collation_for_utf8mb4"];
+    let assignment = |name: &&str| Some(format!("{name} = {}", literal(context.get(*name)?)));
+    let settings = variables.iter().filter_map(assignment).collect();
+    Ok(Definition { kind, database: database.to_owned(), name, subject, sql, settings, context })
+}
+
+async fn show_create(server: &mut Server, kind: &str, name: &str) -> Result<Vec<(String, Vec<u8>)>> {
+    let columns = server.execute(format!("SHOW CREATE {kind} {name}").as_bytes()).await?;
+    let row = server.next_row().await?.unwrap_or_default();
+    Ok(columns.into_iter().zip(row.into_iter().map(|value| value.unwrap_or_default().to_vec())).collect())
+}
+
+async fn tables(
+    source: &mut Server,
+    scope: &Scope,
+    databases: &[String],
+    report: &mut Report,
+) -> Result<Vec<Table>> {
+    let (mut all, has_json_table) = (Vec::new(), source.version() >= [8, 0, 4]);
+    for database in databases {
         let mut tables = BTreeMap::new();
-        let sql = select("engine, table_rows, data_length", "tables", "AND table_type = 'BASE TABLE'");
-        for [name, engine, rows, bytes] in source.rows(&sql).await? {
+        let (columns, rest) =
+            ("table_name, engine, table_rows, data_length", "AND table_type = 'BASE TABLE'");
+        for [_, name, engine, rows, bytes] in
+            select(source, database, columns, "tables", "table", rest).await?
+        {
             let table = Table {
-                name: qualified(&database, &name),
+                name: qualified(database, &name),
+                subject: format!("{database}.{name}"),
                 is_transactional: ["innodb", "rocksdb"].contains(&engine.to_lowercase().as_str()),
                 estimated_rows: rows.parse().unwrap_or(0),
                 estimated_bytes: bytes.parse().unwrap_or(0),
                 ..Table::default()
             };
-            tables.extend((!scope.excludes(&database, &name)).then_some((name, table)));
+            tables.extend((!scope.excludes(database, &name)).then_some((name, table)));
         }
-        let sql = select("column_name, data_type, extra", "columns", "ORDER BY ordinal_position");
-        for [table, name, data_type, extra] in source.rows(&sql).await? {
-            if let Some(table) = tables.get_mut(&table).filter(|_| !extra.contains("VIRTUAL")) {
-                table.columns.push(Column {
-                    name: identifier(&name),
-                    data_type,
-                    is_generated: extra.contains("STORED"),
-                });
+        let columns = "table_name, column_name, data_type, extra, character_set_name, collation_name";
+        let rows = select(source, database, columns, "columns", "table", "ORDER BY ordinal_position").await?;
+        for [_, table, name, data_type, extra, charset, collation] in rows {
+            let Some(table) = tables.get_mut(&table) else { continue };
+            let transfer = Transfer::of(&data_type);
+            if transfer == Transfer::Json && !has_json_table {
+                report.warn(format!(
+                    "table {}: decimals and dates in JSON become doubles and strings, because this version of the \
+                     source cannot list them",
+                    table.name
+                ));
             }
+            table.columns.push(Column {
+                name: identifier(&name),
+                plain_name: name,
+                data_type,
+                transfer,
+                has_detail: transfer == Transfer::Member || (transfer == Transfer::Json && has_json_table),
+                charset: Charset::from_name(&charset).filter(|charset| *charset != Charset::Binary),
+                collation,
+                is_generated: extra.contains("VIRTUAL") || extra.contains("STORED"),
+                is_key: false,
+            });
         }
-        let columns = "constraint_name, column_name, referenced_table_schema, referenced_table_name";
-        let sql = select(columns, "key_column_usage", "AND ordinal_position = 1");
-        for [table, constraint, column, parent_database, parent] in source.rows(&sql).await? {
+        let columns =
+            "table_name, constraint_name, column_name, referenced_table_schema, referenced_table_name";
+        let rows =
+            select(source, database, columns, "key_column_usage", "table", "ORDER BY ordinal_position")
+                .await?;
+        for [_, table, constraint, column, parent_database, parent] in rows {
             match tables.get_mut(&table) {
                 Some(table) if !parent.is_empty() => table.parents.push(qualified(&parent_database, &parent)),
-                Some(table) if constraint == "PRIMARY" => table.key = Some(identifier(&column)),
+                Some(table) if constraint == "PRIMARY" => {
+                    table.key.get_or_insert_with(|| identifier(&column));
+                    table.columns.iter_mut().for_each(|own| own.is_key |= own.plain_name == column);
+                }
                 _ => {}
             }
         }

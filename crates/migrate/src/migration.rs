@@ -2,24 +2,31 @@
 
 use std::collections::BTreeSet;
 
+use crate::accounts::{self, Selection};
 use crate::check::{self, Report};
 use crate::error::{Result, refuse};
-use crate::inventory::{self, Inventory, Table};
+use crate::inventory::{self, Inventory, Object, Table};
 use crate::options::{Options, Plan, Scope};
 use crate::server::{Server, identifier, rejection};
 use crate::snapshot::{Coordinates, Snapshot};
-use crate::state::{self, Phase, State};
-use crate::{accounts, channel, copy, schema, switch, verify};
+use crate::state::{self, Baseline, Phase, State};
+use crate::verify::{self, Rows};
+use crate::{channel, constants, copy, schema, settings, switch, way_back};
 
-struct Migration {
-    plan: Plan,
-    source: Server,
-    target: Server,
+pub(crate) struct Migration {
+    pub(crate) plan: Plan,
+    pub(crate) source: Server,
+    pub(crate) target: Server,
+    pub(crate) report: Report,
 }
 
 pub(crate) async fn run(options: &Options) -> Result<()> {
     let mut migration = Migration::connect(options.plan()?).await?;
     let mut earlier = State::load(&mut migration.target).await?;
+    if let Some(state) = earlier.as_mut().filter(|state| state.baseline.is_none()) {
+        let baseline = migration.baseline(&state.databases, &state.accounts).await?;
+        state.baseline = Some(Baseline { runs_events: true, ..baseline });
+    }
     let is_discarded = |state: &mut State| {
         state.phase == Phase::Checking || (options.restart && state.phase < Phase::Switching)
     };
@@ -39,8 +46,8 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         Some(state)
             if state.phase == Phase::Switching || (options.switch && state.phase == Phase::Verified) =>
         {
-            return switch::switch(&migration.plan, &mut migration.source, &mut migration.target, state)
-                .await;
+            let rows = if options.no_row_comparison { Rows::Trusted } else { Rows::Compared };
+            return Box::pin(switch::switch(&mut migration, state, rows)).await;
         }
         _ if options.switch => {
             return refuse("no verified migration is waiting; run this command without --switch");
@@ -69,43 +76,100 @@ impl Migration {
         if target.row::<1>("SELECT GET_LOCK('tidewater migrate', 5)").await? != ["1"] {
             return refuse("another migration to this target is running");
         }
-        Ok(Self { plan, source, target })
+        Ok(Self { report: Report::new(plan.accepted.clone()), plan, source, target })
     }
 
     async fn check(&mut self) -> Result<()> {
-        let (_, state) = self.create_schema().await?;
+        let (_, state, differences) = self.create_schema().await?;
         self.discard(state).await?;
-        println!("Nothing prevents the migration.");
+        match differences {
+            0 => println!("Nothing prevents the migration."),
+            count => {
+                println!("Nothing prevents the copy. Differences to correct before the switch: {count}.")
+            }
+        }
         Ok(())
     }
 
+    /// Returns what the target has apart from the given databases and accounts.
+    async fn baseline(&mut self, databases: &[String], accounts: &[String]) -> Result<Baseline> {
+        let mut baseline = Baseline {
+            accounts: accounts::names(&mut self.target).await?,
+            databases: inventory::databases(&mut self.target, &Scope::default()).await?,
+            omitted_accounts: Vec::new(),
+            has_accounts: self.plan.scope.has_accounts,
+            runs_events: check::variable(&mut self.source, "event_scheduler").await? == "ON",
+        };
+        baseline.accounts.retain(|(user, host)| !accounts.contains(&accounts::quoted(user, host)));
+        baseline
+            .databases
+            .retain(|own| !databases.iter().any(|name| name.to_lowercase() == own.to_lowercase()));
+        Ok(baseline)
+    }
+
     /// Reports incompatibilities. If there are none, the target is left with the definitions but no rows.
-    async fn create_schema(&mut self) -> Result<(Inventory, State)> {
-        let Self { plan, source, target } = self;
-        println!("Checking {} ({})", plan.source, source.connection.server_version());
-        let mut report = Report::default();
-        check::settings(source, target, &mut report).await?;
-        let inventory = Inventory::read(source, &plan.scope, &mut report).await?;
-        check::tables(&inventory.tables, &mut report);
-        let accounts =
-            accounts::select(plan, &inventory.accounts, &accounts::existing(target).await?, &mut report);
+    /// Also returns the number of differences that prevent only the switch.
+    async fn create_schema(&mut self) -> Result<(Inventory, State, usize)> {
+        println!("Checking {} ({})", self.plan.source, self.source.connection.server_version());
+        let mut inventory =
+            Box::pin(Inventory::read(&mut self.source, &self.plan.scope, &mut self.report)).await?;
+        let mut baseline = self.baseline(&inventory.databases, &[]).await?;
+        baseline.has_accounts = inventory.accounts.is_some();
+        let fingerprint = inventory.fingerprint();
+        Box::pin(self.check_source(&mut inventory, &baseline)).await?;
+        let Self { plan, source, target, report } = self;
+        let selection = Selection::new(plan, source, &inventory, &baseline, report);
         let mut state = State {
             scope: plan.scope.clone(),
             phase: Phase::Checking,
-            fingerprint: inventory.fingerprint(),
+            fingerprint,
             databases: inventory.databases.clone(),
-            accounts: accounts.iter().map(|account| account.name.clone()).collect(),
+            accounts: selection.accounts.iter().map(|account| account.name.clone()).collect(),
             replaced: empty_databases(target, &inventory.databases).await?,
+            baseline: Some(baseline.clone()),
+            way_back: None,
         };
         state.enter(target, Phase::Checking).await?;
         drop_databases(target, &state).await?;
-        schema::create(target, inventory.definitions.iter().collect(), &mut report).await?;
-        accounts::create(target, &accounts, &mut report).await?;
-        if let Err(error) = report.conclude() {
-            self.discard(state).await?;
-            return Err(error);
+        schema::create(target, inventory.definitions.iter().collect(), report).await?;
+        baseline.omitted_accounts = accounts::create(target, selection, report).await?;
+        // The user may create these by hand.
+        let omitted: Vec<_> =
+            baseline.omitted_accounts.iter().map(|(user, host)| accounts::quoted(user, host)).collect();
+        state.accounts.retain(|name| !omitted.contains(name));
+        state.baseline = Some(baseline);
+        match report.conclude() {
+            Ok(differences) => Ok((inventory, state, differences)),
+            Err(error) => self.discard(state).await.and(Err(error)),
         }
-        Ok((inventory, state))
+    }
+
+    /// The checks that need no definitions on the target.
+    async fn check_source(&mut self, inventory: &mut Inventory, baseline: &Baseline) -> Result<()> {
+        way_back::end_cycle(self).await?;
+        way_back::check(self).await?;
+        let Self { plan, source, target, report } = self;
+        check::binary_log(source, report).await?;
+        settings::compare(source, target, report).await?;
+        check::visibility(source, &inventory.databases, report).await?;
+        check::names(source, &plan.scope, inventory, report).await?;
+        check::tables(&inventory.tables, report);
+        inventory.unreadable.iter().for_each(|text| report.error(text.clone()));
+        for table in inventory.definitions.iter_mut().filter(|definition| definition.kind == "TABLE") {
+            constants::restore_members(source, table, report).await?;
+        }
+        if inventory.definitions.iter().any(|definition| definition.kind == "EVENT") {
+            if !baseline.runs_events {
+                report.warn(
+                    "event_scheduler is off on the source, so the switch leaves the events disabled".into(),
+                );
+            } else if check::variable(target, "event_scheduler").await? != "ON" {
+                report.warn(
+                    "event_scheduler is on on the source; turn it on on the target after the switch".into(),
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Returns the target to its state before the migration.
@@ -130,8 +194,9 @@ impl Migration {
         };
         let (inventory, mut state) = match resumed {
             Some(resumed) => resumed,
-            None => self.create_schema().await?,
+            None => Box::pin(self.create_schema()).await.map(|(inventory, state, _)| (inventory, state))?,
         };
+        let baseline = state.baseline.clone().unwrap_or_default();
         state.enter(&mut self.target, Phase::Copying).await?;
         for trigger in inventory.triggers() {
             self.target.run(&format!("DROP TRIGGER IF EXISTS {}", trigger.name)).await?;
@@ -142,23 +207,21 @@ impl Migration {
                 "a definition or an account changed on the source during the check; run this command again",
             );
         }
-        let Self { plan, target, .. } = self;
+        let Self { plan, target, report, .. } = self;
         let copied = state::copied_tables(target).await?;
         if copied.is_empty() {
             channel::create(target, plan, &snapshot.coordinates).await?;
         } else {
             println!("Resuming: updating the {} tables that are already copied", copied.len());
-            channel::filter(target, &plan.scope, &copied).await?;
+            channel::filter(target, plan, &baseline, &copied).await?;
             channel::advance_to(target, &snapshot.coordinates).await?;
         }
         let remaining = unfinished(&inventory.tables, &copied);
         println!("Copying {} tables as of {}", remaining.len(), snapshot.coordinates.position);
         copy::copy(plan, snapshot, &remaining).await?;
 
-        let mut report = Report::default();
-        schema::create(target, inventory.triggers().collect(), &mut report).await?;
+        schema::create(target, inventory.triggers().collect(), report).await?;
         report.conclude()?;
-        channel::filter(target, &plan.scope, &[]).await?;
         state.enter(target, Phase::Following).await?;
         Ok(state)
     }
@@ -187,18 +250,25 @@ impl Migration {
         Box::pin(Inventory::read(&mut self.source, &self.plan.scope, &mut Report::default())).await
     }
 
+    /// Starts the channel on everything that is moved.
+    pub(crate) async fn start_channel(&mut self, state: &State) -> Result<()> {
+        way_back::end_cycle(self).await?;
+        channel::stop(&mut self.target).await?;
+        channel::filter(&mut self.target, &self.plan, &state.baseline.clone().unwrap_or_default(), &[])
+            .await?;
+        channel::start(&mut self.target).await
+    }
+
     async fn follow(&mut self, mut state: State) -> Result<()> {
-        let Self { plan, source, target } = self;
-        state.enter(target, Phase::Following).await?;
+        state.enter(&mut self.target, Phase::Following).await?;
         println!("Following the binary log");
-        channel::start(target).await?;
-        channel::wait_for(target, &Coordinates::current(source).await?).await?;
-        verify::verify(plan, source, target).await?;
-        channel::wait_for(target, &Coordinates::current(source).await?).await?;
-        let mut report = Report::default();
-        schema::check_definers(target, &mut report).await?;
-        report.conclude()?;
-        state.enter(target, Phase::Verified).await?;
+        self.start_channel(&state).await?;
+        way_back::check(self).await?;
+        self.report.conclude()?;
+        channel::wait_for(&mut self.target, &Coordinates::current(&mut self.source).await?).await?;
+        Box::pin(verify::verify(self, &mut state, Rows::Compared)).await?;
+        channel::wait_for(&mut self.target, &Coordinates::current(&mut self.source).await?).await?;
+        state.enter(&mut self.target, Phase::Verified).await?;
         println!("It is safe to switch. The target keeps replicating until you do:");
         println!(
             "  1. Stop the application's writes. If the whole server moves, run SET GLOBAL read_only = ON there."
@@ -228,7 +298,7 @@ async fn empty_databases(target: &mut Server, wanted: &[String]) -> Result<Vec<S
 /// Someone may have put data into what an interrupted check has left behind.
 async fn require_no_rows(target: &mut Server, state: &State) -> Result<()> {
     for database in &state.databases {
-        for (kind, name) in inventory::objects(target, &Scope::default(), database).await? {
+        for Object { kind, name, .. } in inventory::objects(target, &Scope::default(), database).await? {
             if kind == "TABLE" && target.row::<1>(&format!("SELECT 1 FROM {name} LIMIT 1")).await? == ["1"] {
                 return refuse(format!(
                     "{name} is left from an interrupted migration and has rows; --restart drops it"

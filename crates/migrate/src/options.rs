@@ -37,9 +37,18 @@ pub struct Options {
     /// Drop what an unfinished migration has copied, and begin again.
     #[arg(long, conflicts_with = "switch")]
     pub(crate) restart: bool,
-    /// After writes to the source have stopped: apply the rest, end replication and enable events.
+    /// After writes to the source have stopped: apply the rest, compare again, end replication and enable events.
     #[arg(long)]
     pub(crate) switch: bool,
+    /// With --switch: rely on the last comparison of the rows. A later write to the target is then not found.
+    #[arg(long, requires = "switch")]
+    pub(crate) no_row_comparison: bool,
+    /// Allow a difference in a variable, USER@HOST, DATABASE, DATABASE.OBJECT or DATABASE.TABLE.COLUMN.
+    #[arg(long, value_name = "NAME")]
+    accept: Vec<String>,
+    /// Let the source replicate from the target at this URL: as a test, and for good after --switch.
+    #[arg(long, value_name = "URL", env = "TIDEWATER_MIGRATE_WAY_BACK", hide_env_values = true)]
+    way_back: Option<String>,
     #[command(flatten)]
     pub(crate) rehearsal: crate::rehearse::RehearsalOptions,
 }
@@ -50,6 +59,10 @@ pub(crate) struct Plan {
     pub(crate) target: ConnectOptions,
     pub(crate) scope: Scope,
     pub(crate) threads: usize,
+    /// The subjects in which the servers may differ.
+    pub(crate) accepted: Vec<String>,
+    /// How the source reaches the target.
+    pub(crate) way_back: Option<ConnectOptions>,
 }
 
 /// What is moved. A migration can be resumed only with the same scope.
@@ -83,7 +96,18 @@ impl Options {
         databases.dedup();
         let address = format!("{}:{}", source.host, source.port);
         let scope = Scope { address, databases, excluded, has_accounts: !self.no_accounts };
-        Ok(Plan { source, target, scope, threads: self.threads.into() })
+        let way_back = match self.way_back.as_ref().map(|url| parse("--way-back", url, 4000)).transpose()? {
+            Some((_, Some(_))) => return refuse("invalid --way-back: the URL cannot name a database"),
+            login => login.map(|(login, _)| login),
+        };
+        Ok(Plan {
+            source,
+            target,
+            scope,
+            threads: self.threads.into(),
+            accepted: self.accept.clone(),
+            way_back,
+        })
     }
 }
 

@@ -52,8 +52,23 @@ async fn create_one(target: &mut Server, definition: &Definition, report: &mut R
     if sql.contains(char::REPLACEMENT_CHARACTER) {
         report.warn(format!("the definition of {name} has bytes that are not UTF-8; check its constants"));
     }
-    target.run(&sql).await?;
-    for [_, code, message] in target.rows("SHOW WARNINGS").await? {
+    // A program keeps the collation that its database had when it was created.
+    let [current] = target.row("SELECT @@collation_database").await?;
+    let original = definition.context.get("Database Collation").filter(|original| **original != current);
+    let alter = |name: &str| {
+        format!("ALTER DATABASE {} COLLATE {}", identifier(&definition.database), identifier(name))
+    };
+    if let Some(original) = original {
+        target.run(&alter(original)).await?;
+    }
+    let warnings = match target.run(&sql).await {
+        Ok(()) => target.rows("SHOW WARNINGS").await,
+        Err(error) => Err(error),
+    };
+    if original.is_some() {
+        target.run(&alter(&current)).await?;
+    }
+    for [_, code, message] in warnings? {
         if !HARMLESS_WARNINGS.contains(&code.as_str()) {
             report.warn(format!("{} {name}: {message}", kind.to_lowercase()));
         }

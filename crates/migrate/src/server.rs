@@ -14,6 +14,9 @@ pub(crate) const SETTINGS: &str = "SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_I
 /// A connection whose errors name the server.
 pub(crate) struct Server {
     pub(crate) connection: Connection,
+    pub(crate) is_source: bool,
+    /// Whether databases and tables whose names differ in case are different objects.
+    pub(crate) has_case_sensitive_names: bool,
     label: String,
 }
 
@@ -32,6 +35,11 @@ impl Server {
         Ok(server)
     }
 
+    /// A session that may configure replication on the source. Only `--way-back` opens one.
+    pub(crate) async fn source_administrator(plan: &Plan) -> Result<Self> {
+        Self::open("source", &plan.source).await
+    }
+
     pub(crate) async fn target(plan: &Plan) -> Result<Self> {
         Self::open("target", &plan.target).await
     }
@@ -40,10 +48,28 @@ impl Server {
         let label = format!("{role} {options}");
         let connection = Connection::open(options).await.map_err(|error| failure(&label, error))?;
         let time_limit = if connection.is_mariadb() { "max_statement_time" } else { "max_execution_time" };
-        let mut server = Self { connection, label };
+        let mut server =
+            Self { connection, is_source: role == "source", has_case_sensitive_names: false, label };
         server.run(&format!("{SETTINGS}, {time_limit} = 0")).await?;
         server.run("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await?;
+        server.run("SET sql_quote_show_create = 1").await?;
+        server.has_case_sensitive_names = server.row::<1>("SELECT @@lower_case_table_names").await? == ["0"];
         Ok(server)
+    }
+
+    pub(crate) fn is_tidewater(&self) -> bool {
+        self.connection.server_version().contains("Tidewater")
+    }
+
+    pub(crate) fn is_mysql(&self) -> bool {
+        !self.is_tidewater() && !self.connection.is_mariadb()
+    }
+
+    /// Returns the major, minor and patch version. Tidewater counts as the MySQL whose statements it has.
+    pub(crate) fn version(&self) -> [u32; 3] {
+        let mut numbers =
+            self.connection.server_version().split(['.', '-']).map(|part| part.parse().unwrap_or(0));
+        if self.is_tidewater() { [8, 4, 0] } else { std::array::from_fn(|_| numbers.next().unwrap_or(0)) }
     }
 
     pub(crate) async fn run(&mut self, sql: &str) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::accounts::Name;
 use crate::error::{Result, refuse};
 use crate::options::Scope;
 use crate::server::{Server, literal, rejection};
@@ -21,6 +22,32 @@ pub(crate) struct State {
     pub(crate) accounts: Vec<String>,
     /// The definitions of the empty databases that it has replaced.
     pub(crate) replaced: Vec<String>,
+    /// Absent only in the state that release 0.1.1 wrote.
+    #[serde(default)]
+    pub(crate) baseline: Option<Baseline>,
+    /// From the switch: the file and offset of the target's log at which its own writes begin.
+    #[serde(default)]
+    pub(crate) way_back: Option<(String, u64)>,
+}
+
+/// What the check has found, and later steps can no longer see.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Baseline {
+    /// The target's own accounts and databases.
+    pub(crate) accounts: Vec<Name>,
+    pub(crate) databases: Vec<String>,
+    /// The accounts of the source that could not be created.
+    pub(crate) omitted_accounts: Vec<Name>,
+    /// Whether accounts are moved at all.
+    pub(crate) has_accounts: bool,
+    /// Whether the source's event scheduler was on. It is turned off for the switch.
+    pub(crate) runs_events: bool,
+}
+
+impl Baseline {
+    pub(crate) fn has_database(&self, name: &str) -> bool {
+        self.databases.iter().any(|own| own.to_lowercase() == name.to_lowercase())
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, PartialOrd, Serialize, Deserialize)]

@@ -1,38 +1,44 @@
-//! The last step: apply the rest of the source's log, and make the target independent.
+//! The last step: apply the rest of the source's log, compare again, and make the target independent.
 
 use std::time::Duration;
 
-use crate::check::variable;
+use crate::check::{Report, variable};
 use crate::error::{Result, refuse};
-use crate::options::Plan;
+use crate::inventory::{Definition, Inventory};
+use crate::migration::Migration;
 use crate::server::{Server, literal, qualified};
 use crate::snapshot::Coordinates;
 use crate::state::{self, Phase, State};
-use crate::{channel, inventory};
+use crate::verify::{self, Changes, Proof, Rows};
+use crate::{channel, inventory, tokens, way_back};
 
 /// How long no row may change. Administrators can write despite `read_only`.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
+const STILL_WRITTEN: &str =
+    "the source is still being written to; stop all writers and events, then try again";
 
-pub(crate) async fn switch(
-    plan: &Plan,
-    source: &mut Server,
-    target: &mut Server,
-    mut state: State,
-) -> Result<()> {
+pub(crate) async fn switch(migration: &mut Migration, mut state: State, rows: Rows) -> Result<()> {
     if state.phase < Phase::Switching {
-        drain(plan, source, target).await?;
-        state.enter(target, Phase::Switching).await?;
+        Box::pin(prepare(migration, &mut state, rows)).await?;
+        state.enter(&mut migration.target, Phase::Switching).await?;
     }
-    channel::remove(target).await?;
-    // Events may write as soon as they are enabled.
-    if variable(target, "log_bin").await? == "ON" {
-        print_way_back(plan, source, &Coordinates::current(target).await?);
-    }
+    channel::remove(&mut migration.target).await?;
+    way_back::announce(migration, state.way_back.take()).await?;
+    let Migration { plan, source, target, .. } = migration;
     let databases = inventory::databases(source, &plan.scope).await?;
+    let runs_events = state.baseline.as_ref().is_none_or(|baseline| baseline.runs_events);
     let enabled = "SELECT event_schema, event_name FROM information_schema.events WHERE status = 'ENABLED'";
     for [database, name] in source.rows(enabled).await? {
         if databases.contains(&database) && !plan.scope.excludes(&database, &name) {
-            enable_event(target, &database, &name).await?;
+            let statement = enabling_statement(target, &database, &name).await?;
+            if runs_events {
+                target.run(&statement).await?;
+            } else {
+                let statement = statement.replace(char::is_control, " ");
+                println!(
+                    "An event stays disabled, because event_scheduler was off on the source. To run it: {statement};"
+                );
+            }
         }
     }
     state::remove(target).await?;
@@ -43,54 +49,79 @@ pub(crate) async fn switch(
     Ok(())
 }
 
-async fn drain(plan: &Plan, source: &mut Server, target: &mut Server) -> Result<()> {
-    let is_whole_server = plan.scope.databases.is_empty();
-    if is_whole_server && variable(source, "read_only").await? == "OFF" {
+/// Everything before the point of no return. After a failure, the target is still a replica.
+async fn prepare(migration: &mut Migration, state: &mut State, rows: Rows) -> Result<()> {
+    let is_whole_server = migration.plan.scope.databases.is_empty();
+    if is_whole_server && variable(&mut migration.source, "read_only").await? == "OFF" {
         return refuse(
             "the source still accepts writes; stop the application and run SET GLOBAL read_only = ON there",
         );
     }
-    channel::start(target).await?;
-    let mut counts = Vec::new();
+    migration.start_channel(state).await?;
+    way_back::check(migration).await?;
+    migration.report.conclude()?;
     // The log of a shared server keeps growing, so only the changes that pass the filter are counted.
-    for pause in [Duration::ZERO, QUIET_PERIOD] {
-        tokio::time::sleep(pause).await;
-        channel::wait_for(target, &Coordinates::current(source).await?).await?;
-        let [.., applied_rows] = channel::status(target).await?;
-        counts.push(applied_rows);
+    let changes = catch_up(migration, &state.databases).await?;
+    tokio::time::sleep(QUIET_PERIOD).await;
+    if catch_up(migration, &state.databases).await? != changes {
+        return refuse(STILL_WRITTEN);
     }
-    if counts[0] != counts[1] {
-        return refuse("the source is still being written to; stop all writers and events, then try again");
+    let proof = Box::pin(verify::verify(migration, state, rows)).await?;
+    let now = Box::pin(Inventory::read(&mut migration.source, &migration.plan.scope, &mut Report::default()))
+        .await?;
+    if catch_up(migration, &proof.source.databases).await? != proof.changes
+        || now.fingerprint() != proof.source.fingerprint()
+    {
+        return refuse(STILL_WRITTEN);
+    }
+    channel::stop(&mut migration.target).await?;
+    let result = async {
+        raise_counters(&mut migration.target, &proof).await?;
+        way_back::establish(migration, proof.target_log.as_ref()).await
+    };
+    if let Err(error) = result.await {
+        migration.start_channel(state).await?;
+        return Err(error);
+    }
+    state.way_back = proof.target_log.map(|start| (start.position.file.to_string(), start.position.offset));
+    Ok(())
+}
+
+async fn catch_up(migration: &mut Migration, databases: &[String]) -> Result<Changes> {
+    channel::wait_for(&mut migration.target, &Coordinates::current(&mut migration.source).await?).await?;
+    Changes::read(&mut migration.target, databases).await
+}
+
+/// The log does not have the `AUTO_INCREMENT` values of failed inserts, which the target would assign again.
+async fn raise_counters(target: &mut Server, proof: &Proof) -> Result<()> {
+    let counter = |table: &Definition| {
+        let tokens = tokens::split(table.sql.as_bytes());
+        let option = tokens.windows(3).find(|words| words[0].is("AUTO_INCREMENT") && words[1].is("="))?;
+        option[2].text().parse::<u64>().ok().filter(|_| table.kind == "TABLE")
+    };
+    for table in &proof.source.definitions {
+        let Some(next) = counter(table) else { continue };
+        let is_copy = |other: &&Definition| {
+            other.kind == table.kind && other.name.to_lowercase() == table.name.to_lowercase()
+        };
+        if proof.target.definitions.iter().find(is_copy).is_some_and(|copy| counter(copy).unwrap_or(1) < next)
+        {
+            target.run(&format!("ALTER TABLE {} AUTO_INCREMENT = {next}", table.name)).await?;
+        }
     }
     Ok(())
 }
 
 /// Without DEFINER, ALTER EVENT would make the event run as the migrating account.
-async fn enable_event(target: &mut Server, database: &str, name: &str) -> Result<()> {
+async fn enabling_statement(target: &mut Server, database: &str, name: &str) -> Result<String> {
     let event = format!("event_schema = {} AND event_name = {}", literal(database), literal(name));
     let [definer] =
         target.row(&format!("SELECT definer FROM information_schema.events WHERE {event}")).await?;
     let (user, host) = definer.rsplit_once('@').unwrap_or((&definer, "%"));
-    target
-        .run(&format!(
-            "ALTER DEFINER = {}@{} EVENT {} ENABLE",
-            literal(user),
-            literal(host),
-            qualified(database, name)
-        ))
-        .await
-}
-
-fn print_way_back(plan: &Plan, source: &Server, start: &Coordinates) {
-    let mut statement = format!(
-        "CHANGE REPLICATION SOURCE TO SOURCE_HOST = {}, SOURCE_PORT = {}, SOURCE_SSL = 1,\n    \
-         SOURCE_USER = '...', SOURCE_PASSWORD = '...', {};",
-        literal(&plan.target.host),
-        plan.target.port,
-        channel::options_of(&start.position)
-    );
-    if source.connection.is_mariadb() {
-        statement = statement.replace("REPLICATION SOURCE", "MASTER").replace("SOURCE_", "MASTER_");
-    }
-    println!("To keep the old server up to date for a rollback, run on it:\n  {statement}\n  START REPLICA;");
+    Ok(format!(
+        "ALTER DEFINER = {}@{} EVENT {} ENABLE",
+        literal(user),
+        literal(host),
+        qualified(database, name)
+    ))
 }

@@ -1,114 +1,147 @@
-//! Compares the rows of both servers at the same place in the source's log, while the application keeps writing.
+//! Compares both servers at the same place in the source's log, while the application keeps writing.
 
-use std::cell::RefCell;
-use std::collections::BTreeSet;
+use crate::accounts::{self, Selection};
+use crate::check::{self, Report, variable};
+use crate::error::{MigrateError, Result, refuse};
+use crate::inventory::{self, Inventory};
+use crate::migration::Migration;
+use crate::options::{Plan, Scope};
+use crate::server::{Server, list, literal};
+use crate::snapshot::{Coordinates, Snapshot};
+use crate::state::{Baseline, Phase, State};
+use crate::{channel, definitions, rows, schema, settings};
 
-use futures::future::{try_join, try_join_all};
-use tidewater_types::Json;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+/// How often the comparison begins again because a definition has changed.
+const ATTEMPTS_MAX: u32 = 5;
 
-use crate::channel;
-use crate::chunks::{self, Chunk, Transfer};
-use crate::error::{MigrateError, Result};
-use crate::inventory::{self, Table};
-use crate::options::Plan;
-use crate::server::Server;
-use crate::snapshot::Snapshot;
-
-/// Does not depend on the order of the rows.
-#[derive(Default, PartialEq)]
-struct Checksum {
-    rows: u64,
-    sum: u64,
+/// The moment at which the servers were equal.
+pub(crate) struct Proof {
+    pub(crate) source: Inventory,
+    pub(crate) target: Inventory,
+    pub(crate) changes: Changes,
+    /// Every later write to the target follows this place in its log.
+    pub(crate) target_log: Option<Coordinates>,
 }
 
-pub(crate) async fn verify(plan: &Plan, source: &mut Server, target: &mut Server) -> Result<()> {
-    let tables = inventory::tables(source, &plan.scope).await?;
-    channel::stop(target).await?;
-    let aligned = align(plan, target, &tables).await;
-    channel::start(target).await?;
-    let (mut snapshot, mut replicas) = aligned?;
+/// Differs after the target has applied any change of rows, or run any schema change in the moved databases.
+#[derive(PartialEq)]
+pub(crate) struct Changes {
+    applied_rows: String,
+    last_schema_job: String,
+}
 
-    let tables: Vec<&Table> = tables.iter().collect();
-    let queue = RefCell::new(chunks::split(&mut snapshot.readers[0], &tables).await?);
-    let (bar, different) = (chunks::progress_bar("Comparing", &tables), RefCell::new(BTreeSet::new()));
-    let next = || queue.borrow_mut().pop();
-    let compare = async |source: &mut Server, replica: &mut Server| {
-        while let Some(chunk) = next() {
-            let both = try_join(checksum(source, &chunk), checksum(replica, &chunk)).await;
-            let (theirs, ours) = both.map_err(|error| chunk.failure(error))?;
-            bar.inc(theirs.rows);
-            if theirs != ours {
-                let place =
-                    format!("{} WHERE {}", chunk.table.name, chunk.condition).replace(" WHERE TRUE", "");
-                let counts = format!("{} on the source, {} on the target", theirs.rows, ours.rows);
-                bar.suspend(|| println!("error: the rows of {place} differ ({counts})"));
-                different.borrow_mut().insert(chunk.table.name.clone());
-            }
-        }
-        Ok::<(), MigrateError>(())
-    };
-    try_join_all(
-        snapshot.readers.iter_mut().zip(&mut replicas).map(|(source, replica)| compare(source, replica)),
-    )
-    .await?;
-    let (rows, different) = (bar.position(), different.borrow().len());
-    bar.finish_and_clear();
-    if different > 0 {
-        return Err(MigrateError::Mismatch(different));
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Rows {
+    Compared,
+    Trusted,
+}
+
+/// Prints the differences. If there are any, the migration is no longer verified.
+pub(crate) async fn verify(migration: &mut Migration, state: &mut State, rows: Rows) -> Result<Proof> {
+    let baseline = state.baseline.clone().unwrap_or_default();
+    let (proof, mut snapshot, mut replicas) = align(migration, &baseline).await?;
+    let Migration { plan, source, target, report } = migration;
+    settings::compare(source, target, report).await?;
+    check::visibility(source, &proof.source.databases, report).await?;
+    check::names(source, &plan.scope, &proof.source, report).await?;
+    definitions::compare(plan, source, &proof.source.definitions, &proof.target.definitions, report).await?;
+    schema::check_definers(target, report).await?;
+    let mut compared = format!("{} definitions", proof.source.definitions.len());
+    if let (Some(ours), true) =
+        (&proof.target.accounts, proof.source.accounts.is_some() && baseline.has_accounts)
+    {
+        let selection = Selection::new(plan, source, &proof.source, &baseline, report);
+        accounts::compare(plan, source, &selection, ours, &baseline, report).await?;
+        compared += &format!(", {} accounts", selection.accounts.len());
+        let replicated = selection.accounts.iter().map(|account| &account.name);
+        add(&mut state.accounts, replicated);
     }
-    println!("Checksums match at {}: {} tables, {rows} rows.", snapshot.coordinates.position, tables.len());
-    Ok(())
+    // What the channel has created belongs to the migration too.
+    add(&mut state.databases, proof.source.databases.iter().filter(|name| !baseline.has_database(name)));
+    let outcome = match rows {
+        Rows::Compared => {
+            Some(rows::compare(&mut snapshot.readers, &mut replicas, &proof.source.tables, report).await?)
+        }
+        Rows::Trusted => None,
+    };
+    let count = report.conclude_comparison();
+    state.enter(target, if count > 0 { Phase::Following } else { state.phase }).await?;
+    let (position, tables) = (&snapshot.coordinates.position, proof.source.tables.len());
+    match outcome {
+        Some(outcome) if outcome.different_tables > 0 => {
+            return Err(MigrateError::Mismatch(outcome.different_tables));
+        }
+        _ if count > 0 => return Err(MigrateError::Differences(count)),
+        Some(outcome) => println!("Checksums match at {position}: {tables} tables, {} rows.", outcome.rows),
+        None => println!("The rows were not compared again."),
+    }
+    println!("Also compared: {compared} and the settings.");
+    Ok(proof)
 }
 
-/// Returns a snapshot of the source, and connections that see the same transactions on the target.
-async fn align(plan: &Plan, target: &mut Server, tables: &[Table]) -> Result<(Snapshot, Vec<Server>)> {
-    let (snapshot, mut replicas) = (Snapshot::take(plan, tables).await?, Vec::new());
+fn add<'a>(names: &mut Vec<String>, more: impl Iterator<Item = &'a String>) {
+    names.extend(more.cloned());
+    names.sort();
+    names.dedup();
+}
+
+/// Returns the definitions of both servers, a snapshot of the source, and connections that see the same transactions
+/// on the target.
+async fn align(migration: &mut Migration, baseline: &Baseline) -> Result<(Proof, Snapshot, Vec<Server>)> {
+    let Migration { plan, source, target, report } = migration;
+    for _ in 0..ATTEMPTS_MAX {
+        // Definitions have no snapshot, so they are read before and after the one of the rows.
+        let before = Box::pin(Inventory::read(source, &plan.scope, &mut Report::default())).await?;
+        let fingerprint = before.fingerprint();
+        channel::stop(target).await?;
+        let aligned = Box::pin(align_stopped(plan, target, before, baseline, report)).await;
+        channel::start(target).await?;
+        let aligned = aligned?;
+        if Box::pin(Inventory::read(source, &plan.scope, &mut Report::default())).await?.fingerprint()
+            == fingerprint
+        {
+            aligned.0.source.unreadable.iter().for_each(|text| report.error(text.clone()));
+            return Ok(aligned);
+        }
+    }
+    refuse("definitions or accounts keep changing on the source; run this command again later")
+}
+
+async fn align_stopped(
+    plan: &Plan,
+    target: &mut Server,
+    source: Inventory,
+    baseline: &Baseline,
+    report: &mut Report,
+) -> Result<(Proof, Snapshot, Vec<Server>)> {
+    let (snapshot, mut replicas) = (Snapshot::take(plan, &source.tables).await?, Vec::new());
     channel::advance_to(target, &snapshot.coordinates).await?;
+    let changes = Changes::read(target, &source.databases).await?;
+    let has_log = variable(target, "log_bin").await? == "ON";
+    let target_log = if has_log { Some(Coordinates::current(target).await?) } else { None };
     for _ in &snapshot.readers {
         let mut replica = Server::target(plan).await?;
         replica.begin_snapshot().await?;
         replicas.push(replica);
     }
-    Ok((snapshot, replicas))
+    let mut databases = inventory::databases(target, &Scope::default()).await?;
+    databases.retain(|name| {
+        source.databases.iter().any(|moved| moved.to_lowercase() == name.to_lowercase())
+            || (plan.scope.databases.is_empty() && !baseline.has_database(name))
+    });
+    let ours = Inventory::of(target, &plan.scope, databases, report).await?;
+    ours.unreadable.iter().for_each(|text| report.error(format!("on the target, {text}")));
+    Ok((Proof { source, target: ours, changes, target_log }, snapshot, replicas))
 }
 
-async fn checksum(server: &mut Server, chunk: &Chunk<'_>) -> Result<Checksum> {
-    let columns: Vec<_> = chunk.table.columns.iter().collect();
-    let transfers: Vec<_> = columns.iter().copied().map(Transfer::of).collect();
-    server.execute(chunk.query(&columns).as_bytes()).await?;
-    let mut checksum = Checksum::default();
-    while let Some(row) = server.next_row().await? {
-        let hash =
-            row.into_iter().zip(&transfers).fold(0, |seed, (value, transfer)| hash(seed, value, *transfer));
-        checksum.sum = checksum.sum.wrapping_add(hash);
-        checksum.rows += 1;
-    }
-    Ok(checksum)
-}
-
-/// Servers print equal numbers and documents in different ways.
-fn hash(seed: u64, value: Option<&[u8]>, transfer: Transfer) -> u64 {
-    let Some(bytes) = value else { return xxh3_64_with_seed(b"NULL", !seed) };
-    let text = || std::str::from_utf8(bytes).unwrap_or_default();
-    let canonical = match transfer {
-        Transfer::Real => text().parse::<f64>().ok().map(|number| (number + 0.0).to_le_bytes().to_vec()),
-        Transfer::Json => Json::parse(text()).ok().map(|document| document.as_bytes().to_vec()),
-        Transfer::Text | Transfer::Bytes | Transfer::Number => None,
-    };
-    xxh3_64_with_seed(canonical.as_deref().unwrap_or(bytes), seed)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn hashes_ignore_only_the_notation() {
-        let of = |text: &str, transfer| hash(7, Some(text.as_bytes()), transfer);
-        assert_eq!(of("1e15", Transfer::Real), of("1000000000000000", Transfer::Real));
-        assert_eq!(of(r#"{"a": 1.50, "b": 2}"#, Transfer::Json), of(r#"{"b":2,"a":1.5}"#, Transfer::Json));
-        assert_ne!(of("0.1", Transfer::Real), of("0.10000000149011612", Transfer::Real));
-        assert_ne!(of("NULL", Transfer::Bytes), hash(7, None, Transfer::Bytes));
+impl Changes {
+    pub(crate) async fn read(target: &mut Server, databases: &[String]) -> Result<Self> {
+        let [.., applied_rows] = channel::status(target).await?;
+        let names =
+            list(databases.iter().map(|name| literal(&name.to_lowercase())).chain(["NULL".to_owned()]));
+        let jobs =
+            format!("SELECT MAX(job_id) FROM information_schema.ddl_jobs WHERE LOWER(db_name) IN ({names})");
+        let [last_schema_job] = target.row(&jobs).await?;
+        Ok(Self { applied_rows, last_schema_job })
     }
 }

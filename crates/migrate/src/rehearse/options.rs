@@ -11,7 +11,7 @@ pub(crate) struct RehearsalOptions {
     /// Move nothing, but replay the read statements of these slow or general logs on both servers and compare them.
     /// A log may be compressed with gzip; `-` is standard input.
     #[arg(long, value_name = "LOG", num_args = 1.., help_heading = "Rehearsal")]
-    #[arg(conflicts_with_all = ["check", "restart", "switch", "exclude", "no_accounts", "threads"])]
+    #[arg(conflicts_with_all = ["check", "restart", "switch", "exclude", "no_accounts", "threads", "accept"])]
     pub(crate) rehearse: Vec<PathBuf>,
     /// Also write the report as an HTML page.
     #[arg(long, value_name = "FILE", requires = "rehearse", help_heading = "Rehearsal")]

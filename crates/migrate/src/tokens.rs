@@ -1,0 +1,195 @@
+//! Splits SQL that a server has printed into tokens, and reduces it to a form in which equal meanings compare equal.
+
+use std::fmt::Write;
+use std::ops::Range;
+
+use tidewater_types::Charset;
+
+/// Function names that servers print in place of one another.
+const SYNONYMS: [(&str, &str); 5] = [
+    ("current_timestamp", "now"),
+    ("localtime", "now"),
+    ("localtimestamp", "now"),
+    ("current_date", "curdate"),
+    ("current_time", "curtime"),
+];
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Kind {
+    /// A keyword, a number or a name without quotes.
+    Word,
+    /// A name in backquotes.
+    Name,
+    Text,
+    Symbol,
+}
+
+pub(crate) struct Token {
+    pub(crate) kind: Kind,
+    pub(crate) span: Range<usize>,
+    /// Without quotes and escapes.
+    pub(crate) value: Vec<u8>,
+}
+
+impl Token {
+    /// Whether this is the given keyword or symbol.
+    pub(crate) fn is(&self, word: &str) -> bool {
+        matches!(self.kind, Kind::Word | Kind::Symbol) && self.value.eq_ignore_ascii_case(word.as_bytes())
+    }
+
+    pub(crate) fn text(&self) -> String {
+        String::from_utf8_lossy(&self.value).into_owned()
+    }
+
+    /// Returns the character set of an introducer such as `_latin1`.
+    pub(crate) fn introduced(&self) -> Option<Charset> {
+        let name = self.value.strip_prefix(b"_").filter(|_| self.kind == Kind::Word)?;
+        Charset::from_name(&String::from_utf8_lossy(name).to_lowercase())
+    }
+}
+
+/// Comments are dropped, except for the contents of versioned ones.
+pub(crate) fn split(sql: &[u8]) -> Vec<Token> {
+    let (mut tokens, mut at, mut is_versioned) = (Vec::new(), 0, false);
+    let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..);
+    while at < sql.len() {
+        let rest = &sql[at..];
+        let through = |end: &[u8]| {
+            rest.windows(end.len()).position(|window| window == end).map_or(rest.len(), |at| at + end.len())
+        };
+        let (length, token) = match rest {
+            [b'/', b'*', b'!', version @ ..] => {
+                is_versioned = true;
+                (3 + version.iter().take_while(|byte| byte.is_ascii_digit()).count(), None)
+            }
+            [b'*', b'/', ..] if is_versioned => {
+                is_versioned = false;
+                (2, None)
+            }
+            [b'/', b'*', ..] => (through(b"*/"), None),
+            [b'#', ..] | [b'-', b'-', 0..=b' ', ..] => (through(b"\n"), None),
+            [0..=b' ', ..] => (1, None),
+            [quote @ (b'`' | b'\'' | b'"'), ..] => {
+                let (length, value) = unquote(rest);
+                (length, Some((if *quote == b'`' { Kind::Name } else { Kind::Text }, value)))
+            }
+            _ => match rest.iter().take_while(|byte| is_word(byte)).count() {
+                0 => (1, Some((Kind::Symbol, rest[..1].to_vec()))),
+                length => (length, Some((Kind::Word, rest[..length].to_vec()))),
+            },
+        };
+        tokens.extend(token.map(|(kind, value)| Token { kind, span: at..at + length, value }));
+        at += length;
+    }
+    tokens
+}
+
+/// Returns the length and the value of the quoted token that `text` begins with.
+fn unquote(text: &[u8]) -> (usize, Vec<u8>) {
+    let (quote, mut value, mut at) = (text[0], Vec::new(), 1);
+    loop {
+        match text[at..] {
+            [] => return (at, value),
+            [first, second, ..] if first == quote && second == quote => value.push(quote),
+            [first, ..] if first == quote => return (at + 1, value),
+            [b'\\', escaped, ..] if quote != b'`' => match escaped {
+                b'0' => value.push(0),
+                b'b' => value.push(8),
+                b'n' => value.push(b'\n'),
+                b'r' => value.push(b'\r'),
+                b't' => value.push(b'\t'),
+                b'Z' => value.push(0x1a),
+                b'%' | b'_' => value.extend([b'\\', escaped]),
+                _ => value.push(escaped),
+            },
+            [byte, ..] => {
+                value.push(byte);
+                at += 1;
+                continue;
+            }
+        }
+        at += 2;
+    }
+}
+
+/// Removes differences of notation: case, spaces, comments, quoting, the name of the database `home`, the character
+/// sets of strings, and the aliases of the outermost select lists.
+pub(crate) fn canonical(sql: &str, home: &str) -> String {
+    let (tokens, home) = (split(sql.as_bytes()), home.to_lowercase());
+    let (mut out, mut rest, mut depth, mut is_select_list) = (String::new(), tokens.as_slice(), 0, false);
+    while let [token, following @ ..] = rest {
+        let lower = token.text().to_lowercase();
+        rest = following;
+        if let Some((text, after)) =
+            token.introduced().and_then(|charset| introduced_text(charset, following))
+        {
+            _ = write!(out, "'{}' ", text.escape_ascii());
+            rest = after;
+            continue;
+        }
+        match (token.kind, following) {
+            (Kind::Text, _) => _ = write!(out, "'{}' ", token.value.escape_ascii()),
+            (Kind::Name, [dot, after @ ..]) if lower == home && dot.is(".") => rest = after,
+            (Kind::Word, [alias, after @ ..])
+                if lower == "as" && depth == 0 && is_select_list && alias.kind == Kind::Name =>
+            {
+                rest = after;
+            }
+            (Kind::Name, _) => _ = write!(out, "`{lower}` "),
+            (_, [open, close, after @ ..]) if open.is("(") && close.is(")") => {
+                _ = write!(out, "{} ", synonym(&lower));
+                rest = after;
+            }
+            _ => {
+                match lower.as_str() {
+                    "(" => depth += 1,
+                    ")" => depth -= 1,
+                    "select" | "from" if depth == 0 => is_select_list = lower == "select",
+                    _ => {}
+                }
+                _ = write!(out, "{} ", synonym(&lower).replace("utf8mb3", "utf8"));
+            }
+        }
+    }
+    out
+}
+
+fn synonym(word: &str) -> &str {
+    SYNONYMS.iter().find(|(name, _)| *name == word).map_or(word, |(_, usual)| usual)
+}
+
+/// Returns the string after an introducer in UTF-8, and the tokens that follow it. Binary strings are not text.
+fn introduced_text(charset: Charset, tokens: &[Token]) -> Option<(Vec<u8>, &[Token])> {
+    let (bytes, rest) = match tokens {
+        _ if charset == Charset::Binary => return None,
+        [text, rest @ ..] if text.kind == Kind::Text => (text.value.clone(), rest),
+        [x, digits, rest @ ..] if x.is("x") && digits.kind == Kind::Text => (unhex(&digits.value)?, rest),
+        [word, rest @ ..] => (unhex(word.value.strip_prefix(b"0x")?)?, rest),
+        [] => return None,
+    };
+    Some((charset.decode(&bytes).ok()?.into_owned(), rest))
+}
+
+pub(crate) fn unhex(digits: &[u8]) -> Option<Vec<u8>> {
+    digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()).collect()
+}
+
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold("0x".to_owned(), |mut text, byte| {
+        _ = write!(text, "{byte:02X}");
+        text
+    })
+}
+
+/// Replaces ranges that do not overlap.
+pub(crate) fn replace(sql: &[u8], mut edits: Vec<(Range<usize>, String)>) -> String {
+    edits.sort_by_key(|(span, _)| span.start);
+    let (mut out, mut at) = (Vec::new(), 0);
+    for (span, text) in edits {
+        out.extend(&sql[at..span.start]);
+        out.extend(text.as_bytes());
+        at = span.end;
+    }
+    out.extend(&sql[at..]);
+    String::from_utf8_lossy(&out).into_owned()
+}

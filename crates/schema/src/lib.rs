@@ -79,3 +79,9 @@ pub use placement::PlacementSync;
 pub use program::end_event;
 pub use regions::{key_ranges, split_table};
 pub use ttl::{TtlHost, TtlScheduler, TypedValues};
+
+/// For other crates of the workspace. These items can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::program::variable_type;
+}

@@ -12,7 +12,8 @@ use tidewater_ddl::no_such_program;
 use tidewater_parser::ast::{self, ProgramDefinition, ProgramOption, ProgramVariable};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::{from_ddl, unknown_database, unsupported};
-use tidewater_types::{ErrorCode, ErrorDefinition, SqlError};
+use tidewater_sysvars::SessionVariables;
+use tidewater_types::{Charset, Collation, ErrorCode, ErrorDefinition, FieldType, SqlError};
 
 use crate::host::SchemaHost;
 use crate::jobs::{new_id, run_planned_job};
@@ -97,7 +98,7 @@ pub(crate) async fn create_program(
         Some(old) => return Err(exists(old)),
         None => {}
     }
-    let mut new = signature(create, &database)?;
+    let mut new = signature(cx, create, &database)?;
     new.definer = chosen_definer(cx, host, create.definer.as_ref())?;
     apply_definition(cx, host, &mut new, create).await?;
     new.created = new.altered;
@@ -294,14 +295,32 @@ async fn apply_definition(
     Ok(())
 }
 
+/// Returns the type of a parameter, result or variable. A character set alone has the session's default collation.
+pub fn variable_type(
+    vars: &SessionVariables,
+    name: &str,
+    declared: &ast::DataType,
+    database: Collation,
+) -> Result<FieldType, SqlError> {
+    let charset = declared.charset.as_deref().and_then(Charset::from_name);
+    let collation =
+        charset.filter(|_| !declared.binary).map(|charset| vars.default_collation(charset).name());
+    let collation = declared.collation.clone().or(collation.map(str::to_owned));
+    build_field_type(name, &ast::DataType { collation, ..declared.clone() }, database).map_err(from_ddl)
+}
+
 /// What ALTER cannot change.
-fn signature(create: &ProgramDefinition, database: &DbInfo) -> Result<ProgramInfo, SqlError> {
+fn signature(
+    cx: &StatementContext,
+    create: &ProgramDefinition,
+    database: &DbInfo,
+) -> Result<ProgramInfo, SqlError> {
     let collation = database.default_collation();
     let parameter = |name: &str, mode: String, data_type| {
         Ok::<_, SqlError>(ProgramParameter {
             name: name.to_owned(),
             mode,
-            field_type: build_field_type(name, data_type, collation).map_err(from_ddl)?,
+            field_type: variable_type(&cx.vars, name, data_type, collation)?,
         })
     };
     let mut parameters = Vec::new();

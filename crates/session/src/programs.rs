@@ -30,14 +30,15 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_catalog::{ProgramInfo, TableInfo};
 use tidewater_codec::TableId;
-use tidewater_ddl::define::build_field_type;
 use tidewater_parser::ast::{ProgramBody, ProgramVariable, Statement};
 use tidewater_parser::{ParserOptions, parse_stored_program};
+use tidewater_schema::internal::variable_type;
+use tidewater_sysvars::SessionVariables;
 use tidewater_types::{Collation, ErrorCode, FieldType, SqlError};
 
 use crate::context::Arguments;
 use crate::environment::Environment;
-use crate::error::{from_ddl, unsupported};
+use crate::error::unsupported;
 use crate::prepared::Parameter;
 use crate::result::{OkResult, RecordSet, StatementResult};
 use crate::statements::Evaluator;
@@ -129,7 +130,11 @@ impl Programs {
         }
     }
 
-    pub(crate) fn compile(&mut self, info: &Arc<ProgramInfo>) -> Result<Arc<Compiled>, SqlError> {
+    pub(crate) fn compile(
+        &mut self,
+        info: &Arc<ProgramInfo>,
+        vars: &SessionVariables,
+    ) -> Result<Arc<Compiled>, SqlError> {
         if let Some(known) = self.compiled.get(&info.id) {
             return Ok(Arc::clone(known));
         }
@@ -139,13 +144,15 @@ impl Programs {
         let body = if let Statement::CreateProgram(create) = parsed.statement { create.body } else { None };
         let body = body.ok_or_else(|| unsupported("a stored program without a body"))?;
         let collation = Collation::from_name(&info.database_collation).unwrap_or(Collation::Utf8mb4Bin);
-        let type_of = |variable: &ProgramVariable| match variable {
-            ProgramVariable::Declared(name, data_type) => {
-                build_field_type(name, data_type, collation).map_err(from_ddl)
+        let type_of = |(index, variable): (usize, &ProgramVariable)| match variable {
+            // The parameters come first, and keep the collations with which they were created.
+            ProgramVariable::Declared(..) if index < info.parameters.len() => {
+                Ok(info.parameters[index].field_type.clone())
             }
+            ProgramVariable::Declared(name, data_type) => variable_type(vars, name, data_type, collation),
             _ => Ok(FieldType::null()),
         };
-        let types = body.variables.iter().map(type_of).collect::<Result<_, _>>()?;
+        let types = body.variables.iter().enumerate().map(type_of).collect::<Result<_, _>>()?;
         if self.compiled.len() == COMPILED_MAX {
             self.compiled.clear();
         }

@@ -54,7 +54,7 @@ impl ProgramState<'_> {
         arguments: &[Parameter],
         host: Option<Host>,
     ) -> Result<Invocation, SqlError> {
-        let program = self.programs.compile(info)?;
+        let program = self.programs.compile(info, &self.env.vars)?;
         let mut variables: Vec<_> = program
             .types
             .iter()

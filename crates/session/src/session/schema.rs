@@ -170,7 +170,7 @@ impl SchemaHost for Host<'_> {
     }
 
     fn check_program(&mut self, program: &ProgramInfo, table: Option<&TableInfo>) -> Result<(), SqlError> {
-        let compiled = self.0.programs.compile(&Arc::new(program.clone()))?;
+        let compiled = self.0.programs.compile(&Arc::new(program.clone()), &self.0.env.vars)?;
         let Some(table) = table else { return Ok(()) };
         compiled.body.variables.iter().try_for_each(|variable| row_column(table, variable).map(drop))
     }

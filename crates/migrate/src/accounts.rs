@@ -7,6 +7,7 @@ pub(crate) mod rights;
 use std::collections::BTreeSet;
 
 use tidewater_accounts::like;
+use tidewater_binlog_client::internal::mariadb::Definitions;
 
 use crate::check::{Report, variable};
 use crate::error::Result;
@@ -59,7 +60,7 @@ pub(crate) async fn read(server: &mut Server, report: &mut Report) -> Result<Opt
             report.warn("privileges granted to PUBLIC are not copied; grant them to each account".to_owned());
         } else if !["mysql.sys", "mysql.session", "mysql.infoschema", "mariadb.sys"].contains(&user.as_str())
         {
-            let mut account = read_one(server, user, host).await?;
+            let mut account = read_one(server, user, host, report).await?;
             if has_literal_names {
                 account.rights = account.rights.into_iter().map(without_wildcards).collect();
             }
@@ -69,7 +70,7 @@ pub(crate) async fn read(server: &mut Server, report: &mut Report) -> Result<Opt
     Ok(Some(accounts))
 }
 
-async fn read_one(server: &mut Server, user: String, host: String) -> Result<Account> {
+async fn read_one(server: &mut Server, user: String, host: String, report: &mut Report) -> Result<Account> {
     // MariaDB's roles have no host.
     let is_role = host.is_empty() && server.connection.is_mariadb();
     let key = (user, if is_role { "%".to_owned() } else { host });
@@ -78,14 +79,26 @@ async fn read_one(server: &mut Server, user: String, host: String) -> Result<Acc
         true => [format!("CREATE ROLE {name}")],
         false => server.row(&format!("SHOW CREATE USER {name}")).await?,
     };
-    let create = create.replacen(" IDENTIFIED BY PASSWORD ", " IDENTIFIED WITH mysql_native_password AS ", 1);
-    let (create, mut rights) = split_default_roles(&create);
+    let is_mariadb = server.connection.is_mariadb();
+    // What has no translation is left for the target to reject.
+    let mut translated =
+        |sql: String| match is_mariadb.then(|| Definitions::default().translate("", sql.as_bytes(), "")) {
+            Some(Ok(translation)) => {
+                for note in translation.notes.iter().filter(|_| key.0 != "root") {
+                    report.warn(format!("account {name}: {note}"));
+                }
+                translation.sql
+            }
+            _ => sql.replacen(" IDENTIFIED BY PASSWORD ", " IDENTIFIED WITH mysql_native_password AS ", 1),
+        };
+    let (create, mut rights) = split_default_roles(&translated(create));
     let (shown, mut restrictions) = (if is_role { identifier(&key.0) } else { name.clone() }, Vec::new());
     for [line] in server.rows(&format!("SHOW GRANTS FOR {shown}")).await? {
-        match rights::parse(&line) {
+        match rights::parse(&translated(line.clone())) {
             // MariaDB also lists the rights of other roles.
             Some((grantee, granted)) => rights.extend(granted.into_iter().filter(|_| grantee == name)),
-            None => restrictions.push(line),
+            // MariaDB repeats the password hash in this line.
+            None => restrictions.push(line.split(" IDENTIFIED ").next().unwrap_or_default().to_owned()),
         }
     }
     let details = format!(

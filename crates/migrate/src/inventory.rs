@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidewater_types::Charset;
+use tidewater_binlog_client::internal::mariadb::{Definitions, Refusal};
+use tidewater_types::{Charset, Collation};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::accounts::{self, Account};
@@ -12,6 +13,7 @@ use crate::constants;
 use crate::error::{Result, refuse};
 use crate::options::Scope;
 use crate::server::{Server, identifier, list, literal, qualified, rejection};
+use crate::tokens::{self, Token};
 
 const SYSTEM_DATABASES: [&str; 5] =
     ["mysql", "sys", "information_schema", "performance_schema", "metrics_schema"];
@@ -69,8 +71,7 @@ pub(crate) struct Definition {
     /// The name in `--accept`.
     pub(crate) subject: String,
     pub(crate) sql: String,
-    /// Assignments of the session variables under which it was created.
-    pub(crate) settings: Vec<String>,
+
     /// What the text does not show: other columns of `SHOW CREATE`, and facts from `information_schema`.
     pub(crate) context: BTreeMap<String, String>,
 }
@@ -101,6 +102,7 @@ impl Inventory {
         let (mut definitions, mut unreadable) = (Vec::new(), Vec::new());
         // MySQL omits the default collation of a character set, and the default of utf8mb4 depends on its version.
         let is_recent = !variable(server, "default_collation_for_utf8mb4").await?.is_empty();
+        let mut translator = server.connection.is_mariadb().then(Definitions::default);
         for database in &databases {
             for mut object in objects(server, scope, database).await? {
                 let (kind, name) = (object.kind.clone(), object.name.clone());
@@ -113,7 +115,17 @@ impl Inventory {
                     _ if kind == "SEQUENCE" || kind == "SYSTEM VERSIONED" => {
                         unreadable.push(format!("{name} has the type {kind}, which cannot be replicated"));
                     }
-                    Ok(definition) if !definition.sql.is_empty() => definitions.push(definition),
+                    Ok(mut definition) if !definition.sql.is_empty() => {
+                        match translator
+                            .as_mut()
+                            .map_or(Ok(()), |all| translate(all, &mut definition, report))
+                        {
+                            Ok(()) => definitions.push(definition),
+                            Err(refusal) => {
+                                unreadable.push(format!("{} {name}: {refusal}", kind.to_lowercase()))
+                            }
+                        }
+                    }
                     Ok(_) => {
                         unreadable.push(format!("{kind} {name}: the account may not read its definition"))
                     }
@@ -152,6 +164,13 @@ impl Inventory {
 }
 
 impl Definition {
+    /// Returns assignments of the session variables under which it was created.
+    pub(crate) fn settings(&self) -> Vec<String> {
+        let variables = ["sql_mode", "time_zone", "collation_connection", "default_collation_for_utf8mb4"];
+        let assignment = |name: &&str| Some(format!("{name} = {}", literal(self.context.get(*name)?)));
+        variables.iter().filter_map(assignment).collect()
+    }
+
     /// Whether the case of its name can matter to MySQL.
     pub(crate) fn is_named_exactly(&self) -> bool {
         ["DATABASE", "TABLE", "VIEW"].contains(&self.kind.as_str())
@@ -291,10 +310,33 @@ async fn definition(server: &mut Server, database: &str, object: Object) -> Resu
         "TABLE" => constants::with_exact_defaults(server, &name, &constants::table_text(&text)).await?,
         _ => constants::program_text(&text, client),
     };
-    let variables = ["sql_mode", "time_zone", "collation_connection", "default_collation_for_utf8mb4"];
-    let assignment = |name: &&str| Some(format!("{name} = {}", literal(context.get(*name)?)));
-    let settings = variables.iter().filter_map(assignment).collect();
-    Ok(Definition { kind, database: database.to_owned(), name, subject, sql, settings, context })
+    Ok(Definition { kind, database: database.to_owned(), name, subject, sql, context })
+}
+
+/// Replaces MariaDB's syntax, types and collations.
+fn translate(
+    translator: &mut Definitions,
+    definition: &mut Definition,
+    report: &mut Report,
+) -> Result<(), Refusal> {
+    let Definition { kind, database, name, sql, context, .. } = definition;
+    let translated =
+        translator.translate(database, sql.as_bytes(), context.get("sql_mode").map_or("", String::as_str))?;
+    translated.notes.iter().for_each(|note| report.warn(format!("{} {name}: {note}", kind.to_lowercase())));
+    *sql = translated.sql;
+    for (_, names) in context.iter_mut().filter(|(key, _)| key.to_lowercase().contains("collation")) {
+        let mut local = |collation: &str| {
+            let statement = format!("CREATE DATABASE d COLLATE {collation}");
+            let words = tokens::split(translator.translate("d", statement.as_bytes(), "")?.sql.as_bytes());
+            Ok(words
+                .last()
+                .map(Token::text)
+                .filter(|name| Collation::from_name(name).is_some())
+                .unwrap_or(collation.into()))
+        };
+        *names = names.split(", ").map(&mut local).collect::<Result<Vec<String>, Refusal>>()?.join(", ");
+    }
+    Ok(())
 }
 
 async fn show_create(server: &mut Server, kind: &str, name: &str) -> Result<Vec<(String, Vec<u8>)>> {

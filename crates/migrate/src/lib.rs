@@ -42,10 +42,10 @@ pub use options::Options;
 /// Items for the program `tidewater` and for tests. They are not part of the stable API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::rehearse::{exit_status, rehearse};
     pub use crate::accounts::rights::rights_in;
     pub use crate::definitions::differences_of as definition_differences;
     pub use crate::json::{canonical as canonical_json, replacements as json_replacements};
+    pub use crate::rehearse::{exit_status, rehearse};
     pub use crate::settings::{Variables, differences as setting_differences};
 }
 

@@ -35,7 +35,7 @@ pub(crate) async fn create(
 }
 
 async fn create_one(target: &mut Server, definition: &Definition, report: &mut Report) -> Result<()> {
-    let Definition { kind, name, settings, .. } = definition;
+    let (Definition { kind, name, .. }, settings) = (definition, definition.settings());
     let mut sql = definition.sql.clone();
     // A definition omits the collation that is the default of its character set in MySQL.
     target.run("SET default_collation_for_utf8mb4 = utf8mb4_general_ci").await?;

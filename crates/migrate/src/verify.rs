@@ -91,7 +91,7 @@ async fn align(migration: &mut Migration, baseline: &Baseline) -> Result<(Proof,
     let Migration { plan, source, target, report } = migration;
     for _ in 0..ATTEMPTS_MAX {
         // Definitions have no snapshot, so they are read before and after the one of the rows.
-        let before = Box::pin(Inventory::read(source, &plan.scope, &mut Report::default())).await?;
+        let before = Box::pin(Inventory::read(source, &plan.scope, report)).await?;
         let fingerprint = before.fingerprint();
         channel::stop(target).await?;
         let aligned = Box::pin(align_stopped(plan, target, before, baseline, report)).await;

@@ -42,7 +42,7 @@ QUERIES = [
     "SELECT * FROM {t}",
     "SELECT id, n FROM {t} WHERE n > 2 WITH CHECK OPTION",
     "SELECT n, GROUP_CONCAT(id ORDER BY id DESC SEPARATOR ', ') AS ids FROM {t} GROUP BY n HAVING COUNT(*) > 0",
-    "SELECT id, COUNT(DISTINCT n) AS total FROM {t} GROUP BY id WITH ROLLUP",
+    "SELECT id, SUM(n) AS total FROM {t} GROUP BY id WITH ROLLUP",
     "SELECT a.id, b.n FROM {t} a LEFT JOIN {u} b ON a.n = b.id",
     "SELECT id FROM {t} a JOIN {u} b USING (id)",
     "SELECT id FROM {t} UNION ALL (SELECT id FROM {u} ORDER BY id LIMIT 2)",
@@ -78,23 +78,23 @@ def create_routine(c: Context) -> None:
     if c.chance(0.6):
         _create(c, "", "FUNCTION", database, f"(a VARCHAR(5), b VARCHAR(5)) {c.pick(*FUNCTIONS)}")
     else:
-        body = f"BEGIN SELECT COUNT(*) INTO total FROM {c.ref(c.table())} WHERE s <> 'é'; END"
+        body = f"BEGIN SELECT COUNT(*) INTO total FROM {_in_body(c)} WHERE s <> 'é'; END"
         _create(c, "", "PROCEDURE", database, f"(IN a DECIMAL(5, 2), OUT total INT) READS SQL DATA {body}")
 
 
 def create_trigger(c: Context) -> None:
-    table, other = c.table(), c.table()
+    table = c.table()
     action = c.pick(
         "BEFORE INSERT ON {} FOR EACH ROW SET NEW.s = CONCAT('é', NEW.id)",
         "BEFORE UPDATE ON {} FOR EACH ROW SET NEW.n = OLD.n + 1",
-        f"AFTER DELETE ON {{}} FOR EACH ROW UPDATE {other.database}.{quoted(other.name)} SET s = 'x' WHERE id = OLD.id",
+        f"AFTER DELETE ON {{}} FOR EACH ROW UPDATE {_in_body(c)} SET s = 'x' WHERE id = OLD.id",
     )
     _create(c, "", "TRIGGER", table.database, action.format(c.ref(table)))
 
 
 def create_event(c: Context) -> None:
     schedule = c.pick("EVERY 1 DAY STARTS '2037-01-01 00:00:00'", "AT '2037-06-01 12:00:00' ON COMPLETION PRESERVE")
-    _create(c, "", "EVENT", c.any_database(), f"ON SCHEDULE {schedule} DO DELETE FROM {c.ref(c.table())}")
+    _create(c, "", "EVENT", c.any_database(), f"ON SCHEDULE {schedule} DO DELETE FROM {_in_body(c)}")
 
 
 def change_program(c: Context) -> None:
@@ -110,6 +110,12 @@ def change_program(c: Context) -> None:
     }
     drop = f"DROP {kind} {c.maybe('IF EXISTS ')}{name}"
     c.run(c.pick(drop, changes.get(kind, drop)))
+
+
+def _in_body(c: Context) -> str:
+    """MySQL's `information_schema` garbles a name with a backtick in the body of a program."""
+    tables = [table for table in c.tables if "`" not in table.name]
+    return c.ref(c.pick(*tables)) if tables else "missing"
 
 
 def _create(c: Context, options: str, kind: str, database: str, definition: str) -> None:

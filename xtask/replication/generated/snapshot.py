@@ -50,7 +50,7 @@ def compare(expected: Snapshot, found: Snapshot, where: str) -> Difference | Non
             names = [name for name in ours | theirs if ours.get(name) != theirs.get(name) or name == "id"]
             ours, theirs = ({name: values.get(name) for name in names} for values in (ours, theirs))
         text = f"{' '.join(key)}: expected {ours!r:.400}, but {where} has {theirs!r:.400}"
-        return Difference(f"{where} {key[0]}", re.split(r"[ `@]", key[1].split(".")[-1])[0], text)
+        return Difference(f"{where} {key[0]}", re.findall(r"\w+", key[1].split("@")[0].split(".")[-1])[0], text)
     return None
 
 

@@ -84,7 +84,9 @@ async fn print(options: Options, out: &mut dyn Write) -> anyhow::Result<()> {
         }
         text => parse(text)?,
     };
-    let server_id = 1 << 31 | std::process::id();
+    // A source disconnects an earlier reader with the same ID. Process IDs repeat across hosts and containers.
+    let connection_id: u32 = connection.value("SELECT CONNECTION_ID() % 2147483648").await?.parse()?;
+    let server_id = 1 << 31 | connection_id;
     let mut stream =
         BinlogStream::open(connection, server_id, StartAt::Gtids(&position), HEARTBEAT_PERIOD).await?;
     let mut current = None;

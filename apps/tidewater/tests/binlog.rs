@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use crate::server_process::ServerProcess;
 
@@ -27,6 +29,94 @@ async fn run(server: &ServerProcess, statements: &[&str]) {
     for statement in statements {
         connection.query_drop(*statement).await.unwrap();
     }
+}
+
+/// A connection that has sent `COM_BINLOG_DUMP_GTID` with an empty GTID set.
+struct RawDump(TcpStream);
+
+impl RawDump {
+    /// With a `server_id` of 0, the dump ends at the end of the log.
+    async fn open(server: &ServerProcess, server_id: u32, uuid: &str, file: &str) -> Self {
+        let mut dump = Self(TcpStream::connect(("127.0.0.1", server.port)).await.unwrap());
+        dump.read().await;
+        // CLIENT_PROTOCOL_41 and CLIENT_SECURE_CONNECTION, and an empty password.
+        dump.write(1, &[&[0, 0x82, 0, 0, 0, 0, 0, 1, 45][..], &[0; 23], b"root\0\0"].concat()).await;
+        assert_eq!(dump.read().await[0], 0);
+        let settings = format!("\x03SET @source_binlog_checksum = 'CRC32', @replica_uuid = '{uuid}'");
+        dump.write(0, settings.as_bytes()).await;
+        assert_eq!(dump.read().await[0], 0);
+        let (id, length, position) =
+            (server_id.to_le_bytes(), (file.len() as u32).to_le_bytes(), 4u64.to_le_bytes());
+        dump.write(0, &[&[0x1e, 0, 0][..], &id, &length, file.as_bytes(), &position].concat()).await;
+        dump
+    }
+
+    async fn write(&mut self, sequence: u8, payload: &[u8]) {
+        let header = (payload.len() as u32 | u32::from(sequence) << 24).to_le_bytes();
+        self.0.write_all(&[&header[..], payload].concat()).await.unwrap();
+    }
+
+    async fn read(&mut self) -> Vec<u8> {
+        let mut payload = vec![0; (self.0.read_u32_le().await.unwrap() & 0xff_ffff) as usize];
+        self.0.read_exact(&mut payload).await.unwrap();
+        payload
+    }
+
+    /// Returns the events and any error as text, up to the end of the dump or an event that contains `marker`.
+    async fn read_until(&mut self, marker: &str) -> String {
+        let mut text = String::new();
+        loop {
+            let packet = self.read().await;
+            text += &String::from_utf8_lossy(&packet);
+            if packet[0] != 0 || text.contains(marker) {
+                return text;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn dumps_start_at_a_named_file_and_replace_those_of_the_same_replica() {
+    let data = tempfile::tempdir().unwrap();
+    let server = ServerProcess::start_with(data.path(), &["--log-bin"]);
+    run(&server, &["CREATE DATABASE in_first", "FLUSH BINARY LOGS", "CREATE DATABASE in_second"]).await;
+    let text = RawDump::open(&server, 0, "", "binlog.000002").await.read_until("in_second").await;
+    assert!(text.contains("in_second") && !text.contains("in_first"), "{text}");
+    let text = RawDump::open(&server, 0, "", "binlog.000009").await.read_until("in_second").await;
+    assert!(text.contains("Could not find first log file name"), "{text}");
+
+    let mut dumps = Vec::new();
+    for (server_id, uuid) in [(7, "a"), (7, ""), (7, "b"), (8, "a"), (7, "")] {
+        let mut dump = RawDump::open(&server, server_id, uuid, "").await;
+        assert!(dump.read_until("in_second").await.contains("in_first"));
+        dumps.push(dump);
+    }
+    for superseded in &mut dumps[..2] {
+        assert!(superseded.read_until("in_third").await.contains("same server_uuid/server_id"));
+    }
+    run(&server, &["CREATE DATABASE in_third"]).await;
+    for current in &mut dumps[2..] {
+        assert!(current.read_until("in_third").await.contains("in_third"));
+    }
+}
+
+#[tokio::test]
+async fn definitions_that_mysql_cannot_hold_raise_one_warning_and_are_listed() {
+    let data = tempfile::tempdir().unwrap();
+    let server = ServerProcess::start_with(data.path(), &["--log-bin"]);
+    let mut sql = server.connect().await;
+    for (statement, expected) in [
+        ("CREATE TABLE test.t (a INT, s TEXT) PARTITION BY HASH (a)", &[][..]),
+        ("ALTER TABLE test.t ADD FULLTEXT (s)", &[8901]),
+        ("ALTER TABLE test.t ADD b INT", &[]),
+        ("CREATE VIEW test.v AS SELECT SM3(s) FROM test.t", &[8900]),
+    ] {
+        sql.query_drop(statement).await.unwrap();
+        let warnings: Vec<(String, u16, String)> = sql.query("SHOW WARNINGS").await.unwrap();
+        assert!(warnings.iter().map(|(_, code, _)| code).eq(expected), "{statement}: {warnings:?}");
+    }
+    let listed = "SELECT CONCAT(object_name, ' ', effect) FROM information_schema.mysql_incompatibilities";
+    assert_eq!(sql.query::<String, _>(listed).await.unwrap(), ["t differs", "v stops"]);
 }
 
 #[tokio::test]

@@ -196,7 +196,7 @@ impl Encoder {
             name if name.ends_with("_ci") => Some(tidewater_types::Collation::Utf8mb4GeneralCi.id()),
             _ => Some(utf8),
         };
-        let status: [&[u8]; 9] = [
+        let status: [&[u8]; 10] = [
             &[0],
             &QUERY_NO_FOREIGN_KEY_CHECKS.to_le_bytes(),
             &[1],
@@ -205,6 +205,8 @@ impl Encoder {
             &[5, change.time_zone.len() as u8],
             change.time_zone.as_bytes(),
             &[16, 1], // explicit_defaults_for_timestamp, which MariaDB does not know
+            // default_collation_for_utf8mb4 = utf8mb4_0900_ai_ci. Without it, MySQL assumes the default of 5.7.
+            &[18, 255, 0],
             &substitute.map(|_| charsets(change.collation.id())).unwrap_or_default(),
         ];
         let flags = if change.uses_database { 0 } else { SUPPRESS_USE };

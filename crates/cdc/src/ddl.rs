@@ -21,7 +21,7 @@ use tidewater_portable::printable_table;
 use tidewater_types::{Collation, ConvertContext, SqlMode, TimeZone};
 
 use self::alter::Alteration;
-use self::portable::portable;
+use self::portable::{hide_introducers, portable};
 use crate::schema::{captured, is_system};
 use crate::sorter::Phase;
 use crate::{SchemaChange, Table};
@@ -160,10 +160,9 @@ impl Difference<'_> {
             return;
         }
         let context = ConvertContext { time_zone: TimeZone::utc(), ..ConvertContext::new(SqlMode::empty()) };
-        self.statement(
-            database,
-            show_create_table_of(database.as_str(), &portable(self.new, database, table), options, &context),
-        );
+        let sql =
+            show_create_table_of(database.as_str(), &portable(self.new, database, table), options, &context);
+        self.statement(database, hide_introducers(&sql));
         // CREATE TABLE .. SELECT and FLASHBACK publish tables that already have rows.
         table.physical_tables().for_each(|physical| self.copy((database, table), physical, Phase::Insert));
         self.programs(database, table.name.as_str(), &[], &table.triggers);
@@ -185,13 +184,18 @@ impl Difference<'_> {
         for physical in partitions.removed {
             self.copy((database, before), physical, Phase::Delete);
         }
-        let [first, main, last] = alteration.clauses(database.as_str()).map(|clauses| clauses.join(", "));
+        let [first, main, last, visibility] =
+            alteration.clauses(database.as_str()).map(|clauses| clauses.join(", "));
         let main = format!("{main} {}", partitions.scheme);
-        for clauses in
-            partitions.operations.iter().chain(&[checks::rename_for_mariadb(&old, &new), first, main, last])
-        {
+        for clauses in partitions.operations.iter().chain(&[
+            checks::rename_for_mariadb(&old, &new),
+            first,
+            main,
+            last,
+            visibility,
+        ]) {
             if !clauses.trim().is_empty() {
-                self.statement(database, format!("ALTER TABLE {name} {}", clauses.trim()));
+                self.statement(database, hide_introducers(&format!("ALTER TABLE {name} {}", clauses.trim())));
             }
         }
         for physical in if reloads { after.physical_tables().collect() } else { partitions.added } {

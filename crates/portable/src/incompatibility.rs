@@ -1,9 +1,10 @@
 //! The parts of a definition that MySQL 8.4 cannot represent.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use tidewater_catalog::{DbInfo, InfoSchema, ProgramInfo, TableInfo, ViewInfo};
-use tidewater_parser::ast::{Expr, Instruction, Statement, TableFactor};
+use tidewater_parser::ast::{FILE_DATABASE, Ident, Instruction, ObjectName, Statement, TableFactor};
 use tidewater_parser::internal::tokens;
 use tidewater_parser::visit::{Visitor, walk};
 use tidewater_parser::{ParserOptions, parse_one, parse_stored_program};
@@ -11,9 +12,10 @@ use tidewater_types::SqlMode;
 
 use crate::names::{is_information_schema, is_lower_case_schema};
 use crate::printable::sql_mode_of;
-use crate::syntax::{missing_function, missing_statement, missing_syntax};
+use crate::syntax::{
+    has_limited_subquery, missing_function, missing_statement, missing_syntax, unreadable_syntax,
+};
 use crate::table_limits;
-use crate::view_query::has_limit;
 
 /// The longest file name, less the suffix `.ibd`.
 const FILE_NAME_BYTES_MAX: usize = 251;
@@ -79,23 +81,24 @@ pub fn check_table(schema: &InfoSchema, database: &str, table: &TableInfo) -> Ve
 pub fn check_program(program: &ProgramInfo) -> Vec<Incompatibility> {
     let (mut findings, sql_mode) = (Findings::default(), sql_mode_of(program));
     findings.check_name(program.name.as_str());
-    let types = program.parameters.iter().chain(&program.returns);
-    if types.into_iter().any(|parameter| parameter.field_type.is_vector()) {
+    if program.parameters.iter().chain(&program.returns).any(|parameter| parameter.field_type.is_vector()) {
         findings.stops("MySQL does not support the type VECTOR");
     }
     let tokens = tokens(&program.body, sql_mode);
     if let Some(what) = missing_syntax(&tokens) {
         findings.stops(format!("MySQL does not support {what}"));
     }
-    // MySQL resolves functions and subqueries only when the program runs.
+    if has_limited_subquery(&tokens) {
+        findings.stops("MySQL does not support LIMIT in a subquery of IN, ANY or ALL");
+    }
     if let Some(function) = missing_function(&tokens) {
-        findings.differs(format!("MySQL has no function {function}, so the program fails there"));
+        findings.differs(format!("MySQL does not have {function}, so the program fails when it runs"));
     }
     let parsed = parse_stored_program(&program.create_statement("t"), &ParserOptions { sql_mode });
     let Ok(Statement::CreateProgram(definition)) = parsed.map(|parsed| parsed.statement) else {
         return findings.0;
     };
-    let Some(body) = definition.body else { return findings.0 };
+    let body = definition.body.unwrap_or_default();
     let statements = body.code.into_iter().filter_map(|instruction| match instruction {
         Instruction::Run(statement, _)
         | Instruction::Assign(_, statement)
@@ -107,23 +110,69 @@ pub fn check_program(program: &ProgramInfo) -> Vec<Incompatibility> {
         if let Some(what) = missing_statement(&statement) {
             findings.stops(format!("MySQL does not support {what}"));
         }
-        walk(&mut statement, &mut LimitedSubqueries(&mut findings));
+        walk(&mut statement, &mut FileTables(&mut findings));
     }
     findings.0
 }
 
+struct FileTables<'a>(&'a mut Findings);
+
+impl Visitor for FileTables<'_> {
+    fn table(&mut self, factor: &mut TableFactor) {
+        if factor.name.schema.as_deref() == Some(FILE_DATABASE) {
+            self.0.stops("MySQL does not support files in FROM");
+        }
+    }
+}
+
 fn check_view(schema: &InfoSchema, database: &str, view: &ViewInfo, findings: &mut Findings) {
-    view.columns.iter().for_each(|name| findings.check_name(name.as_str()));
     let tokens = tokens(&view.select, SqlMode::DEFAULT);
+    let columns = view.columns.iter().map(|name| name.as_str());
+    if let Some(name) = first_collision(columns.clone().chain(tokens.iter().map(|token| token.name.as_str())))
+    {
+        findings.stops(format!(
+            "'{name}' differs from another name only in characters above U+FFFF; add an alias"
+        ));
+    }
+    columns.for_each(|name| findings.check_name(name));
     if let Some(function) = missing_function(&tokens) {
-        findings.stops(format!("MySQL has no function {function}"));
+        findings.stops(format!("MySQL does not have {function}"));
     }
     if let Some(what) = missing_syntax(&tokens) {
         findings.stops(format!("MySQL does not support {what}"));
     }
-    if let Ok(mut parsed) = parse_one(&view.select, &ParserOptions::default()) {
-        walk(&mut parsed.statement, &mut ViewTables { schema, database, findings });
+    if let Some(what) = unreadable_syntax(&tokens) {
+        findings.differs(format!("MySQL cannot read a view that uses {what}"));
     }
+    let Ok(mut parsed) = parse_one(&view.select, &ParserOptions::default()) else { return };
+    if view.check_kind().is_some() && reads_own_table_in_subquery(&parsed.statement) {
+        findings.stops("MySQL does not allow CHECK OPTION if a subquery reads a table of the FROM clause");
+    }
+    walk(&mut parsed.statement, &mut ViewTables { schema, database, findings });
+}
+
+/// Returns the first name that MySQL cannot tell from an earlier, different one.
+fn first_collision<'a>(names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let mut originals = BTreeMap::new();
+    names.filter(|name| has_supplementary_characters(name)).find(|name| {
+        let lower = name.to_lowercase();
+        let stored = lower.replace(|character: char| character > '\u{ffff}', "?");
+        *originals.entry(stored).or_insert_with(|| lower.clone()) != lower
+    })
+}
+
+fn reads_own_table_in_subquery(statement: &Statement) -> bool {
+    let Statement::Query(query) = statement else { return false };
+    let Some(select) = query.as_select() else { return false };
+    let key = |name: &ObjectName| (name.schema.as_ref().map(Ident::lower), name.name.lower());
+    let (mut own, mut is_read) = (Vec::new(), false);
+    for table in &select.from {
+        table.visit_tables(&mut |name, _| own.push(key(name)));
+    }
+    if let Some(condition) = &select.selection {
+        condition.visit_tables(&mut |name, _| is_read |= own.contains(&key(name)));
+    }
+    is_read
 }
 
 /// Checks that the tables of a view exist on a replica as the view uses them.
@@ -146,18 +195,6 @@ impl Visitor for ViewTables<'_> {
             self.findings.stops(format!("the {kind} '{name}' is not logged"));
         } else if !factor.partitions.is_empty() && table_limits::partitioning_obstacle(table).is_some() {
             self.findings.stops(format!("table '{name}' is logged without partitions"));
-        }
-    }
-}
-
-struct LimitedSubqueries<'a>(&'a mut Findings);
-
-impl Visitor for LimitedSubqueries<'_> {
-    fn expression(&mut self, expr: &Expr) {
-        if let Expr::InSubquery { query, .. } | Expr::Quantified { query, .. } = expr
-            && has_limit(query)
-        {
-            self.0.differs("MySQL has no LIMIT in a subquery of IN, ANY or ALL, so the program fails there");
         }
     }
 }

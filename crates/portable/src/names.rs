@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use tidewater_catalog::{InfoSchema, quote_identifier};
+use tidewater_parser::ast::FILE_DATABASE;
 use tidewater_parser::internal::{Token, TokenKind, tokens};
 use tidewater_types::SqlMode;
 
@@ -300,7 +301,8 @@ impl Scanner<'_> {
     fn stored_table(&self, database: Option<usize>, table: usize) -> Option<String> {
         let home = database.map_or(self.home, |database| self.tokens[database].name.as_str());
         let typed = &self.tokens[table].name;
-        if is_information_schema(home) {
+        // The name of a file is case-sensitive here too.
+        if is_information_schema(home) || home == FILE_DATABASE {
             return Some(typed.clone());
         }
         let stored = &self.schema.table(home, typed)?.name;

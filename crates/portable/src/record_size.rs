@@ -38,6 +38,19 @@ pub(crate) fn record_bytes_max(table: &TableInfo) -> usize {
         + if has_key { 0 } else { ROW_ID_BYTES }
         + if has_fulltext_id { FULLTEXT_ID_BYTES } else { 0 }
         + stored().map(field_bytes_max).sum::<usize>()
+        + key_prefix_bytes(table)
+}
+
+/// A prefix in the primary key is stored in addition to the whole column.
+fn key_prefix_bytes(table: &TableInfo) -> usize {
+    let parts = table.primary_index().into_iter().flat_map(|index| &index.columns);
+    let prefixes = parts.filter_map(|part| {
+        let column = table.columns.get(part.offset)?;
+        let bytes =
+            usize::try_from(part.declared_prefix(table)?).ok()? * column.field_type.charset().max_bytes();
+        Some(bytes + if column.field_type.is_blob() || row_bytes(column) > 256 { 2 } else { 1 })
+    });
+    prefixes.sum()
 }
 
 fn field_bytes_max(column: &ColumnInfo) -> usize {

@@ -31,9 +31,16 @@ const PHRASES: [&str; 11] = [
     "TABLESAMPLE",
 ];
 
-/// Returns the first built-in function among the tokens that MySQL lacks, in upper case.
+/// Names the first function or column among the tokens that MySQL parses, but cannot resolve.
 pub(crate) fn missing_function(tokens: &[Token]) -> Option<String> {
-    first_call(tokens, FUNCTIONS)
+    let other = tokens.iter().enumerate().find_map(|(index, token)| {
+        if is_word(token, &["GROUP_CONCAT"]) && has_window(&tokens[index + 1..]) {
+            Some("GROUP_CONCAT as a window function")
+        } else {
+            token.name.eq_ignore_ascii_case("_tidb_rowid").then_some("_tidb_rowid")
+        }
+    });
+    first_call(tokens, FUNCTIONS).or_else(|| other.map(str::to_owned))
 }
 
 /// Returns the first call of one of these space-separated functions, in upper case.
@@ -52,23 +59,53 @@ pub(crate) fn has_call(tokens: &[Token]) -> bool {
 /// Names the first syntax among the tokens that MySQL lacks.
 pub(crate) fn missing_syntax(tokens: &[Token]) -> Option<&'static str> {
     (0..tokens.len()).find_map(|index| {
-        let (token, rest) = (&tokens[index], &tokens[index + 1..]);
-        let starts_here = |phrase: &&str| {
-            let mut words = phrase.split(' ').enumerate();
-            words.all(|(ahead, word)| tokens.get(index + ahead).is_some_and(|token| is_word(token, &[word])))
-        };
-        if is_word(token, &["VECTOR"]) && is_call(tokens, index) {
+        if is_word(&tokens[index], &["VECTOR"]) && is_call(tokens, index) {
             Some("the type VECTOR")
-        } else if is_word(token, &["ILIKE"]) && !is_call(tokens, index) {
+        } else if is_word(&tokens[index], &["ILIKE"]) && !is_call(tokens, index) {
             Some("ILIKE")
-        } else if token.name.eq_ignore_ascii_case("_tidb_rowid") {
-            Some("_tidb_rowid")
-        } else if is_word(token, &["GROUP_CONCAT"]) && has_window(rest) {
-            Some("GROUP_CONCAT as a window function")
         } else {
-            PHRASES.into_iter().find(starts_here)
+            PHRASES.into_iter().find(|phrase| starts_with(&tokens[index..], phrase))
         }
     })
+}
+
+/// Names the first syntax among the tokens that MySQL 8.4 accepts, but stores in a form that it cannot parse again.
+pub(crate) fn unreadable_syntax(tokens: &[Token]) -> Option<&'static str> {
+    (0..tokens.len()).find_map(|index| match &tokens[index..] {
+        [first, second, ..] if is_word(first, &["COLLATE"]) && second.name.eq_ignore_ascii_case("binary") => {
+            Some("COLLATE binary")
+        }
+        rest => starts_with(rest, "AT TIME ZONE").then_some("AT TIME ZONE"),
+    })
+}
+
+/// Whether a subquery of IN, ANY or ALL has a LIMIT, itself or in an operand of its set operations.
+pub(crate) fn has_limited_subquery(tokens: &[Token]) -> bool {
+    const SET_OPERATORS: [&str; 3] = ["UNION", "EXCEPT", "INTERSECT"];
+    // For each open parenthesis, whether it belongs to such a subquery.
+    let mut open = Vec::new();
+    for (index, token) in tokens.iter().enumerate() {
+        let follows = |distance: usize, words: &[&str]| {
+            index.checked_sub(distance).is_some_and(|previous| is_word(&tokens[previous], words))
+        };
+        let is_inside = open.last() == Some(&true);
+        match token.kind {
+            TokenKind::LeftParen => {
+                let is_operand = follows(1, &SET_OPERATORS)
+                    || (follows(1, &["ALL", "DISTINCT"]) && follows(2, &SET_OPERATORS));
+                open.push(if is_operand { is_inside } else { follows(1, &["IN", "ANY", "SOME", "ALL"]) });
+            }
+            TokenKind::RightParen => _ = open.pop(),
+            _ if is_inside && is_word(token, &["LIMIT"]) => return true,
+            _ => {}
+        }
+    }
+    false
+}
+
+fn starts_with(tokens: &[Token], phrase: &str) -> bool {
+    let mut words = phrase.split(' ').enumerate();
+    words.all(|(index, word)| tokens.get(index).is_some_and(|token| is_word(token, &[word])))
 }
 
 /// Names a statement that MySQL lacks.

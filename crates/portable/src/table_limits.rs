@@ -6,7 +6,7 @@ use tidewater_types::{SqlMode, TypeCode};
 
 use crate::incompatibility::Findings;
 use crate::record_size::{RECORD_BYTES_LIMIT, record_bytes_max};
-use crate::syntax::{first_call, missing_function, missing_syntax};
+use crate::syntax::{first_call, missing_function, missing_syntax, unreadable_syntax};
 
 /// Returns why MySQL cannot partition a table, or `None` if it can or the table has no partitions.
 pub fn partitioning_obstacle(table: &TableInfo) -> Option<&'static str> {
@@ -121,7 +121,9 @@ fn check_index(table: &TableInfo, index: &IndexInfo, findings: &mut Findings) {
 fn check_expression(place: &str, text: &str, disallowed: &str, findings: &mut Findings) {
     let tokens = tokens(text, SqlMode::DEFAULT);
     let function = missing_function(&tokens).or_else(|| first_call(&tokens, disallowed));
-    if let Some(what) = function.as_deref().or_else(|| missing_syntax(&tokens)) {
+    if let Some(what) =
+        function.as_deref().or_else(|| missing_syntax(&tokens)).or_else(|| unreadable_syntax(&tokens))
+    {
         findings.stops(format!("{place} cannot use {what}"));
     }
 }
@@ -144,8 +146,8 @@ fn check_foreign_key(
     let is_key =
         |index: &IndexInfo| index.unique && index.columns.iter().map(|part| &part.name).eq(&key.ref_columns);
     if !is_handle && !parent.public_indices().any(is_key) {
-        findings.stops(format!(
-            "foreign key '{name}' does not refer to a unique key, which requires \
+        findings.differs(format!(
+            "foreign key '{name}' does not refer to a unique key; a replica accepts it, but loading a dump requires \
              restrict_fk_on_non_standard_key = OFF"
         ));
     }

@@ -93,7 +93,7 @@ fn remove_sql_cache(body: &mut QueryBody) {
 }
 
 /// Whether a query or an operand of its set operations has a LIMIT.
-pub(crate) fn has_limit(query: &Query) -> bool {
+fn has_limit(query: &Query) -> bool {
     fn in_body(body: &QueryBody) -> bool {
         deeper(|| match body {
             QueryBody::Query(query) => has_limit(query),

@@ -176,7 +176,7 @@ fn tables_that_mysql_cannot_hold_are_reported() {
         (&columns(197, "TEXT"), "stops: a row needs"),
         ("(p INT, FOREIGN KEY (p) REFERENCES Orders (id))", ""),
         ("(p INT, CONSTRAINT FK FOREIGN KEY (p) REFERENCES Orders (id))", "stops: table 'Audit' also has"),
-        ("(p INT, FOREIGN KEY (p) REFERENCES Orders (k))", "stops: foreign key 'x_ibfk_1' does not refer"),
+        ("(p INT, FOREIGN KEY (p) REFERENCES Orders (k))", "differs: foreign key 'x_ibfk_1' does not refer"),
         ("(a INT, s TEXT, FULLTEXT (s)) PARTITION BY HASH (a)", "differs: a partitioned table cannot have"),
         ("(a INT, g POINT) PARTITION BY HASH (a)", "differs: a partitioned table cannot have"),
         ("(a INT, b INT AUTO_INCREMENT, PRIMARY KEY (a, b))", "differs: the AUTO_INCREMENT column 'b'"),
@@ -197,20 +197,22 @@ fn views_and_programs_that_mysql_cannot_run_are_reported() {
     let schema = schema();
     for (select, expected) in [
         ("SELECT `translate`,_UTF8MB4'SM3(1)' FROM `Shop`.`t` WHERE 1 IN (SELECT 1 LIMIT 1)", ""),
-        ("SELECT APPROX_COUNT_DISTINCT(`id`) FROM `Shop`.`t`", "stops: MySQL has no function APPROX_COUNT"),
-        (
-            "SELECT GROUP_CONCAT(ABS(`id`)) OVER () FROM `Shop`.`t`",
-            "stops: MySQL does not support GROUP_CONCAT",
-        ),
-        ("SELECT `_tidb_rowid` FROM `Shop`.`t`", "stops: MySQL does not support _tidb_rowid"),
+        ("SELECT APPROX_COUNT_DISTINCT(`id`) FROM `Shop`.`t`", "stops: MySQL does not have APPROX_COUNT"),
+        ("SELECT GROUP_CONCAT(ABS(`id`)) OVER () FROM `Shop`.`t`", "stops: MySQL does not have GROUP_CONCAT"),
+        ("SELECT `_tidb_rowid` FROM `Shop`.`t`", "stops: MySQL does not have _tidb_rowid"),
+        ("SELECT 1 AS `a😀`,2 AS `a😁`", "stops: 'a😁' differs from another name"),
+        ("SELECT CAST(NOW() AT TIME ZONE '+00:00' AS DATETIME)", "differs: MySQL cannot read"),
     ] {
         assert_reports(select, &check_table(&schema, "Shop", &view(select)), expected);
     }
     for (body, expected) in [
         ("INSERT INTO distance (id) VALUES (Shop.translate(1))", ""),
-        ("SELECT SM3('a')", "differs: MySQL has no function SM3"),
-        ("DELETE FROM t WHERE id IN (SELECT id FROM Orders LIMIT 1)", "differs: MySQL has no LIMIT"),
+        ("SELECT SM3('a')", "differs: MySQL does not have SM3"),
+        ("DELETE FROM t WHERE id IN (SELECT id FROM Orders LIMIT 1)", "stops: MySQL does not support LIMIT"),
+        ("SET @a = 1 = ANY (SELECT 1 UNION ALL (SELECT 2 LIMIT 1))", "stops: MySQL does not support LIMIT"),
+        ("SELECT 1 IN (SELECT * FROM (SELECT 1 LIMIT 1) d) UNION ALL (SELECT 2 LIMIT 1)", ""),
         ("ALTER TABLE t ADD COLUMN IF NOT EXISTS a INT", "stops: MySQL does not support COLUMN IF"),
+        ("SELECT * FROM 'a.csv'", "stops: MySQL does not support files"),
         ("CREATE SEQUENCE s", "stops: MySQL does not support sequences"),
     ] {
         assert_reports(body, &check_program(&procedure(body)), expected);

@@ -9,7 +9,7 @@ use tidewater_types::{ErrorDefinition, SqlError, Warning, WarningLevel};
 use crate::program::{find, kind_of};
 
 const STOPS_REPLICA: ErrorDefinition =
-    ErrorDefinition::new(8900, b"HY000", "A MySQL replica will stop at the definition of '%s': %s");
+    ErrorDefinition::new(8900, b"HY000", "A MySQL replica will stop because of '%s': %s");
 const DIFFERS_ON_REPLICA: ErrorDefinition =
     ErrorDefinition::new(8901, b"HY000", "'%s' will differ on a MySQL replica: %s");
 

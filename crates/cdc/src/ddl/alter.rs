@@ -2,7 +2,7 @@
 
 use tidewater_catalog::{ColumnInfo, DefaultValue, ForeignKeyInfo, IndexInfo, Job, JobKind, TableInfo};
 use tidewater_codec::IndexId;
-use tidewater_types::TypeCode;
+use tidewater_types::{FieldType, TypeCode};
 
 use super::{checks, default_charset, quoted};
 
@@ -36,16 +36,19 @@ impl<'t> Alteration<'t> {
 
     /// Whether a replica could compute other rows than this server has, so that it must receive them all.
     pub(super) fn needs_reload(&self) -> bool {
-        let is_timestamp = |column: &ColumnInfo| column.field_type.code == TypeCode::Timestamp;
         let removes_rows = |kind: &JobKind| {
             matches!(kind, JobKind::DropPartitions { .. } | JobKind::TruncatePartitions { .. })
         };
         self.rebuild.is_some_and(|changes| changes.iter().any(removes_rows))
+            || self.columns.iter().any(|(source, column)| self.depends_on_time_zone(*source, column))
             || self.columns.iter().any(|(source, column)| match (source, column.default()) {
                 (Some(source), DefaultValue::AutoIncrement) => {
                     self.rebuild.is_some() && !source.is_auto_increment()
                 }
-                (Some(source), _) => is_timestamp(source) != is_timestamp(column),
+                (Some(source), _) => {
+                    !column.is_virtual_generated()
+                        && may_convert_differently(&source.field_type, &column.field_type)
+                }
                 (None, DefaultValue::AutoIncrement) => true,
                 (None, DefaultValue::Expression(_) | DefaultValue::CurrentTimestamp) => {
                     with_initial_value(column).is_none()
@@ -54,8 +57,16 @@ impl<'t> Alteration<'t> {
             })
     }
 
-    /// Returns the clauses of up to three consecutive statements.
-    pub(super) fn clauses(&self, database: &str) -> [Vec<String>; 3] {
+    /// Whether a stored generated column is computed anew from a TIMESTAMP. A replica would use UTC.
+    fn depends_on_time_zone(&self, source: Option<&ColumnInfo>, column: &ColumnInfo) -> bool {
+        let mut inputs = column.dependencies.iter().flatten().filter_map(|(name, _)| self.new.column(name));
+        column.generated_stored
+            && source.is_none_or(|source| source.generated_expr != column.generated_expr)
+            && inputs.any(|input| input.field_type.code == TypeCode::Timestamp)
+    }
+
+    /// Returns the clauses of up to four consecutive statements.
+    pub(super) fn clauses(&self, database: &str) -> [Vec<String>; 4] {
         let (Self { old, new, .. }, [mut first, mut main, mut last]) = (self, [const { Vec::new() }; 3]);
         self.column_clauses(&mut main, &mut last);
         self.index_clauses(&mut main);
@@ -80,7 +91,30 @@ impl<'t> Alteration<'t> {
             (old.auto_inc_id != new.auto_inc_id)
                 .then(|| format!("AUTO_INCREMENT={}", new.auto_inc_id.cast_unsigned())),
         );
-        [first, main, last]
+        [first, main, last, self.visibility_clauses()]
+    }
+
+    /// MySQL ignores a change of visibility when one statement drops and adds an otherwise equal index.
+    fn visibility_clauses(&self) -> Vec<String> {
+        let changes = |index: &&IndexInfo| {
+            let mut predecessors =
+                self.old.indices.iter().filter(|old| old.id == index.id || old.name == index.name);
+            predecessors.any(|old| old.invisible != index.invisible)
+        };
+        let clauses = self.new.indices.iter().filter(changes).map(|index| {
+            format!(
+                "ALTER INDEX {} {}",
+                quoted(&index.name),
+                if index.invisible { "INVISIBLE" } else { "VISIBLE" }
+            )
+        });
+        let clauses = clauses.collect::<Vec<_>>().join(", ");
+        match clauses.as_str() {
+            "" => Vec::new(),
+            // MariaDB has no invisible indexes and skips the comment, unless a name could end it early.
+            text if text.contains("*/") || text.contains("/*") => vec![clauses],
+            text => vec![format!("/*!80000 {text} */")],
+        }
     }
 
     fn column_clauses(&self, main: &mut Vec<String>, last: &mut Vec<String>) {
@@ -127,7 +161,8 @@ impl<'t> Alteration<'t> {
                 }
             }
             let is_same = |other: &IndexInfo| {
-                let renamed = IndexInfo { name: other.name.clone(), ..index.clone() };
+                let renamed =
+                    IndexInfo { name: other.name.clone(), invisible: other.invisible, ..index.clone() };
                 (other.id == index.id || other.name == index.name)
                     && index_clause(self.old, &renamed) == index_clause(self.new, other)
             };
@@ -148,6 +183,25 @@ impl<'t> Alteration<'t> {
             .iter()
             .find(|(source, _)| source.is_some_and(|source| source.id == old.id))
             .map(|(_, column)| *column)
+    }
+}
+
+/// Whether the result of a conversion depends on the session, or on how a server rounds, parses or formats.
+fn may_convert_differently(from: &FieldType, to: &FieldType) -> bool {
+    let is_temporal = |field_type: &FieldType| field_type.is_time() || field_type.code == TypeCode::Duration;
+    let is_approximate =
+        |field_type: &FieldType| matches!(field_type.code, TypeCode::Float | TypeCode::Double);
+    if (from.code == TypeCode::Timestamp) != (to.code == TypeCode::Timestamp) {
+        true
+    } else if is_temporal(from) {
+        let widens = (from.code, to.code) == (TypeCode::Date, TypeCode::DateTime);
+        !(to.is_string() || widens || (from.code == to.code && from.fsp() <= to.fsp()))
+    } else if is_approximate(from) {
+        !is_approximate(to)
+    } else if from.is_string() {
+        !(to.is_string() || matches!(to.code, TypeCode::Enum | TypeCode::Set) || from.code == to.code)
+    } else {
+        is_temporal(to)
     }
 }
 

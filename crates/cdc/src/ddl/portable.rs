@@ -2,8 +2,9 @@
 
 use tidewater_catalog::{Caching, CiName, IndexInfo, InfoSchema, TableInfo};
 use tidewater_codec::IndexId;
+use tidewater_parser::internal::{TokenKind, tokens};
 use tidewater_portable::{partitioning_obstacle, printable_table};
-use tidewater_types::{Collation, FieldType, TypeCode};
+use tidewater_types::{Collation, FieldType, SqlMode, TypeCode};
 
 pub(super) fn portable(schema: &InfoSchema, database: &CiName, table: &TableInfo) -> TableInfo {
     let table = printable_table(schema, database.as_str(), table);
@@ -34,6 +35,22 @@ pub(super) fn portable(schema: &InfoSchema, database: &CiName, table: &TableInfo
     }
     add_required_indexes(schema, &mut table);
     table
+}
+
+/// Hides the introducers of non-ASCII strings from MariaDB, which corrupts such strings in the expressions of a table.
+pub(super) fn hide_introducers(sql: &str) -> String {
+    let (mut text, mut copied) = (String::with_capacity(sql.len()), 0);
+    for pair in tokens(sql, SqlMode::empty()).windows(2) {
+        if (pair[0].kind, pair[0].name.as_str()) == (TokenKind::Word, "_utf8mb4")
+            && pair[1].kind == TokenKind::String
+            && !sql[pair[1].range.clone()].is_ascii()
+        {
+            text.push_str(&sql[copied..pair[0].range.start]);
+            text.push_str("/*!80000 _utf8mb4*/");
+            copied = pair[0].range.end;
+        }
+    }
+    text + &sql[copied..]
 }
 
 /// MySQL needs an index for AUTO_INCREMENT and for both sides of a foreign key, also between the two steps of an ALTER

@@ -3,6 +3,16 @@
 #[cfg(feature = "parquet")]
 #[path = "tabular/parquet_files.rs"]
 mod parquet_files;
+#[path = "tabular/dialects.rs"]
+mod dialects;
+#[path = "tabular/inference.rs"]
+mod inference;
+#[path = "tabular/json_lines.rs"]
+mod json_lines;
+#[path = "tabular/new_table.rs"]
+mod new_table;
+#[path = "tabular/round_trip.rs"]
+mod round_trip;
 
 use std::fs::File;
 use std::io::Write;
@@ -124,10 +134,15 @@ fn temporary(content: &[u8]) -> File {
     file
 }
 
+fn options(settings: &[(&str, &str)]) -> Options {
+    let mut options = Options::default();
+    settings.iter().for_each(|(name, value)| options.set(name, value).unwrap());
+    options
+}
+
 fn read(file: File, columns: &[(&str, Kind)], settings: &[(&str, &str)]) -> Result<String, String> {
     let columns: Vec<_> = columns.iter().map(|(name, kind)| ((*name).to_owned(), *kind)).collect();
-    let (mut options, mut rows) = (Options::default(), String::new());
-    settings.iter().for_each(|(name, value)| options.set(name, value).unwrap());
+    let (options, mut rows) = (options(settings), String::new());
     let mut reader =
         Reader::open(file, &options, Expected::ByName(&columns)).map_err(|error| error.to_string())?;
     while let Some(batch) = reader.next_batch().map_err(|error| error.to_string())? {

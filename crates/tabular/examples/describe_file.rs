@@ -1,4 +1,4 @@
-//! Prints the dialect and the columns of a CSV or Parquet file.
+//! Prints the dialect and the columns of a CSV, JSON Lines or Parquet file.
 
 use tidewater_tabular::{Expected, Options, Reader};
 

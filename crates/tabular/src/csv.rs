@@ -5,7 +5,7 @@ mod dialect;
 mod header;
 mod sample;
 
-use self::dialect::{Dialect, Problem, Record, line_end};
+use self::dialect::{Comments, Dialect, Problem, Record, line_end};
 use self::sample::{Row, Sample};
 use crate::batch::Mark;
 use crate::columns::COLUMNS_MAX;
@@ -24,7 +24,9 @@ pub(crate) struct CsvRows {
     /// A record has at least this many fields.
     fields_min: usize,
     keeps_rejected: bool,
+    has_header: bool,
     has_rows: bool,
+    comments: u64,
     empty: EmptyRowState,
 }
 
@@ -44,6 +46,7 @@ struct EmptyRowState {
 /// What is at the beginning of the unread text.
 enum Next {
     Record(Record),
+    Comment { bytes: usize },
     Malformed { bytes: usize, problem: &'static str },
     End,
 }
@@ -62,6 +65,9 @@ impl CsvRows {
             skip_lines(&mut text, 1)?;
         }
         let mut sample = take_sample(&mut text, &options, expected)?;
+        if sample.begins_malformed && matches!(expected, Expected::Unknown) && options.header != Some(false) {
+            return Err(first_problem(&mut text, &sample.dialect));
+        }
         let mut layout = Layout { separator: sample.dialect.separator.clone(), ..Layout::default() };
         layout.warnings.extend(sample.warning.map(str::to_owned));
         layout
@@ -103,7 +109,9 @@ impl CsvRows {
             is_used: layout.targets.iter().map(Option::is_some).collect(),
             fields_min: layout.targets.iter().rposition(Option::is_some).map_or(0, |last| last + 1),
             keeps_rejected: options.keep_rejected,
+            has_header: layout.has_header,
             has_rows: false,
+            comments: 0,
             empty: EmptyRowState {
                 // A row of NULLs would get a generated key in an existing table, or violate its constraints.
                 rule: rule.or((!is_new).then_some(EmptyRows::Skip)),
@@ -128,7 +136,14 @@ impl CsvRows {
             return Err(problem);
         } else if found < self.fields_min || stray >= Some(width) {
             let separator = String::from_utf8_lossy(&self.dialect.separator);
-            let hint = if self.has_rows { "" } else { "; if the table begins further down, set skip_rows" };
+            let hint = match self.text.unread()[0] {
+                b'#' => "; if this is a comment, set comment_prefix = '#'",
+                _ if width == 1 => {
+                    "; set fields_terminated_by, or skip_rows if the table begins further down"
+                }
+                _ if self.has_rows => "",
+                _ => "; if the table begins further down, set skip_rows",
+            };
             return Err(format!(
                 "expected {width} fields separated by {separator:?}, but found {found}{hint}"
             ));
@@ -172,6 +187,11 @@ impl RowSource for CsvRows {
             let (line, mark) = (self.text.line, batch.mark());
             let (bytes, checked) = match peek(&mut self.text, &self.dialect, batch)? {
                 Next::End => return Ok(false),
+                Next::Comment { bytes } => {
+                    self.text.consume(bytes);
+                    self.comments += 1;
+                    continue;
+                }
                 Next::Record(Record { bytes, is_blank: true }) => {
                     let is_row = batch.fields.len() - mark.fields > 1 || self.is_used.len() == 1;
                     batch.rewind(mark);
@@ -182,6 +202,7 @@ impl RowSource for CsvRows {
                             (self.empty.waiting, self.empty.is_releasing) = (line..line + 1, true)
                         }
                         Some(EmptyRows::Skip) => self.empty.skipped += 1,
+                        None if !self.has_header && !self.has_rows => self.empty.skipped += 1,
                         None if self.empty.waiting.is_empty() => self.empty.waiting = line..line + 1,
                         None => self.empty.waiting.end += 1,
                     }
@@ -220,7 +241,15 @@ impl RowSource for CsvRows {
                 "rows of empty fields were {action} ({count} in all); set empty_rows = '{other}' if that is wrong"
             )
         };
-        counts.into_iter().filter(|(count, ..)| *is_guess && *count > 0).map(describe).collect()
+        let mut warnings =
+            Vec::from_iter(counts.into_iter().filter(|(count, ..)| *is_guess && *count > 0).map(describe));
+        if self.comments > 0 && matches!(self.dialect.comments, Some(Comments::Detected)) {
+            warnings.push(format!(
+                "lines that begin with # were skipped as comments ({} in all); set comment_prefix = '' if that is wrong",
+                self.comments
+            ));
+        }
+        warnings
     }
 
     fn admit_unnamed(&mut self) {
@@ -241,6 +270,18 @@ fn take_sample(text: &mut Text, options: &Options, expected: Expected<'_>) -> Re
     }
 }
 
+/// Explains why the first record, which could be the header, is malformed.
+fn first_problem(text: &mut Text, dialect: &Dialect) -> Error {
+    loop {
+        match peek(text, dialect, &mut Batch::default()) {
+            Ok(Next::Record(Record { bytes, .. }) | Next::Comment { bytes }) => text.consume(bytes),
+            Ok(Next::Malformed { problem, .. }) => return Error::Line(text.line, problem.to_owned()),
+            Ok(Next::End) => return Error::File("the file has no valid record".to_owned()),
+            Err(error) => return error,
+        }
+    }
+}
+
 /// Removes the header and the titles above it from the text and the sample.
 fn take_header(
     layout: &mut Layout,
@@ -251,8 +292,9 @@ fn take_header(
     let header = sample.rows.drain(..=index).next_back().expect("the header is a row of the sample");
     let above = String::from_utf8_lossy(text.unread()[..header.start].trim_ascii()).into_owned();
     text.consume(header.start);
-    if !above.trim_matches(|letter: char| letter.is_whitespace() || letter.is_ascii_punctuation()).is_empty()
-    {
+    let is_filler = |letter: char| letter.is_whitespace() || letter.is_ascii_punctuation();
+    let has_only_comments = index == 0 && matches!(sample.dialect.comments, Some(Comments::Prefixed(_)));
+    if !above.chars().all(is_filler) && (!has_only_comments || sample.begins_malformed) {
         layout.warnings.push(format!(
             "skipped the text above the header in line {}, which begins with '{:.64}'; set skip_rows and header if \
              that is wrong",
@@ -275,11 +317,15 @@ fn take_header(
 fn peek(text: &mut Text, dialect: &Dialect, batch: &mut Batch) -> Result<Next, Error> {
     let mark = batch.mark();
     while !(text.is_complete && text.unread().is_empty()) {
+        if let Some(bytes) = dialect.comment(text.unread(), text.is_complete) {
+            return Ok(Next::Comment { bytes });
+        }
         match dialect.parse(text.unread(), text.is_complete, batch) {
             Ok(record) => return Ok(Next::Record(record)),
             Err(Problem::TextAfterQuote(offset)) => {
                 if let Some(bytes) = line_end(text.unread(), offset, text.is_complete) {
-                    let problem = r"text follows a closing quote; set fields_escaped_by = '\\' or fields_enclosed_by = ''";
+                    let problem = "text follows a closing quote; double the quotes within a field, or set \
+                                   fields_escaped_by = '\\\\' or fields_enclosed_by = ''";
                     return Ok(Next::Malformed { bytes, problem });
                 }
             }

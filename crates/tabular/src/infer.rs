@@ -140,6 +140,9 @@ impl<'a> Inference<'a> {
             Some(Class::Time) if column.dates.has_clear_time => {
                 Choice::of(format!("TIME({})", column.dates.fraction_digits))
             }
+            Some(Class::Time) => Choice::text_because(
+                "its values need not be hours and minutes; set column_types if they are times",
+            ),
             Some(Class::Boolean) => Choice::of("BOOLEAN"),
             // A binary column would keep an empty field or the word NULL as bytes.
             Some(Class::Binary) if !column.has_null_word && !column.has_inexact_string => Choice {
@@ -148,7 +151,7 @@ impl<'a> Inference<'a> {
                 ],
                 ..Choice::of("LONGBLOB")
             },
-            Some(Class::Time | Class::Binary | Class::Text) | None => {
+            Some(Class::Binary | Class::Text) | None => {
                 column.stray_text().map_or_else(Choice::text, |(line, text)| {
                     Choice::text_because(format_args!("line {line} has '{text}'"))
                 })

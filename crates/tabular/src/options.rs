@@ -52,6 +52,8 @@ pub struct Options {
     pub(crate) quote: Option<Option<u8>>,
     pub(crate) escape: Option<u8>,
     pub(crate) null: Option<Vec<u8>>,
+    /// Empty if the file has no comments.
+    pub(crate) comment_prefix: Option<Vec<u8>>,
     pub(crate) skip_rows: u64,
     pub(crate) header: Option<bool>,
     pub(crate) decimal_separator: Option<u8>,
@@ -95,6 +97,10 @@ impl Options {
                     Charset::named(label).ok_or_else(|| invalid("a name such as utf8mb4, latin1 or gbk"))?,
                 )
             }
+            ("comment_prefix", text) if text.contains(['\r', '\n']) => {
+                return Err(invalid("characters other than line ends"));
+            }
+            ("comment_prefix", _) => self.comment_prefix = Some(value.into()),
             ("fields_terminated_by", text) if text.is_empty() || text.contains(['\r', '\n']) => {
                 return Err(invalid("characters other than line ends"));
             }

@@ -1,8 +1,5 @@
 //! Files in, rows or messages out.
 
-#[cfg(feature = "parquet")]
-#[path = "tabular/parquet_files.rs"]
-mod parquet_files;
 #[path = "tabular/dialects.rs"]
 mod dialects;
 #[path = "tabular/inference.rs"]
@@ -11,6 +8,9 @@ mod inference;
 mod json_lines;
 #[path = "tabular/new_table.rs"]
 mod new_table;
+#[cfg(feature = "parquet")]
+#[path = "tabular/parquet_files.rs"]
+mod parquet_files;
 #[path = "tabular/round_trip.rs"]
 mod round_trip;
 
@@ -46,7 +46,7 @@ fn an_ambiguity_names_the_option_that_resolves_it() {
         (b"1,a,\"1,234\",", "decimal_separator", ".", "1|a|1234|NULL\n"),
         (b"1,a,2,1/2/2024 12:30 AM", "date_order", "dmy", "1|a|2|2024-02-01 0:30\n"),
         (b"1,\xc8\xe2\xe0\xed,2,", "character_set", "cp1251", "1|Иван|2|NULL\n"),
-        (br#"1,"a\"b",2,"#, "fields_escaped_by", "\\", "1|a\"b|2|NULL\n"),
+        (br#"1,"a"b,2,"#, "fields_enclosed_by", "", "1|\"a\"b|2|NULL\n"),
         (b"1,\"n/a\",n/a,", "fields_defined_null_by", "n/a", "1|n/a|NULL|NULL\n"),
     ] {
         let message = read(temporary(file), ORDERS, &[]).unwrap_err();

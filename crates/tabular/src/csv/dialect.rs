@@ -20,9 +20,18 @@ pub(super) struct Dialect {
     escape: Option<u8>,
     /// A backslash escapes only a quote or a backslash, and only within quotes.
     pub(super) escapes_quotes: bool,
+    pub(super) comments: Option<Comments>,
     null: Vec<u8>,
     /// The bytes at which an unquoted field may end or need unescaping.
     is_special: [bool; 256],
+}
+
+/// Which lines are comments.
+#[derive(Clone)]
+pub(super) enum Comments {
+    Prefixed(Vec<u8>),
+    /// Those that begin with `#`, unless they could be records whose first field does, such as `#12,rope`.
+    Detected,
 }
 
 pub(super) enum Problem {
@@ -57,6 +66,11 @@ impl Dialect {
             quote,
             escape,
             escapes_quotes: false,
+            comments: options
+                .comment_prefix
+                .clone()
+                .filter(|prefix| !prefix.is_empty())
+                .map(Comments::Prefixed),
             null,
             is_special,
         }
@@ -65,6 +79,18 @@ impl Dialect {
     /// Appends the fields of the first record. `is_complete` says that no text follows.
     pub(super) fn parse(&self, text: &[u8], is_complete: bool, batch: &mut Batch) -> Result<Record, Problem> {
         self.parse_plain(text, batch).map_or_else(|| self.parse_any(text, is_complete, batch), Ok)
+    }
+
+    /// Returns the length of the first line with its end, if it is a comment.
+    pub(super) fn comment(&self, text: &[u8], is_complete: bool) -> Option<usize> {
+        match (self.comments.as_ref()?, text) {
+            (Comments::Prefixed(prefix), _) if text.starts_with(prefix) => line_end(text, 0, is_complete),
+            (Comments::Detected, [b'#', b' ' | b'#', ..]) => line_end(text, 0, is_complete),
+            (Comments::Detected, [b'#', ..]) => {
+                line_end(text, 0, is_complete).filter(|end| !text[..*end].contains(&self.separator[0]))
+            }
+            _ => None,
+        }
     }
 
     /// Takes a line without quotes, escapes or padding, which is copied in one piece. Otherwise it appends nothing.
@@ -96,7 +122,10 @@ impl Dialect {
             if let Some((&quote, content)) =
                 field.split_first().filter(|(first, _)| Some(**first) == self.quote)
             {
-                rest = self.skip_padding(self.quoted(content, quote, &mut batch.bytes)?);
+                rest = self.quoted(content, quote, &mut batch.bytes)?;
+                while rest.first() == Some(&b' ') && !self.is_separator(rest) {
+                    rest = &rest[1..];
+                }
                 if self.lists_quoted {
                     batch.strings.push(batch.fields.len());
                 }

@@ -1,7 +1,7 @@
 //! Finds the header among the first records, and the titles above it.
 
 use super::sample::{Cell, HEADER_ROWS_MAX, Row, Sample};
-use crate::notation::date::is_date_like;
+use crate::notation::date::{Time, is_date_like};
 use crate::notation::number::is_number_like;
 use crate::{Expected, Options};
 
@@ -14,6 +14,8 @@ const PLACEHOLDERS: [&str; 10] = ["", "-", "?", ".", "na", "n/a", "#n/a", "nan",
 enum Class {
     Number,
     Date,
+    Time,
+    Boolean,
     Text,
 }
 
@@ -24,12 +26,16 @@ impl Cell {
             text if PLACEHOLDERS.iter().any(|word| text.eq_ignore_ascii_case(word)) => None,
             text if is_number_like(text) => Some(Class::Number),
             text if is_date_like(text) => Some(Class::Date),
+            text if Time::parse(text).is_ok() => Some(Class::Time),
+            text if text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false") => {
+                Some(Class::Boolean)
+            }
             _ => Some(Class::Text),
         }
     }
 
     pub(super) fn is_value(&self) -> bool {
-        matches!(self.class(), Some(Class::Number | Class::Date))
+        self.class().is_some_and(|class| class != Class::Text)
     }
 
     fn year(&self) -> Option<i16> {
@@ -128,7 +134,10 @@ impl Sample {
 
     fn has_only_words(&self, index: usize) -> bool {
         let has_unquoted = || self.rows.iter().flat_map(Row::filled).any(|cell| !cell.is_quoted);
-        let mut values = self.rows[index].cells.iter().filter(|cell| cell.is_value()).peekable();
+        let is_code =
+            |cell: &Cell| cell.text.contains(char::is_numeric) && !cell.text.contains(char::is_alphabetic);
+        let mut values =
+            self.rows[index].cells.iter().filter(|cell| cell.is_value() || is_code(cell)).peekable();
         values.peek().is_none() || (values.all(|cell| self.is_string(cell)) && has_unquoted())
     }
 

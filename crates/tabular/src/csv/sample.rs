@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::dialect::{Dialect, Problem, line_end};
+use super::dialect::{Comments, Dialect, Problem, line_end};
 use crate::text::Text;
 use crate::{Batch, Error, Expected, Options};
 
@@ -20,6 +20,9 @@ pub(super) struct Sample {
     /// Describes a quoting that was detected and is not the default.
     pub(super) warning: Option<&'static str>,
     has_malformed: bool,
+    /// A record after those in `rows` has another width.
+    has_later_ragged: bool,
+    pub(super) begins_malformed: bool,
 }
 
 pub(super) struct Row {
@@ -65,7 +68,11 @@ impl Sample {
             (Some(score).filter(|_| sample.width > 1), sample)
         });
         // A separator under which the quotes make no sense does not win against a single column of quoted text.
-        let has_clean = samples.iter().any(|(_, sample)| !sample.has_malformed && sample.has_quoted());
+        let has_clean = samples.iter().any(|(_, sample)| {
+            sample.is_regular()
+                && sample.has_quoted()
+                && sample.rows[1..].iter().all(|row| row.cells[0].is_quoted)
+        });
         samples
             .iter_mut()
             .filter(|(_, sample)| has_clean && sample.has_malformed)
@@ -91,7 +98,13 @@ impl Sample {
         };
         let has = |part: &[u8]| memchr::memmem::find(text.unread(), part).is_some();
         let mut other = None;
-        if !usual.is_regular() && options.escape.is_none() && has(br#"\""#) {
+        let has_hash = text.unread().starts_with(b"#") || has(b"\n#") || has(b"\r#");
+        if has_hash && options.comment_prefix.is_none() && (!usual.is_regular() || usual.width == 1) {
+            let mut dialect = Dialect::new(options, separator);
+            dialect.comments = Some(Comments::Detected);
+            other = Some(Self::new(text, dialect)).filter(|sample| sample.is_regular() && sample.width > 1);
+        }
+        if other.is_none() && !usual.is_regular() && options.escape.is_none() && has(br#"\""#) {
             let mut dialect = Dialect::new(options, separator);
             dialect.escapes_quotes = true;
             other = attempt(dialect, r#"assumed that \" is a quote; set fields_escaped_by if that is wrong"#);
@@ -129,23 +142,37 @@ impl Sample {
         }
         dialect.lists_quoted = true;
         let (mut rows, mut widths) = (Vec::<Row>::new(), BTreeMap::<usize, usize>::new());
-        let (mut end, mut malformed) = (0, 0);
-        while end < unread.len() && rows.len() + malformed < ROWS_MAX {
-            let (mut batch, start) = (Batch::default(), end);
+        let (mut end, mut malformed, mut begins_malformed, mut has_later_ragged) = (0, 0, false, false);
+        let (mut batch, has_quotes) = (Batch::default(), unread.contains(&b'"'));
+        let empty = batch.mark();
+        // A quote that contradicts the default can be rare, so the rest of the window is parsed to find one.
+        let continues =
+            |rows: &[Row]| rows.len() < ROWS_MAX || (has_quotes && rows[ROWS_MAX - 1].cells.len() > 1);
+        while end < unread.len() && malformed < ROWS_MAX && continues(&rows) {
+            let start = end;
+            batch.rewind(empty);
+            if let Some(bytes) = dialect.comment(&unread[start..], text.is_complete) {
+                end += bytes;
+                continue;
+            }
             let record = match dialect.parse(&unread[start..], text.is_complete, &mut batch) {
                 Ok(record) => record,
                 Err(Problem::TextAfterQuote(offset)) => {
                     malformed += 1;
+                    begins_malformed |= rows.is_empty();
                     end = line_end(unread, start + offset, true).unwrap_or(unread.len());
                     continue;
                 }
                 Err(Problem::Incomplete) => {
                     malformed += usize::from(text.is_complete);
+                    begins_malformed |= rows.is_empty();
                     break;
                 }
             };
             end += record.bytes;
-            if !record.is_blank {
+            if rows.len() == ROWS_MAX {
+                has_later_ragged |= !record.is_blank && batch.fields.len() != rows[ROWS_MAX - 1].cells.len();
+            } else if !record.is_blank {
                 let cell = |(index, field): (usize, Option<&[u8]>)| Cell {
                     text: String::from_utf8_lossy(field.unwrap_or_default()).trim().to_owned(),
                     is_quoted: batch.strings.binary_search(&index).is_ok(),
@@ -159,11 +186,22 @@ impl Sample {
         }
         dialect.lists_quoted = false;
         let width = widths.into_iter().max_by_key(|(_, count)| *count).map_or(0, |(width, _)| width);
-        Self { dialect, rows, width, warning: None, has_malformed: malformed > 0 }
+        // A single column has no separator to pad; the one in its first line is within quotes.
+        dialect.trims &= width > 1;
+        Self {
+            dialect,
+            rows,
+            width,
+            warning: None,
+            has_malformed: malformed > 0,
+            has_later_ragged,
+            begins_malformed,
+        }
     }
 
     fn is_regular(&self) -> bool {
         !self.has_malformed
+            && !self.has_later_ragged
             && !self.rows.is_empty()
             && self.rows.iter().all(|row| row.cells.len() == self.width)
     }

@@ -30,6 +30,9 @@ fn the_header_is_found_without_losing_a_row() {
         ("Report,Sales,Q1,\nid,item,a,b\n1,rope,2,3\n", "id item a b", "1|rope|2|3", "'Report,Sales,Q1,'"),
         ("Staff\n\nname,city\nAnn,Lima\n", "name city", "Ann|Lima", "'Staff'"),
         ("1,,rope\n2,,sail\n", "column_1 column_2 column_3", "1||rope / 2||sail", "is data"),
+        ("ann,true\nbob,false\n", "column_1 column_2", "ann|1 / bob|0", "is data"),
+        (",\n10.0.0.1,ann\n", "column_1 column_2", "10.0.0.1|ann", "skipped (1 in all)"),
+        ("# Notes; it's\na;b\n#x\n#1;3\n# b;c\n", "a b", "#1|3", "comments (2 in all)"),
         ("1,n/a\n2,5\n", "column_1 column_2", "1|n/a / 2|5", "is data"),
     ] {
         let table = NewTable::of(file);
@@ -84,6 +87,21 @@ fn other_quoting_and_encodings_are_read() {
         assert_eq!(table.text(), rows);
         table.assert_warns(warning);
     }
+}
+
+#[test]
+fn the_quoting_is_judged_by_more_than_the_sampled_rows() {
+    let table = NewTable::of(format!("id\tv\n{}2\t\"A\" side\n", "1\tx\n".repeat(1500)));
+    assert!(table.text().ends_with("2|\"A\" side"));
+    assert_eq!(NewTable::of("id,v\n1,\"a\"  \n").text(), "1|a");
+    assert_eq!(NewTable::with("\n\"a,b\n1,2\n", &[]).unwrap_err(), "line 2: a quote is not closed");
+}
+
+#[test]
+fn comments_can_be_declared() {
+    let table = NewTable::with("// \"notes\nid,v\n//1,a\n2,b\n// end", &[("comment_prefix", "//")]).unwrap();
+    assert_eq!((table.text(), table.warnings), ("2|b".to_owned(), String::new()));
+    assert!(NewTable::with("id,v\n1,a\n# end\n", &[("comment_prefix", "")]).unwrap_err().contains("line 3"));
 }
 
 #[test]

@@ -53,7 +53,7 @@ struct Column {
 }
 
 fn column() -> impl Strategy<Value = Column> {
-    fn of<T: Into<Vec<u8>> + std::fmt::Debug>(
+    fn of<T: Into<Vec<u8>> + std::fmt::Debug + 'static>(
         stored: OutputType,
         kind: Kind,
         value: impl Strategy<Value = T> + 'static,

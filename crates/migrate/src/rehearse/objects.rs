@@ -81,6 +81,13 @@ impl Objects {
                 this.add(&name, object);
             }
         }
+        if !sees_everything(source).await? {
+            let tables =
+                source.require("SELECT table_schema, table_name FROM information_schema.tables").await?;
+            this.mark_hidden_uses(
+                &tables.iter().map(|names| names.clone().map(|it| it.to_lowercase())).collect(),
+            );
+        }
         while this.propagate() {}
         Ok(this)
     }
@@ -150,6 +157,28 @@ impl Objects {
         }
     }
 
+    /// A view with a definer can use views and functions that the account does not see.
+    fn mark_hidden_uses(&mut self, tables: &BTreeSet<[String; 2]>) {
+        for view in self.objects.iter_mut().filter(|object| !object.is_routine) {
+            // The server prints the definition, with all names in backquotes.
+            let parts: Vec<&str> = view.definition.split('`').collect();
+            let is_table =
+                |before: &str| ["from ", "join "].iter().any(|it| before.trim_end_matches('(').ends_with(it));
+            let hidden = (0..parts.len()).find_map(|index| match parts[index..] {
+                [before, database, ".", name, after, ..] if is_table(before) && after != "." => {
+                    let is_visible =
+                        after.starts_with('(') || tables.contains(&[database, name].map(str::to_owned));
+                    (!is_visible).then(|| format!("{database}.{name}"))
+                }
+                [_, name, after, ..] if index % 2 == 0 && after.starts_with('(') => {
+                    (!self.by_name.contains_key(&fold(name))).then(|| name.to_owned())
+                }
+                _ => None,
+            });
+            view.traits.hazard = view.traits.hazard.take().or(hidden.map(Skip::HiddenDefinition));
+        }
+    }
+
     /// Passes traits on by one level of use. Returns whether any has changed.
     fn propagate(&mut self) -> bool {
         let mut has_changed = false;
@@ -196,6 +225,15 @@ impl Traits {
 fn fold(name: &str) -> String {
     let weight = |character| tidewater_types::Collation::Utf8mb4GeneralCi.weight(character);
     name.chars().map(|character| char::from_u32(weight(character)).unwrap_or(character)).collect()
+}
+
+async fn sees_everything(source: &mut Endpoint) -> Result<bool> {
+    let grants = source.require::<1>("SHOW GRANTS").await?;
+    let has_global = |privilege: &str| {
+        let mut global = grants.iter().filter_map(|[grant]| grant.split_once(" ON *.* TO "));
+        global.any(|(granted, _)| granted.contains("ALL PRIVILEGES") || granted.contains(privilege))
+    };
+    Ok(has_global("SELECT") && has_global("EXECUTE") && !grants.iter().any(|[it]| it.starts_with("REVOKE")))
 }
 
 async fn loadable_functions(source: &mut Endpoint) -> Result<BTreeSet<String>> {

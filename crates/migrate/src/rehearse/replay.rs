@@ -1,5 +1,6 @@
 //! Runs one statement on both servers, and decides what a difference means.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,11 +23,13 @@ use crate::options::Plan;
 
 /// On a source that is being written, a difference must persist for this many further runs.
 const CONFIRMATIONS: usize = 4;
-const RETIMINGS: usize = 2;
+/// A statement that seems slower runs at least twice more, and a short one more often, since noise affects it most.
+const RETIMINGS: RangeInclusive<usize> = 2..=10;
+const RETIMING_TIME: Duration = Duration::from_secs(1);
 const NO_DATABASE_SELECTED: u16 = 1046;
 const READ_ONLY_TRANSACTION: u16 = 1792;
 /// The errors of `ONLY_FULL_GROUP_BY`.
-const UNGROUPED_COLUMN: [u16; 5] = [1055, 1140, 1463, 3029, 3065];
+const UNGROUPED_COLUMN: [u16; 4] = [1055, 1140, 3029, 3065];
 
 pub(super) struct Replayer {
     pub objects: Objects,
@@ -297,7 +300,15 @@ impl Replayer {
         if source.count != target.count || source.names.len() != target.names.len() {
             return Ok(differs(source, target));
         }
-        if shape.concatenates && source.value_bytes_max + 4 > self.source.state.group_concat_bytes_max {
+        let limits = [&self.source, &self.target].map(|server| server.state.group_concat_bytes_max);
+        // A list is cut off at a whole character.
+        let is_cut = |rows: &Rows, limit: usize| shape.concatenates && rows.value_bytes_max + 4 > limit;
+        if limits[0] != limits[1] && (is_cut(source, limits[0]) || is_cut(target, limits[1])) {
+            let [own, other] = limits;
+            let reason = format!("group_concat_max_len is {own} on the source and {other} on the target");
+            return Ok(Finding::new(Verdict::Differs, reason).with_details(difference(source, target)));
+        }
+        if is_cut(source, limits[0]) {
             return Ok(unspecified(
                 "GROUP_CONCAT is cut off, and its order may be unspecified",
                 source,
@@ -358,22 +369,26 @@ impl Replayer {
         ))
     }
 
-    /// Asks the source whether it would reject the statement under `ONLY_FULL_GROUP_BY`.
+    /// Whether the statement would be rejected under `ONLY_FULL_GROUP_BY`. The target is asked, because MariaDB also
+    /// rejects columns that depend on a grouped key.
     async fn has_ungrouped_column(&mut self, statement: &Statement<'_>) -> Result<bool> {
-        if self.source.state.dialect.mode.contains(SqlMode::ONLY_FULL_GROUP_BY)
-            || !self.restore(statement).await?
-        {
+        let is_enforced = self.source.state.dialect.mode.contains(SqlMode::ONLY_FULL_GROUP_BY);
+        if is_enforced || !self.restore(statement).await? {
             return Ok(false);
         }
         self.applied = None;
-        self.source.require::<0>("SET sql_mode = CONCAT(@@sql_mode, ',ONLY_FULL_GROUP_BY')").await?;
-        let run = self.source.replay(&statement.source.sql, &statement.shape, Retention::Nothing).await?;
+        self.target.require::<0>("SET sql_mode = CONCAT(@@sql_mode, ',ONLY_FULL_GROUP_BY')").await?;
+        let run = self.target.replay(&statement.target.sql, &statement.shape, Retention::Nothing).await?;
         Ok(matches!(run, Run::Rejected(rejection) if UNGROUPED_COLUMN.contains(&rejection.code)))
     }
 
     /// Repeats a statement that seems slower and keeps the best times, to exclude cold caches and passing load.
     async fn retime(&mut self, statement: &Statement<'_>, mut times: Times) -> Result<Times> {
-        for _ in 0..RETIMINGS {
+        let started = Instant::now();
+        for round in 0..*RETIMINGS.end() {
+            if round >= *RETIMINGS.start() && started.elapsed() > RETIMING_TIME {
+                break;
+            }
             if !self.options.is_slower(times.source, times.target) || !self.restore(statement).await? {
                 break;
             }

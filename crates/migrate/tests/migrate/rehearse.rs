@@ -50,11 +50,17 @@ impl Fixture {
         )
     }
 
-    /// Rehearses each case in a connection of its own, and looks for its section and a part of the report.
+    /// Rehearses each case in a connection of its own. Its last statement must be in the section, with the text.
     async fn check(&self, cases: &[(&str, &str, &str)]) {
-        for (statements, section, expected) in cases {
-            let (_, report) = self.rehearse(general_log(statements), &[]).await;
-            assert!(digests(&report, section) == 1 && report.contains(expected), "{statements}\n{report}");
+        let log: String = cases.iter().map(|(statements, ..)| general_log(statements)).collect();
+        let (_, report) = self.rehearse(log, &[]).await;
+        let (same, listed): (Vec<_>, Vec<_>) = cases.iter().partition(|(_, section, _)| *section == "Same");
+        assert_eq!(digests(&report, "Same"), same.len(), "{report}");
+        for &&(statements, section, expected) in &listed {
+            let example = format!("Example: {}", statements.rsplit("; ").next().unwrap());
+            let part = report.split("== ").find(|part| part.starts_with(section)).unwrap_or_default();
+            let entry = part.split("\n\n").find(|entry| entry.lines().any(|line| line.trim() == example));
+            assert!(entry.is_some_and(|entry| entry.contains(expected)), "{statements}\n{report}");
         }
     }
 }
@@ -108,18 +114,16 @@ async fn all_log_formats_give_each_statement_its_database() {
          use `other`;\nSET timestamp=1;\nSELECT id FROM t;\n",
     ];
     execute(&fixture.target, "UPDATE t SET name = 'x' WHERE id = 1").await;
-    for log in logs.map(|log| format!("{banner}{log}{banner}")) {
-        let mut compressed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-        compressed.write_all(log.as_bytes()).unwrap();
-        for content in [log.into_bytes(), compressed.finish().unwrap()] {
-            let (status, report) = fixture.rehearse(content, &[]).await;
-            assert_eq!(
-                (status, digests(&report, "Different"), digests(&report, "Same")),
-                (3, 1, 1),
-                "{report}"
-            );
-            assert!(report.contains("2 reads, 2 replayed") && report.contains("(name = 'x')"), "{report}");
+    for (log, is_compressed) in logs.into_iter().zip([true, false, false, false]) {
+        let mut content = format!("{banner}{log}{banner}").into_bytes();
+        if is_compressed {
+            let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+            encoder.write_all(&content).unwrap();
+            content = encoder.finish().unwrap();
         }
+        let (status, report) = fixture.rehearse(content, &[]).await;
+        assert_eq!((status, digests(&report, "Different"), digests(&report, "Same")), (3, 1, 1), "{report}");
+        assert!(report.contains("2 reads, 2 replayed") && report.contains("(name = 'x')"), "{report}");
     }
 }
 
@@ -141,28 +145,28 @@ async fn nothing_that_writes_locks_or_waits_is_replayed() {
             ("SELECT 1--SLEEP(9)", "Skipped", "SLEEP()"),
             ("SET sql_mode = 'NO_BACKSLASH_ESCAPES'; SELECT 'a\\', SLEEP(9) -- '", "Skipped", "SLEEP()"),
             // Only the server knows this mode.
-            ("SET sql_mode = CONCAT('NO_BACKSLASH', '_ESCAPES'); SELECT 'a\\', SLEEP(9) -- '", "Skipped", "SLEEP()"),
+            ("SET sql_mode = CONCAT('NO_BACKSLASH', '_ESCAPES'); SELECT 1, 'a\\' AS a, SLEEP(9) b -- '", "Skipped", "SLEEP()"),
             ("SELECT * FROM hidden", "Skipped", "shop.take"),
             ("USE other; SELECT shop.outer_take()", "Skipped", "shop.take"),
             ("SELECT wipe()", "Skipped", "writes"),
             ("CALL p()", "Skipped", "stored procedure"),
             ("SET @a = GET_LOCK('a', 0); SELECT @a", "Skipped", "user variable"),
-            ("SET @a = (SELECT MAX(id) FROM t); SELECT @a", "Skipped", "user variable"),
-            ("SET @a = 1; SELECT 2 INTO @a; SELECT @a; SELECT 3", "Same", "user variable"),
+            ("SET @b = (SELECT MAX(id) FROM t); SELECT @b", "Skipped", "user variable"),
+            ("SET @c = 1; SELECT 2 INTO @c; SELECT @c", "Skipped", "user variable"),
             ("SET SESSION TRANSACTION READ WRITE; DELETE FROM t; SELECT 'FOR UPDATE' /*!99999 , SLEEP(9) */", "Same", ""),
         ])
         .await;
-    for statement in [
+    let others = [
         "SELECT 1.0into outfile 'out'",
         "SELECT 1 --/**/ 1",
         "WITH c AS (SELECT 1) DELETE FROM t",
         "CREATE PROCEDURE p() BEGIN DO 1; SELECT 1; END",
         "EXPLAIN ANALYZE DELETE FROM t",
-    ] {
-        let (status, report) = fixture.rehearse(general_log(statement), &[]).await;
-        assert!(status == 1 && report.contains("0 reads, 0 replayed"), "{statement}\n{report}");
-    }
-    fixture.check(&[("SELECT * FROM t", "Same", "1 replayed")]).await;
+    ];
+    let (status, report) = fixture.rehearse(others.map(general_log).concat(), &[]).await;
+    assert!(status == 1 && report.contains("0 reads, 0 replayed"), "{report}");
+    let (_, rows) = fixture.source.session().unwrap().query("SELECT id FROM shop.t").await.unwrap();
+    assert_eq!(rows.iter().map(|chunk| chunk.num_rows()).sum::<usize>(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -123,7 +123,7 @@ pub struct Translated {
 impl Definitions {
     /// Translates the output of `SHOW CREATE`, or a line of `SHOW GRANTS`. `sql_mode` is that of a stored program.
     pub fn translate(&mut self, database: &str, shown: &[u8], sql_mode: &str) -> Result<Translated> {
-        let mut mode = SqlMode::NO_AUTO_CREATE_USER;
+        let mut mode = SqlMode::empty();
         for name in sql_mode.split(',') {
             match name {
                 "ANSI_QUOTES" => mode |= SqlMode::ANSI_QUOTES,

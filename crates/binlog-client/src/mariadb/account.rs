@@ -1,7 +1,5 @@
 //! Accounts, roles and privileges.
 
-use tidewater_types::SqlMode;
-
 use super::tokens::{Cursor, Token, items, join, render};
 use super::{Existing, Refusal, Result, Translator, expected, unsupported};
 
@@ -110,12 +108,8 @@ impl Translator<'_> {
         let delegation = ["GRANT OPTION", "ADMIN OPTION"].into_iter().find(|option| cursor.has(&[option]));
         let options = options(cursor)?;
         for account in &accounts {
-            let is_special = ["PUBLIC", "CURRENT_USER", "CURRENT_USER()", "CURRENT_ROLE"]
-                .iter()
-                .any(|name| account.name.eq_ignore_ascii_case(name));
-            if !is_special
-                && (!account.login.is_empty() || !self.sql_mode.contains(SqlMode::NO_AUTO_CREATE_USER))
-            {
+            // MariaDB can also create an account without a password, but the log does not say whether it has.
+            if !account.login.is_empty() {
                 self.run(format!("CREATE USER IF NOT EXISTS {}", account.created()));
             }
             if !account.login.is_empty() || !options.is_empty() {

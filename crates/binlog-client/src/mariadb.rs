@@ -65,6 +65,8 @@ impl LocalTable {
 pub struct Translation {
     /// The steps, in order. There are none if the statement changes nothing.
     pub steps: Vec<Step>,
+    /// A last statement, which applies only if the account that ran the original exists locally.
+    pub grant_to_invoker: Option<String>,
     /// Differences of which the operator should know.
     pub notes: Vec<String>,
 }
@@ -134,7 +136,7 @@ impl Definitions {
                 _ => {}
             }
         }
-        let Translation { mut steps, notes } = translate(shown, database, mode, &*self)?;
+        let Translation { mut steps, notes, .. } = translate(shown, database, mode, &*self)?;
         // The steps before a GRANT repeat what SHOW CREATE USER has.
         let Some(Step::Statement(sql)) = steps.pop() else {
             return Err(Refusal("the definition is empty".to_owned()));

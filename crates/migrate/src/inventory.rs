@@ -227,8 +227,10 @@ pub(crate) async fn objects(server: &mut Server, scope: &Scope, database: &str) 
     let mut objects =
         vec![Object { kind, name: identifier(database), subject: database.to_owned(), context }];
     let mut collations = BTreeMap::<_, Vec<String>>::new();
-    let columns = "routine_type, specific_name, collation_name";
-    let rest = "AND collation_name IS NOT NULL AND data_type <> 'json' ORDER BY ordinal_position";
+    // MariaDB's own types become ASCII text.
+    let collation = "IF(data_type IN ('uuid', 'inet6', 'inet4'), 'ascii_general_ci', collation_name)";
+    let columns = &format!("routine_type, specific_name, {collation}");
+    let rest = &format!("AND {collation} IS NOT NULL AND data_type <> 'json' ORDER BY ordinal_position");
     for [_, kind, name, collation] in
         select(server, database, columns, "parameters", "specific", rest).await?
     {

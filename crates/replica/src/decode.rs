@@ -19,6 +19,8 @@ use crate::statement::check_spelling;
 const CONVERSION_FAILED: u16 = 13146;
 /// The kind of an index with `USING HASH`.
 const HASH_INDEX: u8 = 2;
+/// The lowest limit on the size of a key among MariaDB's engines, that of MyISAM.
+const UNHASHED_KEY_BYTES_MAX: usize = 1000;
 
 /// The rows of a batch.
 #[derive(Default)]
@@ -85,15 +87,8 @@ impl Changes {
         let wanted = logged.column_count();
         let columns: Vec<&ColumnInfo> =
             info.public_columns().filter(|column| !column.hidden).take(wanted).collect();
-        // MariaDB logs a hidden column for each unique key that it enforces through a hash.
-        let is_hashed = |index: &&IndexInfo| {
-            let is_hidden =
-                |offset| info.columns.get(offset).is_some_and(|column: &ColumnInfo| column.hidden);
-            index.unique
-                && (index.kind == HASH_INDEX || index.columns.iter().any(|part| is_hidden(part.offset)))
-        };
         let hashes = columns.len()..wanted;
-        if hashes.len() > info.indices.iter().filter(is_hashed).count()
+        if hashes.len() > info.indices.iter().filter(|index| may_be_hashed(info, index)).count()
             || !hashes.clone().all(|index| logged.may_be_key_hash(index))
         {
             return Err(mismatch(format!(
@@ -128,6 +123,18 @@ impl Changes {
                 || !schema.references_to(&database.into(), &info.name).is_empty(),
         })
     }
+}
+
+/// Whether MariaDB may enforce the index through a hash, which it logs as a further column.
+fn may_be_hashed(table: &TableInfo, index: &IndexInfo) -> bool {
+    let columns = || index.columns.iter().filter_map(|part| table.columns.get(part.offset));
+    let bytes = columns().map(|ColumnInfo { field_type, .. }| {
+        (field_type.length.max(0) as usize).saturating_mul(field_type.charset().max_bytes())
+    });
+    let is_long = bytes.fold(0, usize::saturating_add) > UNHASHED_KEY_BYTES_MAX;
+    index.unique
+        && !index.primary
+        && (index.kind == HASH_INDEX || is_long || columns().any(|column| column.hidden))
 }
 
 /// Fails if the change may have reached a replicated table through a foreign key.

@@ -181,7 +181,7 @@ impl Replay<'_> {
 /// Returns the steps that have the effect of a logged statement.
 async fn translate(cx: &Context, query: &QueryEvent, sql: &[u8]) -> Result<Vec<Step>, Failure> {
     if query.is_mariadb {
-        return Ok(mariadb::translate(cx, query, sql)?);
+        return Ok(mariadb::translate(cx, query, sql).await?);
     }
     let sql = accounts::without_grantor(cx, query, sql).await?;
     // MySQL marks the CREATE TABLE of CREATE TABLE .. SELECT in this way.

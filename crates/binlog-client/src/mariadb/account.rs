@@ -66,11 +66,19 @@ impl Translator<'_> {
             self.run(format!("DROP ROLE IF EXISTS {roles}"));
         }
         self.run(join(&["CREATE ROLE", condition, &roles]));
-        if cursor.eat("WITH ADMIN") {
-            if cursor.is("CURRENT_ROLE") {
-                return unsupported("WITH ADMIN CURRENT_ROLE");
-            }
-            self.run(format!("GRANT {roles} TO {} WITH ADMIN OPTION", render(cursor.rest)));
+        let grant = |admin: &str| format!("GRANT {roles} TO {admin} WITH ADMIN OPTION");
+        let is_named = cursor.eat("WITH ADMIN") && !cursor.is("CURRENT_USER");
+        if !condition.is_empty() {
+            // The log does not say whether the role existed, in which case nobody has received it.
+            self.note(format!(
+                "after CREATE ROLE IF NOT EXISTS, {roles} is not granted to its administrator"
+            ));
+        } else if cursor.is("CURRENT_ROLE") {
+            return unsupported("WITH ADMIN CURRENT_ROLE");
+        } else if is_named {
+            self.run(grant(&render(cursor.rest)));
+        } else {
+            self.output.grant_to_invoker = Some(grant("CURRENT_USER()"));
         }
         Ok(())
     }
@@ -167,7 +175,7 @@ impl Translator<'_> {
         let mut accounts = Vec::new();
         loop {
             let name = account_name(cursor);
-            let login = if cursor.eat("IDENTIFIED") { self.login(cursor, &name)? } else { String::new() };
+            let login = if cursor.eat("IDENTIFIED") { self.login(cursor)? } else { String::new() };
             accounts.push(Account { name, login });
             if !cursor.eat_symbol(",") {
                 return Ok(accounts);
@@ -176,7 +184,7 @@ impl Translator<'_> {
     }
 
     /// Reads the clause after `IDENTIFIED`. The server rejects the plugins that it lacks.
-    fn login(&mut self, cursor: &mut Cursor<'_>, account: &str) -> Result<String> {
+    fn login(&mut self, cursor: &mut Cursor<'_>) -> Result<String> {
         if cursor.eat("BY") {
             let kind = if cursor.eat("PASSWORD") { "AS" } else { "BY" };
             return Ok(format!(
@@ -204,7 +212,7 @@ impl Translator<'_> {
         let chosen = native.or_else(|| methods.iter().position(usable)).unwrap_or(0);
         let (plugin, secret) = methods.get(chosen).ok_or_else(|| expected("an authentication method"))?;
         if methods.iter().filter(|method| usable(method)).count() > 1 {
-            self.note(format!("account {account} keeps only one of its authentication methods, {plugin}"));
+            self.note(format!("of several authentication methods, only {plugin} is kept"));
         }
         let plugin = if plugin == "unix_socket" { "auth_socket" } else { plugin };
         Ok(join(&["IDENTIFIED WITH", plugin, secret]))

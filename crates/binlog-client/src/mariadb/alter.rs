@@ -14,6 +14,7 @@ use super::tokens::{Cursor, TableName, Token, fragment, is_same, items, join, qu
 use super::value::TextType;
 use super::{Existing, Refusal, Result, Step, Translator, duplicates, expected, unsupported};
 
+const DROP_PRIMARY_KEY: &str = "DROP PRIMARY KEY";
 const RENAME_TO: &str = "RENAME TO ";
 
 /// The effect of a statement on one table. As in MariaDB, `IF [NOT] EXISTS` refers to the table before the statement.
@@ -105,8 +106,9 @@ impl Translator<'_> {
         change.adjust_dependents();
         let keys = change.after.add(&change.added);
         change.clauses.extend(keys.iter().map(|key| format!("ADD {key}")));
-        self.complete_checks(name, &mut change.after, &before.checks, &before.checks);
-        change.replace_checks();
+        let kept = change.undisturbed_checks();
+        self.complete_checks(name, &mut change.after, &kept, &before.checks);
+        change.replace_checks(kept);
 
         if let Some(local) = &local {
             let table = format!("{}.{}", quote(&local.database), quote(&name.name));
@@ -115,7 +117,9 @@ impl Translator<'_> {
                 self.output.steps.push(Step::Require { query, problem });
             }
             if duplicates == Duplicates::Delete {
-                let is_plain = !local.has_triggers && tail.is_empty();
+                let changes_order =
+                    !tail.is_empty() || change.clauses.iter().any(|clause| clause == DROP_PRIMARY_KEY);
+                let is_plain = !local.has_triggers && !changes_order;
                 self.output.steps.extend(duplicates::steps(
                     &table,
                     &before,
@@ -293,7 +297,7 @@ impl<'a> Change<'a> {
         }
         let is_primary = matches!(kind, "PRIMARY KEY" | "INDEX" | "KEY") && is_same(&name, "PRIMARY");
         let clause =
-            if is_primary { "DROP PRIMARY KEY".to_owned() } else { format!("DROP {kind} {}", quote(&name)) };
+            if is_primary { DROP_PRIMARY_KEY.to_owned() } else { format!("DROP {kind} {}", quote(&name)) };
         self.clauses.push(clause);
         Ok(())
     }
@@ -335,9 +339,7 @@ impl<'a> Change<'a> {
                 ("COLUMN", format!("SET DEFAULT {}", render(&column.default(cursor.rest))))
             }
             // A nullable column without a default has the default NULL in MariaDB, but none here.
-            Some(column)
-                if cursor.is("DROP DEFAULT") && !Cursor::new(&column.definition).has(&["NOT NULL"]) =>
-            {
+            Some(column) if cursor.is("DROP DEFAULT") && column.is_nullable() => {
                 ("COLUMN", "SET DEFAULT NULL".to_owned())
             }
             _ => ("COLUMN", render(cursor.rest)),
@@ -434,7 +436,7 @@ impl<'a> Change<'a> {
         });
         key.parts.iter_mut().for_each(|part| part.column = self.column_name(&part.column));
         let unfitted = key.parts.clone();
-        key.fit(all);
+        key.fit(all, self.after.key_bytes);
         if old.is_hashed() || key.parts != unfitted {
             self.clauses.push(format!("DROP INDEX {}", quote(&old.name)));
             self.clauses.extend((!key.parts.is_empty()).then(|| format!("ADD {}", key.sql())));
@@ -458,14 +460,24 @@ impl<'a> Change<'a> {
         Some(check)
     }
 
-    fn replace_checks(&mut self) {
-        let is_in = |table: &Table, check: &Check| {
-            table.checks.iter().any(|other| other.name == check.name && other.is_equivalent(check))
-        };
-        for check in self.before.checks.iter().filter(|check| !is_in(&self.after, check)) {
+    /// Returns the constraints that can stay in place, because each of their columns does.
+    fn undisturbed_checks(&self) -> Vec<Check> {
+        let stays = |column: &String| !self.is_dropped(column) && self.column_name(column) == *column;
+        self.before
+            .checks
+            .iter()
+            .filter(|check| columns(&check.condition).iter().all(stays))
+            .cloned()
+            .collect()
+    }
+
+    fn replace_checks(&mut self, mut kept: Vec<Check>) {
+        kept.retain(|old| self.after.checks.iter().any(|new| new.name == old.name && new.is_equivalent(old)));
+        let is_changed = |check: &&Check| !kept.iter().any(|old| old.name == check.name);
+        for check in self.before.checks.iter().filter(is_changed) {
             self.clauses.push(format!("DROP CHECK {}", quote(check.name.as_deref().unwrap_or_default())));
         }
-        for check in self.after.checks.iter().filter(|check| !is_in(self.before, check)) {
+        for check in self.after.checks.iter().filter(is_changed) {
             self.clauses.push(format!("ADD {}", check.sql()));
         }
     }

@@ -132,10 +132,15 @@ fn shorten(label: &str) -> String {
 /// An answer of `false` is always safe: comparing a truth value with zero does not change it.
 fn is_boolean(condition: &[Token]) -> bool {
     let condition = unwrapped(condition);
-    if let [function, Token { kind: Kind::Group(_), .. }] = condition
-        && function.is_any(BOOLEAN_FUNCTIONS)
-    {
-        return true;
+    match condition {
+        [function, Token { kind: Kind::Group(_), .. }] if function.is_any(BOOLEAN_FUNCTIONS) => return true,
+        // MariaDB prints NOT in this way.
+        [not, _] | [not, Token { kind: Kind::Word, .. }, Token { kind: Kind::Group(_), .. }]
+            if not.is_symbol("!") =>
+        {
+            return true;
+        }
+        _ => {}
     }
     let (mut cursor, mut open_cases) = (Cursor::new(condition), 0usize);
     while let Some(token) = cursor.advance() {

@@ -91,6 +91,9 @@ impl Declared {
         if let Some(local) = local_type(&definition[0]) {
             definition = fragment(&local);
         }
+        if is_json && cursor.has(&["COLLATE"]) {
+            definition = fragment("LONGTEXT CHARACTER SET utf8mb4");
+        }
         let (storage, own_charset) = read_type(&[&definition, cursor.rest].concat())?;
         let charset = own_charset.unwrap_or(charset);
         let mut declared = Self {
@@ -169,6 +172,11 @@ impl Declared {
 impl Column {
     pub(super) fn sql(&self) -> String {
         join(&[&quote(&self.name), &render(&self.definition)])
+    }
+
+    /// The answer is reliable only for a local column, whose definition shows what a key implies.
+    pub(super) fn is_nullable(&self) -> bool {
+        !Cursor::new(&self.definition).has(&["NOT NULL"])
     }
 
     pub(super) fn is_string(&self) -> bool {

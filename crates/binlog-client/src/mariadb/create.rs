@@ -7,6 +7,7 @@ use tidewater_types::Charset;
 use super::check::Check;
 use super::column::Column;
 use super::expression::declared_charset;
+use super::key::engine_limit;
 use super::table::{self, Element, Table};
 use super::tokens::{Cursor, TableName, Token, items, join, quote, render};
 use super::{Existing, Result, Translator, expected, unsupported};
@@ -39,6 +40,7 @@ impl Translator<'_> {
         }
         let charset = declared_charset(cursor.rest).or_else(|| self.catalog.charset(&name.database));
         let mut table = Table::empty(charset.unwrap_or(Charset::Utf8mb4));
+        table.key_bytes = engine_limit(cursor.rest);
         let options = table::options(&self.rewrite(cursor.rest, table.charset)?)?;
         let list = self.rewrite(list, table.charset)?;
         let parse = |item| Element::parse(Cursor::new(item), table.charset).map(|(element, _)| element);

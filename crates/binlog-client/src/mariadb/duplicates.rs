@@ -3,6 +3,7 @@
 //! MariaDB copies the table in the order of its primary key, and keeps the first row of each value of a unique key.
 
 use super::Step;
+use super::column::Column;
 use super::key::{Key, KeyKind, Part};
 use super::table::Table;
 use super::tokens::quote;
@@ -19,7 +20,7 @@ pub(super) fn steps(name: &str, table: &Table, keys: &[Option<Key>], may_delete:
             values.iter().map(|value| format!("{value} IS NOT NULL")).collect::<Vec<_>>().join(" AND ");
         let (values, rows) = (values.join(", "), format!("{name} WHERE {has_values}"));
         // With several keys, whether a row stays depends on which earlier rows have stayed.
-        if let Some((id, group)) = choice(table, &values).filter(|_| may_delete && keys.len() == 1) {
+        if let Some((id, group)) = choice(table, key, &values).filter(|_| may_delete && keys.len() == 1) {
             let ranked = format!(
                 "SELECT {id}, ROW_NUMBER() OVER (PARTITION BY {group} ORDER BY {id}) AS `#` FROM {rows}"
             );
@@ -38,8 +39,13 @@ pub(super) fn steps(name: &str, table: &Table, keys: &[Option<Key>], may_delete:
 }
 
 /// Returns the columns that identify and order the rows, and the values by which only the first row is kept.
-fn choice(table: &Table, values: &str) -> Option<(String, String)> {
+fn choice(table: &Table, key: &Key, values: &str) -> Option<(String, String)> {
     let Some(primary) = table.keys.iter().find(|key| key.kind == KeyKind::Primary) else {
+        // If the key becomes the clustered index, some releases of MariaDB keep none of the duplicates.
+        let is_nullable = |part: &Part| table.column(&part.column).is_some_and(Column::is_nullable);
+        if key.kind == KeyKind::Primary || !key.parts.iter().any(is_nullable) {
+            return None;
+        }
         // The source's order is unknown, but it does not matter among identical rows.
         let exact = table.columns.iter().map(|column| match column.is_string() {
             true => format!("CAST({} AS BINARY)", quote(&column.name)),

@@ -8,7 +8,10 @@ use super::expression::columns;
 use super::tokens::{Cursor, Token, fragment, is_same, items, join, quote, render};
 use super::{Result, expected, unsupported};
 
-const KEY_BYTES_MAX: usize = 3072;
+/// The limit of InnoDB and of Tidewater.
+pub(super) const KEY_BYTES_MAX: usize = 3072;
+const MYISAM_KEY_BYTES_MAX: usize = 1000;
+const ARIA_KEY_BYTES_MAX: usize = 2300;
 /// A key has at most 16 parts, so it fits if none is longer than this.
 const UNHASHED_BYTES_MAX: usize = KEY_BYTES_MAX / 16;
 
@@ -81,8 +84,8 @@ impl Key {
         })
     }
 
-    /// Adapts the parts to the types of their columns.
-    pub(super) fn fit(&mut self, all: &[Column]) {
+    /// Adapts the parts to the types of their columns. The source shortens a plain key to `plain_bytes`.
+    pub(super) fn fit(&mut self, all: &[Column], plain_bytes: usize) {
         if !matches!(self.kind, KeyKind::Unique | KeyKind::Plain) {
             return;
         }
@@ -93,9 +96,9 @@ impl Key {
             let (chars, longest) = match column.storage {
                 Storage::Chars(length) => {
                     part.prefix = part.prefix.filter(|prefix| *prefix < length);
-                    (part.prefix.unwrap_or(length), KEY_BYTES_MAX / width)
+                    (part.prefix.unwrap_or(length), plain_bytes / width)
                 }
-                Storage::Blob(limit) => (part.prefix.unwrap_or(usize::MAX), limit.min(KEY_BYTES_MAX / width)),
+                Storage::Blob(limit) => (part.prefix.unwrap_or(usize::MAX), limit.min(plain_bytes / width)),
                 Storage::Geometry => return,
                 Storage::Instant(_) | Storage::Fixed(_) => {
                     part.prefix = None;
@@ -168,6 +171,19 @@ impl Part {
             None => quote(&self.column),
         };
         join(&[&key, if self.is_descending { "DESC" } else { "" }])
+    }
+}
+
+/// Returns the size of the longest key in the engine that the options of a table name, or else in InnoDB.
+pub(super) fn engine_limit(options: &[Token]) -> usize {
+    let mut cursor = Cursor::new(options);
+    cursor.until(&["ENGINE"]);
+    cursor.advance();
+    cursor.eat_symbol("=");
+    match cursor.name().unwrap_or_default().to_ascii_lowercase().as_str() {
+        "myisam" => MYISAM_KEY_BYTES_MAX,
+        "aria" => ARIA_KEY_BYTES_MAX,
+        _ => KEY_BYTES_MAX,
     }
 }
 

@@ -5,7 +5,7 @@ use tidewater_types::{Charset, SqlMode};
 use super::check::{Check, column_label, name_checks, type_label};
 use super::column::{Column, Declared, Storage};
 use super::expression::declared_charset;
-use super::key::{ForeignKey, Key, KeyKind};
+use super::key::{ForeignKey, KEY_BYTES_MAX, Key, KeyKind};
 use super::tokens::{
     Cursor, Kind, TableName, Token, fragment, is_same, items, quote, remove_escapes, tokenize,
 };
@@ -19,6 +19,8 @@ const ENGINE_OPTIONS: &[&str] =
 #[derive(Clone)]
 pub(super) struct Table {
     pub(super) charset: Charset,
+    /// The size of the longest key on the source. A local table does not record its engine, so it has InnoDB's.
+    pub(super) key_bytes: usize,
     pub(super) columns: Vec<Column>,
     pub(super) keys: Vec<Key>,
     pub(super) foreign_keys: Vec<ForeignKey>,
@@ -78,7 +80,7 @@ impl Element {
 impl Table {
     pub(super) fn empty(charset: Charset) -> Self {
         let (columns, keys, foreign_keys, checks, partitioning) = Default::default();
-        Self { charset, columns, keys, foreign_keys, checks, partitioning }
+        Self { charset, key_bytes: KEY_BYTES_MAX, columns, keys, foreign_keys, checks, partitioning }
     }
 
     /// Reads a local definition. Its strings are kept in the notation of `sql_mode`.
@@ -166,7 +168,7 @@ impl Table {
                 .find(|name| self.key(name).is_none());
             key.name = free.unwrap_or_default();
         }
-        key.fit(&self.columns);
+        key.fit(&self.columns, self.key_bytes);
         let clause = key.sql();
         self.keys.push(key);
         clause

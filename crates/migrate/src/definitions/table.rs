@@ -187,7 +187,7 @@ impl Table<'_> {
 
     fn check(&self, check: &CheckConstraint) -> Part {
         part([
-            ("condition", Some(self.expression(&check.expr))),
+            ("condition", Some(self.expression(with_regexp_operators(&check.expr)))),
             ("enforcement", (!check.enforced).then(|| Value::exact("NOT ENFORCED"))),
         ])
     }
@@ -290,6 +290,22 @@ impl Table<'_> {
         };
         Value::of(expr.to_string(), canonical)
     }
+}
+
+/// MySQL and Tidewater print `REGEXP` in a check as `REGEXP_LIKE`, which MariaDB does not have.
+fn with_regexp_operators(condition: &Expr) -> Expr {
+    let mut copy = condition.clone();
+    let mut pending = vec![&mut copy];
+    while let Some(expr) = pending.pop() {
+        if let Expr::Function(call) = &*expr
+            && let ("regexp_like", [text, pattern]) = (call.name.as_str(), call.args.as_slice())
+        {
+            *expr =
+                Expr::Regexp { expr: text.clone().into(), pattern: pattern.clone().into(), negated: false };
+        }
+        pending.extend(expr.children_mut());
+    }
+    copy
 }
 
 /// Returns the text of a literal in UTF-8, or its bytes if the column is binary.

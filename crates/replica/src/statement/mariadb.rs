@@ -6,12 +6,14 @@ use tidewater_catalog::{InfoSchema, show_create_table};
 use tidewater_parser::ast::ObjectName;
 use tidewater_types::{Charset, ConvertContext, SqlError, SqlMode};
 
+use super::probe::Probe;
 use super::rewrite::Names;
 use super::spelling::check_spelling;
 use super::{Step, settings};
 use crate::failure::fatal;
 use crate::filter::Filter;
 use crate::run::Context;
+use crate::source::literal;
 
 /// The local schema under the source's names.
 struct Replicated<'a> {
@@ -20,13 +22,22 @@ struct Replicated<'a> {
     query: &'a QueryEvent,
 }
 
-pub(super) fn translate(cx: &Context, query: &QueryEvent, sql: &[u8]) -> Result<Vec<Step>, SqlError> {
+pub(super) async fn translate(cx: &Context, query: &QueryEvent, sql: &[u8]) -> Result<Vec<Step>, SqlError> {
     let schema = cx.db.info_schema();
     let catalog = Replicated { filter: cx.filter(), schema: &schema, query };
-    let translation =
+    let mut translation =
         mariadb::translate(sql, &query.database, settings::sql_mode(query), &catalog).map_err(fatal)?;
     for note in &translation.notes {
         tracing::warn!(channel = cx.channel.name, note, "a statement of MariaDB has been adapted");
+    }
+    if let (Some(grant), Some((user, host))) = (translation.grant_to_invoker.take(), &query.invoker) {
+        let (user, host) = (literal(user), literal(host));
+        if Probe::new(cx)?
+            .has_rows(&format!("SELECT 1 FROM mysql.user WHERE user = {user} AND host = {host}"))
+            .await?
+        {
+            translation.steps.push(mariadb::Step::Statement(grant));
+        }
     }
     let steps = translation.steps.into_iter().map(|step| match step {
         mariadb::Step::Statement(sql) => Step::Statement(sql.into_bytes()),

@@ -2,6 +2,7 @@
 
 mod accounts;
 mod log;
+mod mariadb;
 mod names;
 mod schema_changes;
 mod source;

@@ -10,13 +10,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use tidewater_chunk::Chunk;
 use tidewater_statement::StatementContext;
 use tidewater_tabular::internal::parquet::{Conversion, Field, fields, read_metadata};
 use tidewater_types::{ErrorCode, FieldType, SqlError, Warning};
 
-use self::decode::Decoder;
+use self::decode::{Decoder, LOSSES};
 use self::input::Input;
 use crate::columns::parse_type;
 use crate::scan::Request;
@@ -107,6 +108,8 @@ struct FileScan {
     request: Arc<Request>,
     /// In step with the requested columns.
     sources: Vec<Option<Source>>,
+    /// For each requested column, the counts of [`LOSSES`].
+    losses: Mutex<Vec<[u64; 2]>>,
 }
 
 /// The field that holds a column.
@@ -136,6 +139,7 @@ impl Contents for ParquetFile {
         });
         let scan = Arc::new(FileScan {
             sources: sources.collect(),
+            losses: Mutex::new(vec![[0; 2]; request.columns.len()]),
             object: Arc::clone(&self.object),
             conversion: self.conversion.clone(),
             request: Arc::clone(request),
@@ -236,12 +240,21 @@ impl Chunks for GroupChunks {
 }
 
 impl Drop for GroupChunks {
-    /// Reports the values that the lenient options have changed, also if the statement did not read all rows.
     fn drop(&mut self) {
-        for (decoder, (column, _)) in self.decoders.iter().zip(&self.scan.request.columns) {
-            for (count, change) in decoder.losses().into_iter().filter(|(count, _)| *count > 0) {
-                let text = format!("{}: column '{column}': {count} {change}", self.scan.object.name());
-                self.scan.request.eval.warnings.push(Warning::new(ErrorCode::UnknownError, text));
+        let mut totals = self.scan.losses.lock();
+        for (total, losses) in totals.iter_mut().zip(self.decoders.iter().map(Decoder::losses)) {
+            *total = [total[0] + losses[0], total[1] + losses[1]];
+        }
+    }
+}
+
+impl Drop for FileScan {
+    /// Reports the values that were changed, also if the statement did not read all rows.
+    fn drop(&mut self) {
+        for (losses, (column, _)) in self.losses.get_mut().iter().zip(&self.request.columns) {
+            for (count, change) in losses.iter().zip(LOSSES).filter(|(count, _)| **count > 0) {
+                let text = format!("{}: column '{column}': {count} {change}", self.object.name());
+                self.request.eval.warnings.push(Warning::new(ErrorCode::UnknownError, text));
             }
         }
     }

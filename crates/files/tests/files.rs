@@ -1,5 +1,9 @@
 //! Queries on files in an embedded database.
 
+#[cfg(feature = "s3")]
+#[path = "files/s3.rs"]
+mod s3;
+
 use std::fs::File;
 use std::sync::Arc;
 
@@ -171,12 +175,10 @@ fn reading_and_writing_need_the_file_privilege() {
          CREATE DEFINER = plain PROCEDURE denied() SELECT n INTO @n FROM '$/a.csv';
          CREATE DEFINER = plain PROCEDURE writes() SELECT 1 INTO OUTFILE '$/b.parquet';
          CREATE DEFINER = reader PROCEDURE allowed() SELECT n INTO @n FROM '$/a.csv';
-         CREATE DEFINER = reader PROCEDURE remote() SELECT n INTO @n FROM 's3://bucket/a.csv?endpoint=http://127.0.0.1:1';
          CALL allowed()",
     );
     fixture.fails("CALL denied()", "FILE");
     fixture.fails("CALL writes()", "FILE");
-    fixture.fails("CALL remote()", if cfg!(feature = "s3") { "BACKUP_ADMIN" } else { "URL" });
 }
 
 struct Fixture {

@@ -31,6 +31,10 @@ const MICROS_PER_DAY: i64 = 86_400_000_000;
 /// A power of two. It holds any 11 consecutive years.
 const CACHED_DATES: usize = 4096;
 
+/// The changes of values that options can allow.
+pub(super) const LOSSES: [&str; 2] =
+    ["NaN or infinite values were read as NULL", "values were truncated to microseconds"];
+
 pub(super) enum Decoder {
     /// The file lacks the column.
     Missing(ArrowType),
@@ -96,17 +100,13 @@ impl Decoder {
         }
     }
 
-    /// Counts and describes the values that were changed.
-    pub(super) fn losses(&self) -> [(u64, &'static str); 2] {
-        let (non_finite, nanoseconds) = match self {
-            Self::Missing(_) | Self::Strings(_) => (0, 0),
-            Self::Numbers(numbers) => (numbers.non_finite(), 0),
-            Self::Text(text) => (text.reader.losses().non_finite, text.reader.losses().nanoseconds),
-        };
-        [
-            (non_finite, "NaN or infinite values were read as NULL"),
-            (nanoseconds, "values were truncated to microseconds"),
-        ]
+    /// Returns the counts of [`LOSSES`].
+    pub(super) fn losses(&self) -> [u64; 2] {
+        match self {
+            Self::Missing(_) | Self::Strings(_) => [0, 0],
+            Self::Numbers(numbers) => [numbers.non_finite(), 0],
+            Self::Text(text) => [text.reader.losses().non_finite, text.reader.losses().nanoseconds],
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use tidewater_archive::internal::object_store::path::Path;
 use tidewater_archive::internal::object_store::{
     self, GetOptions, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
@@ -17,6 +17,7 @@ use tidewater_archive::internal::object_store::{
 use tidewater_archive::internal::{S3Object, open_s3, redact_url};
 use tidewater_statement::StatementContext;
 use tidewater_types::{ErrorCode, SqlError};
+use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
 
 use super::{
@@ -74,6 +75,8 @@ struct Remote {
     meta: ObjectMeta,
     scratch: Scratch,
     copy: OnceCell<File>,
+    /// Scans run on the compute runtime, which cannot wait for sockets.
+    runtime: Handle,
 }
 
 pub(super) async fn find(cx: &StatementContext, url: &str) -> Result<Vec<Arc<dyn Object>>, SqlError> {
@@ -88,6 +91,7 @@ pub(super) async fn find(cx: &StatementContext, url: &str) -> Result<Vec<Arc<dyn
             meta,
             scratch: Scratch::of(cx),
             copy: OnceCell::new(),
+            runtime: Handle::current(),
         })
     };
     let Some(glob) = Glob::parse(&key)? else {
@@ -124,8 +128,11 @@ impl Remote {
             if_match: self.meta.e_tag.clone(),
             ..GetOptions::default()
         };
-        let piece = async { self.store.get_opts(&self.meta.location, options).await?.bytes().await };
-        piece.await.map_err(|error| failed(&self.name, error))
+        let (store, key) = (Arc::clone(&self.store), self.meta.location.clone());
+        let (request, response) =
+            async move { store.get_opts(&key, options).await?.bytes().await }.remote_handle();
+        self.runtime.spawn(request);
+        response.await.map_err(|error| failed(&self.name, error))
     }
 
     async fn copy_to(&self, range: Range<u64>, output: &mut (dyn Write + Send)) -> Result<(), SqlError> {
@@ -209,7 +216,7 @@ struct Parts(Option<Box<dyn MultipartUpload>>);
 
 impl Drop for Parts {
     fn drop(&mut self) {
-        if let (Some(mut upload), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current()) {
+        if let (Some(mut upload), Ok(runtime)) = (self.0.take(), Handle::try_current()) {
             runtime.spawn(async move { upload.abort().await });
         }
     }

@@ -228,6 +228,9 @@ pub(super) fn difference(source: &Rows, target: &Rows) -> Vec<String> {
         ];
     }
     let mut lines = Vec::new();
+    if !source.is_complete() {
+        lines.push("The results are large, so only a part was searched for examples.".to_owned());
+    }
     for (role, names, rows, others) in
         [("source", &source.names, &own, &other), ("target", &target.names, &other, &own)]
     {

@@ -1,7 +1,7 @@
 //! Reads the general and slow query logs of MySQL and MariaDB.
 //!
-//! Neither format quotes statements, so an entry extends to the next line that looks like the start of one. A string that
-//! contains such a line yields malformed statements, which are not replayed.
+//! Neither format quotes statements, so an entry extends to the next line that looks like the start of one. A string
+//! that contains such a line yields malformed statements, which are not replayed.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -145,8 +145,8 @@ impl Log {
         Ok(Some(Entry { connection, event }))
     }
 
-    /// Reads from an offset in the line up to the next entry, which `is_next` recognizes by the last byte of the previous
-    /// line and its own first line. Returns `None` if the text is too long.
+    /// Reads from an offset in the line up to the next entry, which `is_next` recognizes by the last byte of the
+    /// previous line and its own first line. Returns `None` if the text is too long.
     fn text(&mut self, mut start: usize, is_next: impl Fn(u8, &[u8]) -> bool) -> Result<Option<Vec<u8>>> {
         let (mut text, mut is_too_long) = (Vec::new(), false);
         loop {

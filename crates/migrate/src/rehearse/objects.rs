@@ -1,7 +1,8 @@
 //! What the source's views, routines and tables do when a statement names them.
 //!
 //! Definitions are searched for words without regard to quotes and comments, because `information_schema` does not
-//! preserve the escapes of their strings. Names are matched without regard to their position. Both err towards skipping.
+//! preserve the escapes of their strings. Names are matched without regard to their position. Both err towards
+//! skipping.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -145,7 +145,11 @@ async fn nothing_that_writes_locks_or_waits_is_replayed() {
             ("SELECT 1--SLEEP(9)", "Skipped", "SLEEP()"),
             ("SET sql_mode = 'NO_BACKSLASH_ESCAPES'; SELECT 'a\\', SLEEP(9) -- '", "Skipped", "SLEEP()"),
             // Only the server knows this mode.
-            ("SET sql_mode = CONCAT('NO_BACKSLASH', '_ESCAPES'); SELECT 1, 'a\\' AS a, SLEEP(9) b -- '", "Skipped", "SLEEP()"),
+            (
+                "SET sql_mode = CONCAT('NO_BACKSLASH', '_ESCAPES'); SELECT 1, 'a\\' AS a, SLEEP(9) b -- '",
+                "Skipped",
+                "SLEEP()",
+            ),
             ("SELECT * FROM hidden", "Skipped", "shop.take"),
             ("USE other; SELECT shop.outer_take()", "Skipped", "shop.take"),
             ("SELECT wipe()", "Skipped", "writes"),
@@ -153,7 +157,11 @@ async fn nothing_that_writes_locks_or_waits_is_replayed() {
             ("SET @a = GET_LOCK('a', 0); SELECT @a", "Skipped", "user variable"),
             ("SET @b = (SELECT MAX(id) FROM t); SELECT @b", "Skipped", "user variable"),
             ("SET @c = 1; SELECT 2 INTO @c; SELECT @c", "Skipped", "user variable"),
-            ("SET SESSION TRANSACTION READ WRITE; DELETE FROM t; SELECT 'FOR UPDATE' /*!99999 , SLEEP(9) */", "Same", ""),
+            (
+                "SET SESSION TRANSACTION READ WRITE; DELETE FROM t; SELECT 'FOR UPDATE' /*!99999 , SLEEP(9) */",
+                "Same",
+                "",
+            ),
         ])
         .await;
     let others = [
@@ -201,7 +209,11 @@ async fn only_results_that_a_statement_determines_count_as_different() {
             ("SELECT id, name FROM t ORDER BY kind DESC LIMIT 1", "Different", "(id = '3', name = NULL)"),
             ("SELECT id FROM t WHERE name IS NULL", "Different", "0 on the source and 1 on the target"),
             ("SELECT s FROM w ORDER BY s", "Different", "order of the rows"),
-            ("SET @id = 2, GLOBAL max_connections = 1; SET @id = @id + 1; SELECT name FROM t WHERE id = @id", "Different", ""),
+            (
+                "SET @id = 2, GLOBAL max_connections = 1; SET @id = @id + 1; SELECT name FROM t WHERE id = @id",
+                "Different",
+                "",
+            ),
             ("SELECT * FROM absent", "Failing", "error 1146"),
             ("SELECT * FROM nowhere", "Skipped", "fails on the source"),
         ])

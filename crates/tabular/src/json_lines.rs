@@ -8,6 +8,7 @@ use std::fs::File;
 
 pub(crate) use self::keys::Key;
 use self::scan::Shape;
+pub use self::scan::json_column_alters;
 use crate::columns::COLUMNS_MAX;
 use crate::infer::Override;
 use crate::reader::RowSource;
@@ -36,13 +37,17 @@ struct Fields {
     lines: Vec<u64>,
 }
 
-/// Whether a text begins with an object, or with an array of objects.
+/// Whether a text begins with an object or an array of objects, or has an object below a damaged first line.
 pub(crate) fn is_json(text: &[u8]) -> bool {
     let text = text.trim_ascii_start();
     let object = text.strip_prefix(b"[").map_or(text, <[u8]>::trim_ascii_start);
-    let first_line = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    object.strip_prefix(b"{").is_some_and(|rest| matches!(rest.trim_ascii_start(), [b'"' | b'}', ..]))
-        && !scan::has_text_after_object(first_line)
+    let mut lines = text.split(|byte| *byte == b'\n');
+    let (first, second) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
+    let begins =
+        object.strip_prefix(b"{").is_some_and(|rest| matches!(rest.trim_ascii_start(), [b'"' | b'}', ..]));
+    // With a single member, it could be a value below a header.
+    (begins && !scan::has_text_after_object(first))
+        || scan::members(second).is_ok_and(|members| members.len() > 1)
 }
 
 impl JsonRows {

@@ -38,6 +38,7 @@ pub use writer::{OutputType, Writer};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::batch::Rejected;
+    pub use crate::json_lines::json_column_alters;
     pub use crate::writer::WriterOptions;
 
     /// The parts of the Parquet reader.

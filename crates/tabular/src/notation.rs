@@ -162,7 +162,12 @@ impl Notation {
         if is_digits(text.as_bytes()) && matches!(text.len(), 8 | 14) {
             return Ok(text.to_owned());
         }
-        let date = Date::parse(text).ok_or("is not a date with a four-digit year")?;
+        let date = Date::parse(text).ok_or_else(|| match is_number_like(text) {
+            true => {
+                "is a number, such as a spreadsheet's count of days, and not a date with a four-digit year"
+            }
+            false => "is not a date with a four-digit year",
+        })?;
         if date.has_short_year && !self.accepts_short_years {
             return Err(
                 "is not a date with a four-digit year; if the year is last and between 1970 and 2069, set \

@@ -195,7 +195,10 @@ fn open_format(
         return Err(crate::without_parquet());
     }
     let text = Text::open(&file, options)?;
-    let detected = if json_lines::is_json(text.unread()) { Format::JsonLines } else { Format::Csv };
+    // With a separator that does not occur, each object is one field, which a JSON column can take.
+    let is_delimited = options.separator.is_some() || options.quote.is_some();
+    let detected =
+        if !is_delimited && json_lines::is_json(text.unread()) { Format::JsonLines } else { Format::Csv };
     let format = options.format.unwrap_or(detected);
     options.check_format(format)?;
     let warning = text.warning();

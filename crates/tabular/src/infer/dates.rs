@@ -7,6 +7,7 @@ use crate::notation::date::{Date, DateOrder, Time};
 /// Outside these years, only ISO 8601 is taken for a date: `6.1.7601` is a version and `1-2-3456` a code.
 const USUAL_YEARS: RangeInclusive<i16> = 1600..=2199;
 const FRACTION_DIGITS_MAX: usize = 6;
+const TIME_HOURS_MAX: i16 = 838;
 
 #[derive(Clone, Default)]
 pub(super) struct Dates {
@@ -73,12 +74,18 @@ impl Dates {
         true
     }
 
-    /// Returns whether the text is a time of day without a zone.
+    /// Returns whether the text is a time of day or a duration, without a zone.
     pub(super) fn observe_time(&mut self, text: &str) -> bool {
         let Ok(time) = Time::parse(text) else { return false };
         let is_padded =
             text.split(':').skip(1).all(|part| part.bytes().take_while(u8::is_ascii_digit).count() == 2);
-        let is_time = time.is_time_of_day() && time.offset_minutes.is_none() && is_padded;
+        let is_duration = time.minute < 60
+            && time.second.is_some_and(|second| second < 60)
+            && (time.hour < TIME_HOURS_MAX || (time.hour == TIME_HOURS_MAX && time.fraction.is_empty()));
+        // These are not how a program prints a duration.
+        let is_odd = text.starts_with("-00:00:00") || (text.starts_with('0') && text.find(':') > Some(2));
+        let is_time =
+            (time.is_time_of_day() || is_duration) && time.offset_minutes.is_none() && is_padded && !is_odd;
         if is_time {
             self.observe_clock(&time);
         }

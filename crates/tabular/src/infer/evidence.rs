@@ -28,7 +28,8 @@ pub(crate) struct Evidence {
     pub(super) has_null_word: bool,
     /// A value that the file marks as a string would not be printed with the same characters after a conversion.
     pub(super) has_inexact_string: bool,
-    string_bytes: Option<usize>,
+    /// Of the first string.
+    seconds_bytes: Option<usize>,
     /// The values of the first class other than text, and the rest.
     typed: u64,
     texts: u64,
@@ -45,7 +46,8 @@ impl Evidence {
     pub(crate) fn observe_string(&mut self, line: u64, field: &[u8]) {
         self.observe(line, field);
         // The server prints all values of a column with the same number of fractional digits.
-        let is_uniform = *self.string_bytes.get_or_insert(field.len()) == field.len();
+        let seconds_bytes = memchr::memrchr(b':', field).map_or(0, |colon| field.len() - colon);
+        let is_uniform = *self.seconds_bytes.get_or_insert(seconds_bytes) == seconds_bytes;
         self.has_inexact_string = self.has_inexact_string || !is_uniform || !is_printed_form(field);
     }
 
@@ -104,7 +106,7 @@ impl Evidence {
 
     /// The line and value of the first text among a majority of numbers or dates, as in a row of units or totals.
     pub(super) fn stray_text(&self) -> Option<&(u64, String)> {
-        self.first_text.as_ref().filter(|_| self.texts < self.typed && self.string_bytes.is_none())
+        self.first_text.as_ref().filter(|_| self.texts < self.typed && self.seconds_bytes.is_none())
     }
 }
 
@@ -115,10 +117,14 @@ fn is_hex(field: &[u8]) -> bool {
 /// Whether a field has the form in which the server prints a DATE, DATETIME or TIME.
 fn is_printed_form(field: &[u8]) -> bool {
     const FORM: &[u8] = b"0000-00-00 00:00:00.000000";
-    let begins = |form: &[u8]| {
+    let begins = |text: &[u8], form: &[u8]| {
         let fits = |(byte, wanted): (&u8, &u8)| byte == wanted || (*wanted == b'0' && byte.is_ascii_digit());
-        field.len() <= form.len() && field.iter().zip(form).all(fits)
+        text.len() <= form.len() && text.iter().zip(form).all(fits)
     };
-    (matches!(field.len(), 10 | 19 | 21..) && begins(FORM))
-        || (matches!(field.len(), 8 | 10..) && begins(&FORM[11..]))
+    let time = match field.strip_prefix(b"-").unwrap_or(field) {
+        hundreds @ [b'1'..=b'9', _, _, b':', ..] => &hundreds[1..],
+        time => time,
+    };
+    (matches!(field.len(), 10 | 19 | 21..) && begins(field, FORM))
+        || (matches!(time.len(), 8 | 10..) && begins(time, &FORM[11..]))
 }

@@ -75,7 +75,7 @@ pub(super) fn collect(
                 key.shapes |= 1 << member.shape as u8;
                 let can_change = matches!(member.shape, Shape::Nested | Shape::Number);
                 key.exceeds_json_column |=
-                    can_change && !key.exceeds_json_column && !scan::fits_json_column(member.value);
+                    can_change && !key.exceeds_json_column && scan::json_column_alters(member.value);
             }
         }
         text.consume(bytes);

@@ -38,6 +38,12 @@ pub(super) fn members(line: &[u8]) -> Result<Vec<Member<'_>>, String> {
             Err("the JSON object does not end in this line; JSON Lines has one object in each line"
                 .to_owned())
         }
+        Err(_)
+            if line[..scanner.position].trim_ascii_start().contains(&b'\r')
+                && scanner.peek() == Some(b'{') =>
+        {
+            Err("the lines end in CR; JSON Lines requires LF or CRLF".to_owned())
+        }
         Err(problem) => Err(format!("invalid JSON at byte {}: {problem}", scanner.position + 1)),
     }
 }
@@ -48,10 +54,10 @@ pub(super) fn has_text_after_object(line: &[u8]) -> bool {
     scanner.value(0).is_ok() && scanner.peek().is_some_and(|next| next != b'{')
 }
 
-/// Whether a JSON column keeps a valid value. It rounds long numbers to doubles, and keeps one of two equal keys.
-pub(super) fn fits_json_column(value: &[u8]) -> bool {
+/// Whether a JSON column would change a valid document. It rounds long numbers, and keeps one of two equal keys.
+pub fn json_column_alters(value: &[u8]) -> bool {
     let mut scanner = Scanner { is_exact: Some(true), ..Scanner::new(value) };
-    scanner.value(1).is_ok() && scanner.is_exact == Some(true)
+    scanner.value(1).is_ok() && scanner.is_exact == Some(false)
 }
 
 /// Returns the content of a string that has its quotes.

@@ -107,6 +107,7 @@ pub(super) fn diagnose(text: &str) -> &'static str {
         };
     }
     match text {
+        _ if text.starts_with('#') => "is not a number; if it means NULL, set fields_defined_null_by",
         _ if !is_number_like(text.trim_matches(is_decoration)) => "is not a number",
         _ if text.ends_with([')', '-']) => "is not a number; a negative number needs a leading minus sign",
         _ => "is not a number; remove the currency symbol, unit or other text around the digits",

@@ -67,8 +67,12 @@ fn a_malformed_line_is_refused_or_set_aside() {
 
 #[test]
 fn other_json_is_named() {
-    for (file, cause) in [("[\n {\"a\": 1}\n]", "JSON array"), ("{\n \"a\": 1\n}", "one object in each line")]
-    {
+    for (file, cause) in [
+        ("{\"a\": 1}\r{\"a\": 2}", "end in CR"),
+        ("// x\n{\"a\": 1, \"b\": 2}", "line 1: the line is not a JSON"),
+        ("[\n {\"a\": 1}\n]", "JSON array"),
+        ("{\n \"a\": 1\n}", "one object in each line"),
+    ] {
         assert!(NewTable::with(file, &[]).unwrap_err().contains(cause));
     }
     assert!(
@@ -77,6 +81,8 @@ fn other_json_is_named() {
             .contains("does not apply to JSON Lines")
     );
     assert_eq!(NewTable::of("{\"a\": 1}\t2\n").names.len(), 2);
+    let whole = read(temporary(b"{\"a\": 1}\n"), &[("doc", Kind::Json)], &[("fields_terminated_by", "\t")]);
+    assert_eq!(whole.as_deref(), Ok("{\"a\": 1}\n"));
 }
 
 #[test]

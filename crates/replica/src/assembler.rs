@@ -8,6 +8,7 @@ use tidewater_types::{Collation, SqlError};
 
 use crate::config::{Config, Until};
 use crate::failure::{Failure, fatal};
+use crate::grant_tables;
 use crate::pipeline::BATCH_COST;
 use crate::prepared::{PREPARED_COST_MAX, Prepared, XaStep};
 use crate::progress::{End, FilteredChange, Origin, Partial, Progress, Unit};
@@ -223,6 +224,7 @@ impl<'a> Assembler<'a> {
             return Ok(());
         }
         if filter.is_system_database(database) {
+            grant_tables::check(filter, database, table, Some(&rows))?;
             if self.ignored_system_tables.insert(table.clone()) {
                 tracing::warn!(database, table, "rows of a system table are not replicated");
             }

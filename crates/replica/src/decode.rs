@@ -177,23 +177,8 @@ impl Mapping {
             }
         }
         event.decode(&types).ok()?.into_iter().find_map(|row| {
-            let images: Vec<RowImage> = row.before.into_iter().chain(row.after).map(|image| self.arrange(image)).collect();
-            let values = |column: &ColumnInfo| -> Vec<&Datum> {
-                images.iter().filter_map(|image| image.get(column.offset)?.as_ref()).collect()
-            };
-            let (column, code) = invalid.iter().find_map(|column| {
-                Some((column, values(column).into_iter().find_map(|value| invalid_code(value, &column.field_type))?))
-            })?;
-            let key: Vec<String> = (table.primary_key_columns().into_iter())
-                .filter_map(|part| Some(format!("{} = {}", part.name, shown(values(part).first()?, &part.field_type))))
-                .collect();
-            let row = if key.is_empty() { String::new() } else { format!(" of the row with {}", key.join(", ")) };
-            Some(format!(
-                "column '{}'{row} contains the {} code 0x{code}, which Unicode cannot represent distinctly; store \
-                 such values in a binary or utf8mb4 column on the source, and copy the table again",
-                column.name,
-                column.field_type.charset().name()
-            ))
+            let logged = row.before.into_iter().chain(row.after);
+            describe_invalid(table, &invalid, &logged.map(|image| self.arrange(image)).collect::<Vec<_>>())
         })
     }
 
@@ -209,6 +194,25 @@ impl Mapping {
         }
         arranged
     }
+}
+
+/// `images` belong to one row, and have the source's bytes in the `invalid` columns.
+fn describe_invalid(table: &TableInfo, invalid: &[&ColumnInfo], images: &[RowImage]) -> Option<String> {
+    let values = |offset: usize| images.iter().filter_map(move |image| image.get(offset)?.as_ref());
+    let (column, code) = invalid.iter().find_map(|column| {
+        Some((column, values(column.offset).find_map(|value| invalid_code(value, &column.field_type))?))
+    })?;
+    let part = |part: &ColumnInfo| {
+        Some(format!("{} = {}", part.name, shown(values(part.offset).next()?, &part.field_type)))
+    };
+    let key: Vec<String> = table.primary_key_columns().into_iter().filter_map(part).collect();
+    let row = if key.is_empty() { String::new() } else { format!(" of the row with {}", key.join(", ")) };
+    Some(format!(
+        "column '{}'{row} contains the {} code 0x{code}, which Unicode cannot represent distinctly; store such \
+         values in a binary or utf8mb4 column on the source, and copy the table again",
+        column.name,
+        column.field_type.charset().name()
+    ))
 }
 
 /// Returns, in hexadecimal, the first code of a logged text that would not be read back as it is.

@@ -28,6 +28,7 @@ mod config;
 mod decode;
 mod failure;
 mod filter;
+mod grant_tables;
 mod pipeline;
 mod prepared;
 mod progress;

@@ -174,7 +174,7 @@ fn read_setting(query: &mut QueryEvent, input: &mut Input<'_>, dialect: Dialect)
         9 | 17 | 129 => _ = input.take(8)?,
         // The length of the event before it was copied to a relay log.
         10 => _ = input.take(4)?,
-        // sql_require_primary_key, which only refuses statements, and default_table_encryption, which only affects files.
+        // sql_require_primary_key only refuses statements, and default_table_encryption only affects files.
         19 | 20 => _ = input.byte()?,
         // Its length is unknown, so the settings after it are lost too.
         code => {

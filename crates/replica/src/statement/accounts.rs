@@ -58,8 +58,8 @@ pub(super) fn is_on_accounts(statement: &Statement) -> bool {
         || matches!(statement, S::Grant(_) | S::GrantRole(_) | S::Revoke(_) | S::RevokeRole(_))
 }
 
-/// Removes the `AS` clause with which MySQL logs a global GRANT under `partial_revokes`. Through it the grantees inherit
-/// the grantor's restrictions, so the source must confirm that they have none.
+/// Removes the `AS` clause with which MySQL logs a global GRANT under `partial_revokes`. Through it the grantees
+/// inherit the grantor's restrictions, so the source must confirm that they have none.
 pub(super) async fn without_grantor<'s>(
     cx: &Context,
     query: &QueryEvent,
@@ -77,9 +77,10 @@ pub(super) async fn without_grantor<'s>(
     })?;
     let is_restricted = |row: &Vec<String>| row.last().is_some_and(|flag| flag == "1");
     for grantee in grantees.iter().filter(|grantee| cx.filter().includes_account(grantee)) {
-        let row = accounts.iter().find(
-            |row| matches!(&row[..], [user, host, _] if *user == grantee.user && host.eq_ignore_ascii_case(&grantee.host)),
-        );
+        let row = accounts.iter().find(|row| match &row[..] {
+            [user, host, _] => *user == grantee.user && host.eq_ignore_ascii_case(&grantee.host),
+            _ => false,
+        });
         // An account that is gone may live on under another name.
         if row.map_or_else(|| accounts.iter().any(is_restricted), is_restricted) {
             return Err(fatal(format!(

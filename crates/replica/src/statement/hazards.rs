@@ -83,6 +83,18 @@ pub(super) async fn check(
     local: &Local,
 ) -> Result<(), Failure> {
     check_engine(local, engine(local))?;
+    if let Statement::DropDatabase(drop) = &local.statement
+        && let Some(own) = schema
+            .tables(&drop.name)
+            .find(|table| !cx.filter().includes_table(&drop.name, table.name.as_str()))
+    {
+        let problem = "which is filtered out; move or drop that table first";
+        return Err(fatal(format!(
+            "the statement would also drop the local table '{}', {problem}",
+            own.name
+        ))
+        .into());
+    }
     let Statement::AlterTable(alter) = &local.statement else { return Ok(()) };
     let Some(table) = local.table(schema, &alter.table) else { return Ok(()) };
     let mut change =

@@ -13,6 +13,7 @@ use super::tokens::{Kind, Tokens};
 use super::{not_row_based, settings, with_statement};
 use crate::decode::check_cascades;
 use crate::failure::{Failure, fatal};
+use crate::grant_tables;
 use crate::progress::FilteredChange;
 use crate::run::Context;
 use crate::source::{ask, identifier, literal};
@@ -63,6 +64,7 @@ impl RowStatements {
         }
         for table in &tables {
             let database = table.schema.as_deref().unwrap_or(&query.database);
+            grant_tables::check(filter, database, &table.name, None)?;
             for deletes in [true, false] {
                 let (database, table) = (filter.rewrite(database).to_owned(), table.name.0.clone());
                 check_cascades(filter, &schema, &FilteredChange { database, table, deletes })?;
@@ -160,6 +162,7 @@ fn written_tables(query: &QueryEvent, sql: &[u8]) -> Vec<ObjectName> {
 }
 
 fn doubt(reason: &str) -> Failure {
-    fatal(format!("the source has logged a statement instead of rows, which may have changed replicated tables: {reason}"))
-        .into()
+    let problem =
+        "the source has logged a statement instead of rows, which may have changed replicated tables";
+    fatal(format!("{problem}: {reason}")).into()
 }

@@ -2,8 +2,8 @@
 
 use crate::log::Log;
 
-const IGNORE: &str = "CHANGE REPLICATION FILTER REPLICATE_IGNORE_USER = ('root'), REPLICATE_IGNORE_ACCOUNT = ('own@%'), \
-                      REPLICATE_DO_DB = (d, mysql)";
+const IGNORE: &str = "CHANGE REPLICATION FILTER REPLICATE_IGNORE_USER = ('root'), \
+                      REPLICATE_IGNORE_ACCOUNT = ('own@%'), REPLICATE_DO_DB = (d, mysql)";
 
 fn restricting() -> Log {
     Log::mysql().answer("partial_revokes", &["partial_revokes", "ON"])
@@ -19,7 +19,8 @@ async fn ignored_accounts_and_filtered_objects_are_left_alone() {
     );
     let mut replica = log.replica(&format!("CREATE USER own; {IGNORE}")).await;
     assert_eq!(replica.replicate().await, "0");
-    let accounts = "SELECT CONCAT(user, '@', host, account_locked) FROM mysql.user WHERE user NOT LIKE 'mysql.%' ORDER BY 1";
+    let accounts = "SELECT CONCAT(user, '@', host, account_locked) FROM mysql.user \
+                    WHERE user NOT LIKE 'mysql.%' ORDER BY 1";
     assert_eq!(replica.run(accounts).await, "ann@%N\nown@%N\nroot@%N");
     assert_eq!(
         replica.run("SHOW GRANTS FOR ann").await,
@@ -65,4 +66,13 @@ async fn the_invoker_becomes_the_definer_of_an_altered_event() {
         replica.run("SELECT CONCAT(definer, status) FROM information_schema.events").await,
         "ann@%DISABLED"
     );
+}
+
+#[tokio::test]
+async fn a_direct_change_to_a_grant_table_stops_the_channel() {
+    let log = || Log::mysql().using("mysql").run("BEGIN");
+    for log in [log().delete("user", 1, b"ann"), log().run("DELETE FROM db")] {
+        log.run("COMMIT").replica(IGNORE).await.assert_stops("directly").await;
+    }
+    assert_eq!(log().delete("plugin", 1, b"ann").run("COMMIT").replica(IGNORE).await.replicate().await, "0");
 }

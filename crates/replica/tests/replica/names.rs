@@ -66,7 +66,8 @@ async fn a_statement_that_may_reach_replicated_rows_stops_the_channel() {
         (Log::mysql().run("CREATE TEMPORARY TABLE t (a INT); TRUNCATE t"), "temporary table"),
         (Log::mysql().using("o").run("BEGIN").delete("p", 1, b"").run("COMMIT"), "may have cascaded to d.c"),
     ] {
-        let child = "SET foreign_key_checks = 0; CREATE TABLE c (p INT, FOREIGN KEY (p) REFERENCES o.p (id) ON DELETE CASCADE)";
+        let child = "SET foreign_key_checks = 0;
+                     CREATE TABLE c (p INT, FOREIGN KEY (p) REFERENCES o.p (id) ON DELETE CASCADE)";
         log.replica(&format!("{TABLE}; {child}; {ONLY_D}")).await.assert_stops(cause).await;
     }
 }
@@ -100,4 +101,10 @@ async fn text_that_unicode_cannot_keep_is_named() {
             .assert_stops(cause)
             .await;
     }
+}
+
+#[tokio::test]
+async fn a_filtered_table_is_not_dropped_with_its_database() {
+    let setup = format!("{TABLE}; CHANGE REPLICATION FILTER REPLICATE_IGNORE_TABLE = (d.t)");
+    Log::mysql().run("DROP DATABASE d").replica(&setup).await.assert_stops("the local table 't'").await;
 }

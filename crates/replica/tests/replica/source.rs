@@ -61,7 +61,7 @@ impl Peer {
             return self.send(OK);
         }
         self.send(&[row.len() as u8])?;
-        row.iter().try_for_each(|_| self.send(b"\0\0\0\0\x01v"))?;
+        row.iter().try_for_each(|_| self.send(b"\0\0\0\0\x01v\0\x0c\x2d\0\0\0\0\0\xfd\0\0\0\0\0"))?;
         let counted =
             |value: &String| [&[0xfc], &(value.len() as u16).to_le_bytes()[..], value.as_bytes()].concat();
         [EOF, &row.iter().flat_map(counted).collect::<Vec<_>>()[..], EOF]

@@ -56,7 +56,10 @@ pub(super) async fn check(change: &mut Change<'_>) -> Result<(), Failure> {
             change.refuse_if(&format!("{name} IS NULL"), &problem).await?;
         }
     }
-    let to_binary = |action: &AlterAction| matches!(action, AlterAction::ConvertCharset { charset: Some(name), .. } if name.eq_ignore_ascii_case("binary"));
+    let to_binary = |action: &AlterAction| match action {
+        AlterAction::ConvertCharset { charset: Some(name), .. } => name.eq_ignore_ascii_case("binary"),
+        _ => false,
+    };
     if local.actions().iter().any(to_binary) {
         for column in table.public_columns().filter(|column| !column.field_type.charset().is_utf8()) {
             if column.field_type.elements.iter().any(|member| !member.is_ascii()) {

@@ -8,8 +8,8 @@
 //!
 //! # Tour
 //! `tokens` reads the text, and `expression` replaces collations and functions in it. `column`, `key` and `check` are
-//! the parts of a `table`, which `create` builds and `alter` changes. `account` and `program` have the other statements.
-//! `value` decodes the row images of MariaDB's own types.
+//! the parts of a `table`, which `create` builds and `alter` changes. `account` and `program` have the other
+//! statements. `value` decodes the row images of MariaDB's own types.
 
 mod account;
 mod alter;

@@ -14,7 +14,7 @@ use crate::error::{Result, refuse};
 use crate::inventory;
 use crate::migration::Migration;
 use crate::options::Scope;
-use crate::server::{Server, identifier, list, literal, rejection};
+use crate::server::{Server, identifier, list, literal, qualified, rejection};
 use crate::settings::{self, value};
 use crate::snapshot::Coordinates;
 
@@ -66,7 +66,7 @@ pub(crate) async fn check(migration: &mut Migration) -> Result<()> {
 }
 
 async fn obstacles(migration: &mut Migration) -> Result<Vec<String>> {
-    let Migration { source, target, .. } = migration;
+    let Migration { plan, source, target, .. } = migration;
     let (theirs, ours) = (settings::read(source).await?, settings::read(target).await?);
     if value(&ours, "log_bin") != "ON" {
         return Ok(vec!["the target runs without --log-bin".to_owned()]);
@@ -100,7 +100,28 @@ async fn obstacles(migration: &mut Migration) -> Result<Vec<String>> {
             "the source is already configured as a replica of {host}; run RESET REPLICA ALL there"
         ));
     }
+    if source.connection.is_mariadb() {
+        found.extend(mariadb_obstacles(source, &plan.scope).await?);
+    }
     Ok(found)
+}
+
+/// Finds the tables to which MariaDB cannot apply the row images of their translated copies.
+async fn mariadb_obstacles(source: &mut Server, scope: &Scope) -> Result<Vec<String>> {
+    let sql = "\
+        SELECT table_schema, table_name, 'has a UUID or INET column, into which MariaDB does not replicate text' \
+        FROM information_schema.columns WHERE data_type IN ('uuid', 'inet4', 'inet6') \
+        UNION SELECT table_schema, table_name, \
+          'has a COMPRESSED column; run SET GLOBAL slave_type_conversions = ALL_NON_LOSSY on the source' \
+        FROM information_schema.columns WHERE column_type LIKE '% COMPRESSED*/' \
+          AND @@slave_type_conversions NOT LIKE '%ALL_NON_LOSSY%' \
+        UNION SELECT table_schema, table_name, 'needs a primary key, because its unique key is a hash' \
+        FROM information_schema.statistics GROUP BY BINARY table_schema, BINARY table_name \
+        HAVING MAX(index_type = 'HASH' AND NOT non_unique) AND NOT MAX(index_name = 'PRIMARY')";
+    let moved = inventory::databases(source, scope).await?;
+    let mut rows = source.rows::<3>(sql).await?;
+    rows.retain(|[database, table, _]| moved.contains(database) && !scope.excludes(database, table));
+    Ok(rows.iter().map(|[database, table, cause]| format!("table {} {cause}", qualified(database, table))).collect())
 }
 
 /// With `--way-back`, makes the source a replica from `start`, and tests it. A failure leaves the source as it was.

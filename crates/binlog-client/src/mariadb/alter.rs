@@ -103,6 +103,7 @@ impl Translator<'_> {
             change.read_clause(Cursor::new(clause))?;
         }
         self.note_types(&change.added);
+        change.forbid_numbering();
         change.adjust_dependents();
         let keys = change.after.add(&change.added);
         change.clauses.extend(keys.iter().map(|key| format!("ADD {key}")));
@@ -213,7 +214,7 @@ impl<'a> Change<'a> {
                 && declared.check.as_ref().is_some_and(|check| render(check) == json_check)
             {
                 let problem = format!(
-                    "MariaDB has filled the new JSON column {name} with empty strings, which its CHECK constraint rejects"
+                    "MariaDB has filled the new JSON column {name} with empty strings, which its check rejects"
                 );
                 self.forbidden.push(("TRUE".to_owned(), problem));
             }
@@ -366,6 +367,18 @@ impl<'a> Change<'a> {
             self.fates.extend(is_column.then_some((from, Fate::Renamed(to))));
         }
         Ok(())
+    }
+
+    /// A new `AUTO_INCREMENT` column numbers the rows in the order of the primary key.
+    fn forbid_numbering(&mut self) {
+        let primary = self.before.key("PRIMARY").into_iter().flat_map(|key| &key.parts);
+        let own = primary.filter_map(|part| self.before.column(&part.column)).find_map(|column| column.text_type);
+        let adds_counter = !self.before.columns.iter().any(Column::is_counter)
+            && self.added.iter().any(|element| matches!(element, Element::Column(new) if new.column.is_counter()));
+        if let Some(own) = own.filter(|_| adds_counter) {
+            let problem = format!("MariaDB has numbered the rows in the order of its type {}, which differs here", own.name());
+            self.forbidden.push(("TRUE".to_owned(), problem));
+        }
     }
 
     fn fate(&self, column: &str) -> Option<&Fate> {

@@ -179,6 +179,10 @@ impl Column {
         !Cursor::new(&self.definition).has(&["NOT NULL"])
     }
 
+    pub(super) fn is_counter(&self) -> bool {
+        Cursor::new(&self.definition).has(&["AUTO_INCREMENT", "SERIAL"])
+    }
+
     pub(super) fn is_string(&self) -> bool {
         matches!(self.storage, Storage::Chars(_) | Storage::Blob(_))
     }

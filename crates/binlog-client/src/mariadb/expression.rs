@@ -11,6 +11,10 @@ const BEFORE_CALLS: &[&str] = &[
     "WHEN", "WHERE",
 ];
 
+const JSON_READERS: &[&str] = &["JSON_VALUE", "JSON_EXTRACT"];
+const JSON_NOTE: &str = "JSON_VALUE and JSON_EXTRACT return MySQL's results, which differ from MariaDB's for booleans, \
+                         for the notation of numbers and in the order of keys";
+
 impl Translator<'_> {
     /// `default` is the character set of a collation such as `uca1400_ai_ci`, unless one is named before it.
     pub(super) fn rewrite(&mut self, tokens: &[Token], default: Charset) -> Result<Vec<Token>> {
@@ -44,6 +48,9 @@ impl Translator<'_> {
                 || matches!(tokens[at - 1].kind, Kind::Symbol)
                 || tokens[at - 1].is_any(BEFORE_CALLS)
             {
+                if tokens[at].is_any(JSON_READERS) && tokens.get(at + 1).is_some_and(|next| next.group().is_some()) {
+                    self.note(JSON_NOTE.to_owned());
+                }
                 rewrite_call(&mut tokens[at..])?;
             }
         }

@@ -213,7 +213,7 @@ impl Translator<'_> {
                 && let Some(own) = declared.column.text_type
             {
                 self.note(format!(
-                    "the {} column {} is stored as text, which sorts differently and cannot be replicated back to MariaDB",
+                    "the {} column {} is stored as text, which sorts differently",
                     own.name(),
                     quote(&declared.column.name)
                 ));

@@ -118,6 +118,12 @@ async fn rows_that_a_statement_changes_are_computed_or_stop_the_channel() {
         (keyed, "(1, '::1')", "TABLE t MODIFY s INET6", Ok("1::1")),
         (keyed, "(1, '0::1')", "TABLE t MODIFY s INET6", Err("has rewritten values")),
         (keyed, "(1, 'a')", "TABLE t DROP s; ALTER TABLE t ADD s INET4 NOT NULL", Ok("10.0.0.0")),
+        (
+            "id INT, s VARCHAR(36) PRIMARY KEY",
+            "(1, '::1')",
+            "TABLE t MODIFY s INET6; ALTER TABLE t ADD n SERIAL",
+            Err("numbered the rows"),
+        ),
         (keyed, "(1, 'a')", "TABLE t ADD j JSON NOT NULL", Err("with empty strings")),
     ] {
         let setup =
@@ -138,7 +144,8 @@ async fn rows_that_a_statement_changes_are_computed_or_stop_the_channel() {
 
 #[tokio::test]
 async fn accounts_keep_their_passwords_and_rights() {
-    let statements = "CREATE OR REPLACE USER ann IDENTIFIED VIA unix_socket OR mysql_native_password USING PASSWORD('x');
+    let statements = "
+        CREATE OR REPLACE USER ann IDENTIFIED VIA unix_socket OR mysql_native_password USING PASSWORD('x');
         CREATE ROLE r WITH ADMIN ann; SET DEFAULT ROLE 'r' FOR 'ann'@'%';
         GRANT BINLOG MONITOR, DELETE HISTORY ON *.* TO bob IDENTIFIED BY 'y' WITH MAX_USER_CONNECTIONS 2;
         REVOKE DELETE HISTORY ON *.* FROM bob; SET PASSWORD FOR 'bob'@'%'='*F24059C44AE7FCD38A595267C522FB133E9F06F1'";
@@ -148,7 +155,8 @@ async fn accounts_keep_their_passwords_and_rights() {
                     SELECT CONCAT(user, ' ', default_role_user) FROM mysql.default_roles";
     assert_eq!(
         replica.run(accounts).await,
-        "ann *B69027D44F6E5EDC07F1AEAD1477967B16F28227 N N 0\nbob *F24059C44AE7FCD38A595267C522FB133E9F06F1 N Y 2\nann r"
+        "ann *B69027D44F6E5EDC07F1AEAD1477967B16F28227 N N 0\n\
+         bob *F24059C44AE7FCD38A595267C522FB133E9F06F1 N Y 2\nann r"
     );
     for (setup, expected) in [("CREATE USER ann", "r ann Y"), ("DO 0", "")] {
         let mut replica =

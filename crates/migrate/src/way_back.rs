@@ -121,7 +121,10 @@ async fn mariadb_obstacles(source: &mut Server, scope: &Scope) -> Result<Vec<Str
     let moved = inventory::databases(source, scope).await?;
     let mut rows = source.rows::<3>(sql).await?;
     rows.retain(|[database, table, _]| moved.contains(database) && !scope.excludes(database, table));
-    Ok(rows.iter().map(|[database, table, cause]| format!("table {} {cause}", qualified(database, table))).collect())
+    Ok(rows
+        .iter()
+        .map(|[database, table, cause]| format!("table {} {cause}", qualified(database, table)))
+        .collect())
 }
 
 /// With `--way-back`, makes the source a replica from `start`, and tests it. A failure leaves the source as it was.

@@ -269,11 +269,8 @@ impl<'a> Change<'a> {
                 return Ok(());
             } else if self.after.has_foreign_key(&name) {
                 kind = "FOREIGN KEY";
-            } else if self
-                .after
-                .key(&name)
-                .is_some_and(|key| matches!(key.kind, KeyKind::Unique | KeyKind::Primary))
-            {
+            } else if self.after.key(&name).is_some_and(|key| key.is_unique() && !key.is_hashed()) {
+                // MariaDB does not count a key with a hash as a constraint.
                 kind = "INDEX";
             }
         }
@@ -372,11 +369,18 @@ impl<'a> Change<'a> {
     /// A new `AUTO_INCREMENT` column numbers the rows in the order of the primary key.
     fn forbid_numbering(&mut self) {
         let primary = self.before.key("PRIMARY").into_iter().flat_map(|key| &key.parts);
-        let own = primary.filter_map(|part| self.before.column(&part.column)).find_map(|column| column.text_type);
+        let own =
+            primary.filter_map(|part| self.before.column(&part.column)).find_map(|column| column.text_type);
         let adds_counter = !self.before.columns.iter().any(Column::is_counter)
-            && self.added.iter().any(|element| matches!(element, Element::Column(new) if new.column.is_counter()));
+            && self
+                .added
+                .iter()
+                .any(|element| matches!(element, Element::Column(new) if new.column.is_counter()));
         if let Some(own) = own.filter(|_| adds_counter) {
-            let problem = format!("MariaDB has numbered the rows in the order of its type {}, which differs here", own.name());
+            let problem = format!(
+                "MariaDB has numbered the rows in the order of its type {}, which differs here",
+                own.name()
+            );
             self.forbidden.push(("TRUE".to_owned(), problem));
         }
     }
@@ -498,7 +502,7 @@ impl<'a> Change<'a> {
     /// Returns each new unique key, or `None` for one whose values the statement may change.
     fn new_unique_keys(&self) -> Vec<Option<Key>> {
         let keys = self.added.iter().filter_map(|element| match element {
-            Element::Key(key) => matches!(key.kind, KeyKind::Unique | KeyKind::Primary).then(|| key.clone()),
+            Element::Key(key) => key.is_unique().then(|| key.clone()),
             Element::Column(declared) if declared.is_unique || declared.is_primary => {
                 Some(Key::on_column(KeyKind::Unique, &declared.column.name))
             }

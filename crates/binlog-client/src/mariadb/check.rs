@@ -17,8 +17,7 @@ const NAME_CHARS_MAX: usize = 64;
 /// Leaves room for a prefix.
 const LABEL_CHARS_MAX: usize = 52;
 const GENERATED: &str = "CONSTRAINT_";
-const PREDICATES: &[&str] =
-    &["AND", "BETWEEN", "IN", "IS", "LIKE", "NOT", "OR", "REGEXP", "RLIKE", "XOR"];
+const PREDICATES: &[&str] = &["AND", "BETWEEN", "IN", "IS", "LIKE", "NOT", "OR", "REGEXP", "RLIKE", "XOR"];
 const BOOLEAN_FUNCTIONS: &[&str] =
     &["json_valid", "json_contains", "json_contains_path", "is_ipv4", "is_ipv6"];
 
@@ -58,7 +57,11 @@ impl Check {
             TextType::Inet6 => format!("is_ipv6({name})"),
             TextType::Inet4 => format!("is_ipv4({name})"),
         };
-        Some(Self { name: None, label: Some(shorten(&type_label(&column.name))), condition: fragment(&condition) })
+        Some(Self {
+            name: None,
+            label: Some(shorten(&type_label(&column.name))),
+            condition: fragment(&condition),
+        })
     }
 
     pub(super) fn has_label(&self, label: &str) -> bool {

@@ -48,7 +48,9 @@ impl Translator<'_> {
                 || matches!(tokens[at - 1].kind, Kind::Symbol)
                 || tokens[at - 1].is_any(BEFORE_CALLS)
             {
-                if tokens[at].is_any(JSON_READERS) && tokens.get(at + 1).is_some_and(|next| next.group().is_some()) {
+                if tokens[at].is_any(JSON_READERS)
+                    && tokens.get(at + 1).is_some_and(|next| next.group().is_some())
+                {
                     self.note(JSON_NOTE.to_owned());
                 }
                 rewrite_call(&mut tokens[at..])?;

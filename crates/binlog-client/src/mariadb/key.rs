@@ -118,6 +118,10 @@ impl Key {
         }
     }
 
+    pub(super) fn is_unique(&self) -> bool {
+        matches!(self.kind, KeyKind::Unique | KeyKind::Primary)
+    }
+
     pub(super) fn is_hashed(&self) -> bool {
         self.parts.iter().any(|part| part.is_hashed)
     }

@@ -124,8 +124,13 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<Left, TxnError>> {
         Box::pin(async move {
             metrics::counter!("tidewater_txn_locks_met_total").increment(locks.len() as u64);
-            let mut left = Left::default();
+            let (mut left, mut heavy) = (Left::default(), BTreeSet::new());
             for lock in locks {
+                // One request settles all such locks of a region, and each would scan the region again. The caller
+                // meets those of other regions in its next attempt.
+                if !is_pessimistic(&lock) && lock.txn_size > LIGHT_TXN_KEYS && !heavy.insert(lock.lock_version) {
+                    continue;
+                }
                 match self.status(&lock, met, backoff).await? {
                     Status::Ended(outcome) => self.settle(&lock, outcome, backoff).await?,
                     Status::AskAll(_) => {

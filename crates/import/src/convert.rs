@@ -12,6 +12,7 @@ use tidewater_session::extensions::ImportHost;
 use tidewater_statement::convert_context;
 use tidewater_statement::error::unsupported;
 use tidewater_table::TableLayout;
+use tidewater_tabular::internal::json_column_alters;
 use tidewater_tabular::{Batch, Expected, Kind, Layout};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeCode, deeper};
 
@@ -38,7 +39,7 @@ pub(crate) struct Converter {
     offsets: Vec<Option<usize>>,
     assignments: Vec<(usize, Option<Expr>)>,
     types: Vec<FieldType>,
-    /// By column, the values whose fractional seconds were rounded. Other conversions have notes of their own.
+    /// By column, the times and JSON documents that it has altered. Other conversions have notes of their own.
     rounded: Vec<AtomicU64>,
 }
 
@@ -97,16 +98,15 @@ impl Converter {
         1 + self.table.source.info.indices.len() + self.references.len()
     }
 
-    /// Returns a warning for each column that has rounded times so far.
+    /// Returns a warning for each column that has altered values so far.
     pub(crate) fn roundings(&self) -> impl Iterator<Item = String> {
         self.table.source.info.columns.iter().zip(&self.rounded).filter_map(|(column, count)| {
             let (count, digits) = (count.load(Ordering::Relaxed), column.field_type.fsp());
-            (count > 0).then(|| {
-                format!(
-                    "column '{}' keeps {digits} fractional digits of a second; values rounded: {count}",
-                    column.name
-                )
-            })
+            let reason = match column.field_type.code {
+                TypeCode::Json => "rounds long JSON numbers and drops repeated keys".to_owned(),
+                _ => format!("keeps {digits} fractional digits of a second"),
+            };
+            (count > 0).then(|| format!("column '{}' {reason}; values changed: {count}", column.name))
         })
     }
 
@@ -224,9 +224,14 @@ impl RowBuilder<'_> {
         let Some(field) = self.layout.notation.normalize(*kind, field).map_err(invalid)? else {
             return Ok(());
         };
-        if matches!(to.code, TypeCode::DateTime | TypeCode::Timestamp | TypeCode::Duration)
-            && has_more_digits(&field, to.fsp())
-        {
+        let is_altered = match to.code {
+            TypeCode::DateTime | TypeCode::Timestamp | TypeCode::Duration => {
+                has_more_digits(&field, to.fsp())
+            }
+            TypeCode::Json => json_column_alters(&field),
+            _ => false,
+        };
+        if is_altered {
             self.converter.rounded[offset].fetch_add(1, Ordering::Relaxed);
         }
         let [text, binary, unsigned] = &self.source_types;

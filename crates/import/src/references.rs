@@ -1,8 +1,8 @@
 //! The foreign keys of appended rows.
 //!
-//! Each has a stream in the sorter, so that every distinct value is looked up once, in order. The key of an entry is the
-//! value, a tag and the origin. If the table refers to itself, the stream also has the values that the new rows provide.
-//! These sort first, and spare the lookup.
+//! Each has a stream in the sorter, so that every distinct value is looked up once, in order. The key of an entry is
+//! the value, a tag and the origin. If the table refers to itself, the stream also has the values that the new rows
+//! provide. These sort first, and spare the lookup.
 
 use tidewater_catalog::{CiName, InfoSchema, TableInfo};
 use tidewater_codec::datum::{decode_value_datum, encode_key_datum, encode_value_datum};

@@ -181,9 +181,13 @@ fn output_type(column: &Column) -> OutputType {
 }
 
 fn text(column: &Column, value: Value) -> Option<Vec<u8>> {
-    let clock = |hours: u32, minutes: u8, seconds: u8, micros: u32| match micros {
-        0 => format!("{hours:02}:{minutes:02}:{seconds:02}"),
-        _ => format!("{hours:02}:{minutes:02}:{seconds:02}.{micros:06}"),
+    // The digits of the fraction show the column's precision to an import that creates its table.
+    let clock = |hours: u32, minutes: u8, seconds: u8, micros: u32| {
+        let fraction = format!("{micros:06}");
+        match fraction.trim_end_matches('0').len().max(column.decimals().min(6).into()) {
+            0 => format!("{hours:02}:{minutes:02}:{seconds:02}"),
+            digits => format!("{hours:02}:{minutes:02}:{seconds:02}.{}", &fraction[..digits]),
+        }
     };
     let text = match (value, column.column_type()) {
         (Value::NULL, _) => return None,

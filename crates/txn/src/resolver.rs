@@ -128,7 +128,10 @@ impl Cluster {
             for lock in locks {
                 // One request settles all such locks of a region, and each would scan the region again. The caller
                 // meets those of other regions in its next attempt.
-                if !is_pessimistic(&lock) && lock.txn_size > LIGHT_TXN_KEYS && !heavy.insert(lock.lock_version) {
+                if !is_pessimistic(&lock)
+                    && lock.txn_size > LIGHT_TXN_KEYS
+                    && !heavy.insert(lock.lock_version)
+                {
                     continue;
                 }
                 match self.status(&lock, met, backoff).await? {

@@ -16,6 +16,7 @@ pub(super) const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 
 const NANOS: i128 = NANOS_PER_SECOND as i128;
 pub(super) const NANOS_PER_DAY: i128 = 86_400 * NANOS;
+const NANOS_PER_400_YEARS: i128 = 146_097 * NANOS_PER_DAY;
 const DECIMAL_BYTES_MAX: usize = 64;
 const DECIMAL_SCALE_MAX: usize = 160;
 /// A JSON number is a double, which keeps this many digits.
@@ -170,8 +171,14 @@ impl Printer {
         };
         match (meaning, value, nanos) {
             (Meaning::Timestamp { is_utc, .. }, _, Some(nanos)) => {
-                let (time, zone) = (civil(nanos)?, if is_utc { "+00:00" } else { "" });
-                put(out, format_args!("\"{} {}{zone}\"", time.date(), time.time()));
+                // A string can hold any year, and the calendar repeats after 400.
+                let (time, zone) =
+                    (civil(nanos.rem_euclid(NANOS_PER_400_YEARS))?, if is_utc { "+00:00" } else { "" });
+                let year = i128::from(time.year()) + 400 * nanos.div_euclid(NANOS_PER_400_YEARS);
+                put(
+                    out,
+                    format_args!("\"{year:04}-{:02}-{:02} {}{zone}\"", time.month(), time.day(), time.time()),
+                );
             }
             (_, _, Some(nanos)) => {
                 out.push(b'"');

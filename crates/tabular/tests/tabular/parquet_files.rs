@@ -30,11 +30,18 @@ fn nested_values_become_json() {
     let old = "required group v (LIST) { repeated group array (LIST) { repeated int32 array; } }";
     let numbers = Leaf(&["1", "2", "3"], &[2, 2, 1, 2], &[0, 2, 1, 1]);
     assert_eq!(read(write(old, &[numbers], None), &[]), "JSON: [[1,2],[],[3]]");
-    let record = "required group v { required int64 big (DECIMAL(18, 2)); required int64 at (TIMESTAMP(NANOS, true)); }";
+    let record = "required group v { required int64 big (DECIMAL(18, 2)); \
+                  required int64 at (TIMESTAMP(NANOS, true)); }";
     assert_eq!(
         read(write(record, &[required(&["123456789012345678"]), required(&["1"])], None), &[]),
         r#"JSON: {"big":"1234567890123456.78","at":"1970-01-01 00:00:00.000000001+00:00"}"#
     );
+    let far = write(
+        "repeated int64 v (TIMESTAMP(MILLIS, false));",
+        &[Leaf(&["253402300800000"], &[1], &[0])],
+        None,
+    );
+    assert_eq!(read(far, &[]), r#"JSON: ["10000-01-01 00:00:00"]"#);
     let map =
         "required group v (MAP) { repeated group key_value { required int32 key; optional boolean value; } }";
     let entries = |keys| write(map, &[Leaf(keys, &[1, 1], &[0, 1]), Leaf(&["true"], &[2, 1], &[0, 1])], None);

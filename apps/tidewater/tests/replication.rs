@@ -54,7 +54,7 @@ async fn a_migration_survives_a_kill_during_a_schema_change() {
     migrate(&source, &target, &[], "1 tables, 2 rows");
 
     target.connect().await.query_drop("UPDATE test.a SET f = 1.2345679 WHERE n = 1").await.unwrap();
-    migrate(&source, &target, &[], "the rows of `test`.`a` differ");
+    migrate(&source, &target, &[], "column `f` of the row (`n` = 1, `b` = 0x00275CFF");
     migrate(&source, &target, &["--switch"], "no verified migration");
     migrate(&source, &target, &["--restart"], "safe to switch");
     migrate(&source, &target, &["--switch"], "migration is complete");

@@ -1,4 +1,4 @@
-//! The parts of a migration that need no server. Whole migrations are tested with the program `tidewater`.
+//! Tests that need no MySQL server. `cargo xtask replication` has those that do.
 
 #[path = "migrate/definitions.rs"]
 mod definitions;
@@ -12,3 +12,5 @@ mod rehearse;
 mod rights;
 #[path = "migrate/settings.rs"]
 mod settings;
+#[path = "migrate/switch.rs"]
+mod switch;

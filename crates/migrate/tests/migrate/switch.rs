@@ -1,0 +1,83 @@
+//! Whole migrations between two servers in this process.
+
+use clap::Parser;
+use tidewater_embedded::{Database, Extensions};
+use tidewater_migrate::{MigrateError, Options};
+use tidewater_server::{Server, ServerOptions};
+use tokio_util::sync::CancellationToken;
+
+const SHOP: &str = "CREATE DATABASE shop COLLATE utf8mb4_bin; USE shop;
+    CREATE FUNCTION same(a CHAR(1), b CHAR(1)) RETURNS INT DETERMINISTIC RETURN a = b;
+    ALTER DATABASE shop COLLATE utf8mb4_0900_ai_ci;
+    CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, j JSON, e ENUM('👍', '👎'), b LONGBLOB, UNIQUE KEY k (e));
+    INSERT INTO t VALUES (1, JSON_ARRAY(19.90, DATE '2020-01-01'), '👎', REPEAT('\\0', 50000));
+    CREATE EVENT sweep ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DELETE FROM t;
+    CREATE USER app IDENTIFIED BY 'old';
+    ALTER USER app IDENTIFIED BY 'new' RETAIN CURRENT PASSWORD;
+    GRANT SELECT ON shop.* TO app;
+    SET GLOBAL event_scheduler = OFF, GLOBAL server_id = 7";
+
+#[derive(Parser)]
+struct Command {
+    #[command(flatten)]
+    options: Options,
+}
+
+struct Node {
+    database: Database,
+    url: String,
+}
+
+impl Node {
+    async fn start(setup: &str) -> Self {
+        let mut extensions = Extensions::default();
+        tidewater_replica::register(&mut extensions, Default::default());
+        let database = Database::open_with_extensions(Default::default(), &Default::default(), extensions).await.unwrap();
+        let server = Server::bind("127.0.0.1:0", ServerOptions::new(database.sql().clone(), [7; 32])).await.unwrap();
+        let node = Self { database, url: format!("mysql://root@{}", server.local_addr().unwrap()) };
+        tokio::spawn(server.run(CancellationToken::new()));
+        node.run(setup).await;
+        node
+    }
+
+    async fn run(&self, statements: &str) {
+        self.database.session().unwrap().execute(statements).await.expect(statements);
+    }
+
+    async fn text(&self, query: &str) -> String {
+        let mut connection = self.database.connect().unwrap();
+        let rows: Vec<(String,)> = connection.query(query, ()).await.expect(query).collect().await.unwrap();
+        rows.into_iter().map(|(text,)| text).collect()
+    }
+}
+
+async fn migrate(source: &Node, target: &Node, arguments: &[&str]) -> Result<(), MigrateError> {
+    let common = ["migrate", "--threads=1", "--databases=shop", "--from", &source.url, "--to", &target.url];
+    let command = Command::parse_from(common.iter().chain(arguments));
+    tokio::task::spawn_blocking(move || tidewater_migrate::run(&command.options)).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_switch_needs_equal_servers_at_that_moment() {
+    let (source, target) = (Node::start(SHOP).await, Node::start("SET GLOBAL max_allowed_packet = 65536").await);
+    source.database.sql().binlog().enable().await.unwrap();
+    migrate(&source, &target, &[]).await.unwrap();
+    let copied = "SELECT CONCAT_WS(' ', j, JSON_TYPE(j->'$[1]'), e, LENGTH(b), shop.same('a', 'A')) FROM shop.t";
+    assert_eq!(target.text(copied).await, r#"[19.90, "2020-01-01"] DATE 👎 50000 0"#);
+
+    target.run("UPDATE shop.t SET j = JSON_REPLACE(j, '$[1]', '2020-01-01')").await;
+    assert!(matches!(migrate(&source, &target, &["--switch"]).await, Err(MigrateError::Mismatch(1))));
+
+    let changes = "UPDATE shop.t SET j = JSON_REPLACE(j, '$[1]', DATE '2020-01-01'); DROP INDEX k ON shop.t;
+        CREATE VIEW shop.v AS SELECT 1; ALTER USER app DISCARD OLD PASSWORD; SET GLOBAL time_zone = '+05:45'";
+    target.run(changes).await;
+    assert!(matches!(migrate(&source, &target, &[]).await, Err(MigrateError::Differences(4))));
+
+    let accepted = ["--accept=shop.t", "--accept=shop.v", "--accept=app@%", "--accept=time_zone"];
+    migrate(&source, &target, &accepted).await.unwrap();
+    source.run("ALTER TABLE shop.t AUTO_INCREMENT = 90000").await;
+    migrate(&source, &target, &[&accepted[..], &["--switch"]].concat()).await.unwrap();
+    assert_eq!(target.text("SELECT status FROM information_schema.events").await, "DISABLED");
+    target.run("INSERT INTO shop.t () VALUES ()").await;
+    assert_eq!(target.text("SELECT IF(MAX(id) >= 90000, 'unused', 'reused') FROM shop.t").await, "unused");
+}

@@ -157,6 +157,13 @@ pub(crate) fn reserved_users(plan: &Plan) -> [&str; 3] {
     ["", "root", &plan.target.user]
 }
 
+/// Whether an account is neither copied nor replicated.
+pub(crate) fn is_left_out(plan: &Plan, baseline: &Baseline, name: &Name) -> bool {
+    reserved_users(plan).contains(&name.0.as_str())
+        || is_among(&baseline.accounts, name)
+        || is_among(&baseline.omitted_accounts, name)
+}
+
 fn is_among(names: &[Name], (user, host): &Name) -> bool {
     names.iter().any(|other| other.0 == *user && other.1.eq_ignore_ascii_case(host))
 }

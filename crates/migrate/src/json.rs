@@ -50,6 +50,12 @@ pub(crate) fn summary(typed: &[u8]) -> String {
     )
 }
 
+/// Whether restoring these scalars can involve [`STAGE`].
+pub(crate) fn needs_stage(typed: &[u8]) -> bool {
+    let is_staged = |(_, kind, _): &Scalar| ["TIMESTAMP", "BLOB", "BIT"].contains(&kind.as_str());
+    scalars(Some(typed)).is_some_and(|scalars| scalars.iter().any(is_staged))
+}
+
 /// Returns the arguments of `JSON_REPLACE` that restore the typed scalars, or `None` if they do not fit the text.
 /// The statements added to `staged` must run first.
 pub fn replacements(text: &[u8], typed: &[u8], staged: &mut Vec<String>) -> Option<String> {

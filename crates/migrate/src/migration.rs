@@ -30,7 +30,11 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let is_discarded = |state: &mut State| {
         state.phase == Phase::Checking || (options.restart && state.phase < Phase::Switching)
     };
-    if let Some(state) = earlier.take_if(is_discarded) {
+    if let Some(mut state) = earlier.take_if(is_discarded) {
+        if state.phase >= Phase::Following {
+            let inventory = migration.inventory().await.ok().filter(|_| state.scope == migration.plan.scope);
+            inventory.into_iter().for_each(|inventory| state.adopt(&migration.plan, &inventory));
+        }
         if !options.restart {
             require_no_rows(&mut migration.target, &state).await?;
         }

@@ -121,6 +121,8 @@ pub fn differences(theirs: &Variables, ours: &Variables) -> Vec<(&'static str, S
             {
                 continue;
             }
+            // The target has no such variable, and behaves as MySQL does by default.
+            (Ok(2), _) if name == "ngram_token_size" => continue,
             (Ok(left), Ok(right)) if LIMITS.contains(&name) && left <= right => continue,
             // The result is cut. MariaDB's default does not show that an application needs more.
             (Ok(left), _) if name == "group_concat_max_len" => left != MARIADB_GROUP_CONCAT_BYTES,

@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::accounts::Name;
+use crate::accounts::{self, Name};
 use crate::error::{Result, refuse};
-use crate::options::Scope;
+use crate::inventory::Inventory;
+use crate::options::{Plan, Scope};
 use crate::server::{Server, literal, rejection};
 
 const TABLE: &str = "mysql.tidewater_migration";
@@ -71,6 +72,19 @@ impl State {
             },
             Err(rejected) if rejected.code == NO_SUCH_TABLE => Ok(None),
             Err(rejected) => refuse(format!("cannot read {TABLE}: {}", rejected.message)),
+        }
+    }
+
+    /// Takes over the source's new databases and accounts, which the channel creates on the target.
+    pub(crate) fn adopt(&mut self, plan: &Plan, source: &Inventory) {
+        let Some(baseline) = &self.baseline else { return };
+        self.databases.extend(source.databases.iter().filter(|name| !baseline.has_database(name)).cloned());
+        let accounts = source.accounts.iter().flatten().filter(|_| baseline.has_accounts);
+        let moved = accounts.filter(|account| !accounts::is_left_out(plan, baseline, &account.key));
+        self.accounts.extend(moved.map(|account| account.name.clone()));
+        for names in [&mut self.databases, &mut self.accounts] {
+            names.sort();
+            names.dedup();
         }
     }
 

@@ -53,11 +53,8 @@ pub(crate) async fn verify(migration: &mut Migration, state: &mut State, rows: R
         let selection = Selection::new(plan, source, &proof.source, &baseline, report);
         accounts::compare(plan, source, &selection, ours, &baseline, report).await?;
         compared += &format!(", {} accounts", selection.accounts.len());
-        let replicated = selection.accounts.iter().map(|account| &account.name);
-        add(&mut state.accounts, replicated);
     }
-    // What the channel has created belongs to the migration too.
-    add(&mut state.databases, proof.source.databases.iter().filter(|name| !baseline.has_database(name)));
+    state.adopt(plan, &proof.source);
     let outcome = match rows {
         Rows::Compared => {
             Some(rows::compare(&mut snapshot.readers, &mut replicas, &proof.source.tables, report).await?)
@@ -77,12 +74,6 @@ pub(crate) async fn verify(migration: &mut Migration, state: &mut State, rows: R
     }
     println!("Also compared: {compared} and the settings.");
     Ok(proof)
-}
-
-fn add<'a>(names: &mut Vec<String>, more: impl Iterator<Item = &'a String>) {
-    names.extend(more.cloned());
-    names.sort();
-    names.dedup();
 }
 
 /// Returns the definitions of both servers, a snapshot of the source, and connections that see the same transactions

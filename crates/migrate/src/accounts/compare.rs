@@ -6,7 +6,7 @@ use tidewater_parser::ast::{AccountOptions, Credential, PasswordExpire, Statemen
 use tidewater_parser::{ParserOptions, parse_one};
 
 use super::rights::{Object, Right};
-use super::{Account, Selection, check, is_among, reserved_users};
+use super::{Account, Selection, check, is_left_out};
 use crate::check::Report;
 use crate::error::Result;
 use crate::inventory::is_system_database;
@@ -68,9 +68,7 @@ pub(crate) async fn compare(
         }
     }
     for extra in remaining.into_values() {
-        let is_own = reserved_users(plan).contains(&extra.key.0.as_str())
-            || is_among(&baseline.accounts, &extra.key)
-            || is_among(&baseline.omitted_accounts, &extra.key);
+        let is_own = is_left_out(plan, baseline, &extra.key);
         // The way back needs such an account.
         let is_replica = !extra.rights.is_empty()
             && extra.rights.iter().all(|right| right.name.starts_with("REPLICATION "));

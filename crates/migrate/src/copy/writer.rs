@@ -25,6 +25,7 @@ pub(super) struct Writer {
     keys: Vec<(usize, Range<usize>)>,
     /// Statements that must precede the rows.
     staged: Vec<String>,
+    has_stage: bool,
 }
 
 impl Writer {
@@ -35,7 +36,7 @@ impl Writer {
             return refuse("the target has no max_allowed_packet");
         };
         let (values, rows, keys, staged) = Default::default();
-        Ok(Self { target, packet_bytes_max, values, rows, keys, staged })
+        Ok(Self { target, packet_bytes_max, values, rows, keys, staged, has_stage: false })
     }
 
     /// `head` is the statement up to its first row.
@@ -44,7 +45,10 @@ impl Writer {
         let piece_bytes = self.packet_bytes_max / 4;
         let is_large =
             cells.iter().map(|cell| cell.value.map_or(0, <[u8]>::len)).sum::<usize>() > piece_bytes;
-        if is_large {
+        // With a subquery in one of several rows, the target would convert each column's values to a common type.
+        let is_staged = |cell: &Cell<'_>| cell.transfer == Transfer::Json && cell.detail.is_some_and(json::needs_stage);
+        let is_alone = is_large || cells.iter().any(is_staged);
+        if is_alone {
             self.flush(table, head).await?;
         }
         self.values.extend((!self.rows.is_empty()).then_some(b','));
@@ -80,7 +84,7 @@ impl Writer {
         }
         self.values.push(b')');
         self.rows.push((row_start..self.values.len(), keys_start..self.keys.len()));
-        if is_large || self.values.len() >= STATEMENT_BYTES.min(piece_bytes) {
+        if is_alone || self.values.len() >= STATEMENT_BYTES.min(piece_bytes) {
             self.flush(table, head).await?;
         }
         for variable in variables {
@@ -93,7 +97,8 @@ impl Writer {
         if !self.staged.is_empty() {
             let create =
                 format!("CREATE TEMPORARY TABLE IF NOT EXISTS {} ({})", json::STAGE, json::STAGE_COLUMNS);
-            for statement in [create].into_iter().chain(std::mem::take(&mut self.staged)) {
+            let create = (!std::mem::replace(&mut self.has_stage, true)).then_some(create);
+            for statement in create.into_iter().chain(std::mem::take(&mut self.staged)) {
                 self.target.run(&statement).await?;
             }
         }

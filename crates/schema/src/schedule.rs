@@ -31,7 +31,10 @@ pub(crate) async fn apply_to_schedule(
             }
         }
         ProgramOption::Every(value, unit) => {
-            let starts = cx.services.clock.now_micros() / SECOND * SECOND;
+            // The time of the statement, which on a replica is that of the source.
+            let (now, _) = host.evaluate(&Expr::call("unix_timestamp", Vec::new())).await?;
+            let seconds = datum_text(&now).parse().unwrap_or(cx.services.clock.now_micros() / SECOND);
+            let starts = seconds * SECOND;
             let (value, _) = host.evaluate(value).await?;
             let text = datum_text(&value);
             if value.is_null() || Interval::parse(&text, *unit).is_none() {

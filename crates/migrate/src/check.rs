@@ -1,5 +1,6 @@
 //! The report of incompatibilities and differences, and the checks of the source.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::accounts::rights::{self, Object, Right};
@@ -17,12 +18,16 @@ pub(crate) struct Report {
     warnings: BTreeSet<String>,
     /// A warning is printed once, although several steps find it.
     printed: BTreeSet<String>,
-    accepted: Vec<String>,
+    /// The values of `--accept`, and whether each has been needed.
+    accepted: Vec<(String, Cell<bool>)>,
 }
 
 impl Report {
     pub(crate) fn new(accepted: Vec<String>) -> Self {
-        Self { accepted, ..Self::default() }
+        Self {
+            accepted: accepted.into_iter().map(|name| (name, Cell::new(false))).collect(),
+            ..Self::default()
+        }
     }
 
     pub(crate) fn error(&mut self, text: String) {
@@ -42,7 +47,8 @@ impl Report {
     }
 
     pub(crate) fn accepts(&self, subject: &str) -> bool {
-        self.accepted.iter().any(|accepted| accepted == subject)
+        let found = self.accepted.iter().find(|(name, _)| name == subject);
+        found.inspect(|(_, is_used)| is_used.set(true)).is_some()
     }
 
     /// Prints the findings before the copy, and fails if one is an error. Returns the number of differences.
@@ -60,6 +66,9 @@ impl Report {
         let differences = std::mem::take(&mut self.differences);
         let subjects: BTreeSet<String> = differences.values().cloned().collect();
         self.errors.extend(differences.into_keys());
+        let unused = self.accepted.iter().filter(|(_, is_used)| !is_used.get());
+        self.warnings
+            .extend(unused.map(|(name, _)| format!("--accept {} matches no difference", shell_word(name))));
         let count = self.print();
         if !subjects.is_empty() {
             let options = subjects.iter().map(|subject| format!("--accept {}", shell_word(subject)));

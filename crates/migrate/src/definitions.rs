@@ -9,11 +9,13 @@ mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidewater_types::{Charset, Collation};
+
 use crate::check::Report;
 use crate::error::Result;
-use crate::inventory::Definition;
+use crate::inventory::{Definition, Inventory};
 use crate::options::Plan;
-use crate::server::{Server, identifier, rejection};
+use crate::server::{Server, identifier, literal, rejection};
 use crate::tokens::{self, Kind};
 use describe::{Description, Part, Value, describe};
 
@@ -31,14 +33,17 @@ struct Difference {
 pub(crate) async fn compare(
     plan: &Plan,
     source: &Server,
-    theirs: &[Definition],
+    theirs: &Inventory,
     ours: &[Definition],
     report: &mut Report,
 ) -> Result<()> {
     let key = |definition: &Definition| (definition.kind.clone(), definition.name.to_lowercase());
     let mut remaining: BTreeMap<_, _> = ours.iter().map(|definition| (key(definition), definition)).collect();
     let mut referee = None;
-    for original in theirs {
+    let functions = theirs.definitions.iter().filter(|definition| definition.kind == "FUNCTION");
+    let functions: BTreeSet<String> =
+        functions.map(|function| function.subject[function.database.len() + 1..].to_lowercase()).collect();
+    for original in &theirs.definitions {
         let object = format!("{} {}", original.kind.to_lowercase(), original.name);
         let Some(copy) = remaining.remove(&key(original)) else {
             report.differ(&original.subject, format!("{object} is missing on the target"));
@@ -61,11 +66,15 @@ pub(crate) async fn compare(
                 none => none.insert(Server::source(plan).await?),
             };
             referee.run(&format!("USE {}", identifier(&original.database))).await?;
+            let collation =
+                original.context.get("collation_connection").map_or("utf8mb4_general_ci", String::as_str);
+            _ = rejection(referee.run(&format!("SET collation_connection = {}", literal(collation))).await)?;
             let agreed: BTreeSet<String> =
                 wordings(&expected).intersection(&wordings(&found)).cloned().collect();
             for value in expected.values_mut().chain(found.values_mut()).flat_map(Part::values_mut) {
                 if let Some(query) = value.query.as_ref().filter(|_| !agreed.contains(&value.canonical))
-                    && let Some(reworded) = reword(referee, query).await?
+                    && let Some(reworded) =
+                        reword(referee, &without_calls(query, &functions, &original.database)).await?
                 {
                     value.canonical = reworded;
                 }
@@ -80,7 +89,9 @@ pub(crate) async fn compare(
             }
         }
     }
-    for extra in remaining.into_values() {
+    // What the source could not show has been reported already.
+    let is_unreadable = |extra: &Definition| theirs.unreadable.iter().any(|text| text.contains(&extra.name));
+    for extra in remaining.into_values().filter(|extra| !is_unreadable(extra)) {
         let text = format!("{} {} exists only on the target", extra.kind.to_lowercase(), extra.name);
         report.differ(&extra.subject, text);
     }
@@ -112,6 +123,25 @@ fn wordings(description: &Description) -> BTreeSet<String> {
     description.values().flat_map(Part::values).map(|value| value.canonical.clone()).collect()
 }
 
+/// Replaces the calls of stored functions, which `EXPLAIN` could run and for which it needs `EXECUTE`.
+fn without_calls(query: &str, functions: &BTreeSet<String>, home: &str) -> String {
+    let (tokens, mut edits) = (tokens::split(query.as_bytes()), Vec::new());
+    for (index, call) in tokens.windows(3).enumerate() {
+        let name = call[0].text().to_lowercase();
+        if call[0].kind != Kind::Text && call[1].is("(") && functions.contains(&name) {
+            let (start, database) = match &tokens[..index] {
+                [.., database, dot] if dot.is(".") => (database.span.start, database.text()),
+                _ => (call[0].span.start, home.to_owned()),
+            };
+            let name = literal(&format!("{}.{name}", database.to_lowercase()));
+            // `RAND` keeps the optimizer from evaluating the replacement.
+            let separator = if call[2].is(")") { "" } else { ", " };
+            edits.push((start..call[1].span.end, format!("FIELD(RAND(), {name}{separator}")));
+        }
+    }
+    tokens::replace(query.as_bytes(), edits)
+}
+
 /// Returns a query in the notation of the source, or `None` if the source does not accept it.
 async fn reword(source: &mut Server, query: &str) -> Result<Option<String>> {
     let format = if source.connection.is_mariadb() { "EXTENDED" } else { "FORMAT = TRADITIONAL" };
@@ -135,7 +165,10 @@ async fn reword(source: &mut Server, query: &str) -> Result<Option<String>> {
         let constants =
             tokens::split(query.as_bytes()).into_iter().filter(is_constant).map(|token| token.text());
         // `COUNT(*)` is printed as `COUNT(0)`, and `GROUP_CONCAT` with its separator.
-        let constants: BTreeSet<String> = constants.filter(|text| text != "0" && text != ",").collect();
+        let constants: BTreeSet<String> = constants
+            .filter(|text| text != "0" && text != ",")
+            .filter(|text| Charset::from_name(text).is_none() && Collation::from_name(text).is_none())
+            .collect();
         reworded.extend(constants);
     }
     Ok(Some(reworded))

@@ -12,7 +12,7 @@ use crate::chunks::{Cell, Transfer};
 use crate::constants;
 use crate::error::{Result, refuse};
 use crate::options::Scope;
-use crate::server::{Server, identifier, list, literal, qualified, rejection};
+use crate::server::{SETTINGS, Server, identifier, list, literal, qualified, rejection};
 use crate::tokens::{self, Token};
 
 const SYSTEM_DATABASES: [&str; 5] =
@@ -294,8 +294,19 @@ async fn definition(server: &mut Server, database: &str, object: Object) -> Resu
     // A conversion would lose the characters of expressions that utf8mb3 lacks.
     let charset = if kind == "TABLE" { "binary" } else { "utf8mb4" };
     server.run(&format!("SET character_set_results = {charset}")).await?;
-    let shown = show_create(server, &kind, &name).await;
+    let mut shown = show_create(server, &kind, &name).await;
     server.run("SET character_set_results = utf8mb4").await?;
+    // MySQL resolves the view, which can fail under another collation than that of its creator.
+    if kind == "VIEW" && shown.is_err() {
+        let view = format!("AND table_name = {}", literal(&subject[database.len() + 1..]));
+        for [_, collation] in
+            select(server, database, "collation_connection", "views", "table", &view).await?
+        {
+            server.run(&format!("SET collation_connection = {}", literal(&collation))).await?;
+            shown = show_create(server, &kind, &name).await;
+            server.run(SETTINGS).await?;
+        }
+    }
     let (mut text, mut client) = (Vec::new(), Charset::Utf8mb4);
     for (column, value) in shown? {
         let word = String::from_utf8_lossy(&value).into_owned();

@@ -44,7 +44,7 @@ pub(crate) async fn verify(migration: &mut Migration, state: &mut State, rows: R
     settings::compare(source, target, report).await?;
     check::visibility(source, &proof.source.databases, report).await?;
     check::names(source, &plan.scope, &proof.source, report).await?;
-    definitions::compare(plan, source, &proof.source.definitions, &proof.target.definitions, report).await?;
+    definitions::compare(plan, source, &proof.source, &proof.target.definitions, report).await?;
     schema::check_definers(target, report).await?;
     let mut compared = format!("{} definitions", proof.source.definitions.len());
     if let (Some(ours), true) =

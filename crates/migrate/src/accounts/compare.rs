@@ -44,7 +44,8 @@ pub(crate) async fn compare(
             (fold(&mut selection.rights_of(original, report).iter()), fold(&mut copy.rights.iter()));
         let allowed = fold(&mut original.rights.iter().filter(|right| !selection.reaches_twin(right)));
         // `GRANT ALL` includes the privileges that only the target has.
-        let is_administrator = allowed.contains(&Right::new(Object::Server, "SUPER"));
+        let superuser = Right::new(Object::Server, "SUPER");
+        let is_administrator = allowed.contains(&superuser);
         let is_implied = |right: &&Right| {
             is_administrator && right.object == Object::Server && !known.contains(&right.name)
         };
@@ -53,8 +54,14 @@ pub(crate) async fn compare(
         if !gained.is_empty() {
             report.differ(&subject, format!("account {name} has rights only on the target: {gained}"));
         }
-        // The system tables of the servers differ.
-        let (unavailable, lost): (Vec<_>, Vec<_>) = wanted.difference(&held).partition(
+        // On the target, SUPER includes the dynamic privileges. The system tables of the servers differ.
+        let is_covered = |right: &&Right| {
+            let may_grant = !right.is_grantable || held.contains(&Right::new(Object::Server, "GRANT OPTION"));
+            right.is_dynamic() && may_grant && held.contains(&superuser)
+        };
+        let (unavailable, lost): (Vec<_>, Vec<_>) = wanted
+            .difference(&held)
+            .filter(|right| !is_covered(right)).partition(
             |right| matches!(&right.object, Object::Named { database, .. } if is_system_database(database)),
         );
         let [unavailable, lost] =

@@ -129,7 +129,7 @@ impl Right {
         has_option.then(|| Self { is_grantable: true, ..self.clone() }).into_iter().chain([self]).collect()
     }
 
-    fn is_dynamic(&self) -> bool {
+    pub(super) fn is_dynamic(&self) -> bool {
         self.object == Object::Server && self.name.contains('_')
     }
 

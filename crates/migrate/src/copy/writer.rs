@@ -46,7 +46,8 @@ impl Writer {
         let is_large =
             cells.iter().map(|cell| cell.value.map_or(0, <[u8]>::len)).sum::<usize>() > piece_bytes;
         // With a subquery in one of several rows, the target would convert each column's values to a common type.
-        let is_staged = |cell: &Cell<'_>| cell.transfer == Transfer::Json && cell.detail.is_some_and(json::needs_stage);
+        let is_staged =
+            |cell: &Cell<'_>| cell.transfer == Transfer::Json && cell.detail.is_some_and(json::needs_stage);
         let is_alone = is_large || cells.iter().any(is_staged);
         if is_alone {
             self.flush(table, head).await?;

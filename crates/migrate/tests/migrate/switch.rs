@@ -32,8 +32,11 @@ impl Node {
     async fn start(setup: &str) -> Self {
         let mut extensions = Extensions::default();
         tidewater_replica::register(&mut extensions, Default::default());
-        let database = Database::open_with_extensions(Default::default(), &Default::default(), extensions).await.unwrap();
-        let server = Server::bind("127.0.0.1:0", ServerOptions::new(database.sql().clone(), [7; 32])).await.unwrap();
+        let database = Database::open_with_extensions(Default::default(), &Default::default(), extensions)
+            .await
+            .unwrap();
+        let server =
+            Server::bind("127.0.0.1:0", ServerOptions::new(database.sql().clone(), [7; 32])).await.unwrap();
         let node = Self { database, url: format!("mysql://root@{}", server.local_addr().unwrap()) };
         tokio::spawn(server.run(CancellationToken::new()));
         node.run(setup).await;
@@ -59,10 +62,12 @@ async fn migrate(source: &Node, target: &Node, arguments: &[&str]) -> Result<(),
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_switch_needs_equal_servers_at_that_moment() {
-    let (source, target) = (Node::start(SHOP).await, Node::start("SET GLOBAL max_allowed_packet = 65536").await);
+    let (source, target) =
+        (Node::start(SHOP).await, Node::start("SET GLOBAL max_allowed_packet = 65536").await);
     source.database.sql().binlog().enable().await.unwrap();
     migrate(&source, &target, &[]).await.unwrap();
-    let copied = "SELECT CONCAT_WS(' ', j, JSON_TYPE(j->'$[1]'), e, LENGTH(b), shop.same('a', 'A')) FROM shop.t";
+    let copied =
+        "SELECT CONCAT_WS(' ', j, JSON_TYPE(j->'$[1]'), e, LENGTH(b), shop.same('a', 'A')) FROM shop.t";
     assert_eq!(target.text(copied).await, r#"[19.90, "2020-01-01"] DATE 👎 50000 0"#);
 
     target.run("UPDATE shop.t SET j = JSON_REPLACE(j, '$[1]', '2020-01-01')").await;

@@ -76,7 +76,7 @@ pub(crate) async fn compare(
                     && let Some(reworded) =
                         reword(referee, &without_calls(query, &functions, &original.database)).await?
                 {
-                    value.canonical = reworded;
+                    *value = reworded;
                 }
             }
         }
@@ -143,7 +143,7 @@ fn without_calls(query: &str, functions: &BTreeSet<String>, home: &str) -> Strin
 }
 
 /// Returns a query in the notation of the source, or `None` if the source does not accept it.
-async fn reword(source: &mut Server, query: &str) -> Result<Option<String>> {
+async fn reword(source: &mut Server, query: &str) -> Result<Option<Value>> {
     let format = if source.connection.is_mariadb() { "EXTENDED" } else { "FORMAT = TRADITIONAL" };
     let Ok(plan) = rejection(source.rows::<12>(&format!("EXPLAIN {format} {query}")).await)? else {
         return Ok(None);
@@ -171,7 +171,7 @@ async fn reword(source: &mut Server, query: &str) -> Result<Option<String>> {
             .collect();
         reworded.extend(constants);
     }
-    Ok(Some(reworded))
+    Ok(Some(Value::of(text.trim_start_matches("/* select#1 */ ").to_owned(), reworded)))
 }
 
 fn differences(expected: &Description, found: &Description) -> Vec<Difference> {

@@ -1,5 +1,6 @@
 //! Splits SQL that a server has printed into tokens, and reduces it to a form in which equal meanings compare equal.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::ops::Range;
 
@@ -113,10 +114,13 @@ fn unquote(text: &[u8]) -> (usize, Vec<u8>) {
 }
 
 /// Removes differences of notation: case, spaces, comments, quoting, the name of the database `home`, the character
-/// sets of strings, and the aliases of the outermost select lists.
+/// sets of strings, and aliases of results. An alias within parentheses stays if something refers to it.
 pub(crate) fn canonical(sql: &str, home: &str) -> String {
     let (tokens, home) = (split(sql.as_bytes()), home.to_lowercase());
-    let (mut out, mut rest, mut depth, mut is_select_list) = (String::new(), tokens.as_slice(), 0, false);
+    let references = tokens.windows(2).filter(|pair| pair[1].kind == Kind::Name && !pair[0].is("AS"));
+    let references: BTreeSet<String> = references.map(|pair| pair[1].text().to_lowercase()).collect();
+    // For each level of parentheses: whether it is in a select list.
+    let (mut out, mut rest, mut levels) = (String::new(), tokens.as_slice(), vec![false]);
     while let [token, following @ ..] = rest {
         let lower = token.text().to_lowercase();
         rest = following;
@@ -131,8 +135,12 @@ pub(crate) fn canonical(sql: &str, home: &str) -> String {
             (Kind::Text, _) => _ = write!(out, "'{}' ", token.value.escape_ascii()),
             (Kind::Name, [dot, after @ ..]) if lower == home && dot.is(".") => rest = after,
             (Kind::Word, [alias, after @ ..])
-                if lower == "as" && depth == 0 && is_select_list && alias.kind == Kind::Name =>
+                if lower == "as" && levels.last() == Some(&true) && alias.kind == Kind::Name =>
             {
+                let name = alias.text().to_lowercase();
+                if levels.len() > 1 && references.contains(&name) && !out.ends_with(&format!("`{name}` ")) {
+                    _ = write!(out, "as `{name}` ");
+                }
                 rest = after;
             }
             (Kind::Name, _) => _ = write!(out, "`{lower}` "),
@@ -142,9 +150,11 @@ pub(crate) fn canonical(sql: &str, home: &str) -> String {
             }
             _ => {
                 match lower.as_str() {
-                    "(" => depth += 1,
-                    ")" => depth -= 1,
-                    "select" | "from" if depth == 0 => is_select_list = lower == "select",
+                    "(" => levels.push(false),
+                    ")" => _ = levels.pop(),
+                    "select" | "from" => {
+                        levels.last_mut().into_iter().for_each(|level| *level = lower == "select")
+                    }
                     _ => {}
                 }
                 _ = write!(out, "{} ", synonym(&lower).replace("utf8mb3", "utf8"));

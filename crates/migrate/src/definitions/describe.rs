@@ -120,7 +120,7 @@ fn view(view: &CreateView, home: &str) -> Part {
     let algorithm = view.algorithm.as_deref().filter(|name| !name.eq_ignore_ascii_case("UNDEFINED"));
     let query = Value { query: Some(view.query.to_string()), ..Value::sql(&view.query, home) };
     part([
-        ("list of columns", Some(Value::of(names.clone(), mask(&names)))),
+        ("list of columns", Some(Value::of(names.clone(), mask(&names).replace("Name_exp_", "name_exp_")))),
         ("query", Some(query)),
         ("algorithm", algorithm.map(|name| Value::sql(name, ""))),
         ("definer", view.definer.as_ref().map(|name| Value::exact(definer(&name.user, &name.host)))),

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use tidewater_catalog::{DbInfo, InfoSchema, ProgramInfo, TableInfo, ViewInfo};
-use tidewater_parser::ast::{FILE_DATABASE, Ident, Instruction, ObjectName, Statement, TableFactor};
+use tidewater_parser::ast::{
+    Expr, FILE_DATABASE, Ident, Instruction, ObjectName, SelectItem, Statement, TableFactor,
+};
 use tidewater_parser::internal::tokens;
 use tidewater_parser::visit::{Visitor, walk};
 use tidewater_parser::{ParserOptions, parse_one, parse_stored_program};
@@ -147,6 +149,12 @@ fn check_view(schema: &InfoSchema, database: &str, view: &ViewInfo, findings: &m
     let Ok(mut parsed) = parse_one(&view.select, &ParserOptions::default()) else { return };
     if view.check_kind().is_some() && reads_own_table_in_subquery(&parsed.statement) {
         findings.stops("MySQL does not allow CHECK OPTION if a subquery reads a table of the FROM clause");
+    }
+    if let Statement::Query(query) = &parsed.statement
+        && let Some(select) = query.as_select()
+        && select.items.iter().any(|item| matches!(item, SelectItem::Expr { expr: Expr::Default(_), .. }))
+    {
+        findings.stops("MySQL does not allow DEFAULT(column) as a column of a view");
     }
     walk(&mut parsed.statement, &mut ViewTables { schema, database, findings });
 }

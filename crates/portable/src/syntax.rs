@@ -16,6 +16,12 @@ const FUNCTIONS: &str = "approx_count_distinct approx_percentile current_resourc
     vec_dims vec_from_text vec_l1_distance vec_l2_distance vec_l2_norm vec_negative_inner_product vector_dim \
     vector_distance vector_to_string vitess_hash";
 
+/// The functions that implement operators and other syntax. A statement can also call them by name.
+const OPERATOR_FUNCTIONS: &str = "bitand bitneg bitor bitwise_bytes bitxor case_value cast_compared cast_displayed \
+    cast_temporal_number column_value convert_json convert_using eq fulltext_match fulltext_rank fulltext_words ge \
+    getvar gt intdiv is_false is_true isfalse istrue json_memberof le leftshift lt minus mul ne nulleq plus \
+    rightshift setvar timestamp_at_utc trim_leading trim_trailing unaryminus vec_minus vec_mul vec_plus vec_sort_key";
+
 /// Sequences of keywords that are syntax errors in MySQL.
 const PHRASES: [&str; 11] = [
     "AS OF TIMESTAMP",
@@ -40,7 +46,9 @@ pub(crate) fn missing_function(tokens: &[Token]) -> Option<String> {
             token.name.eq_ignore_ascii_case("_tidb_rowid").then_some("_tidb_rowid")
         }
     });
-    first_call(tokens, FUNCTIONS).or_else(|| other.map(str::to_owned))
+    first_call(tokens, FUNCTIONS)
+        .or_else(|| first_call(tokens, OPERATOR_FUNCTIONS))
+        .or_else(|| other.map(str::to_owned))
 }
 
 /// Returns the first call of one of these space-separated functions, in upper case.

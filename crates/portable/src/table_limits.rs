@@ -82,6 +82,14 @@ fn check_column(table: &TableInfo, column: &ColumnInfo, findings: &mut Findings)
         findings.differs(format!("the default of column '{name}' uses a sequence, and is not logged"));
     } else if column.is_generated() {
         check_expression(&format!("column '{name}'"), &column.generated_expr, NOT_DETERMINISTIC, findings);
+        let mut inputs = column.dependencies.iter().flatten().filter_map(|(input, _)| table.column(input));
+        if let Some(zone) = &column.generated_zone
+            && inputs.any(|input| input.field_type.code == TypeCode::Timestamp)
+        {
+            findings.differs(format!(
+                "column '{name}' is computed in the time zone {zone}; a replica uses its own"
+            ));
+        }
     } else if let DefaultValue::Expression(text) = column.default()
         && !field_type.is_vector()
     {

@@ -200,6 +200,7 @@ fn views_and_programs_that_mysql_cannot_run_are_reported() {
         ("SELECT APPROX_COUNT_DISTINCT(`id`) FROM `Shop`.`t`", "stops: MySQL does not have APPROX_COUNT"),
         ("SELECT GROUP_CONCAT(ABS(`id`)) OVER () FROM `Shop`.`t`", "stops: MySQL does not have GROUP_CONCAT"),
         ("SELECT `_tidb_rowid` FROM `Shop`.`t`", "stops: MySQL does not have _tidb_rowid"),
+        ("SELECT DEFAULT(`id`) FROM `Shop`.`t`", "stops: MySQL does not allow DEFAULT"),
         ("SELECT 1 AS `a😀`,2 AS `a😁`", "stops: 'a😁' differs from another name"),
         ("SELECT CAST(NOW() AT TIME ZONE '+00:00' AS DATETIME)", "differs: MySQL cannot read"),
     ] {

@@ -40,7 +40,6 @@ impl<'t> Alteration<'t> {
             matches!(kind, JobKind::DropPartitions { .. } | JobKind::TruncatePartitions { .. })
         };
         self.rebuild.is_some_and(|changes| changes.iter().any(removes_rows))
-            || self.columns.iter().any(|(source, column)| self.depends_on_time_zone(*source, column))
             || self.columns.iter().any(|(source, column)| match (source, column.default()) {
                 (Some(source), DefaultValue::AutoIncrement) => {
                     self.rebuild.is_some() && !source.is_auto_increment()
@@ -55,14 +54,6 @@ impl<'t> Alteration<'t> {
                 }
                 (None, _) => false,
             })
-    }
-
-    /// Whether a stored generated column is computed anew from a TIMESTAMP. A replica would use UTC.
-    fn depends_on_time_zone(&self, source: Option<&ColumnInfo>, column: &ColumnInfo) -> bool {
-        let mut inputs = column.dependencies.iter().flatten().filter_map(|(name, _)| self.new.column(name));
-        column.generated_stored
-            && source.is_none_or(|source| source.generated_expr != column.generated_expr)
-            && inputs.any(|input| input.field_type.code == TypeCode::Timestamp)
     }
 
     /// Returns the clauses of up to four consecutive statements.

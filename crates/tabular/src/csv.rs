@@ -90,8 +90,10 @@ impl CsvRows {
                 .warnings
                 .push(format!("assumed that the first row is {assumption}; set header if that is wrong"));
         }
+        let is_empty_null =
+            options.null.is_none() && header.is_some_and(|header| sample.quotes_strings(header));
         let mut dialect = sample.dialect;
-        dialect.is_empty_null = layout.marks_strings && options.null.is_none();
+        dialect.is_empty_null = is_empty_null;
         dialect.lists_quoted = layout.marks_strings && is_new;
         layout.description = format!(
             "CSV, {}, separator {:?}, {}{}",
@@ -100,7 +102,7 @@ impl CsvRows {
             if layout.has_header { "header" } else { "no header" },
             if dialect.is_empty_null { ", quoted strings, empty fields as NULL" } else { "" }
         );
-        let writes_nulls_so = dialect.is_empty_null || options.null.as_ref().is_some_and(Vec::is_empty);
+        let writes_nulls_so = options.null.as_ref().map_or(layout.marks_strings, Vec::is_empty);
         let rule = options.empty_rows.or(writes_nulls_so.then_some(EmptyRows::Keep));
         let rows = Self {
             text,

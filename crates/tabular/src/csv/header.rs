@@ -133,12 +133,12 @@ impl Sample {
     }
 
     fn has_only_words(&self, index: usize) -> bool {
-        let has_unquoted = || self.rows.iter().flat_map(Row::filled).any(|cell| !cell.is_quoted);
         let is_code =
             |cell: &Cell| cell.text.contains(char::is_numeric) && !cell.text.contains(char::is_alphabetic);
         let mut values =
             self.rows[index].cells.iter().filter(|cell| cell.is_value() || is_code(cell)).peekable();
-        values.peek().is_none() || (values.all(|cell| self.is_string(cell)) && has_unquoted())
+        values.peek().is_none()
+            || (values.all(|cell| self.is_string(cell)) && self.unquoted().next().is_some())
     }
 
     /// Whether a cell has quotes that a number would not need.

@@ -44,6 +44,10 @@ impl Row {
     pub(super) fn filled(&self) -> impl Iterator<Item = &Cell> {
         self.cells.iter().filter(|cell| !cell.text.is_empty())
     }
+
+    fn is_quoted(&self) -> bool {
+        self.cells.iter().all(|cell| cell.is_quoted)
+    }
 }
 
 impl Sample {
@@ -210,22 +214,30 @@ impl Sample {
         self.rows.iter().flat_map(|row| &row.cells).any(|cell| cell.is_quoted)
     }
 
-    /// Whether the rows below this header have quotes around all strings and nothing else, as an export does.
-    ///
-    /// A file that quotes everything shows nothing about its types, so the header or some value must be unquoted.
-    pub(super) fn marks_strings(&self, header: &Row) -> bool {
-        let unquoted = || self.rows.iter().flat_map(Row::filled).filter(|cell| !cell.is_quoted);
+    /// Whether the rows below this header have quotes around all strings, so that an empty one would have them too.
+    pub(super) fn quotes_strings(&self, header: &Row) -> bool {
         let is_value = |text: &str| {
             text.starts_with(r"\x")
                 || ["true", "false"].iter().any(|word| text.eq_ignore_ascii_case(word))
-                || text.bytes().all(|byte| b"0123456789+-.,:/ eETZ".contains(&byte))
-                    && text.contains(|letter: char| letter.is_ascii_digit())
+                || (text.bytes().all(|byte| b"0123456789+-.,:/ eETZ".contains(&byte))
+                    && text.contains(|letter: char| letter.is_ascii_digit()))
         };
-        let is_marked = match header.cells.iter().all(|cell| cell.is_quoted) {
-            true => unquoted().next().is_some() || header.blank_below == Some(header.cells.len()),
-            false => self.rows.first().is_some_and(|first| first.filled().all(|cell| cell.is_quoted)),
+        let has_only_strings = |row: &Row| {
+            row.cells.iter().any(|cell| cell.is_quoted) && row.filled().all(|cell| cell.is_quoted)
         };
-        is_marked && unquoted().all(|cell| is_value(&cell.text))
+        (header.is_quoted() || self.rows.first().is_some_and(has_only_strings))
+            && self.unquoted().all(|cell| is_value(&cell.text))
+    }
+
+    /// Whether only strings are quoted, as in an export. A file that quotes everything shows nothing about its types.
+    pub(super) fn marks_strings(&self, header: &Row) -> bool {
+        let begins_with_nulls = header.blank_below == Some(header.cells.len());
+        self.quotes_strings(header)
+            && (!header.is_quoted() || self.unquoted().next().is_some() || begins_with_nulls)
+    }
+
+    pub(super) fn unquoted(&self) -> impl Iterator<Item = &Cell> {
+        self.rows.iter().flat_map(Row::filled).filter(|cell| !cell.is_quoted)
     }
 
     /// Returns the values of a field that are not empty or NULL.

@@ -40,8 +40,9 @@ impl CsvSink {
         let is_all_strings = kinds.peek().is_some() && kinds.all(|(_, kind)| is_string(*kind));
         for (index, name) in names.iter().enumerate() {
             self.output.write_all(if index > 0 { &self.separator[..] } else { &[] })?;
-            let is_word = name.starts_with(char::is_alphabetic)
-                && name.chars().all(|letter| letter.is_alphanumeric() || matches!(letter, '_' | ' '));
+            let is_word = name.starts_with(|letter: char| letter.is_alphabetic() || letter == '_')
+                && !name.contains(|letter: char| letter.is_control() || "\",;|=".contains(letter))
+                && !["true", "false"].iter().any(|word| name.eq_ignore_ascii_case(word));
             self.write_field(name.as_bytes(), !(is_all_strings && is_word))?;
         }
         self.output.write_all(b"\n")

@@ -12,7 +12,9 @@ use crate::new_table::{NewTable, kind};
 use crate::temporary;
 
 const ROWS_MAX: usize = 4;
-const NAMES: [&str; 7] = ["id", "unit price", "2024", "a,b;c", "größe", "PAR1", "say \"x\""];
+/// Only a name that needs no quotes can show that a file of strings has a header. The first `WORDS` are such names.
+const NAMES: [&str; 7] = ["id", "PAR1", "MAX(größe)", "unit price", "2024", "a,b;c", "say \"x\""];
+const WORDS: usize = 4;
 /// Texts that a reader could take for something else.
 const LOOKALIKES: [&str; 26] = [
     "",
@@ -114,12 +116,12 @@ fn read(file: File, columns: &[(String, Kind)]) -> Vec<Vec<Value>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn an_export_is_imported_with_the_same_values(
-        columns in prop::collection::vec(column(), 1..4),
-        first_name in 0..NAMES.len(),
+        columns in prop::collection::vec(column(), 1..5),
+        first_name in 0..WORDS,
         count in 1..=ROWS_MAX,
     ) {
         let names = Vec::from_iter((0..columns.len()).map(|index| NAMES[(first_name + index) % NAMES.len()].to_owned()));

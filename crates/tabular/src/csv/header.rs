@@ -138,7 +138,7 @@ impl Sample {
         let mut values =
             self.rows[index].cells.iter().filter(|cell| cell.is_value() || is_code(cell)).peekable();
         values.peek().is_none()
-            || (values.all(|cell| self.is_string(cell)) && self.unquoted().next().is_some())
+            || (values.all(|cell| self.is_string(cell)) && self.omits_quotes(&self.rows[index]))
     }
 
     /// Whether a cell has quotes that a number would not need.

@@ -68,7 +68,8 @@ impl Sample {
                 && regular
                     .clone()
                     .all(|row| row.filled().any(|cell| !cell.is_quoted && cell.text.contains([';', '\t'])));
-            let score = (has_header, fits, !sample.has_malformed, regular.count(), !is_cut);
+            let score =
+                (has_header, fits, sample.is_regular(), !sample.has_malformed, regular.count(), !is_cut);
             (Some(score).filter(|_| sample.width > 1), sample)
         });
         // A separator under which the quotes make no sense does not win against a single column of quoted text.
@@ -231,12 +232,15 @@ impl Sample {
 
     /// Whether only strings are quoted, as in an export. A file that quotes everything shows nothing about its types.
     pub(super) fn marks_strings(&self, header: &Row) -> bool {
-        let begins_with_nulls = header.blank_below == Some(header.cells.len());
-        self.quotes_strings(header)
-            && (!header.is_quoted() || self.unquoted().next().is_some() || begins_with_nulls)
+        self.quotes_strings(header) && (!header.is_quoted() || self.omits_quotes(header))
     }
 
-    pub(super) fn unquoted(&self) -> impl Iterator<Item = &Cell> {
+    /// Whether some value has no quotes, or a row of NULLs follows the header.
+    pub(super) fn omits_quotes(&self, header: &Row) -> bool {
+        self.unquoted().next().is_some() || header.blank_below == Some(header.cells.len())
+    }
+
+    fn unquoted(&self) -> impl Iterator<Item = &Cell> {
         self.rows.iter().flat_map(Row::filled).filter(|cell| !cell.is_quoted)
     }
 

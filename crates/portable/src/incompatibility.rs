@@ -1,23 +1,16 @@
 //! The parts of a definition that MySQL 8.4 cannot represent.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
-use tidewater_catalog::{DbInfo, InfoSchema, ProgramInfo, TableInfo, ViewInfo};
-use tidewater_parser::ast::{
-    Expr, FILE_DATABASE, Ident, Instruction, ObjectName, SelectItem, Statement, TableFactor,
-};
+use tidewater_catalog::{DbInfo, InfoSchema, ProgramInfo, TableInfo};
+use tidewater_parser::ast::{FILE_DATABASE, Instruction, Statement, TableFactor};
 use tidewater_parser::internal::tokens;
 use tidewater_parser::visit::{Visitor, walk};
-use tidewater_parser::{ParserOptions, parse_one, parse_stored_program};
-use tidewater_types::SqlMode;
+use tidewater_parser::{ParserOptions, parse_stored_program};
 
-use crate::names::{is_information_schema, is_lower_case_schema};
 use crate::printable::sql_mode_of;
-use crate::syntax::{
-    has_limited_subquery, missing_function, missing_statement, missing_syntax, unreadable_syntax,
-};
-use crate::table_limits;
+use crate::syntax::{has_limited_subquery, missing_function, missing_statement, missing_syntax};
+use crate::{table_limits, view_limits};
 
 /// The longest file name, less the suffix `.ibd`.
 const FILE_NAME_BYTES_MAX: usize = 251;
@@ -71,7 +64,7 @@ pub fn check_table(schema: &InfoSchema, database: &str, table: &TableInfo) -> Ve
         findings.differs(format!("a {kind} is not logged"));
     } else if let Some(view) = &table.view {
         findings.check_name(table.name.as_str());
-        check_view(schema, database, view, &mut findings);
+        view_limits::check(schema, database, view, &mut findings);
     } else {
         findings.check_file_name(table.name.as_str());
         table_limits::check(schema, database, table, &mut findings);
@@ -127,87 +120,7 @@ impl Visitor for FileTables<'_> {
     }
 }
 
-fn check_view(schema: &InfoSchema, database: &str, view: &ViewInfo, findings: &mut Findings) {
-    let tokens = tokens(&view.select, SqlMode::DEFAULT);
-    let columns = view.columns.iter().map(|name| name.as_str());
-    if let Some(name) = first_collision(columns.clone().chain(tokens.iter().map(|token| token.name.as_str())))
-    {
-        findings.stops(format!(
-            "'{name}' differs from another name only in characters above U+FFFF; add an alias"
-        ));
-    }
-    columns.for_each(|name| findings.check_name(name));
-    if let Some(function) = missing_function(&tokens) {
-        findings.stops(format!("MySQL does not have {function}"));
-    }
-    if let Some(what) = missing_syntax(&tokens) {
-        findings.stops(format!("MySQL does not support {what}"));
-    }
-    if let Some(what) = unreadable_syntax(&tokens) {
-        findings.differs(format!("MySQL cannot read a view that uses {what}"));
-    }
-    let Ok(mut parsed) = parse_one(&view.select, &ParserOptions::default()) else { return };
-    if view.check_kind().is_some() && reads_own_table_in_subquery(&parsed.statement) {
-        findings.stops("MySQL does not allow CHECK OPTION if a subquery reads a table of the FROM clause");
-    }
-    if let Statement::Query(query) = &parsed.statement
-        && let Some(select) = query.as_select()
-        && select.items.iter().any(|item| matches!(item, SelectItem::Expr { expr: Expr::Default(_), .. }))
-    {
-        findings.stops("MySQL does not allow DEFAULT(column) as a column of a view");
-    }
-    walk(&mut parsed.statement, &mut ViewTables { schema, database, findings });
-}
-
-/// Returns the first name that MySQL cannot tell from an earlier, different one.
-fn first_collision<'a>(names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let mut originals = BTreeMap::new();
-    names.filter(|name| has_supplementary_characters(name)).find(|name| {
-        let lower = name.to_lowercase();
-        let stored = lower.replace(|character: char| character > '\u{ffff}', "?");
-        *originals.entry(stored).or_insert_with(|| lower.clone()) != lower
-    })
-}
-
-fn reads_own_table_in_subquery(statement: &Statement) -> bool {
-    let Statement::Query(query) = statement else { return false };
-    let Some(select) = query.as_select() else { return false };
-    let key = |name: &ObjectName| (name.schema.as_ref().map(Ident::lower), name.name.lower());
-    let (mut own, mut is_read) = (Vec::new(), false);
-    for table in &select.from {
-        table.visit_tables(&mut |name, _| own.push(key(name)));
-    }
-    if let Some(condition) = &select.selection {
-        condition.visit_tables(&mut |name, _| is_read |= own.contains(&key(name)));
-    }
-    is_read
-}
-
-/// Checks that the tables of a view exist on a replica as the view uses them.
-struct ViewTables<'a> {
-    schema: &'a InfoSchema,
-    database: &'a str,
-    findings: &'a mut Findings,
-}
-
-impl Visitor for ViewTables<'_> {
-    fn table(&mut self, factor: &mut TableFactor) {
-        let (home, name) =
-            (factor.name.schema.as_deref().unwrap_or(self.database), factor.name.name.as_str());
-        let Some(table) = self.schema.table(home, name) else { return };
-        if table.is_virtual() || is_information_schema(home) || is_lower_case_schema(home) {
-            self.findings.differs(format!(
-                "the system table '{home}.{name}' is not logged; a replica stops if it lacks the table or a column"
-            ));
-        } else if let Some(kind) = unlogged_kind(table) {
-            self.findings.stops(format!("the {kind} '{name}' is not logged"));
-        } else if !factor.partitions.is_empty() && table_limits::partitioning_obstacle(table).is_some() {
-            self.findings.stops(format!("table '{name}' is logged without partitions"));
-        }
-    }
-}
-
-fn unlogged_kind(table: &TableInfo) -> Option<&'static str> {
+pub(crate) fn unlogged_kind(table: &TableInfo) -> Option<&'static str> {
     match table.sequence {
         Some(_) => Some("sequence"),
         None => table.id.is_temporary().then_some("global temporary table"),
@@ -255,6 +168,6 @@ impl Findings {
     }
 }
 
-fn has_supplementary_characters(name: &str) -> bool {
+pub(crate) fn has_supplementary_characters(name: &str) -> bool {
     name.chars().any(|character| character > '\u{ffff}')
 }

@@ -17,6 +17,7 @@ mod printable;
 mod record_size;
 mod syntax;
 mod table_limits;
+mod view_limits;
 mod view_query;
 
 pub use incompatibility::{Effect, Incompatibility, check_database, check_program, check_table};

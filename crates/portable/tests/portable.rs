@@ -201,6 +201,9 @@ fn views_and_programs_that_mysql_cannot_run_are_reported() {
         ("SELECT GROUP_CONCAT(ABS(`id`)) OVER () FROM `Shop`.`t`", "stops: MySQL does not have GROUP_CONCAT"),
         ("SELECT `_tidb_rowid` FROM `Shop`.`t`", "stops: MySQL does not have _tidb_rowid"),
         ("SELECT DEFAULT(`id`) FROM `Shop`.`t`", "stops: MySQL does not allow DEFAULT"),
+        ("SELECT `k` AS `x` FROM `Orders` GROUP BY `id` HAVING `x`+`k`+`id`>MAX(`y`)", ""),
+        ("SELECT 1 FROM `Orders` GROUP BY `id` HAVING `k`=1", "stops: MySQL does not allow 'k' in HAVING"),
+        ("SELECT MATCH (`s`) AGAINST ('a') FROM (TABLE `t`) AS `d`", "stops: MySQL does not allow MATCH"),
         ("SELECT 1 AS `a😀`,2 AS `a😁`", "stops: 'a😁' differs from another name"),
         ("SELECT CAST(NOW() AT TIME ZONE '+00:00' AS DATETIME)", "differs: MySQL cannot read"),
     ] {

@@ -75,7 +75,8 @@ fn warn(
         let SqlError { code, message, .. } = definition.with(&[&name, &incompatibility.reason]);
         if stops {
             // Migration frameworks rarely show the warnings of their statements.
-            tracing::warn!(database, "{}", message.escape_debug());
+            let reason = incompatibility.reason.as_str();
+            tracing::warn!(database, object = name, reason, "a definition will stop MySQL replicas");
         }
         cx.warnings.push(Warning { level: WarningLevel::Warning, code, message });
     }

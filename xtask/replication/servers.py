@@ -143,7 +143,9 @@ class Lab:
     def quick_pair(self, kind: str) -> tuple[Server, Server]:
         """A peer that does not sync its files, and a Tidewater with MySQL's defaults and a binary log."""
         options = ["--innodb-flush-log-at-trx-commit=0", "--sync-binlog=0", "--character-set-server=utf8mb4"]
-        peer = self.mariadb(*options) if kind == "mariadb" else self.mysql("mysql", *options)
+        # MariaDB 11 would default to collations that Tidewater substitutes.
+        collations = ["--collation-server=utf8mb4_general_ci", "--loose-character-set-collations="]
+        peer = self.mariadb(*options, *collations) if kind == "mariadb" else self.mysql("mysql", *options)
         return peer, self.tidewater("tidewater", "--mysql-defaults", "--log-bin")
 
     def mysql(self, name, *options):

@@ -47,7 +47,10 @@ def _change(c: Context, user: str, new_name: str | None) -> None:
     ]
     if new_name:
         statements.append((f"RENAME USER {user} TO {new_name}",))
-    if c.is_mariadb:
+    if not c.is_mariadb:
+        statements.append((f"ALTER USER {user} IDENTIFIED BY 'second' RETAIN CURRENT PASSWORD",))
+        statements.append((f"SET PASSWORD FOR {user} = 'other'",))
+    else:
         statements.append((f"SET PASSWORD FOR {user} = PASSWORD('other')",))
         statements.append((f"ALTER USER {user} IDENTIFIED VIA mysql_native_password USING PASSWORD('via')",))
     c.run(*c.pick(*statements))

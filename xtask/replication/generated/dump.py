@@ -19,13 +19,18 @@ def load(source: Server, replica: Server, users: Collection[str]) -> Difference 
     """The replica must equal the source. Its rows are kept in temporary tables meanwhile."""
     with closing(Reader(source, MOVED)) as reader, replica.connect() as connection, connection.cursor() as cursor:
         for name, statement in _statements(reader, users):
+            if replica.name == "mariadb":
+                # Dumps are meant for MySQL. MariaDB garbles such strings in a table, and skips this comment.
+                statement = statement.replace("_utf8mb4'", "'").replace("/*!80023 INVISIBLE */", "INVISIBLE")
             try:
                 cursor.execute(statement)
             except pymysql.Error as error:
                 if name == "GRANT" and error.args[0] == NO_SUCH_TABLE:
                     continue
                 text = f"the dump fails on {replica.name} with {error}: {statement}"
-                return Difference(f"dump error {error.args[0]}", name.split(".")[-1].strip("`"), text)
+                return Difference(
+                    f"dump error {error.args[0]}", name.split(".")[-1].strip("`").replace("``", "`"), text
+                )
     return None
 
 

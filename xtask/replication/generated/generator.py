@@ -18,6 +18,7 @@ STEPS: list[tuple[Callable[[Context], None], int, str]] = [
     (tables.drop_table, 1, "tables"),
     (tables.change_database, 1, "databases"),
     (tables.change_column, 3, "columns"),
+    (tables.change_several_things, 1, "columns"),
     (tables.convert_column, 3, "conversions"),
     (tables.change_default, 3, "defaults"),
     (tables.add_generated_column, 1, "generated"),

@@ -36,7 +36,9 @@ def value(name: str, kind: str, old: str, new: str) -> Plant:
         f"CREATE TABLE @@ (id INT PRIMARY KEY, culprit {kind})",
         f"INSERT INTO @@ VALUES (1, {old}), (4711, {old})",
     )
-    return Plant(name, setup, (f"UPDATE @@ SET culprit = {new} WHERE id = 4711",), ("4711", "culprit"))
+    # UPDATE would skip a JSON value that compares as equal.
+    change = ("DELETE FROM @@ WHERE id = 4711", f"INSERT INTO @@ VALUES (4711, {new})")
+    return Plant(name, setup, change, ("4711", "culprit"))
 
 
 def definition(name: str, columns: str, clause: str, options: str = "") -> Plant:

@@ -102,6 +102,10 @@ def change_program(c: Context) -> None:
         return
     kind, database, name = c.objects.pop(c.random.randrange(len(c.objects)))
     name = c.name(database, name)
+    if kind in ("VIEW", "EVENT") and c.chance(0.3):
+        rename = "RENAME TABLE {} TO {}" if kind == "VIEW" else "ALTER EVENT {} RENAME TO {}"
+        c.run(rename.format(name, f"{database}.{quoted(c.new_name('rx'))}"))
+        return
     changes = {
         "VIEW": f"ALTER VIEW {name} AS SELECT 1 AS one",
         "FUNCTION": f"ALTER FUNCTION {name} COMMENT 'changed'",

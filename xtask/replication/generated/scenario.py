@@ -41,7 +41,8 @@ def run_seeds(lab: Lab, peer: Server, tidewater: Server, options: Namespace) -> 
                 print(f"FAILED\n{outcome.text}", flush=True)
                 _print_shrunk(trial.script, outcome, new_trial, options.shrink_seconds)
             else:
-                print(f"{outcome}; the source accepted {trial.accepted} of {len(trial.script) - 1} steps", flush=True)
+                copies = "".join(f"; copied again after {reason}" for reason in trial.stops)
+                print(f"{outcome}; {trial.accepted} of {len(trial.script) - 1} steps accepted{copies}", flush=True)
     return failures
 
 

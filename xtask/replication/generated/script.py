@@ -3,6 +3,7 @@
 import re
 import time
 from collections.abc import Callable
+from dataclasses import dataclass, field
 
 import pymysql
 
@@ -20,18 +21,26 @@ OBJECT_NAME = r"(?i)\b(?:t|[a-z]x)\d+\b"
 FIRST_CLIENT_ERROR, LAST_CLIENT_ERROR = 2000, 2999
 
 
-def execute(server: Server, step: Step) -> bool:
-    """Returns whether all statements succeeded. Those after a failed one still run."""
-    has_succeeded = True
+@dataclass
+class Result:
+    has_succeeded: bool = True
+    warnings: set[int] = field(default_factory=set)
+
+
+def execute(server: Server, step: Step) -> Result:
+    """The statements after a failed one still run."""
+    result = Result()
     with server.connect() as connection, connection.cursor() as cursor:
         for statement in (CLOCK, *step):
             try:
                 cursor.execute(statement)
+                if cursor.warning_count:
+                    result.warnings.update(code for _, code, _ in connection.show_warnings())
             except pymysql.Error as error:
                 if FIRST_CLIENT_ERROR <= error.args[0] <= LAST_CLIENT_ERROR:
                     raise
-                has_succeeded = False
-    return has_succeeded
+                result.has_succeeded = False
+    return result
 
 
 def to_text(script: Script) -> str:

@@ -22,8 +22,9 @@ Row = dict[str, Any]
 
 TEXTS = ("char", "varchar", "tinytext", "text", "mediumtext", "longtext")
 BINARIES = ("binary", "varbinary", "tinyblob", "blob", "mediumblob", "longblob", "bit", "geometry")
-# Tidewater stores the text of these types of MariaDB.
-TEXT_TYPES = ("uuid", "inet4", "inet6")
+# Tidewater stores these types of MariaDB as text, with a constraint whose name has this part.
+TEXT_TYPES = {"uuid": "char(36)", "inet4": "varchar(15)", "inet6": "varchar(39)"}
+TYPE_CONSTRAINT = "$type$"
 SYNONYMS = {"now": "current_timestamp", "ucase": "upper", "lcase": "lower", "!=": "<>", "mod": "%"}
 # Modes that only one kind of server has.
 PRIVATE_MODES = {"NO_AUTO_CREATE_USER", "TIME_ROUND_FRACTIONAL", "TIME_TRUNCATE_FRACTIONAL", ""}
@@ -86,7 +87,7 @@ def _modes(modes: str) -> list[str]:
 
 def _type(name: str) -> str:
     """Display widths matter only with ZEROFILL."""
-    name = name.split(" CHARSET ")[0]
+    name = TEXT_TYPES.get(name, name)
     return name if "zerofill" in name else re.sub(r"(?<=int)\(\d+\)|(?<=year)\(4\)", "", name)
 
 
@@ -152,9 +153,11 @@ class Reader:
     def constraints(self) -> Iterator[tuple[tuple[str, ...], Any]]:
         for table, row in self.catalog("statistics", "table_schema", "table_name"):
             is_visible = row.get("is_visible", "YES") == "YES" and row.get("ignored", "NO") == "NO"
-            part = {"visible": is_visible, "expression": words(row.get("expression"))}
+            part: Row = {"visible": is_visible, "expression": words(row.get("expression"))}
             key = ("index", table, row["index_name"], row["seq_in_index"])
-            yield key, part | _pick(row, "non_unique column_name sub_part")
+            # MariaDB's long unique key becomes an index on a hash.
+            is_hash = self.is_mariadb and row["index_type"] == "HASH" or "sha2" in (part["expression"] or "")
+            yield key, "a unique hash" if is_hash else part | _pick(row, "non_unique column_name sub_part")
         rules = {
             (table, row["constraint_name"]): [
                 row[rule].replace("NO ACTION", "RESTRICT") for rule in ("update_rule", "delete_rule")
@@ -223,7 +226,7 @@ class Reader:
         else:
             clauses = dict(self.catalog("check_constraints", "constraint_schema", "constraint_name"))
             for table, row in self.catalog("table_constraints", "table_schema", "table_name"):
-                if row["constraint_type"] == "CHECK":
+                if row["constraint_type"] == "CHECK" and TYPE_CONSTRAINT not in row["constraint_name"]:
                     clause = words(clauses[f"{row['table_schema']}.{quoted(row['constraint_name'])}"]["check_clause"])
                     checks[table].append(clause if row["enforced"] == "YES" else f"{clause} not enforced")
         for table, conditions in checks.items():
@@ -231,6 +234,8 @@ class Reader:
 
     def _column(self, row: Row) -> Row:
         extra = row["extra"].lower()
+        if row["data_type"] in TEXT_TYPES or row["character_set_name"] == "ascii":
+            row = row | {"collation_name": "ascii"}
         flags = re.findall(r"auto_increment|on update|virtual|stored|invisible", extra)
         return {
             "type": _type(row["column_type"]),

@@ -9,18 +9,32 @@ from .script import Script, Step
 @dataclass(frozen=True)
 class Limit:
     reason: str
-    # Patterns that the step and the error must both contain.
+    # Patterns that the statements and the error must contain.
     step: str
     error: str
 
 
-# Each is listed under "Limits" in docs/operations/replication.md.
+UNMAPPED = r"x'(98|8740|8790)'"
+TWIN_TABLE = r"CREATE TABLE IF NOT EXISTS (shop|crm)\.\S+( É`)? \(id INT, n INT\)"
+OTHER_ROWS = "could leave other rows"
+# See docs/operations/replication.md, and docs/migrating-from-mariadb.md for the last two.
 CHANNEL = [
-    Limit("statement-based changes", r"STATEMENT\nUPDATE (shop|crm)\.", r"binlog_format"),
-    Limit("a table is renamed into the filter", r"RENAME TABLE other\.\S+ TO shop\.", r"(?i)filter|not replicated"),
+    Limit("a change logged as a statement", r"STATEMENT\nUPDATE (shop|crm)\.", "a statement instead of rows"),
+    Limit("a rename across the filter", r"RENAME TABLE other\..* TO shop\.", "both replicated and filtered"),
+    Limit("names that differ only in case", TWIN_TABLE, "differ only in case"),
+    Limit("bytes without a character", UNMAPPED, "Unicode cannot represent"),
+    Limit("a foreign key on MyISAM", "FOREIGN KEY", "(?i)MyISAM ignores the foreign keys"),
+    Limit("hashed partitions", "(TRUNCATE|EXCHANGE) PARTITION", OTHER_ROWS),
+    Limit("the order of new AUTO_INCREMENT values", "ADD .* INT AUTO_INCREMENT", OTHER_ROWS),
+    Limit("a conversion that may differ", "ALTER TABLE .* MODIFY ", OTHER_ROWS),
+    Limit("a default that depends on lc_time_names", r"(?s)lc_time_names.*ALTER.*MONTHNAME", OTHER_ROWS),
+    Limit("duplicates that ALTER IGNORE removes", "ALTER IGNORE", "ALTER IGNORE"),
 ]
-# Each is listed in docs/migrating.md.
-MIGRATE: list[Limit] = []
+# See docs/migrating.md.
+MIGRATE = [
+    Limit("names that differ only in case", TWIN_TABLE, "differ only in case"),
+    Limit("bytes without a character", UNMAPPED, "do not survive the conversion to Unicode"),
+]
 
 
 def may_stop(step: Step) -> bool:

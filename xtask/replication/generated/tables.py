@@ -128,6 +128,7 @@ def convert_column(c: Context) -> None:
     table = c.table()
     if not table.columns or c.chance(0.3):
         fixed = ["d DATETIME", "d DATE", "n BIGINT", "n DECIMAL(12, 2)", "s VARCHAR(40) COLLATE utf8mb4_bin"]
+        fixed += ["n INT NOT NULL", "s CHAR(20) NOT NULL DEFAULT 'x'", "d DATETIME(3) NOT NULL", "s TEXT"]
         collation = c.pick(*COLLATIONS)
         _alter(
             c,
@@ -147,6 +148,19 @@ def convert_column(c: Context) -> None:
 def change_default(c: Context) -> None:
     added = f"ADD {quoted(c.new_name('c'))} {c.pick(*DEFAULTS)}"
     _alter(c, c.table(), c.pick(added, added, added, "ALTER n SET DEFAULT 9", "ALTER s SET DEFAULT 'é'", "COMMENT 'x'"))
+
+
+def change_several_things(c: Context) -> None:
+    table = c.table()
+    clauses = [
+        f"ADD {quoted(c.new_name('c'))} {c.pick(*PLAIN_TYPES)} FIRST",
+        f"ADD {_index(c, table)}",
+        f"ADD {_check(c, table)}",
+        "MODIFY n BIGINT DEFAULT 1 AFTER d",
+        "ALTER s SET DEFAULT 'several'",
+        "COMMENT 'several'",
+    ]
+    _alter(c, table, ", ".join(c.random.sample(clauses, 3)))
 
 
 def add_generated_column(c: Context) -> None:
@@ -196,7 +210,14 @@ def change_partitions(c: Context) -> None:
             table.partitioning = partitioning
         return
     counted = ["COALESCE PARTITION 1", "ADD PARTITION PARTITIONS 2"]
-    clauses = counted if "PARTITIONS" in table.partitioning else ["DROP PARTITION p0"]
+    halves = "(PARTITION p3 VALUES LESS THAN (8), PARTITION p1 VALUES LESS THAN (12))"
+    named = ["DROP PARTITION p0", f"REORGANIZE PARTITION p1 INTO {halves}"]
+    clauses = counted if "PARTITIONS" in table.partitioning else named
+    if c.chance(0.25):
+        name, spare = c.ref(table), f"{table.database}.{quoted(c.new_name('t'))}"
+        create = f"CREATE TABLE {spare} LIKE {name}", f"ALTER TABLE {spare} REMOVE PARTITIONING"
+        c.run(*create, f"ALTER TABLE {name} EXCHANGE PARTITION p1 WITH TABLE {spare}")
+        return
     c.run(f"ALTER TABLE {c.ref(table)} {c.pick('TRUNCATE PARTITION p1', 'REMOVE PARTITIONING', *clauses)}")
 
 
@@ -250,7 +271,7 @@ def _generated_column(c: Context) -> str:
 def _index(c: Context, table: Table) -> str:
     columns = ["n", "s", "s(3)", "n, s", "d DESC, id", *map(quoted, table.columns)]
     parts = c.pick(*columns, *c.only(not c.is_mariadb, "(n + 1)", "(LOWER(s))"))
-    kind = c.pick("KEY", "KEY", "UNIQUE")
+    kind = c.pick("KEY", "KEY", "UNIQUE", *c.only(parts == "s", "FULLTEXT"))
     if c.chance(0.4):
         table.indexes.append("functional_index" if parts.startswith("(") else parts[0])
         return f"{kind} ({parts})"

@@ -13,6 +13,10 @@ from .snapshot import Difference, Snapshot
 
 MOVED_NAMES = {user.split("@")[0].strip("`") for user in (*USERS, *ROLES)}
 UNMOVED_NAMES = {user.split("@")[0] for user in UNMOVED_USERS}
+# The warning for a definition that MySQL cannot hold; see docs/operations/binlog.md.
+STOPS_REPLICA = 8900
+# The default plugin is slow in an unoptimized build.
+CHEAP_HASH = "WITH mysql_native_password"
 MOVER_PRIVILEGES = "SELECT, SHOW VIEW, TRIGGER, EVENT, RELOAD, LOCK TABLES, REPLICATION SLAVE, REPLICATION CLIENT"
 
 
@@ -42,7 +46,9 @@ def migrate(program: Path, source: Server, target: Server, *arguments: str) -> t
 def prepare(peer: Server, tidewater: Server) -> None:
     """Gives Tidewater an administrator that no generated statement names, and the peer a definer of that name."""
     if tidewater.user != "lab":
-        tidewater.sql(f"CREATE USER lab IDENTIFIED BY '{PASSWORD}'", "GRANT ALL ON *.* TO lab WITH GRANT OPTION")
+        tidewater.sql(
+            f"CREATE USER lab IDENTIFIED {CHEAP_HASH} BY '{PASSWORD}'", "GRANT ALL ON *.* TO lab WITH GRANT OPTION"
+        )
         tidewater.user, tidewater.password = "lab", PASSWORD
     peer.sql(
         f"CREATE USER IF NOT EXISTS lab IDENTIFIED BY '{PASSWORD}', mover IDENTIFIED BY '{PASSWORD}'",
@@ -80,6 +86,8 @@ class Trial(ABC):
         self.source, self.replica = source, replica
         self.script: Script = []
         self.accepted = 0
+        # The reasons of the documented stops after which the trial has continued.
+        self.stops: list[str] = []
         # The steps since the last comparison, each with the end of the source's log after it.
         self.pending: list[tuple[tuple[str, int], Step]] = []
         self.compared: Snapshot = {}
@@ -87,38 +95,39 @@ class Trial(ABC):
             clear(server)
 
     def send(self, step: Step) -> bool:
+        self.script.append(step)
         if step == START:
-            self.script.append(step)
             self.start()
             self.check()
             return True
-        # A stop must leave the replica as it was, which only a comparison just before it can show.
-        is_alone = START in self.script and stops.may_stop(step)
-        if is_alone and self.pending:
-            self.check()
-        self.script.append(step)
-        has_succeeded = execute(self.source, step)
+        has_succeeded = self.execute(step)
         self.accepted += has_succeeded
         self.pending.append((self.source.log_position(), step))
-        if is_alone:
-            self.check()
         return has_succeeded
 
     def check(self) -> None:
+        """Waits for the replica, and compares it with the source."""
         end, status = self.source.log_position(), {}
 
         def has_ended() -> bool:
             status.update(self.replica.replica_status())
             status["position"] = (status["Relay_Source_Log_File"], int(status["Exec_Source_Log_Pos"]))
-            status["error"] = status["Last_SQL_Error"] or status["Last_IO_Error"]
-            return bool(status["position"] >= end or status["error"])
+            return bool(status["position"] >= end or status["Last_SQL_Error"] or status["Last_IO_Error"])
 
         wait_until(f"{self.replica.name} to reach {end}", has_ended, interval=0.05)
-        if status["error"]:
-            self._judge_stop(status["position"], status["Last_SQL_Errno"], status["error"])
+        if error := status["Last_SQL_Error"] or status["Last_IO_Error"]:
+            step = next((step for end, step in self.pending if end > status["position"]), self.script[-1])
+            if not self.recover(step, error):
+                last = len(self.script) - self.script[::-1].index(step)
+                self.script[last:] = [START] if START in self.script[last:] else []
+                code, hint = status["Last_SQL_Errno"], _hint(" ".join([error, *step]))
+                raise Differs(Difference(f"stop {code}", hint, f"the replica stops with {code}: {error:.600}"))
         self.compared = self.read(self.source)
         self.pending.clear()
         self.compare()
+
+    def execute(self, step: Step) -> bool:
+        return execute(self.source, step).has_succeeded
 
     def compare(self) -> None:
         require_equal(self.compared, self.read(self.replica), "the replica")
@@ -130,18 +139,11 @@ class Trial(ABC):
     def read(self, server: Server) -> Snapshot: ...
 
     @abstractmethod
-    def finish(self) -> None: ...
+    def recover(self, step: Step, error: str) -> bool:
+        """Returns false if the replica had no documented reason to stop at this step."""
 
-    def _judge_stop(self, position: tuple[str, int], code: int, error: str) -> None:
-        step = next((step for end, step in self.pending if end > position), self.script[-1])
-        if reason := stops.reason(stops.CHANNEL, [step], error):
-            if len(self.pending) == 1:
-                self.compare()
-            raise Stopped(reason)
-        last = len(self.script) - self.script[::-1].index(step)
-        self.script[last:] = [START] if START in self.script[last:] else []
-        hint = re.findall(OBJECT_NAME, " ".join([error, *step])) or ["USER"]
-        raise Differs(Difference(f"stop {code}", hint[0], f"the replica stops with {code}: {error:.600}"))
+    @abstractmethod
+    def finish(self) -> None: ...
 
 
 class Inbound(Trial):
@@ -150,16 +152,26 @@ class Inbound(Trial):
     def __init__(self, program: Path, peer: Server, tidewater: Server) -> None:
         super().__init__(peer, tidewater)
         self.program = program
-        for server in (peer, tidewater):
+        for server, plugin in ((peer, ""), (tidewater, CHEAP_HASH)):
             server.sql(
                 "CREATE DATABASE other",
                 "CREATE TABLE other.kept (id INT PRIMARY KEY)",
                 "INSERT INTO other.kept VALUES (1)",
-                *(f"CREATE USER {user} IDENTIFIED BY '{server.name}'" for user in UNMOVED_USERS),
+                "CREATE USER " + ", ".join(f"{user} IDENTIFIED {plugin} BY '{server.name}'" for user in UNMOVED_USERS),
                 f"GRANT SELECT ON other.* TO {', '.join(UNMOVED_USERS)}",
             )
         peer.sql(*(f"CREATE DATABASE {database}" for database in MOVED))
         self.own = snapshot.take(tidewater, UNMOVED, UNMOVED_NAMES)
+
+    def send(self, step: Step) -> bool:
+        # A stop must leave the replica as it was, which only a comparison just before it can show.
+        is_alone = START in self.script and stops.may_stop(step)
+        if is_alone and self.pending:
+            self.check()
+        has_succeeded = super().send(step)
+        if is_alone:
+            self.check()
+        return has_succeeded
 
     def start(self) -> None:
         self._migrate()
@@ -171,20 +183,30 @@ class Inbound(Trial):
         super().compare()
         require_equal(self.own, snapshot.take(self.replica, UNMOVED, UNMOVED_NAMES), "the target's own data")
 
+    def recover(self, step: Step, error: str) -> bool:
+        if not (reason := stops.reason(stops.CHANNEL, [step], error)):
+            return False
+        if sum(not statement.startswith(("USE ", "SET ")) for statement in step) == 1:
+            self.compare()
+        self.stops.append(reason)
+        self._migrate("--restart")
+        return True
+
     def finish(self) -> None:
         """The servers are equal, so the command must agree."""
         self._migrate()
 
-    def _migrate(self) -> None:
-        has_succeeded, output = migrate(self.program, self.source, self.replica, f"--databases={','.join(MOVED)}")
+    def _migrate(self, *arguments: str) -> None:
+        scope = f"--databases={','.join(MOVED)}"
+        has_succeeded, output = migrate(self.program, self.source, self.replica, scope, *arguments)
         if has_succeeded:
             return
-        errors = [line for line in output.splitlines() if not line.startswith("warning")]
-        text = "\n".join([line for line in errors if re.search("error|differ", line)] or errors)
-        if reason := stops.reason(stops.MIGRATE, self.script, text):
-            raise Stopped(reason)
-        hint = re.findall(OBJECT_NAME, text) or ["USER"]
-        raise Differs(Difference("refusal", hint[0], f"tidewater migrate fails:\n{text:.900}"))
+        errors = re.findall("(?m)^error: .*", output) or output.splitlines()[-1:]
+        reasons = [stops.reason(stops.MIGRATE, self.script, error) for error in errors]
+        if any(reasons):
+            raise Stopped(next(filter(None, reasons)))
+        text = "\n".join(errors)
+        raise Differs(Difference("refusal", _hint(text), f"tidewater migrate fails:\n{text:.900}"))
 
 
 class Outbound(Trial):
@@ -194,19 +216,40 @@ class Outbound(Trial):
         super().__init__(tidewater, peer)
         peer.sql("CREATE DATABASE other")
         self.position = tidewater.log_position()
+        self.warned: Script = []
         tidewater.sql(*(f"CREATE DATABASE {database}" for database in MOVED))
+
+    def execute(self, step: Step) -> bool:
+        result = execute(self.source, step)
+        if STOPS_REPLICA in result.warnings:
+            self.warned.append(step)
+        return result.has_succeeded
 
     def start(self) -> None:
         self.replica.follow(self.source, position=self.position)
 
     def read(self, server: Server) -> Snapshot:
-        return snapshot.take(server, MOVED)
+        facts = snapshot.take(server, MOVED)
+        # The log adds these where InnoDB requires an index.
+        return {key: fact for key, fact in facts.items() if key[0] != "index" or not key[2].startswith("_tidewater_")}
+
+    def recover(self, step: Step, error: str) -> bool:
+        if step in self.warned:
+            raise Stopped(f"the statement raised warning {STOPS_REPLICA}")
+        return False
 
     def finish(self) -> None:
         self.replica.sql("STOP REPLICA")
         # MariaDB has another syntax for accounts.
         users = MOVED_NAMES if self.replica.name != "mariadb" else set()
         if difference := dump.load(self.source, self.replica, users):
+            listed = "SELECT object_name, reason FROM information_schema.mysql_incompatibilities"
+            if reason := dict(self.source.sql(listed)).get(difference.hint):
+                raise Stopped(f"a dump of a listed incompatibility: {reason}")
             raise Differs(difference)
         expected, found = (snapshot.take(server, MOVED, users) for server in (self.source, self.replica))
         require_equal(expected, found, "the loaded dump")
+
+
+def _hint(text: str) -> str:
+    return str([*re.findall(OBJECT_NAME, text), "USER"][0])

@@ -22,8 +22,8 @@ def change_twin_database(c: Context) -> None:
     """`SHOP` is not `shop` on the source."""
     name = f"SHOP.{quoted(c.table().name)}"
     create = ("CREATE DATABASE IF NOT EXISTS SHOP", f"CREATE TABLE IF NOT EXISTS {name} (id INT, n INT)")
-    last = c.pick(f"INSERT INTO {name} VALUES (99, 1)", f"TRUNCATE {name}", f"DROP TABLE {name}", "DROP DATABASE SHOP")
-    c.run(*create, last)
+    changes = [f"INSERT INTO {name} VALUES (99, 1)", f"TRUNCATE {name}", f"DROP TABLE {name}"]
+    c.run(*create, c.pick(*changes, _drop_database(c, "SHOP")))
 
 
 def change_twin_table(c: Context) -> None:
@@ -31,7 +31,7 @@ def change_twin_table(c: Context) -> None:
     table = c.table()
     twin = f"{table.database}.{quoted(table.name.swapcase())}"
     create = (f"CREATE TABLE IF NOT EXISTS {twin} (id INT, n INT)", f"INSERT INTO {twin} VALUES (99, 1)")
-    drops = [(f"DROP TABLE IF EXISTS {twin}",), (f"DROP VIEW IF EXISTS {twin}",), ("DROP DATABASE IF EXISTS CRM",)]
+    drops = [(f"DROP TABLE IF EXISTS {twin}",), (f"DROP VIEW IF EXISTS {twin}",), (_drop_database(c, "CRM"),)]
     c.run(*c.pick(*drops, *c.only(c.chance(0.5), create)))
 
 
@@ -43,3 +43,8 @@ def exceed_limit(c: Context) -> None:
         c.run("SET binlog_format = STATEMENT", f"UPDATE {name} SET n = 1")
     elif c.run(f"RENAME TABLE {name} TO shop.{quoted(table.name)}"):
         table.database = "shop"
+
+
+def _drop_database(c: Context, name: str) -> str:
+    """MariaDB would also drop the events of the database whose name differs in case."""
+    return "DO 0" if c.is_mariadb and c.has("programs") else f"DROP DATABASE IF EXISTS {name}"

@@ -1,8 +1,8 @@
 //! Respells the names of databases, tables and aliases in SQL text.
 //!
-//! Tidewater ignores their case, and MySQL with `lower_case_table_names = 0` does not. The body of a stored program must
-//! keep its comments and layout, and the syntax tree has no positions, so the names are found among the tokens. Only
-//! the case of a name ever changes. Mistaking another word for a table is therefore harmless: keywords, columns and
+//! Tidewater ignores their case, and MySQL with `lower_case_table_names = 0` does not. The body of a stored program
+//! must keep its comments and layout, and the syntax tree has no positions, so the names are found among the tokens.
+//! Only the case of a name changes. Mistaking another word for a table is therefore harmless: keywords, columns and
 //! variables ignore case in MySQL too.
 
 use std::collections::BTreeMap;

@@ -34,6 +34,7 @@ fn a_file_is_a_table_wherever_one_is_read() {
         fixture.file("items.csv", &format!("id,stock\n1,{stock}\n"));
         assert_eq!(fixture.value(join), format!("rope{stock}"));
     }
+    fixture.run("LOCK TABLES t WRITE; INSERT INTO t SELECT * FROM '$/Items.csv'; UNLOCK TABLES");
     fixture.fails("CREATE VIEW v AS SELECT * FROM '$/items.csv'", "a file in this statement");
     fixture.fails("UPDATE '$/items.csv' SET stock = 0", "not updatable");
     fixture.fails("SELECT * FROM '$/none.csv'", "Can't find file");
@@ -189,9 +190,13 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
+        Self::with_options(OpenOptions::default())
+    }
+
+    fn with_options(options: OpenOptions) -> Self {
         let mut extensions = Extensions::default();
         tidewater_files::register(&mut extensions);
-        let database = Database::open_with_extensions(OpenOptions::default(), extensions).unwrap();
+        let database = Database::open_with_extensions(options, extensions).unwrap();
         let mut fixture = Self {
             sql: database.connect().unwrap(),
             _database: database,

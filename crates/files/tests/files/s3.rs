@@ -14,8 +14,11 @@ fn files_are_written_to_and_read_from_a_bucket() {
         let mut objects = BTreeMap::from([("d/".to_owned(), Vec::new())]);
         listener.incoming().flatten().for_each(|socket| _ = serve(socket, &mut objects));
     });
-    let mut fixture = Fixture::new();
-    // This many rows are scanned on the compute runtime.
+    // As in a server, large scans run on a runtime without sockets.
+    let compute = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap();
+    let mut options = tidewater_embedded::OpenOptions::default();
+    options.compute = Some(compute.handle().clone());
+    let mut fixture = Fixture::with_options(options);
     let rows = "WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < 900) \
                 SELECT n, MD5(n) AS hash FROM n, (SELECT 1 UNION SELECT 2) twice";
     let export =

@@ -185,11 +185,15 @@ impl Binder<'_> {
     pub(super) fn data_source(&mut self, table: TableSource, hints: AccessHints) -> Result<From, PlanError> {
         let info = Arc::clone(&table.info);
         let mut columns = Vec::with_capacity(info.columns.len() + 2);
-        let is_system_view = info.is_virtual() && &*table.database != ast::FILE_DATABASE;
+        let is_file = info.is_virtual() && &*table.database == ast::FILE_DATABASE;
+        let is_system_view = info.is_virtual() && !is_file;
         let mut computed = Vec::new();
         let mut scope = Scope { columns: Vec::with_capacity(info.columns.len() + 1) };
-        let org_table: Arc<str> = info.name.as_str().into();
-        let mut path = [&table.database.to_lowercase(), info.name.lower(), ""].join(".");
+        let org_table: Arc<str> = if is_file { Arc::clone(&table.alias) } else { info.name.as_str().into() };
+        let mut path = match is_file {
+            true => [&table.alias, ""].join("."),
+            false => [&table.database.to_lowercase(), info.name.lower(), ""].join("."),
+        };
         let qualifiers = path.len();
         for column in &info.columns {
             let public = column.state == SchemaState::Public && !column.hidden;

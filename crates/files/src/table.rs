@@ -109,7 +109,9 @@ async fn examine(
 ) -> Result<Examined, SqlError> {
     let is_parquet = match options.iter().rfind(|(name, _)| name == "format") {
         Some((_, format)) => format.eq_ignore_ascii_case("parquet"),
-        None => object.read(0..object.size().min(4)).await? == b"PAR1"[..],
+        // A header can begin with the same letters, but continues with a printable character.
+        None => matches!(object.read(0..object.size().min(5)).await?[..],
+            [b'P', b'A', b'R', b'1', next] if !next.is_ascii_graphic() && !next.is_ascii_whitespace()),
     };
     match (is_parquet, is_only_file) {
         (false, _) => text::examine(cx, object, options).await,

@@ -1,12 +1,14 @@
 //! Rows of VALUES with subqueries or stored functions. They are a query: each row a projection of one row.
 
+use std::collections::HashSet;
 use std::rc::Rc;
 
 use tidewater_catalog::{ColumnInfo, TableInfo};
-use tidewater_expr::{ColumnRef, Expr, build_column_value};
+use tidewater_expr::{ColumnRef, Expr, build_cast, build_column_value, cast_to, hex_as_number};
 use tidewater_parser::ast;
-use tidewater_types::TypeFlags;
+use tidewater_types::{EvalType, FieldType, TypeCode, TypeFlags};
 
+use super::dml::{as_sent, stored};
 use super::{Binder, Bound, BoundSource, Env, Scope, ScopeColumn};
 use crate::PlanError;
 use crate::logical::Logical;
@@ -20,9 +22,49 @@ impl Binder<'_> {
         rows: &[Vec<ast::Expr>],
         named: &Scope,
     ) -> Result<BoundSource, PlanError> {
-        let operands =
-            rows.iter().map(|row| self.row_query(info, columns, row, named)).collect::<Result<_, _>>()?;
+        let rows = rows.iter().map(|row| self.row_query(info, columns, row, named));
+        let mut operands: Vec<Bound> = rows.collect::<Result<_, _>>()?;
+        for (position, offset) in columns.iter().enumerate() {
+            self.keep_values_in_union(&mut operands, position, &info.columns[*offset].field_type);
+        }
         Ok(BoundSource::Query(self.union_all(operands)?))
+    }
+
+    /// A union gives its rows one type, which would store 1 beside 2.5 as '1.0' and round a BIGINT beside a DOUBLE. So
+    /// values of different types first take a form that the column reads as it would read the value.
+    fn keep_values_in_union(&self, rows: &mut [Bound], position: usize, target: &FieldType) {
+        let types = rows.iter().map(|row| &row.columns[position].column.field_type);
+        let types = types.filter(|own| own.code != TypeCode::Null);
+        let forms = HashSet::<_>::from_iter(types.map(|own| (own.code, own.decimals)));
+        if forms.len() < 2 {
+            return;
+        }
+        let eval = self.cx.eval;
+        for Bound { plan, columns } in rows {
+            let Logical::Projection { exprs, schema, .. } = plan else { continue };
+            let value = std::mem::replace(&mut exprs[position], Expr::null());
+            let from = value.field_type();
+            let is_number = matches!(from.eval_type(), EvalType::Int | EvalType::Decimal | EvalType::Real);
+            let is_temporal = from.is_time() || from.code == TypeCode::Duration;
+            let text = |value| cast_to(value, EvalType::String, eval);
+            exprs[position] = match (target.code, target.eval_type()) {
+                (TypeCode::Json, _) if from.is_text() => build_cast(value, FieldType::json()),
+                (TypeCode::Bit, _) => hex_as_number(value),
+                (TypeCode::Json | TypeCode::Geometry, _) => value,
+                _ if target.is_vector() => value,
+                (TypeCode::Enum | TypeCode::Set, _) if is_number => text(cast_to(value, EvalType::Int, eval)),
+                (TypeCode::Enum | TypeCode::Set, _) => text(value),
+                (_, EvalType::Int | EvalType::Decimal | EvalType::Real) if is_temporal => {
+                    text(cast_to(value, EvalType::Decimal, eval))
+                }
+                (_, kind @ (EvalType::DateTime | EvalType::Duration)) if is_temporal => {
+                    text(cast_to(value, kind, eval))
+                }
+                _ => text(value),
+            };
+            schema[position].field_type = exprs[position].field_type();
+            columns[position].column.field_type = exprs[position].field_type();
+        }
     }
 
     fn row_query(
@@ -43,7 +85,10 @@ impl Binder<'_> {
             let mut expr = match value {
                 ast::Expr::Default(None) => self.default_value(&info.columns[*offset])?,
                 ast::Expr::Default(Some(name)) => self.named_default(info, name)?,
-                value => self.bind_expr(&mut env, value)?,
+                value => {
+                    let column = &info.columns[*offset];
+                    stored(self.bind_expr(&mut env, &as_sent(value, column))?, column)
+                }
             };
             if named.columns.iter().any(|own| own.ordinal == *offset) {
                 expr = Expr::Column(self.compute_once(&mut env.plan, expr));

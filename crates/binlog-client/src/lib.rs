@@ -17,6 +17,7 @@ mod error;
 mod event;
 mod gtid;
 mod input;
+mod lexer;
 mod mariadb;
 
 pub use connection::{ConnectOptions, Connection, Row, TlsMode, TlsOptions};
@@ -28,6 +29,8 @@ pub use gtid::{Gtid, GtidSet};
 /// Items for the other Tidewater crates, without a promise of stability.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::lexer::{Lexeme, Lexer, is_word_part};
+
     /// The translation of MariaDB's statements.
     pub mod mariadb {
         pub use crate::mariadb::{

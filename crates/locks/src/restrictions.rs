@@ -114,7 +114,8 @@ fn take(
 ) -> Result<(), SqlError> {
     let database = Ident(names.database_name(name.schema.as_deref())?);
     let needs_no_lock = is_virtual_database(&database)
-        || (database.as_str() == tidewater_parser::ast::FILE_DATABASE && schema.table(&database, &name.name).is_none())
+        || (database.as_str() == tidewater_parser::ast::FILE_DATABASE
+            && schema.table(&database, &name.name).is_none())
         || schema.table(&database, &name.name).is_some_and(|table| table.id.is_temporary());
     if needs_no_lock {
         return Ok(());

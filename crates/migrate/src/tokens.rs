@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::ops::Range;
 
-use tidewater_types::Charset;
+use tidewater_binlog_client::internal::{Lexeme, Lexer};
+use tidewater_types::{Charset, SqlMode};
 
 /// Function names that servers print in place of one another.
 const SYNONYMS: [(&str, &str); 5] = [
@@ -51,66 +52,18 @@ impl Token {
 
 /// Comments are dropped, except for the contents of versioned ones.
 pub(crate) fn split(sql: &[u8]) -> Vec<Token> {
-    let (mut tokens, mut at, mut is_versioned) = (Vec::new(), 0, false);
-    let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..);
-    while at < sql.len() {
-        let rest = &sql[at..];
-        let through = |end: &[u8]| {
-            rest.windows(end.len()).position(|window| window == end).map_or(rest.len(), |at| at + end.len())
+    let lexer = Lexer::new(sql, SqlMode::empty(), false);
+    let token = |(lexeme, span): (Lexeme, Range<usize>)| {
+        let kind = match lexeme {
+            Lexeme::Space | Lexeme::Marker => return None,
+            Lexeme::Word => Kind::Word,
+            Lexeme::QuotedName => Kind::Name,
+            Lexeme::Symbol => Kind::Symbol,
+            _ => Kind::Text,
         };
-        let (length, token) = match rest {
-            [b'/', b'*', b'!', version @ ..] => {
-                is_versioned = true;
-                (3 + version.iter().take_while(|byte| byte.is_ascii_digit()).count(), None)
-            }
-            [b'*', b'/', ..] if is_versioned => {
-                is_versioned = false;
-                (2, None)
-            }
-            [b'/', b'*', ..] => (through(b"*/"), None),
-            [b'#', ..] | [b'-', b'-', 0..=b' ', ..] => (through(b"\n"), None),
-            [0..=b' ', ..] => (1, None),
-            [quote @ (b'`' | b'\'' | b'"'), ..] => {
-                let (length, value) = unquote(rest);
-                (length, Some((if *quote == b'`' { Kind::Name } else { Kind::Text }, value)))
-            }
-            _ => match rest.iter().take_while(|byte| is_word(byte)).count() {
-                0 => (1, Some((Kind::Symbol, rest[..1].to_vec()))),
-                length => (length, Some((Kind::Word, rest[..length].to_vec()))),
-            },
-        };
-        tokens.extend(token.map(|(kind, value)| Token { kind, span: at..at + length, value }));
-        at += length;
-    }
-    tokens
-}
-
-/// Returns the length and the value of the quoted token that `text` begins with.
-fn unquote(text: &[u8]) -> (usize, Vec<u8>) {
-    let (quote, mut value, mut at) = (text[0], Vec::new(), 1);
-    loop {
-        match text[at..] {
-            [] => return (at, value),
-            [first, second, ..] if first == quote && second == quote => value.push(quote),
-            [first, ..] if first == quote => return (at + 1, value),
-            [b'\\', escaped, ..] if quote != b'`' => match escaped {
-                b'0' => value.push(0),
-                b'b' => value.push(8),
-                b'n' => value.push(b'\n'),
-                b'r' => value.push(b'\r'),
-                b't' => value.push(b'\t'),
-                b'Z' => value.push(0x1a),
-                b'%' | b'_' => value.extend([b'\\', escaped]),
-                _ => value.push(escaped),
-            },
-            [byte, ..] => {
-                value.push(byte);
-                at += 1;
-                continue;
-            }
-        }
-        at += 2;
-    }
+        Some(Token { kind, value: lexer.value(lexeme, span.clone()), span })
+    };
+    lexer.clone().filter_map(token).collect()
 }
 
 /// Removes differences of notation: case, spaces, comments, quoting, the name of the database `home`, the character

@@ -3,6 +3,7 @@
 use tidewater_types::SqlMode;
 
 use super::{Refusal, Result, expected};
+use crate::lexer::{Lexeme, Lexer, unquote};
 
 /// Functions over the tree call themselves for each level of parentheses.
 const NESTING_MAX: usize = 256;
@@ -37,130 +38,60 @@ pub(super) struct TableName {
     pub(super) sql: String,
 }
 
-/// Executable comments are opened. MariaDB logs those that it has skipped as plain comments.
+/// Executable comments are opened.
 pub(super) fn tokenize(sql: &[u8], sql_mode: SqlMode) -> Result<Vec<Token>> {
-    let (mut rest, mut space, mut is_in_comment) = (sql, String::new(), false);
+    let (mut lexer, mut space) = (Lexer::new(sql, sql_mode, true), String::new());
     let (mut tokens, mut open) = (Vec::<Token>::new(), Vec::new());
-    while let Some(&first) = rest.first() {
-        if let Some(length) = comment_marker(rest, is_in_comment) {
-            is_in_comment = first == b'/';
-            space.push_str(if space.is_empty() { " " } else { "" });
-            rest = &rest[length..];
-            continue;
-        }
-        if let length @ 1.. = space_length(rest) {
-            space.push_str(&String::from_utf8_lossy(&rest[..length]));
-            rest = &rest[length..];
-            continue;
-        }
-        let (mut space, mut length) = (std::mem::take(&mut space), 1);
-        match first {
-            b'(' if open.len() == NESTING_MAX => {
+    while let Some((lexeme, range)) = lexer.next() {
+        let (source, rest) = (&sql[range.clone()], &sql[range.start..]);
+        let mut text = String::from_utf8_lossy(source).into_owned();
+        let kind = match (lexeme, source) {
+            (Lexeme::Space | Lexeme::Marker, _) => {
+                let separator = if space.is_empty() { " " } else { "" };
+                space.push_str(if lexeme == Lexeme::Space { &text } else { separator });
+                continue;
+            }
+            (Lexeme::Unclosed, _) => return Err(expected("a closing quote")),
+            (_, b"(") if open.len() == NESTING_MAX => {
                 return Err(Refusal(format!(
                     "the statement has more than {NESTING_MAX} levels of parentheses"
                 )));
             }
-            b'(' => open.push((std::mem::take(&mut tokens), space)),
-            b')' => {
+            (_, b"(") => {
+                open.push((std::mem::take(&mut tokens), std::mem::take(&mut space)));
+                continue;
+            }
+            (_, b")") => {
                 let (outer, before) = open.pop().ok_or_else(|| expected("an opening parenthesis"))?;
-                let inner = std::mem::replace(&mut tokens, outer);
-                tokens.push(Token { kind: Kind::Group(inner), text: space, space: before });
+                text = std::mem::replace(&mut space, before);
+                Kind::Group(std::mem::replace(&mut tokens, outer))
             }
-            b'\'' | b'"' | b'`' => {
-                let is_name = first == b'`' || (first == b'"' && sql_mode.contains(SqlMode::ANSI_QUOTES));
-                let has_escapes = !is_name && !sql_mode.contains(SqlMode::NO_BACKSLASH_ESCAPES);
-                length = quoted_length(rest, has_escapes).ok_or_else(|| expected("a closing quote"))?;
-                let text = match std::str::from_utf8(&rest[..length]) {
-                    // SHOW CREATE TABLE prints the default of a binary column as it is.
-                    Err(_) if !is_name => {
-                        space.push(' ');
-                        let bytes = unquote(&rest[..length], has_escapes);
-                        format!("x'{}'", bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>())
-                    }
-                    _ => String::from_utf8_lossy(&rest[..length]).into_owned(),
-                };
-                tokens.push(Token { kind: if is_name { Kind::Name } else { Kind::Text }, text, space });
-            }
-            _ => {
-                let mut kind = Kind::Symbol;
-                if is_word_part(first) {
-                    length = rest.iter().take_while(|byte| is_word_part(**byte)).count();
-                    let is_qualified =
-                        tokens.last().is_some_and(|last| last.is_symbol(".") || last.is_symbol("@"));
-                    kind = if is_qualified && space.is_empty() { Kind::Name } else { Kind::Word };
-                } else if LONG_SYMBOLS.iter().any(|symbol| rest.starts_with(symbol.as_bytes())) {
-                    length = 2;
+            (Lexeme::QuotedName, _) => Kind::Name,
+            (Lexeme::String, _) => {
+                // SHOW CREATE TABLE prints the default of a binary column as it is.
+                if std::str::from_utf8(source).is_err() {
+                    space.push(' ');
+                    let digits = lexer.value(lexeme, range).into_iter().map(|byte| format!("{byte:02x}"));
+                    text = format!("x'{}'", String::from_iter(digits));
                 }
-                tokens.push(Token {
-                    kind,
-                    text: String::from_utf8_lossy(&rest[..length]).into_owned(),
-                    space,
-                });
+                Kind::Text
             }
-        }
-        rest = &rest[length..];
+            (Lexeme::Word, _) => {
+                let is_qualified =
+                    tokens.last().is_some_and(|last| last.is_symbol(".") || last.is_symbol("@"));
+                if is_qualified && space.is_empty() { Kind::Name } else { Kind::Word }
+            }
+            (Lexeme::Symbol, _) => {
+                if let Some(symbol) = LONG_SYMBOLS.iter().find(|symbol| rest.starts_with(symbol.as_bytes())) {
+                    lexer.next();
+                    text = (*symbol).to_owned();
+                }
+                Kind::Symbol
+            }
+        };
+        tokens.push(Token { kind, text, space: std::mem::take(&mut space) });
     }
     if open.is_empty() { Ok(tokens) } else { Err(expected("a closing parenthesis")) }
-}
-
-fn is_word_part(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..)
-}
-
-/// Returns the length of the start or end of an executable comment.
-fn comment_marker(rest: &[u8], is_in_comment: bool) -> Option<usize> {
-    if is_in_comment && rest.starts_with(b"*/") {
-        return Some(2);
-    }
-    let inner = rest.strip_prefix(b"/*!").or_else(|| rest.strip_prefix(b"/*M!"))?;
-    let digits = inner.iter().take(6).take_while(|byte| byte.is_ascii_digit()).count();
-    Some(rest.len() - inner.len() + if digits < 5 { 0 } else { digits })
-}
-
-fn space_length(rest: &[u8]) -> usize {
-    let through = |start: usize, end: &[u8]| {
-        let found = rest[start..].windows(end.len()).position(|window| window == end);
-        found.map_or(rest.len(), |at| start + at + end.len())
-    };
-    match rest {
-        [b'#', ..] | [b'-', b'-'] | [b'-', b'-', ..=b' ', ..] => through(1, b"\n"),
-        [b'/', b'*', ..] => through(2, b"*/"),
-        _ => rest.iter().take_while(|byte| **byte <= b' ').count(),
-    }
-}
-
-fn quoted_length(rest: &[u8], has_escapes: bool) -> Option<usize> {
-    let mut at = 1;
-    loop {
-        match *rest.get(at)? {
-            b'\\' if has_escapes => at += 2,
-            byte if byte != rest[0] => at += 1,
-            _ if rest.get(at + 1) == Some(&rest[0]) => at += 2,
-            _ => return Some(at + 1),
-        }
-    }
-}
-
-fn unquote(quoted: &[u8], has_escapes: bool) -> Vec<u8> {
-    let [quote @ (b'\'' | b'"' | b'`'), inner @ .., _] = quoted else { return quoted.to_vec() };
-    let (mut bytes, mut value) = (inner.iter().copied(), Vec::new());
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'\\' if has_escapes => match bytes.next() {
-                Some(b'0') => value.push(0),
-                Some(b'b') => value.push(8),
-                Some(b'n') => value.push(b'\n'),
-                Some(b'r') => value.push(b'\r'),
-                Some(b't') => value.push(b'\t'),
-                Some(b'Z') => value.push(26),
-                Some(wildcard @ (b'%' | b'_')) => value.extend([b'\\', wildcard]),
-                other => value.extend(other),
-            },
-            _ if byte == *quote => value.extend(bytes.next()),
-            _ => value.push(byte),
-        }
-    }
-    value
 }
 
 /// Rewrites strings for a session with `NO_BACKSLASH_ESCAPES`.

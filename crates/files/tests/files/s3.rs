@@ -15,7 +15,8 @@ fn files_are_written_to_and_read_from_a_bucket() {
         listener.incoming().flatten().for_each(|socket| _ = serve(socket, &mut objects));
     });
     // As in a server, large scans run on a runtime without sockets.
-    let compute = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap();
+    let compute =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap();
     let mut options = tidewater_embedded::OpenOptions::default();
     options.compute = Some(compute.handle().clone());
     let mut fixture = Fixture::with_options(options);

@@ -5,12 +5,12 @@
 //! skipping.
 
 use std::collections::{BTreeMap, BTreeSet};
+use tidewater_binlog_client::internal::is_word_part;
 
 use super::endpoint::Endpoint;
 use super::options::RehearsalOptions;
 use super::screen::{Skip, UNSAFE_FUNCTIONS, is_unsafe_function};
 use super::shape::{CONCATENATIONS, ORDER_DEPENDENT, SYSTEM_DATABASES, VOLATILE};
-use super::tokens::is_name_part;
 use crate::error::{Result, refuse};
 
 const NO_SUCH_TABLE: u16 = 1146;
@@ -202,7 +202,7 @@ impl Object {
 
     fn words(&self) -> BTreeSet<&str> {
         let plain =
-            self.definition.split(|character: char| character.is_ascii() && !is_name_part(character as u8));
+            self.definition.split(|character: char| character.is_ascii() && !is_word_part(character as u8));
         // The version of a comment can touch the next word.
         let plain =
             plain.flat_map(|word| [word, word.trim_start_matches(|digit: char| digit.is_ascii_digit())]);

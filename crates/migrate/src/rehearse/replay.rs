@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidewater_binlog_client::internal::is_word_part;
 use tidewater_parser::ast::Ident;
 use tidewater_types::SqlMode;
 use tokio::time::Instant;
@@ -17,7 +18,7 @@ use super::rows::{Order, Retention, Rows, difference};
 use super::screen::{self, Class, Skip};
 use super::sessions::{Context, Setting, is_followable};
 use super::shape::{Shape, uncached};
-use super::tokens::{Dialect, Text, is_name_part};
+use super::tokens::{Dialect, Text};
 use crate::error::Result;
 use crate::options::Plan;
 
@@ -454,7 +455,7 @@ fn agreement(shape: &Shape, source: &Rows, target: &Rows) -> Option<Finding> {
 
 /// Applications address columns by name, but not by the text of an expression, which servers abbreviate differently.
 fn column_difference(source: &Rows, target: &Rows) -> Option<Finding> {
-    let is_renamed = |(own, other): (&String, &String)| own != other && own.bytes().all(is_name_part);
+    let is_renamed = |(own, other): (&String, &String)| own != other && own.bytes().all(is_word_part);
     let is_different =
         source.names.len() != target.names.len() || source.names.iter().zip(&target.names).any(is_renamed);
     is_different.then(|| {

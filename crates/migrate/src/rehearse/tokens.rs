@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use tidewater_binlog_client::internal::is_word_part;
 use tidewater_types::SqlMode;
 
 /// What decides how a server splits text.
@@ -181,7 +182,7 @@ impl<'a> Lexer<'a> {
             [b'@', b'@', name @ ..] => (Kind::SystemVariable, 2 + self.name(name, b".")?),
             [b'@', name @ ..] => (Kind::UserVariable, 1 + self.name(name, b".")?),
             [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => self.number(rest)?,
-            [first, ..] if is_name_part(*first) => (Kind::Word, self.name(rest, b"")?),
+            [first, ..] if is_word_part(*first) => (Kind::Word, self.name(rest, b"")?),
             [b':', b'=', ..] => (Kind::Symbol, 2),
             [first, ..] if b"!%&()*+,-./:;<=>?^{|}~".contains(first) => (Kind::Symbol, 1),
             _ => return None,
@@ -228,7 +229,7 @@ impl<'a> Lexer<'a> {
     }
 
     fn name(&self, rest: &[u8], extra: &[u8]) -> Option<usize> {
-        let length = rest.iter().take_while(|byte| is_name_part(**byte) || extra.contains(byte)).count();
+        let length = rest.iter().take_while(|byte| is_word_part(**byte) || extra.contains(byte)).count();
         self.is_valid_name(&rest[..length]).then_some(length)
     }
 
@@ -247,7 +248,7 @@ impl<'a> Lexer<'a> {
         {
             length += 2 + count_digits(&rest[length + 2..]);
         }
-        match rest.get(length).is_some_and(|byte| is_name_part(*byte)) {
+        match rest.get(length).is_some_and(|byte| is_word_part(*byte)) {
             false => Some((Kind::Number, length)),
             true if length == integer => Some((Kind::Word, self.name(rest, b"")?)),
             // `1.5into` is a number and a keyword, but `t.5into` is a column.
@@ -277,10 +278,6 @@ pub(super) fn unquote(token: &[u8]) -> String {
         }
     }
     text.to_owned()
-}
-
-pub(super) fn is_name_part(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..)
 }
 
 fn count_digits(text: &[u8]) -> usize {

@@ -247,7 +247,8 @@ impl RowSource for CsvRows {
             Vec::from_iter(counts.into_iter().filter(|(count, ..)| *is_guess && *count > 0).map(describe));
         if self.comments > 0 && matches!(self.dialect.comments, Some(Comments::Detected)) {
             warnings.push(format!(
-                "lines that begin with # were skipped as comments ({} in all); set comment_prefix = '' if that is wrong",
+                "lines that begin with # were skipped as comments ({} in all); set comment_prefix = '' if that is \
+                 wrong",
                 self.comments
             ));
         }

@@ -72,8 +72,8 @@ impl<'a> Inference<'a> {
         if column.has_null_word && choice.sql_type.is_some() && self.overridden(field).is_none() {
             choice.remarks.push("has the word NULL, which was read as NULL".to_owned());
         }
-        let text_bytes_max = if self.columns.len() <= VARCHAR_COLUMNS_MAX { Some(255) } else { None };
-        let text = if Some(column.bytes_max) <= text_bytes_max { "VARCHAR(255)" } else { "LONGTEXT" };
+        let is_short = column.bytes_max <= 255 && self.columns.len() <= VARCHAR_COLUMNS_MAX;
+        let text = if is_short { "VARCHAR(255)" } else { "LONGTEXT" };
         let name = &self.layout.names[field];
         let warnings = choice.remarks.iter().map(|remark| format!("column '{name}' {remark}")).collect();
         (choice.sql_type.unwrap_or_else(|| text.to_owned()), warnings)
@@ -186,8 +186,8 @@ impl<'a> Inference<'a> {
             return match examples.into_iter().flatten().next() {
                 Some(example) if !numbers.has_ip_address && !other.has_ip_address => {
                     Choice::text_because(format_args!(
-                        "'{example}' is ambiguous: it could be a list or a code, or have a fraction or grouped digits; \
-                     set decimal_separator to read it as a number"
+                        "'{example}' is ambiguous: it could be a list or a code, or have a fraction or grouped \
+                         digits; set decimal_separator to read it as a number"
                     ))
                 }
                 _ => Choice::text(),

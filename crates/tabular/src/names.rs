@@ -11,11 +11,11 @@ pub(crate) fn distinct(names: &[String]) -> Vec<String> {
     let mut taken = BTreeSet::from([RESERVED.to_owned()]);
     let is_first: Vec<_> = valid.iter().map(|name| taken.insert(name.to_lowercase())).collect();
     let mut numbered = |name: &str| {
-        let candidates = (2..).map(|number: u32| {
+        let mut candidates = (2..).map(|number: u32| {
             let suffix = format!("_{number}");
             format!("{name:.*}{suffix}", NAME_CHARACTERS_MAX - suffix.len())
         });
-        candidates.into_iter().find(|name| taken.insert(name.to_lowercase())).expect("few names are taken")
+        candidates.find(|name| taken.insert(name.to_lowercase())).expect("few names are taken")
     };
     valid
         .into_iter()

@@ -134,7 +134,7 @@ impl Notation {
     }
 
     fn number(&self, text: &str, kind: Kind) -> Result<String, &'static str> {
-        let [with_point, with_comma] = [b'.', b','].map(|point| Number::parse(text, point));
+        let [with_point, with_comma] = b".,".map(|point| Number::parse(text, point));
         if with_point.is_none() && with_comma.is_none() {
             return Err(number::diagnose(text));
         } else if self.is_typed {

@@ -111,7 +111,7 @@ impl Evidence {
 }
 
 fn is_hex(field: &[u8]) -> bool {
-    matches!(field, [b'\\', b'x', digits @ ..] if digits.len() % 2 == 0 && digits.iter().all(u8::is_ascii_hexdigit))
+    matches!(field, [b'\\', b'x', digits @ ..] if digits.len().is_multiple_of(2) && digits.iter().all(u8::is_ascii_hexdigit))
 }
 
 /// Whether a field has the form in which the server prints a DATE, DATETIME or TIME.

@@ -116,7 +116,11 @@ fn read(file: File, columns: &[(String, Kind)]) -> Vec<Vec<Value>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn an_export_is_imported_with_the_same_values(
@@ -124,8 +128,9 @@ proptest! {
         first_name in 0..WORDS,
         count in 1..=ROWS_MAX,
     ) {
-        let names = Vec::from_iter((0..columns.len()).map(|index| NAMES[(first_name + index) % NAMES.len()].to_owned()));
-        let rows = Vec::from_iter((0..count).map(|row| Vec::from_iter(columns.iter().map(|own| own.values[row].clone()))));
+        let names = Vec::from_iter(NAMES[first_name..][..columns.len()].iter().map(|name| (*name).to_owned()));
+        let row = |index: usize| Vec::from_iter(columns.iter().map(|column| column.values[index].clone()));
+        let rows = Vec::from_iter((0..count).map(row));
         let kinds = Vec::from_iter(names.iter().cloned().zip(columns.iter().map(|column| column.kind)));
         let parquet = cfg!(feature = "parquet").then_some(Format::Parquet);
         for format in [Format::Csv, Format::JsonLines].into_iter().chain(parquet) {
@@ -136,7 +141,8 @@ proptest! {
                 let inferred = kind(&table.types[index]);
                 // JSON Lines cannot show that a column which has only strings holds documents.
                 if (column.kind, inferred, format) == (Kind::Json, Kind::Text, Format::JsonLines) {
-                    table.rows.iter_mut().flat_map(|row| &mut row[index]).for_each(|text| *text = [b"\"", &text[..], b"\""].concat());
+                    let texts = table.rows.iter_mut().flat_map(|row| &mut row[index]);
+                    texts.for_each(|text| *text = [b"\"", &text[..], b"\""].concat());
                 }
                 // A number is printed with the digits of its column, and so need not be the same text.
                 let is_safe = column.kind != Kind::Text || matches!(inferred, Kind::Text | Kind::Date | Kind::Time);

@@ -74,7 +74,7 @@ pub(crate) async fn compare(
             for value in expected.values_mut().chain(found.values_mut()).flat_map(Part::values_mut) {
                 if let Some(query) = value.query.as_ref().filter(|_| !agreed.contains(&value.canonical))
                     && let Some(reworded) =
-                        reword(referee, &without_calls(query, &functions, &original.database)).await?
+                        reword(referee, &for_explain(query, &functions, &original.database)).await?
                 {
                     *value = reworded;
                 }
@@ -123,9 +123,15 @@ fn wordings(description: &Description) -> BTreeSet<String> {
     description.values().flat_map(Part::values).map(|value| value.canonical.clone()).collect()
 }
 
-/// Replaces the calls of stored functions, which `EXPLAIN` could run and for which it needs `EXECUTE`.
-fn without_calls(query: &str, functions: &BTreeSet<String>, home: &str) -> String {
+/// Replaces the calls of stored functions, which `EXPLAIN` could run and for which it needs `EXECUTE`. Also removes the
+/// introducers of UTF-8 strings, after which it would print backslashes without escaping them.
+fn for_explain(query: &str, functions: &BTreeSet<String>, home: &str) -> String {
     let (tokens, mut edits) = (tokens::split(query.as_bytes()), Vec::new());
+    for pair in tokens.windows(2) {
+        if pair[0].introduced().is_some_and(Charset::is_utf8) && pair[1].kind == Kind::Text {
+            edits.push((pair[0].span.clone(), String::new()));
+        }
+    }
     for (index, call) in tokens.windows(3).enumerate() {
         let name = call[0].text().to_lowercase();
         if call[0].kind != Kind::Text && call[1].is("(") && functions.contains(&name) {

@@ -79,6 +79,10 @@ fn scalars(typed: Option<&[u8]>) -> Option<Vec<Scalar>> {
     let mut scalars: Vec<Scalar> =
         typed.map_or(Some(Vec::new()), |list| serde_json::from_slice(list).ok())?;
     scalars.sort();
+    // Tidewater leaves the quotes around a binary string.
+    for (_, _, value) in scalars.iter_mut().filter(|(_, _, value)| value.starts_with('"')) {
+        *value = serde_json::from_str(value).ok()?;
+    }
     Some(scalars)
 }
 

@@ -15,6 +15,11 @@ fn documents_differ_by_type_and_by_digit_but_not_by_notation() {
         |digits: &str| canonical(&format!("[{digits}]"), Some(&format!(r#"[[2, "DECIMAL", "{digits}"]]"#)));
     assert_ne!(decimal("1.5"), canonical("[1.5]", None));
     assert_ne!(decimal("1.5"), decimal("1.50"));
+    let bytes = |typed| canonical(r#""base64:type15:YQ==""#, Some(typed));
+    assert_eq!(
+        bytes(r#"[[1, "BLOB", "base64:type15:YQ=="]]"#),
+        bytes(r#"[[1, "BLOB", "\"base64:type15:YQ==\""]]"#)
+    );
     assert_ne!(decimal("12345678901234567.89"), decimal("12345678901234567.88"));
 }
 

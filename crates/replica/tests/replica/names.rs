@@ -9,8 +9,8 @@ const IDS: &str = "SELECT CONCAT(id) FROM d.t ORDER BY id";
 #[tokio::test]
 async fn names_that_differ_in_case_are_other_objects() {
     for filter in [ONLY_D, "CHANGE REPLICATION FILTER REPLICATE_WILD_DO_TABLE = ('d.%')"] {
-        let log =
-            Log::mysql().run("DROP TABLE IF EXISTS T; DROP VIEW IF EXISTS T; RENAME TABLE t TO T, T TO t");
+        let log = Log::mysql()
+            .run("DROP TABLE IF EXISTS T; DROP VIEW IF EXISTS T; RENAME TABLE t TO T; RENAME TABLE T TO t");
         let log = log.using("D").run("BEGIN").insert("t", 1, b"a").run("COMMIT; TRUNCATE t; DROP DATABASE D");
         let mut replica = log.replica(&format!("{TABLE}; INSERT INTO t VALUES (7, ''); {filter}")).await;
         assert_eq!((replica.replicate().await, replica.run(IDS).await), ("0".into(), "7".into()));

@@ -118,7 +118,7 @@ def change_program(c: Context) -> None:
 
 def _in_body(c: Context) -> str:
     """MySQL's `information_schema` garbles a name with a backtick in the body of a program."""
-    tables = [table for table in c.tables if "`" not in table.name]
+    tables = [table for table in c.tables if "`" not in table.name and table.database in MOVED]
     return c.ref(c.pick(*tables)) if tables else "missing"
 
 

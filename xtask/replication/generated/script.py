@@ -30,7 +30,7 @@ class Result:
 def execute(server: Server, step: Step) -> Result:
     """The statements after a failed one still run."""
     result = Result()
-    with server.connect() as connection, connection.cursor() as cursor:
+    with server.connect(use_unicode=False) as connection, connection.cursor() as cursor:
         for statement in (CLOCK, *step):
             try:
                 cursor.execute(statement)

@@ -1,7 +1,7 @@
 """Reads definitions, accounts and rows as facts that are spelled alike on all servers.
 
 `tidewater migrate` compares checksums and the text of `SHOW CREATE`. This reads `information_schema` and whole rows,
-and runs views and functions.
+and runs views and routines.
 """
 
 import re
@@ -20,6 +20,7 @@ from .model import quoted
 Snapshot = dict[tuple[str, ...], Any]
 Row = dict[str, Any]
 
+ERROR = "an error"
 TEXTS = ("char", "varchar", "tinytext", "text", "mediumtext", "longtext")
 BINARIES = ("binary", "varbinary", "tinyblob", "blob", "mediumblob", "longblob", "bit", "geometry")
 # Tidewater stores these types of MariaDB as text, with a constraint whose name has this part.
@@ -121,12 +122,12 @@ class Reader:
             if row[schema] in self.databases:
                 yield f"{row[schema]}.{quoted(row[name])}", row
 
-    def result(self, sql: str) -> Counter[tuple[Any, ...]] | str:
+    def result(self, *statements: str) -> Counter[tuple[Any, ...]] | str:
         try:
-            return Counter(tuple(row.items()) for row in self.query(sql))
+            return Counter(tuple(row.items()) for sql in statements for row in self.query(sql))
         except pymysql.Error:
             self.connection.ping(reconnect=False)
-            return "an error"
+            return ERROR
 
     def tables(self) -> Iterator[tuple[tuple[str, ...], Any]]:
         for _, row in self.catalog("schemata", "schema_name", "schema_name"):
@@ -180,6 +181,8 @@ class Reader:
             yield (row["routine_type"].lower(), name), _pick(row, traits) | {"modes": _modes(row["sql_mode"])}
             if row["routine_type"] == "FUNCTION":
                 yield ("result", name), self.result(f"SELECT {name}('a', 'A') AS result")
+            else:
+                yield ("result", name), self.result(f"CALL {name}(1.5, @total)", "SELECT @total AS result")
         for name, row in self.catalog("parameters", "specific_schema", "specific_name"):
             parameter = _pick(row, "parameter_mode parameter_name data_type character_maximum_length collation_name")
             yield ("parameter", name, row["ordinal_position"]), parameter
@@ -252,6 +255,8 @@ class Reader:
             return None
         if self.is_mariadb and default.startswith("'"):
             return str(default[1:-1].replace("''", "'").replace("\\\\", "\\"))
+        if hexadecimal := re.fullmatch(r"0x(\w+)", default):
+            return bytes.fromhex(hexadecimal[1]).decode("latin1")
         is_constant = re.fullmatch(r"[-\d.]+|b'[01]*'", default)
         if is_constant or not self.is_mariadb and "DEFAULT_GENERATED" not in row["extra"]:
             return str(default)

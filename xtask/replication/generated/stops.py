@@ -17,6 +17,7 @@ class Limit:
 UNMAPPED = r"x'(98|8740|8790)'"
 TWIN_TABLE = r"CREATE TABLE IF NOT EXISTS (shop|crm)\.\S+( É`)? \(id INT, n INT\)"
 OTHER_ROWS = "could leave other rows"
+GENERATED_FROM_COUNTER = Limit("a column computed from AUTO_INCREMENT", r"AS \(n \* \(id", "refer to auto-increment")
 # See docs/operations/replication.md, and docs/migrating-from-mariadb.md for the last two.
 CHANNEL = [
     Limit("a change logged as a statement", r"STATEMENT\nUPDATE (shop|crm)\.", "a statement instead of rows"),
@@ -28,12 +29,14 @@ CHANNEL = [
     Limit("the order of new AUTO_INCREMENT values", "ADD .* INT AUTO_INCREMENT", OTHER_ROWS),
     Limit("a conversion that may differ", "ALTER TABLE .* MODIFY ", OTHER_ROWS),
     Limit("a default that depends on lc_time_names", r"(?s)lc_time_names.*ALTER.*MONTHNAME", OTHER_ROWS),
+    GENERATED_FROM_COUNTER,
     Limit("duplicates that ALTER IGNORE removes", "ALTER IGNORE", "ALTER IGNORE"),
 ]
 # See docs/migrating.md.
 MIGRATE = [
     Limit("names that differ only in case", TWIN_TABLE, "differ only in case"),
     Limit("bytes without a character", UNMAPPED, "do not survive the conversion to Unicode"),
+    GENERATED_FROM_COUNTER,
 ]
 
 

@@ -9,7 +9,7 @@ from ..servers import HOST, PASSWORD, Server, wait_until
 from . import dump, snapshot, stops
 from .model import MOVED, ROLES, UNMOVED, UNMOVED_USERS, USERS
 from .script import OBJECT_NAME, START, Script, Step, execute
-from .snapshot import Difference, Snapshot
+from .snapshot import ERROR, Difference, Snapshot
 
 MOVED_NAMES = {user.split("@")[0].strip("`") for user in (*USERS, *ROLES)}
 UNMOVED_NAMES = {user.split("@")[0] for user in UNMOVED_USERS}
@@ -229,9 +229,7 @@ class Outbound(Trial):
         self.replica.follow(self.source, position=self.position)
 
     def read(self, server: Server) -> Snapshot:
-        facts = snapshot.take(server, MOVED)
-        # The log adds these where InnoDB requires an index.
-        return {key: fact for key, fact in facts.items() if key[0] != "index" or not key[2].startswith("_tidewater_")}
+        return _without_rewrites(snapshot.take(server, MOVED))
 
     def recover(self, step: Step, error: str) -> bool:
         if step in self.warned:
@@ -240,6 +238,9 @@ class Outbound(Trial):
 
     def finish(self) -> None:
         self.replica.sql("STOP REPLICA")
+        # No server can load a view whose table is gone.
+        broken = [key[1] for key in self.compared if key[0] == "view" and self.compared["result", key[1]] == ERROR]
+        self.source.sql("DO 0", *(f"DROP VIEW {view}" for view in broken))
         # MariaDB has another syntax for accounts.
         users = MOVED_NAMES if self.replica.name != "mariadb" else set()
         if difference := dump.load(self.source, self.replica, users):
@@ -248,7 +249,16 @@ class Outbound(Trial):
                 raise Stopped(f"a dump of a listed incompatibility: {reason}")
             raise Differs(difference)
         expected, found = (snapshot.take(server, MOVED, users) for server in (self.source, self.replica))
-        require_equal(expected, found, "the loaded dump")
+        require_equal(_without_rewrites(expected), _without_rewrites(found), "the loaded dump")
+
+
+def _without_rewrites(facts: Snapshot) -> Snapshot:
+    """The log adds the indexes that InnoDB requires, and spells the names in a program as they were created."""
+    return {
+        key: str(fact).lower() if key[0] in ("procedure", "trigger", "event") else fact
+        for key, fact in facts.items()
+        if key[0] != "index" or not key[2].startswith("_tidewater_")
+    }
 
 
 def _hint(text: str) -> str:

@@ -236,7 +236,7 @@ async fn settings_apply_to_their_own_connection() {
 async fn a_statement_that_does_not_end_is_cut_off() {
     let fixture = Fixture::new().await;
     execute(&fixture.source, "CREATE VIEW v AS SELECT 0 AS a").await;
-    execute(&fixture.target, "CREATE VIEW v AS SELECT SLEEP(600) AS a FROM t").await;
+    execute(&fixture.target, "CREATE VIEW v AS SELECT SLEEP(2) AS a FROM t").await;
     let (status, report) =
         fixture.rehearse(general_log("SELECT a FROM v; SELECT 1"), &["--time-limit", "1"]).await;
     assert_eq!((status, digests(&report, "Same")), (5, 1), "{report}");

@@ -39,7 +39,7 @@ def run(lab, options):
         assert expected in output.stdout and PASSWORD not in output.stdout
         return output.stdout
 
-    source.sql(*SCHEMA, *OBJECTS, "CREATE TABLE TWIN (n INT)")
+    source.sql(*SCHEMA, *OBJECTS, "CREATE TABLE TWIN (n INT)", "SET GLOBAL event_scheduler = ON")
     migrate("incompatibilities found: 1")
     assert not target.sql("SHOW DATABASES LIKE 'chain'")
     source.sql("DROP TABLE chain.TWIN")

@@ -7,6 +7,7 @@
 mod describe;
 mod table;
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidewater_types::{Charset, Collation};
@@ -69,14 +70,21 @@ pub(crate) async fn compare(
             let collation =
                 original.context.get("collation_connection").map_or("utf8mb4_general_ci", String::as_str);
             _ = rejection(referee.run(&format!("SET collation_connection = {}", literal(collation))).await)?;
-            let agreed: BTreeSet<String> =
-                wordings(&expected).intersection(&wordings(&found)).cloned().collect();
+            // Each wording is sent once, so values that were equal stay equal.
+            let mut reworded = BTreeMap::new();
             for value in expected.values_mut().chain(found.values_mut()).flat_map(Part::values_mut) {
-                if let Some(query) = value.query.as_ref().filter(|_| !agreed.contains(&value.canonical))
-                    && let Some(reworded) =
-                        reword(referee, &for_explain(query, &functions, &original.database)).await?
-                {
-                    *value = reworded;
+                let Some(query) = &value.query else { continue };
+                let answer = match reworded.entry(value.canonical.clone()) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(new) => new
+                        .insert(reword(referee, &for_explain(query, &functions, &original.database)).await?),
+                };
+                if let Some(answer) = answer {
+                    // The query of a view is easier to compare in one notation.
+                    if original.kind == "VIEW" {
+                        value.shown.clone_from(&answer.shown);
+                    }
+                    value.canonical.clone_from(&answer.canonical);
                 }
             }
         }
@@ -117,10 +125,6 @@ fn describe_both(original: &Definition, copy: &Definition) -> Result<(Descriptio
         *status = Value::of("expected to be DISABLED until the switch".to_owned(), "DISABLED".to_owned());
     }
     Ok((expected, found))
-}
-
-fn wordings(description: &Description) -> BTreeSet<String> {
-    description.values().flat_map(Part::values).map(|value| value.canonical.clone()).collect()
 }
 
 /// Replaces the calls of stored functions, which `EXPLAIN` could run and for which it needs `EXECUTE`. Also removes the

@@ -135,7 +135,13 @@ impl Migration {
         };
         state.enter(target, Phase::Checking).await?;
         drop_databases(target, &state).await?;
-        schema::create(target, inventory.definitions.iter().collect(), report).await?;
+        // Names that differ only in case have been reported already.
+        let mut names = BTreeSet::new();
+        let distinct = inventory
+            .definitions
+            .iter()
+            .filter(|object| names.insert((&object.kind, object.name.to_lowercase())));
+        schema::create(target, distinct.collect(), report).await?;
         baseline.omitted_accounts = accounts::create(target, selection, report).await?;
         // The user may create these by hand.
         let omitted: Vec<_> =

@@ -64,7 +64,8 @@ impl Writer {
             {
                 Some(bytes) if bytes.len() > self.packet_bytes_max => {
                     return refuse(format!(
-                        "{} has {} bytes; raise max_allowed_packet on the target above that, and run this command again",
+                        "{} has {} bytes; raise max_allowed_packet on the target above that, and run this \
+                         command again",
                         table.place(cells, cell.column),
                         bytes.len()
                     ));

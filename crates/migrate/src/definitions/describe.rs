@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use tidewater_parser::ast::{
     CreateView, DatabaseOption, ProgramDefinition, ProgramKind, ProgramOption, Query, QueryBody, Statement,
+    TableRef,
 };
 use tidewater_parser::{ParserOptions, parse_stored_program};
 use tidewater_types::{Charset, Collation, SqlMode};
@@ -118,7 +119,14 @@ fn view(view: &CreateView, home: &str) -> Part {
     };
     let names = names.join(", ");
     let algorithm = view.algorithm.as_deref().filter(|name| !name.eq_ignore_ascii_case("UNDEFINED"));
-    let query = Value { query: Some(view.query.to_string()), ..Value::sql(&view.query, home) };
+    let mut query = Value { query: Some(view.query.to_string()), ..Value::sql(&view.query, home) };
+    // With a single table and no subquery, a qualifier adds nothing to the name of a column.
+    if let Some([TableRef::Table(table)]) = view.query.as_select().map(|select| select.from.as_slice())
+        && table.alias.is_none()
+        && query.canonical.matches("select ").count() == 1
+    {
+        query.canonical = query.canonical.replace(&format!("`{}` . ", table.name.name.lower()), "");
+    }
     part([
         ("list of columns", Some(Value::of(names.clone(), mask(&names).replace("Name_exp_", "name_exp_")))),
         ("query", Some(query)),

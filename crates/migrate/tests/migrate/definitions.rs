@@ -94,8 +94,10 @@ fn every_change_to_a_view_is_named() {
 #[test]
 fn aliases_count_only_if_something_refers_to_them() {
     check(
-        "CREATE VIEW v AS SELECT `d`.`x` AS `x` FROM (SELECT `a` AS `x`, `b` AS `y` FROM `t`) `d` WHERE EXISTS (SELECT 1)",
-        "CREATE VIEW v AS SELECT `d`.`x` FROM (SELECT `a` AS `x`, `b` AS `y` FROM `t`) `d` WHERE EXISTS (SELECT 1 AS `1`)",
+        "CREATE VIEW v AS SELECT `d`.`x` AS `x` FROM (SELECT `a` AS `x`, `b` AS `y` FROM `t`) `d` \
+         WHERE EXISTS (SELECT 1)",
+        "CREATE VIEW v AS SELECT `d`.`x` FROM (SELECT `a` AS `x`, `b` AS `y` FROM `t`) `d` \
+         WHERE EXISTS (SELECT 1 AS `1`)",
         &[("`a` AS `x`, `b` AS `y`", "`a` AS `y`, `b` AS `x`", "query")],
     );
 }

@@ -26,7 +26,8 @@ fn documents_differ_by_type_and_by_digit_but_not_by_notation() {
 #[test]
 fn typed_scalars_are_restored_at_their_paths() {
     let text = br#"{"b": [1.5, {"k": 1.5}], "aa": "2020-01-01", "a'": "2020-01-01 00:00:00.000000"}"#;
-    let typed = br#"[[7, "DECIMAL", "1.5"], [6, "DATE", "2020-01-01"], [5, "TIMESTAMP", "2020-01-01 00:00:00.000000"]]"#;
+    let typed = br#"[[7, "DECIMAL", "1.5"], [6, "DATE", "2020-01-01"],
+        [5, "TIMESTAMP", "2020-01-01 00:00:00.000000"]]"#;
     let mut staged = Vec::new();
     assert_eq!(
         json_replacements(text, typed, &mut staged).unwrap(),

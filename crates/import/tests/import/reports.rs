@@ -51,7 +51,8 @@ fn bad_rows_are_rejected_up_to_the_limit() {
 fn rounded_values_are_reported() {
     let mut fixture = Fixture::new();
     fixture.run("CREATE TABLE t (a DATETIME(1), b TIME, c DECIMAL(3, 1), d DATE, e DATETIME, f JSON)");
-    let row = "2024-01-01 10:00:00.55,10:00:00.5,0.55,2024-01-01 10:00:00,2024-01-01 10:00:00.000,[0.12345678901234567890]";
+    let row = "2024-01-01 10:00:00.55,10:00:00.5,0.55,2024-01-01 10:00:00,\
+               2024-01-01 10:00:00.000,[0.12345678901234567890]";
     fixture.run(&format!("IMPORT INTO t FROM {}", fixture.file("a.csv", &format!("a,b,c,d,e,f\n{row}\n"))));
     let warnings = fixture.rows("SHOW WARNINGS", &[2]);
     let is_reported = |name: &str| warnings.contains(&format!("column '{name}'"));

@@ -253,6 +253,11 @@ class Reader:
         default = row["column_default"]
         if default is None or self.is_mariadb and default == "NULL":
             return None
+        if row["data_type"] == "timestamp" and default[0].isdigit():
+            # MySQL's `information_schema` keeps the text from the time zone of the last ALTER TABLE.
+            [shown] = self.query(f"SHOW CREATE TABLE {row['table_schema']}.{quoted(row['table_name'])}")
+            name = re.escape(row["column_name"].replace("`", "``"))
+            return str(re.findall(rf"`{name}` timestamp.*? DEFAULT '(.*?)'", shown["create table"])[0])
         if self.is_mariadb and default.startswith("'"):
             return str(default[1:-1].replace("''", "'").replace("\\\\", "\\"))
         if hexadecimal := re.fullmatch(r"0x(\w+)", default):

@@ -68,8 +68,17 @@ impl Sample {
                 && regular
                     .clone()
                     .all(|row| row.filled().any(|cell| !cell.is_quoted && cell.text.contains([';', '\t'])));
-            let score =
-                (has_header, fits, sample.is_regular(), !sample.has_malformed, regular.count(), !is_cut);
+            // A separator that occurs within quoted values cuts through their quotes.
+            let splits_quotes = sample.unquoted().any(|cell| cell.text.contains('"'));
+            let score = (
+                has_header,
+                fits,
+                sample.is_regular(),
+                !sample.has_malformed,
+                !splits_quotes,
+                regular.count(),
+                !is_cut,
+            );
             (Some(score).filter(|_| sample.width > 1), sample)
         });
         // A separator under which the quotes make no sense does not win against a single column of quoted text.

@@ -5,7 +5,7 @@ from argparse import Namespace
 from ..servers import Lab
 from . import planted, scenario
 
-SEEDS = {"in": [6, 11], "out": [2]}
+SEEDS = {"in": [5, 7], "out": [2]}
 PLANTS = ["row_missing", "value_space", "value_float", "column_default", "unique_weakened", "view_changed", "user_role"]
 
 

@@ -5,6 +5,7 @@
 //! skipping.
 
 use std::collections::{BTreeMap, BTreeSet};
+
 use tidewater_binlog_client::internal::is_word_part;
 
 use super::endpoint::Endpoint;

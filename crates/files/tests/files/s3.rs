@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 
+use tidewater_embedded::OpenOptions;
+
 use crate::Fixture;
 
 #[test]
@@ -17,8 +19,7 @@ fn files_are_written_to_and_read_from_a_bucket() {
     // As in a server, large scans run on a runtime without sockets.
     let compute =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap();
-    let mut options = tidewater_embedded::OpenOptions::default();
-    options.compute = Some(compute.handle().clone());
+    let options = OpenOptions { compute: Some(compute.handle().clone()), ..OpenOptions::default() };
     let mut fixture = Fixture::with_options(options);
     let rows = "WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < 900) \
                 SELECT n, MD5(n) AS hash FROM n, (SELECT 1 UNION SELECT 2) twice";

@@ -213,7 +213,7 @@ fn general_header(line: &[u8]) -> Option<(u64, &str, &[u8])> {
     let end = rest.iter().take(48).position(|byte| *byte == b'\t')?;
     let (id, command) = str::from_utf8(&rest[..end]).ok()?.split_once(' ')?;
     let is_command = command.starts_with(|first: char| first.is_ascii_uppercase())
-        && command.bytes().nth(1).is_some_and(|second| second.is_ascii_lowercase())
+        && command.as_bytes().get(1).is_some_and(u8::is_ascii_lowercase)
         && command.bytes().all(|byte| byte.is_ascii_alphabetic() || b" _".contains(&byte));
     is_command.then_some((id.parse().ok()?, command, &rest[end + 1..]))
 }

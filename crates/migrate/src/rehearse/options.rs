@@ -12,6 +12,7 @@ pub(crate) struct RehearsalOptions {
     /// A log may be compressed with gzip; `-` is standard input.
     #[arg(long, value_name = "LOG", num_args = 1.., help_heading = "Rehearsal")]
     #[arg(conflicts_with_all = ["check", "restart", "switch", "exclude", "no_accounts", "threads", "accept"])]
+    #[arg(conflicts_with = "way_back")]
     pub(crate) rehearse: Vec<PathBuf>,
     /// Also write the report as an HTML page.
     #[arg(long, value_name = "FILE", requires = "rehearse", help_heading = "Rehearsal")]

@@ -79,7 +79,7 @@ fn complete(column: &mut ColumnDef, first: Option<&str>, query: &QueryEvent) {
     let is_generated = has(|option| matches!(option, ColumnOption::Generated { .. }));
     let has_default = has(|option| matches!(option, ColumnOption::Default { .. }));
     let has_on_update = has(|option| matches!(option, ColumnOption::OnUpdate(_)));
-    if !column.options.contains(&ColumnOption::NotNull) && !(is_generated && query.is_mariadb) {
+    if !(column.options.contains(&ColumnOption::NotNull) || (is_generated && query.is_mariadb)) {
         column.options.push(ColumnOption::NotNull);
     }
     if is_generated || has_default {

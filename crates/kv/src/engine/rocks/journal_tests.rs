@@ -52,15 +52,25 @@ impl Running {
     }
 
     fn kill(&self) -> TempDir {
-        let copy = tempfile::tempdir().unwrap();
-        let mut entries: Vec<_> = fs::read_dir(self.folder.path()).unwrap().map(Result::unwrap).collect();
-        // The copy is not atomic, and the watermark must not be newer than the other files.
-        entries.sort_by_key(|entry| entry.file_name() != "WATERMARK");
-        for entry in entries {
-            // Folders, and files that have just become obsolete, are not needed.
-            let _ = fs::copy(entry.path(), copy.path().join(entry.file_name()));
+        let list = || {
+            let entries = fs::read_dir(self.folder.path()).unwrap().map(Result::unwrap);
+            let size = |entry: &fs::DirEntry| entry.metadata().map_or(0, |metadata| metadata.len());
+            let mut files: Vec<_> = entries.map(|entry| (entry.file_name(), size(&entry))).collect();
+            // The watermark is overwritten in place, and must not be newer than the other files.
+            files.sort_by_key(|(name, _)| (name != "WATERMARK", name.clone()));
+            files
+        };
+        loop {
+            let (copy, files) = (tempfile::tempdir().unwrap(), list());
+            for (name, _) in &files {
+                // Folders are not needed.
+                let _ = fs::copy(self.folder.path().join(name), copy.path().join(name));
+            }
+            // A flush during the copy could leave a manifest that names a missing file.
+            if list() == files {
+                return copy;
+            }
         }
-        copy
     }
 }
 

@@ -26,7 +26,7 @@ const HASH: &[u8] = b"ImportJobs";
 const JOBS_KEPT: u64 = 1000;
 const ATTEMPTS_MAX: usize = 100;
 const MESSAGE_CHARACTERS_MAX: usize = 1024;
-/// So many schema changes are searched for the one that published a table.
+/// The number of recent schema changes that are searched for the one that published a table.
 const SCHEMA_JOBS_SEARCHED: usize = 1000;
 const LOST: &str =
     "The import was interrupted by the end of its SQL node or connection; no rows were imported";

@@ -69,7 +69,7 @@ impl Translator<'_> {
         let grant = |admin: &str| format!("GRANT {roles} TO {admin} WITH ADMIN OPTION");
         let is_named = cursor.eat("WITH ADMIN") && !cursor.is("CURRENT_USER");
         if !condition.is_empty() {
-            // The log does not say whether the role existed, in which case nobody has received it.
+            // The log does not say whether the role existed. If it did, the source granted it to no account.
             self.note(format!(
                 "after CREATE ROLE IF NOT EXISTS, {roles} is not granted to its administrator"
             ));

@@ -21,7 +21,7 @@ pub(super) struct Replication {
     target: Endpoint,
     /// `None` if the account cannot see the target's channels.
     has_channel: Option<bool>,
-    /// The last wait was in vain, so the next one is short.
+    /// The last wait timed out, so the next one is short.
     is_behind: bool,
 }
 

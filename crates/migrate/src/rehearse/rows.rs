@@ -179,8 +179,8 @@ impl Rows {
         }
     }
 
-    /// Whether the results are equal but for the rounding of floating-point values. Rows that were not kept are assumed
-    /// to be.
+    /// Whether the results differ only in the rounding of floating-point values. Rows that were not kept are not
+    /// checked.
     pub(super) fn is_close_to(&self, other: &Self, order: Order) -> bool {
         if !self.has_floats() || !self.without_floats.equals(&other.without_floats, order) {
             return false;

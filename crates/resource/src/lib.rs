@@ -15,6 +15,8 @@
 //! ```
 
 mod bucket;
+#[doc(hidden)]
+pub mod internal;
 mod lane;
 mod scheduler;
 mod share;

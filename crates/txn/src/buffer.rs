@@ -11,6 +11,7 @@
 //! [`BufferView`].
 
 mod view;
+mod writes;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -22,6 +23,9 @@ use parking_lot::Mutex;
 use tidewater_codec::Key;
 
 pub use view::{BufferView, WrittenValues};
+pub use writes::Writes;
+
+use crate::TxnError;
 
 /// What a transaction does to a key, and how it is to be checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -279,6 +283,37 @@ impl WriteBuffer {
         };
         let lower = if start.is_empty() { Bound::Unbounded } else { Bound::Included(start) };
         self.entries.range::<[u8], _>((lower, upper)).map(|(key, tracked)| (key, &tracked.write))
+    }
+
+    /// The write of a key, in memory or spilled.
+    pub(crate) fn lookup(&self, key: &[u8]) -> Result<Option<Write>, TxnError> {
+        Ok(self.get(key).cloned())
+    }
+
+    /// A snapshot of the writes to a range; an empty end is unbounded. It copies the entries that are in memory.
+    pub(crate) fn writes(&self, range: &Range<Key>) -> Writes {
+        Writes::new(self.range(range).map(|(key, write)| (key.clone(), write.clone())).collect())
+    }
+
+    /// A snapshot of the current writes to the keys that were written since a stage was opened.
+    pub(crate) fn writes_since(&self, stage: Stage) -> Writes {
+        let with_write = |key: Bytes| self.get(&key).cloned().map(|write| (key, write));
+        Writes::new(self.written_since(stage).into_iter().filter_map(with_write).collect())
+    }
+
+    /// Whether a range has a write. It is also true if a read error hides the answer.
+    pub(crate) fn has_writes(&self, range: &Range<Key>) -> bool {
+        self.range(range).next().is_some()
+    }
+
+    /// Whether some writes are in temporary files.
+    pub(crate) fn has_spilled(&self) -> bool {
+        false
+    }
+
+    /// The memory of the writes and the undo log.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.bytes + self.entries.len() * 192
     }
 
     /// False if all writes lie below a range. This is much cheaper than a search.

@@ -10,12 +10,14 @@ use tidewater_proto::{PdService, StoreConnector};
 use tidewater_types::internal::Shortcuts;
 use tidewater_types::on_heap;
 
+pub use crate::buffer::Writes;
 use crate::cluster::Cluster;
 use crate::keyspace::Mode;
+pub use crate::spill::{Spill, TempSpace};
 use crate::transaction::RangeLocks;
 use crate::{
     LockOptions, LockWait, Locked, Presumption, Stage, StoreReport, Transaction, TxnClient, TxnConfig,
-    TxnError,
+    TxnError, Write, WriteBuffer,
 };
 
 /// Like [`TxnClient::new`]. The shortcuts apply to the client and to the SQL node that reads through it.
@@ -34,6 +36,51 @@ pub fn new_client(
 #[inline]
 pub fn shortcuts(client: &TxnClient) -> Shortcuts {
     client.cluster.shortcuts
+}
+
+/// Lets a transaction move its writes and locks to temporary files, and lifts [`TxnConfig::txn_bytes_max`].
+///
+/// Once it has spilled, the methods of [`WriteBuffer`] that lend references panic. Use [`lookup`], [`writes`],
+/// [`writes_since`] and [`has_writes`] instead.
+pub fn enable_spill(txn: &mut Transaction, spill: &Arc<Spill>) {
+    txn.enable_spill(spill);
+}
+
+/// Returns what [`enable_spill`] was given.
+pub fn spill(txn: &Transaction) -> Option<&Arc<Spill>> {
+    txn.spill()
+}
+
+/// Returns the write of a key, in memory or spilled.
+#[inline]
+pub fn lookup(buffer: &WriteBuffer, key: &[u8]) -> Result<Option<Write>, TxnError> {
+    buffer.lookup(key)
+}
+
+/// Returns a snapshot of the writes to a range; an empty end is unbounded. It copies the entries that are in memory.
+pub fn writes(buffer: &WriteBuffer, range: &Range<Key>) -> Writes {
+    buffer.writes(range)
+}
+
+/// Returns a snapshot of the current writes to the keys that were written since a stage was opened.
+pub fn writes_since(buffer: &WriteBuffer, stage: Stage) -> Writes {
+    buffer.writes_since(stage)
+}
+
+/// Whether a range has a write. It is also true if a read error hides the answer.
+pub fn has_writes(buffer: &WriteBuffer, range: &Range<Key>) -> bool {
+    buffer.has_writes(range)
+}
+
+/// Whether some writes are in temporary files.
+#[inline]
+pub fn has_spilled(buffer: &WriteBuffer) -> bool {
+    buffer.has_spilled()
+}
+
+/// Returns the memory of a transaction's writes, undo log and locks.
+pub fn memory_bytes(txn: &Transaction) -> usize {
+    txn.memory_bytes()
 }
 
 /// Whether a read followed by a lock costs a transaction two messages, so that the lock should return the value.

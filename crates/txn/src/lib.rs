@@ -99,6 +99,7 @@ mod region_cache;
 mod resolver;
 mod scan;
 mod snapshot;
+mod spill;
 mod stores;
 mod transaction;
 mod wire_keys;

@@ -32,12 +32,13 @@ pub use prepared::{Decision, PreparedTransaction};
 pub use scan::TxnScan;
 
 use crate::TxnError;
-use crate::buffer::{Locking, Stage, Write, WriteBuffer};
+use crate::buffer::{Locking, Stage, Write, WriteBuffer, Writes};
 use crate::cluster::Cluster;
 use crate::metering::CommitMode;
 use crate::own_rows::{Borrowed, OwnRows};
 use crate::resolver::Outcome;
 use crate::snapshot::{Isolation, Snapshot};
+use crate::spill::Spill;
 use commit::TwoPhase;
 use early_prewrite::EarlyLocks;
 use heart_beat::HeartBeat;
@@ -85,6 +86,7 @@ pub struct Transaction {
     lock_wait_timeout: Duration,
     snapshot: Snapshot,
     buffer: WriteBuffer,
+    spill: Option<Arc<Spill>>,
     /// The session's own rows, which are in the buffer, too.
     own: Option<Borrowed>,
     held: BTreeMap<Bytes, Held>,
@@ -133,6 +135,7 @@ impl Transaction {
             cluster,
             snapshot,
             buffer: WriteBuffer::new(),
+            spill: None,
             own: None,
             held: BTreeMap::new(),
             shared: SharedLocks::default(),
@@ -176,6 +179,33 @@ impl Transaction {
     /// Removes keys of the session itself for good.
     pub fn forget_own_rows(&mut self, range: &Range<Key>) {
         self.buffer.forget(range);
+    }
+
+    pub(crate) fn enable_spill(&mut self, spill: &Arc<Spill>) {
+        self.spill = Some(Arc::clone(spill));
+    }
+
+    /// Where writes and locks go when they outgrow memory; `None` if they never do.
+    pub(crate) fn spill(&self) -> Option<&Arc<Spill>> {
+        self.spill.as_ref()
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.buffer.memory_bytes()
+    }
+
+    /// A snapshot of the writes for others than the session itself, in memory or spilled.
+    fn writes_to_commit(&self) -> Writes {
+        let writes = self.buffer.writes(&(Key::default()..Key::default()));
+        match &self.own {
+            Some(own) => writes.without(own.keys()),
+            None => writes,
+        }
+    }
+
+    /// Whether anything is written for others than the session itself.
+    fn has_writes_for_all(&self) -> bool {
+        self.writes_for_all().next().is_some()
     }
 
     fn is_own(&self, key: &[u8]) -> bool {
@@ -231,10 +261,7 @@ impl Transaction {
 
     /// Whether nothing was written or locked.
     pub fn is_readonly(&self) -> bool {
-        self.held.is_empty()
-            && self.shared.is_empty()
-            && self.ranges.is_empty()
-            && self.writes_for_all().next().is_none()
+        self.held.is_empty() && self.shared.is_empty() && self.ranges.is_empty() && !self.has_writes_for_all()
     }
 
     /// Whether the transaction is committed or rolled back.

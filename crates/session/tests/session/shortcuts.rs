@@ -24,13 +24,14 @@ use crate::nodes::{must, values};
 
 /// `kv` tests the switches of engines. Key lookups differ only in their allocations, which the server's tests count.
 /// Values come with locks only while another shortcut is off.
-const TESTED_ELSEWHERE: [Shortcut; 6] = [
+const TESTED_ELSEWHERE: [Shortcut; 7] = [
     Shortcut::DeadSpans,
     Shortcut::EmptyLocks,
     Shortcut::SharedSnapshots,
     Shortcut::Journal,
     Shortcut::KeyLookups,
     Shortcut::ValuesWithLocks,
+    Shortcut::WritesInMemory,
 ];
 
 const TABLE: &str = "DROP TABLE IF EXISTS t;

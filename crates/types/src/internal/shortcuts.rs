@@ -79,6 +79,8 @@ shortcuts! {
     Journal "journal",
     /// An UPDATE or DELETE by primary key gets its row from the lock request, unless it reads without a message.
     ValuesWithLocks "values-with-locks",
+    /// A transaction keeps its writes and locks in memory until they are large, instead of spilling after a few keys.
+    WritesInMemory "writes-in-memory",
 }
 
 /// The shortcuts that a node uses. The default is all of them.

@@ -33,6 +33,8 @@ impl ApplyObserver for DataVersions {
         match event {
             RegionEvent::Write { served, .. }
             | RegionEvent::Ingest { served, .. }
+            | RegionEvent::IngestLocks { served, .. }
+            | RegionEvent::ClearLocks { served, .. }
             | RegionEvent::DeleteRange { served, .. } => {
                 Some(served.iter().map(|region| region.version.begin()).collect())
             }

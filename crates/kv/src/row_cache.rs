@@ -299,6 +299,10 @@ impl ApplyObserver for Arc<RowCache> {
             RegionEvent::Ingest { records, .. } => Some(
                 self.begin_forgetting(records.iter().flat_map(|(key, _)| split_ts(key)).map(|(key, _)| key)),
             ),
+            RegionEvent::IngestLocks { locks: keys, .. }
+            | RegionEvent::ClearLocks { unwritten: keys, .. } => {
+                Some(self.begin_forgetting(keys.iter().map(|(key, _)| key)))
+            }
             RegionEvent::DeleteRange { lower, upper, .. } | RegionEvent::Snapshot { lower, upper } => {
                 let (first, end) = data_range(b"", b"");
                 (*lower < end[..] && *upper > first[..]).then(|| self.begin_range(lower, upper))

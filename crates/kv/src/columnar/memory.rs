@@ -160,7 +160,10 @@ impl ApplyObserver for SegmentInvalidation {
             RegionEvent::Write { batch, served } => {
                 served.iter().for_each(|region| region.columns.note_write(batch))
             }
-            RegionEvent::Ingest { served, .. } | RegionEvent::DeleteRange { served, .. } => {
+            RegionEvent::Ingest { served, .. }
+            | RegionEvent::IngestLocks { served, .. }
+            | RegionEvent::ClearLocks { served, .. }
+            | RegionEvent::DeleteRange { served, .. } => {
                 served.iter().for_each(|region| region.columns.clear());
             }
             RegionEvent::Role { region, is_leader: false } => region.columns.clear(),

@@ -55,6 +55,7 @@ impl ApplyObserver for ColumnStore {
                     .logs
                     .extend(logs.filter(|log| log.lower[..] < **upper && **lower < log.upper[..]).cloned());
             }
+            RegionEvent::IngestLocks { .. } | RegionEvent::ClearLocks { .. } => return None,
             RegionEvent::Split { .. } | RegionEvent::Merge { .. } | RegionEvent::Role { .. } => return None,
         }
         observed.logs.iter().for_each(|log| log.void("replaced"));

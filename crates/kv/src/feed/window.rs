@@ -160,6 +160,7 @@ impl ApplyObserver for CommitWindow {
             RegionEvent::Snapshot { lower, upper } => return Some(Some((lower.to_vec(), upper.to_vec()))),
             // Dropped data is below the GC safe point, and a replica that leaves can only return by a snapshot.
             RegionEvent::DeleteRange { .. } => return None,
+            RegionEvent::IngestLocks { .. } | RegionEvent::ClearLocks { .. } => return None,
             RegionEvent::Split { .. } | RegionEvent::Merge { .. } | RegionEvent::Role { .. } => return None,
         }
         Some(None)

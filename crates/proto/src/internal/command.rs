@@ -12,6 +12,10 @@ use crate::kvrpcpb::prewrite_request::PessimisticAction;
 use crate::kvrpcpb::{Assertion, AssertionLevel, Context, KeyError, Op};
 use crate::{Keys, errorpb};
 
+/// From this [`Commit::txn_size`] on, a transaction is large. A store then never locks a key again that the transaction
+/// has committed, so readers may take the locks of a committed one for its versions.
+pub const LARGE_TXN_KEYS: u64 = 4_096;
+
 /// Reads keys and ranges of one region. It borrows its keys, so that a short read allocates nothing.
 #[derive(Debug, Clone, Copy)]
 pub struct Read<'r> {

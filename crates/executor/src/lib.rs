@@ -124,6 +124,12 @@ pub use union_all::UnionAll;
 pub use values::Values;
 pub use window::{Window, WindowSpec};
 
+/// Items for other Tidewater crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::spill::spilling_writer;
+}
+
 /// Runs the examples of the README as documentation tests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -176,6 +176,11 @@ impl RunWriter {
     }
 }
 
+/// Returns a writer whose rows go to a file from the first one on. The context must have a spill store.
+pub fn spilling_writer(ctx: &ExecContext, schema: &[FieldType]) -> RunWriter {
+    RunWriter::spilling(ctx, schema)
+}
+
 /// A file without a name, charged to the disk quota.
 pub(crate) struct TempFile {
     file: File,

@@ -11,6 +11,7 @@ use anyhow::Context;
 use clap::Args;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
+use tidewater_daemon::internal::{MemoryOptions, PD_MEMORY_MIN, run_server};
 use tidewater_daemon::{CommonOptions, TelemetryOptions, announce, reachable, set};
 use tidewater_pd::{FileStorage, Member, MemberError};
 use tidewater_raft::FileDevice;
@@ -35,6 +36,8 @@ pub struct Options {
     common: CommonOptions,
     #[command(flatten)]
     telemetry: TelemetryOptions,
+    #[command(flatten)]
+    memory: MemoryOptions,
     /// This member's name.
     #[arg(long)]
     name: Option<String>,
@@ -83,9 +86,10 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         set(&mut settings.initial_cluster_token, options.initial_cluster_token);
         set(&mut settings.join, options.join);
     };
-    tidewater_daemon::run_with(
+    run_server(
         &common,
         &options.telemetry,
+        (options.memory, PD_MEMORY_MIN),
         |settings| &mut settings.log,
         change,
         |settings, _, stop| serve(settings, stop),

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use futures::future::BoxFuture;
+use tidewater_daemon::internal::{MemoryOptions, SERVER_MEMORY_MIN, run_server};
 use tidewater_daemon::{CommonOptions, TelemetryOptions, announce, set};
 use tidewater_rpc::{
     ChannelOptions, GrpcConnector, GrpcPd, GrpcSqlPeerConnector, StatusPages, install_metrics,
@@ -37,6 +38,8 @@ pub struct Options {
     common: CommonOptions,
     #[command(flatten)]
     telemetry: TelemetryOptions,
+    #[command(flatten)]
+    memory: MemoryOptions,
     /// Address to listen on.
     #[arg(long)]
     host: Option<String>,
@@ -71,7 +74,14 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         settings.mysql_defaults |= options.mysql_defaults;
     };
     let serve = |settings, compute, stop| serve_with(settings, options.frontend, compute, stop);
-    tidewater_daemon::run_with(&common, &options.telemetry, |settings| &mut settings.log, change, serve)
+    run_server(
+        &common,
+        &options.telemetry,
+        (options.memory, SERVER_MEMORY_MIN),
+        |settings| &mut settings.log,
+        change,
+        serve,
+    )
 }
 
 /// Runs the SQL node within a runtime until it is told to stop.

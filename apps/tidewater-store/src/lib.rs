@@ -14,7 +14,9 @@ use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use futures::future::BoxFuture;
 use serde_json::json;
+use tidewater_daemon::internal::{MemoryOptions, SERVER_MEMORY_MIN, run_server};
 use tidewater_daemon::{CommonOptions, Size, TelemetryOptions, announce, reachable, set};
+use tidewater_kv::internal::CacheSizes;
 use tidewater_kv::{EngineError, Node, NodeError, RocksEngine, VerifiedEngine};
 use tidewater_mpp::{MppConfig, MppStore};
 use tidewater_proto::{PdError, PdService};
@@ -43,6 +45,8 @@ pub struct Options {
     common: CommonOptions,
     #[command(flatten)]
     telemetry: TelemetryOptions,
+    #[command(flatten)]
+    memory: MemoryOptions,
     /// Where to listen for clients; port 0 takes a free one.
     #[arg(long, short = 'A')]
     addr: Option<String>,
@@ -65,7 +69,7 @@ pub struct Options {
     /// `location-labels` can tell. What `tidewater ctl store N label` has set stays, but for the same keys.
     #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',', value_parser = parse_label)]
     labels: Option<Vec<(String, String)>>,
-    /// Memory for all MPP tasks together; a quarter of the machine's memory if absent.
+    /// Memory for all MPP tasks together; a quarter of --memory if absent.
     #[arg(long, value_name = "SIZE")]
     mpp_memory: Option<Size>,
 }
@@ -87,7 +91,14 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         settings.server.labels.extend(options.labels.unwrap_or_default());
     };
     let serve = |settings, compute, stop| serve_with(settings, options.mpp_memory, compute, stop);
-    tidewater_daemon::run_with(&common, &options.telemetry, |settings| &mut settings.log, change, serve)
+    run_server(
+        &common,
+        &options.telemetry,
+        (options.memory, SERVER_MEMORY_MIN),
+        |settings| &mut settings.log,
+        change,
+        serve,
+    )
 }
 
 /// `openraft` makes room for a million bytes of messages per group and uses some thousand of them at a time. With huge
@@ -136,7 +147,11 @@ fn serve_with(
 ) -> BoxFuture<'static, anyhow::Result<()>> {
     Box::pin(async move {
         let metrics = install_metrics();
-        watch_disk(&settings.storage.data_dir);
+        let storage = &settings.storage;
+        let [block, column, row] =
+            [storage.block_cache, storage.column_cache, storage.row_cache].map(|size| size.as_u64());
+        CacheSizes::warn_unless_fitting(block, column, row);
+        watch_disk(&storage.data_dir);
         if let Some(metrics) = metrics.clone() {
             start_sampling(&["kv", "raft"], move || metrics.render());
         }

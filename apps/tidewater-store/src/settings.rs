@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tidewater_codec::Key;
 use tidewater_daemon::{LogSettings, Size, Span};
+use tidewater_kv::internal::CacheSizes;
 use tidewater_kv::{DiskWatch, FolderDisk, NodeConfig, RaftSettings, RocksConfig};
 use tidewater_raft::{LogDevice, RaftConfig, SnapshotLimits, Spools};
 use tidewater_rpc::Security;
@@ -170,14 +171,13 @@ impl Default for Server {
 
 impl Default for Storage {
     fn default() -> Self {
-        let node = NodeConfig::default();
-        let blocks = RocksConfig::default().block_cache_bytes;
+        let caches = CacheSizes::for_server(None);
         Self {
             data_dir: "./tidewater-store".into(),
             reserve_space: Size::gib(1),
-            block_cache: Size::b(blocks as u64),
-            row_cache: Size::b(node.row_cache_bytes),
-            column_cache: Size::b(node.column_cache_bytes),
+            block_cache: Size::b(caches.block),
+            row_cache: Size::b(caches.row),
+            column_cache: Size::b(caches.column),
         }
     }
 }

@@ -121,6 +121,7 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
         options.sql_port.is_some() || options.frontend == FrontendOptions::default(),
         "--socket, --log-dir, --dashboard-host and --advertise-address require --sql-port"
     );
+    options.caches.apply_limit()?;
     let (log, telemetry) = (options.log.clone(), options.telemetry.clone());
     tidewater_daemon::serve_with(&log, &telemetry, |compute, stop| async move {
         let address = match options.addr {

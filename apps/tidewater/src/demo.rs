@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use anyhow::Context;
 use clap::{Args, Command, FromArgMatches, value_parser};
+use tidewater_daemon::internal::{MemoryOptions, SERVER_MEMORY_MIN};
 use tidewater_demo::Shop;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -40,6 +41,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let path = directory.path().to_str().context("TMPDIR is not valid UTF-8")?;
     let [port, status_port] = [options.port, options.status_port].map(|port| free_or_any(port).to_string());
     let ports = ["--port", &port, "--status-port", &status_port];
+    MemoryOptions::default().apply(SERVER_MEMORY_MIN)?;
     tidewater_daemon::serve("warn", |compute, stop| async move {
         if options.nodes > 1 {
             let (stores, config) = (options.nodes.to_string(), format!("{path}/store.toml"));

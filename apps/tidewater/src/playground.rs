@@ -16,6 +16,8 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use rustix::process::{Pid, Signal, kill_process};
+use tidewater_daemon::Size;
+use tidewater_daemon::internal::{PD_MEMORY_MIN, SERVER_MEMORY_MIN, limit_in_file};
 
 /// How long a process may take to say that it is ready, and to stop.
 const START_PATIENCE: Duration = Duration::from_secs(180);
@@ -56,6 +58,10 @@ pub struct Options {
     /// Status port of the first SQL node; 0 takes free ports. The default is 10080.
     #[arg(long)]
     status_port: Option<u16>,
+    /// Memory limit of all processes together, such as `8GiB`. The default is the limit of the control group, or the
+    /// machine's memory. A `memory` key in a settings file overrides the share of its processes.
+    #[arg(long, value_name = "SIZE")]
+    memory: Option<Size>,
     /// Settings of the placement driver, in TOML.
     #[arg(long, value_name = "FILE")]
     pd_config: Option<PathBuf>,
@@ -73,6 +79,23 @@ pub struct Options {
     stop_with_stdin: bool,
 }
 
+/// A store or SQL node gets this many times the memory of a PD member.
+const SERVER_MEMORY_PARTS: u64 = SERVER_MEMORY_MIN.0 / PD_MEMORY_MIN.0;
+
+impl Options {
+    fn memory_parts(&self) -> u64 {
+        let servers: u64 = [self.stores, self.columnar_stores, self.sqls].into_iter().map(u64::from).sum();
+        u64::from(self.pds) + SERVER_MEMORY_PARTS * servers
+    }
+
+    /// The memory limit of one process, in MiB.
+    fn memory_mib(&self, role: &str) -> Option<u64> {
+        let total = self.memory.map(|size| size.as_u64()).or_else(tidewater_types::machine::memory_bytes)?;
+        let part = (total / self.memory_parts()).max(PD_MEMORY_MIN.as_u64()) >> 20;
+        Some(if role == "pd" { part } else { SERVER_MEMORY_PARTS * part })
+    }
+}
+
 /// One process of the cluster.
 struct Member {
     name: String,
@@ -86,6 +109,11 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     ensure!(options.stores >= 1, "a cluster needs at least one store");
     ensure!(options.replicas >= 1, "a region needs at least one replica");
     ensure!(options.pds >= 1, "a cluster needs at least one PD member");
+    let needed = Size::b(options.memory_parts() * PD_MEMORY_MIN.as_u64());
+    ensure!(
+        options.memory.is_none_or(|memory| memory >= needed),
+        "--memory must be at least {needed} for this number of processes"
+    );
     let stop = watch_for_the_end(options)?;
     follow(&mut Cluster::start(options)?.0, &stop)
 }
@@ -293,6 +321,11 @@ impl Member {
         command.arg(if role == "sql" { "--log-dir" } else { "--data-dir" }).arg(options.dir.join(&name));
         if let Some(config) = config {
             command.arg("--config").arg(config);
+        }
+        if config.map(limit_in_file).transpose()?.flatten().is_none()
+            && let Some(mib) = options.memory_mib(role)
+        {
+            command.arg(format!("--memory={mib}MiB"));
         }
         // Not of the terminal's group: Ctrl-C reaches this process alone, which stops the others in their order.
         let mut child = command

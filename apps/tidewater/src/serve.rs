@@ -9,6 +9,7 @@ use clap::Args;
 use tidewater::internal::{Setup, open_database};
 use tidewater::{OpenError, OpenOptions};
 use tidewater_daemon::{TelemetryOptions, announce};
+use tidewater_kv::internal::CacheSizes;
 use tidewater_kv::{DiskWatch, FolderDisk, NodeConfig, NodeError};
 use tidewater_rpc::{Security, install_metrics};
 use tidewater_sql_server::{FirstStart, Frontend, FrontendOptions, parse_server_version};
@@ -85,6 +86,7 @@ pub struct Options {
 
 /// Runs the server until Ctrl-C or SIGTERM.
 pub fn run(options: Options) -> anyhow::Result<()> {
+    options.caches.apply_limit()?;
     let (log, telemetry) = (options.log.clone(), options.telemetry.clone());
     tidewater_daemon::serve_with(&log, &telemetry, |compute, stop| serve(options, compute, stop, None))
 }
@@ -99,7 +101,7 @@ pub async fn serve(
     if let Some(file) = &options.config {
         tracing::info!(file = %file.display(), "read the configuration file");
     }
-    let caches = options.caches.sized_for_machine();
+    let caches = options.caches;
     let path = (!options.in_memory).then(|| options.data.clone());
     let mut sql = SqlPlace {
         host: options.host,
@@ -132,10 +134,11 @@ pub async fn serve(
     }
     let reserve_bytes = options.reserve_space.as_u64();
     let disk = path.clone().map(|path| DiskWatch { disk: Arc::new(FolderDisk(path)), reserve_bytes });
-    let mut store = NodeConfig { disk, ..NodeConfig::default() };
-    store.column_cache_bytes = caches.column_bytes().unwrap_or(store.column_cache_bytes);
-    store.row_cache_bytes = caches.row_bytes(store.row_cache_bytes);
-    let cache_bytes = caches.block_bytes().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+    let CacheSizes { block, column, row, .. } = caches.sizes();
+    CacheSizes::warn_unless_fitting(block, column, row);
+    let store =
+        NodeConfig { disk, column_cache_bytes: column, row_cache_bytes: row, ..NodeConfig::default() };
+    let cache_bytes = Some(usize::try_from(block).unwrap_or(usize::MAX));
     let server_version = options.server_version;
     let open = OpenOptions {
         path,

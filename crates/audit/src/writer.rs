@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
+use tidewater_resource::internal::memory::budget;
 use tidewater_types::clock::WallClock;
 use tokio::sync::watch;
 
@@ -18,7 +19,7 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// New statements wait while the queue is longer.
 const BACKLOG_BYTES: usize = 8 << 20;
 /// Records are dropped while the queue is longer.
-const QUEUE_BYTES_MAX: usize = 64 << 20;
+const QUEUE_BYTES_MAX: u64 = 64 << 20;
 
 /// How soon a record must reach the disk.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -81,7 +82,7 @@ impl Writer {
 
     pub(crate) fn push(&self, line: &[u8], urgency: Urgency) {
         let mut queue = self.shared.queue.lock();
-        if queue.lines.len() > QUEUE_BYTES_MAX {
+        if queue.lines.len() as u64 > budget().share(32, 2 * BACKLOG_BYTES as u64, QUEUE_BYTES_MAX) {
             queue.lost += 1;
             metrics::counter!("tidewater_server_audit_records_lost_total").increment(1);
             return;

@@ -128,6 +128,12 @@ pub fn give_memory_back() {
     }
 }
 
+/// Returns all free pages to the operating system, without the usual delay.
+pub(crate) fn release_now() {
+    // SAFETY: it may be called at any time, by any thread.
+    unsafe { mi_collect(true) };
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,8 +11,11 @@
 mod allocator;
 #[cfg(target_os = "linux")]
 mod code_pages;
+#[doc(hidden)]
+pub mod internal;
 mod live_config;
 mod logs;
+mod memory;
 mod option_file;
 mod telemetry;
 
@@ -148,7 +151,17 @@ pub fn run_with<T: DeserializeOwned + Serialize + Default, F: Future<Output = an
     change: impl FnOnce(&mut T),
     work: impl FnOnce(T, Handle, CancellationToken) -> F,
 ) -> anyhow::Result<()> {
-    let mut settings: T = load_settings(common.config.as_deref())?;
+    run_settings(load_settings(common.config.as_deref())?, common, telemetry, log, change, work)
+}
+
+fn run_settings<T: Serialize, F: Future<Output = anyhow::Result<()>>>(
+    mut settings: T,
+    common: &CommonOptions,
+    telemetry: &TelemetryOptions,
+    log: impl FnOnce(&mut T) -> &mut LogSettings,
+    change: impl FnOnce(&mut T),
+    work: impl FnOnce(T, Handle, CancellationToken) -> F,
+) -> anyhow::Result<()> {
     change(&mut settings);
     let log = log(&mut settings);
     if let Some(level) = &common.log_level {
@@ -196,6 +209,7 @@ pub fn serve_with<F: Future<Output = anyhow::Result<()>>>(
     if !cfg!(debug_assertions) {
         code_pages::request_huge_pages();
     }
+    memory::start()?;
     let compute = runtime("compute", false)?;
     let network = runtime("network", true)?;
     let outcome = network.block_on(async {

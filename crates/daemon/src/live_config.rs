@@ -4,6 +4,7 @@ use std::sync::{Mutex, PoisonError};
 
 use serde::Serialize;
 use serde_json::Value;
+use tidewater_resource::internal::memory::budget;
 use tidewater_telemetry::{Config, ConfigChange, ConfigError, ConfigItems, LiveConfig};
 use tracing::level_filters::LevelFilter;
 
@@ -18,6 +19,7 @@ static FILTER: Mutex<Option<(String, Reload)>> = Mutex::new(None);
 pub fn config_of(settings: &impl Serialize) -> Config {
     let mut config = Config::default().with(LogLevel);
     flatten(&mut config.fixed, "", serde_json::to_value(settings).unwrap_or_default());
+    config.fixed.extend(budget().limit().map(|limit| ("memory".to_owned(), crate::memory::exact(limit))));
     config
 }
 

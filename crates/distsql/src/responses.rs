@@ -4,10 +4,13 @@
 //! ([`result_cache`](crate::result_cache)), or while its table is leased ([`table_cache`](crate::table_cache)).
 
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use moka::sync::Cache;
 use tidewater_codec::StartTs;
+use tidewater_resource::internal::memory::{Class, Consumer, budget};
 use tidewater_txn::RegionTask;
 
 use crate::table_cache::TableState;
@@ -21,7 +24,13 @@ const REQUEST_BYTES_MAX: usize = 16 << 10;
 
 /// Clones share their entries.
 #[derive(Clone)]
-pub(crate) struct Responses(Cache<Request, Response>);
+pub(crate) struct Responses(Arc<Shared>);
+
+struct Shared {
+    entries: Cache<Request, Response>,
+    /// The bound under memory pressure. The capacity of `entries` cannot change.
+    allowed: AtomicU64,
+}
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Request {
@@ -45,27 +54,56 @@ pub(crate) struct Response {
 
 impl Default for Responses {
     fn default() -> Self {
-        let weight = |request: &Request, response: &Response| {
-            // The rest of a scan has no more ranges than its request.
-            let copies = if response.rest.is_empty() { 1 } else { 2 };
-            let bytes =
-                ENTRY_BYTES + copies * request.bytes.len() + response.data.as_ref().map_or(0, Bytes::len);
-            u32::try_from(bytes).unwrap_or(u32::MAX)
-        };
-        Self(Cache::builder().max_capacity(CACHE_BYTES_MAX).weigher(weight).build())
+        let capacity = budget().share(32, 1 << 20, CACHE_BYTES_MAX);
+        let entries = Cache::builder().max_capacity(capacity).weigher(weight).build();
+        Self(budget().track("result cache", Class::Cache, Shared { entries, allowed: u64::MAX.into() }))
     }
 }
 
 impl Responses {
     pub(crate) fn get(&self, request: &Request) -> Option<Response> {
-        self.0.get(request)
+        self.0.entries.get(request)
     }
 
     pub(crate) fn put(&self, request: Request, response: Response) {
+        if self.0.entries.weighted_size() >= self.0.allowed.load(Ordering::Relaxed) {
+            return;
+        }
         // A copy: the data may be a part of a greater buffer.
         let data = response.data.as_deref().map(Bytes::copy_from_slice);
-        self.0.insert(request, Response { data, ..response });
+        self.0.entries.insert(request, Response { data, ..response });
     }
+}
+
+impl Consumer for Shared {
+    fn bytes(&self) -> u64 {
+        self.entries.run_pending_tasks();
+        self.entries.weighted_size()
+    }
+
+    fn capacity(&self) -> Option<u64> {
+        self.entries.policy().max_capacity()
+    }
+
+    fn restrict(&self, bytes_max: u64) {
+        self.allowed.store(bytes_max, Ordering::Relaxed);
+        let mut excess = self.bytes().saturating_sub(bytes_max);
+        for (request, response) in &self.entries {
+            if excess == 0 {
+                break;
+            }
+            excess = excess.saturating_sub(weight(&request, &response).into());
+            self.entries.invalidate(&*request);
+        }
+        self.entries.run_pending_tasks();
+    }
+}
+
+fn weight(request: &Request, response: &Response) -> u32 {
+    // The rest of a scan has no more ranges than its request.
+    let copies = if response.rest.is_empty() { 1 } else { 2 };
+    let bytes = ENTRY_BYTES + copies * request.bytes.len() + response.data.as_ref().map_or(0, Bytes::len);
+    u32::try_from(bytes).unwrap_or(u32::MAX)
 }
 
 /// Names the store, the region with its epoch, the fragment byte for byte, and the ranges. `None` if that is too long.

@@ -35,6 +35,7 @@ mod directory;
 mod error;
 #[doc(hidden)]
 pub mod internal;
+mod memory;
 mod open;
 mod parameters;
 mod rows;
@@ -45,6 +46,7 @@ pub use arrow::record_batch::RecordBatch;
 pub use connection::Connection;
 pub use directory::DataDirectory;
 pub use error::Error;
+pub use memory::{MemoryLimitError, set_memory_limit};
 pub use open::{Database, KeyValueStore, OpenError, OpenOptions};
 pub use parameters::{Parameters, ToValue};
 pub use rows::{ColumnKey, Row, Rows};

@@ -12,7 +12,7 @@ use tidewater_types::SqlError;
 use tokio::runtime::Handle;
 
 use crate::internal::{Setup, open_database, open_store};
-use crate::{Connection, Error};
+use crate::{Connection, Error, memory};
 
 /// Where the data lies and how the parts run.
 #[derive(Default)]
@@ -21,13 +21,14 @@ pub struct OpenOptions {
     pub path: Option<PathBuf>,
     /// The runtime for scans, joins and other work that would hold up the network; `None` takes the current one.
     pub compute: Option<Handle>,
-    /// Memory for blocks of the data files; `None` is 512 MiB.
+    /// Memory for blocks of the data files; `None` is a quarter of the [limit](crate::set_memory_limit), and at most
+    /// 512 MiB.
     pub cache_bytes: Option<usize>,
     /// The value of `@@version`. With `None`, it begins with the database's `tidewater_mysql_version`.
     pub server_version: Option<String>,
     /// Seed of everything random that is no secret; 0 takes one from the clock.
     pub seed: u64,
-    /// Settings of the store.
+    /// Settings of the store. Caches that keep their default sizes are reduced under a memory limit below 2 GiB.
     pub store: NodeConfig,
 }
 
@@ -88,7 +89,7 @@ pub struct KeyValueStore {
 impl KeyValueStore {
     /// Opens or creates it. Its background tasks run on the current runtime.
     pub async fn open(options: OpenOptions) -> Result<Self, OpenError> {
-        open_store(options, Setup::default()).await
+        open_store(memory::prepare(options)?, Setup::default()).await
     }
 }
 
@@ -128,7 +129,7 @@ impl Database {
         new: &NewDatabase,
         extensions: Extensions,
     ) -> Result<Self, OpenError> {
-        open_database(options, new, extensions, Setup::default()).await
+        open_database(memory::prepare(options)?, new, extensions, Setup::default()).await
     }
 
     pub(crate) fn new(sql: Arc<tidewater_session::Database>, store: KeyValueStore) -> Self {

@@ -19,6 +19,7 @@
 //! `docs/internals/columnar.md` has the reasons and the limits.
 
 mod build;
+mod caches;
 mod change_log;
 mod control;
 mod delta;
@@ -46,6 +47,7 @@ use tokio::sync::Notify;
 use crate::coprocessor::ScanError;
 use crate::error::CommandError;
 use crate::{DiskWatch, Engine, EngineError, NodeConfig, Snapshot};
+use caches::{ColumnCache, Deltas};
 use change_log::{Budget, ChangeLog};
 use control::Catalog;
 use memory::MemoryTier;
@@ -61,8 +63,6 @@ pub(crate) use part::{Part, Parts};
 pub(crate) const BLOCK_BYTES_MAX: usize = 4 << 20;
 const BLOCK_ROWS_MAX: usize = 1 << 16;
 const FILE_BLOCKS: usize = 16;
-/// The memory for changed rows equals the size of the column cache, but is at least this.
-const DELTA_BYTES_MIN: usize = 64 << 20;
 
 /// A bounded range of user keys.
 type Span = Range<Vec<u8>>;
@@ -76,10 +76,11 @@ pub(crate) struct ColumnStore {
     pub(crate) memory: Option<Arc<MemoryTier>>,
     blocks: Arc<BlockCache>,
     vector_indexes: Arc<vector_index::IndexCache>,
-    /// Shared by `memory` and `blocks`.
-    cache_bytes: usize,
+    /// Divides one capacity between `memory` and `blocks`.
+    cache: Arc<ColumnCache>,
     block_rows: usize,
     budget: Arc<Budget>,
+    _deltas: Arc<Deltas>,
     catalog: Mutex<Catalog>,
     layout: RwLock<Layout>,
     next_id: AtomicU64,
@@ -143,17 +144,21 @@ impl ColumnStore {
             0 => tidewater_columnar::BLOCK_ROWS,
             rows => rows.saturating_mul(2).min(BLOCK_ROWS_MAX),
         };
+        let memory = MemoryTier::new(config.column_cache_bytes, config.column_cache_segment_rows);
+        let blocks = BlockCache::new(cache_bytes);
+        let deltas = Deltas::new(config.column_cache_bytes, 2 * FILE_BLOCKS * block_rows);
         let store = Self {
             catalog: Mutex::new(Catalog::load(&*engine)?),
             engine,
             storage,
             disk: config.disk.clone(),
-            memory: MemoryTier::new(config.column_cache_bytes, config.column_cache_segment_rows),
-            blocks: BlockCache::new(cache_bytes),
+            cache: ColumnCache::new(memory.clone(), blocks.clone(), config.column_cache_bytes),
+            memory,
+            blocks,
             vector_indexes: vector_index::IndexCache::new(cache_bytes),
-            cache_bytes,
             block_rows,
-            budget: Budget::new(cache_bytes.max(DELTA_BYTES_MIN), 2 * FILE_BLOCKS * block_rows),
+            budget: deltas.budget.clone(),
+            _deltas: deltas,
             layout: RwLock::default(),
             next_id: AtomicU64::new(1),
             garbage: Mutex::default(),

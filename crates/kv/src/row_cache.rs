@@ -32,6 +32,7 @@ use tidewater_codec::{
     CommitTs, StartTs, TimeStamp,
     mvcc::{Lock, WriteType},
 };
+use tidewater_resource::internal::memory::{Class, Consumer, budget};
 
 use crate::{
     Cf, WriteBatch, WriteOp,
@@ -45,10 +46,10 @@ const STRIPES: usize = 64;
 const SLOTS_PER_STRIPE: usize = 32;
 /// Longer values stay in the engine.
 const VALUE_LEN_MAX: usize = 4096;
-/// What an entry takes besides its key and value.
-const ENTRY_BYTES: u64 = 96;
+/// What an entry takes besides its key and value, including its share of the records of evicted keys.
+const ENTRY_BYTES: u64 = 176;
 /// For sizing: a row with its key.
-const TYPICAL_ENTRY_BYTES: u64 = 256;
+const TYPICAL_ENTRY_BYTES: u64 = 384;
 
 /// The newest version of a key.
 #[derive(Debug, Clone, PartialEq)]
@@ -99,6 +100,7 @@ pub(crate) struct Ticket {
 /// See the module documentation.
 pub(crate) struct RowCache {
     stripes: Box<[Mutex<Stripe>]>,
+    capacity: u64,
     hasher: FixedState,
     /// Set after a failed write: nobody knows what is in the engine then.
     is_off: AtomicBool,
@@ -152,12 +154,14 @@ impl RowCache {
             );
             Mutex::new(Stripe { entries, slots: Default::default(), lookups: 0, hits: 0 })
         };
-        Arc::new(Self {
+        let cache = Self {
             stripes: (0..STRIPES).map(stripe).collect(),
+            capacity: bytes,
             hasher,
             is_off: AtomicBool::new(bytes == 0),
             epoch: AtomicU64::new(0),
-        })
+        };
+        budget().track("row cache", Class::Cache, cache)
     }
 
     pub(crate) fn publish_metrics(&self) {
@@ -287,6 +291,21 @@ impl RowCache {
 
     fn flight(self: &Arc<Self>) -> Flight {
         Flight { cache: self.clone(), range: None, slots: SmallVec::new(), changes: Vec::new() }
+    }
+}
+
+impl Consumer for RowCache {
+    fn bytes(&self) -> u64 {
+        self.stripes.iter().map(|stripe| stripe.lock().entries.weight()).sum()
+    }
+
+    fn capacity(&self) -> Option<u64> {
+        Some(self.capacity)
+    }
+
+    fn restrict(&self, bytes_max: u64) {
+        let stripe_bytes = self.capacity.min(bytes_max) / STRIPES as u64;
+        self.stripes.iter().for_each(|stripe| stripe.lock().entries.set_capacity(stripe_bytes));
     }
 }
 

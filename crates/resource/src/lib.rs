@@ -5,7 +5,8 @@
 //! # Invariants
 //! * **A waiter holds nothing.** Dropping a wait, or not polling it, delays no other work.
 //! * **Waiters become ready in the order of their charges**, and every rank keeps a share, so nothing starves.
-//! * **There are no threads or tasks here.** All time comes from `tokio::time`.
+//! * **There are no tasks here, and no thread but the memory governor**, which only a program or the embedded
+//!   database starts. All time comes from `tokio::time`.
 //!
 //! ```
 //! let bucket = tidewater_resource::TokenBucket::default();

@@ -36,6 +36,7 @@ pub(crate) enum Request {
     Processes,
     MetadataLocks,
     Log,
+    Memory,
     Config(Option<(String, String)>),
     Load { since_micros: i64 },
     Digests(BTreeSet<u64>),
@@ -189,6 +190,7 @@ impl SqlPeerService for Handler {
             Request::Load { since_micros } => encode(&tidewater_telemetry::history().overview(since_micros)),
             Request::Config(change) => crate::config::serve(&node, change.as_ref()).await,
             Request::Log => encode(&tidewater_telemetry::recent_logs()),
+            Request::Memory => encode(&[tidewater_resource::internal::memory::budget().report()]),
             Request::Processes => encode_sessions(&node, STATEMENT_CHARS),
             Request::MetadataLocks => encode(&node.locks.report()),
             Request::Digests(wanted) => encode(&local_digests(&node, &wanted)),
@@ -202,9 +204,12 @@ pub(crate) fn respond_through_store(node: &Node, request: &str) -> Option<String
     match decode(request.as_bytes()).ok()? {
         Request::Processes => Some(encode_sessions(node, STORED_STATEMENT_CHARS)),
         Request::MetadataLocks => Some(encode(&node.locks.report())),
-        Request::Config(_) | Request::Log | Request::Load { .. } | Request::Digests(_) | Request::Rows(_) => {
-            None
-        }
+        Request::Config(_)
+        | Request::Log
+        | Request::Memory
+        | Request::Load { .. }
+        | Request::Digests(_)
+        | Request::Rows(_) => None,
     }
 }
 

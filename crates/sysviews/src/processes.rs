@@ -1,4 +1,4 @@
-//! The recent log and load of each process that runs a SQL node, store or PD member.
+//! The recent log, load and memory of each process that runs a SQL node, store or PD member.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +6,8 @@ use bytes::Bytes;
 use futures::future::{join, join_all};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tidewater_resource::internal::memory::{Report, budget};
+use tidewater_telemetry::internal::MEMORY_METHOD;
 use tidewater_telemetry::{LOAD_METHOD, LOG_METHOD, LogLine, Overview, history, recent_logs};
 use tidewater_types::{Datum, SqlError};
 
@@ -23,6 +25,11 @@ const CLUSTER_LOAD_HISTORY: Columns = columns! {
     INTERVAL_SECONDS STATEMENTS_PER_SECOND ERRORS_PER_SECOND LATENCY_P50_SECONDS LATENCY_P99_SECONDS: Double,
     CONNECTIONS: UInt, CPU_CORES_USED CPU_CORES: Double,
     MEMORY_BYTES MEMORY_LIMIT_BYTES DISK_USED_BYTES DISK_AVAILABLE_BYTES: UInt,
+    MEMORY_CACHE_BYTES MEMORY_RESERVED_BYTES MEMORY_WORK_BYTES MEMORY_UNACCOUNTED_BYTES: UInt,
+};
+
+const CLUSTER_MEMORY_CONSUMERS: Columns = columns! {
+    TYPE INSTANCE CLASS CONSUMER: Text(64), BYTES CAPACITY_BYTES PROCESS_LIMIT_BYTES: UInt, PRESSURE: Text(16),
 };
 
 pub(crate) fn tables() -> Vec<VirtualTable> {
@@ -30,6 +37,8 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
         ("CLUSTER_LOG", CLUSTER_LOG, Rows::fetched(log)),
         ("CLUSTER_LOAD_HISTORY", CLUSTER_LOAD_HISTORY, Rows::fetched(cluster_load)),
         ("LOAD_HISTORY", &CLUSTER_LOAD_HISTORY[2..], Rows::computed(load)),
+        ("CLUSTER_MEMORY_CONSUMERS", CLUSTER_MEMORY_CONSUMERS, Rows::fetched(cluster_memory)),
+        ("MEMORY_CONSUMERS", &CLUSTER_MEMORY_CONSUMERS[2..], Rows::computed(memory)),
     ];
     tables
         .map(|(name, columns, rows)| {
@@ -72,7 +81,36 @@ fn load_row(source: &Source, load: &Overview) -> Row {
         [load.memory_bytes, load.memory_limit_bytes, load.disk_used_bytes, load.disk_available_bytes]
             .map(unsigned),
     );
+    row.extend(
+        [
+            load.memory_cache_bytes,
+            load.memory_reserved_bytes,
+            load.memory_work_bytes,
+            load.memory_unaccounted_bytes,
+        ]
+        .map(unsigned),
+    );
     row
+}
+
+fn memory(_: &Source) -> Vec<Row> {
+    memory_rows(&[], &budget().report())
+}
+
+async fn cluster_memory(source: Source) -> Result<Vec<Row>, SqlError> {
+    let mut reports = gather(&source, vec![budget().report()], &Request::Memory, MEMORY_METHOD, "").await?;
+    // Components that share a process are measured at different moments, so their reports differ.
+    let mut seen = BTreeSet::new();
+    reports.retain(|(_, report)| seen.insert(report.process));
+    Ok(reports.iter().flat_map(|(origin, report)| memory_rows(origin, report)).collect())
+}
+
+fn memory_rows(origin: &[Datum], report: &Report) -> Vec<Row> {
+    let rows = report.consumers.iter().map(|usage| {
+        let sizes = [Some(usage.bytes), usage.capacity, report.limit].map(unsigned);
+        [origin, &[text(&usage.class), text(&usage.name)], &sizes, &[text(&report.pressure)]].concat()
+    });
+    rows.collect()
 }
 
 /// `TYPE` and `INSTANCE`.

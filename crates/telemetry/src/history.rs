@@ -54,12 +54,20 @@ pub struct Overview {
     pub cpu_cores: Option<f64>,
     /// Resident memory.
     pub memory_bytes: Option<u64>,
-    /// Memory of the machine or container.
+    /// The memory limit of the process.
     pub memory_limit_bytes: Option<u64>,
     /// Used space on the file system of the data directory.
     pub disk_used_bytes: Option<u64>,
     /// Available space on that file system.
     pub disk_available_bytes: Option<u64>,
+    /// Memory of caches.
+    pub memory_cache_bytes: Option<u64>,
+    /// Memory of buffers with a fixed bound.
+    pub memory_reserved_bytes: Option<u64>,
+    /// Memory of statements, transactions and jobs.
+    pub memory_work_bytes: Option<u64>,
+    /// Resident anonymous memory that no consumer accounts for.
+    pub memory_unaccounted_bytes: Option<u64>,
 }
 
 /// One series of a metric during one interval.
@@ -195,6 +203,12 @@ fn overview(start: &Scrape, end: &Scrape) -> Overview {
     let errors = end.total_growth(start, "tidewater_server_errors_total", |_| true);
     let cpu = |scrape: &Scrape| scrape.value("tidewater_process_cpu_microseconds_total");
     let gauge = |name| end.value(name).map(|value| value as u64);
+    let memory = |class: &str| {
+        let label = format!("class=\"{class}\"");
+        let all = end.series.iter().filter(|(key, _)| key.0 == "tidewater_process_memory_bytes");
+        all.map(|(key, reading)| if key.1.contains(&label) { reading.value as u64 } else { 0 })
+            .reduce(|a, b| a + b)
+    };
     Overview {
         time_micros: end.time_micros,
         interval_seconds: seconds,
@@ -209,6 +223,10 @@ fn overview(start: &Scrape, end: &Scrape) -> Overview {
         memory_limit_bytes: gauge("tidewater_process_memory_limit_bytes"),
         disk_used_bytes: gauge("tidewater_process_disk_used_bytes"),
         disk_available_bytes: gauge("tidewater_process_disk_available_bytes"),
+        memory_cache_bytes: memory("cache"),
+        memory_reserved_bytes: memory("reserved"),
+        memory_work_bytes: memory("work"),
+        memory_unaccounted_bytes: memory("unaccounted"),
     }
 }
 

@@ -21,6 +21,8 @@
 mod catalog;
 mod config;
 mod history;
+#[doc(hidden)]
+pub mod internal;
 mod logs;
 #[cfg(feature = "export")]
 mod otlp;

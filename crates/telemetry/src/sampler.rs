@@ -11,6 +11,7 @@ use rustix::process::{Resource, getrlimit};
 use tidewater_types::clock::{SystemClock, WallClock};
 use tokio::time::Instant;
 
+use crate::internal::MEMORY;
 use crate::scrape::Scrape;
 use crate::{METRICS, history};
 
@@ -71,7 +72,8 @@ fn measure_process() {
     if let Some(threads) = field("\nThreads:") {
         gauge!("tidewater_process_threads").set(threads);
     }
-    if let Some(bytes) = tidewater_types::machine::memory_bytes() {
+    if let Some(bytes) = MEMORY.get().map(|(limit, _)| *limit).or_else(tidewater_types::machine::memory_bytes)
+    {
         gauge!("tidewater_process_memory_limit_bytes").set(bytes as f64);
     }
     if let Ok(files) = std::fs::read_dir("/proc/self/fd") {

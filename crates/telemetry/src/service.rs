@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tidewater_proto::{PeerError, PeerStream, SqlPeerConnector, SqlPeerService, TransportError};
 
+use crate::internal::{MEMORY, MEMORY_METHOD};
 use crate::{CONFIG_METHOD, Config, LOAD_METHOD, LOG_METHOD, history, recent_logs};
 
 /// Serves [`LOG_METHOD`] and [`LOAD_METHOD`] on the gRPC port of a store or PD member.
@@ -31,6 +32,7 @@ impl SqlPeerService for TelemetryService {
             LOG_METHOD => serde_json::to_vec(&recent_logs()),
             LOAD_METHOD => serde_json::from_slice(&payload)
                 .and_then(|since| serde_json::to_vec(&history().overview(since))),
+            MEMORY_METHOD => Ok(MEMORY.get().ok_or(PeerError::Unsupported)?.1()),
             _ => return Err(PeerError::Unsupported),
         };
         single_frame(json)
@@ -76,7 +78,7 @@ struct Peer {
 #[async_trait]
 impl SqlPeerService for Peer {
     async fn call(&self, method: &str, payload: Bytes) -> Result<PeerStream, PeerError> {
-        let connector = if matches!(method, LOG_METHOD | LOAD_METHOD | CONFIG_METHOD) {
+        let connector = if matches!(method, LOG_METHOD | LOAD_METHOD | CONFIG_METHOD | MEMORY_METHOD) {
             &self.connectors.components
         } else {
             &self.connectors.sql_nodes

@@ -6,9 +6,13 @@ use tidewater_types::internal::Shortcuts;
 use crate::NodePlans;
 pub use crate::file_tables::FileTables;
 
-/// Like [`NodePlans::new`], with a choice of shortcuts.
-pub fn new_node_plans<A: Clone>(attach: fn(&Plan) -> A, shortcuts: Shortcuts) -> NodePlans<A> {
+/// Like [`NodePlans::new`], with a choice of shortcuts, and with the plans in the memory budget.
+pub fn new_node_plans<A: Clone + Send + Sync + 'static>(
+    attach: fn(&Plan) -> A,
+    shortcuts: Shortcuts,
+) -> NodePlans<A> {
     let mut plans = NodePlans::new(attach);
+    plans.shared = plans.shared.registered();
     plans.shortcuts = shortcuts;
     plans
 }

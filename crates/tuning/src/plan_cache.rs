@@ -78,6 +78,13 @@ pub(crate) struct SharedPlans<A> {
     pub(crate) misses: AtomicU64,
 }
 
+impl<A: Clone + Send + Sync + 'static> SharedPlans<A> {
+    /// Adds the cache to the memory budget.
+    pub(crate) fn registered(self) -> Self {
+        Self { entries: self.entries.registered("plan cache"), ..self }
+    }
+}
+
 impl<A: Clone> Default for SharedPlans<A> {
     fn default() -> Self {
         Self { entries: SizedCache::new(CAPACITY_BYTES), hits: 0.into(), misses: 0.into() }

@@ -110,7 +110,7 @@ impl Default for Regressions {
         Self {
             histories: Mutex::new(Cache::new(QUERIES_MAX)),
             reports: Mutex::default(),
-            statistics: SizedCache::new(STATISTICS_BYTES_MAX),
+            statistics: SizedCache::new(STATISTICS_BYTES_MAX).registered("earlier statistics"),
         }
     }
 }

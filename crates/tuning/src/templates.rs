@@ -113,7 +113,11 @@ pub(crate) struct Templates {
 impl Default for Templates {
     fn default() -> Self {
         let runs = (0..COUNTERS).map(|_| AtomicU64::new(0)).collect();
-        Self { entries: SizedCache::new(CAPACITY_BYTES), runs, last_id: 0.into() }
+        Self {
+            entries: SizedCache::new(CAPACITY_BYTES).registered("statement cache"),
+            runs,
+            last_id: 0.into(),
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use tidewater_catalog::Job;
 use tidewater_codec::{IndexId, Key, Pairs};
+use tidewater_resource::internal::memory::{Pressure, budget};
 use tidewater_table::TableLayout;
 use tidewater_txn::{ReservedMoment, Transaction, TxnClient, TxnKind};
 use tokio::task::JoinSet;
@@ -30,7 +31,7 @@ const PIECE_BYTES_MAX: usize = 8 << 20;
 const BATCH_TIME_MAX: Duration = Duration::from_secs(15);
 /// It also ends with so many pieces whose entries are written at once, or so many bytes of collected entries.
 const PIECES_MAX: usize = 8;
-const RUNS_BYTES_MAX: usize = 320 << 20;
+const RUNS_BYTES_MAX: u64 = 320 << 20;
 /// Pieces that are written at a time.
 const WRITES_MAX: usize = 2;
 
@@ -111,7 +112,11 @@ impl Writes {
 
     fn is_full(&self) -> bool {
         match self.writer.client.ingests_runs() {
-            true => self.runs.iter().map(Pairs::size).sum::<usize>() >= RUNS_BYTES_MAX,
+            true => {
+                let divisor = if budget().pressure() >= Pressure::Spill { 64 } else { 12 };
+                let bytes = self.runs.iter().map(Pairs::size).sum::<usize>();
+                bytes as u64 >= budget().share(divisor, PIECE_BYTES_MAX as u64, RUNS_BYTES_MAX)
+            }
             false => self.runs.len() + self.tasks.len() >= PIECES_MAX,
         }
     }

@@ -162,18 +162,11 @@ impl Maintenance {
         self.has_caught_up = true;
     }
 
-    /// Publishes the gauges and divides the cache: blocks may claim half of it, and use what the memory tier and the
-    /// engine's block cache leave.
+    /// Publishes the gauges and divides the cache.
     fn measure(&mut self, store: &ColumnStore) {
         let parts = store.parts();
         let file_bytes: u64 = parts.iter().map(|part| part.file.bytes()).sum();
-        if let Some(memory) = &store.memory {
-            let used = memory.cede((file_bytes * BLOCK_EXPANSION).min(store.cache_bytes as u64 / 2));
-            let borrowed = store.engine.unused_block_cache_bytes();
-            store
-                .blocks
-                .set_capacity(store.cache_bytes.saturating_sub(used as usize).saturating_add(borrowed));
-        }
+        store.cache.set_demand(file_bytes * BLOCK_EXPANSION, store.engine.unused_block_cache_bytes() as u64);
         let values = [
             parts.len(),
             file_bytes as usize,

@@ -56,7 +56,7 @@ pub(crate) struct MemoryTier {
     bytes_max: u64,
     segment_rows: usize,
     bytes: AtomicU64,
-    /// The share of `bytes_max` that is left to the blocks of column files.
+    /// The share of `bytes_max` that is left to the blocks of column files, or given up under memory pressure.
     ceded: AtomicU64,
     sets: Mutex<Vec<Weak<SegmentSet>>>,
     swept_ms: AtomicU64,
@@ -255,12 +255,18 @@ impl MemoryTier {
         set
     }
 
-    /// Leaves `bytes` of its memory to column files, and returns how much it uses itself.
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Leaves `bytes` of its memory to column files or other work, and returns how much it uses itself.
     pub(super) fn cede(&self, bytes: u64) -> u64 {
         if self.ceded.swap(bytes, Ordering::Relaxed) < bytes && self.is_full() {
-            self.all_sets().iter().take_while(|_| self.is_full()).for_each(|set| set.clear());
+            let mut sets = self.all_sets();
+            sets.sort_by_cached_key(|set| set.read_ms.load(Ordering::Relaxed));
+            sets.iter().take_while(|_| self.is_full()).for_each(|set| set.clear());
         }
-        self.bytes.load(Ordering::Relaxed)
+        self.bytes()
     }
 
     /// Drops the segments in a range that column files will serve.

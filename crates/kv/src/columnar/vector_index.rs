@@ -9,14 +9,15 @@ use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
 use tidewater_columnar::replica::{TableSpec, VectorIndexSpec, VectorIndexStatus};
 use tidewater_columnar::{ColumnFile, ColumnName, FileWriter};
+use tidewater_resource::internal::memory::{Class, Consumer, budget};
 use tidewater_types::vector::{self, Metric};
 use tidewater_vector::{IS_ENABLED, Index, IndexBuilder};
 
 use super::schema::Schema;
 use super::{ColumnarError, Part};
 
-/// The cache is as large as the column cache, but has room for the indexes of at least two files.
-const CACHE_BYTES_MIN: usize = 256 << 20;
+/// The cache is as large as the column cache, but has room for the indexes of two files if the memory limit allows.
+const CACHE_BYTES_MIN: u64 = 256 << 20;
 const TYPICAL_INDEX_BYTES: usize = 1 << 20;
 
 /// Builds the declared indexes of one file.
@@ -29,8 +30,8 @@ struct DeclaredIndex {
     attachment: Vec<u8>,
 }
 
-/// The loaded indexes of a store, by part and attachment.
-pub(super) struct IndexCache(Cache<IndexId, Arc<Index>, IndexWeight, FixedState>);
+/// The loaded indexes of a store, by part and attachment, and the capacity for them.
+pub(super) struct IndexCache(Cache<IndexId, Arc<Index>, IndexWeight, FixedState>, u64);
 
 type IndexId = (u64, Vec<u8>);
 
@@ -87,7 +88,7 @@ impl DeclaredIndex {
 
 impl IndexCache {
     pub(super) fn new(column_cache_bytes: usize) -> Arc<Self> {
-        let bytes = column_cache_bytes.max(CACHE_BYTES_MIN);
+        let bytes = column_cache_bytes.max(budget().share(4, 1 << 20, CACHE_BYTES_MIN) as usize);
         // An entry must fit into one shard.
         let options = OptionsBuilder::new()
             .shards(1)
@@ -95,16 +96,27 @@ impl IndexCache {
             .weight_capacity(bytes as u64)
             .build()
             .expect("both capacities are set");
-        Arc::new(Self(Cache::with_options(
-            options,
-            IndexWeight,
-            FixedState::default(),
-            DefaultLifecycle::default(),
-        )))
+        let cache =
+            Cache::with_options(options, IndexWeight, FixedState::default(), DefaultLifecycle::default());
+        budget().track("vector indexes", Class::Cache, Self(cache, bytes as u64))
     }
 
     pub(super) fn for_part(self: &Arc<Self>, part_id: u64) -> PartIndexes {
         PartIndexes { cache: Arc::clone(self), part_id }
+    }
+}
+
+impl Consumer for IndexCache {
+    fn bytes(&self) -> u64 {
+        self.0.weight()
+    }
+
+    fn capacity(&self) -> Option<u64> {
+        Some(self.1)
+    }
+
+    fn restrict(&self, bytes_max: u64) {
+        self.0.set_capacity(self.1.min(bytes_max));
     }
 }
 

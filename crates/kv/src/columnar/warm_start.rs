@@ -120,7 +120,7 @@ impl Preload {
     pub(super) fn step(&mut self, store: &ColumnStore) -> bool {
         let began = Instant::now();
         while began.elapsed() < PRELOADING_SLICE {
-            if store.blocks.bytes() >= store.cache_bytes / 2 {
+            if store.blocks.bytes() as u64 >= store.cache.capacity / 2 {
                 self.columns.clear();
             }
             if std::mem::replace(&mut self.lookups, lookups(store)) != self.lookups {

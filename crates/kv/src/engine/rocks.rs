@@ -12,6 +12,7 @@ mod iterator;
 #[cfg(test)]
 mod journal_tests;
 mod journaled;
+mod memory;
 mod offline;
 mod quarantine;
 mod reclaim;
@@ -38,6 +39,7 @@ use rocksdb::{
 };
 use tidewater_codec::Pairs;
 use tidewater_disk::{DirectoryLock, RocksState, RocksWatermark};
+use tidewater_resource::internal::memory::budget;
 use tidewater_types::internal::{Shortcut, Shortcuts};
 
 pub use self::offline::{KeySpan, Loss, OfflineStore, StoreProblem, StoreSurvey};
@@ -45,12 +47,14 @@ pub use self::verify::VerifiedEngine;
 use self::{
     ingest::Ingester,
     journaled::Writer,
+    memory::{BlockCache, Memtables},
     quarantine::Quarantine,
     reclaim::{CollectedVersions, DeletedRanges},
     settler::Settler,
     snapshot::RocksSnapshot,
 };
 use super::{Cf, Durability, Engine, EngineError, IteratorOptions, Snapshot, WriteBatch, WriteCost, WriteOp};
+use crate::cache_sizes::CacheSizes;
 
 type Db = DBWithThreadMode<MultiThreaded>;
 
@@ -59,7 +63,7 @@ const PREFIX_EXTRACTOR: &str = "tidewater.key-without-timestamp";
 /// All column families, in the order of their RocksDB ids.
 const FAMILIES: [&str; 4] = [Cf::Default.name(), Cf::Lock.name(), Cf::Write.name(), journaled::FAMILY];
 
-/// Sizes of the RocksDB engine.
+/// Sizes of the RocksDB engine. The defaults are smaller in a process with a memory limit below 2 GiB.
 #[derive(Debug, Clone)]
 pub struct RocksConfig {
     /// Bytes of blocks kept in memory, shared by all families.
@@ -77,8 +81,8 @@ pub struct RocksConfig {
 impl Default for RocksConfig {
     fn default() -> Self {
         Self {
-            block_cache_bytes: 512 << 20,
-            memtable_bytes: 64 << 20,
+            block_cache_bytes: CacheSizes::for_library().block as usize,
+            memtable_bytes: budget().share(32, 8 << 20, 64 << 20) as usize,
             background_jobs: 2,
             wal_bytes_max: 512 << 20,
             open_files_max: 800,
@@ -92,8 +96,8 @@ pub struct RocksEngine {
     writer: Arc<Writer>,
     ingester: Ingester,
     settler: Settler,
-    /// With its capacity.
-    block_cache: parking_lot::Mutex<(Cache, usize)>,
+    block_cache: Arc<BlockCache>,
+    _memtables: Arc<Memtables>,
 }
 
 impl RocksEngine {
@@ -114,10 +118,11 @@ impl RocksEngine {
         lock: DirectoryLock,
         shortcuts: Shortcuts,
     ) -> Result<Self, EngineError> {
-        let cache = block_cache(config.block_cache_bytes);
+        let (block_cache, memtables) = (BlockCache::new(config.block_cache_bytes), Memtables::new(config));
+        let cache = &block_cache.cache;
         let quarantine = Quarantine::load(path, state).map_err(io_failed("list damaged files"))?;
         let families = FAMILIES.map(|name| {
-            let mut options = options_of(name, config, &cache);
+            let mut options = options_of(name, config, cache);
             // Until `Quarantine::scrub` has run.
             options.set_disable_auto_compactions(state != RocksState::Empty);
             ColumnFamilyDescriptor::new(name, options)
@@ -125,16 +130,16 @@ impl RocksEngine {
         let mut options = database_options(config, state);
         options.create_if_missing(state == RocksState::Empty);
         options.create_missing_column_families(true);
+        options.set_write_buffer_manager(&memtables.0);
         let db = Db::open_cf_descriptors(&options, path, families).map_err(failed("open the database"))?;
         let progress = if let RocksState::Marked(progress) = state { progress } else { [0; 3] };
         let watermark = RocksWatermark::start(path, progress).map_err(io_failed("write the watermark"))?;
         let db = OpenDb::new(db, quarantine, watermark, lock, shortcuts)?;
         let writer = Arc::new(journaled::recover(db.clone(), path, shortcuts.has(Shortcut::Journal))?);
-        let ingester = Ingester::new(path, Cf::ALL.map(|cf| family_options(cf, config, &cache)));
+        let ingester = Ingester::new(path, Cf::ALL.map(|cf| family_options(cf, config, cache)));
         let settler =
             Settler::start(db.clone(), writer.clone(), config.memtable_bytes, settler::LOOK_INTERVAL)?;
-        let block_cache = (cache, config.block_cache_bytes).into();
-        Ok(Self { db, writer, block_cache, ingester, settler })
+        Ok(Self { db, writer, block_cache, ingester, settler, _memtables: memtables })
     }
 
     /// A plain iterator over a family, for comparisons: what the engine itself can do.
@@ -167,16 +172,6 @@ impl Drop for RocksEngine {
         // The settler thread may be waiting for a long compaction.
         self.db.db.cancel_all_background_work(false);
     }
-}
-
-/// The filter of a file can take several MiB. In RocksDB's default shards of a small cache, each lookup would load it
-/// again.
-fn block_cache(bytes: usize) -> Cache {
-    const SHARD_BYTES_MIN: usize = 32 << 20;
-    let mut options = rocksdb::LruCacheOptions::default();
-    options.set_capacity(bytes);
-    options.set_num_shard_bits((bytes / SHARD_BYTES_MIN).clamp(1, 64).ilog2() as i32);
-    Cache::new_lru_cache_opts(&options)
 }
 
 fn database_options(config: &RocksConfig, state: RocksState) -> Options {
@@ -212,11 +207,6 @@ fn options_of(family: &str, config: &RocksConfig, cache: &Cache) -> Options {
     options
 }
 
-/// A scan looks for the next lock behind its first key, and passes all that were there. After a large transaction that
-/// is every key it has written: pages of a scan would take the longer the more there are. What was flushed is
-/// compacted, and then they are gone.
-const LOCK_MEMTABLE_BYTES: usize = 4 << 20;
-
 fn family_options(cf: Cf, config: &RocksConfig, cache: &Cache) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
@@ -233,10 +223,7 @@ fn family_options(cf: Cf, config: &RocksConfig, cache: &Cache) -> Options {
     table.set_format_version(5);
     table.set_whole_key_filtering(cf != Cf::Write);
     let mut options = Options::default();
-    let (memtable_bytes, memtables_max) = match cf {
-        Cf::Lock => ((config.memtable_bytes / 4).min(LOCK_MEMTABLE_BYTES), 16),
-        Cf::Default | Cf::Write => (config.memtable_bytes, 4),
-    };
+    let (memtable_bytes, memtables_max) = memory::memtables(cf, config);
     options.set_write_buffer_size(memtable_bytes);
     options.set_max_write_buffer_number(memtables_max);
     options.set_level_compaction_dynamic_level_bytes(true);
@@ -315,18 +302,15 @@ fn io_failed(operation: &'static str) -> impl FnOnce(std::io::Error) -> EngineEr
 
 impl Engine for RocksEngine {
     fn block_cache_bytes(&self) -> Option<usize> {
-        Some(self.block_cache.lock().1)
+        Some(self.block_cache.configured_bytes())
     }
 
     fn unused_block_cache_bytes(&self) -> usize {
-        let (cache, capacity) = &*self.block_cache.lock();
-        capacity.saturating_sub(cache.get_usage())
+        self.block_cache.unused_bytes()
     }
 
     fn resize_block_cache(&self, bytes: usize) {
-        let (cache, capacity) = &mut *self.block_cache.lock();
-        cache.set_capacity(bytes);
-        *capacity = bytes;
+        self.block_cache.resize(bytes);
     }
 
     fn snapshot(&self) -> Arc<dyn Snapshot> {

@@ -10,6 +10,7 @@ use rocksdb::{
 use tidewater_disk::{
     DirectoryLock, RocksState, RocksWatermark, create_private_directory, restrict_directory,
 };
+use tidewater_resource::internal::memory::{Class, Consumer, budget};
 
 use super::{DeviceError, KeyAndValue, KeysAndValues, LogDevice, LogOp, Urgency, Written};
 
@@ -33,6 +34,7 @@ pub struct RocksDevice {
     queue: Option<Sender<Job>>,
     thread: Option<JoinHandle<()>>,
     // Dropped in this order, after the database is closed.
+    _memtables: Arc<Memtables>,
     _watermark: Arc<RocksWatermark>,
     _lock: DirectoryLock,
 }
@@ -54,8 +56,9 @@ impl RocksDevice {
             open_read_only(path, state)?;
         }
         restrict_directory(path);
-        let db =
-            DB::open_cf_descriptors(&database_options(state), path, [family()]).map_err(failed("open"))?;
+        let (memtables, mut options) = (Memtables::new(), database_options(state));
+        options.set_write_buffer_manager(&memtables.0);
+        let db = DB::open_cf_descriptors(&options, path, [family()]).map_err(failed("open"))?;
         // Written at every start, so that the watermark begins at the sequence number of a stored record.
         let mut options = WriteOptions::default();
         options.set_sync(true);
@@ -73,7 +76,14 @@ impl RocksDevice {
                 operation: "start its thread",
                 reason: error.to_string(),
             })?;
-        Ok(Self { db, queue: Some(queue), thread: Some(thread), _watermark: watermark, _lock: lock })
+        Ok(Self {
+            db,
+            queue: Some(queue),
+            thread: Some(thread),
+            _memtables: memtables,
+            _watermark: watermark,
+            _lock: lock,
+        })
     }
 
     /// Whether the directory holds a log, or the remains of one.
@@ -124,13 +134,41 @@ fn database_options(state: RocksState) -> Options {
     options
 }
 
+const MEMTABLES_MAX: usize = 3;
+
+fn memtable_bytes() -> usize {
+    budget().share(64, 4 << 20, 64 << 20) as usize
+}
+
+/// Counts the memtables for the memory budget. It never stalls a write.
+struct Memtables(rocksdb::WriteBufferManager);
+
+impl Memtables {
+    fn new() -> Arc<Self> {
+        let manager =
+            rocksdb::WriteBufferManager::new_write_buffer_manager(MEMTABLES_MAX * memtable_bytes(), false);
+        budget().track("raft log", Class::Reserved, Self(manager))
+    }
+}
+
+impl Consumer for Memtables {
+    fn bytes(&self) -> u64 {
+        self.0.get_usage() as u64
+    }
+
+    fn capacity(&self) -> Option<u64> {
+        Some(self.0.get_buffer_size() as u64)
+    }
+}
+
 fn family() -> ColumnFamilyDescriptor {
     let mut table = BlockBasedOptions::default();
     table.set_block_size(64 << 10);
+    table.set_block_cache(&rocksdb::Cache::new_lru_cache(budget().share(128, 2 << 20, 32 << 20) as usize));
     let mut options = Options::default();
     // Most entries are purged before they leave the memtable.
-    options.set_write_buffer_size(64 << 20);
-    options.set_max_write_buffer_number(3);
+    options.set_write_buffer_size(memtable_bytes());
+    options.set_max_write_buffer_number(MEMTABLES_MAX as i32);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_block_based_table_factory(&table);

@@ -1,0 +1,35 @@
+//! Items that only Tidewater's programs use. They are not part of the stable API.
+
+use anyhow::Context;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+pub use crate::memory::{MemoryOptions, PD_MEMORY_MIN, SERVER_MEMORY_MIN, limit_in_file};
+use crate::{CommonOptions, LogSettings, Size, TelemetryOptions, memory, parse_settings};
+
+/// Like [`run_with`](crate::run_with), under a memory limit from the command line, the file or the machine. The limit
+/// is set before the settings are read, so that their defaults can depend on it.
+pub fn run_server<T: DeserializeOwned + Serialize + Default, F: Future<Output = anyhow::Result<()>>>(
+    common: &CommonOptions,
+    telemetry: &TelemetryOptions,
+    (options, memory_min): (MemoryOptions, Size),
+    log: impl FnOnce(&mut T) -> &mut LogSettings,
+    change: impl FnOnce(&mut T),
+    work: impl FnOnce(T, Handle, CancellationToken) -> F,
+) -> anyhow::Result<()> {
+    let (limit, text) = common.config.as_deref().map(memory::read_file).transpose()?.unwrap_or_default();
+    let options = options.or(limit);
+    options.apply(memory_min)?;
+    let settings = match &common.config {
+        Some(path) => {
+            parse_settings(&text).with_context(|| format!("invalid configuration in {}", path.display()))?
+        }
+        None => T::default(),
+    };
+    if common.print_config {
+        print!("{}", options.to_toml());
+    }
+    crate::run_settings(settings, common, telemetry, log, change, work)
+}

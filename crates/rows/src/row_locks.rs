@@ -1,5 +1,6 @@
 //! The locks of a locking read: which keys it has seen, and when they are taken.
 
+mod backlog;
 mod points;
 mod ranges;
 mod reads;
@@ -18,6 +19,7 @@ use tidewater_distsql::{HandleReader, KeyLocker, ReadContext};
 use tidewater_executor::{BoxedOperator, ExecError, Operator};
 use tidewater_planner::{LockTarget, LockWait, PhysicalPlan, SelectLock};
 use tidewater_statement::Planned;
+use tidewater_txn::internal::check_conflict;
 use tidewater_txn::{LockOptions, TxnError};
 use tidewater_types::{Datum, FieldType, TimeZone, on_heap};
 use tokio::sync::{mpsc, oneshot};
@@ -26,6 +28,7 @@ use crate::error::DmlError;
 use crate::session::{Scope, WriteContext};
 use crate::transaction::WriteTransaction;
 
+use backlog::Backlog;
 use points::PointLocks;
 pub(crate) use ranges::RangeLocking;
 use ranges::Scanned;
@@ -61,6 +64,24 @@ impl LockKind {
         Ok(locked.skipped)
     }
 
+    /// Locks rows and index entries that the statement has read.
+    async fn lock_existing(
+        self,
+        open: &mut WriteTransaction,
+        keys: Vec<Key>,
+        timing: Timing,
+    ) -> Result<(), DmlError> {
+        let result = match self.wait {
+            _ if keys.is_empty() => return Ok(()),
+            LockWait::SkipLocked => self.lock(open, keys).await.map(drop),
+            wait => {
+                open.lock_page(keys, self.shared, lock_wait(wait)).await?;
+                check_conflict(&open.txn).map_err(DmlError::from)
+            }
+        };
+        timing.tolerate(open, result)
+    }
+
     /// Locks the keys of a lookup that is the whole input of its statement. Only the last can be missing.
     pub(crate) async fn lock_lookup(
         self,
@@ -85,6 +106,29 @@ impl LockKind {
     }
 }
 
+/// When a statement takes the locks that it has noted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Timing {
+    /// It goes on reading. A write conflict is reported at the end, so that the statement restarts only once.
+    Page,
+    /// It is about to use what it has read.
+    End,
+}
+
+impl Timing {
+    /// Ignores a write conflict that the transaction will report again.
+    fn tolerate(self, open: &WriteTransaction, result: Result<(), DmlError>) -> Result<(), DmlError> {
+        match result {
+            Err(DmlError::Txn(TxnError::WriteConflict { .. }))
+                if self == Self::Page && check_conflict(&open.txn).is_err() =>
+            {
+                Ok(())
+            }
+            result => result,
+        }
+    }
+}
+
 fn address(node: &PhysicalPlan) -> usize {
     std::ptr::from_ref(node).addr()
 }
@@ -103,6 +147,7 @@ fn lock_wait(wait: LockWait) -> tidewater_txn::LockWait {
 #[derive(Default)]
 pub struct LockList {
     noted: Mutex<Noted>,
+    backlog: Arc<Backlog>,
     locking: RangeLocking,
     /// Whether a shared locking clause leaves all locking to the readers.
     shares_by_ranges: bool,
@@ -122,6 +167,8 @@ struct Noted {
     scans: Vec<Arc<Scanned>>,
     /// The rows that a locking clause returns.
     results: Vec<(Key, LockKind)>,
+    /// Some keys were locked while the statement was reading.
+    has_pages: bool,
 }
 
 /// Keys to be locked before the statement goes on.
@@ -146,12 +193,39 @@ impl LockList {
             false => (PointLocks::of(planned, open.isolation), ReadLocks::default()),
         };
         let shares_by_ranges = locking.covers_scans() && !open.keeps_shared_row_locks;
-        Self { noted: Mutex::default(), locking, shares_by_ranges, points, reads, at_once }
+        let backlog = Arc::new(Backlog::of(&open.txn));
+        Self { noted: Mutex::default(), backlog, locking, shares_by_ranges, points, reads, at_once }
     }
 
-    /// Locks what has been noted so far.
+    /// Whether so much is noted that the statement has to call [`Self::lock_page`] before it reads on.
+    pub(crate) fn is_full(&self) -> bool {
+        self.backlog.is_full()
+    }
+
+    /// Waits until [`Self::is_full`].
+    pub(crate) async fn filled(&self) {
+        self.backlog.filled().await;
+    }
+
+    /// Locks what has been noted so far. A write conflict is left for [`Self::lock_noted`] to report.
+    pub(crate) async fn lock_page(&self, open: &mut WriteTransaction) -> Result<(), DmlError> {
+        self.lock_at(open, Timing::Page).await?;
+        Ok(open.charge_writes()?)
+    }
+
+    /// Locks what has been noted so far, and fails if anything that was locked has changed since it was read.
     pub(crate) async fn lock_noted(&self, open: &mut WriteTransaction) -> Result<(), DmlError> {
-        let Noted { mut found, mut missing, scans, mut results } = std::mem::take(&mut *self.noted.lock());
+        self.lock_at(open, Timing::End).await
+    }
+
+    async fn lock_at(&self, open: &mut WriteTransaction, timing: Timing) -> Result<(), DmlError> {
+        self.backlog.clear();
+        let Noted { mut found, mut missing, scans, mut results, has_pages } = {
+            let noted = &mut *self.noted.lock();
+            // The readers keep their scans, and go on noting in them.
+            let (scans, has_pages) = (noted.scans.clone(), noted.has_pages || timing == Timing::Page);
+            std::mem::replace(noted, Noted { scans, has_pages, ..Noted::default() })
+        };
         if self.locking == RangeLocking::Off {
             found.append(&mut missing);
         }
@@ -159,16 +233,20 @@ impl LockList {
             found.append(&mut results);
         }
         while let Some((keys, kind)) = take_kind(&mut found) {
-            kind.lock(open, keys).await?;
+            kind.lock_existing(open, keys, timing).await?;
         }
         while let Some((keys, kind)) = take_kind(&mut missing) {
-            self.locking.protect_missing(open, keys, kind).await?;
+            let protected = self.locking.protect_missing(open, keys, kind).await;
+            timing.tolerate(open, protected)?;
         }
         for scan in scans {
-            scan.lock(open, self.locking).await?;
+            scan.lock(open, self.locking, timing).await?;
         }
         while let Some((keys, kind)) = take_kind(&mut results) {
-            kind.lock(open, keys).await?;
+            kind.lock_existing(open, keys, timing).await?;
+        }
+        if has_pages && timing == Timing::End {
+            check_conflict(&open.txn)?;
         }
         Ok(())
     }
@@ -214,7 +292,7 @@ impl LockList {
     fn scanned(&self, node: usize, kind: LockKind) -> Arc<Scanned> {
         let scans = &mut self.noted.lock().scans;
         scans.iter().find(|scan| scan.node == node).cloned().unwrap_or_else(|| {
-            let scan = Arc::new(Scanned::new(node, kind));
+            let scan = Arc::new(Scanned::new(node, kind, Arc::clone(&self.backlog)));
             scans.push(Arc::clone(&scan));
             scan
         })
@@ -233,7 +311,9 @@ impl LockList {
     }
 
     fn add_missing(&self, keys: Vec<Key>, kind: LockKind) {
+        let count = keys.len();
         self.noted.lock().missing.extend(keys.into_iter().map(|key| (key, kind)));
+        self.backlog.add(count);
     }
 
     /// Returns the keys that were skipped.
@@ -244,7 +324,13 @@ impl LockList {
         list: fn(&mut Noted) -> &mut Vec<(Key, LockKind)>,
     ) -> Result<Vec<Key>, TxnError> {
         let Some(at_once) = self.at_once.as_ref().filter(|_| kind.wait == LockWait::SkipLocked) else {
+            let count = keys.len();
             list(&mut self.noted.lock()).extend(keys.into_iter().map(|key| (key, kind)));
+            self.backlog.add(count);
+            if self.is_full() {
+                // An operator above may consume all rows without ever waiting.
+                tokio::task::yield_now().await;
+            }
             return Ok(Vec::new());
         };
         let (skipped, answer) = oneshot::channel();

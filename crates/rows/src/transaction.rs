@@ -13,9 +13,13 @@ use tidewater_statement::error::{SCHEMA_CHANGED, from_table, sql_error};
 use tidewater_statement::{Interrupt, Planned};
 use tidewater_sysvars::Isolation;
 use tidewater_table::TableLayout;
-use tidewater_txn::internal::{lock_in_order, lock_written_in_order};
+use tidewater_txn::internal::{
+    check_conflict, has_writes, keep_key_locks, lock_found, lock_in_order, lock_written_in_order, lookup,
+    memory_bytes, writes, writes_since,
+};
 use tidewater_txn::{
-    Isolation as ReadIsolation, LockOptions, Locked, Presumption, Snapshot, Stage, Transaction, TxnError,
+    Isolation as ReadIsolation, LockOptions, LockWait, Locked, Presumption, Snapshot, Stage, Transaction,
+    TxnError,
 };
 use tidewater_types::{ErrorCode, SqlError, TimeZone, on_heap};
 
@@ -25,8 +29,8 @@ use crate::incomplete_rows::{IncompleteRows, Omission};
 use crate::large_values::needs_values;
 use crate::session::WriteContext;
 
-/// What a write takes in memory beside its key and value, which the undo log of the statement shares.
-const WRITE_BYTES: usize = 256;
+/// The inserted keys that are looked up at a time.
+const CHECKED_KEYS_MAX: usize = 4096;
 
 /// A key-value transaction, with the tables that it has written or locked.
 pub struct WriteTransaction {
@@ -87,10 +91,11 @@ impl WriteTransaction {
         self.keeps_table_locks = true;
     }
 
-    /// Makes FOR SHARE lock its rows as well as its ranges, because only row locks outlast XA PREPARE.
+    /// Makes all statements lock their rows as well as their ranges, because only row locks outlast XA PREPARE.
     #[doc(hidden)]
     pub fn keep_shared_row_locks(&mut self) {
         self.keeps_shared_row_locks = true;
+        keep_key_locks(&mut self.txn);
     }
 
     /// Returns the row changes since the last call, without those that were undone.
@@ -122,6 +127,22 @@ impl WriteTransaction {
         Ok(self.interrupt.interruptible(on_heap(|| self.txn.lock_keys(keys, options))).await??)
     }
 
+    /// Locks rows that the statement has read, exclusively. In a large statement, those in its ranges cost nothing.
+    pub(crate) async fn lock_found(&mut self, keys: Vec<Key>) -> Result<(), DmlError> {
+        self.lock_page(keys, false, LockWait::Default).await?;
+        Ok(check_conflict(&self.txn)?)
+    }
+
+    /// Locks existing keys, and leaves a write conflict for [`check_conflict`] to report.
+    pub(crate) async fn lock_page(
+        &mut self,
+        keys: Vec<Key>,
+        is_shared: bool,
+        wait: LockWait,
+    ) -> Result<(), DmlError> {
+        Ok(self.interrupt.interruptible(lock_found(&mut self.txn, keys, is_shared, wait)).await??)
+    }
+
     /// Locks the keys that new rows would take.
     pub(crate) async fn lock_unique_keys(
         &mut self,
@@ -147,16 +168,21 @@ impl WriteTransaction {
 
     /// Fails if a unique key inserted since `point` exists in the snapshot. The commit checks the keys again.
     pub(crate) async fn check_inserted_since(&mut self, point: &UndoPoint) -> Result<(), DmlError> {
-        let buffer = self.txn.buffer();
-        let mut keys = Vec::new();
-        for key in buffer.written_since(point.stage) {
-            if buffer.get(&key).is_some_and(|write| write.presumption == Presumption::NotExists) {
-                keys.push(Key::new(&key[..]));
+        let mut inserted = writes_since(self.txn.buffer(), point.stage).filter_map(|write| match write {
+            Ok((key, write)) => (write.presumption == Presumption::NotExists).then(|| Ok(Key::new(&key[..]))),
+            Err(error) => Some(Err(error)),
+        });
+        loop {
+            let keys = inserted.by_ref().take(CHECKED_KEYS_MAX).collect::<Result<Vec<_>, _>>()?;
+            if keys.is_empty() {
+                return Ok(());
+            }
+            let snapshot = self.txn.snapshot();
+            let found = self.interrupt.interruptible(on_heap(|| snapshot.batch_get(&keys))).await??;
+            if let Some(key) = found.into_keys().next() {
+                return Err(TxnError::KeyExists { key }.into());
             }
         }
-        let snapshot = self.txn.snapshot();
-        let found = self.interrupt.interruptible(on_heap(|| snapshot.batch_get(&keys))).await??;
-        found.into_keys().next().map_or(Ok(()), |key| Err(TxnError::KeyExists { key }.into()))
     }
 
     /// Returns the key of a row that was read without `unused`, and the columns that may have placeholders.
@@ -215,10 +241,9 @@ impl WriteTransaction {
         Ok(())
     }
 
-    /// Charges the session for what the transaction has written by now.
+    /// Charges the session for the writes and locks that the transaction has in memory.
     pub(crate) fn charge_writes(&mut self) -> Result<(), ExecError> {
-        let buffer = self.txn.buffer();
-        self.memory.resize(buffer.bytes() + buffer.len() * WRITE_BYTES)
+        self.memory.resize(memory_bytes(&self.txn))
     }
 
     /// Notes a table that the transaction locks rows of.
@@ -265,8 +290,7 @@ impl WriteTransaction {
         if self.txn.buffer().is_empty() {
             return false;
         }
-        let is_written =
-            |physical| self.txn.buffer().range(&physical_key::table_range(physical)).next().is_some();
+        let is_written = |physical| has_writes(self.txn.buffer(), &physical_key::table_range(physical));
         if table.is_of_session() {
             return is_written(table.unpartitioned());
         }
@@ -279,9 +303,11 @@ impl WriteTransaction {
         if buffer.bytes() < limit {
             return Ok(());
         }
-        let writes = buffer.range(&physical_key::table_range(table.id.unpartitioned()));
-        let size: usize =
-            writes.map(|(key, write)| key.len() + write.value.as_ref().map_or(0, |value| value.len())).sum();
+        let mut size = 0;
+        for write in writes(buffer, &physical_key::table_range(table.id.unpartitioned())) {
+            let (key, write) = write.map_err(|error| SqlError::from(DmlError::from(error)))?;
+            size += key.len() + write.value.map_or(0, |value| value.len());
+        }
         if size < limit {
             return Ok(());
         }
@@ -300,7 +326,7 @@ impl WriteTransaction {
         let (table, kind) = physical_key::decode_table_key(key.as_bytes()).ok()?;
         let info = self.written_table(table)?;
         let layout = table_layout(info, time_zone);
-        let written = |key: &[u8]| self.txn.buffer().get(key).and_then(|write| write.value.clone());
+        let written = |key: &[u8]| lookup(self.txn.buffer(), key).ok()??.value;
         let (table, handle, index) = match kind {
             TableKeyKind::Row { handle } => {
                 (table, physical_key::decode_handle(handle).ok()?, info.primary_index())

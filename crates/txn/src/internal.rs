@@ -131,6 +131,28 @@ pub fn complete_early_prewrites(txn: &mut Transaction) {
     txn.complete_early_prewrites();
 }
 
+/// Locks keys that the statement has read and that exist. In a large transaction, those in its ranges cost nothing.
+///
+/// Changed keys are locked too, so that a statement can lock page by page. It has to call [`check_conflict`] at the end.
+pub fn lock_found(
+    txn: &mut Transaction,
+    keys: Vec<Key>,
+    is_shared: bool,
+    wait: LockWait,
+) -> BoxFuture<'_, Result<(), TxnError>> {
+    on_heap(move || txn.lock_found(keys, is_shared, wait))
+}
+
+/// Fails with a write conflict if something is locked over a commit that the current statement does not see.
+pub fn check_conflict(txn: &Transaction) -> Result<(), TxnError> {
+    txn.check_conflict()
+}
+
+/// Gives every key a lock of its own, however large the transaction grows. [`Transaction::prepare`] needs that.
+pub fn keep_key_locks(txn: &mut Transaction) {
+    txn.keep_key_locks();
+}
+
 /// Releases the locks on those of the keys that neither exist nor have been written.
 pub fn release_vacant(txn: &mut Transaction, keys: Vec<Key>) -> BoxFuture<'_, ()> {
     on_heap(move || txn.release_vacant(keys))

@@ -1,10 +1,12 @@
 //! A transaction: reads through its own writes, locks, commits.
 
 mod async_commit;
+mod batched_locks;
 mod commit;
 mod early_prewrite;
 mod gate;
 mod heart_beat;
+mod held;
 mod lock;
 mod lock_request;
 mod prepared;
@@ -43,7 +45,8 @@ use commit::TwoPhase;
 use early_prewrite::EarlyLocks;
 use heart_beat::HeartBeat;
 pub(crate) use heart_beat::PendingHeartBeats;
-use lock::{Held, LockPolicy};
+use held::HeldLocks;
+use lock::LockPolicy;
 pub(crate) use ranges::RangeLocks;
 use shared::SharedLocks;
 
@@ -89,7 +92,7 @@ pub struct Transaction {
     spill: Option<Arc<Spill>>,
     /// The session's own rows, which are in the buffer, too.
     own: Option<Borrowed>,
-    held: BTreeMap<Bytes, Held>,
+    held: HeldLocks,
     shared: SharedLocks,
     pub(crate) ranges: RangeLocks,
     policy: LockPolicy,
@@ -137,7 +140,7 @@ impl Transaction {
             buffer: WriteBuffer::new(),
             spill: None,
             own: None,
-            held: BTreeMap::new(),
+            held: HeldLocks::default(),
             shared: SharedLocks::default(),
             ranges: RangeLocks::default(),
             policy: LockPolicy::default(),
@@ -191,7 +194,8 @@ impl Transaction {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.buffer.memory_bytes()
+        let locks = self.held.memory_bytes() + self.shared.memory_bytes() + self.ranges.memory_bytes();
+        self.buffer.memory_bytes() + locks
     }
 
     /// A snapshot of the writes for others than the session itself, in memory or spilled.
@@ -518,13 +522,12 @@ impl Transaction {
             }
             State::Active if self.held.is_empty() || self.kind == TxnKind::Optimistic => {}
             State::Active => {
-                let keys = std::mem::take(&mut self.held).into_keys().collect();
+                let keys = std::mem::take(&mut self.held).into_cursor();
                 let (cluster, start, for_update_ts) =
                     (self.cluster.clone(), self.start_ts, self.for_update_ts);
                 drop(
-                    runtime.spawn(
-                        async move { lock::rollback_locks(&cluster, start, for_update_ts, keys).await },
-                    ),
+                    runtime
+                        .spawn(async move { lock::rollback_all(&cluster, start, for_update_ts, keys).await }),
                 );
             }
         }

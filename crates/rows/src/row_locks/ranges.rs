@@ -1,15 +1,19 @@
 //! The ranges that a statement has scanned, and how its transaction locks them.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tidewater_codec::{Key, RowPlace, physical_key};
 use tidewater_distsql::internal::ScanLocker;
 use tidewater_planner::LockWait;
 use tidewater_sysvars::Isolation;
-use tidewater_txn::internal::{RangeMode, await_keys, lock_ranges, uses_range_locks, validate_ranges};
+use tidewater_txn::internal::{
+    RangeMode, await_keys, lock_ranges, lookup, uses_range_locks, validate_ranges,
+};
 
-use super::{LockKind, lock_wait};
+use super::backlog::Backlog;
+use super::{LockKind, Timing, lock_wait};
 use crate::error::DmlError;
 use crate::session::Scope;
 use crate::transaction::WriteTransaction;
@@ -80,7 +84,9 @@ impl RangeLocking {
             return kind.lock(open, keys).await.map(drop);
         }
         // The lock of a key that was not written can be released before the transaction ends.
-        keys.retain(|key| !(open.txn.holds_lock(key) && open.txn.buffer().get(key.as_bytes()).is_some()));
+        keys.retain(|key| {
+            !(open.txn.holds_lock(key) && matches!(lookup(open.txn.buffer(), key.as_bytes()), Ok(Some(_))))
+        });
         self.protect(open, keys.into_iter().map(|key| key.clone()..key.next()).collect(), kind).await
     }
 }
@@ -90,11 +96,12 @@ pub(super) struct Scanned {
     pub(super) node: usize,
     kind: LockKind,
     noted: Mutex<(Vec<Range<Key>>, Vec<Key>)>,
+    backlog: Arc<Backlog>,
 }
 
 impl Scanned {
-    pub(super) fn new(node: usize, kind: LockKind) -> Self {
-        Self { node, kind, noted: Mutex::default() }
+    pub(super) fn new(node: usize, kind: LockKind, backlog: Arc<Backlog>) -> Self {
+        Self { node, kind, noted: Mutex::default(), backlog }
     }
 
     /// Locks the ranges before the rows that their entries lead to, so that two scans of one range cannot deadlock.
@@ -103,28 +110,29 @@ impl Scanned {
         &self,
         open: &mut WriteTransaction,
         locking: RangeLocking,
+        timing: Timing,
     ) -> Result<(), DmlError> {
         let (ranges, rows) = std::mem::take(&mut *self.noted.lock());
         if locking == RangeLocking::Lock && !rows.is_empty() {
             let waiting = await_keys(&open.txn, &rows, self.kind.shared, lock_wait(self.kind.wait));
             open.interrupt.interruptible(waiting).await??;
         }
-        locking.protect(open, ranges, self.kind).await?;
-        if !rows.is_empty() {
-            self.kind.lock(open, rows).await?;
-        }
-        Ok(())
+        let protected = locking.protect(open, ranges, self.kind).await;
+        timing.tolerate(open, protected)?;
+        self.kind.lock_existing(open, rows, timing).await
     }
 }
 
 impl ScanLocker for Scanned {
     fn note_ranges(&self, ranges: &[Range<Key>]) {
         self.noted.lock().0.extend_from_slice(ranges);
+        self.backlog.add(ranges.len());
     }
 
     fn note_rows(&self, rows: &[RowPlace]) {
         if self.kind.wait != LockWait::SkipLocked {
             self.noted.lock().1.extend(rows.iter().map(|row| physical_key::row_key(row.table, &row.handle)));
+            self.backlog.add(rows.len());
         }
     }
 }

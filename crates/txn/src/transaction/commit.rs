@@ -149,9 +149,8 @@ impl Transaction {
             self.heart_beat = None;
             let was_prewriting =
                 matches!(std::mem::replace(&mut self.state, State::Over), State::Prewriting(_));
-            let held = std::mem::take(&mut self.held);
-            if held.values().any(|held| !held.sure) {
-                let unsure = held.into_iter().filter(|(_, held)| !held.sure).map(|(key, _)| key).collect();
+            let unsure = std::mem::take(&mut self.held).unsure();
+            if !unsure.is_empty() {
                 // Left over from locking that was given up half-way.
                 let (cluster, start, for_update_ts) =
                     (self.cluster.clone(), self.start_ts, self.for_update_ts);
@@ -326,7 +325,8 @@ impl Transaction {
     pub(super) fn two_phase(&self) -> TwoPhase {
         let mut mutations: Vec<_> =
             self.writes_for_all().map(|(key, write)| self.mutation(key, write)).collect();
-        let only_locked = self.held.iter().filter(|(key, held)| held.sure && self.buffer.get(key).is_none());
+        let only_locked =
+            self.held.in_memory().iter().filter(|(key, held)| held.sure && self.buffer.get(key).is_none());
         mutations.extend(only_locked.map(|(key, held)| Mutation {
             op: Op::Lock,
             key: key.clone(),
@@ -382,7 +382,8 @@ impl Transaction {
             // Inserted and deleted by us: nothing to write, but the insert was right only if the key did not exist.
             (None, Presumption::NotExists) => Op::CheckNotExists,
         };
-        let Held { sure: held, conflict_ts, .. } = self.held.get(key).copied().unwrap_or_default();
+        let Held { sure: held, conflict_ts, .. } =
+            self.held.in_memory().get(key).copied().unwrap_or_default();
         let check = match (self.kind, write.locking) {
             (TxnKind::Pessimistic, _) if held => PessimisticAction::DoPessimisticCheck,
             (_, Locking::Guarded) | (TxnKind::Pessimistic, Locking::AtCommit) => {

@@ -50,7 +50,7 @@ impl Transaction {
                 });
             }
             // A store does not check a key that we have locked.
-            if self.held.get(key).is_some_and(|held| held.exists != Some(false)) {
+            if self.held.get(key)?.is_some_and(|held| held.exists != Some(false)) {
                 return Err(TxnError::KeyExists { key: Key::new(key) });
             }
             let write = Write { value: Some(Bytes::copy_from_slice(value)), presumption, locking };

@@ -24,6 +24,8 @@ use tidewater_types::on_heap;
 use tokio::time::Instant;
 
 use super::heart_beat::HeartBeat;
+pub(super) use super::held::Held;
+use super::held::HeldCursor;
 use super::lock_request::{Got, Request};
 use super::{Transaction, TxnKind};
 use crate::backoff::Backoff;
@@ -37,6 +39,10 @@ use crate::{ConflictReason, Remedy, TxnError};
 /// A call that skips locked keys keeps its locks after a conflict only from this size on. Smaller ones take jobs from a
 /// queue, where a changed row belongs to another worker.
 const SKIPPING_KEYS_KEPT_MIN: usize = 128;
+/// The keys that are noted for [`Transaction::release_unused_locks`]. Further ones stay locked until the end.
+const RETAINED_KEYS_MAX: usize = 1 << 16;
+/// The keys that are read from temporary files for one round of requests.
+pub(super) const ROUND_KEYS_MAX: usize = 8192;
 
 /// How to lock.
 #[derive(Debug, Clone, Default)]
@@ -79,22 +85,13 @@ pub struct Locked {
     pub skipped: Vec<Key>,
 }
 
-/// A lock of ours.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Held {
-    /// Whether the key existed when it was locked, if known.
-    pub(super) exists: Option<bool>,
-    /// `false` while the request is under way, and after it was given up half-way.
-    pub(super) sure: bool,
-    /// The commit in spite of which the key was locked; zero if there is none.
-    pub(super) conflict_ts: TimeStamp,
-}
-
 /// Settings of a transaction; see the methods that set them.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct LockPolicy {
     is_fair: bool,
-    avoids_shared: bool,
+    pub(super) avoids_shared: bool,
+    /// Every key has a lock of its own, however large the transaction is.
+    pub(super) keeps_key_locks: bool,
     pub(super) is_strict: bool,
     pub(super) yields: bool,
 }
@@ -158,9 +155,14 @@ impl Transaction {
         self.policy.avoids_shared = true;
     }
 
+    pub(crate) fn keep_key_locks(&mut self) {
+        self.policy.keeps_key_locks = true;
+    }
+
     /// Whether the transaction holds an exclusive lock on a key.
     pub fn holds_lock(&self, key: &Key) -> bool {
-        self.holds(key.as_bytes(), Mode::Exclusive)
+        // After a read error the caller asks for the lock, and that reports the error.
+        self.held.is_sure(key.as_bytes()).unwrap_or(false)
     }
 
     /// Releases the exclusive locks on changed keys that were kept after a write conflict and have not been asked for
@@ -175,7 +177,11 @@ impl Transaction {
         if unused.is_empty() {
             return;
         }
-        if self.held.keys().all(|key| unused.contains(key)) {
+        if let Err(error) = unused.iter().try_for_each(|key| self.held.recall(key)) {
+            tracing::warn!(start = %self.start_ts, %error, "failed to release locks before the transaction ends");
+            return;
+        }
+        if !self.held.has_spilled() && self.held.in_memory().keys().all(|key| unused.contains(key)) {
             (self.primary, self.heart_beat) = (None, None);
         } else if let Some(primary) = &self.primary {
             unused.remove(primary);
@@ -183,18 +189,30 @@ impl Transaction {
         on_heap(|| self.unlock(unused.into_iter().collect(), Mode::Exclusive)).await;
     }
 
-    pub(super) fn holds(&self, key: &[u8], mode: Mode) -> bool {
-        self.held.get(key).is_some_and(|held| held.sure) || (mode == Mode::Shared && self.shared.holds(key))
+    fn holds(&self, key: &[u8], mode: Mode) -> Result<bool, TxnError> {
+        Ok(self.held.is_sure(key)? || (mode == Mode::Shared && self.shared.holds(key)?))
     }
 
     pub(super) async fn lock(
+        &mut self,
+        keys: Vec<Bytes>,
+        options: LockOptions,
+        mode: Mode,
+    ) -> Result<Locked, TxnError> {
+        self.check_active()?;
+        self.check_conflict()?;
+        self.lock_despite_conflict(keys, options, mode).await
+    }
+
+    /// Like [`Self::lock`], but an earlier write conflict is reported only once the keys are locked.
+    pub(super) async fn lock_despite_conflict(
         &mut self,
         mut keys: Vec<Bytes>,
         options: LockOptions,
         mode: Mode,
     ) -> Result<Locked, TxnError> {
         self.check_active()?;
-        self.check_conflict()?;
+        self.held.make_room(self.spill.as_ref())?;
         // Nobody else knows of these.
         keys.retain(|key| !self.is_own(key));
         keys.sort_unstable();
@@ -221,7 +239,7 @@ impl Transaction {
     /// Takes an exclusive lock if a store in this process grants it at once. Otherwise the caller asks again, with all
     /// that waits and retries need.
     fn lock_directly(&mut self, key: &Bytes) -> Option<()> {
-        if self.holds(key, Mode::Exclusive) {
+        if self.held.is_sure(key).ok()? {
             self.retained.remove(key);
             return Some(());
         }
@@ -232,7 +250,7 @@ impl Transaction {
         let store = self.cluster.local_leader(Shortcut::DirectLocks, &mut context, key)?;
         let lock = Lock {
             context,
-            keys: vec![self.wanted(key, Mode::Exclusive)],
+            keys: vec![self.wanted(key, Mode::Exclusive).ok()?],
             primary: self.primary.as_ref().unwrap_or(key).clone(),
             is_first: self.primary.is_none(),
             start_ts: self.start_ts.into_inner(),
@@ -267,9 +285,14 @@ impl Transaction {
         if self.kind == TxnKind::Optimistic {
             return self.lock_at_commit(keys, &options, mode).await;
         }
-        let (held, fresh): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| self.holds(key, mode));
-        for key in &held {
-            self.retained.remove(key);
+        let (mut held, mut fresh) = (Vec::new(), Vec::new());
+        for key in keys {
+            if self.holds(&key, mode)? {
+                self.retained.remove(&key);
+                held.push(key);
+            } else {
+                fresh.push(key);
+            }
         }
         let mut locked = self.lock_fresh(fresh, &options, mode).await?;
         if options.return_values && !held.is_empty() {
@@ -303,13 +326,33 @@ impl Transaction {
     /// Locks what was inserted and deleted again and was never locked: nothing is written there, but the insert was
     /// right only if the key did not exist. Stores take such a check as part of an optimistic commit only.
     pub(super) async fn lock_inserts_taken_back(&mut self) -> Result<(), TxnError> {
-        let is_taken_back = |(key, write): &(&Bytes, &Write)| {
-            write.value.is_none()
-                && write.presumption == Presumption::NotExists
-                && !self.held.get(*key).is_some_and(|held| held.sure)
-        };
-        let keys: Vec<_> =
-            self.writes_for_all().filter(is_taken_back).map(|(key, _)| Key::new(&key[..])).collect();
+        let is_taken_back =
+            |write: &Write| write.value.is_none() && write.presumption == Presumption::NotExists;
+        if self.buffer.has_spilled() {
+            let mut keys = self.writes_to_commit().filter_map(|write| {
+                write.map(|(key, write)| is_taken_back(&write).then(|| Key::new(&key[..]))).transpose()
+            });
+            loop {
+                let batch = keys.by_ref().take(ROUND_KEYS_MAX).collect::<Result<Vec<_>, _>>()?;
+                if batch.is_empty() {
+                    break;
+                }
+                self.lock_unheld(batch).await?;
+            }
+        } else {
+            let writes = self.writes_for_all().filter(|(_, write)| is_taken_back(write));
+            let keys = writes.map(|(key, _)| Key::new(&key[..])).collect();
+            self.lock_unheld(keys).await?;
+        }
+        if self.ranges.is_covering() {
+            // A range is granted over newer commits that only locked a key. A prewrite must not take them for writes.
+            on_heap(|| self.refresh_for_update_ts()).await?;
+        }
+        Ok(())
+    }
+
+    async fn lock_unheld(&mut self, mut keys: Vec<Key>) -> Result<(), TxnError> {
+        keys.retain(|key| !self.holds_lock(key));
         match keys.is_empty() {
             true => Ok(()),
             false => Box::pin(self.lock_latest(&keys, &LockOptions::default())).await.map(drop),
@@ -318,8 +361,20 @@ impl Transaction {
 
     /// Takes the shared locks that an optimistic transaction has deferred to its commit.
     pub(super) async fn lock_deferred(&mut self) -> Result<(), TxnError> {
-        let mut keys = self.shared.take_deferred();
-        keys.retain(|key| self.buffer.get(key).is_none() && !self.held.contains_key(key));
+        let mut deferred = self.shared.take_deferred();
+        while let Some(batch) = deferred.next_keys(self.batch_keys())? {
+            let mut keys = Vec::new();
+            for key in batch {
+                if self.buffer.lookup(&key)?.is_none() && self.held.get(&key)?.is_none() {
+                    keys.push(key);
+                }
+            }
+            self.lock_deferred_keys(keys).await?;
+        }
+        Ok(())
+    }
+
+    async fn lock_deferred_keys(&mut self, keys: Vec<Bytes>) -> Result<(), TxnError> {
         if keys.is_empty() {
             return Ok(());
         }
@@ -330,9 +385,8 @@ impl Transaction {
         // and locks those keys itself.
         let exclusive = std::mem::replace(&mut self.held, checked);
         (self.primary, self.heart_beat) = (None, None);
-        rollback_locks(&self.cluster, self.start_ts, self.for_update_ts, exclusive.keys().cloned().collect())
-            .await?;
-        self.held.extend(exclusive);
+        rollback_all(&self.cluster, self.start_ts, self.for_update_ts, exclusive.cursor()).await?;
+        exclusive.in_memory().iter().for_each(|(key, held)| self.held.insert(key.clone(), *held));
         if let Err(TxnError::WriteConflict { reason, .. }) = &mut result {
             *reason = ConflictReason::Optimistic;
         }
@@ -340,7 +394,7 @@ impl Transaction {
     }
 
     /// Fails if a key is locked over a commit that the current statement does not see.
-    pub(super) fn check_conflict(&self) -> Result<(), TxnError> {
+    pub(crate) fn check_conflict(&self) -> Result<(), TxnError> {
         match &self.conflict {
             Some((commit_ts, key)) if *commit_ts > self.for_update_ts => Err(TxnError::WriteConflict {
                 key: Key::new(&key[..]),
@@ -355,22 +409,37 @@ impl Transaction {
 
     /// How many keys are locked exclusively.
     pub fn locks_held(&self) -> usize {
-        self.held.values().filter(|held| held.sure).count()
+        self.held.len() - self.held.unsure().len()
     }
 
     fn check_held(&mut self, keys: &[Bytes]) -> Result<(), TxnError> {
         for key in keys {
-            let Some(Held { exists: Some(exists), sure: true, .. }) = self.held.get(key).copied() else {
+            let Some(Held { exists: Some(exists), sure: true, .. }) = self.held.get(key)? else {
                 continue;
             };
-            if self.buffer.get(key).is_some_and(|write| write.presumption == Presumption::NotExists) {
+            if self.is_presumed_absent(key)? {
                 if exists {
                     return Err(TxnError::KeyExists { key: Key::new(&key[..]) });
                 }
-                self.buffer.presumption_checked(key);
+                self.presumption_checked(key);
             }
         }
         Ok(())
+    }
+
+    fn is_presumed_absent(&self, key: &[u8]) -> Result<bool, TxnError> {
+        let is_presumed = |write: &Write| write.presumption == Presumption::NotExists;
+        match self.buffer.has_spilled() {
+            true => Ok(self.buffer.lookup(key)?.as_ref().is_some_and(is_presumed)),
+            false => Ok(self.buffer.get(key).is_some_and(is_presumed)),
+        }
+    }
+
+    /// A spilled write keeps its presumption, which saves a copy of its value. The lock records that it is true.
+    fn presumption_checked(&mut self, key: &[u8]) {
+        if !self.buffer.has_spilled() {
+            self.buffer.presumption_checked(key);
+        }
     }
 
     async fn lock_at_commit(
@@ -386,10 +455,8 @@ impl Transaction {
             locked.values = keys.iter().map(|key| (Key::new(&key[..]), found.get(key).cloned())).collect();
         }
         match mode {
-            Mode::Shared => self.shared.defer(keys),
-            Mode::Exclusive => {
-                self.held.extend(keys.into_iter().map(|key| (key, Held { sure: true, ..Held::default() })))
-            }
+            Mode::Shared => self.shared.defer(keys, self.spill.as_ref())?,
+            Mode::Exclusive => self.held.add(keys, self.spill.as_ref())?,
         }
         Ok(locked)
     }
@@ -406,21 +473,22 @@ impl Transaction {
         let is_first = self.primary.is_none();
         if is_first && !self.held.is_empty() {
             // Left over from a call that was given up half-way: these locks name a primary that is none.
-            let keys = self.held.keys().cloned().collect();
+            let keys = self.held.in_memory().keys().cloned().collect();
             on_heap(|| self.unlock(keys, Mode::Exclusive)).await;
         }
+        let wanted = keys.iter().map(|key| self.wanted(key, mode)).collect::<Result<Vec<_>, _>>()?;
         let weight = self.weight();
         let lock_mode = match mode {
             Mode::Shared => {
+                self.shared.make_room(self.spill.as_ref())?;
                 self.shared.request(&self.cluster, self.start_ts, self.begun, &keys);
                 LockMode::Shared { weight }
             }
             Mode::Exclusive if self.policy.is_fair => LockMode::Exclusive { weight },
             Mode::Exclusive => LockMode::Plain,
         };
-        let wanted: Vec<_> = keys.iter().map(|key| self.wanted(key, mode)).collect();
         // Noted before they are sent for: whoever drops this future half-way still gives them back.
-        self.held.extend(keys.iter().map(|key| (key.clone(), Held::default())));
+        keys.iter().for_each(|key| self.held.insert(key.clone(), Held::default()));
         let called = Instant::now();
         let wait = self.patience(options.wait);
         let request = Request {
@@ -539,10 +607,9 @@ impl Transaction {
             Some(HeartBeat::start(self.cluster.clone(), self.start_ts, primary.clone(), self.begun));
     }
 
-    fn wanted(&self, key: &Bytes, mode: Mode) -> KeyToLock {
-        let must_not_exist = mode == Mode::Exclusive
-            && self.buffer.get(key).is_some_and(|write| write.presumption == Presumption::NotExists);
-        KeyToLock { key: key.clone(), must_not_exist }
+    fn wanted(&self, key: &Bytes, mode: Mode) -> Result<KeyToLock, TxnError> {
+        let must_not_exist = mode == Mode::Exclusive && self.is_presumed_absent(key)?;
+        Ok(KeyToLock { key: key.clone(), must_not_exist })
     }
 
     fn take_in(&mut self, got: impl IntoIterator<Item = Got>, options: &LockOptions, mode: Mode) -> Locked {
@@ -551,7 +618,7 @@ impl Transaction {
             let (key, shared_ts) = match got {
                 Got::Locked { key, exists, value, is_shared, conflict_ts } => {
                     if mode == Mode::Exclusive && exists != Some(true) {
-                        self.buffer.presumption_checked(&key);
+                        self.presumption_checked(&key);
                     }
                     if options.return_values {
                         locked.values.insert(Key::new(&key[..]), value);
@@ -559,7 +626,7 @@ impl Transaction {
                     let is_locked = !options.leaves_out(exists);
                     if is_locked && !is_shared {
                         self.held.insert(key.clone(), Held { exists, sure: true, conflict_ts });
-                        if !conflict_ts.is_zero() {
+                        if !conflict_ts.is_zero() && self.retained.len() < RETAINED_KEYS_MAX {
                             self.retained.insert(key.clone());
                         }
                     } else {
@@ -580,7 +647,7 @@ impl Transaction {
         locked
     }
 
-    /// Gives back keys that were asked for in vain. A failed upgrade keeps its shared lock.
+    /// Gives back keys that were asked for in vain, and have not spilled. A failed upgrade keeps its shared lock.
     async fn unlock(&mut self, keys: Vec<Bytes>, mode: Mode) {
         // Marked first, because this future may be dropped after the store has released the keys.
         for key in &keys {
@@ -616,9 +683,21 @@ impl Transaction {
         if held.is_empty() || self.kind == TxnKind::Optimistic {
             return Ok(());
         }
-        let keys = held.into_keys().collect();
-        on_heap(|| rollback_locks(&self.cluster, self.start_ts, self.for_update_ts, keys)).await
+        on_heap(|| rollback_all(&self.cluster, self.start_ts, self.for_update_ts, held.into_cursor())).await
     }
+}
+
+/// [`rollback_locks`] for any number of locks.
+pub(super) async fn rollback_all(
+    cluster: &Arc<Cluster>,
+    start: StartTs,
+    for_update_ts: TimeStamp,
+    mut locks: HeldCursor,
+) -> Result<(), TxnError> {
+    while let Some(keys) = locks.next_keys(ROUND_KEYS_MAX)? {
+        rollback_locks(cluster, start, for_update_ts, keys).await?;
+    }
+    Ok(())
 }
 
 /// Removes pessimistic locks of a transaction. The maximum `for_update_ts` includes its shared locks.

@@ -20,26 +20,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
-use tidewater_proto::internal::command::{Claim, Commit, CommitPath, Mutation, Refusal};
+use tidewater_proto::internal::command::{Commit, CommitPath, Mutation, Refusal};
 use tidewater_proto::kvrpcpb::{self, Op};
 use tidewater_types::on_heap;
 
 use super::commit::TwoPhase;
-use super::lock::{LockOptions, rollback_locks};
 use super::{State, Transaction, TxnOptions};
 use crate::backoff::Backoff;
 use crate::cluster::Sent;
 use crate::grouping::{Batch, Done};
 use crate::key_error::{KeyFailure, key, rolled_back};
-use crate::{Isolation, TxnClient, TxnError};
+use crate::{TxnClient, TxnError};
 
 pub use record::{Decision, PreparedTransaction};
 
 /// Twice the range of timestamps, so that the lock outlives even the maximal timestamp, which forces other locks out.
 const PERMANENT_TTL_MS: u64 = 1 << 47;
-
-/// Keys whose old and new values are compared at a time.
-const CHECKED_KEYS_MAX: usize = 256;
 
 /// Whether a lock with this remaining life belongs to a prepared transaction.
 pub(crate) fn is_permanent(remaining: Duration) -> bool {
@@ -97,46 +93,6 @@ impl Transaction {
         })
     }
 
-    /// Takes exclusive locks over the shared ones, which exist only in memory.
-    async fn upgrade_shared_locks(&mut self) -> Result<(), TxnError> {
-        let claims = self.shared.claims();
-        if claims.is_empty() {
-            return Ok(());
-        }
-        let keys: Vec<Key> =
-            claims.iter().map(|claim| key(&claim.key)).filter(|key| !self.holds_lock(key)).collect();
-        match self.lock_latest(&keys, &LockOptions::default()).await {
-            // Another holder is preparing too. Letting it go first spares both a rollback.
-            Err(TxnError::Deadlock { .. }) => {
-                let shared = keys.iter().map(|key| Bytes::copy_from_slice(key.as_bytes())).collect();
-                rollback_locks(&self.cluster, self.start_ts, TimeStamp::MAX, shared).await?;
-                self.lock_latest(&keys, &LockOptions::default()).await?
-            }
-            other => other?,
-        };
-        self.refresh_for_update_ts().await?;
-        self.check_unchanged(claims).await
-    }
-
-    /// Fails if a key was written while its shared lock was released or lost.
-    async fn check_unchanged(&self, mut claims: Vec<Claim>) -> Result<(), TxnError> {
-        claims.sort_by_key(|claim| claim.locked_ts);
-        let batches =
-            claims.chunk_by(|a, b| a.locked_ts == b.locked_ts).flat_map(|same| same.chunks(CHECKED_KEYS_MAX));
-        let batches: Vec<(StartTs, Vec<Key>)> = batches
-            .map(|batch| {
-                (StartTs::new(batch[0].locked_ts), batch.iter().map(|claim| key(&claim.key)).collect())
-            })
-            .collect();
-        for (locked_ts, keys) in batches {
-            let before = self.snapshot_at(locked_ts, Isolation::ReadCommitted).batch_get(&keys).await?;
-            if before != self.snapshot_for_update().batch_get(&keys).await? {
-                return Err(rolled_back(self.start_ts, "a shared lock was lost"));
-            }
-        }
-        Ok(())
-    }
-
     async fn lock_durably(&self, locks: &TwoPhase, writes: &[Mutation]) -> Result<(), TxnError> {
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.prewrite);
         backoff.interrupt.clone_from(&self.interrupt);
@@ -145,9 +101,8 @@ impl Transaction {
         // This changes nothing, but fails on a store that could not take the values later.
         locks.amend(0).await?;
         // The prewrite has shown that these keys are unchanged since the snapshot.
-        let is_unchecked = |write: &&Mutation| {
-            write.op == Op::Insert && !self.held.get(&write.key).is_some_and(|held| held.sure)
-        };
+        let is_unchecked =
+            |write: &&Mutation| write.op == Op::Insert && !matches!(self.held.is_sure(&write.key), Ok(true));
         let inserts: Vec<Key> = writes.iter().filter(is_unchecked).map(|write| key(&write.key)).collect();
         match self.snapshot.batch_get(&inserts).await?.pop_first() {
             Some((key, _)) => Err(TxnError::KeyExists { key }),

@@ -3,11 +3,15 @@
 //! Both exist only in the stores' memory. Each locked range leaves a *claim*, which the commit confirms once all keys
 //! are prewritten: the range must still be held, or be unmodified. Async commit has no step between prewrite and
 //! commit, so it is not used.
+//!
+//! A large transaction saves key locks in two ways. An exclusive range *covers* the existing keys in it, and a batch of
+//! new keys is *reserved* by intentions that also exclude key locks.
 
+mod claims;
+mod coverage;
 mod holdings;
 mod request;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,25 +23,33 @@ use tidewater_proto::internal::rangelockpb::request::Command;
 use tidewater_proto::internal::rangelockpb::{self, Claim, Intention, Mode};
 use tidewater_types::on_heap;
 
+use self::claims::Claims;
+pub(super) use self::coverage::Coverage;
 pub(super) use self::holdings::Holdings;
 use self::request::{Parts, RangeRequest, Reply};
 pub(super) use self::request::{await_admission, confirm};
+use super::batched_locks::next_keys;
 use super::heart_beat::HeartBeat;
-use super::{LockWait, Transaction};
-use crate::buffer::Stage;
+use super::{LockWait, Transaction, lock};
+use crate::buffer::{Stage, Writes};
 use crate::{ConflictReason, Region, TxnError};
+
+/// Exact claims may take this fraction of the spill threshold, and at least [`CLAIMS_BYTES_MIN`].
+const CLAIMS_DIVISOR: usize = 4;
+const CLAIMS_BYTES_MIN: usize = 4096;
 
 /// Dropping it releases the locks in the background.
 #[derive(Default)]
 pub(crate) struct RangeLocks {
     pub(crate) is_enabled: bool,
-    /// By start and end. The mode is the strongest that is held; `Probe` stands for none.
-    claims: BTreeMap<(Bytes, Bytes), (Mode, Claim)>,
+    claims: Claims,
     /// Present from the first request that may leave something in a store.
     holdings: Option<(Arc<Holdings>, HeartBeat)>,
     has_ranges: bool,
     /// Some intention may have no write, so that a commit would not remove it.
     has_stray_intentions: bool,
+    /// The number of statements that have tried to reserve keys.
+    reservations: u64,
 }
 
 impl Transaction {
@@ -53,7 +65,7 @@ impl Transaction {
         let mut pending = self.unclaimed(ranges, mode);
         let mut request = self.range_request(wait);
         while let Some((region, mut parts)) = pending.next(&self.cluster, &mut request.backoff).await? {
-            parts.retain(|part| !self.ranges.holds(part, mode));
+            parts.retain(|part| !self.ranges.claims.holds(part, mode));
             if parts.is_empty() {
                 continue;
             }
@@ -79,8 +91,12 @@ impl Transaction {
                         self.conflict = Some((conflict_ts, granted.conflict_key));
                     }
                     let (read_ts, lease) = (read_ts.max(granted.conflict_ts), granted.lease);
+                    let bytes_max = self.spill().map_or(usize::MAX, |spill| {
+                        (spill.threshold() / CLAIMS_DIVISOR).max(CLAIMS_BYTES_MIN)
+                    });
                     for part in parts.into_iter().filter(|_| matches!(mode, Mode::Shared | Mode::Exclusive)) {
-                        self.ranges.claim(Claim { read_ts, lease, ..part }, mode);
+                        let claim = Claim { read_ts, lease, ..part };
+                        self.ranges.claims.add_locked(claim, mode, region.id(), bytes_max);
                     }
                 }
             }
@@ -91,28 +107,75 @@ impl Transaction {
     /// Makes the commit fail if another transaction has written to these ranges since this one began.
     pub(crate) fn validate_ranges(&mut self, ranges: Vec<Range<Key>>) {
         for part in self.unclaimed(ranges, Mode::Probe).into_claims() {
-            self.ranges.claim(Claim { read_ts: self.start_ts.into_inner(), ..part }, Mode::Probe);
+            self.ranges.claims.add(Claim { read_ts: self.start_ts.into_inner(), ..part }, Mode::Probe);
         }
     }
 
-    /// Announces buffered writes, in key order, and waits for the range locks that exclude them.
-    pub(super) async fn intend(&mut self, keys: Vec<Bytes>, wait: LockWait) -> Result<(), TxnError> {
+    /// Announces writes in key order, each with whether it deletes, and waits for the range locks that exclude them.
+    pub(super) async fn intend(
+        &mut self,
+        writes: Vec<(Bytes, bool)>,
+        wait: LockWait,
+    ) -> Result<(), TxnError> {
         let had_strays = std::mem::replace(&mut self.ranges.has_stray_intentions, true);
         let mut request = self.range_request(wait);
         request.holdings = Some(self.holdings());
-        let intention = |key: &Bytes| Intention {
-            key: key.clone(),
-            is_delete: self.buffer.get(key).is_some_and(|write| write.value.is_none()),
-        };
-        let intend = |keys: &[Bytes]| {
-            Command::Intend(rangelockpb::Intend {
-                writes: keys.iter().map(intention).collect(),
-                is_probe: false,
-            })
+        let (keys, deletes): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
+        let intend = |batch: Range<usize>| {
+            let writes =
+                batch.map(|at| Intention { key: keys[at].clone(), is_delete: deletes[at] }).collect();
+            Command::Intend(rangelockpb::Intend { writes, ..Default::default() })
         };
         request.send_keys(&keys, &intend).await?;
         self.ranges.has_stray_intentions = had_strays;
         Ok(())
+    }
+
+    pub(super) fn may_reserve(&self) -> bool {
+        self.ranges.is_enabled && !self.policy.keeps_key_locks
+    }
+
+    /// Reserves sorted keys that must not exist, without waiting. Returns whether the stores have reserved all.
+    pub(super) async fn reserve(&mut self, keys: &[Bytes], reservation: u64) -> Result<bool, TxnError> {
+        // A statement that fails later leaves its reservations.
+        self.ranges.has_stray_intentions = true;
+        let mut request = self.range_request(LockWait::NoWait);
+        request.holdings = Some(self.holdings());
+        let reserve = |batch: Range<usize>| {
+            let writes =
+                keys[batch].iter().map(|key| Intention { key: key.clone(), is_delete: false }).collect();
+            Command::Intend(rangelockpb::Intend { writes, is_probe: false, reservation })
+        };
+        match request.send_keys(keys, &reserve).await {
+            // A store without reservations takes the keys for ordinary intentions.
+            Err(TxnError::LockNotAvailable { .. }) => Ok(false),
+            result => result,
+        }
+    }
+
+    /// Lets ranges stand in for key locks from now on.
+    pub(super) fn start_covering(&mut self) {
+        if self.ranges.has_ranges && !self.policy.keeps_key_locks {
+            self.ranges.claims.start_covering();
+        }
+    }
+
+    /// Whether a range stands in for the lock of an existing key. A range does not notice the commits of those who had
+    /// shared locks, so it does not suffice for a transaction that depends on them.
+    pub(super) fn is_covered(&self, key: &[u8], mode: lock::Mode) -> bool {
+        !self.policy.is_strict && self.ranges.claims.covers(key, mode == lock::Mode::Shared)
+    }
+
+    /// It is empty for a small transaction.
+    pub(super) fn coverage(&self) -> Coverage {
+        let uses_ranges = match self.is_pessimistic() {
+            true => self.ranges.is_covering(),
+            false => !self.policy.is_strict && self.buffer.len() > self.batch_keys(),
+        };
+        Coverage {
+            ranges: if uses_ranges { self.ranges.claims.exclusive() } else { Default::default() },
+            has_reservations: self.ranges.reservations > 0,
+        }
     }
 
     /// Waits until each key has been free for a lock, without taking any.
@@ -125,25 +188,33 @@ impl Transaction {
         let wanted = keys.iter().filter(|key| !self.holds_lock(key));
         let mut keys: Vec<Bytes> = wanted.map(|key| Bytes::copy_from_slice(key.as_bytes())).collect();
         keys.sort_unstable();
-        let command =
-            |keys: &[Bytes]| Command::AwaitKeys(rangelockpb::AwaitKeys { keys: keys.to_vec(), is_shared });
-        self.range_request(wait).send_keys(&keys, &command).await
+        let command = |batch: Range<usize>| {
+            Command::AwaitKeys(rangelockpb::AwaitKeys { keys: keys[batch].to_vec(), is_shared })
+        };
+        self.range_request(wait).send_keys(&keys, &command).await.map(drop)
     }
 
     /// Like [`Self::rollback_to`], but also frees the keys whose inserts it undoes, as InnoDB does.
     pub(crate) async fn undo_and_release(&mut self, stage: Stage) {
-        let mut undone = if self.ranges.is_enabled && self.is_pessimistic() {
-            self.buffer.written_since(stage)
-        } else {
-            Vec::new()
-        };
+        let undone =
+            (self.ranges.is_enabled && self.is_pessimistic()).then(|| self.buffer.writes_since(stage));
         self.rollback_to(stage);
-        undone.retain(|key| self.buffer.get(key).is_none());
-        if let Some((holdings, _)) = &self.ranges.holdings {
-            holdings.withdraw(&undone).await;
+        if let Some(undone) = undone
+            && let Err(error) = self.release_undone(undone).await
+        {
+            tracing::warn!(start = %self.start_ts, %error, "failed to release the locks of undone inserts");
         }
-        undone.retain(|key| self.held.get(key).is_some_and(|held| held.exists == Some(false)));
-        self.release_keys(undone.into_iter().collect()).await;
+    }
+
+    async fn release_undone(&mut self, mut undone: Writes) -> Result<(), TxnError> {
+        let mut primary = None;
+        while let Some(mut keys) = next_keys(&mut undone, self.batch_keys())? {
+            keys.retain(|key| self.is_unwritten(key));
+            self.ranges.withdraw(&keys, 0).await;
+            self.release_batch(keys, &mut primary, |exists| exists == Some(false)).await?;
+        }
+        self.release_keys(primary.into_iter().collect()).await;
+        Ok(())
     }
 
     /// Joins overlapping ranges, and leaves out those that only this session sees or that it already holds.
@@ -162,7 +233,7 @@ impl Transaction {
             end: range.end.into_bytes().into(),
             ..Default::default()
         });
-        Parts::new(claims.filter(|claim| !self.ranges.holds(claim, mode)).collect())
+        Parts::new(claims.filter(|claim| !self.ranges.claims.holds(claim, mode)).collect())
     }
 
     fn range_request(&self, wait: LockWait) -> RangeRequest {
@@ -203,12 +274,33 @@ impl RangeLocks {
 
     /// In the order of their starts.
     pub(super) fn claims(&self) -> Vec<Claim> {
-        self.claims.values().map(|(_, claim)| claim.clone()).collect()
+        self.claims.to_vec()
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.claims.memory_bytes()
+    }
+
+    /// Whether ranges may have stood in for key locks.
+    pub(super) fn is_covering(&self) -> bool {
+        self.claims.is_covering()
+    }
+
+    pub(super) fn next_reservation(&mut self) -> u64 {
+        self.reservations += 1;
+        self.reservations
+    }
+
+    /// Removes the intentions on these keys: all of them, or those of one reservation if that is not zero.
+    pub(super) async fn withdraw(&self, keys: &[Bytes], reservation: u64) {
+        if let Some((holdings, _)) = &self.holdings {
+            holdings.withdraw(keys, reservation).await;
+        }
     }
 
     /// Whether the commit relies on a range that contains a key.
     pub(super) fn has_claim_on(&self, key: &[u8]) -> bool {
-        self.claims.keys().any(|(start, end)| (&start[..]..&end[..]).contains(&key))
+        self.claims.iter().any(|claim| (&claim.start[..]..&claim.end[..]).contains(&key))
     }
 
     /// A claim with which a one-phase commit in this region can release gap locks, which need none otherwise.
@@ -241,18 +333,6 @@ impl RangeLocks {
             on_heap(|| holdings.release()).await;
         }
         self.holdings = None;
-    }
-
-    fn holds(&self, part: &Claim, mode: Mode) -> bool {
-        let held = self.claims.get(&(part.start.clone(), part.end.clone()));
-        held.is_some_and(|(held, _)| {
-            *held == Mode::Exclusive || (*held == Mode::Shared && mode != Mode::Exclusive)
-        })
-    }
-
-    /// A range that is claimed twice keeps its first claim, because the transaction relies on that read too.
-    fn claim(&mut self, claim: Claim, mode: Mode) {
-        self.claims.entry((claim.start.clone(), claim.end.clone())).or_insert((mode, claim)).0 = mode;
     }
 }
 

@@ -9,9 +9,16 @@ use tidewater_types::on_heap;
 
 use super::lock::{LockOptions, LockWait, Locked, Mode};
 use super::{Transaction, TxnKind};
-use crate::buffer::{Locking, Presumption, Stage};
+use crate::buffer::{Locking, Presumption, Stage, Write};
 use crate::cluster::Cluster;
 use crate::{OnePhaseCommit, Remedy, TxnError};
+
+/// What keeps other transactions from a written key.
+pub(super) enum Need {
+    Nothing,
+    Lock,
+    Intention,
+}
 
 impl Transaction {
     /// Locks what was written since a stage was opened and needs a lock: the end of a statement that writes.
@@ -33,25 +40,21 @@ impl Transaction {
         if self.kind == TxnKind::Optimistic {
             return Ok(Locked::default());
         }
-        let written = self.buffer.written_since(stage);
-        // Most written rows were locked when they were read.
-        let may_skip_held = self.conflict.is_none() && !options.return_values && self.check_active().is_ok();
-        let needs_lock = |key: &Bytes| {
-            self.buffer.get(key).is_some_and(|write| {
-                write.locking == Locking::WithStatement
-                    && !(may_skip_held
-                        && write.presumption == Presumption::None
-                        && self.holds(key, Mode::Exclusive))
-            })
+        let written = (!self.buffer.has_spilled()).then(|| self.buffer.written_since(stage));
+        let Some(written) = written.filter(|written| written.len() <= self.batch_keys()) else {
+            return on_heap(|| self.lock_in_batches(self.buffer.writes_since(stage), options, goes_first))
+                .await;
         };
-        let needs_intention = |key: &&Bytes| {
-            self.ranges.is_enabled
-                && self.buffer.get(key).is_some_and(|write| write.locking != Locking::WithStatement)
-                && !self.is_own(key)
-        };
-        let (intended, wait): (Vec<_>, _) =
-            (written.iter().filter(needs_intention).cloned().collect(), options.wait);
-        let keys: Vec<_> = written.into_iter().filter(needs_lock).collect();
+        let skips_held = self.conflict.is_none() && !options.return_values && self.check_active().is_ok();
+        let (mut keys, mut intended, wait) = (Vec::new(), Vec::new(), options.wait);
+        for key in written {
+            let Some(write) = self.buffer.get(&key) else { continue };
+            match self.need(&key, write, skips_held)? {
+                Need::Nothing => {}
+                Need::Lock => keys.push(key),
+                Need::Intention => intended.push((key, write.value.is_none())),
+            }
+        }
         let locked = if keys.is_empty() {
             Locked::default()
         } else {
@@ -63,6 +66,19 @@ impl Transaction {
         Ok(locked)
     }
 
+    /// Most written rows were locked when they were read. With `skips_held` they need nothing.
+    pub(super) fn need(&self, key: &[u8], write: &Write, skips_held: bool) -> Result<Need, TxnError> {
+        if write.locking != Locking::WithStatement {
+            let is_covered = write.value.is_none() && self.is_covered(key, Mode::Exclusive);
+            let is_announced = self.ranges.is_enabled && !self.is_own(key) && !is_covered;
+            return Ok(if is_announced { Need::Intention } else { Need::Nothing });
+        }
+        let is_held = skips_held
+            && write.presumption == Presumption::None
+            && (self.is_covered(key, Mode::Exclusive) || self.held.is_sure(key)?);
+        Ok(if is_held { Need::Nothing } else { Need::Lock })
+    }
+
     pub(crate) fn prefers_values_with_locks(&self) -> bool {
         let Cluster { shortcuts, config, .. } = &*self.cluster;
         let is_local =
@@ -71,7 +87,12 @@ impl Transaction {
     }
 
     pub(crate) fn is_unseen(&self, key: &Key) -> bool {
-        !self.holds_lock(key) && !self.is_own(key.as_bytes()) && self.buffer.get(key.as_bytes()).is_none()
+        !self.holds_lock(key) && !self.is_own(key.as_bytes()) && self.is_unwritten(key.as_bytes())
+    }
+
+    /// False after a read error.
+    pub(super) fn is_unwritten(&self, key: &[u8]) -> bool {
+        matches!(self.buffer.lookup(key), Ok(None))
     }
 
     /// Locks keys exclusively. With range locks, it holds none of the others while it waits for one that `goes_first`.
@@ -93,7 +114,8 @@ impl Transaction {
                 result => return result,
             }
             let (first, others): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| goes_first(key));
-            let fresh = first.iter().filter(|key| !self.holds(key, Mode::Exclusive)).cloned().collect();
+            let fresh =
+                first.iter().filter(|key| matches!(self.held.is_sure(key), Ok(false))).cloned().collect();
             let mut locked = self.lock(first, options.clone(), Mode::Exclusive).await?;
             match self.lock(others, options, Mode::Exclusive).await {
                 Ok(mut rest) => locked.values.append(&mut rest.values),
@@ -112,8 +134,8 @@ impl Transaction {
     /// Releases the locks on those of the keys that neither exist nor have been written.
     pub(crate) async fn release_vacant(&mut self, keys: Vec<Key>) {
         let is_vacant = |key: &Bytes| {
-            self.buffer.get(key).is_none()
-                && self.held.get(key).is_some_and(|held| held.exists == Some(false))
+            self.is_unwritten(key)
+                && matches!(self.held.get(key), Ok(Some(held)) if held.exists == Some(false))
         };
         let vacant: BTreeSet<_> =
             keys.into_iter().map(|key| key.into_bytes().into()).filter(is_vacant).collect();

@@ -99,10 +99,10 @@ impl Holdings {
     }
 
     /// Removes the intentions on these keys, if there are any. Intentions never move.
-    pub(super) async fn withdraw(&self, keys: &[Bytes]) {
+    pub(super) async fn withdraw(&self, keys: &[Bytes], reservation: u64) {
         let stores: Vec<u64> = self.places.lock().stores.keys().copied().collect();
         for keys in keys.chunks(self.cluster.config.request_keys_max.max(1)) {
-            let mut request = self.request(Command::Withdraw(Withdraw { keys: keys.to_vec() }));
+            let mut request = self.request(Command::Withdraw(Withdraw { keys: keys.to_vec(), reservation }));
             self.cluster.key_form.prefix().into_iter().for_each(|prefix| request.add(prefix));
             join_all(stores.iter().map(|store_id| self.send_to_store(*store_id, &request))).await;
         }

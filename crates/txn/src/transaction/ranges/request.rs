@@ -1,6 +1,7 @@
 //! Range lock requests to one region after the other, each repeated until it is granted or the wait is over.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,13 +61,15 @@ impl RangeRequest {
         Self { cluster: cluster.clone(), start, begun, weight, called, deadline, backoff, holdings: None }
     }
 
-    /// Sends sorted keys, region by region. A store without range locks is left out.
+    /// Sends sorted keys, region by region. `command` receives their positions. A store without range locks is left
+    /// out. Returns whether all keys were reserved.
     pub(super) async fn send_keys(
         &mut self,
-        mut keys: &[Bytes],
-        command: &(dyn Fn(&[Bytes]) -> Command + Sync),
-    ) -> Result<(), TxnError> {
-        while let [first, ..] = keys {
+        keys: &[Bytes],
+        command: &(dyn Fn(Range<usize>) -> Command + Sync),
+    ) -> Result<bool, TxnError> {
+        let (mut sent, mut are_reserved) = (0, true);
+        while let keys @ [first, ..] = &keys[sent..] {
             let region = self.cluster.locate(first, &mut self.backoff).await?;
             let (config, mut bytes) = (&self.cluster.config, 0);
             let fits = |key: &&Bytes| {
@@ -74,13 +77,14 @@ impl RangeRequest {
                 region.contains(key) && bytes <= config.request_bytes_max
             };
             let count = keys.iter().take(config.request_keys_max).take_while(fits).count().max(1);
-            let (batch, rest) = keys.split_at(count);
-            match self.send(&region, &|| command(batch)).await? {
-                Reply::RegionChanged => {}
-                Reply::Granted(_) | Reply::Unsupported => keys = rest,
-            }
+            are_reserved &= match self.send(&region, &|| command(sent..sent + count)).await? {
+                Reply::RegionChanged => continue,
+                Reply::Granted(response) => response.is_reserved,
+                Reply::Unsupported => false,
+            };
+            sent += count;
         }
-        Ok(())
+        Ok(are_reserved)
     }
 
     pub(super) async fn send(
@@ -221,7 +225,7 @@ pub(in crate::transaction) async fn await_admission(
                 commit.lock_wait_timeout.saturating_sub(commit.called.elapsed()).min(ADMISSION_WAIT),
             ),
             weight: commit.mutations.len() as u64,
-            command: Some(Command::Intend(rangelockpb::Intend { writes, is_probe: true })),
+            command: Some(Command::Intend(rangelockpb::Intend { writes, is_probe: true, reservation: 0 })),
             ..Default::default()
         }
     };

@@ -19,6 +19,7 @@ mod gtid;
 mod input;
 mod lexer;
 mod mariadb;
+mod parameters;
 
 pub use connection::{ConnectOptions, Connection, Row, TlsMode, TlsOptions};
 pub use dump::{BinlogStream, StartAt};
@@ -30,6 +31,7 @@ pub use gtid::{Gtid, GtidSet};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::lexer::{Lexeme, Lexer, is_word_part};
+    pub use crate::parameters::collate_parameters;
 
     /// The translation of MariaDB's statements.
     pub mod mariadb {

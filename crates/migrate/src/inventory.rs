@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use tidewater_binlog_client::internal::collate_parameters;
 use tidewater_binlog_client::internal::mariadb::{Definitions, Refusal};
 use tidewater_types::{Charset, Collation};
 use xxhash_rust::xxh3::Xxh3;
@@ -83,6 +84,8 @@ pub(crate) struct Object {
     pub(crate) name: String,
     subject: String,
     context: BTreeMap<String, String>,
+    /// The names and collations of the result and the parameters of a routine, where they are text.
+    parameters: Vec<(String, String)>,
 }
 
 impl Inventory {
@@ -224,17 +227,22 @@ pub(crate) async fn databases(source: &mut Server, scope: &Scope) -> Result<Vec<
 /// Returns a database and everything in it.
 pub(crate) async fn objects(server: &mut Server, scope: &Scope, database: &str) -> Result<Vec<Object>> {
     let (kind, context) = ("DATABASE".to_owned(), BTreeMap::new());
-    let mut objects =
-        vec![Object { kind, name: identifier(database), subject: database.to_owned(), context }];
-    let mut collations = BTreeMap::<_, Vec<String>>::new();
+    let mut objects = vec![Object {
+        kind,
+        name: identifier(database),
+        subject: database.to_owned(),
+        context,
+        parameters: Vec::new(),
+    }];
+    let mut collations = BTreeMap::<_, Vec<(String, String)>>::new();
     // MariaDB's own types become ASCII text.
     let collation = "IF(data_type IN ('uuid', 'inet6', 'inet4'), 'ascii_general_ci', collation_name)";
-    let columns = &format!("routine_type, specific_name, {collation}");
+    let columns = &format!("routine_type, specific_name, IFNULL(parameter_name, ''), {collation}");
     let rest = &format!("AND {collation} IS NOT NULL AND data_type <> 'json' ORDER BY ordinal_position");
-    for [_, kind, name, collation] in
+    for [_, kind, name, parameter, collation] in
         select(server, database, columns, "parameters", "specific", rest).await?
     {
-        collations.entry((kind, name)).or_default().push(collation);
+        collations.entry((kind, name)).or_default().push((parameter, collation));
     }
     let mut last_triggers = BTreeMap::new();
     let trigger = "'TRIGGER', trigger_name, event_object_table, CONCAT(action_timing, event_manipulation)";
@@ -251,8 +259,12 @@ pub(crate) async fn objects(server: &mut Server, scope: &Scope, database: &str) 
                 continue;
             }
             let mut context = BTreeMap::new();
-            if let Some(collations) = collations.get(&(kind.clone(), name.clone())) {
-                context.insert("parameter collations".to_owned(), collations.join(", "));
+            let parameters = collations.remove(&(kind.clone(), name.clone())).unwrap_or_default();
+            if !parameters.is_empty() {
+                context.insert(
+                    "parameter collations".to_owned(),
+                    list(parameters.iter().map(|own| own.1.clone())),
+                );
             }
             if let Some(previous) =
                 last_triggers.insert((table, timing), name.clone()).filter(|_| kind == "TRIGGER")
@@ -264,6 +276,7 @@ pub(crate) async fn objects(server: &mut Server, scope: &Scope, database: &str) 
                 name: qualified(database, &name),
                 subject: format!("{database}.{name}"),
                 context,
+                parameters,
             });
         }
     }
@@ -290,7 +303,7 @@ async fn select<const N: usize>(
 }
 
 async fn definition(server: &mut Server, database: &str, object: Object) -> Result<Definition> {
-    let Object { kind, name, subject, mut context } = object;
+    let Object { kind, name, subject, mut context, parameters } = object;
     // A conversion would lose the characters of expressions that utf8mb3 lacks.
     let charset = if kind == "TABLE" { "binary" } else { "utf8mb4" };
     server.run(&format!("SET character_set_results = {charset}")).await?;
@@ -319,10 +332,19 @@ async fn definition(server: &mut Server, database: &str, object: Object) -> Resu
             _ => {}
         }
     }
-    let sql = match kind.as_str() {
+    let mut sql = match kind.as_str() {
         "TABLE" => constants::with_exact_defaults(server, &name, &constants::table_text(&text)).await?,
         _ => constants::program_text(&text, client),
     };
+    if let Some(home) = context.get("Database Collation").and_then(|name| Collation::from_name(name))
+        && !parameters.is_empty()
+    {
+        let sql_mode = context.get("sql_mode").and_then(|modes| modes.parse().ok()).unwrap_or_default();
+        let mut collation_of =
+            |name: &str| Collation::from_name(&parameters.iter().find(|own| own.0 == name)?.1);
+        sql = String::from_utf8_lossy(&collate_parameters(sql.as_bytes(), sql_mode, home, &mut collation_of))
+            .into();
+    }
     Ok(Definition { kind, database: database.to_owned(), name, subject, sql, context })
 }
 

@@ -10,6 +10,7 @@ mod accounts;
 mod hazards;
 mod local;
 mod mariadb;
+mod parameters;
 mod probe;
 mod recovery;
 mod rewrite;
@@ -145,6 +146,7 @@ impl Replay<'_> {
                 return Ok(());
             }
             timestamps::make_explicit(cx, &schema, query, &mut local)?;
+            parameters::make_explicit(cx.filter(), &schema, query, &mut local)?;
             Box::pin(hazards::check(cx, &schema, query, &local)).await?;
             time_zone = zone::resolve(cx, &schema, query, &local).await?;
         }

@@ -30,6 +30,7 @@ CHANNEL = [
     Limit("a conversion that may differ", "ALTER TABLE .* MODIFY ", OTHER_ROWS),
     Limit("a default that depends on lc_time_names", r"(?s)lc_time_names.*ALTER.*MONTHNAME", OTHER_ROWS),
     Limit("a statement that failed on MariaDB", "REVOKE ALL", "failed on the source with error 1269"),
+    Limit("the collation of an unmoved database", r"(?s)USE other.*CREATE FUNCTION", "default database, which is not"),
     GENERATED_FROM_COUNTER,
     Limit("duplicates that ALTER IGNORE removes", "ALTER IGNORE", "ALTER IGNORE"),
 ]

@@ -45,6 +45,8 @@ pub struct QueryEvent {
     pub connection_collation: Option<u16>,
     /// The id of `collation_server`.
     pub server_collation: Option<u16>,
+    /// The id of `collation_database`, if it differs from the collation of the default database.
+    pub database_collation: Option<u16>,
     /// The id of `default_collation_for_utf8mb4`.
     pub utf8mb4_collation: Option<u16>,
     /// `time_zone`.
@@ -168,8 +170,7 @@ fn read_setting(query: &mut QueryEvent, input: &mut Input<'_>, dialect: Dialect)
         }
         // The catalog, which is always the same.
         6 => _ = input.counted(1)?,
-        // collation_database, which only LOAD DATA reads. Definitions take the default of their own database.
-        8 => _ = input.take(2)?,
+        8 => query.database_collation = Some(input.little(2)? as u16),
         // The tables of a multiple-table UPDATE, and the ids with which the source recovers DDL after a crash.
         9 | 17 | 129 => _ = input.take(8)?,
         // The length of the event before it was copied to a relay log.

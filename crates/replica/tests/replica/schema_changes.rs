@@ -93,3 +93,32 @@ async fn mariadb_may_name_missing_objects_and_alter_in_two_phases() {
         ("0".into(), "5".into())
     );
 }
+
+#[tokio::test]
+async fn parameters_take_the_collation_of_the_default_database_on_mysql() {
+    let setup = "CREATE DATABASE home COLLATE utf8mb4_general_ci; ALTER DATABASE d COLLATE latin1_swedish_ci";
+    let create = "CREATE PROCEDURE home.p(IN a CHAR(5) /* , */, OUT `text` ENUM(')', 'set'), b DECIMAL(5, 2), \
+                  c TEXT CHARACTER SET ascii, d VARCHAR(5) BINARY) SELECT CAST(a AS CHAR)";
+    let collations = "SELECT GROUP_CONCAT(collation_name ORDER BY ordinal_position) \
+                      FROM information_schema.parameters WHERE specific_name = 'p'";
+    let recent = || Log::mysql().setting(18, &[255, 0]);
+    for (log, implicit, binary) in [
+        (recent(), "latin1_swedish_ci", "latin1_bin"),
+        (recent().using("home"), "utf8mb4_general_ci", "utf8mb4_bin"),
+        (recent().using("home").setting(8, &[224, 0]), "utf8mb4_unicode_ci", "utf8mb4_bin"),
+        (recent().using("").setting(4, &[45, 0, 45, 0, 255, 0]), "utf8mb4_0900_ai_ci", "utf8mb4_bin"),
+        (Log::mariadb(), "utf8mb4_general_ci", "utf8mb4_bin"),
+    ] {
+        let mut replica = log.run(create).replica(setup).await;
+        assert_eq!(replica.replicate().await, "0");
+        let found = replica.run(collations).await;
+        assert!(
+            found.starts_with(&format!("{implicit},{implicit},ascii_")) && found.ends_with(binary),
+            "{found}"
+        );
+    }
+    let elsewhere = || recent().using("mysql");
+    elsewhere().run(create).replica(setup).await.assert_stops("which is not known here").await;
+    let mut replica = elsewhere().run("CREATE PROCEDURE home.p(n INT) DO 0").replica(setup).await;
+    assert_eq!(replica.replicate().await, "0");
+}

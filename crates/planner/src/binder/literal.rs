@@ -25,6 +25,12 @@ impl Binder<'_> {
             ast::Literal::Double(value) => (Datum::Double(*value), FieldType::double()),
             ast::Literal::String(string) => {
                 let (collation, value) = match &string.charset {
+                    // The stored text of a view has this introducer before each string that had none.
+                    Some(name) if !self.views.is_empty() && name == "utf8mb4" => {
+                        let (default, text) = self.introduced(&string.value, name)?;
+                        let connection = self.cx.eval.collation();
+                        (if connection.charset() == Charset::Utf8mb4 { connection } else { default }, text)
+                    }
                     // The text of such a client is not converted, and may contain any bytes.
                     Some(name) if self.cx.eval.client_charset().is_utf8() => {
                         self.introduced(&string.value, name)?

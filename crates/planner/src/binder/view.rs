@@ -4,17 +4,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tidewater_catalog::TableInfo;
+use tidewater_expr::EvalContext;
 use tidewater_parser::{ParserOptions, ast, parse_one};
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{Collation, ErrorCode, SqlError};
 
-use super::Binder;
 use super::from::{From, name_derived};
 use super::updatable_view::{has_outer_join, is_mergeable};
 use super::written::ViewNote;
-use crate::{PlanError, TableAccess};
+use super::{Binder, Bound};
+use crate::{PlanContext, PlanError, TableAccess};
 
 impl Binder<'_> {
-    /// A view is the query it stands for. It is bound without the surroundings of the reference.
+    /// A view is the query it stands for. It is bound without the surroundings of the reference, and under the
+    /// `collation_connection` of its creator.
     pub(super) fn bind_view(
         &mut self,
         database: &Arc<str>,
@@ -40,10 +42,17 @@ impl Binder<'_> {
         let (noted, reads, calls_volatile) =
             (self.sources.len(), self.subquery_read_count(), self.calls_volatile.get());
         self.views.push(info.id);
-        let bound = self.deeper(|binder| match (is_mergeable(view, query), binder.writing) {
+        let bind = |binder: &mut Binder<'_>| match (is_mergeable(view, query), binder.writing) {
             (true, true) => binder.bind_merged_view(view, query),
             (true, false) => binder.bind_nested_query(query),
             (false, _) => binder.bind_query(query),
+        };
+        // A system view has no creator.
+        let collation = Some(info.default_collation())
+            .filter(|own| !info.is_virtual() && *own != self.cx.eval.collation());
+        let bound = self.deeper(|binder| match collation {
+            Some(collation) => binder.bind_under(collation, &bind),
+            None => bind(binder),
         });
         self.views.pop();
         self.calls_volatile.set(calls_volatile);
@@ -95,5 +104,22 @@ impl Binder<'_> {
             }
         }
         Ok(from)
+    }
+
+    /// Runs `bind` with another `collation_connection`.
+    #[inline(never)]
+    fn bind_under(
+        &mut self,
+        collation: Collation,
+        bind: &dyn Fn(&mut Binder<'_>) -> Result<Bound, PlanError>,
+    ) -> Result<Bound, PlanError> {
+        let outer = self.cx;
+        let eval = EvalContext { collation, ..outer.eval.clone() };
+        let cx = PlanContext { eval: &eval, vars: outer.vars.clone(), ..*outer };
+        // The new context does not live as long as `self`, so the state moves to another binder and back.
+        let mut inner = Binder { cx: &cx, ..std::mem::replace(self, Binder::new(outer)) };
+        let bound = bind(&mut inner);
+        *self = Binder { cx: outer, ..inner };
+        bound
     }
 }

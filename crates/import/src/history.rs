@@ -23,6 +23,8 @@ use crate::failure;
 use crate::files::Input;
 
 const HASH: &[u8] = b"ImportJobs";
+/// The format of a record. A newer one is neither shown nor rewritten.
+const VERSION: u32 = 1;
 const JOBS_KEPT: u64 = 1000;
 const ATTEMPTS_MAX: usize = 100;
 const MESSAGE_CHARACTERS_MAX: usize = 1024;
@@ -33,6 +35,7 @@ const LOST: &str =
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Record {
+    version: u32,
     pub(crate) id: u64,
     node: i64,
     /// Identifies the job on its node, also across restarts.
@@ -91,6 +94,7 @@ impl Entry {
         let services = Arc::clone(&cx.services);
         let database = cx.database_name(command.table.schema.as_deref())?;
         let record = Record {
+            version: VERSION,
             id: 0,
             node: services.ddl.node(),
             token: services.current_ts().await?.into_inner(),
@@ -258,8 +262,17 @@ async fn settle(services: &Services, id: u64, error: Option<&SqlError>) -> Resul
 
 impl Record {
     fn parse(value: &[u8]) -> Result<Self, SqlError> {
-        serde_json::from_slice(value)
-            .map_err(|error| failure(format!("The record of an import is damaged: {error}")))
+        #[derive(Deserialize)]
+        struct Header {
+            version: u32,
+        }
+        let damaged = |error| failure(format!("The record of an import is damaged: {error}"));
+        match serde_json::from_slice::<Header>(value).map_err(damaged)?.version {
+            VERSION => serde_json::from_slice(value).map_err(damaged),
+            version => Err(failure(format!(
+                "The record of an import has format {version}, which needs a later release"
+            ))),
+        }
     }
 
     fn put(&self, txn: &mut Transaction) -> Result<(), TxnError> {
@@ -281,4 +294,19 @@ fn key(id: u64) -> Key {
 fn id_of(key: &Key) -> u64 {
     let field = meta_key::decode_hash_field(key.as_bytes()).ok().and_then(|field| field.try_into().ok());
     field.map_or(0, u64::from_be_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_is_read_only_in_a_known_format() {
+        let stored = r#"{"version":1,"id":7,"node":1,"token":2,"source":"a.csv","source_bytes":3,"table":"t",
+            "table_id":null,"account":"root@%","phase":"Reading","status":"Running","rows":0,"message":"",
+            "start_micros":4,"end_micros":null}"#;
+        assert_eq!(Record::parse(stored.as_bytes()).unwrap().id, 7);
+        let error = Record::parse(br#"{"version":2,"phase":"Other"}"#).err().unwrap();
+        assert!(error.message.contains("format 2"), "{error}");
+    }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use tidewater_catalog::TableInfo;
 use tidewater_codec::{Key, Pairs};
+use tidewater_resource::internal::memory::budget;
 use tidewater_session::extensions::ImportHost;
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::{from_exec, from_txn};
@@ -20,8 +21,8 @@ use crate::pipeline::Origins;
 use crate::sorter::{MergeError, Runs};
 use crate::{Task, blocking, joined};
 
-const FILE_BYTES: usize = 24 << 20;
-const REPLICATED_BYTES: usize = 4 << 20;
+const FILE_BYTES_MAX: u64 = 24 << 20;
+const REPLICATED_BYTES: u64 = 4 << 20;
 const TRANSACTION_KEYS: usize = 4000;
 const WRITES_MAX: usize = 2;
 
@@ -34,7 +35,10 @@ pub(crate) async fn write(
 ) -> Result<(), SqlError> {
     let client = &cx.services.client;
     client.split_regions(runs.borders.choose()).await.map_err(|error| from_txn(&error))?;
-    let bytes = if client.ingests_runs() { FILE_BYTES } else { REPLICATED_BYTES };
+    let bytes = match client.ingests_runs() {
+        true => budget().share(64, REPLICATED_BYTES, FILE_BYTES_MAX),
+        false => REPLICATED_BYTES,
+    } as usize;
     let (mut writes, total, mut done) = (VecDeque::<Task<()>>::new(), runs.entries.max(1), 0);
     let start_writes = async {
         for (stream, mut merge) in runs.into_merges().into_iter().enumerate() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tidewater_codec::PhysicalTableId;
+use tidewater_resource::internal::memory::budget;
 use tidewater_session::extensions::ImportHost;
 use tidewater_statement::StatementContext;
 use tidewater_tabular::{Options, Reader};
@@ -17,7 +18,7 @@ use crate::files::{Input, Scratch};
 use crate::numbering::Numbering;
 use crate::rejects::Rejects;
 use crate::settings::Settings;
-use crate::sorter::{RUN_BYTES, Sorter};
+use crate::sorter::Sorter;
 use crate::{Task, blocking, joined};
 
 /// The bits of an origin that hold the line. The others hold the number of the file.
@@ -61,7 +62,7 @@ impl Pipeline {
             converter: Arc::new(converter),
             compute: cx.services.compute.clone().unwrap_or_else(Handle::current),
             threads: settings.threads,
-            sorter: Sorter::new(Scratch::new(cx)?, streams, RUN_BYTES),
+            sorter: Sorter::new(Scratch::new(cx)?, streams, budget()),
             numbering,
             rows: BTreeMap::new(),
             origins: Origins::default(),

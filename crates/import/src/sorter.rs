@@ -11,20 +11,24 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
+use std::sync::atomic::{self, AtomicU64};
 
 use tidewater_codec::Pairs;
+use tidewater_resource::internal::memory::{Budget, Class, Consumer, Pressure, budget};
 use tidewater_types::SqlError;
 
 use crate::borders::Borders;
 use crate::files::Scratch;
 use crate::{Task, blocking};
 
-pub(crate) const RUN_BYTES: usize = 48 << 20;
+const RUN_BYTES_MIN: u64 = 4 << 20;
+const RUN_BYTES_MAX: u64 = 48 << 20;
 const HEADER_BYTES: usize = 16;
 const RESERVED_BYTES_MAX: usize = 1 << 20;
 const WRITE_BYTES: usize = 256 << 10;
-/// A merge keeps this much of every run in memory.
-const READ_BYTES: usize = 32 << 10;
+/// A merge keeps a block of every run in memory. With many runs the blocks are smaller.
+const BLOCK_BYTES_MIN: u64 = 4 << 10;
+const BLOCK_BYTES_MAX: u64 = 32 << 10;
 
 /// Entries in one buffer.
 #[derive(Clone, Default)]
@@ -96,23 +100,51 @@ impl<'a> Entry<'a> {
 pub(crate) struct Sorter {
     /// By batch, then by stream.
     collected: Vec<Vec<Entries>>,
-    collected_bytes: usize,
-    run_bytes: usize,
+    collected_bytes: Arc<RunBytes>,
+    budget: &'static Budget,
     spilling: Task<Runs>,
 }
 
+/// The size of a run that is in memory.
+#[derive(Default)]
+struct RunBytes(AtomicU64);
+
+impl RunBytes {
+    fn register(budget: &Budget) -> Arc<Self> {
+        let bytes = Arc::<Self>::default();
+        budget.register("imports", Class::Work, Arc::<Self>::downgrade(&bytes));
+        bytes
+    }
+}
+
+impl Consumer for RunBytes {
+    fn bytes(&self) -> u64 {
+        self.0.load(atomic::Ordering::Relaxed)
+    }
+}
+
 impl Sorter {
-    pub(crate) fn new(scratch: Scratch, streams: usize, run_bytes: usize) -> Self {
+    pub(crate) fn new(scratch: Scratch, streams: usize, budget: &'static Budget) -> Self {
         let runs =
             Runs { scratch, extents: vec![Vec::new(); streams], entries: 0, borders: Borders::default() };
-        Self { collected: Vec::new(), collected_bytes: 0, run_bytes, spilling: Box::pin(async { Ok(runs) }) }
+        Self {
+            collected: Vec::new(),
+            collected_bytes: RunBytes::register(budget),
+            budget,
+            spilling: Box::pin(async { Ok(runs) }),
+        }
     }
 
     /// Must not be called again after an error.
     pub(crate) async fn add(&mut self, streams: Vec<Entries>) -> Result<(), SqlError> {
-        self.collected_bytes += streams.iter().map(|entries| entries.bytes.capacity()).sum::<usize>();
+        let bytes = streams.iter().map(|entries| entries.bytes.capacity() as u64).sum();
+        self.collected_bytes.0.fetch_add(bytes, atomic::Ordering::Relaxed);
         self.collected.push(streams);
-        if self.collected_bytes >= self.run_bytes { self.spill().await } else { Ok(()) }
+        let run_bytes = match self.budget.pressure() >= Pressure::Spill {
+            true => RUN_BYTES_MIN,
+            false => self.budget.share(32, RUN_BYTES_MIN, RUN_BYTES_MAX),
+        };
+        if self.collected_bytes.bytes() >= run_bytes { self.spill().await } else { Ok(()) }
     }
 
     pub(crate) async fn finish(mut self) -> Result<Runs, SqlError> {
@@ -122,9 +154,10 @@ impl Sorter {
 
     async fn spill(&mut self) -> Result<(), SqlError> {
         let (mut runs, batches) = ((&mut self.spilling).await?, std::mem::take(&mut self.collected));
-        self.collected_bytes = 0;
+        let held = std::mem::replace(&mut self.collected_bytes, RunBytes::register(self.budget));
         self.spilling = blocking(move || {
             (0..runs.extents.len()).try_for_each(|stream| runs.append(stream, &batches))?;
+            drop((batches, held));
             Ok(runs)
         });
         Ok(())
@@ -215,12 +248,15 @@ pub(crate) enum MergeError {
 impl Merge {
     /// Returns about this many bytes of pairs, and none at the end.
     pub(crate) fn next_pairs(&mut self, bytes: usize) -> Result<Pairs, MergeError> {
+        let runs = self.unopened.len() as u64;
         for unread in self.unopened.drain(..) {
-            let mut cursor = Box::new(Cursor { unread, buffer: Vec::new(), position: 0 });
+            let block_bytes = budget().share(32 * runs, BLOCK_BYTES_MIN, BLOCK_BYTES_MAX);
+            let mut cursor = Box::new(Cursor { unread, block_bytes, buffer: Vec::new(), position: 0 });
             cursor.load(&self.file)?;
             self.heads.push(Reverse(cursor));
         }
-        let mut pairs = Pairs::with_capacity(if self.heads.is_empty() { 0 } else { bytes + READ_BYTES });
+        let mut pairs =
+            Pairs::with_capacity(if self.heads.is_empty() { 0 } else { bytes + BLOCK_BYTES_MAX as usize });
         while pairs.size() < bytes {
             let Some(mut head) = self.heads.peek_mut() else { break };
             let entry = head.0.entry();
@@ -251,6 +287,7 @@ impl Merge {
 /// A position in a run, ordered by the key there.
 struct Cursor {
     unread: Range<u64>,
+    block_bytes: u64,
     buffer: Vec<u8>,
     position: usize,
 }
@@ -268,7 +305,7 @@ impl Cursor {
             }
             self.buffer.drain(..std::mem::take(&mut self.position));
             let (kept, length) =
-                (self.buffer.len(), (self.unread.end - self.unread.start).min(READ_BYTES as u64));
+                (self.buffer.len(), (self.unread.end - self.unread.start).min(self.block_bytes));
             self.buffer.resize(kept + length as usize, 0);
             file.read_exact_at(&mut self.buffer[kept..], self.unread.start).map_err(MergeError::Io)?;
             self.unread.start += length;
@@ -306,17 +343,20 @@ mod tests {
     #[tokio::test]
     async fn merged_runs_equal_a_sorted_map_and_reveal_distant_duplicates() {
         let scratch = Scratch { file: Arc::new(tempfile::tempfile().unwrap()), length: 0, quota: u64::MAX };
-        let (mut sorter, mut model) = (Sorter::new(scratch, 2, 50_000), BTreeMap::new());
+        let budget = Box::leak(Box::new(Budget::new()));
+        budget.set_limit(64 << 20);
+        let (mut sorter, mut model) = (Sorter::new(scratch, 2, budget), BTreeMap::new());
         for n in 0..5000u64 {
             let key = format!("{}{}", "prefix".repeat(1 + n as usize % 5), n * 7919 % 5003).into_bytes();
             let (value, mut streams) =
-                (vec![n as u8; if n % 1000 == 0 { 70_000 } else { 9 }], vec![Entries::default(); 2]);
+                (vec![n as u8; if n % 1000 == 0 { 70_000 } else { 3000 }], vec![Entries::default(); 2]);
             streams[0].push(&key, &value, n);
             streams[1].push(&(n % 4999).to_be_bytes(), b"", n);
             sorter.add(streams).await.unwrap();
             model.insert(key, value);
         }
         let (mut merges, mut merged) = (sorter.finish().await.unwrap().into_merges(), Vec::new());
+        assert!(merges[0].unopened.len() >= 4, "the limit shortens the runs");
         while let Some(pairs) = Some(merges[0].next_pairs(1000).unwrap()).filter(|pairs| pairs.size() > 0) {
             merged.extend(pairs.iter().map(|(key, value)| (key.to_vec(), value.to_vec())));
         }

@@ -113,7 +113,10 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let mut extensions = Extensions::default();
+        Self::with_extensions(Extensions::default())
+    }
+
+    fn with_extensions(mut extensions: Extensions) -> Self {
         tidewater_import::register(&mut extensions);
         let database = Database::open_with_extensions(OpenOptions::default(), extensions).unwrap();
         let mut fixture =

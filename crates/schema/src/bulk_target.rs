@@ -14,6 +14,7 @@ use tidewater_types::{ErrorCode, SqlError};
 use crate::check::verify_foreign_key_in;
 use crate::create::define_table;
 use crate::host::{SchemaHost, TableLock};
+use crate::incompatible::warn_of_new_table;
 use crate::jobs::{new_table_id, number_table, run_job_with, run_undo};
 use crate::lookup::{base_table, check_not_system, check_right, writable_database};
 use crate::presplit::split_new_table;
@@ -149,7 +150,9 @@ impl BulkTarget {
                 &table,
             )
             .map_err(from_ddl)?;
-            Self::stage(cx, database, table, None).await
+            let target = Self::stage(cx, database, table, None).await?;
+            warn_of_new_table(cx, &target.schema(cx), target.database.name.as_str(), &target.table);
+            Ok(target)
         })
     }
 

@@ -1,6 +1,6 @@
 //! Warnings about definitions that a MySQL replica of the binary log cannot hold.
 
-use tidewater_catalog::InfoSchema;
+use tidewater_catalog::{InfoSchema, TableInfo};
 use tidewater_parser::ast::{AlterAction, ObjectName, Statement};
 use tidewater_portable::{Effect, Incompatibility, check_database, check_program, check_table};
 use tidewater_statement::StatementContext;
@@ -54,6 +54,18 @@ pub(crate) fn warn_of_incompatibilities(cx: &StatementContext, before: &InfoSche
             warn(cx, &home, name, known, found);
         }
         _ => {}
+    }
+}
+
+/// Does the same for a table that a statement other than `CREATE TABLE` creates. `schema` must include it.
+pub(crate) fn warn_of_new_table(
+    cx: &StatementContext,
+    schema: &InfoSchema,
+    database: &str,
+    table: &TableInfo,
+) {
+    if cx.services.variables.is_on("log_bin") {
+        warn(cx, database, table.name.as_str(), None, Some(check_table(schema, database, table)));
     }
 }
 

@@ -63,6 +63,10 @@ impl Operator for Counted {
         self.inner.push_filter(column, filter);
     }
 
+    fn allow_dictionaries(&mut self, columns: &[usize]) {
+        self.inner.allow_dictionaries(columns);
+    }
+
     fn open<'s: 'f, 'f>(&'s mut self) -> BoxFuture<'f, Result<(), ExecError>> {
         self.inner.open()
     }

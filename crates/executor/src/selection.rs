@@ -49,8 +49,25 @@ impl Operator for Selection {
         }
     }
 
+    fn allow_dictionaries(&mut self, columns: &[usize]) {
+        let mut unread = columns.to_vec();
+        for condition in &self.conditions {
+            condition.columns(&mut |column| unread.retain(|index| *index != column.index));
+        }
+        self.child.allow_dictionaries(&unread);
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         self.child.open().await
+    }
+
+    async fn share(&mut self, workers: usize) -> Result<Vec<BoxedOperator>, ExecError> {
+        if !can_skip_rows(&self.conditions) {
+            return Ok(Vec::new());
+        }
+        let parts = self.child.share(workers).await?;
+        let select = |part| Box::new(Self::new(&self.ctx, part, self.conditions.clone())) as BoxedOperator;
+        Ok(parts.into_iter().map(select).collect())
     }
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {

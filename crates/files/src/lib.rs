@@ -11,6 +11,7 @@
 
 mod columns;
 mod convert;
+mod distinct;
 mod location;
 mod output;
 #[cfg(feature = "parquet")]

@@ -5,6 +5,7 @@ use std::io::Write;
 
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
+use tidewater_resource::internal::memory::budget;
 use tidewater_session::internal::{FileSink, OutputFormat};
 use tidewater_statement::error::from_exec;
 use tidewater_statement::{Interrupt, StatementContext};
@@ -41,6 +42,7 @@ impl Output {
             }
         };
         let mut options = WriterOptions::default();
+        options.group_bytes = Some(budget().share(16, 4 << 20, 64 << 20) as usize);
         given.options.iter().try_for_each(|(name, value)| options.set(name, value)).map_err(wrong_option)?;
         // Readers select columns by name, and would lose one of the two.
         let mut names = HashSet::new();

@@ -1,9 +1,18 @@
 //! Parquet. A scan reads only the columns that it needs, of the row groups whose statistics admit its conditions.
+//!
+//! `pruning` chooses the row groups. For each column, `decode` chooses between the path through text and the `direct`
+//! one, which reads each `page` into a `batch`. A `filter` drops rows, and the rest become arrays.
 
+mod batch;
 mod decode;
+mod direct;
+mod estimate;
+mod filter;
+mod hybrid;
 mod input;
+mod page;
+mod plain;
 mod pruning;
-mod strings;
 
 use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,20 +22,24 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use tidewater_chunk::Chunk;
+use tidewater_expr::EvalContext;
+use tidewater_resource::internal::memory::budget;
 use tidewater_statement::StatementContext;
 use tidewater_tabular::internal::parquet::{Conversion, Field, fields, read_metadata};
 use tidewater_types::{ErrorCode, FieldType, SqlError, Warning};
 
 use self::decode::{Decoder, LOSSES};
+use self::filter::{Filter, Test};
 use self::input::Input;
 use crate::columns::parse_type;
+use crate::distinct::Distinct;
 use crate::scan::Request;
 use crate::storage::Object;
 use crate::table::{Chunks, Contents, Examined, Part};
 use crate::{invalid, wrong_option};
 
-/// A chunk has fewer rows if they would take more than this.
-const CHUNK_BYTES_MAX: usize = 8 << 20;
+/// Chunks are this many times longer than usual, because each has a fixed cost and may lose most rows to the filter.
+const CHUNK_FACTOR: usize = 4;
 /// About what the reader of a column holds: a page and a dictionary.
 const COLUMN_BYTES: u64 = 2 << 20;
 
@@ -95,9 +108,18 @@ pub(crate) async fn examine(
     let rows = rows.into_iter().try_fold(0_u64, |sum, rows| sum.checked_add(rows?));
     let rows = rows.ok_or_else(|| invalid(object.name(), "the file is damaged: invalid number of rows"))?;
     let types = columns.iter().map(|column| column.1.clone()).collect();
+    let distinct = footer.fields.iter().map(|field| {
+        let of_group =
+            |group: &RowGroupMetaData| match field.flat.and_then(|(leaf, _)| group.columns().get(leaf)) {
+                Some(chunk) => estimate::distinct(chunk),
+                None => Distinct::new(group.num_rows().unsigned_abs(), None, None),
+            };
+        footer.metadata.row_groups().iter().map(of_group).fold(Distinct::default(), Distinct::merge)
+    });
+    let distinct = distinct.collect();
     let file =
         ParquetFile { object: Arc::clone(object), conversion, types, footer: keeps_footer.then_some(footer) };
-    Ok(Examined { columns, rows, warnings, contents: Box::new(file) })
+    Ok(Examined { columns, rows, distinct, warnings, contents: Box::new(file) })
 }
 
 /// How one scan reads one file.
@@ -106,6 +128,9 @@ struct FileScan {
     footer: Arc<Footer>,
     conversion: Conversion,
     request: Arc<Request>,
+    tests: Vec<Test>,
+    /// Discards the warnings of conditions, which the selection above the scan reports.
+    quiet_eval: EvalContext,
     /// In step with the requested columns.
     sources: Vec<Option<Source>>,
     /// For each requested column, the counts of [`LOSSES`].
@@ -143,6 +168,8 @@ impl Contents for ParquetFile {
             object: Arc::clone(&self.object),
             conversion: self.conversion.clone(),
             request: Arc::clone(request),
+            tests: filter::tests(&request.conditions),
+            quiet_eval: EvalContext { warnings: Default::default(), ..request.eval.clone() },
             footer,
         });
         let (mut parts, mut first_row) = (Vec::<Box<dyn Part>>::new(), 1);
@@ -203,11 +230,13 @@ impl Part for RowGroup {
         });
         let decoders: Vec<_> = decoders.collect::<Result<_, _>>()?;
         let row_bytes: usize = decoders.iter().map(Decoder::row_bytes).fold(1, usize::saturating_add);
+        let chunk_bytes = budget().share(256, 1 << 20, 8 << 20) as usize;
         Ok(Box::new(GroupChunks {
-            chunk_rows: (CHUNK_BYTES_MAX / row_bytes).clamp(1, scan.request.chunk_rows),
+            chunk_rows: (chunk_bytes / row_bytes).clamp(1, scan.request.chunk_rows * CHUNK_FACTOR),
             rows: self.first_row..self.first_row + self.metadata().num_rows().unsigned_abs(),
             scan: Arc::clone(scan),
             decoders,
+            filter: Filter::new(&scan.tests),
         }))
     }
 }
@@ -215,13 +244,14 @@ impl Part for RowGroup {
 struct GroupChunks {
     scan: Arc<FileScan>,
     decoders: Vec<Decoder>,
+    filter: Filter,
     /// Those that have not been read.
     rows: std::ops::Range<u64>,
     chunk_rows: usize,
 }
 
 impl Chunks for GroupChunks {
-    fn next(&mut self) -> Result<Option<Chunk>, SqlError> {
+    fn next(&mut self, undecoded: &[usize]) -> Result<Option<Chunk>, SqlError> {
         let rows = (self.rows.end - self.rows.start).min(self.chunk_rows as u64);
         if rows == 0 {
             return Ok(None);
@@ -233,9 +263,12 @@ impl Chunks for GroupChunks {
                     invalid(name, format_args!("rows {first} to {last}: column '{column}': {problem}"))
                 })
             });
-        let columns = columns.collect::<Result<_, _>>()?;
+        let columns: Vec<_> = columns.collect::<Result<_, _>>()?;
         self.rows.start += rows;
-        Ok(Some(Chunk::new(columns, rows as usize)))
+        let kept = self.filter.select(&self.scan.tests, &self.scan.quiet_eval, &columns, rows as usize);
+        let arrays = (columns.into_iter().enumerate())
+            .map(|(index, column)| column.into_array(kept.as_ref(), undecoded.contains(&index)));
+        Ok(Some(Chunk::new(arrays.collect(), kept.as_ref().map_or(rows as usize, |kept| kept.len()))))
     }
 }
 

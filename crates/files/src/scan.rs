@@ -55,6 +55,8 @@ pub(crate) struct Scan {
     types: Vec<FieldType>,
     queue: Arc<Mutex<Queue>>,
     current: Option<Box<dyn Chunks>>,
+    /// The columns that may be returned as dictionaries.
+    undecoded: Vec<usize>,
     part_memory: MemoryReservation,
     chunk_memory: MemoryReservation,
 }
@@ -79,7 +81,15 @@ impl Scan {
 
     fn worker(ctx: &ExecContext, types: Vec<FieldType>, queue: Arc<Mutex<Queue>>) -> Self {
         let (part_memory, chunk_memory) = (ctx.memory.reservation(), ctx.memory.reservation());
-        Self { ctx: ctx.clone(), types, queue, current: None, part_memory, chunk_memory }
+        Self {
+            ctx: ctx.clone(),
+            types,
+            queue,
+            current: None,
+            undecoded: Vec::new(),
+            part_memory,
+            chunk_memory,
+        }
     }
 
     async fn open_part(&mut self) -> Result<Option<Box<dyn Chunks>>, ExecError> {
@@ -97,6 +107,10 @@ impl Operator for Scan {
         &self.types
     }
 
+    fn allow_dictionaries(&mut self, columns: &[usize]) {
+        columns.clone_into(&mut self.undecoded);
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         Ok(())
     }
@@ -110,8 +124,11 @@ impl Operator for Scan {
         loop {
             self.ctx.kill.check()?;
             if let Some(chunks) = &mut self.current
-                && let Some(chunk) = chunks.next().map_err(ExecError::Sql)?
+                && let Some(chunk) = chunks.next(&self.undecoded).map_err(ExecError::Sql)?
             {
+                if chunk.is_empty() {
+                    continue;
+                }
                 self.chunk_memory.resize(chunk.memory_size())?;
                 return Ok(Some(chunk));
             }

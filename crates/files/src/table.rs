@@ -11,6 +11,7 @@ use tidewater_statement::StatementContext;
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
 use crate::columns::{Column, Union};
+use crate::distinct::Distinct;
 use crate::location::Location;
 use crate::scan::{Request, Scan};
 use crate::storage::{self, Object};
@@ -24,6 +25,8 @@ pub(crate) struct Examined {
     pub(crate) columns: Vec<Column>,
     /// Can be an estimate, but is zero only if there are no rows.
     pub(crate) rows: u64,
+    /// In step with `columns`. Empty if the format does not tell.
+    pub(crate) distinct: Vec<Distinct>,
     pub(crate) warnings: Vec<String>,
     pub(crate) contents: Box<dyn Contents>,
 }
@@ -51,8 +54,9 @@ pub(crate) trait Part: Send {
 
 /// An open part.
 pub(crate) trait Chunks: Send {
-    /// Returns the next rows, at least one, or `None` at the end.
-    fn next(&mut self) -> Result<Option<Chunk>, SqlError>;
+    /// Returns the next rows, or `None` at the end. The chunk is empty if all rows that were read fail a condition. The
+    /// columns in `undecoded` may be dictionaries.
+    fn next(&mut self, undecoded: &[usize]) -> Result<Option<Chunk>, SqlError>;
 }
 
 pub(crate) struct File {
@@ -65,6 +69,8 @@ pub(crate) struct Table {
     pub(crate) columns: Vec<Column>,
     pub(crate) files: Vec<File>,
     rows: u64,
+    /// In step with `columns`, unless no file has rows.
+    distinct: Vec<Distinct>,
 }
 
 impl Table {
@@ -72,7 +78,7 @@ impl Table {
         let Location { path, options } = Location::parse(location)?;
         let warn = |text: String| cx.warnings.push(Warning::new(ErrorCode::UnknownError, text));
         let (mut union, mut files, mut rows) = (Union::new(cx.eval.utf8mb4_collation), Vec::new(), 0_u64);
-        let mut columns_of_empty = None;
+        let (mut columns_of_empty, mut distinct) = (None, Vec::<Distinct>::new());
         let objects = storage::find(cx, &path).await?;
         // Jobs that write many files leave markers and empty files among them.
         for object in objects.iter().filter(|object| object.size() > 0) {
@@ -84,10 +90,13 @@ impl Table {
                 continue;
             }
             rows = rows.saturating_add(examined.rows);
-            files.push(File {
-                positions: union.add(object.name(), &examined.columns),
-                contents: examined.contents,
-            });
+            let positions = union.add(object.name(), &examined.columns);
+            distinct.resize_with(union.columns.len(), Distinct::default);
+            let unknown = std::iter::repeat(Distinct::new(examined.rows, None, None));
+            for (position, own) in positions.iter().zip(examined.distinct.into_iter().chain(unknown)) {
+                distinct[*position] = std::mem::take(&mut distinct[*position]).merge(own);
+            }
+            files.push(File { positions, contents: examined.contents });
             if union.columns.len() > COLUMNS_MAX {
                 return Err(crate::invalid(object.name(), format_args!("more than {COLUMNS_MAX} columns")));
             }
@@ -97,7 +106,7 @@ impl Table {
         if columns.is_empty() {
             return Err(crate::invalid(objects[0].name(), "the file is empty"));
         }
-        Ok(Self { columns, files, rows })
+        Ok(Self { columns, files, rows, distinct })
     }
 }
 
@@ -129,6 +138,10 @@ impl FileSource for Table {
 
     fn rows(&self) -> u64 {
         self.rows
+    }
+
+    fn distinct_values(&self, column: usize) -> Option<u64> {
+        Some(self.distinct.get(column)?.count().max(1)).filter(|count| *count < self.rows)
     }
 
     fn scan(self: Arc<Self>, ctx: &ExecContext, plan: &VirtualTableScan) -> BoxedOperator {

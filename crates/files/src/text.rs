@@ -48,7 +48,7 @@ pub(crate) async fn examine(
             Reader::open(again, &options, Expected::Unknown).and_then(|mut reader| reader.next_batch());
         let rows = first.map_err(failed)?.map_or(0, |batch| estimate_rows(&batch, object.size()));
         let contents = Box::new(TextFile { object, options: Arc::new(options) });
-        Ok(Examined { columns, rows, warnings, contents })
+        Ok(Examined { columns, rows, distinct: Vec::new(), warnings, contents })
     })
     .await
 }
@@ -145,7 +145,7 @@ impl TextChunks {
 }
 
 impl Chunks for TextChunks {
-    fn next(&mut self) -> Result<Option<Chunk>, SqlError> {
+    fn next(&mut self, _: &[usize]) -> Result<Option<Chunk>, SqlError> {
         while self.rest.is_empty() {
             let batch = self.reader.next_batch().map_err(|error| invalid(self.object.name(), error))?;
             let Some(batch) = batch else { return Ok(None) };

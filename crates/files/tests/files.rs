@@ -1,18 +1,17 @@
 //! Queries on files in an embedded database.
 
+#[path = "files/parquet_scans.rs"]
+mod parquet_scans;
 #[cfg(feature = "s3")]
 #[path = "files/s3.rs"]
 mod s3;
 
-use std::fs::File;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
-use parquet::data_type::{ByteArray, ByteArrayType, Int64Type};
-use parquet::file::properties::{WriterProperties, WriterVersion};
-use parquet::file::writer::SerializedFileWriter;
-use parquet::schema::parser::parse_message_type;
 use tidewater_embedded::blocking::{Connection, Database};
 use tidewater_embedded::{Extensions, OpenOptions};
+use tidewater_session::extensions::{Service, async_trait};
+use tidewater_types::SqlError;
 
 #[test]
 fn a_file_is_a_table_wherever_one_is_read() {
@@ -98,76 +97,6 @@ fn a_timestamp_is_written_as_its_instant() {
 }
 
 #[test]
-fn skipping_row_groups_changes_no_result() {
-    let mut fixture = Fixture::new();
-    let mut seed = 1_u64;
-    let mut random = |below: u64| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        ((seed >> 33) % below) as i64
-    };
-    let mut row = |group: i64| {
-        let number = (group % 3 > 0 || random(4) > 0).then(|| group * 10 - 30 + random(15));
-        (number, (random(5) > 0).then(|| format!("text {}", random(200))))
-    };
-    let groups: Vec<Vec<_>> = (0..8).map(|group| (0..150).map(|_| row(group)).collect()).collect();
-    let literals = groups.iter().flatten().map(|(number, text)| {
-        let number = number.map_or("NULL".to_owned(), |number| number.to_string());
-        format!("({number}, {})", text.as_ref().map_or("NULL".to_owned(), |text| format!("'{text}'")))
-    });
-    let literals = Vec::from_iter(literals).join(",");
-    fixture.run(&format!("CREATE TABLE t (n BIGINT, s TEXT); INSERT INTO t VALUES {literals}"));
-    for version in [WriterVersion::PARQUET_1_0, WriterVersion::PARQUET_2_0] {
-        write_parquet(File::create(fixture.directory.path().join("t.parquet")).unwrap(), &groups, version);
-        for _ in 0..60 {
-            let mut term = || {
-                let value = format!("{}{}", random(110) - 45, ["", "", ".5", "e0"][random(4) as usize]);
-                let operator = ["<", "<=", ">", ">=", "=", "<>", "<=>"][random(7) as usize];
-                match random(6) {
-                    0 => "n IS NULL".to_owned(),
-                    1 => format!("n IN ({value}, NULL, {})", random(50)),
-                    2 => format!("{value} {operator} n"),
-                    3 => format!("NOT n BETWEEN {value} AND 20"),
-                    _ => format!("n {operator} {value}"),
-                }
-            };
-            let condition = format!("{} AND ({} OR {})", term(), term(), term());
-            let [stored, file] = ["t", "'$/t.parquet'"].map(|table| {
-                fixture.value(&format!(
-                    "SELECT CONCAT_WS(' ', COUNT(*), SUM(CRC32(JSON_ARRAY(n, s)))) FROM {table} WHERE {condition}"
-                ))
-            });
-            assert_eq!(file, stored, "{condition}");
-        }
-    }
-    let explain = fixture.expand("EXPLAIN ANALYZE SELECT s FROM '$/t.parquet' WHERE n < -21");
-    let scan = fixture.sql.query(&explain, ()).unwrap().last().unwrap().unwrap();
-    assert_eq!(scan.column::<String>("actRows").unwrap(), "150");
-}
-
-/// The dictionary of the strings overflows in each row group.
-fn write_parquet(file: File, groups: &[Vec<(Option<i64>, Option<String>)>], version: WriterVersion) {
-    let schema = parse_message_type("message m { optional int64 n; optional binary s (STRING); }").unwrap();
-    let properties = WriterProperties::builder().set_writer_version(version).set_write_batch_size(16);
-    let properties = properties.set_dictionary_page_size_limit(400).set_data_page_row_count_limit(16).build();
-    let mut writer = SerializedFileWriter::new(file, Arc::new(schema), Arc::new(properties)).unwrap();
-    for rows in groups {
-        let mut group = writer.next_row_group().unwrap();
-        let mut column = group.next_column().unwrap().unwrap();
-        let levels = Vec::from_iter(rows.iter().map(|row| i16::from(row.0.is_some())));
-        let numbers = Vec::from_iter(rows.iter().filter_map(|row| row.0));
-        column.typed::<Int64Type>().write_batch(&numbers, Some(&levels), None).unwrap();
-        column.close().unwrap();
-        let mut column = group.next_column().unwrap().unwrap();
-        let levels = Vec::from_iter(rows.iter().map(|row| i16::from(row.1.is_some())));
-        let texts = Vec::from_iter(rows.iter().filter_map(|row| row.1.as_deref().map(ByteArray::from)));
-        column.typed::<ByteArrayType>().write_batch(&texts, Some(&levels), None).unwrap();
-        column.close().unwrap();
-        group.close().unwrap();
-    }
-    writer.close().unwrap();
-}
-
-#[test]
 fn reading_and_writing_need_the_file_privilege() {
     let mut fixture = Fixture::new();
     fixture.file("a.csv", "n\n1\n");
@@ -182,9 +111,71 @@ fn reading_and_writing_need_the_file_privilege() {
     fixture.fails("CALL writes()", "FILE");
 }
 
+#[test]
+fn secure_file_priv_confines_reading_and_writing() {
+    let mut fixture = Fixture::new();
+    for name in ["open/a.csv", "open/linked/a.csv", "opened/a.csv", "a.csv"] {
+        fixture.file(name, "n\n1\n");
+    }
+    std::os::unix::fs::symlink(fixture.expand("$/a.csv"), fixture.expand("$/open/linked/b.csv")).unwrap();
+    fixture.node.confine_to(&fixture.expand("$/open"));
+    for inside in ["open/a.csv", "open/*.csv", "open/linked/../a.csv"] {
+        assert_eq!(fixture.value(&format!("SELECT CONCAT(SUM(n)) FROM '$/{inside}'")), "1");
+    }
+    fixture.run("SELECT 1 INTO OUTFILE '$/open/a.parquet'");
+    let outside = [
+        "a.csv",
+        "none.csv",
+        "opened/a.csv",
+        "open/../a.csv",
+        "*/a.csv",
+        "open/linked/b.csv",
+        "open/**/*.csv",
+    ];
+    for name in outside {
+        fixture.fails(&format!("SELECT * FROM '$/{name}'"), "--secure-file-priv");
+    }
+    fixture.fails("SELECT 1 INTO OUTFILE '$/a.parquet'", "--secure-file-priv");
+    fixture.node.confine_to("NULL");
+    fixture.fails("SELECT * FROM '$/open/a.parquet'", "--secure-file-priv");
+}
+
+#[test]
+fn a_negative_zero_keeps_its_sign() {
+    let mut fixture = Fixture::new();
+    for (name, format) in [("t.parquet", "PARQUET"), ("t.csv", "CSV"), ("t.jsonl", "JSONL")] {
+        fixture
+            .run(&format!("SELECT -0e0 AS f UNION ALL SELECT 1e300 INTO OUTFILE '$/{name}' FORMAT {format}"));
+        let zero: f64 = fixture
+            .sql
+            .query_one(&fixture.expand(&format!("SELECT f FROM '$/{name}' WHERE f < 1")), ())
+            .unwrap();
+        assert!(zero == 0.0 && zero.is_sign_negative(), "{name}");
+    }
+}
+
+/// Reaches the settings that SQL cannot change.
+#[derive(Default)]
+struct Node(OnceLock<Weak<tidewater_session::Database>>);
+
+impl Node {
+    fn confine_to(&self, directory: &str) {
+        self.0.get().and_then(Weak::upgrade).unwrap().set_variable_default("secure_file_priv", directory);
+    }
+}
+
+#[async_trait]
+impl Service for Node {
+    async fn start(&self, db: &Arc<tidewater_session::Database>) -> Result<(), SqlError> {
+        self.0.get_or_init(|| Arc::downgrade(db));
+        Ok(())
+    }
+}
+
 struct Fixture {
     sql: Connection,
     _database: Database,
+    node: Arc<Node>,
     directory: tempfile::TempDir,
 }
 
@@ -196,10 +187,13 @@ impl Fixture {
     fn with_options(options: OpenOptions) -> Self {
         let mut extensions = Extensions::default();
         tidewater_files::register(&mut extensions);
+        let node = Arc::<Node>::default();
+        extensions.add_service(node.clone());
         let database = Database::open_with_extensions(options, extensions).unwrap();
         let mut fixture = Self {
             sql: database.connect().unwrap(),
             _database: database,
+            node,
             directory: tempfile::tempdir().unwrap(),
         };
         fixture.run("USE test");

@@ -40,6 +40,9 @@ pub trait FileSource: Send + Sync {
     /// Returns the number of rows.
     fn rows(&self) -> u64;
 
+    /// Estimates the distinct values of a column, if the files tell anything about them.
+    fn distinct_values(&self, column: usize) -> Option<u64>;
+
     /// Builds the operator that reads them.
     fn scan(self: Arc<Self>, ctx: &ExecContext, plan: &VirtualTableScan) -> BoxedOperator;
 }
@@ -111,7 +114,9 @@ pub(crate) async fn examine_wanted(
     let (access, cx) = (access(env)?, env.context_with(env.eval_context(transaction)));
     let source = cx.interrupt.interruptible(access.describe(&cx, &location)).await.map_err(from_exec)??;
     let files = env.statement.execution.files.get_or_insert_default();
-    files.tables.add(&location, source.columns(), source.rows() as f64);
+    files
+        .tables
+        .add(&location, source.columns(), source.rows() as f64, &|column| source.distinct_values(column));
     files.sources.push(source);
     Ok(true)
 }

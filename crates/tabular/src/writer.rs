@@ -43,6 +43,9 @@ pub struct WriterOptions {
     null: Option<Vec<u8>>,
     separator: Option<Vec<u8>>,
     has_header: Option<bool>,
+    /// The memory in which the rows of a Parquet row group are collected.
+    #[doc(hidden)]
+    pub group_bytes: Option<usize>,
 }
 
 impl WriterOptions {
@@ -110,7 +113,9 @@ impl Writer {
         options.check_format(format)?;
         Ok(Self(match format {
             #[cfg(feature = "parquet")]
-            Format::Parquet => Box::new(crate::parquet_file::write::ParquetSink::new(output, columns)?),
+            Format::Parquet => {
+                Box::new(crate::parquet_file::write::ParquetSink::new(output, columns, options.group_bytes)?)
+            }
             #[cfg(not(feature = "parquet"))]
             Format::Parquet => return Err(crate::without_parquet()),
             Format::Csv => Box::new(CsvSink::new(output, columns, options)?),

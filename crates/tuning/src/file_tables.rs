@@ -6,7 +6,7 @@ use tidewater_catalog::{DbInfo, InfoSchema, InfoSchemaBuilder, TableInfo, Virtua
 use tidewater_codec::{DbId, TableId};
 use tidewater_parser::ast::FILE_DATABASE;
 use tidewater_planner::internal::file_table_name;
-use tidewater_stats::{StatsProvider, TableStats};
+use tidewater_stats::{ColumnStats, StatsProvider, TableStats};
 use tidewater_types::FieldType;
 
 /// Lies between the IDs of temporary tables and those of system views.
@@ -17,15 +17,25 @@ const FIRST_ID: i64 = 1 << 59;
 pub struct FileTables(Vec<(Arc<TableInfo>, Arc<TableStats>)>);
 
 impl FileTables {
-    /// Adds a table with an estimate of its rows.
-    pub fn add(&mut self, location: &str, columns: &[(String, FieldType)], rows: f64) {
+    /// Adds a table with estimates of its rows and of the distinct values of its columns.
+    pub fn add(
+        &mut self,
+        location: &str,
+        columns: &[(String, FieldType)],
+        rows: f64,
+        distinct_values: &dyn Fn(usize) -> Option<u64>,
+    ) {
         let mut info =
             TableInfo::new(TableId(FIRST_ID + self.0.len() as i64), file_table_name(location).as_str());
-        for (name, field_type) in columns {
-            info.add_column(name.as_str(), field_type.clone());
+        let mut stats = TableStats::pseudo_with_rows(rows.max(1.0));
+        for (position, (name, field_type)) in columns.iter().enumerate() {
+            let id = info.add_column(name.as_str(), field_type.clone()).id;
+            if let Some(count) = distinct_values(position) {
+                stats.columns.insert(id, ColumnStats { ndv: count as f64, ..ColumnStats::default() });
+            }
         }
         info.virtual_kind = Some(VirtualKind::System);
-        self.0.push((Arc::new(info), Arc::new(TableStats::pseudo_with_rows(rows.max(1.0)))));
+        self.0.push((Arc::new(info), Arc::new(stats)));
     }
 
     /// Returns the number of a table, if it is one of these.

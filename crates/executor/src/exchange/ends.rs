@@ -19,6 +19,10 @@ impl Operator for Opened {
         self.0.schema()
     }
 
+    fn allow_dictionaries(&mut self, columns: &[usize]) {
+        self.0.allow_dictionaries(columns);
+    }
+
     fn open<'s: 'f, 'f>(&'s mut self) -> BoxFuture<'f, Result<(), ExecError>> {
         Box::pin(async { Ok(()) })
     }

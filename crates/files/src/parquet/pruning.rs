@@ -1,6 +1,6 @@
 //! Skips row groups by the minimum, maximum and number of NULLs of their columns.
 
-use arrow::array::ArrayRef;
+use arrow::array::{Array, ArrayRef};
 use parquet::basic::{ColumnOrder, SortOrder, Type};
 use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::statistics::Statistics;
@@ -9,23 +9,21 @@ use tidewater_expr::{EvalContext, Expr, build_function, filter_mask};
 use tidewater_types::{EvalType, deeper};
 
 use super::FileScan;
-use super::decode::numbers;
+use super::plain::conversion;
 
 /// A longer `IN` list is not worth testing against each row group.
 const LIST_ITEMS_MAX: usize = 256;
 
 /// Returns false only if no row of the group can satisfy the scan's conditions.
 pub(super) fn may_match(scan: &FileScan, group: &RowGroupMetaData) -> bool {
-    // The selection above the scan reports the warnings.
-    let eval = EvalContext { warnings: Default::default(), ..scan.request.eval.clone() };
-    let group = Group { scan, group, eval };
+    let group = Group { scan, group, eval: &scan.quiet_eval };
     scan.request.conditions.iter().all(|condition| group.admits(condition))
 }
 
 struct Group<'a> {
     scan: &'a FileScan,
     group: &'a RowGroupMetaData,
-    eval: EvalContext,
+    eval: &'a EvalContext,
 }
 
 impl Group<'_> {
@@ -67,8 +65,8 @@ impl Group<'_> {
         for value in values {
             let mut holds = true;
             for name in comparisons {
-                let test = build_function(name, vec![column.clone(), value.clone()], &self.eval).ok()?;
-                holds &= filter_mask(&[test], &self.eval, &bounds).ok()?.true_count() > 0;
+                let test = build_function(name, vec![column.clone(), value.clone()], self.eval).ok()?;
+                holds &= filter_mask(&[test], self.eval, &bounds).ok()?.true_count() > 0;
             }
             if holds {
                 return Some(true);
@@ -95,8 +93,21 @@ impl Group<'_> {
                     && chunk.column_descr().sort_order() == SortOrder::SIGNED
             }
         };
-        numbers(self.scan, chunk, meaning, &self.scan.request.columns[column].1)
-            .filter(|_| is_ordered)?
-            .bounds(statistics)
+        // Writers truncate long bounds.
+        let is_whole = match chunk.column_type() {
+            Type::BYTE_ARRAY => false,
+            Type::FIXED_LEN_BYTE_ARRAY => {
+                let width = usize::try_from(chunk.column_descr().type_length()).ok();
+                let has_width = |bound: Option<&[u8]>| bound.map(<[u8]>::len) == width;
+                (statistics.min_is_exact() && has_width(statistics.min_bytes_opt()))
+                    && (statistics.max_is_exact() && has_width(statistics.max_bytes_opt()))
+            }
+            _ => true,
+        };
+        let to = &self.scan.request.columns[column].1;
+        let mut convert = conversion(chunk.column_descr(), meaning, to, &self.eval.time_zone)
+            .filter(|_| is_ordered && is_whole)?;
+        let (bounds, _) = convert(&[statistics.min_bytes_opt()?, statistics.max_bytes_opt()?].concat(), 2)?;
+        Some(bounds).filter(|bounds| bounds.null_count() == 0)
     }
 }

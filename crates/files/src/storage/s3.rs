@@ -15,6 +15,7 @@ use tidewater_archive::internal::object_store::{
     self, GetOptions, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
 };
 use tidewater_archive::internal::{S3Object, open_s3, redact_url};
+use tidewater_resource::internal::memory::budget;
 use tidewater_statement::StatementContext;
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::runtime::Handle;
@@ -29,7 +30,7 @@ use crate::location::Glob;
 
 /// The client buffers each request and response, so larger transfers are divided.
 const PIECE_BYTES: u64 = 8 << 20;
-const PIECES_AHEAD: usize = 4;
+const PIECES_AHEAD_MAX: u64 = 4;
 /// S3's limit for one upload.
 const PARTS_MAX: u64 = 10_000;
 
@@ -139,7 +140,8 @@ impl Remote {
         let end = range.end;
         let pieces =
             range.step_by(PIECE_BYTES as usize).map(|start| self.piece(start..end.min(start + PIECE_BYTES)));
-        let mut pieces = stream::iter(pieces).buffered(PIECES_AHEAD).boxed();
+        let ahead = budget().share(32 * PIECE_BYTES, 1, PIECES_AHEAD_MAX) as usize;
+        let mut pieces = stream::iter(pieces).buffered(ahead).boxed();
         while let Some(piece) = pieces.try_next().await? {
             output.write_all(&piece).map_err(|error| invalid(&self.name, error))?;
         }

@@ -18,18 +18,20 @@ use super::values::EPOCH;
 use crate::writer::RowSink;
 use crate::{Batch, Error, OutputType};
 
-const GROUP_BYTES_MAX: usize = 64 << 20;
+const GROUP_BYTES_DEFAULT: usize = 64 << 20;
 
 pub(crate) struct ParquetSink {
     file: SerializedFileWriter<Box<dyn Write + Send>>,
     columns: Vec<(String, OutputType)>,
     group: Batch,
+    group_bytes: usize,
 }
 
 impl ParquetSink {
     pub(crate) fn new(
         output: Box<dyn Write + Send>,
         columns: Vec<(String, OutputType)>,
+        group_bytes: Option<usize>,
     ) -> Result<Self, Error> {
         let fields =
             columns.iter().map(|(name, kind)| field(name, *kind).map(Arc::new)).collect::<Result<_, _>>()?;
@@ -39,6 +41,7 @@ impl ParquetSink {
             file: SerializedFileWriter::new(output, schema.into(), properties.into())?,
             columns,
             group: Batch::default(),
+            group_bytes: group_bytes.unwrap_or(GROUP_BYTES_DEFAULT),
         })
     }
 
@@ -80,7 +83,7 @@ impl RowSink for ParquetSink {
             fields.push(value.as_ref().map(|value| bytes.len()..bytes.len() + value.len()));
             bytes.extend_from_slice(value.as_deref().unwrap_or_default());
         }
-        if bytes.len() + size_of_val(&fields[..]) >= GROUP_BYTES_MAX { self.write_group() } else { Ok(()) }
+        if bytes.len() + size_of_val(&fields[..]) >= self.group_bytes { self.write_group() } else { Ok(()) }
     }
 
     fn finish(mut self: Box<Self>) -> Result<(), Error> {

@@ -21,6 +21,7 @@ use futures::future::Either;
 use futures::stream::FuturesOrdered;
 use prost::Message;
 use tidewater_chunk::{Chunk, WireError, decode_columns, decode_rows, from_ipc, to_ipc};
+use tidewater_executor::internal::budget_share;
 use tidewater_executor::{ExecError, Handover, MemoryReservation, RuntimeFilter};
 use tidewater_plan::PushdownTarget;
 use tidewater_proto::tipb;
@@ -57,6 +58,9 @@ const SERIAL_ROWS_MAX: u64 = 1024;
 const SERIAL_PAGES: u32 = 6;
 /// Each task under way needs so much room in the quota: four of the stores' largest pages.
 const TASK_ROOM_BYTES: u64 = 12 << 20;
+
+/// When the process is short of memory, a page has one row for so many bytes of the statement's share.
+const SHARE_BYTES_PER_ROW: u64 = 1024;
 
 /// A region's scan is cut into so many tasks at most: some per core, so that uneven ones even out.
 const PIECES_MAX: u32 = 16;
@@ -300,7 +304,12 @@ impl Fetch {
 }
 
 /// Sends one request and reads its answer.
-async fn fetch_page(shared: Arc<Shared>, request: Bytes, pending: Pending) -> Result<Page, ExecError> {
+async fn fetch_page(shared: Arc<Shared>, request: Bytes, mut pending: Pending) -> Result<Page, ExecError> {
+    if pending.page_rows > SERIAL_ROWS_MAX
+        && let share @ ..TASK_ROOM_BYTES = budget_share(&shared.ctx.exec.memory)
+    {
+        pending.page_rows = pending.page_rows.min(share / SHARE_BYTES_PER_ROW).max(SERIAL_ROWS_MAX);
+    }
     let page_rows = (pending.page_rows * 2 * shared.size_factor() as u64).min(PAGE_ROWS_MAX);
     let cached = shared.ctx.cached.as_deref();
     let slot = cached.and_then(|cached| cached.of_page(&request, &pending.task, pending.page_rows));

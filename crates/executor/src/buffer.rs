@@ -103,6 +103,11 @@ impl ChunkBuffer {
         self.rows() > 0 && ctx.must_spill(&self.memory, more)
     }
 
+    /// Whether rows that were taken and are only being read have to go to disk.
+    pub(crate) fn must_give_back(&self, ctx: &ExecContext) -> bool {
+        ctx.spill.is_some() && self.memory.is_wanted_back()
+    }
+
     /// All rows, a segment at a time, with their charge given back.
     pub(crate) fn drain(&mut self) -> Vec<Chunk> {
         let mut chunks = std::mem::take(&mut self.held.segments);

@@ -11,7 +11,8 @@
 //!   in build order).
 //! * **Every buffer is charged** to a [`MemoryReservation`] which gives back on drop; a passed quota is an error, not a
 //!   crash. Every loop over chunks asks the [`KillFlag`], where other connections go on, too ([`TimeSliced`]).
-//! * **Spilling changes no answer**: with a [`SpillStore`] operators move rows to disk before they pass the quota.
+//! * **Spilling changes no answer**: with a [`SpillStore`] operators move rows to disk before they pass the quota
+//!   or their share of the memory of the process.
 //! * **A [`RuntimeFilter`] changes no answer**, whether a leaf applies it to all rows, some, or none.
 //! * **Chunks are never empty**, and grow from 32 to 1024 rows.
 //!
@@ -63,6 +64,7 @@ mod operator;
 mod operator_rows;
 mod partitions;
 mod pieces;
+mod pool;
 mod projection;
 mod read_ahead;
 mod recursive_union;
@@ -77,6 +79,7 @@ mod sort;
 mod sort_key;
 mod sort_order;
 mod spill;
+mod spool;
 mod stream_aggregate;
 mod take;
 mod time_slice;
@@ -127,7 +130,10 @@ pub use window::{Window, WindowSpec};
 /// Items for other Tidewater crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::memory::{budget_share, quota_room};
+    pub use crate::pool::Pool;
     pub use crate::spill::spilling_writer;
+    pub use crate::spool::Spool;
 }
 
 /// Runs the examples of the README as documentation tests.

@@ -5,6 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::error::ExecError;
+use crate::pool::{Headroom, SPILL_BYTES_MIN};
+
+/// Smaller charges do not consult the budget, so that small statements never do.
+const BUDGETED_CHARGE_BYTES: u64 = 16 << 10;
 
 /// One node of the accounting tree. Cloning shares the node.
 #[derive(Clone, Debug)]
@@ -20,6 +24,8 @@ struct TrackerNode {
     /// What happens when the quota is passed; without it the charge is refused.
     overflow: OnceLock<Overflow>,
     parent: Option<MemoryTracker>,
+    /// Only the root of a [`Pool`](crate::pool::Pool) has one.
+    headroom: Option<Arc<Headroom>>,
 }
 
 /// Called with the tracker whose quota was passed; tells whether the charge stands.
@@ -39,20 +45,29 @@ impl MemoryTracker {
 
     /// A root with a limit in bytes.
     pub fn with_quota(label: impl Into<String>, quota: u64) -> MemoryTracker {
-        MemoryTracker::node(label.into(), quota, None)
+        MemoryTracker::node(label.into(), quota, None, None)
     }
 
     /// A child: what it consumes counts for all its ancestors.
     pub fn child(&self, label: impl Into<String>) -> MemoryTracker {
-        MemoryTracker::node(label.into(), u64::MAX, Some(self.clone()))
+        MemoryTracker::node(label.into(), u64::MAX, Some(self.clone()), None)
     }
 
     /// A child with a quota of its own.
     pub fn child_with_quota(&self, label: impl Into<String>, quota: u64) -> MemoryTracker {
-        MemoryTracker::node(label.into(), quota, Some(self.clone()))
+        MemoryTracker::node(label.into(), quota, Some(self.clone()), None)
     }
 
-    fn node(label: String, quota: u64, parent: Option<MemoryTracker>) -> MemoryTracker {
+    pub(crate) fn with_headroom(label: &str, quota: u64, headroom: Arc<Headroom>) -> MemoryTracker {
+        MemoryTracker::node(label.to_owned(), quota, None, Some(headroom))
+    }
+
+    fn node(
+        label: String,
+        quota: u64,
+        parent: Option<MemoryTracker>,
+        headroom: Option<Arc<Headroom>>,
+    ) -> MemoryTracker {
         MemoryTracker(Arc::new(TrackerNode {
             label,
             quota: AtomicU64::new(quota),
@@ -60,7 +75,18 @@ impl MemoryTracker {
             consumed_max: AtomicU64::new(0),
             overflow: OnceLock::new(),
             parent,
+            headroom,
         }))
+    }
+
+    /// This tracker and its ancestors.
+    fn chain(&self) -> impl Iterator<Item = &MemoryTracker> {
+        std::iter::successors(Some(self), |tracker| tracker.0.parent.as_ref())
+    }
+
+    /// The headroom of the root, and the root's charge.
+    fn headroom(&self) -> Option<(&Headroom, u64)> {
+        self.chain().find_map(|tracker| Some((tracker.0.headroom.as_deref()?, tracker.consumed())))
     }
 
     /// Changes the quota (`SET tidb_mem_quota_query`).
@@ -96,10 +122,10 @@ impl MemoryTracker {
         self.0.consumed_max.store(self.consumed(), Ordering::Relaxed);
     }
 
-    /// Bytes that can be charged before a quota, this one's or an ancestor's, is passed.
+    /// Bytes that can be charged before a quota, this one's or an ancestor's, is passed. In a server, it is at most
+    /// one statement's share of the free memory.
     pub fn room(&self) -> u64 {
-        let own = self.0.quota.load(Ordering::Relaxed).saturating_sub(self.consumed());
-        self.0.parent.as_ref().map_or(own, |parent| own.min(parent.room()))
+        quota_room(self).min(budget_share(self))
     }
 
     /// Charges `bytes` here and in all ancestors; on a passed quota nothing stays charged.
@@ -119,10 +145,27 @@ impl MemoryTracker {
                     });
                 }
             }
+            if bytes >= BUDGETED_CHARGE_BYTES
+                && let Err(error) = tracker.check_budget(consumed)
+            {
+                self.release_up_to(bytes, tracker);
+                return Err(error);
+            }
             tracker.0.consumed_max.fetch_max(consumed, Ordering::Relaxed);
             node = tracker.0.parent.as_ref();
         }
         Ok(())
+    }
+
+    /// An overflow handler chooses whom to cancel. Without one, the charge that finds the process full fails.
+    fn check_budget(&self, consumed: u64) -> Result<(), ExecError> {
+        let Some(headroom) = &self.0.headroom else { return Ok(()) };
+        let is_exhausted = headroom.is_exhausted(consumed);
+        let stands = match self.0.overflow.get() {
+            Some(overflow) => !is_exhausted || (overflow.0)(self),
+            None => !is_exhausted && !headroom.is_at_fault(consumed),
+        };
+        if stands { Ok(()) } else { Err(headroom.refusal(self.label(), consumed)) }
     }
 
     /// Gives `bytes` back here and in all ancestors.
@@ -149,6 +192,17 @@ impl MemoryTracker {
     pub fn reservation(&self) -> MemoryReservation {
         MemoryReservation { tracker: self.clone(), bytes: 0 }
     }
+}
+
+/// The bytes that can be charged before a quota is passed, whatever memory the process has.
+pub fn quota_room(tracker: &MemoryTracker) -> u64 {
+    let room = |node: &MemoryTracker| node.0.quota.load(Ordering::Relaxed).saturating_sub(node.consumed());
+    tracker.chain().map(room).min().unwrap_or(u64::MAX)
+}
+
+/// One statement's share of the free memory of the process; `u64::MAX` if the process has no limit.
+pub fn budget_share(tracker: &MemoryTracker) -> u64 {
+    tracker.headroom().map_or(u64::MAX, |(headroom, consumed)| headroom.share(consumed))
 }
 
 /// Bytes charged by one owner; they are given back when it is dropped, whatever happened.
@@ -188,13 +242,22 @@ impl MemoryReservation {
         Ok(())
     }
 
-    /// Whether `more` bytes would fill three quarters of a quota, of which this holds a share worth freeing. The last
-    /// quarter is for what cannot spill.
+    /// Whether `more` bytes would fill three quarters of a quota, of which this holds a share worth freeing, or take
+    /// too much of the memory of the process. The last quarter of a quota is for what cannot spill.
     pub(crate) fn is_under_pressure(&self, more: u64) -> bool {
-        std::iter::successors(Some(&self.tracker), |tracker| tracker.0.parent.as_ref()).any(|tracker| {
-            let quota = tracker.0.quota.load(Ordering::Relaxed);
-            tracker.consumed() + more > quota / 4 * 3 && self.bytes + more > quota / 64
+        let bytes = self.bytes + more;
+        self.tracker.chain().any(|tracker| {
+            let (quota, consumed) = (tracker.0.quota.load(Ordering::Relaxed), tracker.consumed());
+            let headroom = tracker.0.headroom.as_ref().filter(|_| bytes > SPILL_BYTES_MIN);
+            (consumed + more > quota / 4 * 3 && bytes > quota / 64)
+                || headroom.is_some_and(|headroom| headroom.is_too_much(consumed, bytes))
         })
+    }
+
+    /// Whether the process is so short of memory that a finished result of this size should move to disk.
+    pub(crate) fn is_wanted_back(&self) -> bool {
+        self.bytes > SPILL_BYTES_MIN
+            && self.tracker.headroom().is_some_and(|(headroom, _)| headroom.wants_back(self.bytes))
     }
 
     /// Gives all back.

@@ -14,6 +14,7 @@ use crate::buffer::{ChunkBuffer, OrderedOutput};
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::keys::EncodedRows;
+use crate::memory::budget_share;
 use crate::merge::Merge;
 use crate::operator::{BoxedOperator, Operator};
 use crate::pieces::in_pieces;
@@ -23,6 +24,10 @@ use crate::spill::{Run, RunWriter};
 
 /// So many runs of one size are merged into one, which bounds the open files and the blocks in memory.
 const FAN_IN: usize = 32;
+/// A merge reads fewer runs at a time if their blocks would take more memory than this.
+const MERGE_BYTES_MAX: u64 = 32 << 20;
+/// A merge holds each block, its keys, which may be twice as long, and a part of the output.
+const COPIES_PER_BLOCK: usize = 4;
 /// The positions under work, and those that stay.
 const POSITION_BYTES: usize = ENTRY_BYTES + size_of::<u32>();
 
@@ -84,7 +89,7 @@ impl Sort {
             return Ok(State::InMemory(self.sort_buffer()?));
         }
         self.spill().await?;
-        Ok(State::Merging(self.merge_from(0)))
+        Ok(State::Merging(self.merge_from(0).await?))
     }
 
     fn sort_buffer(&mut self) -> Result<OrderedOutput, ExecError> {
@@ -95,25 +100,50 @@ impl Sort {
     }
 
     async fn spill(&mut self) -> Result<(), ExecError> {
-        let mut run = RunWriter::spilling(&self.ctx, self.child.schema());
-        let mut sorted = self.sort_buffer()?;
-        std::iter::from_fn(move || sorted.next()).try_for_each(|chunk| run.push(chunk))?;
-        self.buffer.free();
-        self.runs.push((0, run.finish()?));
+        let sorted = self.sort_buffer()?;
+        let run = self.write(sorted)?;
+        self.runs.push((0, run));
         let mut merges = 0;
         while let Some(first) =
             self.runs.len().checked_sub(FAN_IN).filter(|first| self.runs[*first].0 == merges)
         {
             let run = RunWriter::spilling(&self.ctx, self.child.schema());
-            let run = run.drain(&mut self.merge_from(first)).await?;
+            let run = run.drain(&mut self.merge_from(first).await?).await?;
             merges += 1;
             self.runs.push((merges, run));
         }
         Ok(())
     }
 
-    fn merge_from(&mut self, first: usize) -> BoxedOperator {
-        let runs = self.runs.drain(first..).map(|(_, run)| run.scan(&self.ctx)).collect();
+    /// Moves the buffer's sorted rows to a file.
+    fn write(&mut self, mut sorted: OrderedOutput) -> Result<Arc<Run>, ExecError> {
+        let mut run = RunWriter::spilling(&self.ctx, self.child.schema());
+        std::iter::from_fn(move || sorted.next()).try_for_each(|chunk| run.push(chunk))?;
+        self.buffer.free();
+        run.finish()
+    }
+
+    /// Merges the last runs. If they are too many to be read at once, neighbors are merged first, in passes.
+    async fn merge_from(&mut self, first: usize) -> Result<BoxedOperator, ExecError> {
+        let mut runs: Vec<_> = self.runs.drain(first..).map(|(_, run)| run).collect();
+        let block_bytes = runs.iter().map(|run| run.block_bytes_max()).fold(1, usize::max);
+        let allowed = budget_share(&self.ctx.memory).min(MERGE_BYTES_MAX) as usize;
+        let (fan_in, mut at) = ((allowed / (COPIES_PER_BLOCK * block_bytes)).clamp(2, FAN_IN), 0);
+        while runs.len() > fan_in {
+            if at + 2 > runs.len() {
+                at = 0;
+            }
+            let count = fan_in.min(runs.len() - fan_in + 1).min(runs.len() - at);
+            let mut merged = self.merge(runs.drain(at..at + count).collect());
+            let writer = RunWriter::spilling(&self.ctx, self.child.schema());
+            runs.insert(at, writer.drain(&mut merged).await?);
+            at += 1;
+        }
+        Ok(self.merge(runs))
+    }
+
+    fn merge(&self, runs: Vec<Arc<Run>>) -> BoxedOperator {
+        let runs = runs.iter().map(|run| run.scan(&self.ctx)).collect();
         Box::new(Merge::new(&self.ctx, self.child.schema().to_vec(), runs, self.keys.items().to_vec()))
     }
 }
@@ -133,6 +163,13 @@ impl Operator for Sort {
             self.state = self.sort().await?;
         }
         self.ctx.kill.check()?;
+        // A slow reader would keep the rows in memory for a long time.
+        if matches!(self.state, State::InMemory(_))
+            && self.buffer.must_give_back(&self.ctx)
+            && let State::InMemory(rest) = std::mem::replace(&mut self.state, State::Done)
+        {
+            self.state = State::Merging(self.write(rest)?.scan(&self.ctx));
+        }
         let chunk = match &mut self.state {
             State::InMemory(output) => output.next(),
             State::Merging(runs) => runs.next().await?,

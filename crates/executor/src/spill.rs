@@ -63,6 +63,11 @@ impl Run {
         self.rows
     }
 
+    /// The memory that a reader needs for the largest block. Long rows make it exceed [`BLOCK_BYTES`].
+    pub(crate) fn block_bytes_max(&self) -> usize {
+        self.file.as_ref().map_or(0, |file| file.block_bytes_max)
+    }
+
     /// The block that has a row, with the positions of all its rows. For runs of [`RunWriter::spilling`].
     pub(crate) fn block_with(&self, position: usize) -> Result<(Range<usize>, Chunk), ExecError> {
         let file = self
@@ -170,7 +175,11 @@ impl RunWriter {
         (self.tail_rows, self.tail_bytes) = (0, 0);
         let file = match &mut self.run.file {
             Some(file) => file,
-            none => none.insert(SpillFile { file: TempFile::create(&self.ctx)?, ends: Vec::new() }),
+            none => none.insert(SpillFile {
+                file: TempFile::create(&self.ctx)?,
+                ends: Vec::new(),
+                block_bytes_max: 0,
+            }),
         };
         file.append(block, &self.run.schema)
     }
@@ -193,6 +202,10 @@ impl TempFile {
             .spill
             .as_ref()
             .ok_or(ExecError::InvalidPlan { reason: "no temporary storage is available for spilling" })?;
+        TempFile::create_in(store)
+    }
+
+    pub(crate) fn create_in(store: &SpillStore) -> Result<TempFile, ExecError> {
         let file = tempfile::tempfile_in(&store.folder).map_err(ExecError::Spill)?;
         metrics::counter!("tidewater_executor_spill_files_total").increment(1);
         tidewater_meter::record(|usage| usage.spill_files += 1);
@@ -221,6 +234,7 @@ struct SpillFile {
     file: TempFile,
     /// Where each block ends.
     ends: Vec<Offset>,
+    block_bytes_max: usize,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -236,6 +250,7 @@ impl SpillFile {
 
     fn append(&mut self, block: Chunk, schema: &[FieldType]) -> Result<(), ExecError> {
         let row = self.start_of(self.ends.len()).row + block.num_rows();
+        self.block_bytes_max = self.block_bytes_max.max(block.memory_size());
         self.file.write_at(self.file.len(), &lz4_flex::compress_prepend_size(&to_ipc(&[block], schema)))?;
         self.ends.push(Offset { byte: self.file.len(), row });
         Ok(())

@@ -24,6 +24,7 @@ mod batch;
 mod checksum;
 mod columns;
 mod cuts;
+mod load;
 mod loose_scan;
 mod outputs;
 mod pacing;
@@ -39,7 +40,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 use tidewater_columnar::replica::{FLAG_COLUMNAR, SEARCH_WIDTH_SHIFT, ScanCounts};
-use tidewater_executor::{ExecError, Handover, MemoryTracker};
+use tidewater_executor::{ExecError, Handover};
 use tidewater_meter::{current_governor, inherit};
 use tidewater_proto::{coprocessor, kvrpcpb, tipb};
 
@@ -50,6 +51,7 @@ use answer::Answer;
 use cuts::{Cutting, Scanned, find_cuts};
 use pipeline::Pipeline;
 
+pub(crate) use load::Load;
 pub(crate) use outputs::Outputs;
 pub(crate) use scan::ScanError;
 pub(crate) use source::{CachedRegion, RangeSource, ReadView};
@@ -135,6 +137,12 @@ pub(crate) async fn execute(
     config: CoprocessorConfig,
     compute: &tokio::runtime::Handle,
 ) -> coprocessor::Response {
+    // A statement of this process has passed its own queue, and must not wait again while it holds memory.
+    if Handover::current().is_none()
+        && let Some(busy) = Load::of_process().rejection()
+    {
+        return coprocessor::Response { region_error: Some(busy), ..coprocessor::Response::default() };
+    }
     if request.tp == REQUEST_TYPE_CHECKSUM {
         let running = checksum::run(request, view);
         return AbortOnDrop(compute.spawn(inherit(running))).join().await.unwrap_or_else(error_response);
@@ -226,7 +234,7 @@ struct Task {
 fn prepare(
     request: coprocessor::Request,
     mut view: ReadView,
-    config: CoprocessorConfig,
+    mut config: CoprocessorConfig,
     threads: usize,
 ) -> Result<Task, CoprocessorError> {
     match request.tp {
@@ -242,7 +250,7 @@ fn prepare(
         view.fill_cache = !context.not_fill_cache;
         view.cached.take_if(|_| context.not_fill_cache);
     }
-    let memory = MemoryTracker::with_quota("coprocessor", config.memory_quota);
+    let memory = Load::of_process().admit(&mut config);
     let ctx = pipeline::context(&dag, view.read_ts, memory)?;
     let layout = pipeline::Layout::parse(&mut dag)?;
     let bounds = request.ranges.first().zip(request.ranges.last());
@@ -316,7 +324,7 @@ fn record_counts(counts: &ScanCounts) {
 
 impl Task {
     async fn run(mut self) -> Result<coprocessor::Response, CoprocessorError> {
-        let mut chunks = Vec::new();
+        let (mut chunks, mut page) = (Vec::new(), Load::of_process().page());
         let (mut rows, mut bytes, mut drained) = (0_u64, 0, false);
         self.pipeline.root.open().await?;
         loop {
@@ -326,6 +334,7 @@ impl Task {
             };
             rows += chunk.num_rows() as u64;
             bytes += chunk.memory_size();
+            page.resize(bytes)?;
             chunks.push(chunk);
             self.source.lock().note_held(bytes as u64);
             if self.page_is_full(rows, bytes) {

@@ -56,6 +56,8 @@ usage! {
     backoff_ns,
     /// Time spent waiting for the rate or priority of a resource group.
     throttled_ns,
+    /// Time spent waiting for memory before the statement could begin.
+    memory_wait_ns,
     /// Time spent waiting for timestamps.
     timestamp_wait_ns,
     /// Time in the first, or only, phase of commits.

@@ -21,6 +21,7 @@ use tidewater_proto::internal::rangelockpb;
 use tidewater_proto::{
     PdService, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, coprocessor,
 };
+use tidewater_resource::internal::memory::budget;
 use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::internal::Shortcuts;
 use tokio::runtime::Handle;
@@ -66,10 +67,10 @@ impl MppConfig {
         }
     }
 
-    /// Allows a quarter of the machine's memory, if that is known.
+    /// Allows a quarter of the memory limit of the process, or else of the machine's memory, if that is known.
     pub fn for_machine(address: impl Into<String>) -> Self {
         let config = Self::new(address);
-        let quarter = tidewater_types::machine::memory_bytes().map(|bytes| bytes / 4);
+        let quarter = budget().limit().or_else(tidewater_types::machine::memory_bytes).map(|bytes| bytes / 4);
         Self { memory_bytes_max: quarter.unwrap_or(config.memory_bytes_max), ..config }
     }
 }
@@ -105,7 +106,7 @@ impl MppStore {
             ),
             compute: config.compute,
             is_standalone,
-            admission: Admission::new(config.memory_bytes_max, config.spill_directory),
+            admission: Admission::new(config.memory_bytes_max, config.spill_directory, budget()),
             queries: Arc::default(),
         })
     }

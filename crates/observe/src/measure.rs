@@ -125,6 +125,8 @@ measures! { |record|
     Allocations "Server_allocations" = record.usage.allocations,
     /// Lookups and seeks in a RocksDB engine of the same process.
     EngineReads "Local_engine_reads" = record.usage.engine_reads,
+    /// Waiting for memory before the statement could begin.
+    MemoryWait "Memory_wait_time" = record.usage.memory_wait_ns,
 }
 
 /// One value for each [`Measure`], which is the index.

@@ -7,6 +7,7 @@ mod prepared;
 mod recording;
 mod replication;
 mod results;
+mod uploads;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -29,11 +30,14 @@ use crate::auth::{self, AuthError, Claim};
 use crate::command::{Command, flush_statement};
 use crate::error::ConnectionError;
 use crate::handshake;
-use crate::packet::{PacketError, PacketStream, Transport};
+use crate::packet::{IDLE_BYTES, PacketError, PacketStream, Transport};
 use crate::packets::{self, Terminator};
 use crate::presence::Presence;
 use crate::rows::RowFormat;
 use crate::server::{Place, Shared};
+
+/// How long a connection whose session was ended for its memory waits to tell the client.
+const NOTICE_TIME: Duration = Duration::from_secs(600);
 
 /// Where a client comes from.
 #[derive(Debug, Clone)]
@@ -105,6 +109,7 @@ pub async fn serve(
         uid: peer.uid,
         events,
         statements: BTreeMap::new(),
+        long_data: BTreeMap::new(),
         replica: None,
         payload: Vec::new(),
         times: CommandTimes::default(),
@@ -113,6 +118,9 @@ pub async fn serve(
     let outcome = connection.run().await;
     if !matches!(outcome, Ok(End::Quit)) {
         connection.shared.db.recorders().count(Counter::AbortedClients, 1);
+    }
+    if let (Ok(End::Aborted), Some(error)) = (&outcome, connection.process.ended_for_memory()) {
+        return Box::pin(connection.end_with_notice(error)).await;
     }
     if let Err(error) = &outcome {
         tracing::debug!(connection_id, peer = peer.address, %error, "connection ended");
@@ -180,6 +188,8 @@ pub(crate) struct Connection {
     events: ConnectionEvents,
     multi_statements: bool,
     statements: BTreeMap<u32, prepared::Statement>,
+    /// By statement.
+    long_data: BTreeMap<u32, uploads::LongData>,
     replica: Option<tidewater_binlog::Replica>,
     /// Scratch space for one outgoing packet.
     payload: Vec<u8>,
@@ -219,9 +229,9 @@ impl Connection {
             let timeout =
                 self.session.protocol_settings().idle_transaction_timeout.filter(|_| in_transaction);
             let timeout = timeout.unwrap_or(Duration::from_secs(self.session.wait_timeout_secs()));
-            let packet = tokio::select! {
+            let mut packet = tokio::select! {
                 biased;
-                packet = self.stream.read_owned() => match packet {
+                packet = self.stream.read_piece() => match packet {
                     // Leaving without COM_QUIT is not polite, but usual.
                     Err(PacketError::Closed) => return Ok(End::Aborted),
                     packet => packet?,
@@ -234,7 +244,12 @@ impl Connection {
                 }
             };
             let outcome = {
-                let command = pin!(self.command(&packet));
+                let command = pin!(async {
+                    match self.is_upload(&packet) {
+                        true => tidewater_types::on_heap(|| self.upload(&mut packet)).await,
+                        false => self.command(&packet.bytes).await,
+                    }
+                });
                 AssertUnwindSafe(TimeSliced::new(command)).catch_unwind().await
             };
             let next = match outcome {
@@ -245,12 +260,38 @@ impl Connection {
             self.count_traffic();
             batching::yield_to_ready_tasks().await;
             self.stream.flush().await?;
-            self.stream.recycle(packet);
+            self.stream.recycle(packet.bytes);
+            self.stream.trim();
+            if self.payload.capacity() > IDLE_BYTES {
+                self.payload = Vec::new();
+            }
             match next {
                 Next::Command if self.process.is_connection_killed() => return Ok(End::Aborted),
                 Next::Command => {}
                 Next::Goodbye => return Ok(End::Quit),
             }
+        }
+    }
+
+    /// Frees all that the session holds, and answers the client's next command with `error`. Drivers do not read
+    /// before they have sent one.
+    async fn end_with_notice(mut self, error: SqlError) {
+        self.count_traffic();
+        self.close_statements().await;
+        self.session.close().await;
+        drop((self.process, self.events));
+        let stream = &mut self.stream;
+        if !stream.is_reading() {
+            stream.reset_sequence();
+        }
+        let command = async {
+            while !stream.read_piece().await?.is_last {}
+            Ok::<_, PacketError>(())
+        };
+        let received =
+            self.shared.stopping.run_until_cancelled(tokio::time::timeout(NOTICE_TIME, command)).await;
+        if matches!(received, Some(Ok(Ok(())))) {
+            end(stream, &ConnectionError::Refused(error)).await;
         }
     }
 
@@ -287,7 +328,7 @@ impl Connection {
             Command::StmtExecute { id, cursor, parameters } => {
                 self.execute_prepared(id, cursor, parameters).await?
             }
-            Command::StmtSendLongData { id, parameter, data } => self.long_data(id, parameter, data),
+            Command::StmtSendLongData { id, parameter, data } => self.add_long_data(id, parameter, data),
             Command::StmtFetch { id, rows } => self.fetch(id, rows).await?,
             Command::StmtReset(id) => self.reset_statement(id).await?,
             Command::StmtClose(id) => self.close_statement(id).await,
@@ -521,3 +562,6 @@ fn text_of(bytes: &[u8]) -> Result<&str, SqlError> {
         )
     })
 }
+
+#[cfg(test)]
+mod tests;

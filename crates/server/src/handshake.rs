@@ -84,7 +84,7 @@ pub async fn welcome(
         .connection_events(connection_id, &peer.host, transport)
         .map_err(ConnectionError::Refused)?;
     let outcome = log_in(stream, shared, connection_id, peer, &mut events).await.and_then(|welcome| {
-        if place.is_extra && !welcome.session.is_connection_administrator() {
+        if !place.admits(&welcome.session, peer) {
             return Err(ConnectionError::Refused(too_many_connections(&shared.db)));
         }
         events.authenticated(&welcome.options).map_err(ConnectionError::Refused)?;

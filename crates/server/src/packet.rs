@@ -1,8 +1,10 @@
 //! Packets over a byte stream: framing, sequence numbers, limits and buffering.
 //!
-//! The framing itself is `mysql_common`'s codec; this file adds the buffers. Written packets gather in memory until
+//! The format is in [`framing`]; this file adds the buffers. Written packets gather in memory until
 //! [`PacketStream::flush`], or until [`FLUSH_BYTES`] are waiting, so that a result of many rows takes few system calls
 //! and a slow client holds back the statement that feeds it.
+
+mod framing;
 
 use std::io;
 use std::pin::Pin;
@@ -11,12 +13,11 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use futures::FutureExt;
-use mysql_common::proto::codec::PacketCodec;
-use mysql_common::proto::codec::error::PacketCodecError;
 use tidewater_accounts::ClientTls;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio_rustls::TlsAcceptor;
 
+use self::framing::Framing;
 use crate::tls::names;
 
 /// Waiting output above this size is sent before more is taken.
@@ -28,8 +29,11 @@ pub const LOGIN_PACKET_BYTES: usize = 64 * 1024;
 /// Buffers larger than this are given back when they are empty, so that one large statement does not pin memory.
 const KEEP_BYTES: usize = 1024 * 1024;
 
-/// Room for the headers of a compressed packet and for what small payloads grow by.
-const COMPRESSED_EXTRA_BYTES: usize = 256;
+/// Between commands, a connection keeps only buffers up to this size.
+pub const IDLE_BYTES: usize = 32 * 1024;
+
+/// A longer command is read in pieces of about this size.
+const PIECE_BYTES: usize = 64 * 1024;
 
 /// How long the last words to a client may take.
 const GOODBYE_TIME: Duration = Duration::from_secs(1);
@@ -105,10 +109,16 @@ pub struct TlsFacts {
     pub cipher: String,
 }
 
+/// A packet, or a part of a long one.
+pub struct Piece {
+    pub bytes: Vec<u8>,
+    pub is_last: bool,
+}
+
 /// The two directions of one connection.
 pub struct PacketStream {
     transport: Box<dyn Transport>,
-    codec: PacketCodec,
+    framing: Framing,
     input: BytesMut,
     output: BytesMut,
     packet: Vec<u8>,
@@ -135,11 +145,9 @@ pub struct Traffic {
 impl PacketStream {
     /// A stream in the state before login: small packets only.
     pub fn new(transport: Box<dyn Transport>) -> Self {
-        let mut codec = PacketCodec::default();
-        codec.max_allowed_packet = LOGIN_PACKET_BYTES;
         Self {
             transport,
-            codec,
+            framing: Framing::new(LOGIN_PACKET_BYTES),
             input: BytesMut::new(),
             output: BytesMut::new(),
             packet: Vec::new(),
@@ -155,17 +163,17 @@ impl PacketStream {
 
     /// Sets the largest packet taken from the client, in bytes.
     pub fn set_limit(&mut self, bytes: usize) {
-        self.codec.max_allowed_packet = bytes;
+        self.framing.limit = bytes;
     }
 
     /// The next packet begins a new exchange.
     pub fn reset_sequence(&mut self) {
-        self.codec.reset_seq_id();
+        self.framing.reset_sequence();
     }
 
     /// Both sides compress from now on (zlib, as `CLIENT_COMPRESS` asks).
     pub fn compress(&mut self) {
-        self.codec.compress(mysql_common::proto::codec::Compression::default());
+        self.framing.compress();
     }
 
     /// Goes on within TLS. What the client has sent behind its request for TLS already belongs to the handshake: it
@@ -235,36 +243,31 @@ impl PacketStream {
 
     /// Reads one packet. The slice is good until the next call. Cancel safe.
     pub async fn read(&mut self) -> Result<&[u8], PacketError> {
+        self.fill(usize::MAX).await?;
+        Ok(&self.packet)
+    }
+
+    /// Reads until the packet is complete, which it returns, or has `bytes_max` bytes.
+    async fn fill(&mut self, bytes_max: usize) -> Result<bool, PacketError> {
         if std::mem::take(&mut self.delivered) {
             self.packet.clear();
-            if self.packet.capacity() > KEEP_BYTES {
-                self.packet = Vec::new();
-            }
         }
         loop {
-            let limit = self.codec.max_allowed_packet;
             let buffered = self.input.len();
-            let complete = match self.codec.decode(&mut self.input, &mut self.packet) {
-                Ok(complete) => complete,
-                Err(error) => {
-                    self.skip_sequence_number();
-                    return Err(stream_error(&error, limit));
-                }
-            };
+            let decoded = self.framing.decode(&mut self.input, &mut self.packet, bytes_max);
+            let complete = decoded.inspect_err(|_| self.skip_sequence_number())?;
             self.traffic.received += (buffered - self.input.len()) as u64;
             self.is_reading = !complete && (self.is_reading || buffered > 0);
-            if complete {
+            if complete || self.packet.len() >= bytes_max {
                 self.delivered = true;
-                return Ok(&self.packet);
+                return Ok(complete);
             }
             self.input.reserve(16 * 1024);
             let timeout = self.read_timeout.filter(|_| self.is_reading);
             if within(timeout, self.transport.read_buf(&mut self.input)).await? == 0 {
-                let nothing_begun = self.input.is_empty() && self.packet.is_empty();
-                return Err(if nothing_begun {
-                    PacketError::Closed
-                } else {
-                    PacketError::Io(io::ErrorKind::UnexpectedEof.into())
+                return Err(match self.is_reading {
+                    true => PacketError::Io(io::ErrorKind::UnexpectedEof.into()),
+                    false => PacketError::Closed,
                 });
             }
         }
@@ -272,7 +275,7 @@ impl PacketStream {
 
     /// A packet that is refused has used up its number all the same: the client expects the error under the next one.
     pub fn skip_sequence_number(&mut self) {
-        let _ = self.codec.encode(&mut &[][..], &mut BytesMut::new());
+        let _ = self.framing.encode(&[], &mut BytesMut::new());
     }
 
     /// Reads one packet and gives it away; [`PacketStream::recycle`] takes its memory back. Cancel safe.
@@ -284,6 +287,23 @@ impl PacketStream {
     /// Takes back the memory of a packet that was given away.
     pub fn recycle(&mut self, packet: Vec<u8>) {
         self.packet = packet;
+    }
+
+    /// Reads a packet up to about [`PIECE_BYTES`], or the next such part of it. Cancel safe.
+    pub async fn read_piece(&mut self) -> Result<Piece, PacketError> {
+        let is_last = self.fill(PIECE_BYTES).await?;
+        Ok(Piece { bytes: std::mem::take(&mut self.packet), is_last })
+    }
+
+    /// Gives back the buffers that a large command or result has grown. Nothing may be waiting to be sent.
+    pub fn trim(&mut self) {
+        debug_assert!(self.output.is_empty());
+        if self.output.capacity() > IDLE_BYTES {
+            self.output = BytesMut::new();
+        }
+        if self.packet.capacity() > IDLE_BYTES {
+            self.packet = Vec::new();
+        }
     }
 
     /// Ready when the client is gone. What it sends meanwhile is kept for the next [`PacketStream::read`]; behind
@@ -306,17 +326,11 @@ impl PacketStream {
 
     /// Queues one packet.
     pub fn queue(&mut self, payload: &[u8]) -> Result<(), PacketError> {
-        let limit = self.codec.max_allowed_packet;
-        // The limit is one on what clients send; what the server sends is bounded by what it stored.
-        self.codec.max_allowed_packet = usize::MAX;
-        // Bytes that cannot be compressed grow a little; the codec cuts them off when there is no room behind them.
-        self.output.reserve(payload.len() + payload.len() / 512 + COMPRESSED_EXTRA_BYTES);
         self.has_queued = true;
         let queued = self.output.len();
-        let done = self.codec.encode(&mut &payload[..], &mut self.output);
+        let done = self.framing.encode(payload, &mut self.output);
         self.traffic.sent += (self.output.len() - queued) as u64;
-        self.codec.max_allowed_packet = limit;
-        done.map_err(|error| stream_error(&error, limit))
+        done
     }
 
     /// Queues one packet and sends what waits when that has grown large.
@@ -347,6 +361,22 @@ impl PacketStream {
         Ok(())
     }
 
+    /// The encoded packets that wait to be sent.
+    pub fn output(&self) -> &[u8] {
+        &self.output
+    }
+
+    /// Takes them away. The caller has to pass the same bytes to [`Self::send_encoded`].
+    pub fn take_output(&mut self) -> BytesMut {
+        std::mem::take(&mut self.output)
+    }
+
+    /// Sends bytes from [`Self::take_output`].
+    pub async fn send_encoded(&mut self, bytes: &[u8]) -> Result<(), PacketError> {
+        self.output.extend_from_slice(bytes);
+        self.flush().await
+    }
+
     /// Says goodbye to the peer; errors do not matter any more, and one that does not listen is not waited for.
     pub async fn shutdown(&mut self) {
         let goodbye = async {
@@ -367,14 +397,6 @@ async fn within<T>(
     match operation.as_mut().now_or_never() {
         Some(result) => result,
         None => Box::pin(tokio::time::timeout(timeout, operation)).await?,
-    }
-}
-
-fn stream_error(error: &PacketCodecError, limit: usize) -> PacketError {
-    match error {
-        PacketCodecError::PacketTooLarge => PacketError::TooLarge { limit },
-        PacketCodecError::Io(error) => PacketError::Io(io::Error::new(error.kind(), error.to_string())),
-        other => PacketError::Malformed(other.to_string()),
     }
 }
 

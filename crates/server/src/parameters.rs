@@ -27,40 +27,20 @@ pub struct Bindings {
     types: Vec<DeclaredType>,
     /// Their encoding. Most drivers send the same types with each execution.
     encoded_types: Vec<u8>,
-    /// Pieces of long values, by parameter.
+    /// The long values of the next execution, by parameter.
     long_data: BTreeMap<u16, Vec<u8>>,
-    /// Bytes in `long_data`.
-    long_bytes: usize,
-    /// A fault in long data, which has no answer of its own and is told at the next execution.
-    fault: Option<SqlError>,
 }
 
 impl Bindings {
-    /// Takes a piece of a long value. Above `limit` bytes in all the next execution fails.
-    pub fn add_long_data(&mut self, parameter: u16, piece: &[u8], limit: usize) {
-        if self.long_bytes + piece.len() > limit {
-            let message = "Parameter of prepared statement which is set through mysql_send_long_data() is longer than 'max_allowed_packet' bytes";
-            self.fault = Some(SqlError::new(ErrorCode::NetPacketTooLarge, message));
-            return;
-        }
-        self.long_bytes += piece.len();
-        self.long_data.entry(parameter).or_default().extend_from_slice(piece);
-    }
-
-    /// Forgets long values.
-    pub fn reset(&mut self) {
-        self.long_data.clear();
-        self.long_bytes = 0;
-        self.fault = None;
+    /// Takes the values that were sent ahead of the next execution.
+    pub fn set_long_data(&mut self, values: BTreeMap<u16, Vec<u8>>) {
+        self.long_data = values;
     }
 
     /// Decodes the values of an execution of a statement with `count` parameters. Long data is used up.
     pub fn bind(&mut self, bytes: &[u8], count: usize) -> Result<Vec<Parameter>, SqlError> {
-        let result = match self.fault.take() {
-            Some(fault) => Err(fault),
-            None => self.decode(&mut Reader(bytes), count),
-        };
-        self.reset();
+        let result = self.decode(&mut Reader(bytes), count);
+        self.long_data.clear();
         result
     }
 
@@ -318,7 +298,7 @@ mod tests {
         assert_eq!(Bindings::default().bind(&[0, 1, 17, 0, 0], 1).expect_err("an internal type").code, 1210);
         for parameter in [0, 1] {
             let mut bindings = Bindings::default();
-            bindings.add_long_data(parameter, b"ab", 10);
+            bindings.set_long_data([(parameter, b"ab".to_vec())].into());
             assert_eq!(bindings.bind(&[0, 1, 1, 0, 5], 1).expect_err("no string parameter").code, 1210);
         }
     }
@@ -344,12 +324,10 @@ mod tests {
     #[test]
     fn long_data_takes_the_place_of_a_value() {
         let mut bindings = Bindings::default();
-        bindings.add_long_data(1, b"ab", 10);
-        bindings.add_long_data(1, b"cd", 10);
+        bindings.set_long_data([(1, b"abcd".to_vec())].into());
         let values = bindings.bind(&[0, 1, 1, 0, 252, 0, 5], 2).expect("one value and long data");
         assert_eq!(values[0].value, Datum::Int(5));
         assert_eq!(values[1].value, Datum::Bytes(b"abcd".to_vec()));
-        bindings.add_long_data(1, b"0123456789a", 10);
         assert!(bindings.bind(&[0, 0, 5], 2).is_err());
     }
 

@@ -68,10 +68,7 @@ pub async fn send_chunk(
     let columns = resolve(fields, chunk, results)?;
     for row in 0..chunk.num_rows() {
         buffer.clear();
-        match format {
-            RowFormat::Text => TextRows(&columns).write(row, buffer),
-            RowFormat::Binary => BinaryRows(&columns).write(row, buffer),
-        }
+        write_row(format, &columns, row, buffer);
         stream.queue(buffer)?;
         if stream.is_full() {
             stream.flush().await?;
@@ -88,13 +85,33 @@ pub fn encode_chunk(
     out: &mut Vec<u8>,
 ) -> Result<(), RowError> {
     let columns = resolve(fields, chunk, Charset::Utf8mb4)?;
+    (0..chunk.num_rows()).for_each(|row| write_row(format, &columns, row, out));
+    Ok(())
+}
+
+/// Passes the payload of each row to `take`.
+pub(crate) fn for_each_row(
+    format: RowFormat,
+    fields: &[ResultField],
+    chunk: &Chunk,
+    results: Charset,
+    take: &mut dyn FnMut(&[u8]) -> Result<(), PacketError>,
+) -> Result<(), RowError> {
+    let (columns, mut payload) = (resolve(fields, chunk, results)?, Vec::new());
     for row in 0..chunk.num_rows() {
-        match format {
-            RowFormat::Text => TextRows(&columns).write(row, out),
-            RowFormat::Binary => BinaryRows(&columns).write(row, out),
-        }
+        payload.clear();
+        write_row(format, &columns, row, &mut payload);
+        take(&payload)?;
     }
     Ok(())
+}
+
+#[inline]
+fn write_row(format: RowFormat, columns: &[Column<'_>], row: usize, out: &mut Vec<u8>) {
+    match format {
+        RowFormat::Text => TextRows(columns).write(row, out),
+        RowFormat::Binary => BinaryRows(columns).write(row, out),
+    }
 }
 
 /// A column with its array's real type.

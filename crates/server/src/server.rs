@@ -4,15 +4,15 @@ use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tidewater_observe::Counter;
-use tidewater_session::Database;
 use tidewater_session::password::NONCE_LEN;
+use tidewater_session::{Database, Session};
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -28,6 +28,10 @@ use crate::{ProxyNetworks, SocketFile, handshake, packets};
 
 /// Connections that are open when the server stops have this long to finish their statement and transaction.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
+
+/// So many clients may try to log in beyond `max_connections`, so that those that retry do not crowd out an
+/// administrator. Further ones are refused without a greeting.
+const EXTRA_CONNECTIONS_MAX: usize = 256;
 
 /// How a server is set up.
 pub struct ServerOptions {
@@ -82,6 +86,9 @@ pub struct Shared {
     pub(crate) stopping: CancellationToken,
     random: Mutex<StdRng>,
     connections: AtomicUsize,
+    /// Those of them that came when the limit was reached.
+    extra_connections: AtomicUsize,
+    is_reserve_taken: AtomicBool,
     max_connections: usize,
 }
 
@@ -184,6 +191,8 @@ impl Server {
             stopping: CancellationToken::new(),
             random: Mutex::new(StdRng::from_seed(options.random_seed)),
             connections: AtomicUsize::new(0),
+            extra_connections: AtomicUsize::new(0),
+            is_reserve_taken: AtomicBool::new(false),
             max_connections: options.max_connections,
         })
     }
@@ -271,23 +280,45 @@ pub fn too_many_connections(db: &Database) -> SqlError {
 /// One of the connections that are allowed; given back when dropped.
 pub struct Place {
     shared: Arc<Shared>,
-    /// It is the one beyond the limit, which is kept for administrators.
-    pub is_extra: bool,
+    /// It is beyond the limit, so only an administrator may keep it.
+    is_extra: bool,
+    holds_reserve: AtomicBool,
 }
 
 impl Place {
     fn take(shared: &Arc<Shared>) -> Option<Self> {
         let before = shared.connections.fetch_add(1, Ordering::Relaxed);
         let limit = shared.max_connections();
-        let place = Self { shared: shared.clone(), is_extra: before == limit };
+        // Clients that are only logging in beyond the limit take no place from others.
+        let is_extra = before.saturating_sub(shared.extra_connections.load(Ordering::Relaxed)) >= limit;
+        let extra_before =
+            if is_extra { shared.extra_connections.fetch_add(1, Ordering::Relaxed) } else { 0 };
+        let place = Self { shared: shared.clone(), is_extra, holds_reserve: AtomicBool::new(false) };
         metrics::gauge!("tidewater_server_connections").increment(1);
         metrics::gauge!("tidewater_server_max_connections").set(limit as f64);
-        (before <= limit).then_some(place)
+        (extra_before < EXTRA_CONNECTIONS_MAX).then_some(place)
+    }
+
+    /// Whether a client that has logged in may stay. As in MySQL, one place beyond the limit is reserved for an
+    /// administrator. Those on the Unix socket do not need it, so an application cannot lock them out.
+    pub fn admits(&self, session: &Session, peer: &Peer) -> bool {
+        let takes_reserve = || {
+            let is_free = !self.shared.is_reserve_taken.swap(true, Ordering::Relaxed);
+            self.holds_reserve.store(is_free, Ordering::Relaxed);
+            is_free
+        };
+        !self.is_extra || (session.is_connection_administrator() && (peer.is_unix_socket || takes_reserve()))
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
+        if *self.holds_reserve.get_mut() {
+            self.shared.is_reserve_taken.store(false, Ordering::Relaxed);
+        }
+        if self.is_extra {
+            self.shared.extra_connections.fetch_sub(1, Ordering::Relaxed);
+        }
         self.shared.connections.fetch_sub(1, Ordering::Relaxed);
         metrics::gauge!("tidewater_server_connections").decrement(1);
     }

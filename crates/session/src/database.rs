@@ -15,6 +15,7 @@ use tidewater_expr::Sleeper;
 use tidewater_locks::NodeLocks;
 use tidewater_observe::Recorders;
 use tidewater_proto::{SqlPeerConnector, SqlPeerService};
+use tidewater_resource::internal::memory::{Budget, budget};
 use tidewater_statement::{Services, StatementContext};
 use tidewater_sysviews as sysviews;
 use tidewater_table::AutoIds;
@@ -29,7 +30,7 @@ use crate::bootstrap::NewDatabase;
 use crate::error::from_ddl;
 use crate::extensions::{Authenticator, ConnectionEvents, Extensions, Transport};
 use crate::jobs::{self, Jobs};
-use crate::monitor::Cancelled;
+use crate::memory::SessionMemory;
 use crate::planned::result_fields;
 use crate::privileges::AccountCache;
 use crate::processes::ProcessList;
@@ -85,10 +86,10 @@ pub struct Database {
     pub(crate) processes: ProcessList,
     pub(crate) services: Arc<Services>,
     /// What all sessions hold.
-    pub(crate) memory: MemoryTracker,
+    pub(crate) memory: SessionMemory,
     /// The files of spilled rows.
     disk: MemoryTracker,
-    pub(crate) cancelled: Cancelled,
+    pub(crate) watches_memory: AtomicBool,
     pub(crate) locks: Arc<NodeLocks>,
     /// Answers of stores that may be given again.
     pub(crate) results: Arc<ResultCache>,
@@ -122,7 +123,7 @@ tidewater_types::internal::send_and_sync!(Database {
     services,
     memory,
     disk,
-    cancelled,
+    watches_memory,
     locks,
     results,
     plans,
@@ -178,6 +179,8 @@ impl Database {
         let results = options.result_cache.clone().unwrap_or_default();
         let locks = NodeLocks::with_cache(&ddl, tidewater_distsql::internal::table_cache_beside(&results));
         let shortcuts = tidewater_txn::internal::shortcuts(&options.txn);
+        // Tests provide a budget of their own.
+        let budget = extensions.get::<&'static Budget>().map_or(budget(), |own| *own);
         let database = Arc::new_cyclic(|database| {
             let (services, stats) =
                 (services(&options, ddl, auto_ids, database), Arc::<Statistics>::default());
@@ -193,9 +196,9 @@ impl Database {
             );
             Self {
                 processes: ProcessList::new(services.ddl.number(), locks.metadata_waits().clone()),
-                memory: MemoryTracker::unlimited("server"),
+                memory: SessionMemory::new(budget),
                 disk: MemoryTracker::unlimited("disk"),
-                cancelled: Cancelled::default(),
+                watches_memory: AtomicBool::new(false),
                 locks,
                 binlog: Binlog::new(Arc::clone(&services)),
                 results,
@@ -221,7 +224,9 @@ impl Database {
                 options,
             }
         });
-        database.guard_memory();
+        if budget.limit().is_some() {
+            database.watch_memory();
+        }
         database.set_variable_default("tmpdir", &std::env::temp_dir().to_string_lossy());
         // Drivers convert TIMESTAMP values by this name when `time_zone` is SYSTEM.
         let system_zone = reported_name(&TimeZone::system(), database.started_micros);

@@ -41,6 +41,7 @@ mod jobs;
 mod leaves;
 mod load_data;
 mod lost_locks;
+mod memory;
 mod metadata_locks;
 mod monitor;
 mod outfile;
@@ -94,4 +95,6 @@ pub use tracking::StateChange;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::files::{FileAccess, FileSink, FileSource, OutputFormat};
+    pub use crate::memory::{CommandCost, Grant};
+    pub use crate::session::buffers::{command_spool, reserve_command, session_memory};
 }

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use tidewater_executor::MemoryReservation;
 use tidewater_parser::ast::{Command, Execute, Expr, Statement};
 use tidewater_tuning::StatementKey;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeCode};
 
 use crate::context::Arguments;
 use crate::error::sql_error;
+use crate::memory::CommandCost;
 use crate::result::ResultField;
 
 /// The answer to `COM_STMT_PREPARE`.
@@ -68,6 +70,12 @@ pub(crate) struct Prepared {
 }
 
 impl Prepared {
+    /// An estimate of its memory. The syntax tree is divided among the sessions that share it, not counting the cache.
+    pub(crate) fn bytes(&self) -> usize {
+        let sessions = (Arc::strong_count(&self.command) - 1).max(1);
+        size_of::<Self>() + self.text.len() + CommandCost::of_tree(&self.text) / sessions
+    }
+
     /// Switches to the statement's database for one execution.
     pub(crate) fn enter_database(&self, current: &mut Option<Arc<str>>) -> OuterDatabase {
         if *current == self.database || matches!(*self.command, Command::Statement(Statement::Use(_))) {
@@ -109,7 +117,7 @@ impl OuterDatabase {
 /// The prepared statements of a session: by id for the protocol, by name for SQL.
 #[derive(Default)]
 pub(crate) struct PreparedStatements {
-    by_id: BTreeMap<u32, Arc<Prepared>>,
+    by_id: BTreeMap<u32, (Arc<Prepared>, MemoryReservation)>,
     names: HashMap<String, u32>,
     last_id: u32,
     /// Kept here so that the next command restores it if the future of an execution is dropped.
@@ -117,15 +125,15 @@ pub(crate) struct PreparedStatements {
 }
 
 impl PreparedStatements {
-    pub(crate) fn add(&mut self, prepared: Prepared) -> u32 {
+    pub(crate) fn add(&mut self, prepared: Prepared, memory: MemoryReservation) -> u32 {
         self.last_id = self.last_id.wrapping_add(1).max(1);
         let id = self.last_id;
-        self.by_id.insert(id, Arc::new(prepared));
+        self.by_id.insert(id, (Arc::new(prepared), memory));
         id
     }
 
     pub(crate) fn by_id(&self, id: u32) -> Option<&Arc<Prepared>> {
-        self.by_id.get(&id)
+        self.by_id.get(&id).map(|(prepared, _)| prepared)
     }
 
     /// A prepared statement, and what to run it with.

@@ -13,7 +13,8 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidewater_ddl::{LockSet, NODE_NUMBERS};
-use tidewater_executor::{KillFlag, MemoryTracker};
+use tidewater_executor::internal::Pool;
+use tidewater_executor::{ExecError, KillFlag, MemoryTracker};
 use tidewater_groups::Membership;
 use tidewater_locks::MetadataWaits;
 use tidewater_meter::Meter;
@@ -25,6 +26,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::error::from_exec;
+use crate::memory::Holdings;
 use crate::result::StatusFlags;
 use crate::session::SessionOptions;
 use crate::statement::Request;
@@ -44,10 +46,11 @@ pub struct Process {
     /// Whether the account had SYSTEM_USER at login or at its last SET ROLE.
     is_system_user: AtomicBool,
     killed: Notify,
-    /// What the session holds: its statements, cursors and open transaction.
+    /// What the session holds: its statements, cursors, open transaction, large packets and `holdings`.
     pub(crate) memory: MemoryTracker,
     /// What statements and cursors hold, for which there is a quota (`tidb_mem_quota_query`).
     pub(crate) statement_memory: MemoryTracker,
+    pub(crate) holdings: Holdings,
     /// When the running statement began, microseconds since the epoch; 0 between statements.
     busy_since: AtomicI64,
     /// Tells whether the client is still there.
@@ -109,9 +112,20 @@ impl Process {
         self.interrupt.raise(KillFlag::time_out);
     }
 
-    /// Ends the running statement with error 8175: it holds the most when the server has no memory left.
-    pub(crate) fn cancel_for_memory(&self) {
-        self.interrupt.raise(KillFlag::cancel_for_memory);
+    /// Completes when the running statement is canceled for its memory, with the error for its client.
+    #[doc(hidden)]
+    pub async fn canceled_for_memory(&self) -> SqlError {
+        self.interrupt.query_killed().await;
+        match self.holdings.cancellation().filter(|_| self.interrupt.flag().is_cancelled_for_memory()) {
+            Some(error) => error,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// The error for the client if the session was ended for its memory.
+    #[doc(hidden)]
+    pub fn ended_for_memory(&self) -> Option<SqlError> {
+        self.holdings.termination()
     }
 
     /// Ends the running statement when `until` has come, unless the guard is dropped before.
@@ -196,6 +210,13 @@ impl Process {
     /// Functions and the planner only know that they were interrupted: gives the reason.
     pub(crate) fn why_interrupted(&self, error: SqlError) -> SqlError {
         match self.interrupt.check() {
+            Err(ExecError::ServerMemoryExceeded { .. })
+                if [ErrorCode::QueryInterrupted, ErrorCode::MemoryExceedForQuery]
+                    .map(ErrorCode::number)
+                    .contains(&error.code) =>
+            {
+                self.holdings.cancellation().unwrap_or(error)
+            }
             Err(reason) if error.code == ErrorCode::QueryInterrupted.number() => {
                 self.group.check_limit(&self.meter).err().unwrap_or_else(|| from_exec(reason))
             }
@@ -232,6 +253,13 @@ impl Process {
         }
         if self.waits.is_waiting(self.id) {
             info.state = "Waiting for table metadata lock".into();
+        }
+        if self.holdings.is_queued() {
+            info.state = "Waiting for memory".into();
+            // A large command waits before it becomes a statement.
+            if info.statement.is_none() {
+                info.command = "Query".into();
+            }
         }
         info
     }
@@ -341,9 +369,9 @@ impl ProcessList {
         id: u64,
         info: ProcessInfo,
         recorder: Option<Arc<SessionRecorder>>,
-        server: &MemoryTracker,
+        pool: &Arc<Pool>,
     ) -> Arc<Process> {
-        let memory = server.child("session");
+        let memory = pool.tracker().child("session");
         // The label stands in the text of errors.
         let statement_memory = memory.child(id.to_string());
         let quota_only_logs = Arc::clone(&self.quota_only_logs);
@@ -364,6 +392,7 @@ impl ProcessList {
             kill_connection: AtomicBool::new(false),
             is_system_user: AtomicBool::new(false),
             killed: Notify::new(),
+            holdings: Holdings::new(pool, &memory),
             memory,
             statement_memory,
             busy_since: AtomicI64::new(0),

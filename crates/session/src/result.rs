@@ -400,6 +400,13 @@ impl RecordSet {
         self.finish(None);
     }
 
+    /// Ends the statement with an error while nobody is asking for its rows, and frees its operators.
+    #[doc(hidden)]
+    pub fn fail(&mut self, error: &SqlError) {
+        self.rest = None;
+        self.finish(Some(error));
+    }
+
     /// Warnings of the statement so far; complete after the last chunk.
     pub fn warnings(&self) -> u16 {
         self.end.as_ref().map_or(0, QueryEnd::warnings)

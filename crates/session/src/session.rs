@@ -1,6 +1,7 @@
 //! One session.
 
 pub(crate) mod analyze;
+pub(crate) mod buffers;
 mod dispatch;
 pub(crate) mod evolution;
 mod import;
@@ -40,6 +41,8 @@ use crate::result::{OkResult, ResultField, StatementResult, StatusFlags};
 use crate::statement::metered;
 use crate::transaction::TransactionState;
 use crate::variables::{self, SessionVariables};
+
+pub(crate) use lifecycle::Work;
 
 /// Who a session belongs to and what its client asked for.
 #[derive(Debug, Clone, Default)]
@@ -105,7 +108,7 @@ impl Session {
                 statement: None,
             },
             recorder,
-            &db.memory,
+            &db.memory.pool,
         );
         let mut session = Self {
             plans: PlanManager::new(Arc::clone(&db.plans)),
@@ -353,7 +356,7 @@ impl Session {
         self.handlers = Default::default();
         self.import_reports = None;
         self.sequence_values = Default::default();
-        self.env.user_vars = Arc::default();
+        self.env.process.holdings.clear_user_vars();
         self.env.tracker = Default::default();
         self.env.current_db = None;
         self.prepared = PreparedStatements::default();
@@ -474,6 +477,8 @@ impl std::fmt::Debug for Session {
 impl Drop for Session {
     fn drop(&mut self) {
         self.env.db.processes.remove(self.env.process.id);
+        // Others may keep the process for a while.
+        self.env.process.holdings.clear_user_vars();
         self.env.db.locks.named().release_all(self.env.process.id);
     }
 }

@@ -1,11 +1,14 @@
 //! Under a quota that its rows pass many times, an operator gives what it gives in memory.
 
+use futures::executor::block_on;
+use tidewater_executor::internal::Pool;
 use tidewater_executor::{
     BoxedOperator, BuildSide, ExecContext, ExecError, HashAggregate, HashJoin, HashJoinSpec, JoinKey,
     JoinKind, MemoryTracker, Projection, RecursionSpec, RecursiveUnion, Run, SharedScan, SharedTable, Sort,
     SortKey, SpillStore, StreamAggregate, TopN, Window, WindowSpec,
 };
 use tidewater_expr::{AggregateCall, AggregateFunction, Expr, Frame, FrameBound, SortItem, WindowCall};
+use tidewater_resource::internal::memory::{Budget, Pressure};
 use tidewater_types::{Datum, Decimal, FieldType};
 
 use crate::support::{Row, call, column, context, int, nullable, run, sorted, try_run, values};
@@ -54,6 +57,54 @@ fn sorts_stay_stable_through_merges_of_merges() {
     assert_eq!(plain, spilled);
     let (_, top) = both(|ctx| Box::new(TopN::new(ctx, input(ctx, 4000, 50), keys(), 700, 900)));
     assert_eq!(plain[700..1600], top);
+}
+
+/// A context without a quota, in a process that has 4 MiB.
+fn budgeted(folder: &std::path::Path, level: Pressure) -> (ExecContext, &'static Budget, MemoryTracker) {
+    let budget: &'static Budget = Box::leak(Box::default());
+    budget.set_limit(4 << 20);
+    budget.observe(budget.threshold(level));
+    let (memory, disk) =
+        (Pool::new("test", u64::MAX, budget).tracker().clone(), MemoryTracker::unlimited("disk"));
+    let spill = Some(SpillStore { folder: folder.into(), disk: disk.clone() });
+    (ExecContext { memory, spill, ..ExecContext::default() }, budget, disk)
+}
+
+fn sort(ctx: &ExecContext, count: i64) -> BoxedOperator {
+    Box::new(Sort::new(ctx, input(ctx, count, 50), vec![SortKey::descending(int(0))]))
+}
+
+#[test]
+fn pressure_makes_a_sort_spill_below_its_quota() {
+    let (folder, plain) = (tempfile::tempdir().unwrap(), run(sort(&ExecContext::default(), 9000)));
+    for level in [Pressure::None, Pressure::Spill] {
+        let (ctx, _, disk) = budgeted(folder.path(), level);
+        // Few rows at a time, so that there are more runs than one merge may read.
+        let ctx = ExecContext { max_chunk_rows: 300, ..ctx };
+        assert_eq!(run(sort(&ctx, 9000)), plain);
+        assert_eq!(disk.consumed_max() > 0, level == Pressure::Spill);
+        assert!(level == Pressure::None || ctx.memory.consumed_max() < 128 << 10);
+    }
+}
+
+#[test]
+fn sorts_that_are_read_slowly_stay_within_the_budget_and_give_way() {
+    let folder = tempfile::tempdir().unwrap();
+    let (ctx, budget, disk) = budgeted(folder.path(), Pressure::None);
+    let read = |sort: &mut BoxedOperator| block_on(sort.next()).unwrap().map_or(0, |chunk| chunk.num_rows());
+    let mut sorts: Vec<_> = (0..8).map(|_| sort(&ctx, 9000)).collect();
+    for sort in &mut sorts {
+        block_on(sort.open()).unwrap();
+    }
+    let mut rows: usize = sorts.iter_mut().map(read).sum();
+    assert!(disk.consumed() > 0 && (1 << 20..budget.room()).contains(&ctx.memory.consumed()));
+    budget.observe(budget.threshold(Pressure::Spill));
+    rows += sorts.iter_mut().map(read).sum::<usize>();
+    assert_eq!(ctx.memory.consumed(), 0);
+    while let more @ 1.. = sorts.iter_mut().map(read).sum::<usize>() {
+        rows += more;
+    }
+    assert_eq!(rows, 8 * 9000);
 }
 
 #[test]

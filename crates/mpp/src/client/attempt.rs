@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tidewater_distsql::ReadContext;
 use tidewater_executor::Workers;
+use tidewater_executor::internal::quota_room;
 use tidewater_plan::PlanFragment;
 use tidewater_txn::TxnClient;
 use tokio::sync::oneshot;
@@ -129,7 +130,7 @@ fn settings(statement: &MppStatement, ctx: &ReadContext, query_id: u64) -> Dispa
         read_ts: ctx.snapshot.ts().into_inner(),
         statement_id: *statement.state.id.get_or_init(|| query_id),
         eval: wire::EvalSettings::of(&ctx.exec.eval),
-        memory_bytes_max: ctx.exec.memory.room().saturating_add(ctx.exec.memory.consumed()),
+        memory_bytes_max: quota_room(&ctx.exec.memory).saturating_add(ctx.exec.memory.consumed()),
         disk_bytes_max: ctx.exec.spill.as_ref().map(|spill| spill.disk.room()),
         join_workers: joins as u32,
         aggregate_workers: aggregates as u32,

@@ -9,7 +9,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tidewater_executor::internal::Pool;
 use tidewater_executor::{ExecContext, MemoryTracker, SpillStore};
+use tidewater_resource::internal::memory::{Budget, Pressure};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::MppError;
@@ -22,9 +24,11 @@ const BYTES_PER_STATEMENT: u64 = 256 << 20;
 const STATEMENTS_MAX: u64 = 32;
 /// Clients that stop reading keep their admission, so a wait could be endless.
 const WAIT_MAX: Duration = Duration::from_secs(10);
+/// How often a waiting statement looks at the memory pressure.
+const PRESSURE_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) struct Admission {
-    memory: MemoryTracker,
+    memory: Arc<Pool>,
     spill: Option<SpillStore>,
     slots: Arc<Semaphore>,
     admitted: Mutex<BTreeMap<u64, Weak<Ticket>>>,
@@ -44,13 +48,17 @@ impl Ticket {
 }
 
 impl Admission {
-    pub(super) fn new(memory_bytes_max: u64, spill_directory: Option<PathBuf>) -> Self {
+    pub(super) fn new(
+        memory_bytes_max: u64,
+        spill_directory: Option<PathBuf>,
+        budget: &'static Budget,
+    ) -> Self {
         let spill = spill_directory.map(|folder| SpillStore {
             folder: folder.into(),
             disk: MemoryTracker::unlimited(STORE_TRACKER),
         });
         let slots = (memory_bytes_max / BYTES_PER_STATEMENT).clamp(1, STATEMENTS_MAX);
-        let memory = MemoryTracker::with_quota(STORE_TRACKER, memory_bytes_max);
+        let memory = Pool::new(STORE_TRACKER, memory_bytes_max, budget);
         Self { memory, spill, slots: Arc::new(Semaphore::new(slots as usize)), admitted: Mutex::default() }
     }
 
@@ -58,14 +66,13 @@ impl Admission {
         if let Some(ticket) = self.admitted.lock().get(&dispatch.statement_id).and_then(Weak::upgrade) {
             return Ok(ticket);
         }
-        let Ok(Ok(slot)) = tokio::time::timeout(WAIT_MAX, Arc::clone(&self.slots).acquire_owned()).await
-        else {
+        let Ok(Some(slot)) = tokio::time::timeout(WAIT_MAX, self.slot()).await else {
             return Err(MppError::Refused("a store is running too many MPP queries".to_owned()));
         };
         let label = dispatch.connection_id.to_string();
         let spill = self.spill.clone().zip(dispatch.disk_bytes_max);
         let ticket = Arc::new(Ticket {
-            memory: self.memory.child_with_quota(&label, dispatch.memory_bytes_max),
+            memory: self.memory.tracker().child_with_quota(&label, dispatch.memory_bytes_max),
             spill: spill
                 .map(|(all, quota)| SpillStore { disk: all.disk.child_with_quota(label, quota), ..all }),
             _slot: Some(slot),
@@ -74,5 +81,15 @@ impl Admission {
         admitted.retain(|_, ticket| ticket.strong_count() > 0);
         admitted.insert(dispatch.statement_id, Arc::downgrade(&ticket));
         Ok(ticket)
+    }
+
+    /// Under memory pressure, statements run one at a time.
+    async fn slot(&self) -> Option<OwnedSemaphorePermit> {
+        let slot = Arc::clone(&self.slots).acquire_owned().await.ok()?;
+        let is_another_running = || self.admitted.lock().values().any(|ticket| ticket.strong_count() > 0);
+        while self.memory.budget().pressure() >= Pressure::Queue && is_another_running() {
+            tokio::time::sleep(PRESSURE_INTERVAL).await;
+        }
+        Some(slot)
     }
 }

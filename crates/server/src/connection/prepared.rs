@@ -10,16 +10,19 @@ use super::{Connection, attended, text_of};
 use crate::error::ConnectionError;
 use crate::packets;
 use crate::parameters::Bindings;
-use crate::rows::{self, RowFormat};
+use crate::rows::RowFormat;
 
 const NO_OPEN_CURSOR: ErrorDefinition =
     ErrorDefinition::new(1421, b"HY000", "The statement (%s) has no open cursor.");
+
+/// The rows of a cursor that are held at a time.
+const FETCH_ROWS_MAX: usize = 64;
 
 /// What the server keeps for a prepared statement.
 #[derive(Default)]
 pub(super) struct Statement {
     parameter_count: usize,
-    bindings: Bindings,
+    pub(super) bindings: Bindings,
     cursor: Option<RecordSet>,
 }
 
@@ -95,24 +98,28 @@ impl Connection {
         let Some(mut cursor) = statement.cursor.take() else {
             return self.send_error(&NO_OPEN_CURSOR.with(&[&id]));
         };
-        let fetching = cursor.fetch(usize::try_from(wanted).unwrap_or(usize::MAX));
-        let fetched = attended(&mut self.stream, &self.process, pin!(fetching)).await;
-        let (chunks, last) = match fetched {
-            Ok(fetched) => fetched,
-            Err(error) => {
-                cursor.close().await;
-                return self.send_error(&error);
+        let (fields, mut wanted) = (cursor.fields().clone(), wanted as usize);
+        let last = loop {
+            // A client may ask for all rows at once, so they are sent as they come.
+            let fetching = cursor.fetch(wanted.min(FETCH_ROWS_MAX));
+            let fetched = attended(&mut self.stream, &self.process, pin!(fetching)).await;
+            let (chunks, is_end) = match fetched {
+                Ok(fetched) => fetched,
+                Err(error) => {
+                    cursor.close().await;
+                    return self.send_error(&error);
+                }
+            };
+            for chunk in chunks {
+                if !self.send_chunk(&mut cursor, RowFormat::Binary, &fields, chunk).await? {
+                    return Ok(());
+                }
+            }
+            wanted = wanted.saturating_sub(FETCH_ROWS_MAX);
+            if is_end || wanted == 0 {
+                break is_end;
             }
         };
-        let fields = cursor.fields().clone();
-        for chunk in &chunks {
-            let results = self.session.results_charset();
-            let (stream, payload) = (&mut self.stream, &mut self.payload);
-            let sent = rows::send_chunk(stream, RowFormat::Binary, &fields, chunk, payload, results).await;
-            if let Err(error) = sent {
-                return self.row_error(error).map(drop);
-            }
-        }
         let end = if last { StatusFlags::LAST_ROW_SENT } else { StatusFlags::CURSOR_EXISTS };
         self.send_end_of_rows(cursor.warnings(), cursor.status() | end)?;
         if !last && let Some(statement) = self.statements.get_mut(&id) {
@@ -121,19 +128,11 @@ impl Connection {
         Ok(())
     }
 
-    /// A long value for a statement that does not exist is dropped: there is no answer to put an error in.
-    pub(super) fn long_data(&mut self, id: u32, parameter: u16, data: &[u8]) {
-        let limit = usize::try_from(self.session.max_allowed_packet()).unwrap_or(usize::MAX);
-        if let Some(statement) = self.statements.get_mut(&id) {
-            statement.bindings.add_long_data(parameter, data, limit);
-        }
-    }
-
     pub(super) async fn reset_statement(&mut self, id: u32) -> Result<(), ConnectionError> {
         let Some(statement) = self.statements.get_mut(&id) else {
             return self.send_error(&unknown_statement(id, "mysqld_stmt_reset"));
         };
-        statement.bindings.reset();
+        self.long_data.remove(&id);
         if let Some(mut rows) = statement.cursor.take() {
             rows.close().await;
         }
@@ -143,6 +142,7 @@ impl Connection {
 
     pub(super) async fn close_statement(&mut self, id: u32) {
         if let Some(statement) = self.statements.remove(&id) {
+            self.long_data.remove(&id);
             if let Some(mut rows) = statement.cursor {
                 rows.close().await;
             }

@@ -7,23 +7,59 @@ use arrow::array::{Array, BinaryArray};
 use mysql_common::constants::CapabilityFlags;
 use tidewater_chunk::Chunk;
 use tidewater_executor::begin_long_computation;
+use tidewater_executor::internal::Spool;
+use tidewater_session::internal::{command_spool, session_memory};
 use tidewater_session::{OkResult, RecordSet, ResultField, StatementResult, StatusFlags};
-use tidewater_types::SqlError;
+use tidewater_types::{Charset, SqlError};
 
 use super::{Connection, attended};
 use crate::definitions;
 use crate::error::ConnectionError;
-use crate::packet::PacketError;
+use crate::packet::{FLUSH_BYTES, PacketError, PacketStream};
 use crate::packets::{self, Terminator};
 use crate::rows::{self, RowError, RowFormat};
 
 /// Encoding a larger chunk, perhaps compressed, takes longer than a connection may keep a thread.
 const LONG_ENCODING_BYTES: usize = 1 << 20;
 
+/// A long row is held as a chunk, as a payload and as a packet until the client has read it.
+const COPIES_PER_ROW: usize = 3;
+
 /// The bytes of a chunk's strings; numbers are never many.
 fn text_bytes(chunk: &Chunk) -> usize {
     let texts = chunk.columns().iter().filter_map(|column| column.as_any().downcast_ref::<BinaryArray>());
     texts.map(|text| (text.value_offsets()[text.len()] - text.value_offsets()[0]) as usize).sum()
+}
+
+/// Encodes all rows into a file, frees them, and sends the file.
+async fn send_through_file(
+    stream: &mut PacketStream,
+    mut file: Spool,
+    format: RowFormat,
+    fields: &[ResultField],
+    chunk: Chunk,
+    results: Charset,
+) -> Result<(), RowError> {
+    // If the disk is full, the remaining rows wait in the stream's buffer.
+    let (mut stored, mut has_room) = (0, true);
+    rows::for_each_row(format, fields, &chunk, results, &mut |row| {
+        stream.queue(row)?;
+        if has_room && stream.is_full() {
+            has_room = file.push(stream.output()).and_then(|()| file.evict()).is_ok();
+            stored += if has_room { stream.take_output().len() } else { 0 };
+        }
+        Ok(())
+    })?;
+    drop(chunk);
+    let (rest, mut buffer) = (stream.take_output(), vec![0; FLUSH_BYTES]);
+    for offset in (0..stored).step_by(FLUSH_BYTES) {
+        let bytes = &mut buffer[..FLUSH_BYTES.min(stored - offset)];
+        // Packets are numbered when they are encoded, so the connection cannot continue without these.
+        file.read_at(offset, bytes)
+            .map_err(|error| PacketError::Io(std::io::Error::other(error.to_string())))?;
+        stream.send_encoded(bytes).await?;
+    }
+    Ok(stream.send_encoded(&rest).await?)
 }
 
 /// Marks a result as followed by another.
@@ -49,35 +85,12 @@ impl Connection {
             packets::eof(&mut self.payload, 0, status);
             self.stream.queue(&self.payload)?;
         }
-        let results = self.session.results_charset();
         loop {
             let next = attended(&mut self.stream, &self.process, pin!(rows.next())).await;
             match next {
                 Ok(Some(chunk)) => {
-                    if text_bytes(&chunk) > LONG_ENCODING_BYTES {
-                        begin_long_computation();
-                    }
-                    let sending = rows::send_chunk(
-                        &mut self.stream,
-                        format,
-                        &fields,
-                        &chunk,
-                        &mut self.payload,
-                        results,
-                    );
-                    let sent = tokio::select! {
-                        biased;
-                        sent = sending => sent,
-                        // A client that does not read its rows would hold the statement for ever.
-                        () = self.process.connection_killed() => Err(PacketError::Closed.into()),
-                    };
-                    if chunk.num_rows() > 1 {
-                        // Long results show in the counters while they stream.
-                        self.count_traffic();
-                    }
-                    if let Err(error) = sent {
-                        rows.close().await;
-                        return self.row_error(error);
+                    if !self.send_chunk(&mut rows, format, &fields, chunk).await? {
+                        return Ok(false);
                     }
                 }
                 Ok(None) => break,
@@ -92,6 +105,61 @@ impl Connection {
         set_more(&mut status, more);
         self.send_end_of_rows(rows.warnings(), status)?;
         Ok(true)
+    }
+
+    /// Sends some of `rows`; `false` when these have ended in an error, which has been sent then.
+    pub(super) async fn send_chunk(
+        &mut self,
+        rows: &mut RecordSet,
+        format: RowFormat,
+        fields: &[ResultField],
+        chunk: Chunk,
+    ) -> Result<bool, ConnectionError> {
+        let (results, bytes, is_stream) =
+            (self.session.results_charset(), text_bytes(&chunk), chunk.num_rows() > 1);
+        let (mut _held, mut file, mut canceled) = (None, None, None);
+        if bytes > LONG_ENCODING_BYTES {
+            begin_long_computation();
+            let (memory, needed) =
+                (session_memory(&self.session), bytes + bytes / chunk.num_rows() * (COPIES_PER_ROW - 1));
+            let mut held = memory.reservation();
+            match needed as u64 <= memory.room() && held.grow(needed).is_ok() {
+                true => _held = Some(held),
+                false => file = Some(command_spool(&self.session)),
+            }
+        }
+        let sent = {
+            let (stream, payload) = (&mut self.stream, &mut self.payload);
+            let mut sending = pin!(async move {
+                match file {
+                    None => rows::send_chunk(stream, format, fields, &chunk, payload, results).await,
+                    Some(file) => {
+                        Box::pin(send_through_file(stream, file, format, fields, chunk, results)).await
+                    }
+                }
+            });
+            loop {
+                tokio::select! {
+                    biased;
+                    sent = &mut sending => break sent,
+                    // A client that does not read its rows would hold the statement for ever.
+                    () = self.process.connection_killed() => break Err(PacketError::Closed.into()),
+                    error = self.process.canceled_for_memory(), if canceled.is_none() => {
+                        rows.fail(&error);
+                        canceled = Some(error);
+                    }
+                }
+            }
+        };
+        if is_stream {
+            // Long results show in the counters while they stream.
+            self.count_traffic();
+        }
+        if let Err(error) = sent {
+            rows.close().await;
+            return self.row_error(error);
+        }
+        canceled.map_or(Ok(true), |error| self.send_error(&error).map(|()| false))
     }
 
     pub(super) async fn send_results_of_call(
@@ -122,7 +190,7 @@ impl Connection {
         Ok(true)
     }
 
-    pub(super) fn row_error(&mut self, error: RowError) -> Result<bool, ConnectionError> {
+    fn row_error(&mut self, error: RowError) -> Result<bool, ConnectionError> {
         match error {
             RowError::Packet(error) => Err(error.into()),
             error @ RowError::WrongArray { .. } => {

@@ -155,6 +155,7 @@ impl ProgramState<'_> {
     pub(crate) fn assign(&mut self, target: &Target, mut value: Parameter) -> Result<(), SqlError> {
         match (target, self.programs.stack.len().checked_sub(1)) {
             (Target::User(name), _) => {
+                self.env.process.holdings.check_values(std::iter::once(&value.value))?;
                 drop(self.env.user_vars.lock().insert(name.to_lowercase(), (value.value, value.field_type)))
             }
             (&Target::Variable(number), Some(top)) => {

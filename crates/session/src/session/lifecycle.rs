@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! parse ─► begin ─► admit ─► bindings, hints ─► dispatch ─► conclude ─┬─ OK or error ─────────► finish
-//!                  (observers)                                        ├─ rows ─► the last row ─► finish
+//!                  (observers, memory)                                ├─ rows ─► the last row ─► finish
 //!                                                                     └─ file ─► its last part ► finish
 //! ```
 //!
@@ -163,7 +163,7 @@ impl Session {
 
     pub(super) fn run<'a>(
         &'a mut self,
-        request: Request,
+        mut request: Request,
         work: Work<'a>,
         arguments: Arguments,
     ) -> BoxFuture<'a, Result<StatementResult, SqlError>> {
@@ -185,7 +185,14 @@ impl Session {
             if request.nesting_level == 0 {
                 if self.env.process.is_connection_killed() {
                     // A server has closed the socket by now; a program still holds its session.
-                    return Err(sql_error(ErrorCode::ServerShutdown, "The session was ended"));
+                    let Some(error) = self.env.process.ended_for_memory() else {
+                        return Err(sql_error(ErrorCode::ServerShutdown, "The session was ended"));
+                    };
+                    self.abandon_transaction();
+                    return Err(error);
+                }
+                if let Some(wait) = self.env.process.holdings.take_wait() {
+                    request.add_memory_wait(wait);
                 }
                 let commits_alone = self.env.vars.hot.autocommit && !self.transaction.explicit;
                 let is_lasting =
@@ -207,7 +214,11 @@ impl Session {
             let mut running = RunningStatement::begin(&self.env, request);
             let outer = std::mem::replace(&mut self.env.statement.execution, own);
             let outer = running.is_nested().then(|| Box::new(outer));
-            let admitted = running.admit(&arguments.values).await;
+            let mut admitted = running.admit(&arguments.values).await;
+            let queue = &self.env.db.memory.queue;
+            if queue.is_closed() && admitted.is_ok() && !running.is_nested() {
+                admitted = queue.admit_statement(&self.env, &self.transaction, work).await;
+            }
             let mut result = match (admitted, work) {
                 (Err(error), _) => Err(error),
                 (_, Work::Refused(error)) => Err(error.clone()),

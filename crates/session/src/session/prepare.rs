@@ -57,14 +57,16 @@ impl Session {
             Command::Statement(statement) => self.columns_of(statement, parameters, Some(template))?,
             _ => Arc::from([]),
         };
-        let id = self.prepared.add(Prepared {
+        let prepared = Prepared {
             text: sql.into(),
             template,
             command,
             fingerprint,
             parameters,
             database: self.env.current_db.clone(),
-        });
+        };
+        let memory = self.env.process.holdings.retain(prepared.bytes())?;
+        let id = self.prepared.add(prepared, memory);
         self.recorder().inspect(|recorder| recorder.set_prepared_statements(self.prepared.count()));
         let mut unknown = FieldType::binary_string();
         unknown.length = 0;

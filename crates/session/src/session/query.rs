@@ -39,6 +39,8 @@ const INLINE_ROWS_MAX: f64 = 1_000.0;
 const PLANS_MAX: u32 = 32;
 /// Chunks that wait for a slow client.
 const CHUNKS_AHEAD: usize = 4;
+/// After a larger chunk, the next one is not computed before the client has taken it.
+const CHUNK_AHEAD_BYTES_MAX: usize = 1 << 20;
 
 impl Session {
     /// SELECT and its relatives.
@@ -540,7 +542,10 @@ async fn drive(mut operator: BoxedOperator, sender: mpsc::Sender<Result<Option<C
     let run = tidewater_meter::inherit(async {
         operator.open().await?;
         while let Some(chunk) = operator.next().await? {
-            if sender.send(Ok(Some(chunk))).await.is_err() {
+            let is_large = chunk.memory_size() > CHUNK_AHEAD_BYTES_MAX;
+            if sender.send(Ok(Some(chunk))).await.is_err()
+                || (is_large && sender.reserve_many(sender.max_capacity()).await.is_err())
+            {
                 // The client has gone, or wants no more.
                 break;
             }

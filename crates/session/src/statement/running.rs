@@ -71,6 +71,8 @@ pub(crate) struct Request {
     pub(crate) nesting_level: u32,
     pub(crate) received: Instant,
     pub(crate) parse_time: Duration,
+    /// How long its command waited for memory before it was parsed.
+    pub(crate) memory_wait: Duration,
 }
 
 impl Request {
@@ -88,7 +90,15 @@ impl Request {
             nesting_level: 0,
             received,
             parse_time: Duration::ZERO,
+            memory_wait: Duration::ZERO,
         }
+    }
+
+    /// Makes a wait before parsing a part of the statement.
+    #[cold]
+    pub(crate) fn add_memory_wait(&mut self, wait: Duration) {
+        (self.received, self.memory_wait) = (self.received - wait, wait);
+        tidewater_meter::record(|usage| usage.memory_wait_ns += wait.as_nanos() as u64);
     }
 }
 
@@ -172,7 +182,8 @@ pub(crate) struct RunningStatement {
 impl RunningStatement {
     pub(crate) fn begin(env: &Environment, request: Request) -> Box<Self> {
         let (process, mut number, mut span) = (&env.process, 0, Span::default());
-        let start_micros = env.db.services.clock.now_micros() - request.parse_time.as_micros() as i64;
+        let start_micros = env.db.services.clock.now_micros()
+            - (request.parse_time + request.memory_wait).as_micros() as i64;
         if request.nesting_level == 0 {
             number = process.begin_statement(&request, env.vars.hot.sql_mode, start_micros);
             process.meter.set_tag(RequestTag::new(request.fingerprint, process.id));

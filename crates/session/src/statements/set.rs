@@ -67,6 +67,10 @@ pub(crate) async fn run_set(session: &mut dyn Evaluator, items: &[SetItem]) -> R
         changes.push(checked(session, item).await?);
     }
     let (env, transaction) = session.state();
+    env.process.holdings.check_values(changes.iter().filter_map(|change| match change {
+        Change::User { value, .. } => Some(value),
+        _ => None,
+    }))?;
     let mut globals = Vec::new();
     for change in &changes {
         match change {

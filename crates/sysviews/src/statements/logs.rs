@@ -69,6 +69,7 @@ pub(super) fn slow_query() -> VirtualTable {
         .name("Plan_digest", |query| &query.sample.plan_digest)
         .unmeasured(Column::Long, &["Prev_stmt"])
         .text("Query", |query| &query.sample.text)
+        .seconds("Memory_wait_time", measure(Measure::MemoryWait))
         .streamed_table(INFORMATION_SCHEMA, "SLOW_QUERY", entries)
         .with_cluster_form()
 }

@@ -7,6 +7,7 @@ use tidewater_proto::{Keys, kvrpcpb};
 
 use super::read;
 use crate::api::{self, KeyMode};
+use crate::coprocessor::Load;
 use crate::error::CommandError;
 use crate::node::follower::ReadAt;
 use crate::node::{ErrorSlots, Node};
@@ -66,6 +67,9 @@ impl Node {
             Ok(region) => std::sync::Arc::clone(region),
             Err(error) => return ErrorSlots::region((**error).clone()),
         };
+        if let Some(busy) = Load::of_process().rejection() {
+            return ErrorSlots::region(busy);
+        }
         let (start, end) = bounds_of(request);
         if let Err(error) = api::check_range(request.context.as_ref(), KeyMode::Txn, start, end) {
             return ErrorSlots::command(&error.into());

@@ -19,6 +19,7 @@ mod join;
 mod kill;
 mod labels;
 mod login;
+mod memory;
 mod pd_kill;
 mod plugins;
 mod reference;

@@ -18,6 +18,8 @@ pub const SERVER_MEMORY_MIN: Size = Size::b(LIMIT_MIN);
 pub const PD_MEMORY_MIN: Size = Size::mib(64);
 
 const KEY: &str = "memory";
+/// A process stops asking for huge pages once it has used its limit divided by this.
+const HUGE_PAGES_DIVISOR: u64 = 3;
 
 /// The option `--memory`.
 #[derive(Debug, Clone, Copy, Default, Args)]
@@ -88,7 +90,7 @@ pub(crate) fn start() -> anyhow::Result<()> {
     tidewater_telemetry::internal::watch_memory(limit, || {
         serde_json::to_vec(&[budget().report()]).unwrap_or_default()
     });
-    govern(Box::new(Server)).context("cannot start the memory governor")
+    govern(Box::new(Server { has_huge_pages: true })).context("cannot start the memory governor")
 }
 
 /// Exact, so that a listed value can be set again.
@@ -96,12 +98,35 @@ pub(crate) fn exact(bytes: u64) -> String {
     if bytes.is_multiple_of(1 << 20) { format!("{}MiB", bytes >> 20) } else { format!("{bytes}B") }
 }
 
-struct Server;
+struct Server {
+    has_huge_pages: bool,
+}
+
+impl Server {
+    /// The allocator returns memory in small pieces. The kernel later fills the gaps to make huge pages of them again,
+    /// and the allocator does not know that it would have to return them a second time.
+    fn stop_huge_pages(&mut self) {
+        if std::mem::take(&mut self.has_huge_pages) {
+            #[cfg(target_os = "linux")]
+            // SAFETY: the call takes no memory, and leaves existing pages as they are.
+            unsafe {
+                libc::prctl(libc::PR_SET_THP_DISABLE, 1_u64, 0_u64, 0_u64, 0_u64);
+            }
+        }
+    }
+}
 
 impl Process for Server {
     fn release(&mut self) {
+        self.stop_huge_pages();
         #[cfg(feature = "allocator")]
         crate::allocator::release_now();
+    }
+
+    fn maintain(&mut self) {
+        if budget().used() > budget().share(HUGE_PAGES_DIVISOR, 0, u64::MAX) {
+            self.stop_huge_pages();
+        }
     }
 }
 

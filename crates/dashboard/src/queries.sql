@@ -15,7 +15,8 @@ SELECT instance AS instance, UNIX_TIMESTAMP(time) AS time, interval_seconds AS s
        statements_per_second AS statements, errors_per_second AS errors, latency_p50_seconds AS p50,
        latency_p99_seconds AS p99, connections AS connections, cpu_cores_used AS cpu, cpu_cores AS cores,
        memory_bytes AS memory, memory_limit_bytes AS memoryLimit, disk_used_bytes AS diskUsed,
-       disk_available_bytes AS diskFree
+       disk_available_bytes AS diskFree, memory_cache_bytes AS caches, memory_reserved_bytes AS buffers,
+       memory_work_bytes AS `work`, memory_unaccounted_bytes AS unaccounted
 FROM information_schema.cluster_load_history
 WHERE time >= NOW() - INTERVAL ? SECOND AND type <> 'pd'
 ORDER BY 2;

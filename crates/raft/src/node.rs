@@ -11,6 +11,7 @@ use futures::future::join_all;
 use openraft::{Config, SnapshotPolicy, async_runtime::watch::WatchReceiver, raft::Raft};
 use parking_lot::RwLock;
 use tidewater_proto::raftpb::{self, refusal::Reason};
+use tidewater_resource::internal::memory::budget;
 use tokio::sync::oneshot;
 
 use crate::{
@@ -67,7 +68,7 @@ impl Default for RaftConfig {
             log_entries_kept: 1024,
             log_bytes_max: 64 << 20,
             sleep_after: Some(Duration::from_secs(5)),
-            unanswered_bytes_max: 64 << 20,
+            unanswered_bytes_max: budget().share(32, 8 << 20, 64 << 20) as usize,
             snapshots: SnapshotLimits::default(),
         }
     }

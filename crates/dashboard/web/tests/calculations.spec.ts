@@ -22,6 +22,10 @@ const SAMPLE: Rows["load"] = {
   cores: 4,
   memory: 1,
   memoryLimit: null,
+  caches: null,
+  buffers: null,
+  work: null,
+  unaccounted: null,
   diskUsed: null,
   diskFree: null,
 };

@@ -7,12 +7,12 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use tidewater_catalog::Job;
 use tidewater_codec::{IndexId, Key, Pairs};
-use tidewater_resource::internal::memory::{Pressure, budget};
+use tidewater_resource::internal::memory::{Class, Consumer, Pressure, budget};
 use tidewater_table::TableLayout;
 use tidewater_txn::{ReservedMoment, Transaction, TxnClient, TxnKind};
 use tokio::task::JoinSet;
@@ -46,8 +46,13 @@ pub(super) async fn fill(ddl: &Ddl, job: &mut Job, rows: Rows, index: IndexId) -
         let earlier = ddl.client.reserve_moment().await?;
         let Some(mut txn) = begin_batch(ddl, job, &cancelled, TxnKind::Optimistic).await? else { continue };
         let mut moved = job.clone();
-        let mut writes =
-            Writes { writer: Arc::clone(&writer), earlier, tasks: JoinSet::new(), runs: Vec::new() };
+        let mut writes = Writes {
+            writer: Arc::clone(&writer),
+            earlier,
+            tasks: JoinSet::new(),
+            runs: Vec::new(),
+            run_bytes: budget().track("index backfill", Class::Work, RunBytes(0.into())),
+        };
         let is_read = reader.batch(&txn, &mut moved, &cancelled, &mut writes).await;
         let is_written = writes.finish(is_read).await;
         if !matches!(is_written, Ok(true)) {
@@ -85,6 +90,15 @@ struct Writes {
     /// Each gives the entries that it has not written; `None` if a store declined them.
     tasks: JoinSet<Result<Option<Pairs>, DdlError>>,
     runs: Vec<Pairs>,
+    run_bytes: Arc<RunBytes>,
+}
+
+struct RunBytes(AtomicU64);
+
+impl Consumer for RunBytes {
+    fn bytes(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 impl Writes {
@@ -107,6 +121,7 @@ impl Writes {
     async fn join_one(&mut self) -> Result<bool, DdlError> {
         let Some(joined) = self.tasks.join_next().await else { return Ok(true) };
         let entries = joined.map_err(|_| DdlError::Stopped)??;
+        self.run_bytes.0.fetch_add(entries.as_ref().map_or(0, Pairs::size) as u64, Ordering::Relaxed);
         Ok(entries.map(|entries| self.runs.push(entries)).is_some())
     }
 
@@ -114,8 +129,7 @@ impl Writes {
         match self.writer.client.ingests_runs() {
             true => {
                 let divisor = if budget().pressure() >= Pressure::Spill { 64 } else { 12 };
-                let bytes = self.runs.iter().map(Pairs::size).sum::<usize>();
-                bytes as u64 >= budget().share(divisor, PIECE_BYTES_MAX as u64, RUNS_BYTES_MAX)
+                self.run_bytes.bytes() >= budget().share(divisor, PIECE_BYTES_MAX as u64, RUNS_BYTES_MAX)
             }
             false => self.runs.len() + self.tasks.len() >= PIECES_MAX,
         }

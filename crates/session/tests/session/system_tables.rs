@@ -157,10 +157,11 @@ fn an_index_is_unused_only_if_no_node_reads_it() {
 fn every_listed_table_can_be_read_without_warnings() {
     on_two_nodes(async |a, _| {
         let mut admin = root(a);
-        // Log, load and configuration come from the listeners of stores, which this cluster lacks.
+        // Log, load, memory and configuration come from the listeners of stores, which this cluster lacks.
         let list = "SELECT CONCAT(table_schema, '.', table_name) FROM information_schema.tables
             WHERE table_type <> 'BASE TABLE'
-            AND table_name NOT IN ('cluster_log', 'cluster_load_history', 'cluster_config')";
+            AND table_name NOT IN ('cluster_log', 'cluster_load_history', 'cluster_config',
+                'cluster_memory_consumers')";
         for table in values(&mut admin, list).await.split(' ') {
             values(&mut admin, &format!("TABLE {table}")).await;
             assert_eq!(values(&mut admin, "SHOW WARNINGS").await, "", "{table}");

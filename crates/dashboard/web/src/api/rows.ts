@@ -15,7 +15,8 @@ export interface Rows {
     NullableNumbers<"slowThreshold">;
   load: Text<"instance"> &
     Numbers<"time" | "seconds" | "statements" | "errors" | "connections"> &
-    NullableNumbers<"p50" | "p99" | "cpu" | "cores" | "memory" | "memoryLimit" | "diskUsed" | "diskFree">;
+    NullableNumbers<"p50" | "p99" | "cpu" | "cores" | "memory" | "memoryLimit" | "diskUsed" | "diskFree"> &
+    NullableNumbers<"caches" | "buffers" | "work" | "unaccounted">;
   statements: NullableText<"digest" | "db" | "text"> &
     Numbers<"executions" | "total" | "mean" | "longest" | "errors" | "rowsRead" | "rowsReturned" | "share">;
   statementPlans: Phases &

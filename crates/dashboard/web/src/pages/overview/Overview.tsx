@@ -1,4 +1,4 @@
-import { Anchor, NativeSelect, SimpleGrid, Text } from "@mantine/core";
+import { Anchor, Group, NativeSelect, SimpleGrid, Text } from "@mantine/core";
 import { ChartLine } from "lucide-react";
 import { memo } from "react";
 import { useLiveRows } from "../../api/queries";
@@ -6,11 +6,12 @@ import type { Rows } from "../../api/rows";
 import { Chart } from "../../components/Chart";
 import type { Series } from "../../components/chartOptions";
 import { RangePicker } from "../../components/controls";
-import { Card, Page } from "../../components/layout";
+import { Card, Page, Swatch } from "../../components/layout";
 import { Empty, RequireProcess } from "../../components/states";
+import { sum } from "../../lib/collections";
 import { bytes, count, duration, type Format } from "../../lib/format";
 import { link, useParameter, useRange } from "../../lib/location";
-import { ERROR_COLOR, seriesColor } from "../../theme";
+import { ERROR_COLOR, OTHER_COLOR, seriesColor } from "../../theme";
 import { StatementTable } from "../statements/StatementTable";
 import { Health } from "./Health";
 import { timeline, type Measure } from "./timeline";
@@ -76,6 +77,12 @@ const Charts = memo(function Charts({ samples, node }: { samples: Rows["load"][]
     { label: "p99", color: seriesColor(1), values: values("p99", "max") },
     { label: "Median", color: seriesColor(0), values: values("p50", "max") },
   ];
+  const memory = [
+    ...total("Unaccounted", "unaccounted", OTHER_COLOR),
+    ...total("Buffers", "buffers", seriesColor(3)),
+    ...total("Caches", "caches", seriesColor(2)),
+    ...total("Work", "work", seriesColor(1)),
+  ];
   const chart = (title: string, description: string, format: Format, series: Series[]) => (
     <Card
       title={title}
@@ -101,12 +108,25 @@ const Charts = memo(function Charts({ samples, node }: { samples: Rows["load"][]
         count,
         total("Cores", "cpu", seriesColor(3)),
       )}
-      {chart(
-        "Memory",
-        `Used ${limit(`of ${bytes(latest("memoryLimit"))}`)}`,
-        bytes,
-        total("Used", "memory", seriesColor(2)),
-      )}
+      <Card
+        title="Memory"
+        description={`Used ${limit(`of ${bytes(latest("memoryLimit"))}`)}`}
+        actions={
+          <Text fz={22} fw={600}>
+            {bytes(sum(memory, (series) => series.values.at(-1) ?? 0))}
+          </Text>
+        }
+      >
+        <Chart label="Memory over time" height={126} data={{ x, series: memory, format: bytes, kind: "stacked" }} />
+        <Group gap="sm" fz="xs" justify="center" h={24}>
+          {memory.map(({ label, color }) => (
+            <Group key={label} gap={4}>
+              <Swatch color={color} />
+              {label}
+            </Group>
+          ))}
+        </Group>
+      </Card>
       {chart(
         "Disk",
         `Used ${limit(`with ${bytes(latest("diskFree"))} free`)}`,

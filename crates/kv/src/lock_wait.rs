@@ -573,8 +573,8 @@ mod tests {
     use super::*;
 
     fn waits() -> Arc<LockWaits> {
-        let locks = PessimisticLocks::new(Arc::default());
-        Arc::new(LockWaits::new(Arc::new(locks), Arc::new(tidewater_types::clock::SystemClock)))
+        let locks = PessimisticLocks::open(Arc::default(), None, Default::default());
+        Arc::new(LockWaits::new(locks, Arc::new(tidewater_types::clock::SystemClock)))
     }
 
     fn enter(

@@ -1,4 +1,4 @@
-//! Pessimistic locks, in memory only.
+//! Pessimistic locks. They are kept in memory, or in a [temporary file](crate::lock_pages), and are never durable.
 //!
 //! A pessimistic lock keeps other writers off a key until its transaction prewrites it. Losing it (with the process)
 //! costs at most a retry: the prewrite then finds no lock and succeeds only if nobody has written the key since the
@@ -9,9 +9,10 @@
 //! whether somebody has written the key. Of replicated regions there are locks here only for keys that no other store
 //! can have led since they were locked: see `replicas::serving`.
 
+mod exclusive;
+
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
-    ops::Bound,
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -25,9 +26,14 @@ use tidewater_codec::{
 };
 use tidewater_meter::RequestTag;
 use tidewater_proto::diagnosticspb::LockOwner;
+use tidewater_resource::internal::memory::{Class, Consumer, budget};
+use tidewater_types::internal::Shortcuts;
 
+use self::exclusive::ExclusiveLocks;
 use crate::{
+    EngineError,
     concurrency::ConcurrencyManager,
+    lock_pages::{LockSpace, PagedMap},
     lock_wait::LockMode,
     mvcc::{DataKey, PessimisticChange},
     range_locks::{RangeLocks, Span},
@@ -42,16 +48,46 @@ pub(crate) struct PessimisticLocks {
     pub shared: Arc<SharedLocks>,
     /// Forgotten through this table. Their mutex is taken before those of the key locks.
     pub ranges: Arc<RangeLocks>,
+    concurrency: Arc<ConcurrencyManager>,
+    space: Arc<LockSpace>,
+    /// See [`ExclusiveLocks::entries`].
     count: AtomicUsize,
-    /// Each lock with the statement that took it.
-    locks: RwLock<BTreeMap<DataKey, (Box<Lock>, RequestTag)>>,
+    locks: RwLock<ExclusiveLocks>,
+}
+
+impl Consumer for PessimisticLocks {
+    fn bytes(&self) -> u64 {
+        let keys = self.count.load(Ordering::Relaxed) + self.shared.keys_in_table();
+        (keys * LockSpace::LOCK_BYTES + self.space.resident_bytes()) as u64
+    }
 }
 
 impl PessimisticLocks {
-    pub(crate) fn new(concurrency: Arc<ConcurrencyManager>) -> Self {
-        let shared = Arc::new(SharedLocks::new(concurrency.clone()));
-        let ranges = Arc::new(RangeLocks::new(concurrency));
-        Self { shared, ranges, count: AtomicUsize::new(0), locks: RwLock::default() }
+    /// The locks of large transactions spill to `directory`.
+    pub(crate) fn open(
+        concurrency: Arc<ConcurrencyManager>,
+        directory: Option<&Path>,
+        shortcuts: Shortcuts,
+    ) -> Arc<Self> {
+        let space = Arc::new(LockSpace::new(directory, shortcuts));
+        let shared = Arc::new(SharedLocks::new(concurrency.clone(), space.clone()));
+        let ranges = Arc::new(RangeLocks::new(concurrency.clone(), space.clone()));
+        let (count, locks) = Default::default();
+        let table = Arc::new(Self { shared, ranges, concurrency, space, count, locks });
+        budget().register("store locks", Class::Work, Arc::<Self>::downgrade(&table));
+        table
+    }
+
+    /// Fails if the locks of a transaction no longer fit in memory, and cannot be written to the temporary file.
+    pub(crate) fn check_room(&self, start_ts: StartTs) -> Result<(), EngineError> {
+        if !self.space.has_failed() {
+            return Ok(());
+        }
+        let exclusive = self.locks.read().pages_of(start_ts).map_or(Ok(()), PagedMap::make_room);
+        exclusive
+            .and_then(|()| self.shared.make_room(start_ts))
+            .and_then(|()| self.ranges.make_room(start_ts))
+            .map_err(|error| EngineError::Failed { operation: "spill locks", reason: error.to_string() })
     }
 
     /// The shared locks on a key, followed by the exclusive one.
@@ -66,16 +102,13 @@ impl PessimisticLocks {
         if self.count.load(Ordering::Relaxed) == 0 {
             return None;
         }
-        self.locks.read().get(key).map(|(lock, _)| Lock::clone(lock))
+        self.locks.read().get(key).map(|(lock, _)| lock)
     }
 
     /// The holders of shared locks on a key, followed by that of the exclusive one.
     pub(crate) fn owners(&self, key: &DataKey) -> Vec<LockOwner> {
-        let exclusive = self
-            .locks
-            .read()
-            .get(key)
-            .map(|(lock, tag)| lock_owner(lock.start_ts, *tag, LockMode::Exclusive));
+        let exclusive =
+            self.locks.read().get(key).map(|(lock, tag)| lock_owner(lock.start_ts, tag, LockMode::Exclusive));
         let shared = self.shared.holders(key).into_iter();
         shared
             .map(|holder| lock_owner(holder.start_ts, holder.tag, LockMode::Shared))
@@ -110,22 +143,14 @@ impl PessimisticLocks {
                 PessimisticChange::Put(key, lock) if may_lock => {
                     // Any other must survive this process.
                     assert_eq!(lock.lock_type, LockType::Pessimistic, "the lock on {}", key.raw());
-                    match locks.entry(key) {
-                        // A heartbeat or a later statement only renews the lock.
-                        Entry::Occupied(mut held) if held.get().0.start_ts == lock.start_ts => {
-                            held.get_mut().0 = lock
-                        }
-                        Entry::Occupied(mut held) => *held.get_mut() = (lock, tag),
-                        Entry::Vacant(free) => {
-                            free.insert((lock, tag));
-                        }
-                    }
+                    locks.put(key, lock, tag);
                 }
                 PessimisticChange::Put(..) => {}
-                PessimisticChange::Remove(key) => drop(locks.remove(&key)),
+                PessimisticChange::Remove(key) => locks.remove(&key, || self.concurrency.max_ts()),
             }
         }
-        self.count.store(locks.len(), Ordering::Relaxed);
+        locks.make_room(&self.space);
+        self.count.store(locks.entries(), Ordering::Relaxed);
     }
 
     /// Forgets the locks on data keys `lower..upper`.
@@ -137,9 +162,8 @@ impl PessimisticLocks {
         self.ranges.forget(&(lower.clone()..upper.clone()));
         let mut locks = self.locks.write();
         self.shared.forget(&lower..&upper);
-        let keys: Vec<_> = locks.range(lower..upper).map(|(key, _)| key.clone()).collect();
-        keys.iter().for_each(|key| drop(locks.remove(key)));
-        self.count.store(locks.len(), Ordering::Relaxed);
+        locks.forget(&lower, &upper);
+        self.count.store(locks.entries(), Ordering::Relaxed);
     }
 
     /// The locked data keys in `lower..upper`, at most `limit`.
@@ -163,7 +187,8 @@ impl PessimisticLocks {
         shared.flatten().or(exclusive)
     }
 
-    /// Exclusive locks on data keys `lower..upper` that satisfy `wanted`, in key order, at most `limit`.
+    /// Exclusive locks on data keys `lower..upper` that satisfy `wanted`, in key order, at most `limit`. It must
+    /// give the same result for all locks of a transaction.
     pub(crate) fn range(
         &self,
         lower: &DataKey,
@@ -174,14 +199,7 @@ impl PessimisticLocks {
         if upper.is_some_and(|upper| upper <= lower) {
             return Vec::new();
         }
-        let range = (Bound::Included(lower), upper.map_or(Bound::Unbounded, Bound::Excluded));
-        let locks = self.locks.read();
-        locks
-            .range::<DataKey, _>(range)
-            .filter(|(_, (lock, _))| wanted(lock))
-            .take(limit)
-            .map(|(key, (lock, _))| (key.clone(), Lock::clone(lock)))
-            .collect()
+        self.locks.read().range(lower, upper, limit, &wanted)
     }
 }
 

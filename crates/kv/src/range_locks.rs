@@ -1,4 +1,4 @@
-//! Range locks, and the writes that they wait for. Both are kept in memory only, by store, so a split moves nothing.
+//! Range locks, and the writes that they wait for. Neither is durable, and both are kept by store, so a split moves nothing.
 //!
 //! ```text
 //! reader:  read at f ── lock the ranges; reread if written after f ── confirm ── commit ── release
@@ -11,6 +11,8 @@
 //!   mutex, and ends before the first admitted write. A prewrite stays in the table until the engine shows it.
 //! * **Two ranges conflict only if one is exclusive and their overlap contains a key.** Two scans of the same rows
 //!   queue, and two reads of an empty gap do not.
+//! * **A reserved key has no lock or write of another transaction.** A reservation is an intention on a new key that
+//!   also blocks these, at a fraction of the cost of a key lock.
 //! * **A lease identifies an uninterrupted hold.** It changes whenever a part of a transaction's ranges is forgotten or
 //!   passed to another leader. A commit whose lease is out of date has to show from the data that its ranges are
 //!   unchanged, so safety never depends on a transfer.
@@ -18,12 +20,14 @@
 //! Backfills and imports write indexes and tables that statements cannot read yet, and ignore range locks. Entries
 //! expire like [shared locks](crate::shared_locks).
 
+mod intentions;
 mod spans;
 #[cfg(test)]
 mod tests;
 mod wire;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -33,25 +37,26 @@ use tidewater_codec::{StartTs, TimeStamp};
 use tidewater_meter::RequestTag;
 use tidewater_proto::internal::rangelockpb::{HeldRange, Mode};
 
+use self::intentions::Intentions;
 pub(crate) use self::spans::Span;
 use self::spans::Spans;
 use crate::concurrency::ConcurrencyManager;
+use crate::lock_pages::LockSpace;
 use crate::mvcc::DataKey;
 use crate::shared_locks::Holder;
 
 /// The modes in which ranges are kept, in the order of their protocol numbers, which serve as indexes.
 const MODES: [Mode; 3] = [Mode::Shared, Mode::Exclusive, Mode::Gap];
 const _: () = assert!(MODES[0] as usize == 0 && MODES[1] as usize == 1 && MODES[2] as usize == 2);
-/// Expired intentions are purged whenever the number of their transactions has doubled, from this number on.
-const PURGE_TRANSACTIONS_MIN: usize = 64;
 
 /// The range locks of one store.
 pub(crate) struct RangeLocks {
     /// Its `max_ts` is the clock by which entries expire.
     concurrency: Arc<ConcurrencyManager>,
+    space: Arc<LockSpace>,
     /// Distinguishes the leases of this process from earlier ones.
     pub opened_ts: TimeStamp,
-    /// The number of transactions with ranges. Workloads without any skip most checks.
+    /// The number of transactions with ranges or reservations. Workloads without any skip most checks.
     holder_count: AtomicUsize,
     /// The number of grants so far.
     grants: AtomicU64,
@@ -91,12 +96,11 @@ pub(crate) struct Prewriting {
 #[derive(Default)]
 struct State {
     ranges: BTreeMap<StartTs, Ranges>,
-    intentions: BTreeMap<StartTs, Intentions>,
+    intentions: Intentions,
     /// The sorted keys of each prewrite in progress.
     prewrites: BTreeMap<u64, (StartTs, Vec<DataKey>)>,
     /// Numbers leases and prewrites.
     last_number: u64,
-    purge_at: usize,
 }
 
 struct Ranges {
@@ -106,16 +110,12 @@ struct Ranges {
     spans: [Spans; 3],
 }
 
-struct Intentions {
-    holder: Holder,
-    keys: BTreeSet<DataKey>,
-}
-
 impl RangeLocks {
-    pub(crate) fn new(concurrency: Arc<ConcurrencyManager>) -> Self {
+    pub(crate) fn new(concurrency: Arc<ConcurrencyManager>, space: Arc<LockSpace>) -> Self {
         Self {
             opened_ts: concurrency.max_ts(),
             concurrency,
+            space,
             holder_count: AtomicUsize::new(0),
             grants: AtomicU64::new(0),
             state: Mutex::default(),
@@ -130,12 +130,19 @@ impl RangeLocks {
         !self.has_ranges() && self.state.lock().intentions.is_empty()
     }
 
+    /// See [`PagedMap::make_room`](crate::lock_pages::PagedMap::make_room).
+    pub(crate) fn make_room(&self, start_ts: StartTs) -> io::Result<()> {
+        let state = self.state.lock();
+        let spans = state.ranges.get(&start_ts).into_iter().flat_map(|own| &own.spans).map(|spans| &spans.0);
+        spans.chain(state.intentions.of(start_ts).map(|own| &own.keys)).try_for_each(|map| map.make_room())
+    }
+
     /// To be read before keys are checked with [`Self::blockers`], and passed to [`Self::admit_locks`].
     pub(crate) fn generation(&self) -> u64 {
         self.grants.load(Ordering::SeqCst)
     }
 
-    /// The other transactions whose ranges exclude an access to a key.
+    /// The other transactions whose ranges or reservations exclude an access to a key.
     pub(crate) fn blockers(&self, key: &DataKey, start_ts: StartTs, access: Access) -> Blockers {
         if !self.has_ranges() {
             return Blockers::new();
@@ -143,17 +150,17 @@ impl RangeLocks {
         self.blockers_in(&self.state.lock(), key, start_ts, access)
     }
 
-    /// The other transactions that have announced a write of a key.
+    /// The other transactions that have announced a write of a key without reserving it.
     pub(crate) fn intenders(&self, key: &DataKey, start_ts: StartTs) -> Blockers {
         let state = self.state.lock();
-        let others = state.intentions.values().filter(|own| self.is_other(&own.holder, start_ts));
-        others.filter(|own| own.keys.contains(key)).map(|own| own.holder).collect()
+        let others = state.intentions.iter().filter(|own| self.is_other(&own.holder, start_ts));
+        others.filter(|own| own.is_reserved(key) == Some(false)).map(|own| own.holder).collect()
     }
 
     /// How a transaction holds a key through a range or an intention, and the statement that requested that.
     pub(crate) fn hold_on(&self, key: &DataKey, start_ts: StartTs) -> Option<(Mode, RequestTag)> {
         let state = self.state.lock();
-        let intentions = state.intentions.get(&start_ts).filter(|own| own.keys.contains(key));
+        let intentions = state.intentions.of(start_ts).filter(|own| own.keys.contains(key.as_bytes()));
         intentions.map(|own| (Mode::Exclusive, own.holder.tag)).or_else(|| {
             let ranges = state.ranges.get(&start_ts)?;
             let tag = |mode| Some((mode, ranges.of(mode).tag_at(key)?));
@@ -195,18 +202,32 @@ impl RangeLocks {
         if admitted.is_empty() || !may_keep() {
             return blocked;
         }
-        if state.intentions.len() >= state.purge_at {
-            state.intentions.retain(|_, own| self.is_live(&own.holder));
-            state.purge_at = PURGE_TRANSACTIONS_MIN.max(state.intentions.len() * 2);
-        }
-        let own =
-            state.intentions.entry(holder.start_ts).or_insert(Intentions { holder, keys: BTreeSet::new() });
-        if !self.is_live(&own.holder) {
-            own.keys.clear();
-        }
-        own.holder.ttl_ms = own.holder.ttl_ms.max(holder.ttl_ms);
-        own.keys.extend(admitted.iter().map(|(key, _)| key.clone()));
+        let keys = &mut admitted.iter().map(|(key, _)| key);
+        state.intentions.add(&self.space, self.concurrency.max_ts(), holder, keys, 0);
+        self.count_holders(state);
         blocked
+    }
+
+    /// Reserves all keys, or none if another transaction's entry is in the way. The caller holds their latches, and has
+    /// found neither a lock nor a recent write.
+    pub(crate) fn reserve(
+        &self,
+        holder: Holder,
+        keys: &[DataKey],
+        reservation: u64,
+        may_keep: impl FnOnce() -> bool,
+    ) -> bool {
+        let (state, start_ts) = (&mut *self.state.lock(), holder.start_ts);
+        let is_blocked =
+            state.intentions.iter().any(|own| self.is_other(&own.holder, start_ts) && own.has_any(keys))
+                || keys.iter().any(|key| !self.blockers_in(state, key, start_ts, Access::Insert).is_empty());
+        if is_blocked || !may_keep() {
+            return false;
+        }
+        state.intentions.add(&self.space, self.concurrency.max_ts(), holder, &mut keys.iter(), reservation);
+        self.count_holders(state);
+        self.grants.fetch_add(1, Ordering::SeqCst);
+        true
     }
 
     /// Admits a prewrite. A key has no access if the transaction holds its lock. Fails with the first excluded key.
@@ -231,7 +252,7 @@ impl RangeLocks {
     /// The parts of a span that other transactions hold in a conflicting mode.
     pub(crate) fn overlaps(&self, span: &Span, start_ts: StartTs, mode: Mode) -> Spans {
         if !self.has_ranges() {
-            return Spans::default();
+            return Spans::new(&self.space);
         }
         self.overlaps_in(&self.state.lock(), span, start_ts, mode)
     }
@@ -252,9 +273,9 @@ impl RangeLocks {
             if !self.overlaps_in(state, span, start_ts, mode).iter().all(|(part, _)| checked.covers(&part)) {
                 return Grant::Outdated;
             }
-            let others = state.intentions.values().filter(|own| self.is_other(&own.holder, start_ts));
-            let intended = others.filter_map(|own| own.keys.range(span.clone()).next());
-            let written = intended.chain(state.first_prewrite(span, start_ts)).min().cloned();
+            let others = state.intentions.iter().filter(|own| self.is_other(&own.holder, start_ts));
+            let intended = others.filter_map(|own| own.first_in(span));
+            let written = intended.chain(state.first_prewrite(span, start_ts).cloned()).min();
             blocked = written.into_iter().chain(first_key_lock()).min();
         }
         let end = blocked.as_ref().unwrap_or(&span.end);
@@ -268,12 +289,12 @@ impl RangeLocks {
     pub(crate) fn lease(&self, start_ts: StartTs, spans: &[Span], mode: Mode) -> Option<u64> {
         let state = self.state.lock();
         let own = state.ranges.get(&start_ts).filter(|own| self.is_live(&own.holder))?;
-        spans.iter().all(|span| own.of(mode).covers(span)).then_some(own.lease)
+        own.lease().filter(|_| spans.iter().all(|span| own.of(mode).covers(span)))
     }
 
     /// The lease of a transaction, if it holds any range.
     pub(crate) fn current_lease(&self, start_ts: StartTs) -> Option<u64> {
-        self.state.lock().ranges.get(&start_ts).filter(|own| self.is_live(&own.holder)).map(|own| own.lease)
+        self.state.lock().ranges.get(&start_ts).filter(|own| self.is_live(&own.holder))?.lease()
     }
 
     /// Whether a transaction has kept all its ranges since it was given a lease.
@@ -290,21 +311,24 @@ impl RangeLocks {
     pub(crate) fn renew(&self, start_ts: StartTs, ttl_ms: u64) {
         let state = &mut *self.state.lock();
         let ranges = state.ranges.get_mut(&start_ts).map(|own| &mut own.holder);
-        let intentions = state.intentions.get_mut(&start_ts).map(|own| &mut own.holder);
+        let intentions = state.intentions.holder_mut(start_ts);
         for holder in ranges.into_iter().chain(intentions).filter(|holder| self.is_live(holder)) {
             holder.ttl_ms = holder.ttl_ms.max(ttl_ms);
         }
     }
 
-    pub(crate) fn withdraw(&self, start_ts: StartTs, keys: &[DataKey]) {
-        self.state.lock().withdraw(start_ts, keys);
+    /// Removes intentions; only those of one reservation if that is not zero.
+    pub(crate) fn withdraw(&self, start_ts: StartTs, keys: &[DataKey], reservation: u64) {
+        let state = &mut *self.state.lock();
+        state.intentions.withdraw(start_ts, keys, reservation);
+        self.count_holders(state);
     }
 
     /// Returns the lease that the transaction had.
     pub(crate) fn release(&self, start_ts: StartTs) -> Option<u64> {
         let mut state = self.state.lock();
-        let released = (state.ranges.remove(&start_ts), state.intentions.remove(&start_ts));
-        self.holder_count.store(state.ranges.len(), Ordering::SeqCst);
+        let released = (state.ranges.remove(&start_ts), state.intentions.remove(start_ts));
+        self.count_holders(&state);
         // Freeing many keys must not delay other requests.
         drop(state);
         released.0.map(|own| own.lease)
@@ -320,11 +344,8 @@ impl RangeLocks {
             }
         }
         state.ranges.retain(|_, own| !own.spans.iter().all(Spans::is_empty));
-        self.holder_count.store(state.ranges.len(), Ordering::SeqCst);
-        state.intentions.retain(|_, own| {
-            own.keys.retain(|key| !span.contains(key));
-            !own.keys.is_empty()
-        });
+        state.intentions.forget(span);
+        self.count_holders(state);
     }
 
     /// At most `limit` ranges. Each owner names the statement that locked the range.
@@ -374,20 +395,25 @@ impl RangeLocks {
     fn insert(&self, state: &mut State, span: Span, mode: Mode, holder: Holder) {
         state.ranges.retain(|_, own| self.is_live(&own.holder));
         state.last_number += 1;
-        let new = Ranges { holder, lease: state.last_number, spans: Default::default() };
-        let own = state.ranges.entry(holder.start_ts).or_insert(new);
+        let new =
+            || Ranges { holder, lease: state.last_number, spans: MODES.map(|_| Spans::new(&self.space)) };
+        let own = state.ranges.entry(holder.start_ts).or_insert_with(new);
         own.holder.ttl_ms = own.holder.ttl_ms.max(holder.ttl_ms);
         own.spans[mode as usize].insert(span, holder.tag);
         // In this order: a request that has read the new generation must not skip its checks.
-        self.holder_count.store(state.ranges.len(), Ordering::SeqCst);
+        self.count_holders(state);
         self.grants.fetch_add(1, Ordering::SeqCst);
+    }
+
+    fn count_holders(&self, state: &State) {
+        self.holder_count.store(state.ranges.len() + state.intentions.reservers().len(), Ordering::SeqCst);
     }
 
     /// The transaction that excludes a write, unless the write was admitted earlier as an intention.
     fn refuses(&self, state: &State, key: &DataKey, start_ts: StartTs, access: Access) -> Option<Holder> {
         let blocker = self.blockers_in(state, key, start_ts, access).first().copied()?;
-        let own = state.intentions.get(&start_ts).filter(|own| self.is_live(&own.holder));
-        own.is_none_or(|own| !own.keys.contains(key)).then_some(blocker)
+        let own = state.intentions.of(start_ts).filter(|own| self.is_live(&own.holder));
+        own.is_none_or(|own| !own.keys.contains(key.as_bytes())).then_some(blocker)
     }
 
     fn blockers_in(&self, state: &State, key: &DataKey, start_ts: StartTs, access: Access) -> Blockers {
@@ -398,7 +424,12 @@ impl RangeLocks {
         };
         let others = state.ranges.values().filter(|own| self.is_other(&own.holder, start_ts));
         let excludes = |own: &&Ranges| modes.iter().any(|mode| own.of(*mode).tag_at(key).is_some());
-        others.filter(excludes).map(|own| own.holder).collect()
+        let mut blockers: Blockers = others.filter(excludes).map(|own| own.holder).collect();
+        for own in state.intentions.reservers().filter(|own| self.is_other(&own.holder, start_ts)) {
+            let is_listed = blockers.iter().any(|holder| holder.start_ts == own.holder.start_ts);
+            blockers.extend((!is_listed && own.is_reserved(key) == Some(true)).then_some(own.holder));
+        }
+        blockers
     }
 
     fn overlaps_in(&self, state: &State, span: &Span, start_ts: StartTs, mode: Mode) -> Spans {
@@ -407,7 +438,7 @@ impl RangeLocks {
             Mode::Shared | Mode::Probe => &[Mode::Exclusive],
             Mode::Gap => &[],
         };
-        let mut overlaps = Spans::default();
+        let mut overlaps = Spans::new(&self.space);
         for own in state.ranges.values().filter(|own| self.is_other(&own.holder, start_ts)) {
             for part in modes.iter().flat_map(|mode| own.of(*mode).within(span)) {
                 overlaps.insert(part, RequestTag::default());
@@ -426,18 +457,6 @@ impl RangeLocks {
 }
 
 impl State {
-    /// Returns whether the transaction had any intentions.
-    fn withdraw(&mut self, start_ts: StartTs, keys: &[DataKey]) -> bool {
-        let Some(own) = self.intentions.get_mut(&start_ts) else { return false };
-        for key in keys {
-            own.keys.remove(key);
-        }
-        if own.keys.is_empty() {
-            self.intentions.remove(&start_ts);
-        }
-        true
-    }
-
     fn first_prewrite(&self, span: &Span, start_ts: StartTs) -> Option<&DataKey> {
         let others = self.prewrites.values().filter(|(writer, _)| *writer != start_ts);
         let firsts = others.filter_map(|(_, keys)| keys.get(keys.partition_point(|key| *key < span.start)));
@@ -446,6 +465,11 @@ impl State {
 }
 
 impl Ranges {
+    /// There is none once a part of the ranges could not be read.
+    fn lease(&self) -> Option<u64> {
+        (!self.spans.iter().any(|spans| spans.0.has_lost())).then_some(self.lease)
+    }
+
     fn of(&self, mode: Mode) -> &Spans {
         &self.spans[mode as usize]
     }
@@ -460,7 +484,11 @@ impl Prewriting {
             keys.iter().all(|key| self.locks.blockers_in(state, key, start_ts, Access::Write).is_empty()),
             "the transaction of {start_ts} has written inside a range that another holds"
         );
-        state.withdraw(start_ts, &keys).then_some(start_ts)
+        let had_intentions = state.intentions.withdraw(start_ts, &keys, 0);
+        if had_intentions {
+            self.locks.count_holders(state);
+        }
+        had_intentions.then_some(start_ts)
     }
 }
 

@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use tidewater_codec::{StartTs, mvcc::LockType};
 use tidewater_meter::{Span, Timer, current_tag};
 use tidewater_types::clock::WallClock;
+use tidewater_types::internal::Shortcuts;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::{
@@ -69,8 +70,9 @@ impl Scheduler {
         rows: Arc<RowCache>,
         stream: Arc<ApplyStream>,
         clock: Arc<dyn WallClock>,
+        shortcuts: Shortcuts,
     ) -> Result<Self, EngineError> {
-        let pessimistic = Arc::new(PessimisticLocks::new(concurrency.clone()));
+        let pessimistic = PessimisticLocks::open(concurrency.clone(), engine.directory(), shortcuts);
         Ok(Self {
             replication: LocalReplication::new(engine.clone())?,
             engine,

@@ -1,4 +1,4 @@
-//! Shared locks, and the commit timestamps of their holders. Both are kept in memory only.
+//! Shared locks, and the commit timestamps of their holders. Neither is durable.
 //!
 //! A shared lock never reaches the engine, so holders commit concurrently and leave no records on a hot key. Two rules
 //! keep this safe when memory is lost:
@@ -20,6 +20,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     hash::BuildHasher,
+    io,
     ops::Range,
     sync::{
         Arc,
@@ -35,6 +36,7 @@ use tidewater_codec::{
 };
 use tidewater_meter::RequestTag;
 
+use crate::lock_pages::{LockSpace, Overflow, PagedMap, number, tagged, untagged};
 use crate::{concurrency::ConcurrencyManager, error::CommandError, mvcc::DataKey};
 
 /// Keys in each of the two generations of commit timestamps.
@@ -46,6 +48,7 @@ const PURGE_KEYS_MIN: usize = 1_024;
 pub(crate) struct SharedLocks {
     /// Its `max_ts` is the clock by which locks expire.
     concurrency: Arc<ConcurrencyManager>,
+    space: Arc<LockSpace>,
     /// This flag and `newest_commit` let workloads without shared locks bypass the mutex.
     has_locks: AtomicBool,
     newest_commit: AtomicU64,
@@ -75,15 +78,58 @@ pub(crate) struct Claim {
 struct State {
     holders: BTreeMap<DataKey, SmallVec<[Holder; 1]>>,
     purge_at: usize,
+    /// The transactions whose locks are not in `holders`.
+    large: BTreeMap<StartTs, Large>,
+    overflow: Overflow,
     /// Commit timestamps by key hash: the current generation and the previous one.
     commits: [HashMap<u64, TimeStamp, foldhash::fast::FixedState>; 2],
 }
 
+/// The locks of a large transaction, which expire together.
+struct Large {
+    lease: Holder,
+    /// The tag and the `locked_ts` of each lock.
+    keys: PagedMap,
+}
+
+impl Large {
+    fn holder(&self, key: &DataKey) -> Option<Holder> {
+        self.keys.get(key.as_bytes(), |value| {
+            let (tag, locked_ts) = untagged(value);
+            Holder { tag, locked_ts: TimeStamp::new(number(locked_ts)), ..self.lease }
+        })
+    }
+
+    fn put(&mut self, key: &DataKey, holder: Holder) {
+        let tag = self.holder(key).map_or(holder.tag, |held| held.tag);
+        self.keys.insert(key.as_bytes(), &tagged(tag, &holder.locked_ts.into_inner().to_le_bytes()));
+        self.lease.ttl_ms = self.lease.ttl_ms.max(holder.ttl_ms);
+    }
+
+    fn keys_in(&self, range: &Range<&DataKey>, limit: usize) -> Vec<DataKey> {
+        let mut keys = Vec::new();
+        self.keys.scan(range.start.as_bytes(), &mut |key, _| {
+            let goes_on = keys.len() < limit && key < range.end.as_bytes();
+            keys.extend(goes_on.then(|| DataKey::from_engine(key)));
+            goes_on
+        });
+        keys
+    }
+}
+
+impl State {
+    fn holders<'s>(&'s self, key: &'s DataKey) -> impl Iterator<Item = Holder> + 's {
+        let large = self.large.values().filter_map(|own| own.holder(key));
+        self.holders.get(key).into_iter().flatten().copied().chain(large)
+    }
+}
+
 impl SharedLocks {
-    pub(crate) fn new(concurrency: Arc<ConcurrencyManager>) -> Self {
+    pub(crate) fn new(concurrency: Arc<ConcurrencyManager>, space: Arc<LockSpace>) -> Self {
         Self {
             horizon: AtomicU64::new(concurrency.max_ts().into_inner()),
             concurrency,
+            space,
             has_locks: AtomicBool::new(false),
             newest_commit: AtomicU64::new(0),
             state: Mutex::default(),
@@ -94,18 +140,34 @@ impl SharedLocks {
         !self.has_locks.load(Ordering::SeqCst)
     }
 
+    /// The keys that small transactions have locked.
+    pub(crate) fn keys_in_table(&self) -> usize {
+        self.state.lock().holders.len()
+    }
+
+    /// See [`PagedMap::make_room`].
+    pub(crate) fn make_room(&self, start_ts: StartTs) -> io::Result<()> {
+        self.state.lock().large.get(&start_ts).map_or(Ok(()), |own| own.keys.make_room())
+    }
+
     /// The live holders of a key.
     pub(crate) fn holders(&self, key: &DataKey) -> Vec<Holder> {
         if self.is_empty() {
             return Vec::new();
         }
-        let state = self.state.lock();
-        state.holders.get(key).into_iter().flatten().filter(|holder| self.is_live(holder)).copied().collect()
+        self.state.lock().holders(key).filter(|holder| self.is_live(holder)).collect()
     }
 
     /// The keys of a range that have holders, at most `limit`.
     pub(crate) fn keys(&self, range: Range<&DataKey>, limit: usize) -> Vec<DataKey> {
-        self.state.lock().holders.range::<DataKey, _>(range).take(limit).map(|(key, _)| key.clone()).collect()
+        let state = self.state.lock();
+        let small = state.holders.range::<DataKey, _>(range.clone()).take(limit).map(|(key, _)| key.clone());
+        let mut keys: Vec<_> =
+            small.chain(state.large.values().flat_map(|own| own.keys_in(&range, limit))).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        keys.truncate(limit);
+        keys
     }
 
     /// The first key of a range that another transaction holds.
@@ -115,12 +177,19 @@ impl SharedLocks {
         }
         let is_other = |holder: &Holder| holder.start_ts != start_ts && self.is_live(holder);
         let state = self.state.lock();
-        let mut held = state.holders.range::<DataKey, _>(range);
-        held.find(|(_, holders)| holders.iter().any(is_other)).map(|(key, _)| key.clone())
+        let mut held = state.holders.range::<DataKey, _>(range.clone());
+        let small = held.find(|(_, holders)| holders.iter().any(is_other)).map(|(key, _)| key.clone());
+        let large = state.large.values().filter(|own| is_other(&own.lease));
+        large.flat_map(|own| own.keys_in(&range, 1)).chain(small).min()
     }
 
     pub(crate) fn insert(&self, key: DataKey, mut holder: Holder) {
-        let mut state = self.state.lock();
+        let state = &mut *self.state.lock();
+        self.has_locks.store(true, Ordering::SeqCst);
+        state.large.retain(|_, own| self.is_live(&own.lease));
+        if let Some(own) = state.large.get_mut(&holder.start_ts) {
+            return own.put(&key, holder);
+        }
         if state.holders.len() >= state.purge_at {
             state.holders.retain(|_, holders| holders.iter().any(|holder| self.is_live(holder)));
             state.purge_at = PURGE_KEYS_MIN.max(state.holders.len() * 2);
@@ -130,32 +199,66 @@ impl SharedLocks {
             holders.iter().find(|held| held.start_ts == holder.start_ts).map_or(holder.tag, |held| held.tag);
         holders.retain(|other| other.start_ts != holder.start_ts && self.is_live(other));
         holders.push(holder);
-        self.has_locks.store(true, Ordering::SeqCst);
+        self.move_largest(state);
+    }
+
+    /// Moves the locks of the largest transactions to pages if the table has too many.
+    fn move_largest(&self, state: &mut State) {
+        let owners = state.holders.values().flatten().map(|holder| holder.start_ts);
+        let moved = state.overflow.select(&self.space, state.holders.len(), owners);
+        if moved.is_empty() {
+            return;
+        }
+        state.holders.retain(|key, holders| {
+            for holder in
+                holders.iter().filter(|holder| moved.contains(&holder.start_ts) && self.is_live(holder))
+            {
+                let new = || Large { lease: *holder, keys: PagedMap::new(&self.space) };
+                state.large.entry(holder.start_ts).or_insert_with(new).put(key, *holder);
+            }
+            holders.retain(|holder| !moved.contains(&holder.start_ts));
+            !holders.is_empty()
+        });
     }
 
     pub(crate) fn remove(&self, key: &DataKey, start_ts: StartTs) {
-        let mut state = self.state.lock();
-        let Some(holders) = state.holders.get_mut(key) else { return };
-        holders.retain(|holder| holder.start_ts != start_ts && self.is_live(holder));
-        if holders.is_empty() {
-            state.holders.remove(key);
-            self.has_locks.store(!state.holders.is_empty(), Ordering::SeqCst);
+        let state = &mut *self.state.lock();
+        if let Some(own) = state.large.get_mut(&start_ts) {
+            own.keys.remove(key.as_bytes());
+        } else if let Some(holders) = state.holders.get_mut(key) {
+            holders.retain(|holder| holder.start_ts != start_ts && self.is_live(holder));
+            if holders.is_empty() {
+                state.holders.remove(key);
+            }
         }
+        self.note_removal(state);
     }
 
     pub(crate) fn forget(&self, range: Range<&DataKey>) {
-        let keys = self.keys(range, usize::MAX);
-        let mut state = self.state.lock();
+        let state = &mut *self.state.lock();
+        let keys: Vec<_> =
+            state.holders.range::<DataKey, _>(range.clone()).map(|(key, _)| key.clone()).collect();
         for key in &keys {
             state.holders.remove(key);
         }
-        self.has_locks.store(!state.holders.is_empty(), Ordering::SeqCst);
+        for own in state.large.values_mut() {
+            own.keys.remove_range(range.start.as_bytes(), range.end.as_bytes());
+        }
+        self.note_removal(state);
+    }
+
+    fn note_removal(&self, state: &mut State) {
+        state.large.retain(|_, own| !own.keys.is_empty() && self.is_live(&own.lease));
+        self.has_locks.store(!state.holders.is_empty() || !state.large.is_empty(), Ordering::SeqCst);
     }
 
     /// Extends a transaction's locks in a range. An expired lock stays expired: its key may have been written since.
     pub(crate) fn renew(&self, range: Range<&DataKey>, start_ts: StartTs, ttl_ms: u64) {
-        let mut state = self.state.lock();
-        for holder in state.holders.range_mut::<DataKey, _>(range).flat_map(|(_, holders)| holders) {
+        let state = &mut *self.state.lock();
+        let large = state.large.get_mut(&start_ts).map(|own| &mut own.lease);
+        for holder in
+            state.holders.range_mut::<DataKey, _>(range).flat_map(|(_, holders)| holders).chain(large)
+        {
             if holder.start_ts == start_ts && self.is_live(holder) {
                 holder.ttl_ms = holder.ttl_ms.max(ttl_ms);
             }
@@ -169,12 +272,7 @@ impl SharedLocks {
         let are_held = claims.iter().all(|claim| {
             // A delayed duplicate of the request may have restored a lost lock over a newer version.
             let covers = |holder: &Holder| holder.start_ts == start_ts && holder.locked_ts <= claim.locked_ts;
-            state
-                .holders
-                .get(&claim.key)
-                .into_iter()
-                .flatten()
-                .any(|holder| covers(holder) && self.is_live(holder))
+            state.holders(&claim.key).any(|holder| covers(&holder) && self.is_live(&holder))
         });
         if are_held {
             claims.iter().for_each(|claim| self.record(&mut state, &claim.key, commit_ts));
@@ -267,7 +365,7 @@ mod tests {
     #[test]
     fn an_expired_lock_is_neither_renewed_nor_confirmed() {
         let clock = ConcurrencyManager::new(TimeStamp::ZERO);
-        let (locks, start_ts) = (SharedLocks::new(clock.clone()), StartTs::new(1));
+        let (locks, start_ts) = (SharedLocks::new(clock.clone(), Arc::default()), StartTs::new(1));
         let [key, end] = [b"a", b"b"].map(|key| DataKey::from_raw(key));
         let claims = [Claim { key: key.clone(), locked_ts: start_ts.0 }];
         locks.insert(
@@ -285,7 +383,7 @@ mod tests {
 
     #[test]
     fn evicted_commits_raise_the_horizon() {
-        let locks = SharedLocks::new(ConcurrencyManager::new(TimeStamp::ZERO));
+        let locks = SharedLocks::new(ConcurrencyManager::new(TimeStamp::ZERO), Arc::default());
         let key = |number: usize| DataKey::from_raw(&number.to_be_bytes());
         (0..=2 * GENERATION_KEYS_MAX).for_each(|number| locks.confirm_lost(&key(number), TimeStamp::new(7)));
         assert_eq!(locks.commit_after(&key(0), TimeStamp::new(6)), None);

@@ -16,6 +16,7 @@ use crate::region::RegionGuard;
 impl Node {
     pub(super) async fn lock(&self, lock: Lock) -> Result<Output, CommandError> {
         let region = self.region_to_lock(&lock.context, lock.keys.iter().map(|wanted| &wanted.key[..]))?;
+        self.scheduler.pessimistic.check_room(StartTs::new(lock.start_ts))?;
         let keys = lock.keys.iter().map(|wanted| KeyToLock {
             key: DataKey::from_raw(&wanted.key),
             must_not_exist: wanted.must_not_exist,

@@ -202,7 +202,8 @@ impl Node {
                 true => ConcurrencyManager::blind(now),
                 false => ConcurrencyManager::new(now),
             };
-            let scheduler = Scheduler::new(engine, concurrency, rows, stream, config.clock.clone())?;
+            let scheduler =
+                Scheduler::new(engine, concurrency, rows, stream, config.clock.clone(), shortcuts)?;
             let (config, scheduler, regions) = (Arc::new(config), Arc::new(scheduler), Arc::new(regions));
             let parts =
                 Parts { config, store_id, pd, scheduler, regions, compute, health: Arc::default(), links };

@@ -71,6 +71,7 @@ impl<'n> RangeHandler<'n> {
                 ranges.withdraw(
                     start_ts,
                     &withdraw.keys.iter().map(|key| DataKey::from_raw(key)).collect::<Vec<_>>(),
+                    withdraw.reservation,
                 );
                 self.scheduler.waits.unblock(start_ts);
                 None
@@ -90,6 +91,7 @@ impl<'n> RangeHandler<'n> {
         let context = request.context.as_ref();
         let region = self.regions.check(context).map_err(CommandError::Region)?;
         self.scheduler.replication.check_writable()?;
+        self.scheduler.pessimistic.check_room(StartTs::new(request.start_ts))?;
         let mode: Mode = convert::known("range lock mode", lock.mode)?;
         let spans = lock.ranges.iter().map(|range| span_in(&region, context, &range.start, &range.end));
         let spans = spans.collect::<Result<Vec<_>, _>>()?;
@@ -122,6 +124,9 @@ impl<'n> RangeHandler<'n> {
         let keys = intend.writes.iter().map(|write| &write.key[..]);
         api::check_keys(context, KeyMode::Txn, keys.clone())?;
         self.config.limits().check_keys(keys)?;
+        if !intend.is_probe {
+            self.scheduler.pessimistic.check_room(StartTs::new(request.start_ts))?;
+        }
         let mut writes = Vec::with_capacity(intend.writes.len());
         for write in &intend.writes {
             region.check_key(&write.key).map_err(CommandError::Region)?;
@@ -129,6 +134,17 @@ impl<'n> RangeHandler<'n> {
                 DataKey::from_raw(&write.key),
                 if write.is_delete { Access::Write } else { Access::Insert },
             ));
+        }
+        if intend.reservation != 0 {
+            let keys: Vec<DataKey> = writes.into_iter().map(|(key, _)| key).collect();
+            if intend.is_probe || !keys.is_sorted() {
+                return Err(CommandError::Invalid {
+                    reason: "a reservation needs sorted keys, and is no probe",
+                });
+            }
+            let request = self.range_request(&region, request);
+            let is_reserved = on_heap(|| request.reserve(&keys, intend.reservation)).await?;
+            return Ok(Response { is_reserved, ..Default::default() });
         }
         self.range_request(&region, request).intend(&writes, intend.is_probe).await?;
         Ok(Response::default())

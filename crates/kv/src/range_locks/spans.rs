@@ -1,85 +1,99 @@
 //! A set of keys, kept as disjoint intervals.
 
-use std::collections::BTreeMap;
-use std::ops::{Range, RangeBounds};
+use std::ops::Range;
+use std::sync::Arc;
 
 use tidewater_meter::RequestTag;
 
+use crate::lock_pages::{LockSpace, PagedMap, tagged, untagged};
 use crate::mvcc::DataKey;
 
 /// An interval of keys. It is never empty.
 pub(crate) type Span = Range<DataKey>;
 
 /// Intervals that overlap or touch are joined. Each keeps the tag of the statement that added its first part.
-#[derive(Debug, Default)]
-pub(crate) struct Spans(BTreeMap<DataKey, (DataKey, RequestTag)>);
+///
+/// The map leads from the start of an interval to its tag and its end.
+pub(crate) struct Spans(pub(super) PagedMap);
+
+fn decode(start: &[u8], value: &[u8]) -> (Span, RequestTag) {
+    let (tag, end) = untagged(value);
+    (DataKey::from_engine(start)..DataKey::from_engine(end), tag)
+}
 
 impl Spans {
+    pub(crate) fn new(space: &Arc<LockSpace>) -> Self {
+        Self(PagedMap::new(space))
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Span, RequestTag)> {
-        self.0.iter().map(|(start, (end, tag))| (start.clone()..end.clone(), *tag))
+        self.following(self.0.ceiling(&[], decode))
     }
 
     /// The tag of the interval that contains a key.
     pub(crate) fn tag_at(&self, key: &DataKey) -> Option<RequestTag> {
-        self.last_from(key).filter(|(_, (end, _))| key < end).map(|(_, (_, tag))| *tag)
+        let key = key.as_bytes();
+        self.0
+            .floor(key, |_, value| Some(untagged(value)).filter(|(_, end)| key < *end).map(|(tag, _)| tag))?
     }
 
     pub(crate) fn covers(&self, span: &Span) -> bool {
-        self.last_from(&span.start).is_some_and(|(_, (end, _))| span.end <= *end)
+        self.last_from(&span.start).is_some_and(|(held, _)| span.end <= held.end)
     }
 
     /// The parts of the set that lie in a span, in order.
     pub(crate) fn within<'s>(&'s self, span: &'s Span) -> impl Iterator<Item = Span> + 's {
-        let first = self.last_from(&span.start).filter(|(_, (end, _))| span.start < *end);
-        let from = first.map_or(&span.start, |(start, _)| start);
-        let clamp = |(start, (end, _)): (&DataKey, &(DataKey, RequestTag))| {
-            start.max(&span.start).clone()..end.min(&span.end).clone()
-        };
-        self.0.range::<DataKey, _>(from..&span.end).map(clamp)
+        let first = self.last_from(&span.start).filter(|(held, _)| span.start < held.end);
+        self.following(first.or_else(|| self.0.ceiling(span.start.as_bytes(), decode)))
+            .take_while(|(held, _)| held.start < span.end)
+            .map(|(held, _)| held.start.max(span.start.clone())..held.end.min(span.end.clone()))
     }
 
     pub(crate) fn insert(&mut self, mut span: Span, mut tag: RequestTag) {
         debug_assert!(span.start < span.end);
-        if let Some((start, (_, first))) =
-            self.last_from(&span.start).filter(|(_, (end, _))| span.start <= *end)
+        if let Some((before, first)) = self.last_from(&span.start).filter(|(held, _)| span.start <= held.end)
         {
-            (span.start, tag) = (start.clone(), *first);
+            (span.start, tag) = (before.start, first);
         }
-        while let Some((_, (end, _))) = self.take_first(&span.start..=&span.end) {
-            span.end = span.end.max(end);
+        if let Some((last, _)) = self.last_from(&span.end).filter(|(held, _)| span.start <= held.start) {
+            span.end = span.end.max(last.end);
+            self.0.remove_range(span.start.as_bytes(), span.end.as_bytes());
         }
-        self.0.insert(span.start, (span.end, tag));
+        self.put(&span.start, &span.end, tag);
     }
 
     /// Returns whether the set had a key of the span.
     pub(crate) fn remove(&mut self, span: &Span) -> bool {
-        let first = self.last_from(&span.start).filter(|(_, (end, _))| span.start < *end);
-        let from = first.map_or(&span.start, |(start, _)| start).clone();
-        let removed: Vec<_> = std::iter::from_fn(|| self.take_first(&from..&span.end)).collect();
-        let had_keys = !removed.is_empty();
-        for (start, (end, tag)) in removed {
-            if start < span.start {
-                self.0.insert(start, (span.start.clone(), tag));
-            }
-            if span.end < end {
-                self.0.insert(span.end.clone(), (end, tag));
-            }
+        if self.within(span).next().is_none() {
+            return false;
         }
-        had_keys
+        let [first, last] = [&span.start, &span.end]
+            .map(|key| self.last_from(key).filter(|(held, _)| held.start < *key && *key < held.end));
+        self.0.remove_range(span.start.as_bytes(), span.end.as_bytes());
+        if let Some((held, tag)) = first {
+            self.put(&held.start, &span.start, tag);
+        }
+        if let Some((held, tag)) = last {
+            self.put(&span.end, &held.end, tag);
+        }
+        true
     }
 
-    /// Removes the first interval that starts within `starts`.
-    fn take_first(&mut self, starts: impl RangeBounds<DataKey>) -> Option<(DataKey, (DataKey, RequestTag))> {
-        let start = self.0.range(starts).next()?.0.clone();
-        self.0.remove_entry(&start)
+    fn put(&mut self, start: &DataKey, end: &DataKey, tag: RequestTag) {
+        self.0.insert(start.as_bytes(), &tagged(tag, end.as_bytes()));
+    }
+
+    /// An interval and those after it.
+    fn following(&self, first: Option<(Span, RequestTag)>) -> impl Iterator<Item = (Span, RequestTag)> {
+        std::iter::successors(first, |(held, _)| self.0.ceiling(held.end.as_bytes(), decode))
     }
 
     /// The last interval that starts at or before a key.
-    fn last_from(&self, key: &DataKey) -> Option<(&DataKey, &(DataKey, RequestTag))> {
-        self.0.range::<DataKey, _>(..=key).next_back()
+    fn last_from(&self, key: &DataKey) -> Option<(Span, RequestTag)> {
+        self.0.floor(key.as_bytes(), decode)
     }
 }

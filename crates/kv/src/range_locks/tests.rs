@@ -1,4 +1,7 @@
+use std::collections::BTreeSet;
+
 use proptest::prelude::*;
+use tidewater_types::internal::{Shortcut, Shortcuts};
 
 use super::*;
 
@@ -12,7 +15,7 @@ fn holder(start_ts: u64) -> Holder {
 }
 
 fn table() -> Arc<RangeLocks> {
-    Arc::new(RangeLocks::new(ConcurrencyManager::new(TimeStamp::ZERO)))
+    Arc::new(RangeLocks::new(ConcurrencyManager::new(TimeStamp::ZERO), Arc::default()))
 }
 
 fn grant(locks: &RangeLocks, start_ts: u64, (start, end): (u8, u8), mode: Mode) -> Grant {
@@ -24,7 +27,8 @@ fn grant(locks: &RangeLocks, start_ts: u64, (start, end): (u8, u8), mode: Mode) 
 proptest! {
     #[test]
     fn spans_agree_with_a_set_of_keys(steps in prop::collection::vec((any::<bool>(), 0..24u8, 1..8u8), 1..24)) {
-        let (mut spans, mut model) = (Spans::default(), BTreeSet::new());
+        let small = Shortcuts::default().without(Shortcut::WritesInMemory);
+        let (mut spans, mut model) = (Spans::new(&Arc::new(LockSpace::new(None, small))), BTreeSet::new());
         for (adds, start, len) in steps {
             let (span, keys) = (key(start)..key(start + len), start..start + len);
             prop_assert_eq!(spans.covers(&span), keys.clone().all(|byte| model.contains(&byte)));

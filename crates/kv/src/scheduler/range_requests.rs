@@ -1,6 +1,7 @@
 //! Runs the requests for [range locks](crate::range_locks): they take no latches, except to join a key's queue.
 
-use tidewater_codec::{StartTs, TimeStamp, mvcc::Lock};
+use tidewater_codec::mvcc::{Lock, WriteType};
+use tidewater_codec::{StartTs, TimeStamp};
 use tidewater_meter::{Span as TraceSpan, Timer};
 use tidewater_proto::diagnosticspb::LockOwner;
 use tidewater_proto::internal::rangelockpb::Mode;
@@ -106,6 +107,34 @@ impl RangeRequest<'_> {
         region.check_service().map_err(CommandError::Region)
     }
 
+    /// Reserves sorted keys if all are free and absent, and none was written since the transaction began.
+    pub(crate) async fn reserve(&self, keys: &[DataKey], reservation: u64) -> Result<bool, CommandError> {
+        let (scheduler, start_ts) = (self.scheduler, self.holder.start_ts);
+        let locks = &scheduler.pessimistic;
+        let Some((first, last)) = keys.first().zip(keys.last()) else { return Ok(true) };
+        let _latches = scheduler.latches.acquire(keys.iter().map(DataKey::as_bytes)).await;
+        let span = first.clone()..DataKey::from_raw(last.raw().next().as_bytes());
+        if scheduler.waits.first_queued(&span, self.requester(LockMode::Exclusive)).is_some() {
+            return Ok(false);
+        }
+        let mut reader = MvccReader::new(&*scheduler.engine, locks, &scheduler.rows);
+        reader.survey(keys.iter())?;
+        for key in keys {
+            let is_used = reader.load_lock(key)?.is_some()
+                || !locks.shared.holders(key).is_empty()
+                || locks.shared.commit_after(key, start_ts.0).is_some()
+                || reader.seek_write(key, TimeStamp::MAX)?.is_some_and(|(commit_ts, write)| {
+                    commit_ts.0 >= start_ts.0 || write.write_type != WriteType::Delete
+                });
+            if is_used {
+                return Ok(false);
+            }
+        }
+        let is_reserved = locks.ranges.reserve(self.holder, keys, reservation, || self.region.may_lock());
+        self.region.check_service().map_err(CommandError::Region)?;
+        Ok(is_reserved)
+    }
+
     /// Waits for the locks in memory that exclude a lock on these existing keys.
     pub(crate) async fn await_keys(&mut self, keys: &[DataKey], mode: LockMode) -> Result<(), CommandError> {
         let (locks, start_ts) = (&self.scheduler.pessimistic, self.holder.start_ts);
@@ -141,9 +170,8 @@ impl RangeRequest<'_> {
                 let stop =
                     queued.into_iter().chain(changes::first_foreign_lock(&snapshot, span, start_ts)?).min();
                 free.end = stop.unwrap_or(free.end);
-                let overlaps: Vec<Span> =
-                    if free.is_empty() { Vec::new() } else { checked.within(&free).collect() };
-                for overlap in overlaps {
+                let unlocked = free.clone();
+                for overlap in checked.within(&unlocked).filter(|overlap| !overlap.is_empty()) {
                     if let Some(key) = changes::first_existing_key(&snapshot, &overlap).await? {
                         free.end = key;
                         break;

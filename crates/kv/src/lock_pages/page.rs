@@ -1,0 +1,102 @@
+//! A few kilobytes of sorted entries.
+
+use std::ops::Range;
+
+/// The lengths of an entry's key and value precede it.
+const HEADER_BYTES: usize = 8;
+
+#[derive(Default)]
+pub(super) struct Page {
+    /// Entries in the order of their arrival, including removed ones.
+    data: Vec<u8>,
+    /// Where the entries start, in key order.
+    starts: Vec<u32>,
+    /// Set by every change, and cleared by the owner.
+    pub(super) is_changed: bool,
+}
+
+impl Page {
+    pub(super) fn of<'e>(entries: impl Iterator<Item = (&'e [u8], &'e [u8])>) -> Self {
+        let mut page = Self::default();
+        entries.for_each(|(key, value)| page.put(page.len(), key, value));
+        page
+    }
+
+    /// The inverse of [`Self::encode`]. The caller has verified the checksum.
+    pub(super) fn decode(data: Vec<u8>) -> Self {
+        let (mut page, mut start) = (Self { data, ..Self::default() }, 0);
+        while start < page.data.len() {
+            page.starts.push(start as u32);
+            let (key, value) = page.entry_at(start as u32);
+            start += HEADER_BYTES + key.len() + value.len();
+        }
+        page
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        self.part(0..self.len()).data
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.starts.len()
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.data.capacity() + self.starts.capacity() * size_of::<u32>()
+    }
+
+    pub(super) fn entry(&self, at: usize) -> (&[u8], &[u8]) {
+        self.entry_at(self.starts[at])
+    }
+
+    /// The position of a key, or else of the next one.
+    pub(super) fn find(&self, key: &[u8]) -> Result<usize, usize> {
+        self.starts.binary_search_by(|start| self.entry_at(*start).0.cmp(key))
+    }
+
+    /// Returns the upper part if the page has outgrown `bytes_max`.
+    pub(super) fn insert(&mut self, key: &[u8], value: &[u8], bytes_max: usize) -> Option<Self> {
+        let at = self.find(key).inspect(|at| self.remove(*at..*at + 1)).unwrap_or_else(|next| next);
+        let (added, len) = (HEADER_BYTES + key.len() + value.len(), self.len());
+        if self.data.len() + added <= bytes_max {
+            self.put(at, key, value);
+            return None;
+        }
+        let sizes = (0..len).map(|at| self.entry(at)).map(|(key, value)| key.len() + value.len());
+        let is_full = len > 0 && sizes.sum::<usize>() + len * HEADER_BYTES + added > bytes_max * 3 / 4;
+        // Ascending keys leave full pages behind.
+        if is_full && at == len {
+            return Some(Self::of([(key, value)].into_iter()));
+        }
+        self.put(at, key, value);
+        let middle = if is_full { self.len() / 2 } else { self.len() };
+        let upper = is_full.then(|| self.part(middle..self.len()));
+        *self = self.part(0..middle);
+        upper
+    }
+
+    pub(super) fn remove(&mut self, positions: Range<usize>) {
+        self.is_changed |= !positions.is_empty();
+        self.starts.drain(positions);
+    }
+
+    fn part(&self, positions: Range<usize>) -> Self {
+        Self::of(positions.map(|at| self.entry(at)))
+    }
+
+    fn put(&mut self, at: usize, key: &[u8], value: &[u8]) {
+        self.starts.insert(at, self.data.len() as u32);
+        self.data.reserve(HEADER_BYTES + key.len() + value.len());
+        for part in [&(key.len() as u32).to_le_bytes()[..], &(value.len() as u32).to_le_bytes(), key, value] {
+            self.data.extend_from_slice(part);
+        }
+        self.is_changed = true;
+    }
+
+    fn entry_at(&self, start: u32) -> (&[u8], &[u8]) {
+        let (header, rest) = self.data[start as usize..].split_at(HEADER_BYTES);
+        let length = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| header[at + byte])) as usize;
+        let (key, rest) = rest.split_at(length(0));
+        (key, &rest[..length(4)])
+    }
+}

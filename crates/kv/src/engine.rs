@@ -284,6 +284,19 @@ pub trait Engine: Send + Sync {
     }
     /// Removes all keys in `start..end` for good, without regard to snapshots of it.
     fn delete_range(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<(), EngineError>;
+    /// Removes the keys of [`Cf::Lock`] in `start..end` as a buffered write; snapshots keep them. Nobody else may
+    /// write to that range meanwhile.
+    #[doc(hidden)]
+    fn clear_locks(&self, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
+        let range = IteratorOptions::range(start.to_vec(), Some(end.to_vec()));
+        let (mut locks, mut batch) = (self.snapshot().iterator(Cf::Lock, range), WriteBatch::new());
+        locks.seek(start)?;
+        while locks.valid() {
+            batch.delete(Cf::Lock, locks.key().to_vec());
+            locks.next()?;
+        }
+        self.write(batch, Durability::Buffered)
+    }
     /// Makes everything written so far durable and compact on the device.
     fn flush(&self) -> Result<(), EngineError>;
     /// Rewrites the files of `start..end` in all families without what has been deleted. Blocks until that is done.

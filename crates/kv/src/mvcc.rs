@@ -5,6 +5,7 @@
 //! `default` holds longer values under data key and start timestamp, and the large values of rows apart from them.
 
 pub(crate) mod changes;
+mod cursors;
 mod key;
 pub(crate) mod large_values;
 mod point;

@@ -2,6 +2,7 @@
 
 mod commit_wait;
 mod range_requests;
+mod sorted_runs;
 
 use std::sync::Arc;
 
@@ -33,6 +34,7 @@ use crate::{
 };
 
 pub(crate) use range_requests::RangeRequest;
+pub(crate) use sorted_runs::run_bytes;
 
 /// Keys that a fair request locks under one set of latches. This bounds the work that is repeated after each wait.
 const LOCK_STEP_KEYS: usize = 256;

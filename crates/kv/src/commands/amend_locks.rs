@@ -1,9 +1,9 @@
-//! Changes locks that a prepared transaction already holds: extends their life, or fills in their writes.
+//! Changes locks that a transaction already holds: extends their life, fills in their writes, or stops pushes.
 //!
 //! Unlike a prewrite, this never creates a lock, so a delayed duplicate cannot revive a finished transaction.
 
-use tidewater_codec::StartTs;
 use tidewater_codec::mvcc::{LockType, SHORT_VALUE_LEN_MAX};
+use tidewater_codec::{StartTs, TimeStamp};
 
 use super::prewrite::{Change, Mutation};
 use super::{CommandContext, WriteCommand};
@@ -15,6 +15,9 @@ pub(crate) struct AmendLocks {
     pub mutations: Vec<Mutation>,
     pub start_ts: StartTs,
     pub ttl_ms: u64,
+    /// Readers wait from now on. The client must take its first commit timestamp afterwards, so that it is above all
+    /// that have pushed.
+    pub refuses_pushes: bool,
 }
 
 impl WriteCommand for AmendLocks {
@@ -42,8 +45,11 @@ impl WriteCommand for AmendLocks {
                         lock.short_value = Some(value.to_vec());
                     }
                 }
-                _ if lock.ttl_ms >= self.ttl_ms => continue,
+                _ if lock.ttl_ms >= self.ttl_ms && !self.refuses_pushes => continue,
                 _ => {}
+            }
+            if self.refuses_pushes {
+                lock.min_commit_ts = TimeStamp::ZERO;
             }
             lock.ttl_ms = lock.ttl_ms.max(self.ttl_ms);
             txn.put_lock(key, lock);

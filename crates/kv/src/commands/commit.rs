@@ -2,7 +2,7 @@
 
 use tidewater_codec::{
     CommitTs, StartTs,
-    mvcc::{LockType, Write, WriteType},
+    mvcc::{Lock, LockType, Write, WriteType},
 };
 
 use super::{CommandContext, WriteCommand};
@@ -73,23 +73,24 @@ pub(super) fn commit_key(
         // get a timestamp below it.
         context.concurrency.note_commit(commit_ts);
     }
+    // A pessimistic lock was left behind: its transaction commits without having written this key.
+    if lock.lock_type != LockType::Pessimistic {
+        txn.put_write(key, commit_ts, &version_of(lock.clone(), commit_ts));
+    }
+    txn.unlock(key, &lock);
+    Ok(())
+}
+
+/// The record that a lock becomes at its commit.
+pub(super) fn version_of(lock: Lock, commit_ts: CommitTs) -> Write {
     let write_type = match lock.lock_type {
         LockType::Put => WriteType::Put,
         LockType::Delete => WriteType::Delete,
-        LockType::Lock | LockType::Shared => WriteType::Lock,
-        // A pessimistic lock that was left behind: its transaction commits without having written this key.
-        LockType::Pessimistic => {
-            txn.unlock(key, &lock);
-            return Ok(());
-        }
+        LockType::Lock | LockType::Pessimistic | LockType::Shared => WriteType::Lock,
     };
-    let overlapped_rollback = lock.rollback_ts.contains(&commit_ts.0);
-    let write = Write {
-        overlapped_rollback,
+    Write {
+        overlapped_rollback: lock.rollback_ts.contains(&commit_ts.0),
         last_change: lock.last_change,
-        ..Write::new(write_type, start_ts, lock.short_value.clone())
-    };
-    txn.put_write(key, commit_ts, &write);
-    txn.unlock(key, &lock);
-    Ok(())
+        ..Write::new(write_type, lock.start_ts, lock.short_value)
+    }
 }

@@ -12,14 +12,17 @@
 //!
 //! For the last two the locks are published in the concurrency manager first, see there.
 
+mod sorted;
+
 use bytes::Bytes;
 use tidewater_codec::{
     CommitTs, Key, StartTs, TimeStamp,
     mvcc::{Lock, LockType, SHORT_VALUE_LEN_MAX, Write, WriteType},
 };
+use tidewater_proto::internal::command::LARGE_TXN_KEYS;
 use tidewater_proto::kvrpcpb::AssertionLevel;
 
-use super::{CommandContext, WriteCommand, pessimistic_lock::conflict_of};
+use super::{CommandContext, WriteCommand, commit::version_of, pessimistic_lock::conflict_of};
 use crate::{
     Cf, Durability, WriteBatch,
     error::{Assertion, CommandError, ConflictReason},
@@ -219,6 +222,10 @@ impl DoneBefore {
 }
 
 impl Prewrite {
+    pub(crate) fn is_large(&self) -> bool {
+        self.txn_size >= LARGE_TXN_KEYS
+    }
+
     fn prewrite_key(
         &self,
         context: &mut CommandContext<'_>,
@@ -290,7 +297,7 @@ impl Prewrite {
             self.check_sharers(context.shared, mutation)?;
         }
         self.check_assertion(reader, mutation, newest)?;
-        new_locks.extend(self.new_lock(reader, mutation, held)?);
+        new_locks.extend(self.new_lock(context, mutation, held)?);
         Ok(Checked::Passed)
     }
 
@@ -357,14 +364,15 @@ impl Prewrite {
     }
 
     /// Who settles an abandoned async commit rolls back the secondaries it misses, and acts on that at once. So none of
-    /// them may be locked afterwards, not even one that needs no check for conflicts.
+    /// them may be locked afterwards, not even one that needs no check for conflicts. Nor may a key that a large
+    /// transaction has committed: readers would take the lock for the newest version.
     fn check_not_judged(
         &self,
         reader: &mut MvccReader<'_>,
         mutation: &Mutation,
     ) -> Result<Option<CommitTs>, CommandError> {
         let is_async = matches!(self.path, CommitPath::Async { .. });
-        if !is_async || mutation.pessimistic != PessimisticAction::Skip {
+        if !(is_async || self.is_large()) || mutation.pessimistic != PessimisticAction::Skip {
             return Ok(None);
         }
         match reader.commit_record(&mutation.key, self.start_ts)? {
@@ -498,10 +506,11 @@ impl Prewrite {
 
     fn new_lock(
         &self,
-        reader: &mut MvccReader<'_>,
+        context: &mut CommandContext<'_>,
         mutation: &Mutation,
         held: Option<Lock>,
     ) -> Result<Option<NewLock>, CommandError> {
+        let reader = &mut context.reader;
         let (lock_type, value) = match &mutation.change {
             Change::Put(value) | Change::Insert(value) => (LockType::Put, Some(value)),
             Change::Delete => (LockType::Delete, None),
@@ -533,10 +542,19 @@ impl Prewrite {
         } else {
             lock.short_value = value.map(|value| value.to_vec());
         }
-        let access = held.is_none().then_some(match (&mutation.change, mutation.pessimistic) {
-            (Change::Insert(_), _) | (Change::Put(_), PessimisticAction::Skip) => Access::Insert,
-            _ => Access::Write,
-        });
+        let access = match (&mutation.change, mutation.pessimistic) {
+            _ if held.is_some() => None,
+            (Change::Insert(_), _) => Some(Access::Insert),
+            (Change::Put(_), PessimisticAction::Skip) => {
+                // An update must not wait for gap locks. The difference matters only where there is a range.
+                let is_update = !context.ranges.blockers(key, self.start_ts, Access::Insert).is_empty()
+                    && reader
+                        .seek_change(key, TimeStamp::MAX)?
+                        .is_some_and(|(_, write)| write.write_type == WriteType::Put);
+                Some(if is_update { Access::Write } else { Access::Insert })
+            }
+            _ => Some(Access::Write),
+        };
         Ok(Some(NewLock { key: key.clone(), lock, long_value, replaces_pessimistic: held.is_some(), access }))
     }
 
@@ -691,17 +709,6 @@ fn write_versions(txn: &mut MvccTxn, new_locks: Vec<NewLock>, commit_ts: CommitT
             txn.released.push(key.clone());
             txn.forget_pessimistic(&key);
         }
-        let write_type = match lock.lock_type {
-            LockType::Put => WriteType::Put,
-            LockType::Delete => WriteType::Delete,
-            LockType::Lock | LockType::Pessimistic | LockType::Shared => WriteType::Lock,
-        };
-        let overlapped_rollback = lock.rollback_ts.contains(&commit_ts.0);
-        let write = Write {
-            overlapped_rollback,
-            last_change: lock.last_change,
-            ..Write::new(write_type, lock.start_ts, lock.short_value)
-        };
-        txn.put_write(&key, commit_ts, &write);
+        txn.put_write(&key, commit_ts, &version_of(lock, commit_ts));
     }
 }

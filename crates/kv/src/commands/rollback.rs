@@ -7,7 +7,7 @@ use tidewater_codec::{
 
 use super::{CommandContext, WriteCommand, cleanup::cleanup_key};
 use crate::{
-    Durability,
+    Cf, Durability, EngineError, Snapshot, WriteBatch,
     error::CommandError,
     mvcc::{CommitRecord, DataKey, MvccReader, MvccTxn, large_values},
 };
@@ -51,6 +51,20 @@ pub(super) enum Protection {
     Protected,
 }
 
+/// Deletes the value that a lock keeps outside of its record, if there is one.
+pub(super) fn discard_value(
+    batch: &mut WriteBatch,
+    snapshot: &dyn Snapshot,
+    key: &DataKey,
+    lock: &Lock,
+) -> Result<(), EngineError> {
+    if lock.lock_type != LockType::Put || lock.short_value.is_some() {
+        return Ok(());
+    }
+    batch.delete(Cf::Default, key.with_ts(lock.start_ts.0));
+    large_values::roll_back(batch, snapshot, key, lock.start_ts)
+}
+
 /// Removes a lock of the transaction and leaves a rollback record.
 pub(super) fn rollback_lock(
     txn: &mut MvccTxn,
@@ -61,10 +75,7 @@ pub(super) fn rollback_lock(
 ) -> Result<(), CommandError> {
     match reader.commit_record(key, lock.start_ts)? {
         CommitRecord::None { overlapped } => {
-            if lock.lock_type == LockType::Put && lock.short_value.is_none() {
-                txn.delete_value(key, lock.start_ts);
-                large_values::roll_back(&mut txn.batch, &**reader.snapshot(), key, lock.start_ts)?;
-            }
+            discard_value(&mut txn.batch, &**reader.snapshot(), key, lock)?;
             // The primary of a pessimistic transaction decides for all its keys, which are not checked again when
             // prewritten.
             let is_pessimistic_primary =

@@ -375,6 +375,14 @@ impl Engine for RocksEngine {
         Ok(())
     }
 
+    fn clear_locks(&self, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
+        let mut writes = rocksdb::WriteBatch::default();
+        writes.delete_range_cf(self.db.family(Cf::Lock), start, end);
+        self.writer.write(writes, Durability::Buffered)?;
+        self.db.deleted.add(Cf::Lock, start, end);
+        Ok(())
+    }
+
     fn flush(&self) -> Result<(), EngineError> {
         self.writer.db.latest.release();
         self.writer.end_lap()?;

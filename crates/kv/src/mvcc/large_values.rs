@@ -218,6 +218,9 @@ impl Separation {
         start_ts: StartTs,
         row: &[u8],
     ) -> Result<Option<WriteBatch>, CommandError> {
+        if row.len() < LEN_MIN && self.kept.is_empty() {
+            return Ok(None);
+        }
         let Ok(view) = RowView::parse(row) else { return Ok(None) };
         let is_kept = |column, value: &[u8]| value == PLACEHOLDER && self.kept.contains(&column);
         let has_large = values(&view).any(|(_, value)| value.len() >= LEN_MIN) && is_canonical(&view, row);

@@ -1,6 +1,6 @@
 //! What commands ask about keys: their lock, their versions, the fate of a transaction on them.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell, RefMut};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use tidewater_codec::{
     mvcc::{LastChange, Lock, Write, WriteType},
 };
 
-use super::{DataKey, key::split_ts, load_long_value};
+use super::{DataKey, cursors::Cursors, key::split_ts, load_long_value};
 use crate::{
     Cf, Engine, EngineIterator, IteratorOptions, IteratorUse, Snapshot,
     error::CommandError,
@@ -20,6 +20,8 @@ use crate::{
 
 /// For fewer keys a survey costs more than it can save.
 const SURVEY_KEYS_MIN: usize = 64;
+/// From this many keys on, one pass over the engine costs less than a lookup for each.
+const CURSOR_KEYS_MIN: usize = 1_024;
 /// A survey seeks so often at most.
 const SURVEY_STEPS: usize = 64;
 const ROLLBACKS_PASSED_MAX: u64 = 64;
@@ -49,6 +51,8 @@ pub(crate) struct MvccReader<'a> {
     vacant: Vec<RangeInclusive<DataKey>>,
     /// The last key that turned out to have no version. An insert asks about it more than once.
     unwritten: Option<DataKey>,
+    /// They answer for the keys in their range, instead of the row cache and lookups.
+    cursors: Option<Box<RefCell<Cursors>>>,
 }
 
 impl<'a> MvccReader<'a> {
@@ -61,6 +65,7 @@ impl<'a> MvccReader<'a> {
             writes: None,
             vacant: Vec::new(),
             unwritten: None,
+            cursors: None,
         }
     }
 
@@ -75,6 +80,10 @@ impl<'a> MvccReader<'a> {
             return Ok(());
         }
         let mut keys: Vec<&DataKey> = keys.collect();
+        if keys.len() >= CURSOR_KEYS_MIN && keys.is_sorted() {
+            self.read_ascending(keys[0], keys[keys.len() - 1]);
+            return Ok(());
+        }
         keys.sort_unstable();
         let behind = |key: &DataKey| [key.with_ts(TimeStamp::ZERO), vec![0]].concat();
         let snapshot = self.snapshot().clone();
@@ -100,6 +109,15 @@ impl<'a> MvccReader<'a> {
         Ok(())
     }
 
+    /// Prepares for questions about many keys in ascending order.
+    pub(crate) fn read_ascending(&mut self, first: &DataKey, last: &DataKey) {
+        self.cursors = Some(Box::new(RefCell::new(Cursors::new(&**self.snapshot(), first, last))));
+    }
+
+    fn cursors_for(&self, key: &DataKey) -> Option<RefMut<'_, Cursors>> {
+        Some(self.cursors.as_ref()?.borrow_mut()).filter(|cursors| cursors.contains(key))
+    }
+
     fn is_vacant(&self, key: &DataKey) -> bool {
         let at = self.vacant.partition_point(|gap| gap.end() < key);
         self.vacant.get(at).is_some_and(|gap| gap.start() <= key)
@@ -116,11 +134,15 @@ impl<'a> MvccReader<'a> {
 
     /// The lock on a key, of either kind.
     pub(crate) fn load_lock(&self, key: &DataKey) -> Result<Option<Lock>, CommandError> {
-        if !self.engine.may_hold_locks() || self.is_vacant(key) || self.known(key).is_some() {
-            return Ok(self.pessimistic.get(key));
-        }
-        match self.snapshot().get(Cf::Lock, key.as_bytes())? {
-            Some(lock) => Ok(Some(Lock::decode(&lock)?)),
+        let stored = if let Some(mut cursors) = self.cursors_for(key) {
+            cursors.lock(key)?.map(Lock::decode)
+        } else if !self.engine.may_hold_locks() || self.is_vacant(key) || self.known(key).is_some() {
+            None
+        } else {
+            self.snapshot().get(Cf::Lock, key.as_bytes())?.map(|lock| Lock::decode(&lock))
+        };
+        match stored {
+            Some(lock) => Ok(Some(lock?)),
             None => Ok(self.pessimistic.get(key)),
         }
     }
@@ -131,6 +153,10 @@ impl<'a> MvccReader<'a> {
         key: &DataKey,
         ts: TimeStamp,
     ) -> Result<Option<(CommitTs, Write)>, CommandError> {
+        if let Some(mut cursors) = self.cursors_for(key) {
+            let Some((commit_ts, record)) = cursors.version(key, ts)? else { return Ok(None) };
+            return Ok(Some((CommitTs(commit_ts), Write::decode(record)?)));
+        }
         if self.is_vacant(key) || self.unwritten.as_ref() == Some(key) {
             return Ok(None);
         }

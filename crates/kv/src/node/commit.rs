@@ -18,6 +18,7 @@ use crate::key_traffic::Access;
 use crate::mvcc::large_values::Separation;
 use crate::region::Region;
 use crate::replication::Waiting;
+use crate::scheduler::run_bytes;
 
 impl Node {
     pub(super) async fn commit(&self, commit: Commit) -> Outcome {
@@ -62,10 +63,11 @@ impl Node {
         let mutations = self.take_mutations(&mut commit, &regions)?;
         let range_lease = RangeHandler::of(self).covering_lease(&region, &commit);
         let Some(path) = path_of(&commit, &region, range_lease) else {
-            Box::pin(self.run(&region, &AmendLocks { mutations, start_ts, ttl_ms: commit.ttl_ms })).await?;
+            let amend = AmendLocks { mutations, start_ts, ttl_ms: commit.ttl_ms, refuses_pushes: floor.is_zero() };
+            Box::pin(self.run(&region, &amend)).await?;
             return Ok(PrewriteAnswer {
                 locked: Vec::new(),
-                min_commit_ts: floor,
+                min_commit_ts: floor.max(start_ts.0),
                 one_phase_commit_ts: None,
             });
         };
@@ -92,6 +94,11 @@ impl Node {
                 entry_bytes_max: self.config.entry_bytes_max,
             }),
         };
+        if prewrite.is_large() && others.is_empty() && self.is_worth_a_run(&region, &prewrite) {
+            let answer = Box::pin(Arc::clone(&self.scheduler).prewrite_run(region, prewrite)).await;
+            self.manager.request_split_check(&regions[0]);
+            return answer;
+        }
         // Such a command is a whole commit of a client in this process. A runtime for computing indicates a server,
         // whose tasks are not bound to their threads.
         let may_block = commit.across_regions
@@ -107,6 +114,12 @@ impl Node {
             self.scheduler.release_ranges(start_ts);
         }
         answer
+    }
+
+    fn is_worth_a_run(&self, region: &Region, prewrite: &Prewrite) -> bool {
+        region.lead.is_none()
+            && prewrite.lock_bytes() >= run_bytes(self.shortcuts).start
+            && prewrite.sorted_span().is_some()
     }
 
     /// `regions` are in key order.

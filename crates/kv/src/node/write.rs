@@ -1,8 +1,10 @@
 //! The commands that end transactions, or that inspect and resolve their locks. Their messages are the commands.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use tidewater_codec::{CommitTs, StartTs, TimeStamp};
+use tidewater_codec::{CommitTs, StartTs, TimeStamp, mvcc::Lock};
+use tidewater_proto::internal::command::LARGE_TXN_KEYS;
 use tidewater_proto::kvrpcpb;
 
 use super::{Node, convert, try_command, try_region};
@@ -23,10 +25,14 @@ use crate::{
     error::{CommandError, lock_info},
     mvcc::DataKey,
     region::Region,
+    scheduler::run_bytes,
 };
 
 /// Locks resolved under one set of latches.
 const RESOLVE_LOCKS_PER_BATCH: usize = 256;
+/// The same for a large transaction, and the bytes of their keys.
+const LARGE_BATCH_LOCKS: usize = 4_096;
+const LARGE_BATCH_KEY_BYTES: usize = 1 << 20;
 
 impl Node {
     pub(super) async fn run<C: WriteCommand + Sync>(
@@ -220,7 +226,8 @@ impl Node {
             } else {
                 fates.extend(request.txn_infos.iter().map(|txn| (StartTs::new(txn.txn), fate(txn.status))));
             }
-            self.resolve_region(&region, &fates).await
+            drop(region);
+            Box::pin(self.resolve_region(request.context.as_ref(), &fates)).await
         } else {
             try_command!(convert::check_txn_keys(request.context.as_ref(), &request.keys));
             let keys = try_region!(convert::data_keys(&region, &request.keys));
@@ -232,31 +239,53 @@ impl Node {
         kvrpcpb::ResolveLockResponse::default()
     }
 
-    /// Resolves all locks of finished transactions in a region, a batch at a time.
+    /// Resolves all locks of finished transactions in a region, a batch at a time. The region is entered for each
+    /// batch, so that it can be split meanwhile.
     async fn resolve_region(
         &self,
-        region: &Arc<Region>,
+        context: Option<&kvrpcpb::Context>,
         fates: &BTreeMap<StartTs, Option<CommitTs>>,
     ) -> Result<(), CommandError> {
-        let mut start = region.raw_start.clone();
+        let (mut start, mut limit, mut large) = (None, RESOLVE_LOCKS_PER_BATCH, BTreeSet::new());
         loop {
-            let found = scan_locks(
+            let region = self.regions.check(context).map_err(CommandError::Region)?;
+            let mut found = scan_locks(
                 &self.scheduler.engine.snapshot(),
                 &self.scheduler.pessimistic,
-                &start,
+                start.as_ref().unwrap_or(&region.raw_start),
                 &region.raw_end,
-                RESOLVE_LOCKS_PER_BATCH,
+                limit,
                 |lock| fates.contains_key(&lock.start_ts),
             )?;
+            let is_new = |lock: &&Lock| lock.txn_size >= LARGE_TXN_KEYS && !large.contains(&lock.start_ts);
+            if let Some(start_ts) = found.iter().map(|(_, lock)| lock).find(is_new).map(|lock| lock.start_ts) {
+                large.insert(start_ts);
+                limit = LARGE_BATCH_LOCKS;
+                if region.lead.is_none() {
+                    drop(region);
+                    let (fate, bytes) = ((start_ts, fates[&start_ts]), run_bytes(self.shortcuts));
+                    let check_size = |region: &Arc<Region>| self.manager.request_split_check(region);
+                    self.scheduler.resolve_runs(&self.regions, context, fate, bytes, check_size).await?;
+                }
+                continue;
+            }
+            let (mut is_last, mut bytes) = (found.len() < limit, 0);
+            let is_full = |(key, _): &(DataKey, Lock)| {
+                bytes += key.as_bytes().len();
+                bytes > LARGE_BATCH_KEY_BYTES
+            };
+            if let Some(position) = found.iter().position(is_full) {
+                found.truncate(position + 1);
+                is_last = false;
+            }
             let Some((last, _)) = found.last() else { return Ok(()) };
-            start = last.raw().next().into_bytes();
-            let is_last = found.len() < RESOLVE_LOCKS_PER_BATCH;
-            let resolve = |(key, lock): (DataKey, tidewater_codec::mvcc::Lock)| {
+            start = Some(last.raw().next().into_bytes());
+            let resolve = |(key, lock): (DataKey, Lock)| {
                 let commit_ts = *fates.get(&lock.start_ts)?;
                 Some(LockToResolve { key, start_ts: lock.start_ts, commit_ts })
             };
             let locks = found.into_iter().filter_map(resolve).collect();
-            self.run(region, &ResolveLocks { locks }).await?;
+            self.run(&region, &ResolveLocks { locks }).await?;
             if is_last {
                 return Ok(());
             }

@@ -231,7 +231,8 @@ pub enum CommitPath {
         /// The secondaries, if async commit is the fallback.
         or_async: Option<Vec<Bytes>>,
     },
-    /// The transaction is prepared. The command fills in the writes of its locks, and raises their time to live.
+    /// The keys are locked already. The command fills in the writes of a prepared transaction, and raises the time to
+    /// live. With a `min_commit_ts` of zero, readers can no longer push these locks.
     Amend,
 }
 

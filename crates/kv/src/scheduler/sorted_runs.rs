@@ -1,0 +1,196 @@
+//! Runs both phases of a large commit as sorted runs, in regions without replicas.
+//!
+//! ```text
+//!  prewrite:  latch the span ─► check the keys in one pass ─► ingest the locks
+//!  resolve:   find a run of locks ─► latch its span ─► ingest the versions ─► remove the locks with one tombstone
+//! ```
+//!
+//! The runs bypass the log, the memtables and the writer thread, so small commits do not queue behind them. Neither
+//! step is atomic, and neither has to be. A prewrite that stops half-way is repeated or rolled back. A lock that
+//! outlives its version is resolved again, to the same version.
+//!
+//! Each step is a task that owns its latch and its region, so it completes even if the client goes away.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use tidewater_codec::{CommitTs, Pairs, StartTs};
+use tidewater_meter::{as_store, inherit};
+use tidewater_proto::kvrpcpb::Context;
+use tidewater_resource::internal::memory::budget;
+use tidewater_types::internal::{Shortcut, Shortcuts};
+use tokio::task::{JoinError, JoinHandle};
+use tokio::time::Instant;
+
+use super::Scheduler;
+use crate::apply::RegionEvent;
+use crate::commands::CommandContext;
+use crate::commands::prewrite::{Prewrite, PrewriteAnswer};
+use crate::commands::resolve_lock::sorted::{KeySpan, ResolvedRun, find_run, resolve_run};
+use crate::error::CommandError;
+use crate::mvcc::{DataKey, MvccTxn, split_ts};
+use crate::region::{Region, RegionGuard, RegionTable, Written};
+use crate::replication::Waiting;
+use crate::{Cf, Durability, EngineError, WriteCost};
+
+/// The runs of one request that are resolved at the same time.
+const RUNS_PARALLEL_MAX: usize = 2;
+
+/// The bytes of locks that are worth a file, and that may be in memory at once.
+pub(crate) fn run_bytes(shortcuts: Shortcuts) -> Range<usize> {
+    match shortcuts.has(Shortcut::WritesInMemory) {
+        true => 1 << 20..budget().share(64, 2 << 20, 16 << 20) as usize,
+        false => 128..4_096,
+    }
+}
+
+impl Scheduler {
+    /// Runs a prewrite that has a [sorted span](Prewrite::sorted_span).
+    pub(crate) async fn prewrite_run(
+        self: Arc<Self>,
+        region: RegionGuard,
+        prewrite: Prewrite,
+    ) -> Result<PrewriteAnswer, CommandError> {
+        let task = async move {
+            self.replication.check_writable()?;
+            let (first, last) = prewrite.sorted_span().expect("the caller has checked the keys");
+            let latch = self.latches.acquire_span(first.to_vec()..[last.as_bytes(), &[0]].concat()).await;
+            let served = Arc::clone(&*region);
+            let (txn, answer) = self.off_thread(move |this| this.ingest_locks(&served, &prewrite)).await?;
+            self.submit(std::slice::from_ref(&*region), txn, latch, Durability::Sync, Waiting::Asleep).await?;
+            Ok::<_, CommandError>(answer)
+        };
+        tokio::spawn(inherit(task)).await.map_err(aborted)?
+    }
+
+    /// Resolves the long runs of a transaction's locks in a region, and leaves its other locks. The region may be
+    /// split between two runs, which is a region error.
+    pub(crate) async fn resolve_runs(
+        self: &Arc<Self>,
+        regions: &RegionTable,
+        context: Option<&Context>,
+        (start_ts, commit_ts): (StartTs, Option<CommitTs>),
+        bytes: Range<usize>,
+        resolved: impl Fn(&Arc<Region>),
+    ) -> Result<(), CommandError> {
+        let enter = || regions.check(context).map_err(CommandError::Region);
+        let region = Arc::clone(&*enter()?);
+        let (mut from, upper) = region.data_range();
+        let mut running = VecDeque::<JoinHandle<Result<(), CommandError>>>::new();
+        let result = async {
+            loop {
+                let (rest, bytes) = (from.clone()..upper.clone(), bytes.clone());
+                let find = move |this: &Self| find_run(&*this.engine.snapshot(), &rest, start_ts, &bytes);
+                let Some(span) = self.off_thread(find).await? else { return Ok::<_, CommandError>(()) };
+                if running.len() == RUNS_PARALLEL_MAX
+                    && let Some(oldest) = running.pop_front()
+                {
+                    oldest.await.map_err(aborted)??;
+                    resolved(&region);
+                }
+                from.clone_from(&span.end);
+                let task = Arc::clone(self).resolve_span(enter()?, span, start_ts, commit_ts);
+                running.push_back(tokio::spawn(inherit(task)));
+            }
+        };
+        let result = result.await;
+        for task in running {
+            task.await.map_err(aborted)??;
+        }
+        resolved(&region);
+        result
+    }
+
+    async fn resolve_span(
+        self: Arc<Self>,
+        region: RegionGuard,
+        span: KeySpan,
+        start_ts: StartTs,
+        commit_ts: Option<CommitTs>,
+    ) -> Result<(), CommandError> {
+        self.replication.check_writable()?;
+        let latch = self.latches.acquire_span(span.clone()).await;
+        self.off_thread(move |this| {
+            let run = resolve_run(&*this.engine.snapshot(), span, start_ts, commit_ts)?;
+            if let Some(commit_ts) = commit_ts {
+                this.concurrency.note_commit(commit_ts);
+                region.version.note_timestamp(commit_ts.0);
+            }
+            let written = this.write_resolved(&region, start_ts, run);
+            drop(latch);
+            Ok(written?)
+        })
+        .await
+    }
+
+    fn ingest_locks(
+        &self,
+        region: &Arc<Region>,
+        prewrite: &Prewrite,
+    ) -> Result<(MvccTxn, PrewriteAnswer), CommandError> {
+        let mut context =
+            CommandContext::new(&*self.engine, &self.pessimistic, &self.rows, &self.concurrency, &self.waits);
+        if let Some((first, last)) = prewrite.sorted_span() {
+            context.reader.read_ascending(first, last);
+        }
+        let (locks, txn, answer) = prewrite.execute_sorted(&mut context)?;
+        drop(context);
+        if locks.size() > 0 {
+            region.version.note_timestamp(txn.newest_ts);
+            let event = RegionEvent::IngestLocks { locks: &locks, served: std::slice::from_ref(region) };
+            self.stream.apply(&event, || self.engine.ingest(Cf::Lock, &locks))?;
+        }
+        Ok((txn, answer))
+    }
+
+    fn write_resolved(
+        &self,
+        region: &Arc<Region>,
+        start_ts: StartTs,
+        ResolvedRun { versions, values, unwritten, span }: ResolvedRun,
+    ) -> Result<(), EngineError> {
+        let served = std::slice::from_ref(region);
+        if versions.size() > 0 {
+            let event = RegionEvent::Ingest { records: &versions, served };
+            self.stream.apply(&event, || self.engine.ingest(Cf::Write, &versions))?;
+            region.note_written(Written::of_runs(&Pairs::default(), &versions));
+        } else if unwritten.size() == 0 {
+            return Ok(());
+        }
+        let (lower, upper) = (&span.start[..], &span.end[..]);
+        let event = RegionEvent::ClearLocks { start_ts, lower, upper, unwritten: &unwritten, served };
+        let clear = || {
+            // No reader looks at the values of a transaction that is rolled back.
+            if !values.is_empty() {
+                self.engine.write(values, Durability::Buffered)?;
+            }
+            self.engine.clear_locks(lower, upper)
+        };
+        self.stream.apply(&event, clear).inspect_err(|error| self.replication.stop_writes(error))?;
+        let committed = versions.iter().flat_map(|(key, _)| split_ts(key)).map(|(key, _)| key);
+        for key in committed.chain(unwritten.iter().map(|(key, _)| key)) {
+            self.waits.released(&[DataKey::from_engine(key)]);
+        }
+        Ok(())
+    }
+
+    /// Runs work that waits for the device on a thread of its own. A memory engine needs none.
+    async fn off_thread<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<T, CommandError> + Send + 'static,
+    ) -> Result<T, CommandError> {
+        if self.engine.write_cost() == WriteCost::Memory {
+            return work(self);
+        }
+        let this = Arc::clone(self);
+        let metered = inherit(async move { as_store(Instant::now(), || work(&this)).0 });
+        let run = move || metered.now_or_never().expect("the work does not await");
+        tokio::task::spawn_blocking(run).await.map_err(aborted)?
+    }
+}
+
+fn aborted(error: JoinError) -> CommandError {
+    EngineError::Failed { operation: "write a sorted run", reason: error.to_string() }.into()
+}

@@ -72,7 +72,8 @@ impl Latches {
     /// Takes the latches of engine keys.
     pub(crate) async fn acquire<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) -> LatchGuard {
         let keys: SmallVec<[&[u8]; 8]> = keys.collect();
-        let mut wanted: SmallVec<[u64; 4]> = keys.iter().map(|key| FixedState::default().hash_one(key)).collect();
+        let mut wanted: SmallVec<[u64; 4]> =
+            keys.iter().map(|key| FixedState::default().hash_one(key)).collect();
         wanted.sort_unstable();
         wanted.dedup();
         let held = SmallVec::with_capacity(wanted.len());
@@ -99,7 +100,8 @@ impl Latches {
             };
             let _ = released.await;
         };
-        let guard = LatchGuard { table: Some(self.0.clone()), held: SmallVec::new(), role: Role::Span(number) };
+        let guard =
+            LatchGuard { table: Some(self.0.clone()), held: SmallVec::new(), role: Role::Span(number) };
         let _ = drained.await;
         guard
     }
@@ -108,7 +110,8 @@ impl Latches {
     fn take_free(&self, keys: &[&[u8]], wanted: &[u64], guard: &mut LatchGuard) -> Option<Turn> {
         let mut table = self.0.lock();
         if let Role::None = guard.role {
-            if let Some(span) = table.spans.iter_mut().find(|span| keys.iter().any(|key| span.contains(key))) {
+            if let Some(span) = table.spans.iter_mut().find(|span| keys.iter().any(|key| span.contains(key)))
+            {
                 return Some(Turn::Span(span.wait()));
             }
             table.commands += 1;
@@ -139,7 +142,10 @@ enum Turn {
 
 impl Table {
     /// Returns the new span's number and its signal that earlier commands have finished, or else what to wait for.
-    fn add_span(&mut self, keys: &Range<Vec<u8>>) -> Result<(u64, oneshot::Receiver<()>), oneshot::Receiver<()>> {
+    fn add_span(
+        &mut self,
+        keys: &Range<Vec<u8>>,
+    ) -> Result<(u64, oneshot::Receiver<()>), oneshot::Receiver<()>> {
         let is_full = self.spans.len() >= SPANS_MAX;
         let overlaps = |span: &Span| span.keys.start < keys.end && keys.start < span.keys.end;
         if let Some(span) = self.spans.iter_mut().find(|span| is_full || overlaps(span)) {
@@ -148,7 +154,13 @@ impl Table {
         self.last_span += 1;
         let ((sender, receiver), earlier) = (oneshot::channel(), self.commands);
         let drained = (earlier > 0).then_some(sender);
-        self.spans.push(Span { number: self.last_span, keys: keys.clone(), earlier, drained, waiters: Vec::new() });
+        self.spans.push(Span {
+            number: self.last_span,
+            keys: keys.clone(),
+            earlier,
+            drained,
+            waiters: Vec::new(),
+        });
         Ok((self.last_span, receiver))
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use tidewater_codec::Key;
+use tidewater_codec::{Key, StartTs};
 use tidewater_meter::{Span, Timer};
 
 use crate::{GaveUp, Place, ReplicaRead, TxnError};
@@ -88,6 +88,8 @@ pub(crate) struct Backoff {
     pub(crate) reports_pauses: bool,
     /// A full disk is reported instead of waited for.
     pub(crate) reports_full_disk: bool,
+    /// The finished large transactions whose locks the operation has met, once for each time.
+    pub(crate) large_met: Vec<StartTs>,
 }
 
 impl Backoff {
@@ -105,6 +107,7 @@ impl Backoff {
             given_up: None,
             reports_pauses: false,
             reports_full_disk: false,
+            large_met: Vec::new(),
         }
     }
 

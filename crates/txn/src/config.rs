@@ -13,7 +13,7 @@ pub struct TxnConfig {
     pub lock_ttl: Duration,
     /// How often a transaction with locks is heard of. Well below `lock_ttl`.
     pub heart_beat_interval: Duration,
-    /// A transaction older than this lets its locks lapse.
+    /// A transaction older than this lets its locks lapse, unless it is large and has begun to prewrite.
     pub lifetime_max: Duration,
     /// How long a pessimistic lock is waited for, if the caller does not say.
     pub lock_wait_timeout: Duration,

@@ -103,8 +103,13 @@ impl TxnClient {
         let mut cache = request.cache;
         let mut is_whole = true;
         loop {
+            // The version of a region does not tell what its locks were read as.
+            let context = snapshot.context();
+            if !context.committed_locks.is_empty() {
+                cache = CacheUse::Never;
+            }
             let make = || coprocessor::Request {
-                context: Some(snapshot.context()),
+                context: Some(context.clone()),
                 tp: request.kind,
                 data: request.data.clone(),
                 ranges: task.ranges.iter().map(wire_range).collect(),

@@ -49,6 +49,16 @@ impl Cluster {
         items: Vec<T>,
         backoff: &mut Backoff,
     ) -> Result<Vec<Batch<T>>, TxnError> {
+        self.joined_batches(items, 1, backoff).await
+    }
+
+    /// Like [`Self::batches`], with batches as large as so many requests.
+    pub(crate) async fn joined_batches<T: Keyed>(
+        &self,
+        items: Vec<T>,
+        requests: usize,
+        backoff: &mut Backoff,
+    ) -> Result<Vec<Batch<T>>, TxnError> {
         debug_assert!(items.is_sorted_by(|a, b| a.key() <= b.key()));
         let mut batches = Vec::new();
         let mut current: Option<(Arc<Region>, Vec<T>, usize)> = None;
@@ -56,8 +66,8 @@ impl Cluster {
             let bytes = item.bytes();
             let fits = current.as_ref().is_some_and(|(region, items, size)| {
                 region.contains(item.key())
-                    && size + bytes <= self.config.request_bytes_max
-                    && items.len() < self.config.request_keys_max
+                    && size + bytes <= self.config.request_bytes_max.saturating_mul(requests)
+                    && items.len() < self.config.request_keys_max.saturating_mul(requests)
             });
             if fits {
                 if let Some((_, items, size)) = &mut current {

@@ -51,13 +51,7 @@ impl TxnMetrics {
         }
     }
 
-    pub(crate) fn record_commit(
-        &self,
-        mode: CommitMode,
-        elapsed: Duration,
-        sizes: impl Iterator<Item = usize>,
-    ) {
-        let (keys, bytes) = sizes.fold((0, 0), |(keys, bytes), size| (keys + 1, bytes + size as u64));
+    pub(crate) fn record_commit(&self, mode: CommitMode, elapsed: Duration, keys: u64, bytes: u64) {
         self.commits[mode as usize].record(elapsed);
         self.written_keys.increment(keys);
         self.written_bytes.increment(bytes);

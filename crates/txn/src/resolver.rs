@@ -7,7 +7,8 @@
 //! time-to-live in place of a lock service.)
 //!
 //! A reader need not wait for a live transaction whose commit timestamp was pushed above the reader's snapshot: it
-//! reads around the lock.
+//! reads around the lock. Nor does it wait until the locks of a finished *large* transaction are resolved: it reads
+//! through those that committed before its snapshot, and around all others.
 //!
 //! With async commit no single key decides. The lock of the primary lists the others, and the transaction is committed
 //! when all are locked. So if that lock has lapsed, all others are asked side by side (`CheckSecondaryLocks`). One that
@@ -17,11 +18,14 @@
 //! it, and the primary decides as ever (`force_sync_commit`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_codec::{CommitTs, StartTs, TimeStamp};
+use tidewater_meter::{Span, Timer};
+use tidewater_proto::internal::command::LARGE_TXN_KEYS;
 use tidewater_proto::kvrpcpb::{self, Action, LockInfo, Op};
 
 use crate::TxnError;
@@ -35,6 +39,8 @@ mod async_commit;
 
 /// Transactions with more keys than this have all their locks of a region settled at once.
 const LIGHT_TXN_KEYS: u64 = 16;
+/// An operation settles this many locks of a large transaction one by one, before it waits for their whole region.
+const SINGLE_LOCKS_MAX: usize = 16;
 /// Locks settled in one request.
 const LOCKS_PER_REQUEST_MAX: usize = 1_024;
 
@@ -45,17 +51,34 @@ pub(crate) enum Outcome {
     RolledBack,
 }
 
+impl Outcome {
+    /// The form in a request to resolve locks.
+    pub(crate) fn commit_version(self) -> u64 {
+        match self {
+            Self::Committed(commit) => commit.into_inner(),
+            Self::RolledBack => 0,
+        }
+    }
+}
+
 /// Ends of transactions, remembered: they never change.
 #[derive(Debug)]
 pub(crate) struct Outcomes {
     limit: usize,
     known: BTreeMap<StartTs, Outcome>,
     order: VecDeque<StartTs>,
+    /// The large transactions whose locks a task of this client is resolving.
+    cleaning: BTreeSet<u64>,
 }
 
 impl Outcomes {
     pub(crate) fn new(limit: usize) -> Self {
-        Self { limit: limit.max(1), known: BTreeMap::new(), order: VecDeque::new() }
+        Self {
+            limit: limit.max(1),
+            known: BTreeMap::new(),
+            order: VecDeque::new(),
+            cleaning: BTreeSet::new(),
+        }
     }
 
     fn get(&self, start: StartTs) -> Option<Outcome> {
@@ -88,8 +111,29 @@ pub(crate) enum Met {
 pub(crate) struct Left {
     /// Live locks a reader may read around: starts of their transactions.
     pub(crate) ignorable: Vec<StartTs>,
+    /// Locks of finished large transactions that a reader passes without resolving them.
+    pub(crate) passed: Vec<(LockInfo, Outcome)>,
     /// A live lock that must be waited for, and how long it may live if nothing is heard of its transaction.
     pub(crate) wait: Option<(Box<LockInfo>, Duration)>,
+}
+
+/// The transactions, by their starts, whose locks are not in the way of a snapshot.
+#[derive(Debug, Default)]
+pub(crate) struct Passable {
+    /// Their writes never become visible to it.
+    pub(crate) ignored: Vec<u64>,
+    /// Their locks are read as versions.
+    pub(crate) committed: Vec<u64>,
+}
+
+impl Passable {
+    pub(crate) fn extend(&mut self, other: Self) {
+        for (known, new) in [(&mut self.ignored, other.ignored), (&mut self.committed, other.committed)] {
+            known.extend(new);
+            known.sort_unstable();
+            known.dedup();
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -124,6 +168,8 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<Left, TxnError>> {
         Box::pin(async move {
             metrics::counter!("tidewater_txn_locks_met_total").increment(locks.len() as u64);
+            let _resolving =
+                (Span::start("txn.resolve_locks"), Timer::start(|usage| &mut usage.lock_wait_ns));
             let (mut left, mut heavy) = (Left::default(), BTreeSet::new());
             for lock in locks {
                 // One request settles all such locks of a region, and each would scan the region again. The caller
@@ -135,6 +181,19 @@ impl Cluster {
                     continue;
                 }
                 match self.status(&lock, met, backoff).await? {
+                    Status::Ended(outcome) if is_large(&lock) => {
+                        let holder = start(lock.lock_version);
+                        let times = backoff.large_met.iter().filter(|other| **other == holder).count();
+                        backoff.large_met.push(holder);
+                        match met {
+                            // A read that comes back is of a kind that cannot pass locks.
+                            Met::ByRead(_) if times == 0 => left.passed.push((lock, outcome)),
+                            Met::ByWrite if times < SINGLE_LOCKS_MAX => {
+                                self.settle(&LockInfo { txn_size: 1, ..lock }, outcome, backoff).await?;
+                            }
+                            _ => self.settle(&lock, outcome, backoff).await?,
+                        }
+                    }
                     Status::Ended(outcome) => self.settle(&lock, outcome, backoff).await?,
                     Status::AskAll(_) => {
                         return Err(TxnError::Protocol {
@@ -154,20 +213,50 @@ impl Cluster {
         })
     }
 
-    /// Settles what can be settled, waits once for the rest, and names the locks a reader may read around.
+    /// Settles what can be settled, waits once for the rest, and names the locks a reader may pass.
     pub(crate) fn clear_for_read<'a>(
-        &'a self,
+        self: &'a Arc<Self>,
         locks: Vec<LockInfo>,
         snapshot: StartTs,
         backoff: &'a mut Backoff,
-    ) -> BoxFuture<'a, Result<Vec<StartTs>, TxnError>> {
+    ) -> BoxFuture<'a, Result<Passable, TxnError>> {
         Box::pin(async move {
             let left = self.resolve_locks(locks, Met::ByRead(snapshot), backoff).await?;
             if let Some((lock, remaining)) = left.wait {
                 self.wait_for_lock(&lock, remaining, Pause::LockOfRead, backoff).await?;
             }
-            Ok(left.ignorable)
+            let ignored = left.ignorable.iter().map(|start| start.into_inner()).collect();
+            let mut passable = Passable { ignored, committed: Vec::new() };
+            for (lock, outcome) in left.passed {
+                match outcome {
+                    Outcome::Committed(commit) if commit.0 <= snapshot.0 => {
+                        passable.committed.push(lock.lock_version)
+                    }
+                    _ => passable.ignored.push(lock.lock_version),
+                }
+                if self.outcomes.lock().cleaning.insert(lock.lock_version) {
+                    tokio::spawn(Arc::clone(self).clean_up(lock, outcome));
+                }
+            }
+            Ok(passable)
         })
+    }
+
+    /// Resolves the region of a lock that readers pass, in case its client has died. After a recent commit, that
+    /// client is probably still at work.
+    async fn clean_up(self: Arc<Self>, lock: LockInfo, outcome: Outcome) {
+        let age = |commit: CommitTs, now: TimeStamp| now.physical_ms().saturating_sub(commit.0.physical_ms());
+        let is_recent = match (outcome, self.timestamp().await) {
+            (Outcome::Committed(commit), Ok(now)) => {
+                Duration::from_millis(age(commit, now)) < self.config.lock_ttl
+            }
+            _ => false,
+        };
+        let mut backoff = self.backoff(self.config.patience.commit);
+        if !is_recent && let Err(error) = self.settle(&lock, outcome, &mut backoff).await {
+            tracing::debug!(start = lock.lock_version, %error, "failed to resolve the locks of a large transaction");
+        }
+        self.outcomes.lock().cleaning.remove(&lock.lock_version);
     }
 
     async fn wait_for_lock(
@@ -303,10 +392,7 @@ impl Cluster {
         let heavy = lock.txn_size > LIGHT_TXN_KEYS;
         let request = kvrpcpb::ResolveLockRequest {
             start_version: lock.lock_version,
-            commit_version: match outcome {
-                Outcome::Committed(commit) => commit.into_inner(),
-                Outcome::RolledBack => 0,
-            },
+            commit_version: outcome.commit_version(),
             keys: if heavy { Vec::new() } else { vec![lock.key.clone()] },
             ..Default::default()
         };
@@ -398,6 +484,10 @@ fn refuse(error: Option<kvrpcpb::KeyError>, lock: &LockInfo) -> Result<(), TxnEr
         None | Some(KeyFailure::LockNotFound) => Ok(()),
         Some(failure) => Err(failure.into_error(holder)),
     }
+}
+
+fn is_large(lock: &LockInfo) -> bool {
+    lock.txn_size >= LARGE_TXN_KEYS && !is_pessimistic(lock) && !lock.use_async_commit
 }
 
 pub(crate) fn is_pessimistic(lock: &LockInfo) -> bool {

@@ -20,6 +20,7 @@ use crate::grouping::{Batch, Done};
 use crate::key_error::KeyFailure;
 use crate::metering::record_request;
 use crate::open_snapshots::Open;
+use crate::resolver::Passable;
 use crate::scan::{Direction, Scan};
 
 /// More keys share the cost of a message well enough.
@@ -70,8 +71,7 @@ pub struct Snapshot {
 
 /// What clones share.
 struct Shared {
-    /// Live transactions whose commit cannot become visible to this snapshot.
-    ignored: Mutex<Vec<u64>>,
+    passable: Mutex<Passable>,
     open: Arc<Open>,
 }
 
@@ -95,7 +95,7 @@ impl Snapshot {
     }
 
     fn kept_by(open: Arc<Open>, cluster: Arc<Cluster>, ts: StartTs, isolation: Isolation) -> Self {
-        let shared = Arc::new(Shared { ignored: Mutex::default(), open });
+        let shared = Arc::new(Shared { passable: Mutex::default(), open });
         Self {
             cluster,
             ts,
@@ -359,7 +359,9 @@ impl Snapshot {
             Isolation::ReadCommitted => kvrpcpb::IsolationLevel::Rc,
         });
         context.stale_read = self.stale;
-        context.resolved_locks.clone_from(&self.shared.ignored.lock());
+        let passable = self.shared.passable.lock();
+        context.resolved_locks.clone_from(&passable.ignored);
+        context.committed_locks.clone_from(&passable.committed);
         context
     }
 
@@ -386,14 +388,9 @@ impl Snapshot {
     pub(crate) async fn clear(&self, locks: Vec<LockInfo>, backoff: &mut Backoff) -> Result<(), TxnError> {
         // Only leaders write.
         let replica = std::mem::take(&mut backoff.replica);
-        let ignorable = self.cluster.clear_for_read(locks, self.ts, backoff).await?;
+        let passable = self.cluster.clear_for_read(locks, self.ts, backoff).await?;
         backoff.replica = replica;
-        let mut ignored = self.shared.ignored.lock();
-        for start in ignorable {
-            if !ignored.contains(&start.into_inner()) {
-                ignored.push(start.into_inner());
-            }
-        }
+        self.shared.passable.lock().extend(passable);
         Ok(())
     }
 }

@@ -3,12 +3,13 @@
 mod async_commit;
 mod batched_locks;
 mod commit;
-mod early_prewrite;
 mod gate;
 mod heart_beat;
 mod held;
+mod large;
 mod lock;
 mod lock_request;
+mod mutations;
 mod prepared;
 mod prewrite;
 mod ranges;
@@ -42,10 +43,10 @@ use crate::resolver::Outcome;
 use crate::snapshot::{Isolation, Snapshot};
 use crate::spill::Spill;
 use commit::TwoPhase;
-use early_prewrite::EarlyLocks;
 use heart_beat::HeartBeat;
 pub(crate) use heart_beat::PendingHeartBeats;
 use held::HeldLocks;
+use large::LargeLocks;
 use lock::LockPolicy;
 pub(crate) use ranges::RangeLocks;
 use shared::SharedLocks;
@@ -103,7 +104,8 @@ pub struct Transaction {
     /// The key whose lock decides about the transaction, once one is locked.
     primary: Option<Bytes>,
     heart_beat: Option<HeartBeat>,
-    early_locks: Option<Box<EarlyLocks>>,
+    /// Present from the first prewrite of a large transaction on.
+    large: Option<Box<LargeLocks>>,
     commit_gate: Option<Arc<dyn CommitGate>>,
     two_phases: bool,
     allows_one_phase: bool,
@@ -148,7 +150,7 @@ impl Transaction {
             retained: BTreeSet::new(),
             primary: None,
             heart_beat: None,
-            early_locks: None,
+            large: None,
             commit_gate: None,
             two_phases: false,
             allows_one_phase: true,
@@ -440,8 +442,8 @@ impl Transaction {
     /// [`TxnError::Finished`].
     pub fn rollback(&mut self) -> BoxFuture<'_, Result<(), TxnError>> {
         Box::pin(async move {
-            if let Some(locks) = self.early_locks.take() {
-                Box::pin(locks.resolve()).await;
+            if let Some(locks) = self.large.take() {
+                locks.resolve(None).await;
             }
             self.shared.release().await;
             self.ranges.release().await;
@@ -511,8 +513,8 @@ impl Transaction {
     #[cold]
     fn abandon(&mut self) {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        if let Some(locks) = self.early_locks.take() {
-            drop(runtime.spawn(Box::pin(locks.resolve())));
+        if let Some(locks) = self.large.take() {
+            drop(locks.resolve(None));
         }
         match std::mem::replace(&mut self.state, State::Over) {
             State::Over => {}

@@ -307,7 +307,7 @@ impl Prewrite {
         let other = shared.holders(key).into_iter().find(|holder| holder.start_ts != self.start_ts);
         let commit = match mutation.pessimistic {
             // The key that guards it has been checked.
-            PessimisticAction::Skip => return Ok(()),
+            PessimisticAction::Skip if !mutation.must_not_exist() => return Ok(()),
             _ if self.is_strict => shared.possible_commit_after(key, self.start_ts.0),
             _ => shared.commit_after(key, self.start_ts.0),
         };

@@ -63,7 +63,8 @@ impl Node {
         let mutations = self.take_mutations(&mut commit, &regions)?;
         let range_lease = RangeHandler::of(self).covering_lease(&region, &commit);
         let Some(path) = path_of(&commit, &region, range_lease) else {
-            let amend = AmendLocks { mutations, start_ts, ttl_ms: commit.ttl_ms, refuses_pushes: floor.is_zero() };
+            let amend =
+                AmendLocks { mutations, start_ts, ttl_ms: commit.ttl_ms, refuses_pushes: floor.is_zero() };
             Box::pin(self.run(&region, &amend)).await?;
             return Ok(PrewriteAnswer {
                 locked: Vec::new(),

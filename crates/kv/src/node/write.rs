@@ -258,7 +258,8 @@ impl Node {
                 |lock| fates.contains_key(&lock.start_ts),
             )?;
             let is_new = |lock: &&Lock| lock.txn_size >= LARGE_TXN_KEYS && !large.contains(&lock.start_ts);
-            if let Some(start_ts) = found.iter().map(|(_, lock)| lock).find(is_new).map(|lock| lock.start_ts) {
+            if let Some(start_ts) = found.iter().map(|(_, lock)| lock).find(is_new).map(|lock| lock.start_ts)
+            {
                 large.insert(start_ts);
                 limit = LARGE_BATCH_LOCKS;
                 if region.lead.is_none() {

@@ -59,7 +59,8 @@ impl Scheduler {
             let latch = self.latches.acquire_span(first.to_vec()..[last.as_bytes(), &[0]].concat()).await;
             let served = Arc::clone(&*region);
             let (txn, answer) = self.off_thread(move |this| this.ingest_locks(&served, &prewrite)).await?;
-            self.submit(std::slice::from_ref(&*region), txn, latch, Durability::Sync, Waiting::Asleep).await?;
+            self.submit(std::slice::from_ref(&*region), txn, latch, Durability::Sync, Waiting::Asleep)
+                .await?;
             Ok::<_, CommandError>(answer)
         };
         tokio::spawn(inherit(task)).await.map_err(aborted)?

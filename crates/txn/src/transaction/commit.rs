@@ -4,6 +4,7 @@
 //!  all writes in one request of one region, or of a lone store:   Prewrite(try_one_pc) ──> committed
 //!  few keys:   Prewrite(use_async_commit) of all regions ══ committed ══> Commit(all), in the background    (see `async_commit`)
 //!  else:   Prewrite of all regions ──> commit timestamp ──> Commit(primary) ══ committed ══> Commit(others), in the background
+//!  many keys:   the same as a stream, which returns when all keys are committed    (see `large`)
 //! ```
 //!
 //! In two phases, the moment of truth is the primary's write record: before it anybody may roll the transaction back,
@@ -32,12 +33,12 @@ use tokio::time::Instant;
 use super::async_commit::Prewritten;
 use super::gate::{CommitAt, CommitGate};
 use super::heart_beat::HeartBeat;
-use super::lock::{Held, LockPolicy, rollback_locks};
+use super::lock::{LockPolicy, rollback_locks};
 use super::prewrite::Floor;
+use super::shared::{SharedLocks, confirm_all};
 use super::{State, Transaction, TxnKind, ranges};
 use crate::TxnError;
 use crate::backoff::{Backoff, Pause};
-use crate::buffer::{Locking, Presumption, Write};
 use crate::cluster::{Cluster, Sent};
 use crate::config::OnePhaseCommit;
 use crate::grouping::{Batch, Done, Keyed};
@@ -45,17 +46,7 @@ use crate::key_error::{KeyFailure, locks_of, rolled_back};
 use crate::metering::{CommitMode, record_failed_commit};
 
 /// A request to a lone store crosses no network and enters no log, so it may be as large as so many others.
-const LONE_STORE_REQUESTS: usize = 16;
-
-impl Keyed for Mutation {
-    fn key(&self) -> &[u8] {
-        &self.key
-    }
-
-    fn bytes(&self) -> usize {
-        self.key.len() + self.value.len()
-    }
-}
+pub(super) const LONE_STORE_REQUESTS: usize = 16;
 
 /// A commit under way. Shared with the background task that finishes it.
 pub(super) struct TwoPhase {
@@ -67,6 +58,8 @@ pub(super) struct TwoPhase {
     pub(super) primary: Bytes,
     pub(super) mutations: Vec<Mutation>,
     pub(super) bytes: usize,
+    /// Of the whole transaction. A large one has only an estimate.
+    pub(super) key_count: u64,
     pub(super) claims: Vec<Claim>,
     pub(super) range_claims: Vec<rangelockpb::Claim>,
     pub(super) policy: LockPolicy,
@@ -96,13 +89,13 @@ impl Transaction {
     /// Returns where the writes became visible; for a transaction without writes, where it began.
     pub fn commit(&mut self) -> BoxFuture<'_, Result<CommitTs, TxnError>> {
         on_heap(move || async move {
-            if let Err(error) = self.check_active().and_then(|()| self.check_early_prewrites()) {
+            if let Err(error) = self.check_active().and_then(|()| self.check_complete()) {
                 if !self.is_over() {
                     self.rollback().await?;
                 }
                 return Err(error);
             }
-            if self.writes_for_all().next().is_none() {
+            if !self.has_writes_for_all() {
                 // An optimistic transaction that only reads has seen one snapshot.
                 let confirmed = match self.is_pessimistic() && !self.ranges.is_empty() {
                     true => on_heap(|| self.confirm_ranges_now()).await,
@@ -141,6 +134,9 @@ impl Transaction {
             if let Some((conflict_ts, _)) = self.conflict {
                 self.advance_for_update_ts(conflict_ts);
             }
+            if self.is_large() {
+                return on_heap(|| self.commit_large()).await;
+            }
             let two_phase = Arc::new(self.two_phase());
             let span = Span::start("txn.commit_protocol");
             let result = span.around(std::pin::pin!(self.run(&two_phase))).await;
@@ -149,13 +145,8 @@ impl Transaction {
             self.heart_beat = None;
             let was_prewriting =
                 matches!(std::mem::replace(&mut self.state, State::Over), State::Prewriting(_));
-            let unsure = std::mem::take(&mut self.held).unsure();
-            if !unsure.is_empty() {
-                // Left over from locking that was given up half-way.
-                let (cluster, start, for_update_ts) =
-                    (self.cluster.clone(), self.start_ts, self.for_update_ts);
-                tokio::spawn(async move { rollback_locks(&cluster, start, for_update_ts, unsure).await });
-            }
+            self.release_unsure_locks();
+            self.held = Default::default();
             if let Err(error) = &result
                 && was_prewriting
             {
@@ -171,9 +162,6 @@ impl Transaction {
                     self.shared.release().await;
                     self.ranges.release_committed().await;
                 }
-            }
-            if let Some(locks) = self.early_locks.take() {
-                Box::pin(locks.resolve()).await;
             }
             result
         })
@@ -214,7 +202,9 @@ impl Transaction {
         span.set("mode", mode.name());
         let written =
             two_phase.mutations.iter().filter(|each| matches!(each.op, Op::Put | Op::Insert | Op::Del));
-        self.cluster.metrics.record_commit(mode, two_phase.called.elapsed(), written.map(Keyed::bytes));
+        let (keys, bytes) =
+            written.fold((0, 0), |(keys, bytes), each| (keys + 1, bytes + each.bytes() as u64));
+        self.cluster.metrics.record_commit(mode, two_phase.called.elapsed(), keys, bytes);
     }
 
     async fn run(&mut self, two_phase: &Arc<TwoPhase>) -> Result<CommitTs, TxnError> {
@@ -313,7 +303,7 @@ impl Transaction {
         let commit = two_phase.confirmed_commit_ts().await?;
         self.state = State::Undecided(two_phase.clone());
         let _timer = Timer::start(|usage| &mut usage.commit_ns);
-        match two_phase.commit_primary(commit, &mut backoff).await {
+        match two_phase.commit_primary(commit, None, &mut backoff).await {
             Ok((commit, committed)) => {
                 two_phase.clone().commit_rest(commit, committed);
                 Ok(commit)
@@ -322,21 +312,9 @@ impl Transaction {
         }
     }
 
+    /// The commit of a transaction that is not large.
     pub(super) fn two_phase(&self) -> TwoPhase {
-        let mut mutations: Vec<_> =
-            self.writes_for_all().map(|(key, write)| self.mutation(key, write)).collect();
-        let only_locked =
-            self.held.in_memory().iter().filter(|(key, held)| held.sure && self.buffer.get(key).is_none());
-        mutations.extend(only_locked.map(|(key, held)| Mutation {
-            op: Op::Lock,
-            key: key.clone(),
-            value: Bytes::new(),
-            check: self.held_check(),
-            conflict_ts: held.conflict_ts.into_inner(),
-            assertion: Default::default(),
-        }));
-        mutations.sort_unstable_by(|a, b| a.key.cmp(&b.key));
-        assert!(mutations.is_sorted_by(|a, b| a.key < b.key), "a key is written once in a commit");
+        let mutations = self.mutations_in_memory();
         // The primary is a key that is checked: a prewrite that comes twice must not lock it again when all is over.
         let is_checked = |mutation: &&Mutation| {
             is_lockable(mutation) && mutation.check != PessimisticAction::SkipPessimisticCheck
@@ -346,6 +324,14 @@ impl Transaction {
         let first = first.or(mutations.first());
         let primary =
             self.primary.clone().or_else(|| first.map(|mutation| mutation.key.clone())).unwrap_or_default();
+        let key_count = mutations.len() as u64;
+        let mut two_phase = self.two_phase_of(primary, mutations, key_count);
+        (two_phase.claims, two_phase.range_claims) = (self.shared.claims(), self.ranges.claims());
+        two_phase
+    }
+
+    /// The commit of some of the transaction's keys, without claims.
+    pub(super) fn two_phase_of(&self, primary: Bytes, mutations: Vec<Mutation>, key_count: u64) -> TwoPhase {
         TwoPhase {
             cluster: self.cluster.clone(),
             kind: self.kind,
@@ -355,8 +341,9 @@ impl Transaction {
             primary,
             bytes: mutations.iter().map(Keyed::bytes).sum(),
             mutations,
-            claims: self.shared.claims(),
-            range_claims: self.ranges.claims(),
+            key_count,
+            claims: Vec::new(),
+            range_claims: Vec::new(),
             policy: self.policy,
             gate: self.commit_gate.clone(),
             on_full_disk: self.on_full_disk,
@@ -367,35 +354,13 @@ impl Transaction {
         }
     }
 
-    fn held_check(&self) -> PessimisticAction {
-        match self.kind {
-            TxnKind::Pessimistic => PessimisticAction::DoPessimisticCheck,
-            TxnKind::Optimistic => PessimisticAction::DoConstraintCheck,
+    /// Releases what is left of locking that was given up half-way.
+    pub(super) fn release_unsure_locks(&self) {
+        let unsure = self.held.unsure();
+        if !unsure.is_empty() {
+            let (cluster, start, for_update_ts) = (self.cluster.clone(), self.start_ts, self.for_update_ts);
+            tokio::spawn(async move { rollback_locks(&cluster, start, for_update_ts, unsure).await });
         }
-    }
-
-    pub(super) fn mutation(&self, key: &Bytes, write: &Write) -> Mutation {
-        let op = match (&write.value, write.presumption) {
-            (Some(_), Presumption::None) => Op::Put,
-            (Some(_), Presumption::NotExists) => Op::Insert,
-            (None, Presumption::None) => Op::Del,
-            // Inserted and deleted by us: nothing to write, but the insert was right only if the key did not exist.
-            (None, Presumption::NotExists) => Op::CheckNotExists,
-        };
-        let Held { sure: held, conflict_ts, .. } =
-            self.held.in_memory().get(key).copied().unwrap_or_default();
-        let check = match (self.kind, write.locking) {
-            (TxnKind::Pessimistic, _) if held => PessimisticAction::DoPessimisticCheck,
-            (_, Locking::Guarded) | (TxnKind::Pessimistic, Locking::AtCommit) => {
-                PessimisticAction::SkipPessimisticCheck
-            }
-            (TxnKind::Optimistic, _) => PessimisticAction::DoConstraintCheck,
-            (TxnKind::Pessimistic, Locking::WithStatement) => PessimisticAction::DoConstraintCheck,
-        };
-        // A lock must become something: an insert that was taken back keeps its lock as a lock.
-        let op = if held && op == Op::CheckNotExists { Op::Lock } else { op };
-        let (value, conflict_ts) = (write.value.clone().unwrap_or_default(), conflict_ts.into_inner());
-        Mutation { op, key: key.clone(), value, check, conflict_ts, assertion: Default::default() }
     }
 }
 
@@ -514,11 +479,24 @@ impl TwoPhase {
         Ok(CommitTs(self.cluster.timestamp().await?))
     }
 
+    /// [`Self::confirmed_commit_ts`] for a transaction whose shared locks may have spilled.
+    pub(super) async fn confirm_all_claims(
+        &self,
+        spilled: Option<&SharedLocks>,
+    ) -> Result<CommitTs, TxnError> {
+        let commit = self.confirmed_commit_ts().await?;
+        if let Some(shared) = spilled {
+            on_heap(|| confirm_all(self, shared.claim_cursor(), commit)).await?;
+        }
+        Ok(commit)
+    }
+
     /// Commits the primary with the keys that share its request, and returns these. After an error,
     /// [`Backoff::lost_answers`] tells whether it may have happened all the same.
     pub(super) async fn commit_primary(
         &self,
         mut commit: CommitTs,
+        spilled: Option<&SharedLocks>,
         backoff: &mut Backoff,
     ) -> Result<(CommitTs, Arc<[Bytes]>), TxnError> {
         loop {
@@ -550,7 +528,7 @@ impl TwoPhase {
                                 .await?
                         }
                     }
-                    commit = self.confirmed_commit_ts().await?;
+                    commit = self.confirm_all_claims(spilled).await?;
                 }
                 Some(KeyFailure::LockNotFound | KeyFailure::TxnNotFound) => {
                     backoff.lost_answers = 0;

@@ -52,6 +52,8 @@ struct Pending {
     primaries: BTreeMap<u64, Arc<Primary>>,
     /// One for each runtime, because a transaction cannot rely on another runtime to keep running.
     timers: Vec<(runtime::Id, JoinHandle<()>)>,
+    /// The large transactions that have begun to prewrite.
+    large: Vec<StartTs>,
 }
 
 impl HeartBeat {
@@ -98,7 +100,29 @@ impl Drop for HeartBeat {
     }
 }
 
+impl Cluster {
+    /// Whether the locks of a transaction are still renewed. A large commit may take any time.
+    pub(super) fn is_kept_alive(&self, start: StartTs, begun: Instant) -> bool {
+        begun.elapsed() <= self.config.lifetime_max || self.heart_beats.0.lock().large.contains(&start)
+    }
+}
+
 impl PendingHeartBeats {
+    pub(super) fn begin_large(&self, start: StartTs) {
+        self.0.lock().large.push(start);
+    }
+
+    pub(super) fn end_large(&self, start: StartTs) {
+        let large = &mut self.0.lock().large;
+        if let Some(position) = large.iter().position(|other| *other == start) {
+            large.swap_remove(position);
+        }
+    }
+
+    pub(super) fn large_count(&self) -> usize {
+        self.0.lock().large.len()
+    }
+
     fn add(self: &Arc<Self>, primary: Arc<Primary>) -> u64 {
         let (pending, runtime) = (&mut *self.0.lock(), primary.runtime.id());
         pending.timers.retain(|(_, timer)| !timer.is_finished());
@@ -139,11 +163,8 @@ async fn beat(primary: Arc<Primary>) {
         Kept::Ranges(ranges) => return ranges.clone().keep_alive(*begun).await,
     };
     let config = &cluster.config;
-    loop {
+    while cluster.is_kept_alive(*start, *begun) {
         let age = begun.elapsed();
-        if age > config.lifetime_max {
-            return;
-        }
         let mut backoff = cluster.backoff(config.lock_ttl);
         let request = kvrpcpb::TxnHeartBeatRequest {
             primary_lock: key.clone(),

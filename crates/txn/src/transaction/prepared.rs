@@ -9,6 +9,8 @@
 //! transaction can stay prepared for any time. Its commit timestamp is taken after the values are in place, and is
 //! therefore above every read that ignored the locks.
 //!
+//! Every step reads the writes in chunks, so the transaction and its record may be larger than memory.
+//!
 //! A transaction is prepared if its record exists and its primary lock is permanent. Each step can be repeated, also
 //! by several clients at once; [`TxnClient::recover_prepared`] continues where a client has crashed.
 
@@ -21,16 +23,20 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
 use tidewater_proto::internal::command::{Commit, CommitPath, Mutation, Refusal};
+use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use tidewater_proto::kvrpcpb::{self, Op};
 use tidewater_types::on_heap;
 
+use self::record::StoredWrites;
 use super::commit::TwoPhase;
+use super::large::{ChunkSize, LargeLocks, Totals};
 use super::{State, Transaction, TxnOptions};
 use crate::backoff::Backoff;
 use crate::cluster::Sent;
 use crate::grouping::{Batch, Done};
 use crate::key_error::{KeyFailure, key, rolled_back};
-use crate::{TxnClient, TxnError};
+use crate::resolver::Outcome;
+use crate::{Isolation, TxnClient, TxnError};
 
 pub use record::{Decision, PreparedTransaction};
 
@@ -52,8 +58,9 @@ impl Transaction {
     pub fn prepare(&mut self, name: Bytes, note: Bytes) -> BoxFuture<'_, Result<bool, TxnError>> {
         Box::pin(async move {
             self.check_active()?;
-            if !self.is_pessimistic() || !self.kept_columns.is_empty() {
-                let reason = "only a pessimistic transaction without placeholders can be prepared";
+            if !self.is_pessimistic() || !self.kept_columns.is_empty() || !self.coverage().is_empty() {
+                let reason =
+                    "only a pessimistic transaction with key locks and without placeholders can be prepared";
                 return Err(rolled_back(self.start_ts, reason));
             }
             on_heap(|| self.upgrade_shared_locks()).await?;
@@ -61,16 +68,13 @@ impl Transaction {
             if let Some((conflict_ts, _)) = self.conflict {
                 self.advance_for_update_ts(conflict_ts);
             }
-            let mut locks = self.two_phase();
-            locks.claims.clear();
-            locks.range_claims.clear();
-            let writes = std::mem::take(&mut locks.mutations);
-            let without_value =
-                |write: &Mutation| Mutation { op: Op::Lock, value: Bytes::new(), ..write.clone() };
-            locks.mutations = writes.iter().map(without_value).collect();
-            let locks = Arc::new(locks);
-            self.state = State::Prewriting(locks.clone());
-            on_heap(|| self.lock_durably(&locks, &writes)).await?;
+            let (primary, small) = match self.is_large() {
+                true => (on_heap(|| self.lock_large_durably()).await?, None),
+                false => {
+                    let locks = on_heap(|| self.lock_durably()).await?;
+                    (locks.primary.clone(), Some(locks))
+                }
+            };
             // The transaction now has all its locks, so it is serialized before any later writer to its ranges.
             on_heap(|| self.confirm_ranges_now()).await?;
             if self.ranges.is_empty() {
@@ -81,34 +85,68 @@ impl Transaction {
 
             // Once the record exists, another client may commit, so dropping this handle must not roll back.
             self.state = State::Over;
+            let large = self.large.take();
             let client = TxnClient { cluster: self.cluster.clone() };
-            let prepared = PreparedTransaction::new(name, note, self.start_ts, locks.primary.clone());
-            let created = on_heap(|| prepared.create(&client, &writes, locks.gate.clone())).await;
-            match created {
-                Ok(true) => on_heap(|| client.make_permanent(&prepared)).await?,
-                Err(TxnError::Undetermined { .. }) => {}
-                Ok(false) | Err(_) => on_heap(|| locks.rollback_quietly()).await,
+            let prepared = PreparedTransaction::new(name, note, self.start_ts, primary);
+            let (writes, gate) = (self.mutations(), self.commit_gate.clone());
+            let created = on_heap(|| prepared.create(&client, writes, gate)).await;
+            match (&created, small, large) {
+                (Ok(true), ..) => on_heap(|| client.make_permanent(&prepared)).await?,
+                (Err(TxnError::Undetermined { .. }), ..) | (_, None, None) => {}
+                (_, Some(locks), _) => on_heap(|| locks.rollback_quietly()).await,
+                (_, None, Some(locks)) => locks.resolve(None).await,
             }
             created
         })
     }
 
-    async fn lock_durably(&self, locks: &TwoPhase, writes: &[Mutation]) -> Result<(), TxnError> {
+    async fn lock_durably(&mut self) -> Result<Arc<TwoPhase>, TxnError> {
+        let mut locks = self.two_phase();
+        (locks.claims, locks.range_claims) = (Vec::new(), Vec::new());
+        let writes = std::mem::take(&mut locks.mutations);
+        locks.mutations = writes.iter().cloned().map(without_value).collect();
+        let locks = Arc::new(locks);
+        self.state = State::Prewriting(locks.clone());
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.prewrite);
         backoff.interrupt.clone_from(&self.interrupt);
         let batches = self.cluster.batches(locks.mutations.clone(), &mut backoff).await?;
         locks.prewrite(batches, &mut backoff).await?;
-        // This changes nothing, but fails on a store that could not take the values later.
-        locks.amend(0).await?;
-        // The prewrite has shown that these keys are unchanged since the snapshot.
-        let is_unchecked =
-            |write: &&Mutation| write.op == Op::Insert && !matches!(self.held.is_sure(&write.key), Ok(true));
+        self.check_locked(locks.primary.clone(), writes).await?;
+        Ok(locks)
+    }
+
+    /// Returns the primary, which is empty if there are no locks.
+    async fn lock_large_durably(&mut self) -> Result<Bytes, TxnError> {
+        let primary = self.prewrite_large(without_value, &mut Totals::default()).await?;
+        let primary = primary.map(|primary| primary.key).unwrap_or_default();
+        let (mut writes, mut size) = (self.mutations(), ChunkSize::new(&self.cluster));
+        while let Some(chunk) = size.take(&mut writes)? {
+            self.check_locked(primary.clone(), chunk).await?;
+        }
+        Ok(primary)
+    }
+
+    /// Makes the checks that locks without values have left out.
+    async fn check_locked(&self, primary: Bytes, writes: Vec<Mutation>) -> Result<(), TxnError> {
+        let is_unchecked = |write: &&Mutation| {
+            write.op == Op::Insert && write.check != PessimisticAction::DoPessimisticCheck
+        };
         let inserts: Vec<Key> = writes.iter().filter(is_unchecked).map(|write| key(&write.key)).collect();
-        match self.snapshot.batch_get(&inserts).await?.pop_first() {
+        // This changes nothing, but fails on a store that could not take the values later.
+        self.two_phase_of(primary, writes.into_iter().map(without_value).collect(), 0).amend(0).await?;
+        if inserts.is_empty() {
+            return Ok(());
+        }
+        let now = self.snapshot_at(StartTs(self.cluster.timestamp().await?), Isolation::ReadCommitted);
+        match now.batch_get(&inserts).await?.pop_first() {
             Some((key, _)) => Err(TxnError::KeyExists { key }),
             None => Ok(()),
         }
     }
+}
+
+fn without_value(write: Mutation) -> Mutation {
+    Mutation { op: Op::Lock, value: Bytes::new(), ..write }
 }
 
 impl TxnClient {
@@ -120,22 +158,52 @@ impl TxnClient {
         decision: Decision,
     ) -> BoxFuture<'a, Result<Option<Decision>, TxnError>> {
         Box::pin(async move {
-            let Some((mut decision, writes)) = on_heap(|| prepared.decide(self, decision)).await? else {
+            let Some((decision, writes)) = on_heap(|| prepared.decide(self, decision)).await? else {
                 return Ok(None);
             };
-            let all = self.resume(prepared, writes);
-            if decision == Decision::Commit && !all.mutations.is_empty() {
-                match on_heap(|| self.commit_prepared_primary(prepared, &all)).await? {
-                    Some(commit) => on_heap(|| all.commit_remaining(commit)).await?,
-                    None => decision = Decision::Rollback,
-                }
-            }
-            if decision == Decision::Rollback {
-                on_heap(|| all.rollback()).await?;
-            }
+            let decision = on_heap(|| self.carry_out(prepared, decision, writes)).await?;
             on_heap(|| prepared.delete(self)).await?;
             Ok(Some(decision))
         })
+    }
+
+    /// Commits or rolls back all locks. Returns which it was.
+    async fn carry_out(
+        &self,
+        prepared: &PreparedTransaction,
+        decision: Decision,
+        mut writes: StoredWrites,
+    ) -> Result<Decision, TxnError> {
+        let mut locks = LargeLocks::new(&self.cluster, prepared.start, prepared.primary.clone());
+        let (mut size, mut last, mut chunks) = (ChunkSize::new(&self.cluster), None, 0);
+        let mut is_filled = decision == Decision::Commit;
+        while let Some(chunk) = writes.next_chunk(&mut size).await? {
+            locks.note(&chunk);
+            let part = self.resume(prepared, chunk);
+            if is_filled {
+                match part.amend(0).await {
+                    Err(TxnError::RolledBack { .. }) => is_filled = false,
+                    amended => amended?,
+                }
+            }
+            (last, chunks) = (Some(part), chunks + 1);
+        }
+        let Some(last) = last else { return Ok(decision) };
+        let commit = match decision {
+            Decision::Commit => on_heap(|| self.commit_prepared_primary(prepared, is_filled)).await?,
+            Decision::Rollback => None,
+        };
+        match commit {
+            Some(commit) if chunks == 1 => on_heap(|| last.commit_remaining(commit)).await?,
+            Some(commit) => on_heap(|| locks.try_resolve(Some(Outcome::Committed(commit)))).await?,
+            None if chunks == 1 => on_heap(|| last.rollback()).await?,
+            None => {
+                let primary = self.resume(prepared, prepared.primary_lock());
+                on_heap(|| primary.rollback()).await?;
+                on_heap(|| locks.try_resolve(Some(Outcome::RolledBack))).await?;
+            }
+        }
+        Ok(if commit.is_some() { Decision::Commit } else { Decision::Rollback })
     }
 
     /// Completes interrupted preparations, commits and rollbacks. Returns the transactions that are not finished.
@@ -170,21 +238,19 @@ impl TxnClient {
         self.resume(prepared, prepared.primary_lock()).amend(PERMANENT_TTL_MS).await
     }
 
-    /// Returns the commit timestamp, or `None` if the primary is rolled back.
+    /// Commits the primary if all locks have their values. Returns the commit timestamp, or `None` if there is none.
     async fn commit_prepared_primary(
         &self,
         prepared: &PreparedTransaction,
-        all: &TwoPhase,
+        is_filled: bool,
     ) -> Result<Option<CommitTs>, TxnError> {
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
         let primary = self.resume(prepared, prepared.primary_lock());
-        let attempt = async {
-            all.amend(0).await?;
-            primary.commit_primary(all.next_commit_ts().await?, &mut backoff).await
-        };
-        match attempt.await {
-            Ok(_) | Err(TxnError::RolledBack { .. }) => {}
-            Err(error) => return Err(error),
+        if is_filled {
+            match primary.commit_primary(primary.next_commit_ts().await?, None, &mut backoff).await {
+                Ok(_) | Err(TxnError::RolledBack { .. }) => {}
+                Err(error) => return Err(error),
+            }
         }
         // Another client may have committed first, at another timestamp.
         let request = || kvrpcpb::CheckTxnStatusRequest {
@@ -200,11 +266,9 @@ impl TxnClient {
     }
 
     fn resume(&self, prepared: &PreparedTransaction, mutations: Vec<Mutation>) -> TwoPhase {
-        let mut resumed =
-            Transaction::new(self.cluster.clone(), prepared.start, &TxnOptions::default()).two_phase();
-        (resumed.primary, resumed.mutations, resumed.on_full_disk) =
-            (prepared.primary.clone(), mutations, true);
-        resumed
+        let mut resumed = Transaction::new(self.cluster.clone(), prepared.start, &TxnOptions::default());
+        resumed.commit_on_full_disk();
+        resumed.two_phase_of(prepared.primary.clone(), mutations, 0)
     }
 }
 

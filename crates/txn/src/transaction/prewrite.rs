@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use tidewater_codec::{CommitTs, TimeStamp, large_value, row::RowView};
-use tidewater_proto::internal::command::{Commit, CommitPath, LargeValues, Mutation};
+use tidewater_proto::internal::command::{
+    Commit, CommitPath, LARGE_TXN_KEYS, LargeValues, Mutation, Refusal,
+};
 use tidewater_proto::kvrpcpb::{self, LockInfo};
 use tokio::time::Instant;
 
@@ -17,7 +19,7 @@ use crate::backoff::Backoff;
 use crate::cluster::Sent;
 use crate::error::start;
 use crate::grouping::{Batch, Done, Keyed};
-use crate::key_error::{key, locks_of};
+use crate::key_error::{key, locks_of, rolled_back};
 use crate::resolver::{Met, is_pessimistic};
 use crate::{ConflictReason, TxnError};
 
@@ -98,6 +100,26 @@ impl TwoPhase {
         }
     }
 
+    /// Makes readers wait for the primary instead of pushing it. No commit timestamp may have been taken yet: a late
+    /// request with an older one would no longer be refused.
+    pub(super) async fn refuse_pushes(&self) -> Result<(), TxnError> {
+        let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
+        let keys_only =
+            |each: &Mutation| Mutation { op: kvrpcpb::Op::Lock, value: Default::default(), ..each.clone() };
+        let primary: Vec<_> =
+            self.mutations.iter().filter(|each| each.key == self.primary).map(keys_only).collect();
+        let command =
+            || Commit { path: CommitPath::Amend, min_commit_ts: 0, ..self.prewrite_command(&primary) };
+        match self.cluster.send_to_key(&self.primary, &mut backoff, command).await? {
+            // On an older store, each push costs another attempt.
+            Ok(_) | Err(Refusal::Unsupported) => Ok(()),
+            Err(refusal) => {
+                locks_of(refusal, self.start)?;
+                Err(rolled_back(self.start, "primary lock not found"))
+            }
+        }
+    }
+
     /// The patience with locks of others.
     pub(super) fn waiting(&self, backoff: &Backoff) -> Waiting {
         Waiting::new(&self.cluster, self.called, Some(self.called + self.lock_wait_timeout), backoff)
@@ -167,7 +189,7 @@ impl TwoPhase {
         // Every push by a reader would need another confirmation, during which the next reader pushes. So readers wait
         // for a small commit with shared locks, as they do for an async commit.
         let refuses_pushes =
-            self.has_claims() && self.mutations.len() <= self.cluster.config.async_commit_keys_max;
+            self.has_claims() && self.key_count <= self.cluster.config.async_commit_keys_max as u64;
         let large_values =
             (self.bytes >= large_value::LEN_MIN || !self.kept_columns.is_empty()).then(|| LargeValues {
                 kept: self.kept_columns.iter().map(|column| column.0).collect(),
@@ -184,7 +206,7 @@ impl TwoPhase {
             },
             min_commit_ts: self.start.0.max(self.for_update_ts).next().into_inner(),
             ttl_ms: millis(self.begun.elapsed() + self.ttl()),
-            txn_size: self.mutations.len() as u64,
+            txn_size: self.key_count,
             path: CommitPath::TwoPhase { refuses_pushes },
             large_values,
             is_guarded: true,
@@ -203,6 +225,8 @@ impl TwoPhase {
     fn ttl(&self) -> Duration {
         match self.kind {
             TxnKind::Pessimistic => self.cluster.config.lock_ttl,
+            // It has to last until the first heartbeat.
+            TxnKind::Optimistic if self.key_count >= LARGE_TXN_KEYS => self.cluster.config.lock_ttl,
             TxnKind::Optimistic => {
                 let mib = self.bytes as f64 / f64::from(1 << 20);
                 OPTIMISTIC_TTL_MIN

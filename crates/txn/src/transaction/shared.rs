@@ -171,7 +171,7 @@ impl Lease {
 
     async fn keep_alive(self: Arc<Self>, begun: Instant) {
         let config = &self.cluster.config;
-        while begun.elapsed() <= config.lifetime_max {
+        while self.cluster.is_kept_alive(self.start, begun) {
             tokio::time::sleep(config.heart_beat_interval).await;
             if let Err(error) = on_heap(|| self.renew(begun)).await {
                 tracing::warn!(start = %self.start, %error, "failed to renew shared locks");

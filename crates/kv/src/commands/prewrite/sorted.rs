@@ -40,7 +40,8 @@ impl Prewrite {
         &self,
         context: &mut CommandContext<'_>,
     ) -> Result<(Pairs, MvccTxn, PrewriteAnswer), CommandError> {
-        let answer = |locked| PrewriteAnswer { locked, min_commit_ts: TimeStamp::ZERO, one_phase_commit_ts: None };
+        let answer =
+            |locked| PrewriteAnswer { locked, min_commit_ts: TimeStamp::ZERO, one_phase_commit_ts: None };
         let refusal = |locked| Ok((Pairs::default(), MvccTxn::default(), answer(locked)));
         context.concurrency.note_read(self.start_ts.0);
         let primary = DataKey::from_raw(self.primary.as_bytes());

@@ -3,8 +3,8 @@
 
 use std::ops::Range;
 
-use tidewater_codec::mvcc::Lock;
 use tidewater_codec::bytes::read_compact_bytes;
+use tidewater_codec::mvcc::Lock;
 use tidewater_codec::{CommitTs, DecodeError, Pairs, StartTs, number};
 
 use super::is_large_secondary;

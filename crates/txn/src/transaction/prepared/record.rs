@@ -8,18 +8,24 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
-use tidewater_codec::{Key, StartTs, meta_key};
+use tidewater_codec::{Key, Pairs, StartTs, meta_key};
 use tidewater_proto::internal::command::Mutation;
 use tidewater_proto::kvrpcpb::Op;
 use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
+use tidewater_types::on_heap;
 
-use crate::{CommitGate, Snapshot, Transaction, TxnClient, TxnError, TxnOptions};
+use crate::transaction::large::ChunkSize;
+use crate::transaction::mutations::Mutations;
+use crate::{CommitGate, Presumption, Snapshot, Transaction, TxnClient, TxnError, TxnOptions};
 
 const HEADERS: &[u8] = b"PreparedTxn";
 const FORMAT_VERSION: u8 = 1;
+/// The size of every piece but the last.
 const PIECE_BYTES: usize = 256 << 10;
+/// More pieces than this are prewritten while the record is still being encoded.
+const BUFFERED_BYTES_MAX: usize = 2 << 20;
 
 /// The end that a coordinator chooses for a prepared transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +48,16 @@ pub struct PreparedTransaction {
     /// Empty if it has no locks.
     pub(super) primary: Bytes,
     pub(super) decision: Option<Decision>,
+}
+
+/// Reads the writes of a record, a piece at a time.
+pub(super) struct StoredWrites {
+    snapshot: Snapshot,
+    hash: Vec<u8>,
+    /// `None` after the last.
+    next_piece: Option<u32>,
+    /// Read, but not yet decoded.
+    encoded: BytesMut,
 }
 
 impl TxnClient {
@@ -78,7 +94,7 @@ impl PreparedTransaction {
     pub(super) async fn create(
         &self,
         client: &TxnClient,
-        writes: &[Mutation],
+        writes: Mutations,
         gate: Option<Arc<dyn CommitGate>>,
     ) -> Result<bool, TxnError> {
         let mut txn = client.begin(TxnOptions::default()).await?;
@@ -86,18 +102,29 @@ impl PreparedTransaction {
             return Ok(false);
         }
         txn.put(self.key(), self.encode())?;
-        let mut encoded = Vec::new();
+        let (hash, mut encoded, mut pieces, mut number) =
+            (self.writes_hash(), Vec::<u8>::new(), Pairs::default(), 0);
         for write in writes {
+            let write = write?;
             encoded.put_u8(write.op as u8);
             put_string(&mut encoded, &write.key);
             put_string(&mut encoded, &write.value);
+            for piece in encoded.chunks_exact(PIECE_BYTES) {
+                pieces.push(piece_key(&hash, number).as_bytes(), piece);
+                number += 1;
+            }
+            encoded.drain(..encoded.len() - encoded.len() % PIECE_BYTES);
+            if pieces.size() >= BUFFERED_BYTES_MAX {
+                on_heap(|| txn.prewrite_early(&pieces, Presumption::None)).await?;
+                pieces = Pairs::default();
+            }
         }
-        let encoded = Bytes::from(encoded);
-        for (piece, number) in encoded.chunks(PIECE_BYTES).zip(0u32..) {
-            txn.put(
-                meta_key::hash_key(&self.writes_hash(), &number.to_be_bytes()),
-                encoded.slice_ref(piece),
-            )?;
+        txn.complete_early_prewrites();
+        if !encoded.is_empty() {
+            pieces.push(piece_key(&hash, number).as_bytes(), &encoded);
+        }
+        for (key, piece) in pieces.iter() {
+            txn.put(Key::new(key), piece.to_vec())?;
         }
         if let Some(gate) = gate {
             txn.set_commit_gate(gate);
@@ -110,13 +137,10 @@ impl PreparedTransaction {
         &self,
         client: &TxnClient,
         wanted: Decision,
-    ) -> Result<Option<(Decision, Vec<Mutation>)>, TxnError> {
+    ) -> Result<Option<(Decision, StoredWrites)>, TxnError> {
         let Some((mut txn, mut current)) = self.lock(client).await? else { return Ok(None) };
-        let (mut pieces, mut encoded) = (txn.snapshot().scan(hash_range(&self.writes_hash())), Vec::new());
-        while let Some((_, piece)) = pieces.next().await? {
-            encoded.extend_from_slice(&piece);
-        }
-        let writes = decode_writes(encoded.into()).ok_or_else(unreadable)?;
+        let (snapshot, hash) = (txn.snapshot().clone(), self.writes_hash());
+        let writes = StoredWrites { snapshot, hash, next_piece: Some(0), encoded: BytesMut::new() };
         let decision = *current.decision.get_or_insert(wanted);
         txn.put(self.key(), current.encode())?;
         txn.commit().await?;
@@ -173,16 +197,50 @@ impl PreparedTransaction {
     }
 }
 
-fn decode_writes(mut encoded: Bytes) -> Option<Vec<Mutation>> {
-    let mut writes = Vec::new();
-    while let Ok(op) = encoded.try_get_u8() {
-        writes.push(held(
-            Op::try_from(i32::from(op)).ok()?,
-            take_string(&mut encoded)?,
-            take_string(&mut encoded)?,
-        ));
+impl StoredWrites {
+    /// The next writes in key order; `None` at the end.
+    pub(super) async fn next_chunk(
+        &mut self,
+        size: &mut ChunkSize,
+    ) -> Result<Option<Vec<Mutation>>, TxnError> {
+        size.begin();
+        let mut chunk = Vec::new();
+        loop {
+            if let Some(len) = write_len(&self.encoded) {
+                let write = decode_write(self.encoded.split_to(len).freeze()).ok_or_else(unreadable)?;
+                let has_room = size.add(&write);
+                chunk.push(write);
+                if !has_room {
+                    break;
+                }
+            } else if let Some(number) = self.next_piece {
+                let piece = self.snapshot.get(&piece_key(&self.hash, number)).await?.unwrap_or_default();
+                self.encoded.extend_from_slice(&piece);
+                self.next_piece = (piece.len() == PIECE_BYTES).then_some(number + 1);
+            } else if self.encoded.is_empty() {
+                break;
+            } else {
+                return Err(unreadable());
+            }
+        }
+        Ok((!chunk.is_empty()).then_some(chunk))
     }
-    Some(writes)
+}
+
+fn piece_key(hash: &[u8], number: u32) -> Key {
+    meta_key::hash_key(hash, &number.to_be_bytes())
+}
+
+/// The length of the first write, if all of it is there.
+fn write_len(encoded: &[u8]) -> Option<usize> {
+    let after_string =
+        |at: usize| Some(at + 4 + u32::from_be_bytes(*encoded.get(at..)?.first_chunk()?) as usize);
+    after_string(after_string(1)?).filter(|len| *len <= encoded.len())
+}
+
+fn decode_write(mut encoded: Bytes) -> Option<Mutation> {
+    let op = Op::try_from(i32::from(encoded.try_get_u8().ok()?)).ok()?;
+    Some(held(op, take_string(&mut encoded)?, take_string(&mut encoded)?))
 }
 
 fn held(op: Op, key: Bytes, value: Bytes) -> Mutation {

@@ -170,6 +170,18 @@ fn runs_of_any_size_are_ingested(engine: &dyn Engine) {
     }
 }
 
+fn cleared_locks_stay_in_snapshots(engine: &dyn Engine) {
+    let keys: Vec<_> = (0..20_000).map(|number| format!("z{number:05}").into_bytes()).collect();
+    engine.ingest(Cf::Lock, &keys.iter().map(|key| (&key[..], &[7; 100][..])).collect()).unwrap();
+    let before = engine.snapshot();
+    engine.clear_locks(&keys[1], &keys[19_999]).unwrap();
+    engine.write(batch(&[(Cf::Lock, &keys[5], Some(b"again"))]), Durability::Buffered).unwrap();
+    engine.compact_range(b"z", b"{").unwrap();
+    let left = forward(&*engine.snapshot(), Cf::Lock, IteratorOptions::default());
+    assert!(left.iter().map(|(key, _)| key).eq([0, 5, 19_999].map(|number| &keys[number])));
+    assert_eq!(forward(&*before, Cf::Lock, IteratorOptions::default()).len(), keys.len());
+}
+
 fn conforms(open: impl Fn() -> Arc<dyn Engine>) {
     for check in [
         families_are_apart_and_batches_are_whole,
@@ -178,6 +190,7 @@ fn conforms(open: impl Fn() -> Arc<dyn Engine>) {
         version_iterators_find_all_versions_of_a_key,
         ranges_are_deleted_and_measured,
         runs_of_any_size_are_ingested,
+        cleared_locks_stay_in_snapshots,
     ] {
         check(&*open());
     }

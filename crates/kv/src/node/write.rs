@@ -246,13 +246,13 @@ impl Node {
         context: Option<&kvrpcpb::Context>,
         fates: &BTreeMap<StartTs, Option<CommitTs>>,
     ) -> Result<(), CommandError> {
-        let (mut start, mut limit, mut large) = (None, RESOLVE_LOCKS_PER_BATCH, BTreeSet::new());
+        let (mut start, mut limit, mut large) = (None::<Vec<u8>>, RESOLVE_LOCKS_PER_BATCH, BTreeSet::new());
         loop {
             let region = self.regions.check(context).map_err(CommandError::Region)?;
             let mut found = scan_locks(
                 &self.scheduler.engine.snapshot(),
                 &self.scheduler.pessimistic,
-                start.as_ref().unwrap_or(&region.raw_start),
+                start.as_deref().unwrap_or(&region.raw_start),
                 &region.raw_end,
                 limit,
                 |lock| fates.contains_key(&lock.start_ts),

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
+use tidewater_codec::{CommitTs, Key, StartTs};
 use tidewater_proto::internal::command::{Commit, CommitPath, Mutation, Refusal};
 use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use tidewater_proto::kvrpcpb::{self, Op};

@@ -34,8 +34,7 @@ impl Prewrite {
 
     /// Makes the same checks as `execute`. The run has to be written before the transaction.
     ///
-    /// A lock with a long value stays in the transaction, so that a crash leaves no value without its lock. So does
-    /// the last lock, because only a transaction that writes something updates the state in memory.
+    /// A lock with a long value stays in the transaction, so that a crash leaves no value without its lock.
     pub(crate) fn execute_sorted(
         &self,
         context: &mut CommandContext<'_>,
@@ -46,7 +45,7 @@ impl Prewrite {
         context.concurrency.note_read(self.start_ts.0);
         let primary = DataKey::from_raw(self.primary.as_bytes());
         let (mut run, mut txn, mut record) = (Pairs::default(), MvccTxn::default(), Vec::new());
-        let (mut locked, mut checked, mut batched, mut last) = (Vec::new(), Vec::new(), Vec::new(), None);
+        let (mut locked, mut checked, mut batched) = (Vec::new(), Vec::new(), Vec::new());
         let mut accesses = Vec::with_capacity(self.mutations.len());
         txn.acquired.reserve(self.mutations.len());
         for mutation in &self.mutations {
@@ -59,9 +58,8 @@ impl Prewrite {
             if locked.len() >= LOCKS_REPORTED_MAX {
                 break;
             }
-            let Some(next) = checked.pop() else { continue };
-            accesses.push((&mutation.key, next.access));
-            let Some(new) = last.replace(next) else { continue };
+            let Some(new) = checked.pop() else { continue };
+            accesses.push((&mutation.key, new.access));
             if !new.long_value.is_empty() {
                 batched.push(new);
                 continue;
@@ -69,7 +67,8 @@ impl Prewrite {
             record.clear();
             new.lock.encode(&mut record);
             run.push(new.key.as_bytes(), &record);
-            if new.replaces_pessimistic {
+            // The scheduler tells waiters and range locks only of a transaction that is not empty.
+            if new.replaces_pessimistic || txn.pessimistic.is_empty() {
                 txn.forget_pessimistic(&new.key);
             }
             txn.newest_ts = txn.newest_ts.max(self.start_ts.0).max(new.lock.min_commit_ts);
@@ -82,7 +81,6 @@ impl Prewrite {
             Ok(prewriting) => txn.prewriting = Some(prewriting),
             Err((key, holder)) => return refusal(vec![holder.refusal(&key)]),
         }
-        batched.extend(last);
         write_locks(&mut txn, batched);
         Ok((run, txn, answer(Vec::new())))
     }

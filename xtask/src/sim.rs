@@ -12,7 +12,8 @@ pub struct Options {
     release: bool,
     /// For the player: `--seeds A..B`, `--workload W`, `--replicated`, `--single`, `--standalone`, `--steps N`,
     /// `--clients N`, `--without KINDS`, `--sabotage FAULT`, `--bug BUG`, `--disable-shortcuts NAMES`,
-    /// `--predicates`, `--range-bug BUG`, `--trace [messages]`, `--jobs N`, `--no-shrink`, `--keep-going`.
+    /// `--predicates`, `--large`, `--range-bug BUG`, `--trace [messages]`, `--jobs N`, `--no-shrink`,
+    /// `--keep-going`.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     player: Vec<String>,
 }

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 use tidewater_sim::{
-    Failure, Incident, Options, Predicates, PredicatesFailure, RangeBug, Report, Sabotage, Standalone,
-    StandaloneBug, StandaloneFailure, Topology, Tracing, Workload, run, shrink,
+    Failure, Incident, Options, RangeBug, Report, Sabotage, Scenario, ScenarioFailure, Standalone,
+    StandaloneBug, StandaloneFailure, Subject, Topology, Tracing, Workload, run, shrink,
 };
 use tidewater_types::internal::Shortcuts;
 use tokio::time::Instant;
@@ -32,10 +32,13 @@ struct Arguments {
     #[arg(long, value_parser = parse_workload)]
     workload: Option<Workload>,
     /// Only the predicate workload, which checks range locks.
-    #[arg(long, conflicts_with_all = ["workload", "sabotage", "bug", "disable_shortcuts"])]
+    #[arg(long, group = "subject", conflicts_with_all = ["workload", "sabotage", "bug", "disable_shortcuts"])]
     predicates: bool,
-    /// A planted bug of the predicate workload, by its name.
-    #[arg(long, requires = "predicates", value_parser = parse_range_bug)]
+    /// Only the workload of large transactions.
+    #[arg(long, group = "subject", conflicts_with_all = ["workload", "sabotage", "bug", "disable_shortcuts"])]
+    large: bool,
+    /// A planted bug of these two workloads, by its name.
+    #[arg(long, requires = "subject", value_parser = parse_range_bug)]
     range_bug: Option<RangeBug>,
     /// Only clusters with replicated regions and a replicated placement driver.
     #[arg(long, conflicts_with = "single")]
@@ -123,13 +126,13 @@ fn parse_shortcuts(names: &str) -> Result<Shortcuts, String> {
 enum Run {
     Cluster(Options),
     Standalone(Standalone),
-    Predicates(Predicates),
+    Scenario(Scenario),
 }
 
 enum Failed {
     Cluster(Box<Failure>),
     Standalone(Box<StandaloneFailure>),
-    Predicates(Box<PredicatesFailure>),
+    Scenario(Box<ScenarioFailure>),
 }
 
 impl Run {
@@ -137,7 +140,7 @@ impl Run {
         match self {
             Self::Cluster(options) => run(options).map_err(Failed::Cluster),
             Self::Standalone(run) => run.run().map(|passed| passed.report).map_err(Failed::Standalone),
-            Self::Predicates(run) => run.run().map_err(Failed::Predicates),
+            Self::Scenario(run) => run.run().map_err(Failed::Scenario),
         }
     }
 
@@ -146,7 +149,7 @@ impl Run {
         let (options, topology) = match self {
             Self::Cluster(options) => (options, if options.replicated { "replicated" } else { "single" }),
             Self::Standalone(run) => (&run.options, "standalone"),
-            Self::Predicates(run) => return format!("predicates {}", run.topology.name()),
+            Self::Scenario(run) => return format!("{} {}", run.subject.name(), run.topology.name()),
         };
         format!("{} {topology}", options.workload.name())
     }
@@ -157,7 +160,7 @@ impl Failed {
         match self {
             Self::Cluster(failure) => format!("{}\n{}", failure.options.command(), failure.finding),
             Self::Standalone(failure) => format!("{}\n{}", failure.run.command(), failure.finding()),
-            Self::Predicates(failure) => format!("{}\n{}", failure.run.command(), failure.finding()),
+            Self::Scenario(failure) => format!("{}\n{}", failure.run.command(), failure.finding()),
         }
     }
 
@@ -165,7 +168,7 @@ impl Failed {
         match self {
             Self::Cluster(failure) => failure.to_string(),
             Self::Standalone(failure) => failure.to_string(),
-            Self::Predicates(failure) => failure.to_string(),
+            Self::Scenario(failure) => failure.to_string(),
         }
     }
 
@@ -179,9 +182,9 @@ impl Failed {
                 let (smallest, count) = failure.shrink();
                 (Self::Standalone(Box::new(smallest)), count)
             }
-            Self::Predicates(failure) => {
+            Self::Scenario(failure) => {
                 let (smallest, count) = failure.shrink();
-                (Self::Predicates(Box::new(smallest)), count)
+                (Self::Scenario(Box::new(smallest)), count)
             }
         }
     }
@@ -193,7 +196,7 @@ impl Arguments {
         let is_any = !(self.single || self.replicated || self.standalone);
         let workloads = match self.workload {
             Some(workload) => vec![workload],
-            None if self.predicates => Vec::new(),
+            None if self.predicates || self.large => Vec::new(),
             None => Workload::ALL.to_vec(),
         };
         let mut runs = Vec::new();
@@ -215,13 +218,19 @@ impl Arguments {
                     runs.push(Run::Standalone(run));
                 }
             }
-            runs.extend(self.predicate_runs(seed));
+            for (is_chosen, subject) in
+                [(self.predicates, Subject::Predicates), (self.large, Subject::LargeTransactions)]
+            {
+                if is_chosen || !(self.predicates || self.large) {
+                    runs.extend(self.scenarios(subject, seed));
+                }
+            }
         }
         runs
     }
 
     /// There are none if an option applies only to the other workloads.
-    fn predicate_runs(&self, seed: u64) -> Vec<Run> {
+    fn scenarios(&self, subject: Subject, seed: u64) -> Vec<Run> {
         if self.workload.is_some()
             || self.sabotage.is_some()
             || self.bug.is_some()
@@ -238,11 +247,11 @@ impl Arguments {
         let mut runs = Vec::new();
         for (is_chosen, topology) in topologies {
             if is_chosen || is_any {
-                let mut run = Predicates::new(seed, topology);
+                let mut run = Scenario::new(subject, seed, topology);
                 run.steps = self.steps.unwrap_or(run.steps);
                 run.clients = self.clients.unwrap_or(run.clients);
                 (run.spared, run.tracing, run.bug) = (self.without.clone(), self.tracing(), self.range_bug);
-                runs.push(Run::Predicates(run));
+                runs.push(Run::Scenario(run));
             }
         }
         runs

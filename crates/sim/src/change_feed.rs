@@ -57,6 +57,13 @@ impl Follower {
         follower
     }
 
+    /// Waits until the stream has been checked up to the present, or has differed.
+    pub(crate) async fn catch_up(mut self) {
+        let now = self.client.current_timestamp().await.expect("a healthy cluster has timestamps");
+        // A difference is in the history.
+        let _ = self.replay.wait_for(|replay| replay.resolved >= now).await;
+    }
+
     /// The log must have each transaction once, in order and without a gap in its GTIDs, whichever nodes wrote it.
     pub(crate) async fn check_binlog(&self, session: &mut Session) -> Result<(), String> {
         insist(session, "SHOW MASTER STATUS").await.map_err(|error| error.to_string())?;

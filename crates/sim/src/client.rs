@@ -10,15 +10,15 @@ use rand::{RngExt, SeedableRng};
 use tidewater_codec::{Key, StartTs, TimeStamp};
 use tidewater_proto::StoreConnector;
 use tidewater_txn::fault::{FaultyConnector, Trace};
-use tidewater_txn::internal::new_client;
+use tidewater_txn::internal::{Spill, enable_spill, new_client};
 use tidewater_txn::{
     AsyncCommit, LockOptions, OnePhaseCommit, RawClient, Remedy, ReplicaRead, Snapshot, Transaction,
     TxnClient, TxnConfig, TxnError, TxnKind, TxnOptions,
 };
+use tidewater_types::internal::Shortcut;
 use tokio::time::Instant;
 
 use crate::Options;
-use crate::features::cluster_shortcuts;
 use crate::history::{History, Outcome, PointOp, Value};
 use crate::life::{Death, Life};
 use crate::network::Place;
@@ -28,6 +28,8 @@ use crate::workload::{Plan, Workload};
 
 /// How often a statement that meets newer values is run again.
 const STATEMENT_TRIES: usize = 5;
+/// These transactions have few keys, so they spill as early as possible.
+const SPILL_BYTES: usize = 1;
 /// How far back somebody reads who reads the past.
 const PAST_MILLIS: std::ops::Range<u64> = 100..3_000;
 
@@ -94,8 +96,7 @@ impl Running {
             },
             ..TxnConfig::default()
         };
-        let client =
-            new_client(pd.clone(), connector.clone(), config.clone(), cluster_shortcuts(stores.seed));
+        let client = new_client(pd.clone(), connector.clone(), config.clone(), stores.shortcuts);
         Self { client, raw: RawClient::new(pd, connector, config).with_atomic_for_cas(), life, death, runs }
     }
 }
@@ -215,6 +216,9 @@ impl Worker {
         let began = self.history.tick();
         let options = TxnOptions { kind: plan.kind, ..TxnOptions::default() };
         let Ok(mut txn) = client.begin(options).await else { return };
+        if !self.host.stores.shortcuts.has(Shortcut::WritesInMemory) {
+            enable_spill(&mut txn, &Spill::in_directory(&std::env::temp_dir(), SPILL_BYTES, u64::MAX));
+        }
         let number = self.history.begin(plan.kind, began, txn.start_ts().into_inner());
         if let Err(error) = self.body(&mut txn, number, &plan).await {
             self.history.note(number, |record| record.said = error.to_string());

@@ -31,11 +31,13 @@ impl Features {
     }
 }
 
-/// Even seeds run the default configuration. Odd seeds disable a random subset of the shortcuts.
+/// Even seeds run the default configuration. Odd seeds disable a random subset of the shortcuts. Every second
+/// of those makes transactions spill.
 pub(crate) fn shortcuts(seed: u64) -> Shortcuts {
     let mut rng = SmallRng::seed_from_u64(seed ^ 0x5407_7c07);
     let is_enabled = |_: &Shortcut| seed.is_multiple_of(2) || rng.random_bool(ENABLED_PROBABILITY);
-    Shortcut::ALL.iter().copied().filter(is_enabled).collect()
+    let drawn: Shortcuts = Shortcut::ALL.iter().copied().filter(is_enabled).collect();
+    if seed % 4 == 3 { drawn.without(Shortcut::WritesInMemory) } else { drawn }
 }
 
 pub(crate) fn cluster_shortcuts(seed: u64) -> Shortcuts {

@@ -20,8 +20,8 @@
 //! seen), `check` (whether that can be); `sabotage` (faults of our own, to see the checkers find them); [`shrink`] (a
 //! smaller run that fails, too). `columnar` adds columnar replicas and MPP to every third seed of a SQL workload.
 //! [`Standalone`] runs the SQL workloads on a single process, configured as `tidewater serve` is. `features` chooses
-//! the shortcuts and the optional parts of a workload from the seed. [`Predicates`] checks range locks in every
-//! topology; `range_lock` decodes their commands.
+//! the shortcuts and the optional parts of a workload from the seed. [`Scenario`] checks range locks and large
+//! transactions in every topology; `range_lock` decodes the commands of range locks.
 //!
 //! ```
 //! use tidewater_sim::{Options, Workload, run};
@@ -49,10 +49,10 @@ mod log;
 mod network;
 mod panics;
 mod pd;
-mod predicates;
 mod range_lock;
 mod reader;
 mod sabotage;
+mod scenario;
 mod shrink;
 mod sql;
 mod standalone;
@@ -82,8 +82,8 @@ pub use coverage::Path;
 pub use features::FIRST_VARIED_SEED;
 pub use incident::Incident;
 pub use journal::Tracing;
-pub use predicates::{Predicates, PredicatesFailure, Topology};
 pub use sabotage::{Habitat, RangeBug, Sabotage};
+pub use scenario::{Scenario, ScenarioFailure, Subject, Topology};
 pub use shrink::shrink;
 pub use standalone::{Standalone, StandaloneBug, StandaloneFailure, StandaloneReport};
 pub use workload::{SqlTable, Workload};

@@ -6,6 +6,7 @@
 
 mod connection;
 mod ddl;
+mod large;
 mod predicates;
 mod run;
 mod snapshot;
@@ -16,6 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use rand::RngExt;
+use rand::rngs::SmallRng;
 use tidewater_proto::StoreConnector;
 use tidewater_session::{
     Database, DatabaseOptions, ResultCache, Session, SessionOptions, StatementResult, TableSplit,
@@ -26,13 +29,15 @@ use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::SqlError;
 
 use crate::clock::SimClock;
-use crate::features::{Features, cluster_shortcuts};
+use crate::features::Features;
+use crate::incident::Incident;
 use crate::journal::Journal;
 use crate::life::{Death, Life};
 use crate::network::Place;
 use crate::pd::PdLink;
 use crate::store::Stores;
 
+pub(crate) use large::LargeRun;
 pub(crate) use predicates::PredicateRun;
 pub(crate) use run::{SqlRun, failed_at_end};
 
@@ -41,6 +46,8 @@ const SERVER_VERSION: &str = "8.0.11-Tidewater-simulated";
 const START_PAUSE: Duration = Duration::from_millis(200);
 /// Between looks for a node that runs.
 const LOOK: Duration = Duration::from_millis(50);
+/// About the duration of a commit in two phases.
+const COMMIT_MILLIS: u64 = 50;
 /// Of calm work: a statement that fails again and again will fail for ever.
 const CALM_TRIES: usize = 60;
 
@@ -51,6 +58,9 @@ pub(crate) trait SqlServer: Send + Sync {
 
     /// Adds an event to the journal, after the name of the machine.
     fn note(&self, event: fmt::Arguments<'_>);
+
+    /// Makes the process crash at some point of a commit that begins now, unless such crashes are spared.
+    fn crash_soon(self: Arc<Self>, rng: &mut SmallRng, spared: &[Incident]);
 }
 
 /// The machine a SQL node runs on.
@@ -149,7 +159,7 @@ impl SqlHost {
         let network = FaultyConnector::new(wire, self.stores.faults.clone(), seed);
         self.traces.lock().push(network.trace());
         let connector: Arc<dyn StoreConnector> = Arc::new(network);
-        let client = new_client(pd, connector, txn_config(seed), cluster_shortcuts(self.stores.seed));
+        let client = new_client(pd, connector, txn_config(seed), self.stores.shortcuts);
         let caches_all = Features::of_cluster(self.stores.seed).extended;
         DatabaseOptions {
             clock: self.clock.clone(),
@@ -167,6 +177,17 @@ impl SqlServer for SqlHost {
 
     fn note(&self, event: fmt::Arguments<'_>) {
         self.stores.network.journal.note(format_args!("{}: {event}", self.place));
+    }
+
+    fn crash_soon(self: Arc<Self>, rng: &mut SmallRng, spared: &[Incident]) {
+        let delay = Duration::from_millis(rng.random_range(0..COMMIT_MILLIS));
+        if !spared.contains(&Incident::ClientCrash) {
+            tokio::spawn(async move {
+                tokio::time::sleep(delay).await;
+                self.note(format_args!("crashes"));
+                self.crash();
+            });
+        }
     }
 }
 
@@ -255,6 +276,22 @@ pub(crate) fn split_table(database: Arc<Database>, journal: &Journal, id: i32) {
         let Ok(mut session) = connect(&database) else { return };
         let _ = say(&mut session, &format!("SPLIT TABLE t BY ({id})")).await;
     });
+}
+
+/// Runs statements that may be repeated on each server, once it has started.
+async fn run_on_all(servers: &[Arc<dyn SqlServer>], statements: &[String]) {
+    for server in servers {
+        let database = loop {
+            if let Some((database, _)) = server.running() {
+                break database;
+            }
+            tokio::time::sleep(LOOK).await;
+        };
+        let mut session = connect(&database).expect("root can connect");
+        for sql in statements {
+            insist(&mut session, sql).await.expect("a healthy database creates tables");
+        }
+    }
 }
 
 /// Says a statement until it is carried out. For what may be said twice.

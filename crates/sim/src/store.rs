@@ -18,13 +18,13 @@ use tidewater_proto::{
 };
 use tidewater_raft::{RaftConfig, Spools};
 use tidewater_txn::fault::{Faults, FaultyConnector};
+use tidewater_types::internal::Shortcuts;
 
 use crate::Options;
 use crate::clock::SimClock;
 use crate::columnar::Columnar;
 use crate::disk::{Disk, Trouble};
 use crate::engine::SimEngine;
-use crate::features::cluster_shortcuts;
 use crate::gate::Gate;
 use crate::life::{Death, Life};
 use crate::log::{LogFlaw, SimLog};
@@ -81,6 +81,8 @@ pub(crate) struct Stores {
     pub(crate) network: Arc<Network>,
     pub(crate) faults: Faults,
     pub(crate) seed: u64,
+    /// Of the stores and their clients.
+    pub(crate) shortcuts: Shortcuts,
     sabotage: Option<Sabotage>,
     meddler: Meddler,
     pub(crate) range_meddler: RangeMeddler,
@@ -99,7 +101,13 @@ fn log_flaw(sabotage: Option<Sabotage>) -> Option<LogFlaw> {
 }
 
 impl Stores {
-    pub(crate) fn new(count: usize, pds: Arc<Pds>, faults: Faults, options: &Options) -> Arc<Self> {
+    pub(crate) fn new(
+        count: usize,
+        pds: Arc<Pds>,
+        faults: Faults,
+        options: &Options,
+        shortcuts: Shortcuts,
+    ) -> Arc<Self> {
         let Options { seed, sabotage, replicated, .. } = *options;
         let columnar = Columnar::of(options);
         let count = count + columnar.map_or(0, |columnar| columnar.labeled_stores);
@@ -116,6 +124,7 @@ impl Stores {
             pds,
             faults,
             seed,
+            shortcuts,
             sabotage,
             meddler: Meddler::new(sabotage),
             range_meddler: RangeMeddler::default(),
@@ -182,7 +191,7 @@ impl Stores {
                 self.seed ^ (generation << 8) ^ index as u64,
             ));
             let in_cluster = (self.hosts.len() > 1).then(|| peers.clone() as Arc<dyn StoreConnector>);
-            let opening = open_node(config, engine, pd.clone(), in_cluster, cluster_shortcuts(self.seed));
+            let opening = open_node(config, engine, pd.clone(), in_cluster, self.shortcuts);
             let opened = tokio::select! {
                 biased;
                 () = life.ended() => return,
@@ -191,7 +200,7 @@ impl Stores {
             match opened {
                 Ok(node) => {
                     let mut config = MppConfig::new(self.hosts[index].address());
-                    config.shortcuts = cluster_shortcuts(self.seed);
+                    config.shortcuts = self.shortcuts;
                     let mpp = self.columnar.map(|_| MppStore::new(node.clone(), pd, Some(peers), config));
                     let mut state = self.hosts[index].state.lock();
                     if state.generation == generation

@@ -2,6 +2,7 @@
 
 pub(crate) mod documents;
 pub(crate) mod index;
+pub(crate) mod large;
 pub(crate) mod predicates;
 mod sql;
 

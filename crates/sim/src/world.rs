@@ -14,6 +14,7 @@ use tidewater_proto::{
 };
 use tidewater_txn::fault::{Faults, Trace};
 use tidewater_txn::{RawClient, TxnClient, TxnConfig, TxnKind, TxnOptions};
+use tidewater_types::internal::Shortcuts;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -21,6 +22,7 @@ use crate::Options;
 use crate::change_feed::Follower;
 use crate::check::{Finding, Truth, Version};
 use crate::client::{ClientHost, Worker, text, wire};
+use crate::features::cluster_shortcuts;
 use crate::history::{History, Outcome};
 use crate::incident::Incident;
 use crate::journal::Journal;
@@ -91,22 +93,27 @@ fn faults(rng: &mut SmallRng, workload: Workload) -> Faults {
 
 impl World {
     pub(crate) fn new(options: &Options) -> Self {
+        Self::with_shortcuts(options, cluster_shortcuts(options.seed))
+    }
+
+    pub(crate) fn with_shortcuts(options: &Options, shortcuts: Shortcuts) -> Self {
         let count = match options.replicated {
             true => REPLICATED_STORES,
             false if options.seed % 3 == 1 => STORES,
             // A single store, which commits without Raft.
             false => 1,
         };
-        Self::with_stores(count, options)
+        Self::with_stores(count, options, shortcuts)
     }
 
-    fn with_stores(count: usize, options: &Options) -> Self {
+    fn with_stores(count: usize, options: &Options, shortcuts: Shortcuts) -> Self {
         let mut rng = SmallRng::seed_from_u64(options.seed);
         let is_bad = !options.spared.contains(&Incident::BadNetwork);
         let drawn = faults(&mut rng, options.workload);
         let network = Network::new(Arc::new(Journal::new(options.tracing)));
         let pds = Pds::new(options, network.clone(), is_bad);
-        let stores = Stores::new(count, pds.clone(), if is_bad { drawn } else { no_faults() }, options);
+        let stores =
+            Stores::new(count, pds.clone(), if is_bad { drawn } else { no_faults() }, options, shortcuts);
         let count = if options.workload.is_sql() { 0 } else { options.clients };
         let clients = (0..count).map(|number| ClientHost::start(stores.clone(), number)).collect();
         let sql_nodes = sql::nodes(&stores, options);

@@ -1,4 +1,4 @@
-//! Planted bugs that lose range locks.
+//! Planted bugs in the handling of key ranges.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use tidewater_proto::{StoreRequest, StoreService, coprocessor, metapb};
 
 use crate::range_lock;
 
-/// A bug that loses the range locks of a transaction, and lets it commit as if it still held them.
+/// A bug in the handling of key ranges. A transaction that loses its range locks commits as if it still held them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RangeBug {
@@ -19,11 +19,13 @@ pub enum RangeBug {
     DropAtSplit,
     /// The locks are lost when their region gets another leader. This requires replicas.
     DropAtLeaderChange,
+    /// A store that is to commit the locks of a large transaction in a range rolls them back.
+    RollBackAtResolution,
 }
 
 impl RangeBug {
     /// All bugs.
-    pub const ALL: &[Self] = &[Self::DropAtSplit, Self::DropAtLeaderChange];
+    pub const ALL: &[Self] = &[Self::DropAtSplit, Self::DropAtLeaderChange, Self::RollBackAtResolution];
 
     /// Finds a bug by its name, in any letter case.
     pub fn parse(name: &str) -> Option<Self> {
@@ -76,6 +78,11 @@ impl State {
     /// Returns the transactions whose locks the store must drop before it executes the request.
     fn arrival(&mut self, request: &mut StoreRequest, node: &Node) -> BTreeSet<u64> {
         let Some(bug) = self.bug else { return BTreeSet::new() };
+        if let (RangeBug::RollBackAtResolution, StoreRequest::ResolveLock(request)) = (bug, &mut *request)
+            && request.keys.is_empty()
+        {
+            request.commit_version = 0;
+        }
         let dropped = self.observe(bug, node);
         self.victims.extend(&dropped);
 
@@ -108,6 +115,7 @@ impl State {
                 let is_triggered = match bug {
                     RangeBug::DropAtSplit => has_shrunk(&before.region, &region),
                     RangeBug::DropAtLeaderChange => before.store_id != store_id,
+                    RangeBug::RollBackAtResolution => false,
                 };
                 match is_triggered {
                     true => dropped.extend(before.lockers),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidewater_session::{Parameter, Session};
 use tidewater_types::{Datum, SqlError};
 
-use super::{Answer, collect, say};
+use super::{Answer, LOOK, SqlServer, collect, connect, say};
 use crate::coverage::Path;
 use crate::history::History;
 use crate::life::Life;
@@ -23,6 +23,25 @@ pub(super) struct Connection {
 }
 
 impl Connection {
+    /// Waits for a server, preferably the worker's own. Every second worker prepares its statements.
+    pub(super) async fn open(
+        servers: &[Arc<dyn SqlServer>],
+        worker: usize,
+        history: &Arc<History>,
+    ) -> (Arc<dyn SqlServer>, Self) {
+        let mut index = worker;
+        loop {
+            let server = &servers[index % servers.len()];
+            if let Some((database, life)) = server.running() {
+                let session = connect(&database).expect("root can connect");
+                let prepared = (worker % 2 == 1).then(BTreeMap::new);
+                return (server.clone(), Self { session, life, history: history.clone(), prepared });
+            }
+            index += 1;
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
     pub(super) async fn say(&mut self, sql: &str) -> Result<Answer, SqlError> {
         let is_preparable = PREPARABLE.iter().any(|verb| sql.starts_with(verb));
         let Some(prepared) = self.prepared.as_mut().filter(|_| is_preparable) else {

@@ -1,6 +1,6 @@
 //! The clients of the predicate workload, in any topology.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::connection::Connection;
-use super::{Answer, LOOK, SqlServer, UNDETERMINED, connect, failed_at_end, insist, is_wrong, say};
+use super::{Answer, SqlServer, UNDETERMINED, connect, failed_at_end, insist, is_wrong, run_on_all};
 use crate::Options;
 use crate::check::{Finding, phantoms};
 use crate::history::{History, Outcome};
@@ -49,18 +49,7 @@ impl PredicateRun {
 
     /// Returns when every server knows the table.
     pub(crate) async fn create_table(&self) {
-        for server in &self.servers {
-            let database = loop {
-                if let Some((database, _)) = server.running() {
-                    break database;
-                }
-                sleep(LOOK).await;
-            };
-            let mut session = connect(&database).expect("root can connect");
-            for sql in [predicates::CREATE, predicates::READ_ALL] {
-                insist(&mut session, sql).await.expect("a healthy database creates tables");
-            }
-        }
+        run_on_all(&self.servers, &[predicates::CREATE, predicates::READ_ALL].map(str::to_owned)).await;
     }
 
     pub(crate) fn start_clients(self: &Arc<Self>, options: &Options) -> Vec<JoinHandle<()>> {
@@ -69,22 +58,6 @@ impl PredicateRun {
             tokio::spawn(self.clone().work(number, options.steps, rng))
         };
         (0..WORKERS_PER_CLIENT * options.clients as usize).map(start).collect()
-    }
-
-    /// Splits a region that is in use, in the background. Returns `false` if no server runs.
-    pub(crate) fn split(&self, rng: &mut SmallRng) -> bool {
-        let sql = predicates::split(self.draw_group(rng), rng);
-        for server in &self.servers {
-            let Some((database, _)) = server.running() else { continue };
-            server.note(format_args!("{sql}"));
-            tokio::spawn(async move {
-                let Ok(mut session) = connect(&database) else { return };
-                // Other faults can make it fail.
-                let _ = say(&mut session, &sql).await;
-            });
-            return true;
-        }
-        false
     }
 
     /// Reads the table after all faults have ended, and checks the history.
@@ -111,7 +84,7 @@ impl PredicateRun {
         for _ in 0..steps {
             let mut connection = match kept.take().filter(|connection| !connection.life.is_over()) {
                 Some(connection) => connection,
-                None => self.open_connection(worker).await,
+                None => Connection::open(&self.servers, worker, &self.history).await.1,
             };
             let life = connection.life.clone();
             let number = {
@@ -130,21 +103,7 @@ impl PredicateRun {
         }
     }
 
-    /// Waits for a server. Every second worker prepares its statements.
-    async fn open_connection(&self, worker: usize) -> Connection {
-        let mut index = worker;
-        loop {
-            if let Some((database, life)) = self.servers[index % self.servers.len()].running() {
-                let session = connect(&database).expect("root can connect");
-                let prepared = (worker % 2 == 1).then(BTreeMap::new);
-                return Connection { session, life, history: self.history.clone(), prepared };
-            }
-            index += 1;
-            sleep(LOOK).await;
-        }
-    }
-
-    fn draw_group(&self, rng: &mut SmallRng) -> usize {
+    pub(crate) fn draw_group(&self, rng: &mut SmallRng) -> usize {
         self.attempts.lock().len() / ATTEMPTS_PER_GROUP + rng.random_range(0..2_usize)
     }
 

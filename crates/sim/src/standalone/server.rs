@@ -35,6 +35,8 @@ use crate::store::{GC_POLL_INTERVAL, HEARTBEAT_INTERVAL, SQL_REGION_KEYS_MAX};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const REOPEN_PAUSE: Duration = Duration::from_millis(200);
+/// About the number of writes to the engine in a commit in two phases.
+const COMMIT_WRITES: u64 = 12;
 /// Regions that were split by hand merge again during a run.
 const MERGE_INTERVAL: Duration = Duration::from_secs(8);
 /// Longer than any fault lasts.
@@ -308,5 +310,12 @@ impl SqlServer for Server {
 
     fn note(&self, event: fmt::Arguments<'_>) {
         self.journal.note(format_args!("server: {event}"));
+    }
+
+    fn crash_soon(self: Arc<Self>, rng: &mut SmallRng, spared: &[Incident]) {
+        let writes = rng.random_range(1..COMMIT_WRITES);
+        if !spared.contains(&Incident::StoreCrash) {
+            self.crash_after(writes, REOPEN_PAUSE);
+        }
     }
 }

@@ -20,7 +20,7 @@ const MOVE_WRITES: u64 = 30;
 /// The first store has all regions; the second one comes and gets its share. Returns whether the crash came about.
 async fn move_with_crash(stores: usize, victim: usize, writes: u64) -> bool {
     let options = Options::new(writes, Workload::Bank);
-    let world = World::with_stores(stores, &options);
+    let world = World::with_stores(stores, &options, Shortcuts::ALL);
     world.pds.start();
     world.stores.start(SENDER, 0).await;
     world.open(Workload::Bank).await;

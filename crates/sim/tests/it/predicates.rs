@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use tidewater_sim::{Incident, Predicates, RangeBug, Report, Topology};
+use tidewater_sim::{Incident, RangeBug, Report, Scenario, Subject, Topology};
 
 use super::stride;
 
@@ -12,13 +12,13 @@ const SEEDS: u64 = 4;
 /// A planted bug must be found within this many runs.
 const BUG_SEEDS: u64 = 10;
 
-fn short(seed: u64, topology: Topology) -> Predicates {
-    let mut run = Predicates::new(seed, topology);
+fn short(seed: u64, topology: Topology) -> Scenario {
+    let mut run = Scenario::new(Subject::Predicates, seed, topology);
     (run.steps, run.clients) = (STEPS, 2);
     run
 }
 
-fn play(run: &Predicates) -> Report {
+fn play(run: &Scenario) -> Report {
     run.run().unwrap_or_else(|failure| panic!("{failure}"))
 }
 

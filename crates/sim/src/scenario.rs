@@ -1,4 +1,4 @@
-//! Runs of the predicate workload, which checks range locks in every topology.
+//! Runs of the SQL workloads that check one mechanism in every topology.
 //!
 //! Besides the usual faults, these runs frequently split the regions that are in use and transfer their leaders.
 
@@ -8,12 +8,19 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
+use tidewater_session::Database;
+use tidewater_types::internal::{Shortcut, Shortcuts};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
+use crate::change_feed::Follower;
+use crate::check::Finding;
+use crate::features::cluster_shortcuts;
 use crate::history::{History, Outcome};
 use crate::journal::Journal;
-use crate::sql::{PredicateRun, SqlServer, calm_database, failed_at_end};
+use crate::sql::{LargeRun, PredicateRun, SqlServer, calm_database, connect, failed_at_end, say};
 use crate::standalone::Server;
+use crate::workload::{large, predicates};
 use crate::world::World;
 use crate::{Failure, Incident, Options, RangeBug, Report, SqlTable, Standalone, Tracing, Workload};
 
@@ -45,10 +52,32 @@ impl Topology {
     }
 }
 
-/// A run in which transactions write depending on locking reads of predicates. It fails if one commits a phantom.
+/// The workload of a [`Scenario`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Subject {
+    /// Transactions write depending on locking reads of predicates. The run fails if one commits a phantom.
+    Predicates,
+    /// Transactions spill, and servers crash during their commits. The run fails if a result differs from a model.
+    LargeTransactions,
+}
+
+impl Subject {
+    /// Its name, as an argument.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Predicates => "predicates",
+            Self::LargeTransactions => "large",
+        }
+    }
+}
+
+/// A run of a workload that checks one mechanism.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Predicates {
+pub struct Scenario {
+    /// What the clients do.
+    pub subject: Subject,
     /// Decides everything that is not decided here.
     pub seed: u64,
     /// What the clients connect to.
@@ -65,32 +94,33 @@ pub struct Predicates {
     pub bug: Option<RangeBug>,
 }
 
-/// A run of the predicate workload that failed. Its text includes the command that reproduces it.
+/// A scenario that failed. Its text includes the command that reproduces it.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
-pub struct PredicatesFailure {
+pub struct ScenarioFailure {
     /// The run.
-    pub run: Predicates,
+    pub run: Scenario,
     cause: Box<Failure>,
 }
 
-impl Predicates {
+impl Scenario {
     /// A run of the usual length.
-    pub fn new(seed: u64, topology: Topology) -> Self {
+    pub fn new(subject: Subject, seed: u64, topology: Topology) -> Self {
         let (steps, clients) = (crate::STEPS, crate::CLIENTS);
-        Self { seed, topology, steps, clients, spared: Vec::new(), tracing: Tracing::Off, bug: None }
+        Self { subject, seed, topology, steps, clients, spared: Vec::new(), tracing: Tracing::Off, bug: None }
     }
 
-    /// Plays the run. The report counts only the transactions that wrote after reading a predicate.
-    pub fn run(&self) -> Result<Report, Box<PredicatesFailure>> {
+    /// Plays the run. Of the predicate workload, the report counts only the transactions that read and wrote.
+    pub fn run(&self) -> Result<Report, Box<ScenarioFailure>> {
         let options = self.options();
         crate::simulate(&options, self.play(&options))
-            .map_err(|cause| Box::new(PredicatesFailure { run: self.clone(), cause }))
+            .map_err(|cause| Box::new(ScenarioFailure { run: self.clone(), cause }))
     }
 
     /// The command that plays it again.
     pub fn command(&self) -> String {
-        let mut command = self.options().command_with(&format!("--predicates --{}", self.topology.name()));
+        let mut command =
+            self.options().command_with(&format!("--{} --{}", self.subject.name(), self.topology.name()));
         if let Some(bug) = self.bug {
             command += &format!(" --range-bug {bug:?}");
         }
@@ -106,6 +136,13 @@ impl Predicates {
             spared: self.spared.clone(),
             tracing: self.tracing,
             ..Options::new(self.seed, Workload::Sql(SqlTable::Items))
+        }
+    }
+
+    fn shortcuts(&self, usual: Shortcuts) -> Shortcuts {
+        match self.subject {
+            Subject::Predicates => usual,
+            Subject::LargeTransactions => usual.without(Shortcut::WritesInMemory),
         }
     }
 
@@ -127,9 +164,10 @@ impl Predicates {
     async fn play_standalone(&self, options: &Options) -> Result<Report, Box<Failure>> {
         let begun = Instant::now();
         let (history, journal) = (Arc::new(History::new()), Arc::new(Journal::new(self.tracing)));
-        let machine = Standalone { options: options.clone(), ..Standalone::new(self.seed, SqlTable::Items) };
+        let mut machine = Standalone::new(self.seed, SqlTable::Items);
+        (machine.options, machine.shortcuts) = (options.clone(), self.shortcuts(machine.shortcuts));
         let server = Server::new(&machine, history.clone(), journal.clone());
-        let run = PredicateRun::new(vec![server.clone() as Arc<dyn SqlServer>], history.clone());
+        let run = Clients::new(self.subject, vec![server.clone() as Arc<dyn SqlServer>], history.clone());
         let verdict = crate::supervise(async {
             server.start();
             run.create_table().await;
@@ -150,12 +188,18 @@ impl Predicates {
 
     async fn play_cluster(&self, options: &Options) -> Result<Report, Box<Failure>> {
         let begun = Instant::now();
-        let mut world = World::new(options);
+        let mut world = World::with_shortcuts(options, self.shortcuts(cluster_shortcuts(self.seed)));
         let (history, journal) = (world.history.clone(), world.network.journal.clone());
         let servers = world.sql_nodes.iter().map(|host| host.clone() as Arc<dyn SqlServer>).collect();
-        let run = PredicateRun::new(servers, history.clone());
+        let run = Clients::new(self.subject, servers, history.clone());
         let verdict = crate::supervise(async {
             world.start().await;
+            let follower = match self.subject {
+                Subject::Predicates => None,
+                Subject::LargeTransactions => {
+                    Some(Follower::start(world.calm_client(), history.clone()).await)
+                }
+            };
             run.create_table().await;
             world.stores.range_meddler.plant(self.bug);
             let inject = |fault: Fault, rng: &mut SmallRng| match fault {
@@ -173,6 +217,9 @@ impl Predicates {
             let incidents = self.work(&run, options, inject).await;
             world.end_faults().await;
             world.settle().await?;
+            if let Some(follower) = follower {
+                follower.catch_up().await;
+            }
             let database = calm_database(world.calm_client()).await.map_err(failed_at_end)?;
             let verdict = run.check(&database).await;
             database.close().await;
@@ -186,7 +233,7 @@ impl Predicates {
     /// Injects faults until all clients are done. Returns the number of those for which `inject` returned `true`.
     async fn work(
         &self,
-        run: &Arc<PredicateRun>,
+        run: &Clients,
         options: &Options,
         mut inject: impl FnMut(Fault, &mut SmallRng) -> bool,
     ) -> u64 {
@@ -208,7 +255,7 @@ impl Predicates {
     }
 }
 
-impl PredicatesFailure {
+impl ScenarioFailure {
     /// What the checks found.
     pub fn finding(&self) -> &str {
         &self.cause.finding
@@ -217,7 +264,7 @@ impl PredicatesFailure {
     /// Like [`shrink`](crate::shrink()): returns the smallest failing run found, and the number of runs played.
     pub fn shrink(self) -> (Self, usize) {
         let Self { run, cause } = self;
-        let with = |options: &Options| Predicates {
+        let with = |options: &Options| Scenario {
             steps: options.steps,
             clients: options.clients,
             spared: options.spared.clone(),
@@ -229,14 +276,79 @@ impl PredicatesFailure {
     }
 }
 
-impl fmt::Display for PredicatesFailure {
+impl fmt::Display for ScenarioFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "seed {}, predicate workload: {}", self.run.seed, self.cause.finding)?;
+        writeln!(f, "seed {}, workload {}: {}", self.run.seed, self.run.subject.name(), self.cause.finding)?;
         write!(f, "again: {}\nwhat happened:\n{}", self.run.command(), self.cause.incidents)
     }
 }
 
-impl std::error::Error for PredicatesFailure {}
+impl std::error::Error for ScenarioFailure {}
+
+struct Clients {
+    servers: Vec<Arc<dyn SqlServer>>,
+    run: Run,
+}
+
+enum Run {
+    Predicates(Arc<PredicateRun>),
+    Large(Arc<LargeRun>),
+}
+
+impl Clients {
+    fn new(subject: Subject, servers: Vec<Arc<dyn SqlServer>>, history: Arc<History>) -> Self {
+        let run = match subject {
+            Subject::Predicates => Run::Predicates(PredicateRun::new(servers.clone(), history)),
+            Subject::LargeTransactions => Run::Large(LargeRun::new(servers.clone(), history)),
+        };
+        Self { servers, run }
+    }
+
+    async fn create_table(&self) {
+        match &self.run {
+            Run::Predicates(run) => run.create_table().await,
+            Run::Large(run) => run.create_table().await,
+        }
+    }
+
+    fn start_clients(&self, options: &Options) -> Vec<JoinHandle<()>> {
+        match &self.run {
+            Run::Predicates(run) => run.start_clients(options),
+            Run::Large(run) => run.start_clients(options),
+        }
+    }
+
+    /// Splits a region that is in use, in the background. Returns `false` if no server runs.
+    fn split(&self, rng: &mut SmallRng) -> bool {
+        let sql = match &self.run {
+            Run::Predicates(run) => predicates::split(run.draw_group(rng), rng),
+            Run::Large(_) => large::split(rng),
+        };
+        let running = self.servers.iter().find_map(|server| Some((server, server.running()?.0)));
+        let Some((server, database)) = running else { return false };
+        server.note(format_args!("{sql}"));
+        tokio::spawn(async move {
+            let Ok(mut session) = connect(&database) else { return };
+            // Other faults can make it fail.
+            let _ = say(&mut session, &sql).await;
+        });
+        true
+    }
+
+    async fn check(&self, database: &Arc<Database>) -> Result<(), Finding> {
+        match &self.run {
+            Run::Predicates(run) => run.check(database).await,
+            Run::Large(run) => run.check(database).await,
+        }
+    }
+
+    fn count(&self, outcome: Outcome) -> u64 {
+        match &self.run {
+            Run::Predicates(run) => run.count(outcome),
+            Run::Large(run) => run.count(outcome),
+        }
+    }
+}
 
 #[derive(Clone, Copy)]
 enum Fault {
@@ -246,7 +358,7 @@ enum Fault {
     Any,
 }
 
-fn report(run: &PredicateRun, incidents: u64, base: Report) -> Report {
+fn report(run: &Clients, incidents: u64, base: Report) -> Report {
     Report {
         acknowledged: run.count(Outcome::Committed(0)),
         refused: run.count(Outcome::Aborted),

@@ -26,6 +26,8 @@ pub enum StartAt<'a> {
 pub struct BinlogStream {
     connection: Connection,
     reader: EventReader,
+    /// A start that a request cannot express. The events before it are read and discarded.
+    far_start: Option<Position>,
 }
 
 impl BinlogStream {
@@ -45,10 +47,10 @@ impl BinlogStream {
         connection.query(&settings).await?;
         let id = server_id.to_le_bytes();
         let request = match start {
-            StartAt::Position(position) => by_position(id, position)?,
+            StartAt::Position(position) => by_position(id, position),
             StartAt::Gtids(set) if connection.is_mariadb() => {
                 connection.query(&format!("SET @slave_connect_state = '{}'", set.mariadb_position())).await?;
-                by_position(id, &Position::default())?
+                by_position(id, &Position::default())
             }
             StartAt::Gtids(set) => {
                 let (set, offset, no_file) = (set.encode(), FIRST_OFFSET.to_le_bytes(), [0; 4]);
@@ -62,11 +64,27 @@ impl BinlogStream {
         connection.send_command(&request).await?;
         let mut reader = EventReader::default();
         reader.has_checksums = has_checksums;
-        Ok(Self { connection, reader })
+        let far_start = match start {
+            StartAt::Position(position) if u32::try_from(position.offset).is_err() => Some(position.clone()),
+            _ => None,
+        };
+        Ok(Self { connection, reader, far_start })
     }
 
     /// Waits for the next event. A start that the server has purged is [`ClientError::Server`] 1236.
     pub async fn next(&mut self) -> Result<Event> {
+        while self.far_start.is_some() {
+            self.read().await?;
+            while self.reader.next_compressed()?.is_some() {}
+            let position = self.reader.position();
+            if self.far_start.take_if(|start| *start <= *position).is_some_and(|start| start != *position) {
+                return Err(ClientError::Malformed("start position"));
+            }
+        }
+        self.read().await
+    }
+
+    async fn read(&mut self) -> Result<Event> {
         if let Some(event) = self.reader.next_compressed()? {
             return Ok(event);
         }
@@ -83,9 +101,8 @@ impl BinlogStream {
     }
 }
 
-fn by_position(server_id: [u8; 4], position: &Position) -> Result<Vec<u8>> {
-    let offset = u32::try_from(position.offset.max(FIRST_OFFSET))
-        .map_err(|_| ClientError::Unsupported("a start beyond 4 GiB in a log file".to_owned()))?;
-    Ok([&[COM_BINLOG_DUMP][..], &offset.to_le_bytes(), &[0, 0], &server_id, position.file.as_bytes()]
-        .concat())
+/// The request has 32 bits for the offset. For a larger one it asks for the whole file.
+fn by_position(server_id: [u8; 4], position: &Position) -> Vec<u8> {
+    let offset = u32::try_from(position.offset.max(FIRST_OFFSET)).unwrap_or(FIRST_OFFSET as u32);
+    [&[COM_BINLOG_DUMP][..], &offset.to_le_bytes(), &[0, 0], &server_id, position.file.as_bytes()].concat()
 }

@@ -20,6 +20,7 @@ use crate::input::{Input, lossy};
 use compression::Payload;
 use query::Dialect;
 pub use query::QueryEvent;
+pub(crate) use rows::packed;
 pub use rows::{Image, RowChange, RowsEvent};
 use table_map::EncodedMap;
 pub use table_map::TableMap;
@@ -153,6 +154,19 @@ impl Header {
             flags: input.little(2)?,
         })
     }
+
+    /// The offset after this event, if the previous one ended at `offset`. The header has only the low 32 bits, and
+    /// the source may have left out events in between.
+    fn offset_after(&self, offset: u64) -> u64 {
+        let distance = (self.end as u32).wrapping_sub(offset as u32);
+        let is_next = distance as usize == self.size && self.timestamp != 0;
+        // Events that are not in the file have no end.
+        if is_next || (self.end != 0 && distance < 1 << 31) {
+            offset.saturating_add(distance.into())
+        } else {
+            offset.max(self.end)
+        }
+    }
 }
 
 impl EventReader {
@@ -195,11 +209,8 @@ impl EventReader {
         let decoded = self.decode(&header, event)?;
         let names_other_file =
             header.code == code::HEARTBEAT && !event[HEADER_BYTES..].ends_with(self.position.file.as_bytes());
-        if header.end != 0 && !matches!(header.code, code::ROTATE | code::HEARTBEAT_V2) && !names_other_file {
-            // The header has only the low 32 bits of the offset.
-            let end = self.position.offset.saturating_add(header.size as u64);
-            self.position.offset =
-                if u64::from(end as u32) == header.end { end } else { header.end.max(self.position.offset) };
+        if !matches!(header.code, code::ROTATE | code::HEARTBEAT_V2) && !names_other_file {
+            self.position.offset = header.offset_after(self.position.offset);
         }
         Ok(decoded)
     }

@@ -30,6 +30,7 @@ pub use gtid::{Gtid, GtidSet};
 /// Items for the other Tidewater crates, without a promise of stability.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::event::packed::{pack_rows, unpack_rows};
     pub use crate::lexer::{Lexeme, Lexer, is_word_part};
     pub use crate::parameters::collate_parameters;
 

@@ -1,4 +1,4 @@
-//! Groups events into units. It filters rows, skips what is already applied, and splits very large transactions.
+//! Groups events into units. It filters rows, skips what is already applied, and spools large transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -9,10 +9,11 @@ use tidewater_types::{Collation, SqlError};
 use crate::config::{Config, Until};
 use crate::failure::{Failure, fatal};
 use crate::grant_tables;
-use crate::pipeline::BATCH_COST;
+use crate::memory::{Charge, batch_cost, transaction_cost_max};
 use crate::prepared::{PREPARED_COST_MAX, Prepared, XaStep};
 use crate::progress::{End, FilteredChange, Origin, Partial, Progress, Unit};
 use crate::run::Context;
+use crate::spool::{Spool, Step};
 
 /// Memory per logged byte, row and column: the event, the decoded rows, the write buffer and the commit request.
 const BYTE_COST: usize = 5;
@@ -48,18 +49,14 @@ struct Group {
     steps: u64,
     /// Steps that are in earlier units, of this or an earlier run.
     emitted_steps: u64,
-    is_split: bool,
+    /// The steps before `pending`.
+    spool: Option<Spool>,
     pending: Vec<Step>,
+    charge: Charge,
     filtered: BTreeSet<FilteredChange>,
+    /// Of `pending`.
     cost: usize,
     savepoints: Vec<(Vec<u8>, u64)>,
-}
-
-struct Step {
-    number: u64,
-    rows: RowsEvent,
-    count: usize,
-    cost: usize,
 }
 
 impl<'a> Assembler<'a> {
@@ -143,15 +140,15 @@ impl<'a> Assembler<'a> {
                 return Err(fatal("the position is in the middle of a transaction"));
             }
             EventBody::Rows(rows) => self.rows(rows)?,
-            EventBody::Commit => self.close(None, end),
-            EventBody::Prepare if group.is_skipped => self.close(None, end),
+            EventBody::Commit => self.close(None, end)?,
+            EventBody::Prepare if group.is_skipped => self.close(None, end)?,
             EventBody::Prepare => self.prepare(end)?,
             EventBody::Unsupported(what) if !group.is_skipped => {
                 return Err(fatal(format!("{what} is not supported")));
             }
             _ if !group.is_skipped => return Err(fatal("the event is not supported")),
             _ if group.has_begin => {}
-            _ => self.close(None, end),
+            _ => self.close(None, end)?,
         }
         Ok(())
     }
@@ -200,17 +197,19 @@ impl<'a> Assembler<'a> {
         Ok(())
     }
 
-    fn close(&mut self, statement: Option<Box<QueryEvent>>, end: &Position) {
+    fn close(&mut self, statement: Option<Box<QueryEvent>>, end: &Position) -> Result<(), SqlError> {
+        self.group().flush()?;
         let mut group = self.current.take().expect("the first event of a transaction opens it");
         group.origin.gtid.iter().for_each(|gtid| self.gtids.insert(gtid));
         self.position = end.clone();
         let end = if group.is_skipped { End::Skipped(end.clone()) } else { End::Committed(end.clone()) };
-        let unit = group.take_unit(group.pending.len(), end);
+        let unit = group.take_unit(end);
         self.units.push(Unit { statement, skip_counter: self.skip_counter, ..unit });
+        Ok(())
     }
 
     fn rows(&mut self, rows: RowsEvent) -> Result<(), SqlError> {
-        let (cx, limit) = (self.cx, &self.config.transaction_memory_limit);
+        let (cx, limit) = (self.cx, self.memory_limit());
         let filter = cx.filter();
         let (database, table) = (filter.rewrite(&rows.table.database), &rows.table.name);
         if !self.group().next_step() {
@@ -233,28 +232,37 @@ impl<'a> Assembler<'a> {
         let count = rows.row_count().map_err(|error| fatal(format!("table {database}.{table}: {error}")))?;
         let cost = rows.size() * BYTE_COST + count * (ROW_COST + rows.table.column_count() * COLUMN_COST);
         let group = self.group();
+        group.charge.add(rows.size());
         group.pending.push(Step { number: group.steps, rows, count, cost });
         group.cost += cost;
-        // It may still be rolled back, so no part of it can commit.
+        // Its events are stored in one record if it is prepared.
         if group.xid.is_some() {
             return check_prepared_cost(group.cost);
         }
-        if !group.is_split && *limit != 0 && group.cost > *limit {
-            tracing::warn!(origin = %group.origin, "transaction exceeds TRANSACTION_MEMORY_LIMIT and commits in parts");
-            group.is_split = true;
+        if group.spool.is_none() && group.cost > limit {
+            tracing::info!(origin = %group.origin, limit, "transaction exceeds the memory limit and is kept on disk");
+            group.spool = Some(Spool::create(cx.db.services())?);
         }
-        while let Some(part) = self.group().next_part(BATCH_COST.min(*limit)) {
-            self.units.push(part);
+        if group.cost >= batch_cost().min(limit) { group.flush() } else { Ok(()) }
+    }
+
+    fn memory_limit(&self) -> usize {
+        match self.config.transaction_memory_limit {
+            0 => transaction_cost_max(),
+            limit => limit.min(transaction_cost_max()),
         }
-        Ok(())
     }
 
     fn prepare(&mut self, end: &Position) -> Result<(), SqlError> {
         check_prepared_cost(
             self.group().cost + self.prepared.values().map(|prepared| prepared.cost).sum::<usize>(),
         )?;
+        // MariaDB and MySQL announce an XA transaction before its rows, so it has no spool.
+        if self.group().spool.is_some() {
+            return Err(fatal("XA PREPARE has no XA START"));
+        }
         let xid = self.group().xid.take().ok_or_else(|| fatal("XA PREPARE has no XA START"))?;
-        self.close(None, end);
+        self.close(None, end)?;
         let unit = self.units.last_mut().expect("closing adds a unit");
         let prepared = Prepared {
             xid,
@@ -281,7 +289,7 @@ impl<'a> Assembler<'a> {
         if commits && prepared.is_none() {
             return Err(fatal(format!("XA transaction {xid} was prepared before replication began")));
         }
-        self.close(None, end);
+        self.close(None, end)?;
         let unit = self.units.last_mut().expect("closing adds a unit");
         unit.xa = Some(XaStep::Finish(xid.to_owned()));
         if let Some(Prepared { rows, row_count, cost, .. }) = prepared {
@@ -297,20 +305,22 @@ impl<'a> Assembler<'a> {
         }
         if !group.has_begin {
             let statement = (!group.is_skipped && !query.is_tentative).then_some(query);
-            self.close(statement, end);
+            self.close(statement, end)?;
         } else if query.sql == b"ROLLBACK" {
             group.roll_back_to(0)?;
-            self.close(None, end);
+            self.close(None, end)?;
         } else if let Some(name) = query.sql.strip_prefix(b"SAVEPOINT ") {
             group.savepoints.push((unquoted(name), group.steps));
         } else if let Some(name) = query.sql.strip_prefix(b"ROLLBACK TO ") {
             group.roll_back_to_savepoint(&unquoted(name))?;
         } else if group.next_step() {
             // Only CREATE TABLE .. SELECT logs a statement in a row-based transaction, and that precedes the rows.
-            if !group.pending.is_empty() {
+            if !group.pending.is_empty() || group.spool.is_some() {
                 return Err(crate::statement::not_row_based());
             }
-            let unit = group.take_part(0, group.steps);
+            group.emitted_steps = group.steps;
+            let unit =
+                group.take_unit(End::Partial(Partial { start: group.start.clone(), steps: group.steps }));
             self.units.push(Unit { statement: Some(query), ..unit });
         }
         Ok(())
@@ -365,35 +375,31 @@ impl Group {
         while let Some(step) = self.pending.pop_if(|step| step.number > steps) {
             self.cost -= step.cost;
         }
+        self.spool.as_mut().map_or(Ok(()), |spool| spool.truncate(steps))
+    }
+
+    /// Moves the pending steps to the spool, if there is one.
+    fn flush(&mut self) -> Result<(), SqlError> {
+        if let Some(spool) = &mut self.spool {
+            spool.append(&take(&mut self.pending), batch_cost())?;
+            (self.cost, self.charge) = (0, Charge::default());
+        }
         Ok(())
     }
 
-    fn next_part(&mut self, part_cost: usize) -> Option<Unit> {
-        if !self.is_split || self.cost < part_cost {
-            return None;
+    fn take_unit(&mut self, end: End) -> Unit {
+        let (pending, spool) = (take(&mut self.pending), self.spool.take());
+        let counts = pending.iter().map(|step| step.count as u64);
+        Unit {
+            row_count: counts.chain(spool.as_ref().map(Spool::row_count)).sum(),
+            rows: pending.into_iter().map(|step| step.rows).collect(),
+            spool,
+            _charge: take(&mut self.charge),
+            filtered: take(&mut self.filtered),
+            cost: take(&mut self.cost),
+            origin: self.origin.clone(),
+            end,
+            ..Unit::default()
         }
-        let mut total = 0;
-        let last = self.pending.iter().position(|step| {
-            total += step.cost;
-            total >= part_cost
-        })?;
-        Some(self.take_part(last + 1, self.pending[last].number))
-    }
-
-    fn take_part(&mut self, count: usize, steps: u64) -> Unit {
-        self.emitted_steps = steps;
-        self.take_unit(count, End::Partial(Partial { start: self.start.clone(), steps }))
-    }
-
-    fn take_unit(&mut self, count: usize, end: End) -> Unit {
-        let mut unit = Unit { origin: self.origin.clone(), end, ..Unit::default() };
-        unit.filtered = take(&mut self.filtered);
-        for step in self.pending.drain(..count) {
-            unit.rows.push(step.rows);
-            unit.row_count += step.count as u64;
-            unit.cost += step.cost;
-        }
-        self.cost -= unit.cost;
-        unit
     }
 }

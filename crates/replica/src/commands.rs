@@ -136,6 +136,14 @@ async fn change(cx: &StatementContext, name: &str, action: &ReplicaAction) -> Re
             if options.iter().any(|option| option.name == "SOURCE_GTID_SET") {
                 channel.declared_gtids = declared_gtids(cx);
             }
+            let limit = crate::memory::transaction_cost_max();
+            if channel.config.transaction_memory_limit > limit
+                && options.iter().any(|option| option.name == "TRANSACTION_MEMORY_LIMIT")
+            {
+                let message =
+                    format!("The memory budget reduces TRANSACTION_MEMORY_LIMIT to {limit} on this node");
+                cx.warnings.push(tidewater_types::Warning::new(ErrorCode::UnknownError, message));
+            }
         }
         ReplicaAction::ChangeFilter(options) => {
             options.iter().try_for_each(|option| channel.config.filter.set(option))?

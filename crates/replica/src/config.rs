@@ -36,7 +36,7 @@ pub(crate) struct Config {
     pub(crate) heartbeat: Option<Duration>,
     pub(crate) delay_secs: u32,
     pub(crate) ignored_server_ids: Vec<u32>,
-    /// A transaction that needs more bytes commits in parts. Zero is unlimited.
+    /// The events of a transaction that needs more bytes go to disk. With zero, only the memory budget decides.
     pub(crate) transaction_memory_limit: usize,
     pub(crate) filter: Filter,
     pub(crate) until: Option<Until>,

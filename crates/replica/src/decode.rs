@@ -41,11 +41,19 @@ struct Mapping {
 
 impl Changes {
     pub(crate) fn decode(cx: &Context, units: &[Unit]) -> Result<Self, SqlError> {
-        let (schema, mut changes, mut mappings) = (cx.db.info_schema(), Self::default(), BTreeMap::new());
+        let schema = cx.db.info_schema();
         for change in units.iter().flat_map(|unit| &unit.filtered) {
             check_cascades(cx.filter(), &schema, change)?;
         }
-        for event in units.iter().flat_map(|unit| &unit.rows) {
+        Self::of_events(cx, &mut units.iter().flat_map(|unit| &unit.rows))
+    }
+
+    pub(crate) fn of_events(
+        cx: &Context,
+        events: &mut dyn Iterator<Item = &RowsEvent>,
+    ) -> Result<Self, SqlError> {
+        let (schema, mut changes, mut mappings) = (cx.db.info_schema(), Self::default(), BTreeMap::new());
+        for event in events {
             let logged = &event.table;
             let database = cx.filter().rewrite(&logged.database);
             let mapping = match mappings.entry(Arc::as_ptr(logged)) {

@@ -11,8 +11,8 @@
 //!   stored position. A statement cannot commit with it, so an intent is stored first (`statement::recovery`).
 //! * **Only the latest run of a channel can commit.** Each commit rewrites a progress record that carries the run's
 //!   epoch, and whoever starts or changes the channel replaces all of those records.
-//! * **Readers see a prefix of the source's transactions.** The exception is one that exceeds the memory limit of the
-//!   channel, which commits in parts.
+//! * **Readers see a prefix of the source's transactions.** One that exceeds the memory limit of the channel waits in
+//!   a `spool` and commits alone. Only the table of `CREATE TABLE .. SELECT` appears before its rows.
 //! * **What cannot be applied stops the channel**, after everything before it has committed.
 //! * **A statement runs only if its result is known to be the source's** (`statement::hazards`), and one on objects
 //!   that are filtered out is not even parsed (`statement::subject`).
@@ -29,12 +29,14 @@ mod decode;
 mod failure;
 mod filter;
 mod grant_tables;
+mod memory;
 mod pipeline;
 mod prepared;
 mod progress;
 mod receiver;
 mod run;
 mod source;
+mod spool;
 mod statement;
 mod status;
 mod store;

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::failure::Failure;
+use crate::memory::batch_cost;
 use crate::progress::Progress;
 use crate::receiver::{Queued, receive};
 use crate::run::{Context, internal_error, setting};
@@ -20,8 +21,6 @@ use crate::statement;
 use crate::store::WORKERS_MAX;
 use crate::worker::{CommitOrder, Worker};
 
-/// A batch takes no further unit once it needs this much memory.
-pub(crate) const BATCH_COST: usize = 8 << 20;
 /// How long a stop waits for batches. Those that are then abandoned either commit whole or not at all.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -85,7 +84,7 @@ impl Pipeline<'_> {
             cost += share.num_permits();
             units.push(unit);
             shares.push(share);
-            if cost < BATCH_COST {
+            if cost < batch_cost() {
                 next = queue.try_recv().ok();
             }
         }

@@ -6,7 +6,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tidewater_binlog_client::{Gtid, GtidSet, Position, QueryEvent, RowsEvent};
 
+use crate::memory::Charge;
 use crate::prepared::XaStep;
+use crate::spool::Spool;
 use crate::statement::Step;
 
 /// The record that commits with the rows.
@@ -28,7 +30,8 @@ pub(crate) struct Progress {
     pub(crate) rows: u64,
 }
 
-/// The committed beginning of the transaction after [`Progress::position`].
+/// The committed beginning of the transaction after [`Progress::position`]: the statement of `CREATE TABLE .. SELECT`,
+/// or rows that an earlier release has committed.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Partial {
     /// The end of its first event, which identifies it.
@@ -61,10 +64,13 @@ pub(crate) struct FilteredChange {
     pub(crate) deletes: bool,
 }
 
-/// The smallest piece that commits: a transaction, a part of one, a statement, or only a new position.
+/// The smallest piece that commits: a transaction, a statement, or only a new position.
 #[derive(Debug, Default)]
 pub(crate) struct Unit {
     pub(crate) rows: Vec<RowsEvent>,
+    /// Takes the place of `rows` in a large transaction.
+    pub(crate) spool: Option<Spool>,
+    pub(crate) _charge: Charge,
     pub(crate) filtered: BTreeSet<FilteredChange>,
     pub(crate) statement: Option<Box<QueryEvent>>,
     pub(crate) xa: Option<XaStep>,

@@ -8,6 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::assembler::Assembler;
 use crate::failure::Failure;
+use crate::memory::queue_cost;
 use crate::prepared;
 use crate::progress::{Progress, Unit};
 use crate::run::{Context, setting};
@@ -15,8 +16,6 @@ use crate::source::Source;
 use crate::statement::RowStatements;
 use crate::status::Activity;
 
-/// The memory of the units that are queued or being applied. A larger unit has the queue to itself.
-const QUEUE_COST: usize = 96 << 20;
 const UNIT_COST_MIN: usize = 1024;
 
 /// A unit, and its share of the queue until it is committed.
@@ -34,7 +33,8 @@ pub(crate) async fn receive(
         return Ok(());
     }
     let (mut stream, connected) = connect(&cx, &progress).await?;
-    let (space, mut connected) = (Arc::new(Semaphore::new(QUEUE_COST)), Some(connected));
+    let capacity = queue_cost();
+    let (space, mut connected) = (Arc::new(Semaphore::new(capacity)), Some(connected));
     let mut row_statements = RowStatements::default();
     while !assembler.is_finished() {
         let event = stream.next().await.map_err(|error| match assembler.position() {
@@ -70,8 +70,9 @@ pub(crate) async fn receive(
         for unit in assembler.units.drain(..) {
             delay(&cx, &unit).await;
             let cost = unit.cost + unit.statement.as_ref().map_or(0, |statement| statement.sql.len());
-            let share =
-                Arc::clone(&space).acquire_many_owned(cost.clamp(UNIT_COST_MIN, QUEUE_COST) as u32).await;
+            // A spooled transaction takes the whole queue, and so commits alone.
+            let cost = if unit.spool.is_some() { capacity } else { cost.clamp(UNIT_COST_MIN, capacity) };
+            let share = Arc::clone(&space).acquire_many_owned(cost as u32).await;
             if queue.send((unit, share.expect("the semaphore is never closed"))).is_err() {
                 return Ok(());
             }

@@ -140,6 +140,16 @@ impl Worker {
         store::put(txn, key, after)?;
         units.iter().flat_map(|unit| &unit.xa).try_for_each(|step| step.write(txn, &self.cx.channel.name))?;
         self.applier.apply(&changes.tables, changes.rows, on_mismatch).await?;
+        for spool in units.iter().filter_map(|unit| unit.spool.as_ref()) {
+            assert_eq!(units.len(), 1, "a spooled transaction is not batched");
+            for segment in 0..spool.segment_count() {
+                let changes =
+                    Changes::of_events(&self.cx, &mut spool.read(segment)?.iter().map(|step| &step.rows))?;
+                self.applier.apply(&changes.tables, changes.rows, on_mismatch).await?;
+                // A stop must take effect even if nothing here has to wait.
+                tokio::task::yield_now().await;
+            }
+        }
         timeout(TURN_TIMEOUT, self.order.turn(turn)).await.map_err(fatal)?;
         Ok(self.applier.commit().await?)
     }

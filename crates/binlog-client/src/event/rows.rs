@@ -1,5 +1,7 @@
 //! Row events: which columns they have, and the images of each row.
 
+pub(crate) mod packed;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};

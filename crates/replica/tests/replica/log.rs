@@ -10,6 +10,8 @@ pub const EXPLICIT_TIMESTAMP_DEFAULTS: u32 = 1 << 24;
 /// A source's log, and what the source answers. Its names are case-sensitive.
 pub struct Log {
     bytes: Vec<u8>,
+    /// The offset in the file that precedes `bytes`.
+    skipped: u64,
     database: &'static str,
     /// The status variables of the following statements.
     settings: Vec<u8>,
@@ -28,7 +30,8 @@ impl Log {
     fn of(version: &str) -> Self {
         // An empty sql_mode.
         let settings = vec![1, 0, 0, 0, 0, 0, 0, 0, 0];
-        let log = Self { bytes: b"\xfebin".to_vec(), database: "d", settings, answers: Vec::new() };
+        let log =
+            Self { bytes: b"\xfebin".to_vec(), skipped: 0, database: "d", settings, answers: Vec::new() };
         log.event(15, &[b"\x04\0", version.as_bytes(), &[0; 60]].concat())
             .answer("lower_case_table_names", &["0"])
     }
@@ -79,9 +82,19 @@ impl Log {
         self.event(19, &map).event(code, &row)
     }
 
+    pub fn offset(&self) -> u64 {
+        self.skipped + self.bytes.len() as u64
+    }
+
+    /// Continues at another offset, as if the events in between had been sent.
+    pub fn jump_to(self, offset: u64) -> Self {
+        let log = self.event(4, &[&offset.to_le_bytes()[..], b"log.1"].concat());
+        Self { skipped: offset - log.bytes.len() as u64, ..log }
+    }
+
     pub fn event(mut self, code: u8, body: &[u8]) -> Self {
         let size = 19 + body.len() as u32;
-        let numbers = [1, size, self.bytes.len() as u32 + size].map(u32::to_le_bytes).concat();
+        let numbers = [1, size, (self.offset() as u32).wrapping_add(size)].map(u32::to_le_bytes).concat();
         self.bytes.extend([&NOW.to_le_bytes()[..], &[code], &numbers, &[0, 0], body].concat());
         self
     }

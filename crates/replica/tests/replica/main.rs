@@ -1,6 +1,7 @@
 //! An in-memory replica of logs that were recorded from MySQL and MariaDB; see `logs/workload.sql`.
 
 mod accounts;
+mod large;
 mod log;
 mod mariadb;
 mod names;
@@ -112,7 +113,7 @@ async fn a_read_only_replica_gets_the_rows_of_its_source() {
 }
 
 #[tokio::test]
-async fn split_transactions_apply_once_across_lost_connections() {
+async fn spooled_transactions_apply_once_across_lost_connections() {
     let mut replica = Replica::of(decode(MARIADB), 9).await;
     replica.run("CHANGE REPLICATION SOURCE TO TRANSACTION_MEMORY_LIMIT = 1").await;
     replica.assert_converges().await;

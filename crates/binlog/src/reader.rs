@@ -1,13 +1,14 @@
 //! Reads and verifies the events of one file.
 
 use bytes::{Bytes, BytesMut};
+use tidewater_resource::internal::memory::budget;
 use tidewater_types::{ErrorDefinition, SqlError};
 
 use crate::format::{CHECKSUM_LEN, FIRST_POSITION, HEADER_LEN, Header};
-use crate::store::{File, Store};
+use crate::store::{CHUNK_BYTES, File, Store};
 
 const FATAL_READ_ERROR: ErrorDefinition = ErrorDefinition::new(1236, b"HY000", "%s");
-const CHUNKS_PER_READ: u32 = 16;
+const CHUNKS_PER_READ_MAX: u64 = 16;
 
 pub(crate) struct Reader {
     store: Store,
@@ -76,7 +77,9 @@ impl Reader {
         }
         while self.buffer.len() < len {
             let (start, known) = (self.position + self.buffer.len() as u64, self.buffer.len());
-            for chunk in self.store.chunks(self.log, self.file, start, CHUNKS_PER_READ).await? {
+            let chunk_bytes = CHUNK_BYTES as u64;
+            let count = budget().share(1024, chunk_bytes, CHUNKS_PER_READ_MAX * chunk_bytes) / chunk_bytes;
+            for chunk in self.store.chunks(self.log, self.file, start, count as u32).await? {
                 let missing = (chunk.end - self.position) as usize - self.buffer.len();
                 let Some(skipped) = chunk.bytes.len().checked_sub(missing) else { break };
                 self.buffer.extend_from_slice(&chunk.bytes[skipped..]);

@@ -20,7 +20,7 @@ use tidewater_types::{ErrorCode, ErrorDefinition, SqlError};
 use crate::format::field;
 
 pub(crate) const VERSION: u32 = 1;
-const CHUNK_BYTES: usize = 256 << 10;
+pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 const NO_BINARY_LOGGING: ErrorDefinition =
     ErrorDefinition::new(1381, b"HY000", "You are not using binary logging");
 

@@ -9,11 +9,13 @@ use futures::future::try_join_all;
 use tidewater_codec::feed::{Change, RegionVersion, Request, read_unchanged};
 use tidewater_codec::{DecodeError, Key, StartTs, TimeStamp};
 use tidewater_proto::pdpb;
+use tidewater_resource::internal::memory::budget;
 use tidewater_txn::{CacheUse, CoprocessorRequest, RegionTask, ScanOrder, Snapshot, TxnClient, TxnError};
 
 use crate::FeedError;
 
 const PARALLEL_REQUESTS_MAX: usize = 8;
+const PAGE_BYTES_MAX: u64 = 4 << 20;
 
 /// Reads the committed writes of some key ranges.
 pub struct KeyFeed {
@@ -91,7 +93,8 @@ impl Interval<'_> {
 
     async fn fetch(&mut self) -> Result<(), FeedError> {
         let (mut calls, has_many) = (Vec::new(), self.tasks.len() > PARALLEL_REQUESTS_MAX / 2);
-        for task in self.tasks.iter().take(PARALLEL_REQUESTS_MAX) {
+        let bytes = budget().share(64, PAGE_BYTES_MAX, PARALLEL_REQUESTS_MAX as u64 * PAGE_BYTES_MAX);
+        for task in self.tasks.iter().take((bytes / PAGE_BYTES_MAX) as usize) {
             let survey = has_many && self.surveyed_stores.insert(task.region.leader_store());
             calls.push((task.clone(), self.request(survey)));
             if survey {

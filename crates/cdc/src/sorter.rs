@@ -9,12 +9,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidewater_codec::{CommitTs, StartTs, feed::Change, meta_key::META_PREFIX};
+use tidewater_resource::internal::memory::budget;
 
 use crate::FeedError;
 
-const MEMORY_BYTES_MAX: usize = if cfg!(test) { 1024 } else { 64 << 20 };
-/// More runs are merged into one, which bounds the open files.
-const RUNS_MAX: usize = 128;
+/// This many runs of one level are merged into one of the next, so a record is rewritten only a few times.
+const MERGED_RUNS: usize = if cfg!(test) { 4 } else { 64 };
+const BUFFER_BYTES: usize = 32 << 10;
 
 /// The order within a transaction. Values of unique keys are freed before they are taken.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,10 +57,20 @@ pub(crate) struct Sorter {
     memory: Vec<Record>,
     is_sorted: bool,
     memory_bytes: usize,
-    runs: Vec<BufReader<File>>,
+    memory_bytes_max: usize,
+    /// Levels never increase along it.
+    runs: Vec<Run>,
     /// The next record of each unfinished run.
-    heads: BinaryHeap<Reverse<(Record, usize)>>,
+    heads: Heads,
 }
+
+struct Run {
+    file: BufReader<File>,
+    /// The number of merges that led to it.
+    level: u32,
+}
+
+type Heads = BinaryHeap<Reverse<(Record, usize)>>;
 
 impl Sorter {
     pub(crate) fn new(directory: Arc<Path>) -> Self {
@@ -68,6 +79,7 @@ impl Sorter {
             memory: Vec::new(),
             is_sorted: true,
             memory_bytes: 0,
+            memory_bytes_max: if cfg!(test) { 1024 } else { budget().share(64, 4 << 20, 64 << 20) as usize },
             runs: Vec::new(),
             heads: BinaryHeap::new(),
         }
@@ -77,6 +89,10 @@ impl Sorter {
         *self = Self::new(self.directory.clone());
     }
 
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.memory_bytes + self.runs.len() * BUFFER_BYTES
+    }
+
     pub(crate) fn push(&mut self, mut page: Bytes) -> Result<(), FeedError> {
         self.is_sorted = false;
         while !page.is_empty() {
@@ -84,7 +100,7 @@ impl Sorter {
             self.memory_bytes += record.bytes.len() + size_of::<Record>();
             self.memory.push(record);
         }
-        if self.memory_bytes > MEMORY_BYTES_MAX { self.spill() } else { Ok(()) }
+        if self.memory_bytes > self.memory_bytes_max { self.spill() } else { Ok(()) }
     }
 
     pub(crate) fn peek(&mut self) -> Option<&Record> {
@@ -97,7 +113,10 @@ impl Sorter {
         if self.heads.peek().is_some_and(|head| self.memory.last().is_none_or(|last| head.0.0 < *last))
             && let Some(Reverse((record, run))) = self.heads.pop()
         {
-            self.advance(run)?;
+            self.heads.extend(self.runs[run].next()?.map(|next| Reverse((next, run))));
+            if self.heads.is_empty() {
+                self.runs.clear();
+            }
             return Ok(Some(record));
         }
         let record = self.memory.pop();
@@ -115,31 +134,58 @@ impl Sorter {
 
     fn spill(&mut self) -> Result<(), FeedError> {
         self.sort();
-        let merges = self.runs.len() >= RUNS_MAX;
-        let mut file = BufWriter::with_capacity(1 << 16, tempfile::tempfile_in(&self.directory)?);
-        while let Some(record) = if merges { self.pop()? } else { self.memory.pop() } {
+        let mut run = Run::write(&self.directory, 0, &mut || Ok(self.memory.pop()))?;
+        self.memory_bytes = 0;
+        loop {
+            self.heads.extend(run.next()?.map(|head| Reverse((head, self.runs.len()))));
+            let level = run.level;
+            self.runs.push(run);
+            match self.runs.len().checked_sub(MERGED_RUNS).filter(|first| self.runs[*first].level == level) {
+                Some(first) => run = self.merge(first)?,
+                None => return Ok(()),
+            }
+        }
+    }
+
+    /// Removes the runs from `first` on, and returns one with their remaining records.
+    fn merge(&mut self, first: usize) -> Result<Run, FeedError> {
+        let (mut heads, others): (Heads, Heads) = self.heads.drain().partition(|head| head.0.1 >= first);
+        self.heads = others;
+        let mut runs = self.runs.split_off(first);
+        Run::write(&self.directory, runs[0].level + 1, &mut || {
+            let Some(Reverse((record, run))) = heads.pop() else { return Ok(None) };
+            heads.extend(runs[run - first].next()?.map(|next| Reverse((next, run))));
+            Ok(Some(record))
+        })
+    }
+}
+
+impl Run {
+    fn write(
+        directory: &Path,
+        level: u32,
+        next: &mut dyn FnMut() -> Result<Option<Record>, FeedError>,
+    ) -> Result<Self, FeedError> {
+        let mut file = BufWriter::with_capacity(BUFFER_BYTES, tempfile::tempfile_in(directory)?);
+        while let Some(record) = next()? {
+            tidewater_types::checkpoint();
             file.write_all(&record.bytes.len().to_ne_bytes())?;
             file.write_all(&record.bytes)?;
         }
         let mut file = file.into_inner().map_err(std::io::Error::from)?;
         file.rewind()?;
-        self.memory_bytes = 0;
-        self.runs.push(BufReader::with_capacity(1 << 16, file));
-        self.advance(self.runs.len() - 1)
+        Ok(Self { file: BufReader::with_capacity(BUFFER_BYTES, file), level })
     }
 
-    fn advance(&mut self, run: usize) -> Result<(), FeedError> {
-        let file = &mut self.runs[run];
-        if !file.fill_buf()?.is_empty() {
-            let mut len = [0; size_of::<usize>()];
-            file.read_exact(&mut len)?;
-            let mut bytes = vec![0; usize::from_ne_bytes(len)];
-            file.read_exact(&mut bytes)?;
-            self.heads.push(Reverse((Record::split_from(&mut bytes.into())?, run)));
-        } else if self.heads.is_empty() {
-            self.runs.clear();
+    fn next(&mut self) -> Result<Option<Record>, FeedError> {
+        if self.file.fill_buf()?.is_empty() {
+            return Ok(None);
         }
-        Ok(())
+        let mut len = [0; size_of::<usize>()];
+        self.file.read_exact(&mut len)?;
+        let mut bytes = vec![0; usize::from_ne_bytes(len)];
+        self.file.read_exact(&mut bytes)?;
+        Record::split_from(&mut bytes.into()).map(Some)
     }
 }
 
@@ -156,12 +202,27 @@ mod tests {
                 .write(&mut page);
             sorter.push(page.into()).unwrap();
         }
-        assert!((2..=RUNS_MAX).contains(&sorter.runs.len()));
+        assert!(sorter.runs[0].level >= 3 && sorter.runs.len() < 4 * MERGED_RUNS);
         assert!(
             std::iter::from_fn(|| sorter.pop().unwrap())
                 .map(|record| record.commit_ts.into_inner())
                 .eq(0..3001)
         );
         assert!(sorter.runs.is_empty());
+    }
+
+    #[test]
+    fn records_can_be_removed_between_spills() {
+        let (mut sorter, mut model) = (Sorter::new(std::env::temp_dir().into()), BinaryHeap::new());
+        for number in 0..4000_u64 {
+            let (commit_ts, mut page) = (CommitTs::new(number * 7919 % 1009), Vec::new());
+            Change { commit_ts, start_ts: StartTs::new(0), key: b"t", value: None, old_value: None }
+                .write(&mut page);
+            sorter.push(page.into()).unwrap();
+            model.push(Reverse(commit_ts));
+            for _ in 0..if number % 500 == 499 { number / 5 } else { 0 } {
+                assert_eq!(sorter.pop().unwrap().map(|record| Reverse(record.commit_ts)), model.pop());
+            }
+        }
     }
 }

@@ -4,11 +4,13 @@
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tidewater_codec::physical_key::{self, TABLE_PREFIX};
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp, feed::Change, meta_key, row::RowView};
+use tidewater_resource::internal::memory::{Class, Consumer, budget};
 use tidewater_txn::{Scan, Snapshot, TxnClient};
 
 use crate::ddl::{RowCopy, Step};
@@ -41,6 +43,23 @@ pub struct ChangeStream {
     ready: VecDeque<Event>,
     /// Set while state changes, so that an error or a cancellation cannot skip a change unnoticed.
     is_broken: bool,
+    usage: Arc<Usage>,
+}
+
+/// The memory of `records` and `unique`.
+#[derive(Default)]
+struct Usage(AtomicU64);
+
+impl Usage {
+    fn set(&self, records: &Sorter, unique: &UniqueUpdates) {
+        self.0.store((records.memory_bytes() + unique.memory_bytes()) as u64, Ordering::Relaxed);
+    }
+}
+
+impl Consumer for Usage {
+    fn bytes(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 impl ChangeStream {
@@ -65,6 +84,8 @@ impl ChangeStream {
                 return Err(FeedError::Invalid("the change stream cannot start at a future timestamp"));
             }
             feed.acknowledge(after);
+            let usage = Arc::new(Usage::default());
+            budget().register("change stream sorters", Class::Reserved, Arc::<Usage>::downgrade(&usage));
             Ok(Self {
                 position: client.snapshot(StartTs(after)),
                 schema: Schema::load(&client, after).await?,
@@ -79,6 +100,7 @@ impl ChangeStream {
                 copying: None,
                 ready: VecDeque::new(),
                 is_broken: false,
+                usage,
             })
         })
     }
@@ -118,6 +140,7 @@ impl ChangeStream {
         loop {
             if let Some(event) = self.ready.pop_front() {
                 self.is_broken = false;
+                self.usage.set(&self.records, &self.unique);
                 return Ok(event);
             }
             if !self.advance_rows()? {
@@ -186,6 +209,7 @@ impl ChangeStream {
             let mut interval = self.feed.read(self.position.ts().0, until).await?;
             while let Some(page) = interval.next_page().await? {
                 self.records.push(page.0)?;
+                self.usage.set(&self.records, &self.unique);
             }
             self.until = Some(until);
             Ok(())

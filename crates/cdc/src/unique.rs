@@ -7,18 +7,18 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use tidewater_codec::{Key, RowPlace, feed::Change, physical_key};
+use tidewater_resource::internal::memory::budget;
 use tidewater_types::Datum;
 
 use crate::sorter::Sorter;
 use crate::{FeedError, Table};
 
-/// Beyond this, further updates are split without checking for a conflict.
-const HELD_BYTES_MAX: usize = 32 << 20;
-
 pub(crate) struct UniqueUpdates {
     /// Encoded changes, with the index entries that they free.
     held: Vec<(Bytes, Vec<Key>)>,
     held_bytes: usize,
+    /// Beyond this, further updates are split without checking for a conflict.
+    held_bytes_max: usize,
     taken: BTreeSet<Key>,
     /// The changes in their final form, which sort as deletes, updates, inserts.
     pub ordered: Sorter,
@@ -26,7 +26,12 @@ pub(crate) struct UniqueUpdates {
 
 impl UniqueUpdates {
     pub(crate) fn new(ordered: Sorter) -> Self {
-        Self { held: Vec::new(), held_bytes: 0, taken: BTreeSet::new(), ordered }
+        let held_bytes_max = budget().share(128, 2 << 20, 32 << 20) as usize;
+        Self { held: Vec::new(), held_bytes: 0, held_bytes_max, taken: BTreeSet::new(), ordered }
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.held_bytes + self.ordered.memory_bytes()
     }
 
     /// Takes an update and returns true if it changes a unique key.
@@ -60,7 +65,7 @@ impl UniqueUpdates {
         if freed == taken {
             return Ok(false);
         }
-        if self.held_bytes > HELD_BYTES_MAX {
+        if self.held_bytes > self.held_bytes_max {
             return self.split(encoded).map(|()| true);
         }
         taken.retain(|key| !freed.contains(key));

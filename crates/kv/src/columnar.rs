@@ -53,6 +53,7 @@ use control::Catalog;
 use memory::MemoryTier;
 use records::StoredPart;
 
+pub(crate) use control::compacted_ranges;
 pub(crate) use delta::{DeltaView, Slot};
 #[cfg(test)]
 pub(crate) use maintenance::Maintenance;

@@ -2,7 +2,8 @@
 //!
 //! A request is a snapshot read at its upper timestamp. It raises `max_ts` and stops at any lock that could still
 //! commit at or below it, so a response proves that the timestamp is *resolved*: no further commit can appear there.
-//! Requests are idempotent, and a split, a new leader or a restart needs no handover.
+//! Requests are idempotent, and a split, a new leader or a restart needs no handover. The client moves the commit
+//! of a running transaction above the timestamp, as any reader does, so a long commit does not stop the feed.
 //!
 //! The commits come from the [`window`] that follows the apply stream, or from a scan where it is incomplete.
 
@@ -18,11 +19,12 @@ use tokio::time::{Duration, timeout};
 
 use self::page::Page;
 pub(crate) use self::window::CommitWindow;
+use crate::Snapshot;
 use crate::error::{CommandError, lock_info};
-use crate::mvcc::{DataKey, IsolationLevel, LockVerdict, PassableLocks, data_range, judge_lock};
+use crate::lock_holders::Found;
+use crate::mvcc::{IsolationLevel, LockVerdict, PassableLocks, data_range, judge_lock};
 use crate::node::{Parts, current_ts};
 use crate::region::Region;
-use crate::{Cf, IteratorOptions, Snapshot};
 
 /// How long a request waits for writes in progress before it reports their locks.
 const WRITER_WAIT_MAX: Duration = Duration::from_millis(100);
@@ -145,21 +147,17 @@ impl ChangeFeed {
         passable: &PassableLocks,
     ) -> Result<Arc<dyn Snapshot>, CommandError> {
         self.parts.scheduler.concurrency.check_range(start, end, until, passable)?;
-        let snapshot = self.parts.scheduler.engine.snapshot();
         let (lower, upper) = data_range(start, end);
-        let mut locks = snapshot.iterator(Cf::Lock, IteratorOptions::range(lower.clone(), Some(upper)));
-        locks.seek(&lower)?;
-        while locks.valid() {
-            let lock = Lock::decode(locks.value())?;
-            if judge_lock(&lock, &[], until, IsolationLevel::Snapshot, passable) != LockVerdict::Passes {
-                return Err(CommandError::Locked {
-                    key: DataKey::from_engine(locks.key()).raw(),
-                    lock: Box::new(lock),
-                });
-            }
-            locks.next()?;
+        let Found { snapshot, locks } =
+            self.parts.holders.search(&*self.parts.scheduler.engine, (&lower, &upper), &passable.resolved)?;
+        // The minimum commit timestamp of any lock binds its whole transaction.
+        let blocks = |lock: &Lock| {
+            judge_lock(lock, &[], until, IsolationLevel::Snapshot, passable) != LockVerdict::Passes
+        };
+        match locks.into_iter().find(|(_, lock)| blocks(lock)) {
+            Some((key, lock)) => Err(CommandError::Locked { key: key.raw(), lock: Box::new(lock) }),
+            None => Ok(snapshot),
         }
-        Ok(snapshot)
     }
 
     /// Lists the regions that are resolved and have no selected commit, which saves the client a request for each.

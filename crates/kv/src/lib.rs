@@ -61,6 +61,7 @@ mod latch;
 mod legacy_move;
 mod limits;
 mod links;
+mod lock_holders;
 mod lock_pages;
 mod lock_wait;
 mod manager;

@@ -315,6 +315,9 @@ impl StoreService for Node {
                 if request.tp == tidewater_columnar::replica::Request::TYPE =>
             {
                 Box::pin(async move {
+                    if let Some(replicas) = &self.replicas {
+                        replicas.catch_up(&crate::columnar::compacted_ranges(&request.data)).await;
+                    }
                     Ok(StoreResponse::Coprocessor(self.columns.control(&request.data, &self.held_regions())))
                 })
             }
@@ -467,7 +470,7 @@ impl Node {
             };
         }
         if let Some(read_ts) = safe_ts::stale_read_ts(&request) {
-            self.safe_ts.refresh(read_ts).await;
+            self.safe_ts.refresh(self, read_ts).await;
         }
         match request {
             StoreRequest::Get(request) => {
@@ -545,7 +548,9 @@ impl Node {
             StoreRequest::RawChecksum(request) => {
                 StoreResponse::RawChecksum(raw::answer(self.raw_checksum(&request)))
             }
-            StoreRequest::StoreSafeTs(_) => StoreResponse::StoreSafeTs(self.safe_ts.store_safe_ts().await),
+            StoreRequest::StoreSafeTs(_) => {
+                StoreResponse::StoreSafeTs(self.safe_ts.store_safe_ts(self).await)
+            }
             StoreRequest::MvccGetByKey(request) => {
                 StoreResponse::MvccGetByKey(self.mvcc_get_by_key(&request))
             }

@@ -153,7 +153,7 @@ impl Replicas {
         reports: mpsc::UnboundedSender<Report>,
         tasks: &Tasks,
     ) -> Result<Arc<Self>, NodeError> {
-        let Parts { config, store_id, pd, scheduler, regions, compute, health, links } = parts.clone();
+        let Parts { config, store_id, pd, scheduler, regions, compute, health, links, .. } = parts.clone();
         let transport = Arc::new(StoreTransport { links: Arc::downgrade(&links), health: health.clone() });
         let RaftSettings { device, config: raft_config, spools, install_bytes_max } = settings.clone();
         let raft = RaftNode::new(store_id, raft_config, device, spools, transport)?;

@@ -5,32 +5,33 @@
 //! is taken and noted as a read, then all locks are looked at. Transactions that commit on this store's timestamp from
 //! then on commit above `T`; those that commit on the driver's do so, too, unless their locks were there already. So
 //! `safe_ts` is `T`, or lies before the oldest lock.
+//!
+//! A commit can take minutes. The store therefore asks the primary of an old transaction to commit above `T`, as a
+//! reader would, and disregards its locks if it agrees.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tidewater_codec::{
-    StartTs, TimeStamp,
-    mvcc::{Lock, LockType},
-};
-use tidewater_proto::{PdService, StoreRequest, kvrpcpb};
-use tokio::time::{Duration, Instant};
+use futures::future::join_all;
+use tidewater_codec::{Key, TimeStamp, mvcc::Lock};
+use tidewater_proto::{StoreRequest, StoreResponse, StoreService, kvrpcpb, pdpb};
+use tokio::time::{Duration, Instant, timeout};
 
 use crate::{
-    Cf, IteratorOptions,
     error::CommandError,
     mvcc::data_range,
     node::{Parts, current_ts},
-    region::RegionTable,
-    scheduler::Scheduler,
 };
+
+/// A younger transaction is expected to finish soon, and is not pushed.
+const PUSHED_AGE_MS_MIN: u64 = 1_000;
+/// Only this many of the oldest transactions are pushed.
+const PUSHES_MAX: usize = 32;
+/// Stale reads wait for a push.
+const PUSH_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// What the node knows about stale reads.
 pub(crate) struct SafeTs {
-    pd: Arc<dyn PdService>,
-    scheduler: Arc<Scheduler>,
-    regions: Arc<RegionTable>,
-    age_max: Duration,
+    parts: Parts,
     ts: AtomicU64,
     /// The arrivals of regions until then: later ones may have brought older locks.
     arrivals: AtomicU64,
@@ -56,41 +57,39 @@ pub(crate) fn stale_read_ts(request: &StoreRequest) -> Option<u64> {
 
 impl SafeTs {
     pub(crate) fn new(parts: &Parts) -> Self {
-        let Parts { config, pd, scheduler, regions, .. } = parts.clone();
         let (ts, arrivals, found) = Default::default();
-        Self { pd, scheduler, regions, age_max: config.safe_ts_age_max, ts, arrivals, found }
+        Self { parts: parts.clone(), ts, arrivals, found }
     }
 
     pub(crate) fn get(&self) -> u64 {
         // In this order: the timestamp was stored first.
         let arrivals = self.arrivals.load(Ordering::SeqCst);
-        match arrivals == self.regions.arrivals() {
+        match arrivals == self.parts.regions.arrivals() {
             true => self.ts.load(Ordering::SeqCst),
             false => 0,
         }
     }
 
-    pub(crate) async fn store_safe_ts(&self) -> kvrpcpb::StoreSafeTsResponse {
-        self.refresh(u64::MAX).await;
+    pub(crate) async fn store_safe_ts(&self, node: &dyn StoreService) -> kvrpcpb::StoreSafeTsResponse {
+        self.refresh(node, u64::MAX).await;
         kvrpcpb::StoreSafeTsResponse { safe_ts: self.get() }
     }
 
     /// Raises `safe_ts` if a read at `read_ts` needs that and the last time was not a moment ago.
-    pub(crate) async fn refresh(&self, read_ts: u64) {
+    pub(crate) async fn refresh(&self, node: &dyn StoreService, read_ts: u64) {
         if read_ts <= self.get() {
             return;
         }
         let mut found = self.found.lock().await;
-        let arrivals = self.regions.arrivals();
+        let arrivals = self.parts.regions.arrivals();
         let is_outdated = self.arrivals.load(Ordering::SeqCst) != arrivals;
-        let is_young = found.is_some_and(|found| found.elapsed() < self.age_max);
+        let is_young = found.is_some_and(|found| found.elapsed() < self.parts.config.safe_ts_age_max);
         if read_ts <= self.get() || (is_young && !is_outdated) {
             return;
         }
-        match current_ts(&*self.pd).await {
-            Ok(now) => match self.oldest_lock_after(now) {
-                Ok(oldest) => {
-                    let safe = oldest.map_or(now, |oldest| oldest.0.prev()).min(now);
+        match current_ts(&*self.parts.pd).await {
+            Ok(now) => match Box::pin(self.find(node, now)).await {
+                Ok(safe) => {
                     let known = if is_outdated { 0 } else { self.ts.load(Ordering::SeqCst) };
                     self.ts.store(known.max(safe.into_inner()), Ordering::SeqCst);
                     self.arrivals.store(arrivals, Ordering::SeqCst);
@@ -106,22 +105,74 @@ impl SafeTs {
         }
     }
 
-    /// The start of the oldest transaction that may still commit at or below `now`.
-    fn oldest_lock_after(&self, now: TimeStamp) -> Result<Option<StartTs>, CommandError> {
+    /// The highest timestamp up to `now` at or below which no version can appear.
+    async fn find(&self, node: &dyn StoreService, now: TimeStamp) -> Result<TimeStamp, CommandError> {
+        let Parts { scheduler, holders, .. } = &self.parts;
         // The order matters, see `concurrency`.
-        self.scheduler.concurrency.note_read(now);
-        let mut oldest = self.scheduler.concurrency.oldest_lock();
+        scheduler.concurrency.note_read(now);
+        let in_memory = scheduler.concurrency.oldest_lock().map(|start_ts| start_ts.0.prev());
         let (lower, upper) = data_range(b"", b"");
-        let options = IteratorOptions::range(lower.clone(), Some(upper));
-        let mut locks = self.scheduler.engine.snapshot().iterator(Cf::Lock, options);
-        let mut valid = locks.seek(&lower)?;
-        while valid {
-            let lock = Lock::decode(locks.value())?;
-            if matches!(lock.lock_type, LockType::Put | LockType::Delete) {
-                oldest = Some(oldest.map_or(lock.start_ts, |oldest| oldest.min(lock.start_ts)));
+        let locks = holders.search(&*scheduler.engine, (&lower, &upper), &[])?.locks;
+        let mut pushes = Vec::new();
+        let mut safe = in_memory.map_or(now, |bound| bound.min(now));
+        for (_, lock) in &locks {
+            let is_old = lock.start_ts.0.physical_ms() + PUSHED_AGE_MS_MIN <= now.physical_ms();
+            let can_be_pushed = !lock.min_commit_ts.is_zero() && lock.async_commit_secondaries.is_none();
+            if is_old && can_be_pushed && pushes.len() < PUSHES_MAX {
+                pushes.push(self.bound_of(node, lock, now));
+            } else {
+                safe = safe.min(lock.start_ts.0.prev());
             }
-            valid = locks.next()?;
         }
-        Ok(oldest)
+        Ok(join_all(pushes).await.into_iter().fold(safe, TimeStamp::min))
+    }
+
+    /// A timestamp above which the lock becomes a version, if it ever does.
+    async fn bound_of(&self, node: &dyn StoreService, lock: &Lock, now: TimeStamp) -> TimeStamp {
+        let status = timeout(PUSH_TIMEOUT, self.push(node, lock, now)).await.ok().flatten();
+        match status.filter(|status| status.error.is_none() && status.region_error.is_none()) {
+            Some(status) if status.commit_version != 0 => TimeStamp::new(status.commit_version).prev(),
+            Some(status) if status.action() == kvrpcpb::Action::MinCommitTsPushed => now,
+            // It was rolled back.
+            Some(status) if status.action() == kvrpcpb::Action::NoAction && status.lock_ttl == 0 => now,
+            _ => lock.start_ts.0.prev(),
+        }
+    }
+
+    /// The request has no current time, so it never rolls a transaction back.
+    async fn push(
+        &self,
+        node: &dyn StoreService,
+        lock: &Lock,
+        now: TimeStamp,
+    ) -> Option<kvrpcpb::CheckTxnStatusResponse> {
+        let Parts { pd, links, store_id, .. } = &self.parts;
+        let region_key = Key::new(&lock.primary[..]).encode().into_bytes().into();
+        let found = pd.get_region(pdpb::GetRegionRequest { region_key, ..Default::default() }).await.ok()?;
+        let region = found.region?;
+        let leader = found.leader.or(region.peers.first().copied())?;
+        let request = StoreRequest::CheckTxnStatus(kvrpcpb::CheckTxnStatusRequest {
+            context: Some(kvrpcpb::Context {
+                region_id: region.id,
+                region_epoch: region.region_epoch,
+                peer: Some(leader),
+                ..Default::default()
+            }),
+            primary_key: lock.primary.clone().into(),
+            lock_ts: lock.start_ts.into_inner(),
+            caller_start_ts: now.into_inner(),
+            verify_is_primary: true,
+            ..Default::default()
+        });
+        let response = if leader.store_id == *store_id {
+            node.call(request).await
+        } else {
+            let link = links.get(leader.store_id).await.ok()?;
+            link.call(request).await.inspect_err(|_| links.forget(leader.store_id))
+        };
+        match response.ok()? {
+            StoreResponse::CheckTxnStatus(status) => Some(status),
+            _ => None,
+        }
     }
 }

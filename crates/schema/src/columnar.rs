@@ -11,13 +11,14 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{ColumnarReplica, DbInfo, TableInfo};
-use tidewater_codec::TableId;
+use tidewater_codec::{PhysicalTableId, TableId, physical_key};
 use tidewater_columnar::replica::Request;
 use tidewater_ddl::DdlError;
 use tidewater_parser::ast::{AlterAction, ColumnarCommand, Command, Ident, ObjectName, ReplicaSetting};
 use tidewater_parser::{ParserOptions, parse_command};
 use tidewater_statement::StatementContext;
-use tidewater_statement::error::{from_ddl, from_exec, unsupported};
+use tidewater_statement::error::{from_ddl, from_exec, from_txn, unsupported};
+use tidewater_txn::internal::settle_commits;
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
 pub use self::stores::ColumnarStatus;
@@ -263,6 +264,11 @@ async fn compact(cx: &StatementContext, table: &TableInfo, partitions: &[Ident])
     let named =
         table.physical_tables().enumerate().filter(|(at, _)| positions.is_empty() || positions.contains(at));
     let wanted: Vec<_> = named.map(|(_, physical)| physical.0).collect();
+    // Files are built from versions, and the rows of a recent commit may still be locks.
+    for id in &wanted {
+        let rows = physical_key::row_range(PhysicalTableId(*id));
+        settle_commits(&cx.services.client, rows).await.map_err(|error| from_txn(&error))?;
+    }
     let mut busy = ColumnarStatus::load(&cx.services).await?.topology.holders().to_vec();
     let mut request = Request { compact: wanted.clone(), ..Request::default() };
     while !busy.is_empty() {

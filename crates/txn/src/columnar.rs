@@ -4,6 +4,7 @@
 //! region whose learners are missing, lagging or unreachable.
 
 mod placement;
+pub(crate) mod settle;
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -218,6 +218,11 @@ impl PreparedRanges {
     }
 }
 
+/// Turns the locks that committed transactions have left in a bounded range into versions.
+pub fn settle_commits(client: &TxnClient, range: Range<Key>) -> BoxFuture<'_, Result<(), TxnError>> {
+    Box::pin(crate::columnar::settle::settle_commits(&client.cluster, range))
+}
+
 /// The range locks of open transactions, at most `limit` of each store.
 pub fn held_ranges(
     client: &TxnClient,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use prost::Message;
+use tidewater_codec::Key;
 use tidewater_columnar::replica::{Declaration, Request, Response, TableStatus};
 use tidewater_proto::{coprocessor, metapb};
 use tokio::time::Instant;
@@ -158,6 +159,17 @@ impl ColumnStore {
             last_error: table.failure.as_ref().map(|(message, _)| message.clone()).unwrap_or_default(),
         }
     }
+}
+
+/// The rows that an encoded [`Request`] asks to compact, with bounds as regions have them.
+pub(crate) fn compacted_ranges(request: &[u8]) -> Vec<metapb::Region> {
+    let encode = |key: Vec<u8>| Key::new(key).encode().into_bytes().into();
+    let range = |Span { start, end }| metapb::Region {
+        start_key: encode(start),
+        end_key: encode(end),
+        ..Default::default()
+    };
+    Request::decode(request).unwrap_or_default().compact.into_iter().map(row_span).map(range).collect()
 }
 
 fn block_starts(parts: &Parts, range: &coprocessor::KeyRange) -> Vec<Vec<u8>> {

@@ -15,6 +15,10 @@ use crate::mvcc::{WriteRef, decode_raw, split_ts, write_head};
 use crate::replication::Outcome;
 use crate::{Cf, Durability, IteratorOptions, Snapshot, WriteBatch, WriteOp};
 
+/// An ingested run is logged if it has up to so many blocks of rows, as one of a large but scattered update has. A
+/// longer run voids its parts.
+const INGESTED_BLOCKS_MAX: usize = 4;
+
 /// A change in progress.
 pub(crate) struct Observed {
     _epoch: Arc<()>,
@@ -41,11 +45,24 @@ impl ApplyObserver for ColumnStore {
         }
         match event {
             RegionEvent::Write { batch, .. } => {
-                self.log_write(&layout, batch, &mut observed);
+                let mut versions = batch.ops().iter().filter_map(|op| match op {
+                    WriteOp::Put { cf: Cf::Write, key, value } => Some((&key[..], Some(&value[..]))),
+                    WriteOp::Delete { cf: Cf::Write, key } => Some((&key[..], None)),
+                    _ => None,
+                });
+                self.log_write(&layout, &mut versions, &mut observed);
                 return Some(observed);
             }
             RegionEvent::Ingest { records, .. } => {
-                for log in records.iter().flat_map(|(key, _)| layout.logs_of(key)) {
+                let logs = || records.iter().flat_map(|(key, _)| layout.logs_of(key));
+                if logs().nth(INGESTED_BLOCKS_MAX * self.block_rows).is_none() {
+                    let mut versions = records.iter().map(|(key, record)| (key, Some(record)));
+                    self.log_write(&layout, &mut versions, &mut observed);
+                    drop(layout);
+                    self.persist_changes(&mut observed);
+                    return Some(observed);
+                }
+                for log in logs() {
                     observed.position_of(log);
                 }
             }
@@ -76,27 +93,29 @@ impl ApplyObserver for ColumnStore {
 }
 
 impl ColumnStore {
-    fn log_write(&self, layout: &Layout, batch: &WriteBatch, observed: &mut Observed) {
+    /// `versions` are `write` records by their keys; `None` deletes one.
+    fn log_write(
+        &self,
+        layout: &Layout,
+        versions: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
+        observed: &mut Observed,
+    ) {
         let mut changes = SmallVec::<[SmallVec<[Change; 1]>; 4]>::new();
         let (mut deletions, mut buffer) = (None, Vec::new());
-        for op in batch.ops() {
-            let (WriteOp::Put { cf: Cf::Write, key, .. } | WriteOp::Delete { cf: Cf::Write, key }) = op
-            else {
-                continue;
-            };
+        for (key, record) in versions {
             for log in layout.logs_of(key) {
                 let at = observed.position_of(log);
                 changes.resize_with(observed.logs.len(), SmallVec::new);
-                match op {
+                match record {
                     _ if log.is_void() => {}
-                    WriteOp::Put { value, .. } => {
+                    Some(value) => {
                         match self.change_of(key, value, observed.write.get_or_insert_default(), &mut buffer)
                         {
                             Ok(change) => changes[at].extend(change),
                             Err(_) => log.void("error"),
                         }
                     }
-                    WriteOp::Delete { .. } => {
+                    None => {
                         let deletions =
                             deletions.get_or_insert_with(|| Deletions::new(self.engine.snapshot()));
                         if !deletions.is_garbage(key).unwrap_or(false) {
@@ -139,6 +158,16 @@ impl ColumnStore {
         buffer.reserve(key.len());
         decode_raw(key, buffer)?;
         Ok(Some(Change { key: buffer[..].into(), commit_ts, content, write: Arc::downgrade(write) }))
+    }
+
+    /// An ingested run has no batch for the records. A change that a crash leaves without its version is harmless,
+    /// because it is read from the engine.
+    fn persist_changes(&self, observed: &mut Observed) {
+        let records = std::mem::take(&mut observed.records);
+        if !records.is_empty() && self.engine.write(records, Durability::Sync).is_err() {
+            observed.logs.iter().for_each(|log| log.void("error"));
+            self.persist_voiding(&observed.logs);
+        }
     }
 
     /// Ingestion and range deletion bypass the engine's log, so the marks must be durable first.

@@ -4,20 +4,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidewater_codec::{CommitTs, Key, Pair, TimeStamp, feed::Change, mvcc::WriteType};
+use tidewater_resource::internal::memory::budget;
 
 use super::{Selection, window::PREFIX_LEN};
 use crate::error::CommandError;
 use crate::mvcc::{DataKey, UncachedValues, WriteRef, decode_raw, load_long_value, split_ts};
 use crate::{Cf, EngineIterator, IteratorOptions, IteratorUse, Snapshot};
 
-/// A page ends at the first key after one of these limits is reached.
-const BYTES_MAX: usize = 4 << 20;
+/// A page ends at the first key after this many records, or after [`Page::bytes_max`].
 const RECORDS_MAX: usize = 200_000;
 const CACHED_RECORDS_MAX: usize = 4096;
 
 pub(super) struct Page {
     selection: Selection,
     data: Vec<u8>,
+    bytes_max: usize,
     records: usize,
     last_key: Vec<u8>,
     raw_key: Vec<u8>,
@@ -32,6 +33,7 @@ impl Page {
         Self {
             selection,
             data,
+            bytes_max: budget().share(512, 1 << 20, 4 << 20) as usize,
             records: 0,
             last_key: Vec::new(),
             raw_key: Vec::new(),
@@ -89,7 +91,7 @@ impl Page {
     ) -> Result<Option<Key>, CommandError> {
         let (key, commit_ts) = split_ts(versioned_key)?;
         if key != self.last_key {
-            if self.data.len() >= BYTES_MAX || self.records >= RECORDS_MAX {
+            if self.data.len() >= self.bytes_max || self.records >= RECORDS_MAX {
                 return Ok(Some(DataKey::from_engine(key).raw()));
             }
             key.clone_into(&mut self.last_key);

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tidewater_codec::{Pair, Pairs, TimeStamp};
+use tidewater_resource::internal::memory::{Class, Consumer, budget};
 use tokio::time::{Duration, Instant};
 
 use super::Selection;
@@ -22,7 +23,6 @@ use crate::{Cf, WriteOp};
 
 /// The length of the engine key prefix that identifies the rows, or the indexes, of one table.
 pub(super) const PREFIX_LEN: usize = 13;
-const BYTES_MAX: usize = 64 << 20;
 const BATCH_OVERHEAD_BYTES: usize = 96;
 /// More gaps are merged into one that covers all keys.
 const GAPS_MAX: usize = 4096;
@@ -30,9 +30,9 @@ const GAPS_MAX: usize = 4096;
 const SORTED_RECORDS_MAX: usize = 200_000;
 const CONSUMER_TIMEOUT: Duration = Duration::from_secs(600);
 
-#[derive(Default)]
 pub(crate) struct CommitWindow {
     is_active: AtomicBool,
+    bytes_max: usize,
     state: Mutex<State>,
 }
 
@@ -73,6 +73,13 @@ pub(super) struct View {
 }
 
 impl CommitWindow {
+    pub(crate) fn new() -> Arc<Self> {
+        let bytes_max = budget().share(64, 4 << 20, 64 << 20) as usize;
+        let window = Arc::new(Self { is_active: AtomicBool::new(false), bytes_max, state: Mutex::default() });
+        budget().register("change feed window", Class::Reserved, Arc::<Self>::downgrade(&window));
+        window
+    }
+
     /// Registers a consumer and frees what none needs. Returns a number for [`Self::close_gaps`] if a gap is open.
     pub(super) fn subscribe(&self, consumer: &[u8], checkpoint: TimeStamp) -> Option<u64> {
         let mut state = self.state.lock();
@@ -120,7 +127,7 @@ impl CommitWindow {
     fn record<'a>(&self, records: impl Iterator<Item = Pair<'a>> + Clone) {
         let Some(newest) = records.clone().map(commit_ts).max() else { return };
         let size = records.clone().map(|(key, value)| key.len() + value.len() + 8).sum();
-        if size > BYTES_MAX / 2 {
+        if size > self.bytes_max / 2 {
             return self.state.lock().evict(records);
         }
         let mut batch = Pairs::with_capacity(size);
@@ -128,7 +135,7 @@ impl CommitWindow {
         let mut state = self.state.lock();
         state.bytes += batch.size() + BATCH_OVERHEAD_BYTES;
         state.batches.push_back((newest, Arc::new(batch)));
-        while state.bytes > BYTES_MAX
+        while state.bytes > self.bytes_max
             && let Some(oldest) = state.pop()
         {
             state.evict(oldest.iter());
@@ -173,6 +180,12 @@ impl ApplyObserver for CommitWindow {
             None if outcome != Outcome::Visible => self.state.lock().open_gap(Gap::everywhere()),
             None => {}
         }
+    }
+}
+
+impl Consumer for CommitWindow {
+    fn bytes(&self) -> u64 {
+        self.state.lock().bytes as u64
     }
 }
 
@@ -293,7 +306,7 @@ mod tests {
 
     #[test]
     fn the_window_never_claims_commits_that_it_lacks() {
-        let window = CommitWindow::default();
+        let window = CommitWindow::new();
         let gap = window.subscribe(b"c", 1.into()).unwrap();
         assert_eq!(read(&window, b"", b"", 50), None);
         window.close_gaps(gap, 10.into());
@@ -302,7 +315,7 @@ mod tests {
             write(&window, b"a", ts, record);
         }
         assert_eq!(read(&window, b"", b"", 10), Some(vec![11]));
-        write(&window, b"x", 20, &vec![b'P'; BYTES_MAX]);
+        write(&window, b"x", 20, &vec![b'P'; window.bytes_max]);
         assert_eq!(read(&window, b"w", b"", 19), None);
         assert_eq!(read(&window, b"", b"w", 10), Some(vec![11]));
         assert_eq!(window.subscribe(b"c", 20.into()), None);

@@ -157,7 +157,7 @@ impl Node {
     /// without one the answer tells up to which timestamp nothing can appear any more.
     pub(super) async fn read_index(&self, request: kvrpcpb::ReadIndexRequest) -> kvrpcpb::ReadIndexResponse {
         if request.start_ts == 0 {
-            self.safe_ts.refresh(u64::MAX).await;
+            self.safe_ts.refresh(self, u64::MAX).await;
         }
         // Under steady writes a large range nearly always has a commit in progress.
         let commits = async {

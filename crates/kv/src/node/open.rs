@@ -26,6 +26,7 @@ use crate::{
     health::Health,
     key_traffic::KeyTraffic,
     links::Links,
+    lock_holders::LockHolders,
     manager::{RegionManager, SplitError},
     meta,
     mvcc::data_range,
@@ -138,6 +139,7 @@ pub(crate) struct Parts {
     pub compute: tokio::runtime::Handle,
     pub health: Arc<Health>,
     pub links: Arc<Links>,
+    pub holders: Arc<LockHolders>,
 }
 
 impl Node {
@@ -181,8 +183,10 @@ impl Node {
             let columns = ColumnStore::open(&config, engine.clone())?;
             let mut stream = ApplyStream::new(rows.clone());
             stream.subscribe(columns.clone());
-            let commits = Arc::new(CommitWindow::default());
+            let commits = CommitWindow::new();
             stream.subscribe(commits.clone());
+            let holders = LockHolders::new();
+            stream.subscribe(holders.clone());
             let stream = Arc::new(stream);
             super::version::adopt(&*engine, &stream, &*pd).await?;
             let regions = RegionTable::new(store_id, cluster_id);
@@ -205,8 +209,17 @@ impl Node {
             let scheduler =
                 Scheduler::new(engine, concurrency, rows, stream, config.clock.clone(), shortcuts)?;
             let (config, scheduler, regions) = (Arc::new(config), Arc::new(scheduler), Arc::new(regions));
-            let parts =
-                Parts { config, store_id, pd, scheduler, regions, compute, health: Arc::default(), links };
+            let parts = Parts {
+                config,
+                store_id,
+                pd,
+                scheduler,
+                regions,
+                compute,
+                health: Arc::default(),
+                links,
+                holders,
+            };
             let node = Self::assemble(parts, columns, commits, unfinished, shortcuts).await?;
             node.manager.split_at_bootstrap().await?;
             node.start_tasks();

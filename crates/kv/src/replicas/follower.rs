@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::join_all;
 use parking_lot::Mutex;
-use tidewater_proto::{StoreRequest, StoreResponse, errorpb, kvrpcpb};
+use tidewater_proto::{StoreRequest, StoreResponse, errorpb, kvrpcpb, metapb};
 use tidewater_raft::Role;
 use tokio::time::{Instant, timeout};
 
@@ -102,6 +103,22 @@ impl Replicas {
             }
         }
         Ok(FollowerRead { region, replica, rebuilds, is_stale: context.stale_read })
+    }
+
+    /// Waits until the followers and learners in these ranges have applied what their leaders have. It gives up on
+    /// those that cannot serve a read.
+    pub(crate) async fn catch_up(&self, ranges: &[metapb::Region]) {
+        let replicas = ranges.iter().flat_map(|range| self.overlapping(range));
+        let following = replicas.filter(|replica| self.regions.get(replica.group.id()).is_none());
+        let waits: Vec<_> = following.map(|replica| self.catch_up_with_leader(replica)).collect();
+        join_all(waits).await;
+    }
+
+    async fn catch_up_with_leader(&self, replica: Arc<Replica>) -> Result<(), RegionError> {
+        let region = self.followed_region(&replica)?;
+        // Timestamp zero would ask for the safe timestamp too.
+        let answer = self.ask_leader(&replica, &region, 1, Vec::new()).await?;
+        wait_for_index(&replica, answer.read_index).await
     }
 
     /// The region of a replica, as applied.

@@ -153,6 +153,23 @@ async fn stale_reads_are_served_below_the_oldest_lock() {
     assert_eq!(stale_get(&store, safe_ts).await, Ok(Some("new".into())));
 }
 
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn stale_reads_pass_a_long_commit() {
+    let store = Store::open(NodeConfig::default(), Arc::new(MemoryEngine::new()), Arc::default()).await;
+    store.write(at_ms(10), &[("a", "old")]).await;
+    let request = prewrite(at_ms(50), &[("primary", "new"), ("a", "new")]);
+    store.prewrite(kvrpcpb::PrewriteRequest { min_commit_ts: at_ms(51), ..request }).await;
+    store.pd.set_ts(at_ms(5_000));
+    assert_eq!(stale_get(&store, at_ms(4_000)).await, Ok(Some("old".into())));
+    assert!(store.commit(&["primary"], at_ms(50), at_ms(4_000)).await.unwrap().commit_ts_expired.is_some());
+    assert_eq!(store.commit(&["primary"], at_ms(50), at_ms(6_000)).await, None);
+    // The secondary key is still locked.
+    store.pd.set_ts(at_ms(7_000));
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(stale_get(&store, at_ms(6_000) - 1).await, Ok(Some("old".into())));
+    assert!(stale_get(&store, at_ms(6_000)).await.is_err());
+}
+
 #[tokio::test]
 async fn the_history_of_a_key_is_told() {
     let store = Store::memory().await;

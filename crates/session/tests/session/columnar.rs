@@ -136,6 +136,22 @@ async fn files_follow_schema_changes() {
 }
 
 #[test]
+fn compaction_covers_a_commit_whose_locks_remain() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let (owner, other) = (cluster.sql(0).await, cluster.sql(1).await);
+        let (mut admin, mut writer) = (owner.session(), other.session());
+        must(&mut admin, &format!("CREATE TABLE t (id INT PRIMARY KEY); SPLIT TABLE t BY (10); {BUILD}"))
+            .await;
+        must(&mut writer, "INSERT INTO t VALUES (1), (2), (11), (12)").await;
+        other.plug(false);
+        must(&mut admin, "ALTER TABLE t COMPACT").await;
+        let rows = "SELECT total_stable_rows, total_delta_rows FROM information_schema.tiflash_tables";
+        assert_eq!(values(&mut admin, rows).await, "4 0");
+    });
+}
+
+#[test]
 fn every_node_sees_a_replica_come_and_go() {
     simulate(1, async {
         let cluster = Cluster::new(1, calm()).await;

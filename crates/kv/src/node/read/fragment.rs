@@ -67,7 +67,11 @@ impl Node {
                 ..Default::default()
             };
         }
-        let version = version.filter(|_| options.passable.resolved.is_empty() && region.version.is_quiet());
+        let version = version.filter(|_| {
+            options.passable.resolved.is_empty()
+                && options.passable.committed.is_empty()
+                && region.version.is_quiet()
+        });
         let mut parts = Parts::default();
         let view = reader.view(|| {
             let snapshot;

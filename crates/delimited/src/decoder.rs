@@ -42,6 +42,10 @@ impl Decoder {
         Cow::Owned(text)
     }
 
+    pub(crate) fn pending_bytes(&self) -> usize {
+        self.pending.len()
+    }
+
     fn text_of(&self, mut rest: &[u8]) -> Vec<u8> {
         let mut text = Vec::with_capacity(rest.len());
         // An escape takes one byte, even the first of a character.

@@ -86,6 +86,12 @@ impl LineReader {
         line
     }
 
+    /// Returns the bytes that no line has taken yet. A file without line ends makes them grow without a bound.
+    #[doc(hidden)]
+    pub fn unread_bytes(&self) -> usize {
+        self.buffer.len() - self.position + self.decoder.pending_bytes()
+    }
+
     fn is_ready(&self) -> bool {
         self.at_end || self.buffer.len() >= self.look_from
     }

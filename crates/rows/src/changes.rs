@@ -5,13 +5,14 @@ mod from_chunks;
 
 use tidewater_catalog::TableInfo;
 use tidewater_codec::RowPlace;
-use tidewater_planner::{RowPositions, WriteTable};
+use tidewater_expr::Expr;
+use tidewater_planner::{Assignment, RowPositions, WriteTable};
 use tidewater_statement::convert_context;
 use tidewater_table::TableLayout;
 use tidewater_types::Datum;
 
 pub(crate) use self::by_key::KeyLookup;
-pub(crate) use self::from_chunks::{ChunkRows, lock_targets};
+pub(crate) use self::from_chunks::{ChunkRows, lock_targets, target_keys};
 use crate::error::DmlError;
 use crate::layout::layout_of;
 use crate::row::RowMaker;
@@ -65,6 +66,21 @@ impl<'p> Target<'p> {
     pub(crate) fn position(&self, column: usize) -> Option<usize> {
         self.positions.columns.get(column).copied().flatten()
     }
+}
+
+/// For each of the `width` columns of a statement's input, whether the statement reads it to change a row of `table`.
+pub(crate) fn read_columns(
+    width: usize,
+    table: &WriteTable,
+    conditions: &[Expr],
+    assignments: &[Assignment],
+) -> Vec<bool> {
+    // The condition of a view may read any column.
+    let mut is_read = vec![!table.view_checks.is_empty(); width];
+    for expr in conditions.iter().chain(assignments.iter().flat_map(|assignment| &assignment.value)) {
+        expr.columns(&mut |column| is_read[column.index] = true);
+    }
+    is_read
 }
 
 /// Whether a column or an index is under change. A plan then does not return all values that a writer must keep.

@@ -79,12 +79,15 @@ impl Attempts {
         self.complete_attempts += 1;
     }
 
-    /// Whether the statement changes only those of the plan's rows that it has already locked. If a locked row is
-    /// missing, it may have moved to another key, and must not be mistaken for a new one.
-    pub(crate) fn ignores_new_rows(&self, rows: &PhysicalPlan, count_locked: impl FnOnce() -> usize) -> bool {
-        self.complete_attempts >= COMPLETE_ATTEMPTS_MAX
-            && is_plain_scan(rows)
-            && count_locked() == self.locked_rows
+    /// Whether the statement may change only those of the plan's rows that it has already locked.
+    pub(crate) fn may_ignore_new_rows(&self, rows: &PhysicalPlan) -> bool {
+        self.complete_attempts >= COMPLETE_ATTEMPTS_MAX && is_plain_scan(rows)
+    }
+
+    /// Whether the last complete attempt locked this many rows. If a locked row is missing, it may have moved to
+    /// another key, and must not be mistaken for a new one.
+    pub(crate) fn has_locked(&self, rows: usize) -> bool {
+        rows == self.locked_rows
     }
 }
 

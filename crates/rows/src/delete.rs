@@ -8,9 +8,8 @@ use crate::changes::{ChunkRows, KeyLookup, OldRow, Target, lock_targets};
 use crate::contention::Attempts;
 use crate::counts::Counts;
 use crate::error::DmlError;
-use crate::plans::input_types;
 use crate::session::{WriteContext, WriteSession};
-use crate::source::{RowsRead, read_rows};
+use crate::source::WriterInput;
 use crate::writer::{Change, RowWriter};
 
 pub(crate) async fn delete(
@@ -58,11 +57,14 @@ impl Deleter<'_> {
         planned: &Planned,
         context: &WriteContext<'_>,
     ) -> Result<(), DmlError> {
-        let finder = |target| ChunkRows::new(target, input_types(planned), context.eval);
+        let input = &*node.child;
+        let mut rows = WriterInput::open(session, input, planned, context).await?;
+        let finder = |target| ChunkRows::new(target, planned, Vec::new(), context.eval);
         let mut finders: Vec<_> = self.targets.iter().map(finder).collect();
-        let RowsRead { chunks, memory: _memory } = read_rows(session, &node.child, planned, context).await?;
-        lock_targets(session, attempts, &self.targets, &mut finders, &node.child, &chunks).await?;
-        for chunk in chunks {
+        if let Some(stored) = rows.stored() {
+            lock_targets(session, attempts, &self.targets, &mut finders, input, stored).await?;
+        }
+        while let Some(chunk) = rows.next(session).await? {
             session.check_writer()?;
             for (target, finder) in finders.iter_mut().enumerate() {
                 let fresh = finder.fresh_rows(session.writing()?, &self.targets[target], &chunk).await?;

@@ -23,7 +23,8 @@ use crate::key_query::KeyQuery;
 use crate::plans::{Reading, reaches_other_rows, reading, runs_programs};
 use crate::row_locks;
 use crate::session::{WriteContext, WriteSession};
-use crate::source::{RowsRead, read_rows};
+use crate::source::store_rows;
+use crate::stored_rows::{RowsRead, StoredRows};
 use crate::transaction::WriteTransaction;
 use crate::update::update;
 
@@ -154,6 +155,15 @@ pub async fn read_locking(
     planned: &Planned,
     context: &WriteContext<'_>,
 ) -> Result<RowsRead, DmlError> {
+    Ok(store_locking(session, planned, context).await?.load().await?)
+}
+
+/// Like [`read_locking`], in bounded memory.
+pub async fn store_locking(
+    session: &mut dyn WriteSession,
+    planned: &Planned,
+    context: &WriteContext<'_>,
+) -> Result<StoredRows, DmlError> {
     let has_own_time = !context.is_nested();
     let before = Effects::save(planned, context);
     let mut tries = 0;
@@ -194,14 +204,15 @@ async fn read_and_lock(
     session: &mut dyn WriteSession,
     planned: &Planned,
     context: &WriteContext<'_>,
-) -> Result<RowsRead, DmlError> {
+) -> Result<StoredRows, DmlError> {
     let open = session.writing()?;
     lock_tables_if_serializable(open, planned, context).await?;
     match KeyQuery::of(planned).filter(|_| context.allows_key_lookups()) {
         Some(query) => {
-            Ok(RowsRead { chunks: Vec::from_iter(query.read_locking(open, context).await?), memory: None })
+            let chunks = Vec::from_iter(query.read_locking(open, context).await?);
+            Ok(StoredRows::InMemory(RowsRead { chunks, memory: None }))
         }
-        None => on_heap(|| read_rows(session, &planned.plan.root, planned, context)).await,
+        None => on_heap(|| store_rows(session, &planned.plan.root, planned, context)).await,
     }
 }
 

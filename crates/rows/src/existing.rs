@@ -88,8 +88,7 @@ impl Existing {
         open: &mut WriteTransaction,
         key: &Key,
     ) -> Result<Option<Bytes>, DmlError> {
-        if self.only_reads && open.txn.buffer().get(key.as_bytes()).is_none() && !self.known.contains_key(key)
-        {
+        if self.only_reads && open.own_write(key)?.is_none() && !self.known.contains_key(key) {
             return Ok(open.writer_snapshot().omitting_large_values(&self.omitted).get(key).await?);
         }
         self.get(open, key).await
@@ -97,8 +96,8 @@ impl Existing {
 
     /// The value of a key: what the transaction wrote, or else what is stored.
     async fn get(&mut self, open: &mut WriteTransaction, key: &Key) -> Result<Option<Bytes>, DmlError> {
-        if let Some(write) = open.txn.buffer().get(key.as_bytes()) {
-            return Ok(write.value.clone());
+        if let Some(write) = open.own_write(key)? {
+            return Ok(write.value);
         }
         if !self.known.contains_key(key) {
             self.fetch(open, vec![key.clone()]).await?;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tidewater_catalog::IndexInfo;
 use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, datum, physical_key};
 use tidewater_table::TableLayout;
+use tidewater_txn::internal::lookup;
 use tidewater_txn::{Snapshot, Transaction};
 use tidewater_types::{ConvertContext, Datum, FieldType, convert_from};
 
@@ -21,6 +22,15 @@ pub(crate) struct Finder<'a> {
     layout: &'a TableLayout,
     /// The offsets of the columns.
     columns: &'a [usize],
+}
+
+/// Where a search continues.
+#[derive(Default)]
+pub(crate) struct Position {
+    /// The number of the partition.
+    table: usize,
+    /// The last key that was read in it.
+    after: Option<Key>,
 }
 
 impl<'a> Finder<'a> {
@@ -60,11 +70,25 @@ impl<'a> Finder<'a> {
 
     /// The places of up to `limit` rows with these values.
     pub(crate) async fn places(&self, values: &[Datum], limit: usize) -> Result<Vec<RowPlace>, DmlError> {
+        self.next_places(values, limit, &mut Position::default()).await
+    }
+
+    /// Like [`Self::places`], from a position that it advances. Fewer than `limit` places end the search.
+    pub(crate) async fn next_places(
+        &self,
+        values: &[Datum],
+        limit: usize,
+        position: &mut Position,
+    ) -> Result<Vec<RowPlace>, DmlError> {
         let mut places = Vec::new();
         let tables: Vec<PhysicalTableId> = self.layout.info.physical_tables().collect();
-        for table in tables {
-            let handles = self.handles(table, values, limit - places.len()).await?;
+        while let Some(&table) = tables.get(position.table) {
+            let handles = self.handles(table, values, limit - places.len(), &mut position.after).await?;
             places.extend(handles.into_iter().map(|handle| RowPlace { table, handle }));
+            if places.len() == limit {
+                break;
+            }
+            *position = Position { table: position.table + 1, after: None };
         }
         Ok(places)
     }
@@ -134,11 +158,12 @@ impl<'a> Finder<'a> {
         table: PhysicalTableId,
         values: &[Datum],
         limit: usize,
+        after: &mut Option<Key>,
     ) -> Result<Vec<Handle>, DmlError> {
         let (layout, info) = (self.layout, &self.layout.info);
         if self.is_int_handle() {
-            let Some(handle) = int_handle(values) else { return Ok(Vec::new()) };
-            let stored = self.get(&physical_key::row_key(table, &handle)).await?;
+            let Some(handle) = int_handle(values).filter(|_| after.is_none()) else { return Ok(Vec::new()) };
+            let stored = self.get(after.insert(physical_key::row_key(table, &handle))).await?;
             return Ok(stored.map(|_| handle).into_iter().take(limit).collect());
         }
         let index = info.ordered_indices().find(|index| self.leads(index));
@@ -147,13 +172,15 @@ impl<'a> Finder<'a> {
             // The index was dropped without `foreign_key_checks`.
             None => physical_key::row_prefix(table),
         };
-        let mut pairs = self.txn.scan_over(&self.snapshot, prefix.clone()..prefix.prefix_next());
+        let start = after.as_ref().map_or_else(|| prefix.clone(), Key::next);
+        let mut pairs = self.txn.scan_over(&self.snapshot, start..prefix.prefix_next());
         let mut handles = Vec::new();
         while handles.len() < limit
             && let Some((key, value)) = pairs.next().await?
         {
+            let key = &*after.insert(key);
             if let Some(index) = index.filter(|index| layout.has_entries(index)) {
-                handles.push(decode(layout, layout.row_of_entry(index, &key, &value))?.handle);
+                handles.push(decode(layout, layout.row_of_entry(index, key, &value))?.handle);
                 continue;
             }
             let (table, handle) = decode(layout, physical_key::decode_row_key(key.as_bytes()))?;
@@ -178,8 +205,8 @@ impl<'a> Finder<'a> {
     }
 
     async fn get(&self, key: &Key) -> Result<Option<Bytes>, DmlError> {
-        match self.txn.buffer().get(key.as_bytes()) {
-            Some(write) => Ok(write.value.clone()),
+        match lookup(self.txn.buffer(), key.as_bytes())? {
+            Some(write) => Ok(write.value),
             None => Ok(self.snapshot.get(key).await?),
         }
     }

@@ -15,19 +15,20 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tidewater_catalog::{CiName, ForeignKeyInfo, InfoSchema, TableInfo};
+use tidewater_codec::large_value::may_be_omitted;
 use tidewater_codec::{Key, RowPlace, TableId};
 use tidewater_expr::EvalContext;
 use tidewater_statement::convert_context;
 use tidewater_statement::error::from_plan;
 use tidewater_table::TableLayout;
-use tidewater_txn::LockOptions;
 use tidewater_types::{ConvertContext, Datum, ErrorCode, FieldType, SqlError};
 
 use crate::changes::OldRow;
 use crate::error::DmlError;
-use crate::finder::Finder;
+use crate::finder::{Finder, Position};
+use crate::key_set::{KEY_BYTES, KeySet, Purpose, collection_bytes_max};
 use crate::layout::layout_of;
-use crate::row::RowMaker;
+use crate::row::{Assigned, RowMaker};
 use crate::row_locks::{LockKind, RangeLocking};
 use crate::session::Scope;
 use crate::transaction::WriteTransaction;
@@ -35,14 +36,18 @@ use crate::writer::Change;
 
 /// Most levels of a cascade, as in MySQL.
 const CASCADE_DEPTH_MAX: usize = 15;
+/// Parents that one request reads. It returns their rows.
+const PARENTS_PER_READ: usize = 256;
 const LOCK_ATTEMPTS_MAX: usize = 32;
 
 /// Enforces the keys for one statement.
 pub(crate) struct ForeignKeys {
     tables: Tables,
-    /// Values that have a parent, by table and foreign key; forgotten when a parent changes.
+    /// Values that have a parent, by table and foreign key; forgotten when a parent changes, or if they are many.
     with_parent: HashSet<(TableId, i64, Vec<u8>)>,
-    pub(crate) parents_to_lock: Vec<Key>,
+    /// Keys of parents that exist in the statement's snapshot; see [`Self::find_parents`].
+    stored_parents: HashSet<Key>,
+    pub(crate) parents_to_lock: KeySet,
     /// Where a search has found no parent or no child.
     pub(crate) gaps_to_lock: Vec<Range<Key>>,
     /// The key whose absence or presence caused the last violation.
@@ -74,8 +79,36 @@ struct Written<'s> {
 enum Step {
     RequireParent,
     FindChildren,
+    ChangeChildren(Children),
+}
+
+/// The children of a row that are still to be changed. They are read a page at a time.
+struct Children {
+    /// What they have in the columns of the key.
+    values: Vec<Datum>,
     /// The last of these rows is next, if it still has the values.
-    ChangeChildren(Vec<RowPlace>, Vec<Datum>),
+    page: Vec<RowPlace>,
+    /// Where further children may follow.
+    rest: Option<Position>,
+}
+
+impl Children {
+    /// Reads the first page, or the one that follows `position`.
+    async fn read(
+        finder: &Finder<'_>,
+        values: Vec<Datum>,
+        limit: usize,
+        mut position: Position,
+    ) -> Result<Self, DmlError> {
+        let mut page = Box::pin(finder.next_places(&values, limit, &mut position)).await?;
+        page.reverse();
+        Ok(Self { values, rest: (page.len() == limit).then_some(position), page })
+    }
+}
+
+/// The number of children that one level of a cascade may keep in memory.
+fn children_max(open: &WriteTransaction) -> usize {
+    (collection_bytes_max(&open.txn) / (CASCADE_DEPTH_MAX * KEY_BYTES)).max(2)
 }
 
 /// The next step is the last.
@@ -91,7 +124,8 @@ impl ForeignKeys {
         Self {
             tables: Tables { eval, convert, known: BTreeMap::new() },
             with_parent: HashSet::new(),
-            parents_to_lock: Vec::new(),
+            stored_parents: HashSet::new(),
+            parents_to_lock: KeySet::default(),
             gaps_to_lock: Vec::new(),
             cause: None,
             has_cascaded: false,
@@ -114,14 +148,20 @@ impl ForeignKeys {
                     self.require_parent(schema, open, reference, &row).await.map(|()| Vec::new())
                 }
                 Step::FindChildren => self.find_children(open, reference, row).await,
-                Step::ChangeChildren(mut places, values) => {
-                    let Some(place) = places.pop() else { continue };
-                    let next = self.change_child(schema, open, reference, &row, (place, &values)).await;
-                    steps.push((Step::ChangeChildren(places, values), reference, row));
-                    next
-                }
+                Step::ChangeChildren(mut children) => match children.page.pop() {
+                    Some(place) => {
+                        let child = (place, &children.values[..]);
+                        let next = self.change_child(schema, open, reference, &row, child).await;
+                        steps.push((Step::ChangeChildren(children), reference, row));
+                        next
+                    }
+                    None => self.find_more_children(open, reference, row, children).await,
+                },
             };
             steps.extend(next.inspect_err(|_| self.with_parent.clear())?);
+            if self.gaps_to_lock.len() > collection_bytes_max(&open.txn) / (2 * KEY_BYTES) {
+                Box::pin(self.lock_gaps(open)).await?;
+            }
         }
         Ok(())
     }
@@ -134,6 +174,47 @@ impl ForeignKeys {
             locking if locking.covers_scans() => locking.protect(open, gaps, LockKind::SHARED).await,
             _ => Ok(()),
         }
+    }
+
+    /// Locks the parents that have been found since the last call.
+    pub(crate) async fn lock_parents(&mut self, open: &mut WriteTransaction) -> Result<(), DmlError> {
+        std::mem::take(&mut self.parents_to_lock).lock(open, Purpose::Refer).await
+    }
+
+    /// Reads the parents of rows that are about to be inserted, so that their checks need no request each.
+    pub(crate) async fn find_parents(
+        &mut self,
+        schema: &InfoSchema,
+        open: &WriteTransaction,
+        table: &TableInfo,
+        rows: &[Vec<Datum>],
+    ) -> Result<(), DmlError> {
+        self.stored_parents.clear();
+        for key in table.foreign_keys.iter().filter(|key| key.columns.len() == key.ref_columns.len()) {
+            let Some(parent) = schema.table(key.ref_schema.lower(), key.ref_table.lower()) else { continue };
+            let Some((own, columns)) = offsets(table, &key.columns).zip(offsets(parent, &key.ref_columns))
+            else {
+                continue;
+            };
+            let finder = Finder::new(open, &self.tables.get(parent)?.0, &columns);
+            let mut keys = Vec::new();
+            for row in rows.iter().filter(|row| own.iter().all(|at| !row[*at].is_null())) {
+                if let Some(values) =
+                    finder.fit(own.iter().map(|at| (&row[*at], &table.columns[*at].field_type)))
+                {
+                    keys.extend(finder.unique_key(&values)?);
+                }
+            }
+            keys.sort_unstable();
+            keys.dedup();
+            let large = parent.columns.iter().filter(|column| may_be_omitted(&column.field_type));
+            let large: Vec<_> = large.map(|column| column.id).collect();
+            let snapshot = open.writer_snapshot().omitting_large_values(&large);
+            for keys in keys.chunks(PARENTS_PER_READ) {
+                self.stored_parents.extend(snapshot.batch_get(keys).await?.into_keys());
+            }
+        }
+        Ok(())
     }
 
     async fn require_parent(
@@ -153,15 +234,24 @@ impl ForeignKeys {
         let (layout, _) = self.tables.get(parent)?;
         let finder = Finder::new(open, layout, &columns);
         let values = finder.fit(values.into_iter()).ok_or_else(missing)?;
+        if self.with_parent.len() > collection_bytes_max(&open.txn) / KEY_BYTES {
+            self.with_parent.clear();
+        }
         if self.with_parent.insert((child.id, key.id, finder.encode(&values)?)) {
             let unique = finder.unique_key(&values)?;
+            if let Some(key) = unique.as_ref().filter(|key| self.stored_parents.contains(*key))
+                && open.own_write(key)?.is_none()
+            {
+                self.parents_to_lock.insert(&open.txn, key.clone())?;
+                return Ok(());
+            }
             let Some(place) = Box::pin(finder.places(&values, 1)).await?.pop() else {
                 // The lock on the gap already waits for an insert of the parent, and for nothing else.
                 self.cause = unique.filter(|_| !locks_gaps);
                 self.gaps_to_lock.extend(finder.ranges(&values)?);
                 return Err(missing());
             };
-            self.parents_to_lock.push(unique.unwrap_or_else(|| layout.key_at(&place)));
+            self.parents_to_lock.insert(&open.txn, unique.unwrap_or_else(|| layout.key_at(&place)))?;
         }
         Ok(())
     }
@@ -187,24 +277,37 @@ impl ForeignKeys {
         // As in InnoDB, an update that would come back to a table is refused: it might never end.
         let follows = matches!(row.action(key), ForeignKeyInfo::CASCADE | ForeignKeyInfo::SET_NULL)
             && !row.path.contains(&Some(child.id));
-        match Box::pin(finder.places(&values, if follows { usize::MAX } else { 1 })).await? {
-            places if places.is_empty() => {
-                self.gaps_to_lock.extend(finder.ranges(&values)?);
-                Ok(Vec::new())
-            }
-            mut places if !follows => {
-                if let Some(found) = Box::pin(finder.row(places.swap_remove(0), &values)).await? {
-                    self.cause = Some(finder.key_of(&found.row, &found.place)?);
-                }
-                Err(violation(ErrorCode::RowIsReferenced2, reference))
-            }
-            _ if row.path.len() >= CASCADE_DEPTH_MAX => {
-                Err(SqlError::with(ErrorCode::FkDepthExceeded, &[&CASCADE_DEPTH_MAX]).into())
-            }
-            places => {
-                Ok(vec![(Step::ChangeChildren(places.into_iter().rev().collect(), values), reference, row)])
-            }
+        let limit = if follows { children_max(open) } else { 1 };
+        let mut children = Children::read(&finder, values, limit, Position::default()).await?;
+        if children.page.is_empty() {
+            self.gaps_to_lock.extend(finder.ranges(&children.values)?);
+            return Ok(Vec::new());
         }
+        if !follows {
+            if let Some(found) = Box::pin(finder.row(children.page.swap_remove(0), &children.values)).await? {
+                self.cause = Some(finder.key_of(&found.row, &found.place)?);
+            }
+            return Err(violation(ErrorCode::RowIsReferenced2, reference));
+        }
+        if row.path.len() >= CASCADE_DEPTH_MAX {
+            return Err(SqlError::with(ErrorCode::FkDepthExceeded, &[&CASCADE_DEPTH_MAX]).into());
+        }
+        Ok(vec![(Step::ChangeChildren(children), reference, row)])
+    }
+
+    async fn find_more_children<'s>(
+        &mut self,
+        open: &WriteTransaction,
+        reference: Reference<'s>,
+        row: Arc<Written<'s>>,
+        Children { values, rest, .. }: Children,
+    ) -> Result<Steps<'s>, DmlError> {
+        let (_, child, key) = reference;
+        let Some((position, columns)) = rest.zip(offsets(child, &key.columns)) else { return Ok(Vec::new()) };
+        let (layout, _) = self.tables.get(child)?;
+        let finder = Finder::new(open, layout, &columns);
+        let children = Children::read(&finder, values, children_max(open), position).await?;
+        Ok(vec![(Step::ChangeChildren(children), reference, row)])
     }
 
     async fn change_child<'s>(
@@ -236,7 +339,7 @@ impl ForeignKeys {
                 maker.assign(&mut new, to, value, &parent.table.columns[from].field_type).map_err(refusal)?;
             }
             maker.check_updated_nulls(&mut new, false).map_err(refusal)?;
-            maker.finish_update(&old, &mut new, Vec::new())?;
+            maker.finish_update(&old, &mut new, Assigned::new())?;
             new_place = layout.new_place(&new, &place)?;
             Change::Update((&old, &place), (&new, &new_place))
         };
@@ -271,9 +374,9 @@ pub fn lock_parents<'a>(
                     other => other?,
                 }
             }
-            match open.lock_keys_shared(keys.parents_to_lock, LockOptions::default()).await {
+            match keys.lock_parents(open).await {
                 Err(error) if error.may_retry(false) && attempts < LOCK_ATTEMPTS_MAX => {}
-                locked => return locked.map(|_| None),
+                locked => return locked.map(|()| None),
             }
         }
     })
@@ -292,7 +395,7 @@ pub(crate) fn lock_removed_references(
             continue;
         }
         let key = Finder::new(open, layout, &columns).key_of(row, place)?;
-        if open.txn.buffer().get(key.as_bytes()).is_some_and(|write| write.value.is_none()) {
+        if open.own_write(&key)?.is_some_and(|write| write.value.is_none()) {
             open.txn.delete(key)?;
         }
     }

@@ -17,7 +17,6 @@ use tidewater_planner::WriteTable;
 use tidewater_statement::convert_context;
 use tidewater_statement::error::tidb_error;
 use tidewater_table::{AutoId, AutoIdKind, TableLayout, mutation};
-use tidewater_txn::LockOptions;
 use tidewater_types::Datum;
 
 use crate::changes::OldRow;
@@ -94,12 +93,7 @@ pub async fn apply_images(
                 .await?;
         }
     }
-    let (open, mut parents) = (session.writing()?, writer.keys.parents_to_lock);
-    parents.retain(|key| open.txn.buffer().get(key.as_bytes()).is_none());
-    if !parents.is_empty() {
-        open.lock_keys_shared(parents, LockOptions::default()).await?;
-    }
-    Ok(())
+    writer.keys.lock_parents(session.writing()?).await
 }
 
 struct Writer {

@@ -5,31 +5,32 @@
 //! without knowing it, first has the values loaded into the buffer. They cannot have changed, because the row is locked
 //! or its commit will fail.
 //!
-//! A row is recognized by the address of its buffered value, not by its key or its bytes. A user may store the bytes of
-//! a placeholder, and a rollback to a savepoint can restore an incomplete row that was loaded since.
+//! A user may store the bytes of a placeholder, so they do not identify an incomplete row. Its value instead ends in a
+//! *mark*, the number of its [`Omission`], behind the last column. The mark follows the value into temporary files and
+//! through rollbacks. Readers ignore it, and a store drops it when it puts the kept values in.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tidewater_catalog::TableInfo;
 use tidewater_codec::large_value::{PLACEHOLDER, may_be_omitted};
 use tidewater_codec::row::RowView;
 use tidewater_codec::{ColumnId, Key, physical_key};
 use tidewater_table::TableLayout;
-use tidewater_txn::{Snapshot, Transaction};
+use tidewater_txn::internal::{lookup, writes};
+use tidewater_txn::{Snapshot, Transaction, TxnError};
 use tidewater_types::TimeZone;
 
 use crate::error::DmlError;
 use crate::existing::decode;
+use crate::key_set::{KEY_BYTES, collection_bytes_max};
 
 #[derive(Default)]
 pub(crate) struct IncompleteRows {
-    /// For each key, the incomplete values that the buffer or its undo log holds.
-    rows: BTreeMap<Key, Vec<IncompleteRow>>,
-    /// The keys that may be incomplete in the buffer. A statement tests each group, not each row.
-    groups: Vec<(Arc<Omission>, Vec<Key>)>,
-    /// The buffer's count when the groups were formed. A rollback can make loaded rows incomplete again.
+    /// By their marks. A statement tests each group, not each row.
+    groups: Vec<Group>,
+    /// The buffer's count when the groups were last loaded. A rollback can make loaded rows incomplete again.
     writes_undone: u64,
 }
 
@@ -39,51 +40,67 @@ pub(crate) struct Omission {
     pub(crate) columns: Vec<ColumnId>,
 }
 
-struct IncompleteRow {
-    omission: Arc<Omission>,
-    value: Bytes,
+/// The rows that have one omission.
+struct Group {
+    omission: Omission,
+    /// The keys of all rows of the table.
+    rows: Range<Key>,
+    /// Keys that may be incomplete in the buffer.
+    keys: Vec<Key>,
+    /// Where the buffer may have further ones.
+    unlisted_from: Option<Key>,
 }
 
 impl IncompleteRows {
     pub(crate) fn is_empty(&self) -> bool {
-        self.rows.is_empty()
+        self.groups.is_empty()
     }
 
     /// The columns of a row that may be placeholders if it is read without `unused`.
-    pub(crate) fn omitted_columns(&self, txn: &Transaction, key: &Key, unused: &[ColumnId]) -> Vec<ColumnId> {
-        match txn.buffer().get(key.as_bytes()) {
-            None => unused.to_vec(),
-            Some(_) => self.current(txn, key).map(|row| row.omission.columns.clone()).unwrap_or_default(),
-        }
+    pub(crate) fn omitted_columns(
+        &self,
+        txn: &Transaction,
+        key: &Key,
+        unused: &[ColumnId],
+    ) -> Result<Vec<ColumnId>, TxnError> {
+        let Some(write) = lookup(txn.buffer(), key.as_bytes())? else { return Ok(unused.to_vec()) };
+        let group = write.value.and_then(|value| self.group_of(key.as_bytes(), &value));
+        Ok(group.map(|group| self.groups[group].omission.columns.clone()).unwrap_or_default())
     }
 
-    /// Records the row that was just written, if any of `columns` is a placeholder.
+    /// Marks the row that was just written, if any of `columns` is a placeholder.
     pub(crate) fn note(
         &mut self,
-        txn: &Transaction,
+        txn: &mut Transaction,
         key: Key,
         table: &Arc<TableInfo>,
         mut columns: Vec<ColumnId>,
-    ) {
-        let Some(value) = buffered(txn, &key) else { return };
+    ) -> Result<(), TxnError> {
+        let Some(value) = lookup(txn.buffer(), key.as_bytes())?.and_then(|write| write.value) else {
+            return Ok(());
+        };
         // Another table of the statement may have a small column with the same ID, in which any bytes are a value.
         let is_large =
             |id: ColumnId| table.columns.iter().any(|own| own.id == id && may_be_omitted(&own.field_type));
-        columns.retain(|column| has_placeholder(value, *column) && is_large(*column));
+        columns.retain(|column| has_placeholder(&value, *column) && is_large(*column));
         if columns.is_empty() {
-            return;
+            return Ok(());
         }
-        let is_same = |own: &Omission| Arc::ptr_eq(&own.table, table) && own.columns == columns;
-        let known = self.groups.iter().position(|(own, _)| is_same(own));
-        let group = known.unwrap_or_else(|| {
-            self.groups.push((Arc::new(Omission { table: Arc::clone(table), columns }), Vec::new()));
+        let is_same =
+            |own: &Group| Arc::ptr_eq(&own.omission.table, table) && own.omission.columns == columns;
+        let number = self.groups.iter().position(is_same).unwrap_or_else(|| {
+            let omission = Omission { table: Arc::clone(table), columns };
+            let rows = physical_key::row_range(table.whole());
+            self.groups.push(Group { omission, rows, keys: Vec::new(), unlisted_from: None });
             self.groups.len() - 1
         });
-        let (omission, keys) = &mut self.groups[group];
-        keys.push(key.clone());
-        let versions = self.rows.entry(key).or_default();
-        versions.retain(|row| !row.value.is_unique());
-        versions.push(IncompleteRow { omission: Arc::clone(omission), value: value.clone() });
+        let group = &mut self.groups[number];
+        if group.keys.len() < keys_max(txn) {
+            group.keys.push(key.clone());
+        } else {
+            group.unlisted_from = Some(group.rows.start.clone());
+        }
+        txn.put(key, [&value[..], &(number as u32).to_le_bytes()].concat())
     }
 
     /// Completes one row for which `is_needed` holds, with the values in `snapshot`. Returns false if there is none.
@@ -94,69 +111,83 @@ impl IncompleteRows {
         is_needed: impl Fn(&Omission) -> bool,
     ) -> Result<bool, DmlError> {
         if self.writes_undone != txn.buffer().writes_undone() {
-            self.regroup(txn);
+            self.writes_undone = txn.buffer().writes_undone();
+            self.groups.iter_mut().for_each(|group| group.unlisted_from = Some(group.rows.start.clone()));
         }
-        let Some(group) = self.groups.iter().position(|(own, keys)| !keys.is_empty() && is_needed(own))
+        let has_rows = |group: &Group| !group.keys.is_empty() || group.unlisted_from.is_some();
+        let Some(number) = self.groups.iter().position(|group| has_rows(group) && is_needed(&group.omission))
         else {
             return Ok(false);
         };
-        let (omission, keys) = &self.groups[group];
-        let key = keys[keys.len() - 1].clone();
+        let group = &mut self.groups[number];
+        let Some(key) = group.keys.last().cloned() else {
+            group.list_keys(txn, number)?;
+            return Ok(true);
+        };
         // If the row is gone, its lock was lost and the commit will fail.
-        if let Some(row) = self.current(txn, &key).filter(|row| Arc::ptr_eq(&row.omission, omission))
+        if let Some(value) = lookup(txn.buffer(), key.as_bytes())?.and_then(|write| write.value)
+            && mark(&value) == Some(number)
             && let Some(stored) = snapshot.get(&key).await?
         {
-            txn.put(key.clone(), row.completed(&key, &stored)?)?;
+            txn.put(key.clone(), group.omission.completed(&key, &value, &stored)?)?;
         }
         // Only now, because the read can fail or be canceled.
-        self.groups[group].1.pop();
-        if self.rows.get(&key).is_some_and(|versions| versions.iter().all(|row| row.value.is_unique())) {
-            self.rows.remove(&key);
-        }
+        group.keys.pop();
         Ok(true)
-    }
-
-    fn regroup(&mut self, txn: &Transaction) {
-        self.writes_undone = txn.buffer().writes_undone();
-        let mut groups = std::mem::take(&mut self.groups);
-        for (omission, keys) in &mut groups {
-            let is_member =
-                |key: &&Key| self.current(txn, key).is_some_and(|row| Arc::ptr_eq(&row.omission, omission));
-            *keys = self.rows.keys().filter(is_member).cloned().collect();
-        }
-        self.groups = groups;
     }
 
     /// The columns whose stored values the commit must keep. A commit names them for all its rows at once, so this
     /// returns `None` if a user has stored the bytes of a placeholder in a column with the same ID.
-    pub(crate) fn kept_columns(&self, txn: &Transaction) -> Option<Vec<ColumnId>> {
-        let rows = self.rows.keys().filter_map(|key| self.current(txn, key));
-        let mut kept: Vec<_> = rows.flat_map(|row| row.omission.columns.iter().copied()).collect();
-        kept.sort_unstable_by_key(|column| column.0);
-        kept.dedup();
-        let is_ambiguous = |key: &Bytes, value: &Bytes| {
-            kept.iter().filter(|column| has_placeholder(value, **column)).any(|column| {
-                self.current(txn, &Key::new(&key[..]))
-                    .is_none_or(|row| !row.omission.columns.contains(column))
-            })
-        };
-        let mut values = txn.buffer().iter().filter_map(|(key, write)| Some((key, write.value.as_ref()?)));
-        (!values.any(|(key, value)| is_ambiguous(key, value))).then_some(kept)
+    pub(crate) fn kept_columns(&self, txn: &Transaction) -> Result<Option<Vec<ColumnId>>, TxnError> {
+        let all: BTreeSet<ColumnId> =
+            self.groups.iter().flat_map(|group| &group.omission.columns).copied().collect();
+        let (mut kept, mut literal) = (BTreeSet::new(), BTreeSet::new());
+        for pair in writes(txn.buffer(), &(Key::default()..Key::default())) {
+            let (key, write) = pair?;
+            let Some(value) = write.value else { continue };
+            let omitted = self.group_of(&key, &value).map_or(&[][..], |at| &self.groups[at].omission.columns);
+            kept.extend(omitted.iter().copied());
+            let is_literal =
+                |column: &ColumnId| !omitted.contains(column) && has_placeholder(&value, *column);
+            literal.extend(all.iter().copied().filter(is_literal));
+        }
+        Ok(kept.is_disjoint(&literal).then(|| kept.into_iter().collect()))
     }
 
-    fn current(&self, txn: &Transaction, key: &Key) -> Option<&IncompleteRow> {
-        let address = buffered(txn, key)?.as_ptr();
-        self.rows.get(key)?.iter().find(|row| row.value.as_ptr() == address)
+    /// The group of a buffered value, if that is an incomplete row.
+    fn group_of(&self, key: &[u8], value: &[u8]) -> Option<usize> {
+        let number = mark(value)?;
+        let rows = &self.groups.get(number)?.rows;
+        (rows.start.as_bytes()..rows.end.as_bytes()).contains(&key).then_some(number)
     }
 }
 
-impl IncompleteRow {
-    fn completed(&self, key: &Key, stored: &[u8]) -> Result<Vec<u8>, DmlError> {
-        let Omission { table, columns } = &*self.omission;
+impl Group {
+    /// Lists the next keys whose rows have the mark `number`.
+    fn list_keys(&mut self, txn: &Transaction, number: usize) -> Result<(), TxnError> {
+        let Some(start) = self.unlisted_from.clone() else { return Ok(()) };
+        for pair in writes(txn.buffer(), &(start..self.rows.end.clone())) {
+            let (key, write) = pair?;
+            if self.keys.len() >= keys_max(txn) {
+                self.unlisted_from = Some(Key::new(&key[..]));
+                return Ok(());
+            }
+            if write.value.is_some_and(|value| mark(&value) == Some(number)) {
+                self.keys.push(Key::new(&key[..]));
+            }
+        }
+        self.unlisted_from = None;
+        Ok(())
+    }
+}
+
+impl Omission {
+    fn completed(&self, key: &Key, incomplete: &[u8], stored: &[u8]) -> Result<Vec<u8>, DmlError> {
+        let Self { table, columns } = self;
         let mut layout = TableLayout::new(Arc::clone(table), TimeZone::utc());
         let (_, handle) = decode(&layout, physical_key::decode_row_key(key.as_bytes()))?;
         let (mut row, stored) =
-            (layout.decode_row(&handle, &self.value)?, layout.decode_row(&handle, stored)?);
+            (layout.decode_row(&handle, incomplete)?, layout.decode_row(&handle, stored)?);
         for (column, value) in table.columns.iter().zip(stored) {
             if columns.contains(&column.id) {
                 row[column.offset] = value;
@@ -166,8 +197,15 @@ impl IncompleteRow {
     }
 }
 
-fn buffered<'t>(txn: &'t Transaction, key: &Key) -> Option<&'t Bytes> {
-    txn.buffer().get(key.as_bytes())?.value.as_ref()
+fn keys_max(txn: &Transaction) -> usize {
+    (collection_bytes_max(txn) / KEY_BYTES).max(1)
+}
+
+/// The number behind the last column of a row.
+fn mark(row: &[u8]) -> Option<usize> {
+    let last = RowView::parse(row).ok()?.columns().filter_map(|(_, value)| value).last()?;
+    let end = last.as_ptr_range().end.addr().checked_sub(row.as_ptr().addr())?;
+    Some(u32::from_le_bytes(row.get(end..)?.try_into().ok()?) as usize)
 }
 
 fn has_placeholder(row: &[u8], column: ColumnId) -> bool {

@@ -5,7 +5,9 @@ mod reservation;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use smallvec::{SmallVec, smallvec};
 use tidewater_catalog::{IndexInfo, TableInfo};
+use tidewater_chunk::Chunk;
 use tidewater_codec::{ColumnId, Handle, RowPlace};
 use tidewater_ddl::auto_increment_max;
 use tidewater_expr::Expr;
@@ -31,6 +33,8 @@ use crate::writer::{Change, RowWriter};
 
 /// Rows whose keys are looked up together.
 const LOOKUP_ROWS: usize = 1024;
+/// The size of a query's rows that are converted and written together.
+const BATCH_BYTES: usize = 4 << 20;
 const NOT_EXPLICITLY: &str = "Explicit insertion on auto_random column is disabled. \
                               Try to set @@allow_auto_random_explicit_insert = true.";
 
@@ -200,20 +204,37 @@ impl InsertTarget {
         let mut rows = WriterInput::open(session, query, planned, context).await?;
         let types = query.field_types();
         while let Some(chunk) = rows.next(session).await? {
-            session.check_writer()?;
-            let mut made = Vec::with_capacity(chunk.num_rows());
-            for row in 0..chunk.num_rows() {
-                let selected = chunk.row(row, &types);
-                let mut new = self.row_of_values(columns, selected.iter().zip(&types), true)?;
-                if matches!(self.mode, OnDuplicate::Update { .. }) {
-                    // Assignments may read them: they ride behind the row's own columns.
-                    new.extend(selected);
+            let count = chunk.num_rows();
+            let batch_rows = count.div_ceil(chunk.memory_size() / BATCH_BYTES + 1).max(1);
+            for start in (0..count).step_by(batch_rows) {
+                session.check_writer()?;
+                let mut made = Vec::with_capacity(batch_rows);
+                for index in start..count.min(start + batch_rows) {
+                    made.push(self.row_of_query(columns, (&chunk, index), &types)?);
                 }
-                made.push(new);
+                self.insert_rows(session, made).await?;
             }
-            self.insert_rows(session, made).await?;
         }
         Ok(())
+    }
+
+    fn row_of_query(
+        &mut self,
+        columns: &[usize],
+        (chunk, index): (&Chunk, usize),
+        types: &[FieldType],
+    ) -> Result<Vec<Datum>, DmlError> {
+        let (mut row, mut given) = self.begin_row();
+        for (position, (&offset, from)) in columns.iter().zip(types).enumerate() {
+            self.maker.assign_owned(&mut row, offset, chunk.datum(index, position, from), from)?;
+            given[offset] = true;
+        }
+        let mut row = self.complete(row, &given, true)?;
+        if matches!(self.mode, OnDuplicate::Update { .. }) {
+            // Assignments may read the query's columns, which follow the row's own.
+            row.extend(chunk.row(index, types));
+        }
+        Ok(row)
     }
 
     /// Prepares a table for one batch of LOAD DATA.
@@ -278,11 +299,11 @@ impl InsertTarget {
     }
 
     /// The next row, without values, and which of its columns were given one: none.
-    fn begin_row(&mut self) -> (Vec<Datum>, Vec<bool>) {
+    fn begin_row(&mut self) -> (Vec<Datum>, SmallVec<[bool; 64]>) {
         self.next_row += 1;
         self.maker.set_row(self.next_row);
         let row = self.maker.blank();
-        let given = vec![false; row.len()];
+        let given = smallvec![false; row.len()];
         (row, given)
     }
 
@@ -416,6 +437,7 @@ impl InsertTarget {
             let place = self.layout.place_for(row);
             places.push(self.maker.unless_ignored(place)?);
         }
+        self.writer.expect_inserts(session.writing()?, &self.layout.info, &rows).await?;
         let mut existing = Existing::default();
         existing.omitted.clone_from(&self.omitted);
         existing.only_reads = matches!(self.mode, OnDuplicate::Skip);
@@ -757,11 +779,11 @@ impl InsertTarget {
             return Ok(());
         }
         let change = Change::Update((&old_row, &conflict.place), (&new_row, &new_place));
-        let omitted = session.writing()?.before_update(&self.layout, &conflict.place, &self.omitted);
+        let omitted = session.writing()?.before_update(&self.layout, &conflict.place, &self.omitted)?;
         if !self.writer.apply(session, &mut self.layout, change).await? {
             return Ok(());
         }
-        session.writing()?.after_update(&self.layout, omitted);
+        session.writing()?.after_update(&self.layout, omitted)?;
         self.counts.affected += 2;
         if let Some((counter, value)) = self.auto_increment.as_ref().zip(self.maker.counted_value(&new_row)) {
             counter.rebase(value).await?;

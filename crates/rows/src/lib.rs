@@ -8,6 +8,8 @@
 //! * **No statement sees the placeholder of a large value**, provided that its caller loads
 //!   [omitted values](WriteTransaction::has_omitted_values) first.
 //! * **A nested statement neither moves `for_update_ts` nor retries.** Its conflict restarts the calling statement.
+//! * **Memory does not grow with the number of rows**, provided that the transaction can spill. `source` streams or
+//!   stores the input, and `key_set` holds the keys that must be remembered.
 //!
 //! # Tour
 //! [`write()`] and [`read_locking`] repeat a statement until it meets no conflict. `insert`, `update` and `delete` loop
@@ -30,6 +32,7 @@ mod images;
 mod incomplete_rows;
 mod insert;
 mod key_query;
+mod key_set;
 mod large_values;
 mod layout;
 mod operators;
@@ -38,6 +41,7 @@ mod row;
 mod row_locks;
 mod session;
 mod source;
+mod stored_rows;
 mod transaction;
 mod update;
 mod view_checks;
@@ -61,12 +65,15 @@ pub use plans::reaches_other_rows;
 pub use row::RowMaker;
 pub use row_locks::{LockList, LockRows};
 pub use session::{Scope, WriteContext, WriteSession};
-pub use source::{RowsRead, read_rows};
+pub use source::read_rows;
+pub use stored_rows::RowsRead;
 pub use transaction::{UndoPoint, WriteTransaction};
 pub use written_rows::WrittenRows;
 
 /// Items that only other Tidewater crates use. They are not part of the stable API.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::execute::store_locking;
     pub use crate::foreign_keys::lock_parents;
+    pub use crate::stored_rows::{RowFile, StoredRows};
 }

@@ -1,9 +1,11 @@
 //! The properties of a plan that decide when it reads and how it locks.
 
-use tidewater_planner::{InsertSource, LockWait, PhysicalPlan};
+use tidewater_expr::pushdown::can_push_down_bound;
+use tidewater_planner::{InsertSource, JoinKind, LockWait, PhysicalPlan};
 use tidewater_statement::Planned;
 use tidewater_types::{FieldType, deeper};
 
+use crate::call_order::writes_between_calls;
 use crate::writer;
 
 /// Whether a statement may use rows that its plan does not name: through foreign keys, triggers or stored functions.
@@ -30,11 +32,17 @@ pub(crate) fn input_types(planned: &Planned) -> &[FieldType] {
     &Facts::of(planned).input_types
 }
 
+/// Whether an UPDATE or DELETE must remember its rows, to change each once or to lock them at its end.
+pub(crate) fn notes_rows(planned: &Planned) -> bool {
+    Facts::of(planned).notes_rows
+}
+
 /// Computed once for each plan.
 struct Facts {
     has_relatives: bool,
     runs_programs: bool,
     skips_locked: bool,
+    notes_rows: bool,
     input_types: Vec<FieldType>,
 }
 
@@ -58,6 +66,8 @@ impl Facts {
                 runs_programs: traits.calls_functions
                     || tables.iter().any(|table| !table.triggers.is_empty()),
                 skips_locked: traits.takes_locks && has_skip_locked(&planned.plan.root),
+                notes_rows: input.is_some_and(|input| may_repeat_rows(input))
+                    || writes_between_calls(&planned.plan),
                 input_types: input.map(|input| input.field_types()).unwrap_or_default(),
             }
         })
@@ -73,6 +83,41 @@ fn has_skip_locked(plan: &PhysicalPlan) -> bool {
     };
     wait == Some(LockWait::SkipLocked)
         || plan.children().into_iter().any(|child| deeper(|| has_skip_locked(child)))
+}
+
+/// Whether a plan is one scan of a table, with expressions that neither read nor change the session.
+pub(crate) fn is_independent_scan(plan: &PhysicalPlan) -> bool {
+    let exprs = match plan {
+        PhysicalPlan::TableReader(_) => return true,
+        PhysicalPlan::Selection(node) => &node.conditions[..],
+        PhysicalPlan::Projection(node) => &node.exprs[..],
+        PhysicalPlan::UnionScan(_) => &[],
+        _ => return false,
+    };
+    exprs.iter().all(can_push_down_bound)
+        && plan.children().into_iter().all(|child| deeper(|| is_independent_scan(child)))
+}
+
+/// Whether a plan may return a row of a table more than once, as a join does.
+fn may_repeat_rows(mut plan: &PhysicalPlan) -> bool {
+    let filters = |kind| matches!(kind, JoinKind::Semi | JoinKind::AntiSemi);
+    loop {
+        match plan {
+            PhysicalPlan::TableReader(_) | PhysicalPlan::IndexReader(_) | PhysicalPlan::IndexLookUp(_) => {
+                return false;
+            }
+            PhysicalPlan::Selection(_)
+            | PhysicalPlan::Projection(_)
+            | PhysicalPlan::UnionScan(_)
+            | PhysicalPlan::Sort(_)
+            | PhysicalPlan::TopN(_)
+            | PhysicalPlan::Limit(_) => {}
+            PhysicalPlan::HashJoin(join) | PhysicalPlan::MergeJoin(join) if filters(join.kind) => {}
+            _ => return true,
+        }
+        let Some(child) = plan.children().into_iter().next() else { return true };
+        plan = child;
+    }
 }
 
 /// What a statement that writes looks up in the state as of its start.

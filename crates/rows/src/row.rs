@@ -15,6 +15,7 @@ use tidewater_types::{
     Warnings, convert_from,
 };
 
+pub(crate) use self::update::Assigned;
 use crate::error::DmlError;
 use crate::layout::column_types;
 
@@ -59,6 +60,22 @@ fn fits_integer(value: &Datum, column: &FieldType) -> bool {
         TypeCode::Short => i16::try_from(*value).is_ok(),
         TypeCode::Long => i32::try_from(*value).is_ok(),
         code => code == TypeCode::LongLong,
+    }
+}
+
+/// Whether a column stores a value of type `from` as it is.
+fn needs_no_conversion(value: &Datum, from: &FieldType, to: &FieldType) -> bool {
+    match value {
+        Datum::Null => true,
+        Datum::Bytes(text) => {
+            to.code == TypeCode::VarChar
+                && from.code == TypeCode::VarChar
+                && from.collation == to.collation
+                && to.charset().is_utf8()
+                && usize::try_from(to.length).is_ok_and(|length| text.len() <= length)
+                && text.is_ascii()
+        }
+        _ => from.is_integer() && !from.is_unsigned() && fits_integer(value, to),
     }
 }
 
@@ -187,7 +204,7 @@ impl RowMaker {
     ) -> Result<(), DmlError> {
         let column = &self.table.columns[offset];
         let to = &column.field_type;
-        if value.is_null() || (from.is_integer() && !from.is_unsigned() && fits_integer(value, to)) {
+        if needs_no_conversion(value, from, to) {
             row[offset] = value.clone();
             return Ok(());
         }
@@ -204,6 +221,21 @@ impl RowMaker {
             _ => self.convert_with_messages(column, value, from)?,
         };
         Ok(())
+    }
+
+    /// Like [`Self::assign`], without a copy of a value that needs no conversion.
+    pub(crate) fn assign_owned(
+        &self,
+        row: &mut [Datum],
+        offset: usize,
+        value: Datum,
+        from: &FieldType,
+    ) -> Result<(), DmlError> {
+        if needs_no_conversion(&value, from, &self.table.columns[offset].field_type) {
+            row[offset] = value;
+            return Ok(());
+        }
+        self.assign(row, offset, &value, from)
     }
 
     /// Repeats a conversion that has warned or failed, so that its messages name the column and the row.

@@ -13,19 +13,14 @@ use tokio::sync::mpsc;
 use crate::call_order::writes_between_calls;
 use crate::calls::{Calls, Host};
 use crate::error::DmlError;
+use crate::key_set::{KEY_BYTES, collection_bytes_max};
 use crate::large_values::unused_columns;
-use crate::operators::Hooks;
-use crate::plans::skips_locked;
-use crate::row_locks::{LockAtOnce, LockList};
+use crate::operators::{Hooks, Operators};
+use crate::plans::{is_independent_scan, runs_programs, skips_locked};
+use crate::row_locks::{LockAtOnce, LockList, RangeLocking};
 use crate::session::{WriteContext, WriteSession};
-
-/// Rows that a statement has read before it does something with them, and the charge for them.
-pub struct RowsRead {
-    /// The rows.
-    pub chunks: Vec<Chunk>,
-    /// Their charge against the memory quota. A single row has none.
-    pub memory: Option<MemoryReservation>,
-}
+use crate::stored_rows::{Pass, RowFileWriter, RowsRead, StoredRows};
+use crate::transaction::WriteTransaction;
 
 /// Reads all rows of a plan below a writer, as the statement sees them.
 pub async fn read_rows(
@@ -34,17 +29,29 @@ pub async fn read_rows(
     planned: &Planned,
     context: &WriteContext<'_>,
 ) -> Result<RowsRead, DmlError> {
-    RowSource::open(session, plan, planned, context).await?.read_all(session).await
+    Ok(store_rows(session, plan, planned, context).await?.load().await?)
 }
 
-/// The input of INSERT or UPDATE.
+/// Like [`read_rows`], in bounded memory.
+pub(crate) async fn store_rows(
+    session: &mut dyn WriteSession,
+    plan: &PhysicalPlan,
+    planned: &Planned,
+    context: &WriteContext<'_>,
+) -> Result<StoredRows, DmlError> {
+    let mut source = RowSource::open(session, plan, planned, context).await?;
+    let first = source.read_first(session).await?;
+    source.store(session, first).await
+}
+
+/// The input of INSERT, UPDATE or DELETE. It never shows the writes of the statement itself.
 pub(crate) enum WriterInput {
-    Buffered {
-        chunks: std::vec::IntoIter<Chunk>,
-        _memory: Option<MemoryReservation>,
-    },
+    /// Read to the end before the first write.
+    Stored { rows: StoredRows, pass: Pass },
+    /// A large scan whose ranges are locked, which protects all its rows. `first` precedes the rows of `source`.
+    Scanned { first: std::vec::IntoIter<Chunk>, source: Box<RowSource> },
     /// Read on demand, so that stored functions see the rows that the statement has already written.
-    Streamed(Box<RowSource>),
+    Called(Box<RowSource>),
 }
 
 impl WriterInput {
@@ -54,37 +61,60 @@ impl WriterInput {
         planned: &Planned,
         context: &WriteContext<'_>,
     ) -> Result<Self, DmlError> {
-        let source = RowSource::open(session, plan, planned, context).await?;
+        let mut source = RowSource::open(session, plan, planned, context).await?;
         if writes_between_calls(&planned.plan) {
-            return Ok(Self::Streamed(Box::new(source)));
+            return Ok(Self::Called(Box::new(source)));
         }
-        let RowsRead { chunks, memory } = source.read_all(session).await?;
-        Ok(Self::Buffered { chunks: chunks.into_iter(), _memory: memory })
+        let first = source.read_first(session).await?;
+        let open = session.writing()?;
+        if !source.has_ended && may_stream(open, plan, planned, context) {
+            // The scan has noted all its ranges, so a conflict shows before anything is computed from the rows.
+            on_heap(|| source.requests.list.lock_noted(open)).await?;
+            return Ok(Self::Scanned { first: first.into_iter(), source: Box::new(source) });
+        }
+        let rows = source.store(session, first).await?;
+        Ok(Self::Stored { pass: rows.pass().await?, rows })
     }
 
-    /// The remaining rows, if they are known in advance.
-    pub(crate) fn buffered(&self) -> Option<&[Chunk]> {
+    /// All rows, if they are known in advance.
+    pub(crate) fn stored(&self) -> Option<&StoredRows> {
         match self {
-            Self::Buffered { chunks, .. } => Some(chunks.as_slice()),
-            Self::Streamed(_) => None,
+            Self::Stored { rows, .. } => Some(rows),
+            Self::Scanned { .. } | Self::Called(_) => None,
         }
     }
 
     pub(crate) async fn next(&mut self, session: &mut dyn WriteSession) -> Result<Option<Chunk>, DmlError> {
         match self {
-            Self::Buffered { chunks, .. } => Ok(chunks.next()),
-            Self::Streamed(source) => Box::pin(source.next(session)).await,
+            Self::Stored { pass, .. } => Ok(pass.next().await?),
+            Self::Scanned { first, .. } if first.len() > 0 => Ok(first.next()),
+            Self::Scanned { source, .. } | Self::Called(source) => Box::pin(source.next(session)).await,
         }
     }
+}
+
+/// Whether a statement may write while `input` is still being read, with the result of reading all rows first.
+fn may_stream(
+    open: &WriteTransaction,
+    input: &PhysicalPlan,
+    planned: &Planned,
+    context: &WriteContext<'_>,
+) -> bool {
+    let changes_rows = !matches!(&*planned.plan.root, PhysicalPlan::Insert(_));
+    // Rows that no range protects must be locked in key order, and only row locks outlast XA PREPARE.
+    let locks_by_ranges =
+        RangeLocking::of(open, context.scope) == RangeLocking::Lock && !open.keeps_shared_row_locks;
+    is_independent_scan(input) && !runs_programs(planned) && (locks_by_ranges || !changes_rows)
 }
 
 /// A running plan that reads the transaction's state as of the start of the statement.
 pub(crate) struct RowSource {
     operator: BoxedOperator,
     requests: Requests,
-    /// Keys to lock after the last row.
-    locks: Arc<LockList>,
+    operators: Box<dyn Operators>,
+    /// For the rows of [`Self::read_first`].
     memory: MemoryReservation,
+    has_ended: bool,
 }
 
 impl RowSource {
@@ -108,34 +138,72 @@ impl RowSource {
         let operators = session.operators(planned, context, snapshot, hooks);
         let mut operator = operators.build_with(plan, None)?;
         let memory = operators.exec().memory.child("rows to write").reservation();
-        let mut requests = Requests { calls, locks: receiver };
+        let mut requests = Requests { calls, at_once: receiver, list: locks };
         requests.serve(session, operator.open()).await?;
-        Ok(Self { operator, requests, locks, memory })
+        Ok(Self { operator, requests, operators, memory, has_ended: false })
     }
 
-    pub(crate) async fn read_all(mut self, session: &mut dyn WriteSession) -> Result<RowsRead, DmlError> {
-        let mut chunks = Vec::new();
-        while let Some(chunk) = self.next(session).await? {
-            self.memory.grow(chunk.memory_size())?;
+    /// Reads as many rows as may stay in memory.
+    async fn read_first(&mut self, session: &mut dyn WriteSession) -> Result<Vec<Chunk>, DmlError> {
+        let room = usize::try_from(self.operators.exec().memory.room() / 4).unwrap_or(usize::MAX);
+        let bytes_max = collection_bytes_max(&session.writing()?.txn).min(room);
+        let (mut chunks, mut bytes) = (Vec::new(), 0);
+        while bytes <= bytes_max
+            && let Some(chunk) = self.next(session).await?
+        {
+            let size = chunk.memory_size();
+            bytes += size + chunk.num_rows() * KEY_BYTES;
+            // The chunk that passes the bound goes on to a file or to the writer at once.
+            if bytes <= bytes_max {
+                self.memory.grow(size)?;
+            }
             chunks.push(chunk);
         }
-        Ok(RowsRead { chunks, memory: Some(self.memory) })
+        Ok(chunks)
+    }
+
+    /// Keeps the result of [`Self::read_first`] and all further rows.
+    async fn store(
+        mut self,
+        session: &mut dyn WriteSession,
+        first: Vec<Chunk>,
+    ) -> Result<StoredRows, DmlError> {
+        if self.has_ended {
+            return Ok(StoredRows::InMemory(RowsRead { chunks: first, memory: Some(self.memory) }));
+        }
+        on_heap(|| async move {
+            let mut file = RowFileWriter::new(self.operators.exec(), self.operator.schema());
+            self.memory.free();
+            first.into_iter().try_for_each(|chunk| file.push(chunk))?;
+            while let Some(chunk) = self.next(session).await? {
+                file.push(chunk)?;
+            }
+            Ok(file.finish()?)
+        })
+        .await
     }
 
     async fn next(&mut self, session: &mut dyn WriteSession) -> Result<Option<Chunk>, DmlError> {
-        if let Some(chunk) = self.requests.serve(session, self.operator.next()).await? {
-            return Ok(Some(chunk));
+        let chunk = self.requests.serve(session, self.operator.next()).await?;
+        let locks = &self.requests.list;
+        if chunk.is_none() {
+            self.has_ended = true;
+            self.operator.close().await;
+            let open = session.writing()?;
+            on_heap(|| locks.lock_noted(open)).await?;
+        } else if locks.is_full() {
+            let open = session.writing()?;
+            on_heap(|| locks.lock_page(open)).await?;
         }
-        self.operator.close().await;
-        let open = session.writing()?;
-        on_heap(|| self.locks.lock_noted(open)).await?;
-        Ok(None)
+        Ok(chunk)
     }
 }
 
 struct Requests {
     calls: Calls,
-    locks: Option<mpsc::UnboundedReceiver<LockAtOnce>>,
+    at_once: Option<mpsc::UnboundedReceiver<LockAtOnce>>,
+    /// Keys to lock after the last row, or when there are many.
+    list: Arc<LockList>,
 }
 
 impl Requests {
@@ -161,11 +229,12 @@ impl Requests {
                 biased;
                 result = &mut work => return Ok(result?),
                 Some(call) = self.calls.next() => self.calls.serve(session, call).await?,
-                Some(request) = async { self.locks.as_mut()?.recv().await } => {
+                Some(request) = async { self.at_once.as_mut()?.recv().await } => {
                     let skipped = request.kind.lock(session.writing()?, request.keys).await?;
                     // An operator that has been dropped needs no response.
                     let _ = request.skipped.send(skipped);
                 }
+                () = self.list.filled() => self.list.lock_page(session.writing()?).await?,
             }
         }
     }

@@ -78,7 +78,7 @@ async fn an_incomplete_row_is_loaded_again_after_a_rollback_and_committed_whole(
     let whole = open.writer_snapshot().get(&key).await.unwrap().unwrap();
     let incomplete = open.writer_snapshot().omitting_large_values(&[body]).get(&key).await.unwrap().unwrap();
     open.txn.put(key.clone(), incomplete).unwrap();
-    open.incomplete.note(&open.txn, key.clone(), table, vec![body]);
+    open.incomplete.note(&mut open.txn, key.clone(), table, vec![body]).unwrap();
     for _ in 0..2 {
         let savepoint = open.txn.savepoint();
         open.load_omitted_values(None).await.unwrap();
@@ -106,7 +106,7 @@ async fn loading_incomplete_rows_stops_at_the_memory_quota() {
     for key in (0..20).map(|id| physical_key::row_key(table.whole(), &Handle::Int(id))) {
         let row = open.writer_snapshot().omitting_large_values(&[body]).get(&key).await.unwrap().unwrap();
         open.txn.put(key.clone(), row).unwrap();
-        open.incomplete.note(&open.txn, key, table, vec![body]);
+        open.incomplete.note(&mut open.txn, key, table, vec![body]).unwrap();
     }
     assert!(open.load_omitted_values(None).await.is_err());
     assert_eq!(open.txn.buffer().bytes() / 100_000, 3);

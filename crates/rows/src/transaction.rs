@@ -192,18 +192,24 @@ impl WriteTransaction {
         layout: &TableLayout,
         place: &RowPlace,
         unused: &[ColumnId],
-    ) -> Option<(Key, Vec<ColumnId>)> {
-        let key = (!unused.is_empty()).then(|| layout.key_at(place))?;
-        let columns = self.incomplete.omitted_columns(&self.txn, &key, unused);
-        Some((key, columns))
+    ) -> Result<Option<(Key, Vec<ColumnId>)>, TxnError> {
+        if unused.is_empty() {
+            return Ok(None);
+        }
+        let key = layout.key_at(place);
+        let columns = self.incomplete.omitted_columns(&self.txn, &key, unused)?;
+        Ok(Some((key, columns)))
     }
 
     /// Records the placeholders of the updated row. `omitted` is the result of [`Self::before_update`].
     #[inline]
-    pub(crate) fn after_update(&mut self, layout: &TableLayout, omitted: Option<(Key, Vec<ColumnId>)>) {
-        if let Some((key, columns)) = omitted {
-            self.incomplete.note(&self.txn, key, &layout.info, columns);
-        }
+    pub(crate) fn after_update(
+        &mut self,
+        layout: &TableLayout,
+        omitted: Option<(Key, Vec<ColumnId>)>,
+    ) -> Result<(), TxnError> {
+        omitted
+            .map_or(Ok(()), |(key, columns)| self.incomplete.note(&mut self.txn, key, &layout.info, columns))
     }
 
     /// Whether an UPDATE has left placeholders for large values in the buffer. If so, [`Self::load_omitted_values`]
@@ -234,7 +240,7 @@ impl WriteTransaction {
 
     /// Makes the commit keep the stored values in place of the remaining placeholders.
     pub async fn keep_omitted_values(&mut self) -> Result<(), DmlError> {
-        match self.incomplete.kept_columns(&self.txn) {
+        match self.incomplete.kept_columns(&self.txn)? {
             Some(columns) => self.txn.keep_omitted_values(&columns),
             None => self.load_omitted_values(None).await?,
         }

@@ -3,23 +3,27 @@
 use std::collections::BTreeSet;
 
 use tidewater_chunk::Chunk;
-use tidewater_codec::{ColumnId, Handle, Key};
+use tidewater_codec::{ColumnId, Handle};
 use tidewater_expr::{EvalContext, Expr, pushdown};
 use tidewater_planner as planner;
 use tidewater_statement::Planned;
 use tidewater_table::AutoIdKind;
-use tidewater_txn::LockOptions;
 use tidewater_types::{Datum, ErrorCode, FieldType, on_heap};
 
-use crate::changes::{ChunkRows, FoundRow, KeyLookup, OldRow, Target, lock_targets};
+use crate::changes::{
+    ChunkRows, FoundRow, KeyLookup, OldRow, Target, lock_targets, read_columns, target_keys,
+};
 use crate::contention::Attempts;
 use crate::counts::Counts;
 use crate::error::DmlError;
 use crate::existing::Existing;
+use crate::key_set::Purpose;
 use crate::large_values::unused_columns;
 use crate::plans::{Reading, input_types, reading};
+use crate::row::Assigned;
 use crate::session::{WriteContext, WriteSession};
 use crate::source::WriterInput;
+use crate::stored_rows::StoredRows;
 use crate::view_checks::ViewChecks;
 use crate::writer::{Change, RowWriter};
 
@@ -34,14 +38,11 @@ pub(crate) async fn update(
     context: &WriteContext<'_>,
 ) -> Result<Counts, DmlError> {
     let mut updater = Updater::new(session, node, planned, context)?;
-    let unlocked = match KeyLookup::of(planned, context) {
+    match KeyLookup::of(planned, context) {
         Some(lookup) => updater.update_by_key(session, &lookup).await?,
         None => on_heap(|| updater.update_all(session, attempts, planned)).await?,
-    };
+    }
     if let Some(open) = session.transaction() {
-        if !unlocked.is_empty() {
-            open.lock_keys(unlocked, LockOptions::default()).await?;
-        }
         updater.writer.lock_parents(open).await?;
     }
     Ok(updater.counts)
@@ -56,7 +57,7 @@ struct Updater<'a> {
     omitted: &'a [ColumnId],
     targets: Vec<Target<'a>>,
     view_checks: Vec<ViewChecks>,
-    /// What UPDATE IGNORE has looked up: rows in the way are kept, with a warning.
+    /// What UPDATE IGNORE has looked up for the current chunk: rows in the way are kept, with a warning.
     existing: Existing,
     writer: RowWriter,
     counts: Counts,
@@ -86,53 +87,56 @@ impl<'a> Updater<'a> {
         Ok(Self { node, context, types, omitted, targets, view_checks, existing, writer, counts })
     }
 
-    /// Updates at most one row. Returns the keys that remain to be locked.
+    /// Updates at most one row.
     async fn update_by_key(
         &mut self,
         session: &mut dyn WriteSession,
         lookup: &KeyLookup<'_>,
-    ) -> Result<Vec<Key>, DmlError> {
+    ) -> Result<(), DmlError> {
         session.check_writer()?;
         let found = loop {
             match lookup.find(session.writing()?, &self.targets[0], self.context).await? {
                 Some(found) => break found,
                 // Another transaction may be about to commit the row. The commit of this one would not wait for it.
                 None if session.start_locking(self.context) => {}
-                None => return Ok(Vec::new()),
+                None => return Ok(()),
             }
         };
         let place = found.old.place.clone();
         self.update_row(session, 0, found, (&[], 0)).await?;
-        Ok(if self.locks_unchanged(session) {
-            vec![self.targets[0].layout.key_at(&place)]
-        } else {
-            Vec::new()
-        })
+        if self.locks_unchanged(session) {
+            session.writing()?.lock_found(vec![self.targets[0].layout.key_at(&place)]).await?;
+        }
+        Ok(())
     }
 
-    /// Updates the rows that the plan's operators return. Returns the keys that remain to be locked.
+    /// Updates the rows that the plan's operators return.
     async fn update_all(
         &mut self,
         session: &mut dyn WriteSession,
         attempts: &mut Attempts,
         planned: &Planned,
-    ) -> Result<Vec<Key>, DmlError> {
+    ) -> Result<(), DmlError> {
         let (input, context) = (&*self.node.child, self.context);
-        let finder = |target| ChunkRows::new(target, self.types, context.eval);
-        let mut finders: Vec<_> = self.targets.iter().map(finder).collect();
         let mut rows = WriterInput::open(session, input, planned, context).await?;
         // As for a single key.
-        if rows.buffered().is_some_and(<[Chunk]>::is_empty)
+        if rows.stored().is_some_and(StoredRows::is_empty)
             && matches!(reading(input), Reading::Points)
             && session.start_locking(context)
         {
             rows = WriterInput::open(session, input, planned, context).await?;
         }
-        if let Some(chunks) = rows.buffered() {
-            lock_targets(session, attempts, &self.targets, &mut finders, input, chunks).await?;
+        let finder = |(target, own): (&Target<'_>, &planner::UpdateTarget)| {
+            let is_read = read_columns(self.types.len(), &own.table, &[], &own.assignments);
+            ChunkRows::new(target, planned, is_read, context.eval)
+        };
+        let mut finders: Vec<_> = self.targets.iter().zip(&self.node.targets).map(finder).collect();
+        if let Some(stored) = rows.stored() {
+            lock_targets(session, attempts, &self.targets, &mut finders, input, stored).await?;
         }
         while let Some(chunk) = rows.next(session).await? {
             session.check_writer()?;
+            self.existing = Existing::default();
             for (number, finder) in finders.iter_mut().enumerate() {
                 let target = &self.targets[number];
                 let fresh = finder.fresh_rows(session.writing()?, target, &chunk).await?;
@@ -146,11 +150,18 @@ impl<'a> Updater<'a> {
                 }
             }
         }
-        // Streamed rows could not be locked in advance.
-        if !self.locks_unchanged(session) && rows.buffered().is_some() {
-            return Ok(Vec::new());
-        }
-        Ok(finders.iter().zip(&self.targets).flat_map(|(finder, target)| finder.met_keys(target)).collect())
+        let unlocked = match rows {
+            WriterInput::Stored { rows, .. } if self.locks_unchanged(session) => {
+                target_keys(session.writing()?, &self.targets, &finders, &rows).await?
+            }
+            WriterInput::Stored { .. } | WriterInput::Scanned { .. } => return Ok(()),
+            // These rows could not be locked in advance. The statement has one target.
+            WriterInput::Called(_) => {
+                self.locks_unchanged(session);
+                finders.swap_remove(0).into_met_keys()
+            }
+        };
+        unlocked.lock(session.writing()?, Purpose::Change).await
     }
 
     /// Whether rows that were found but not changed must now be locked. An optimistic commit would not wait for the
@@ -174,7 +185,7 @@ impl<'a> Updater<'a> {
         let Some(open) = session.transaction() else { return Ok(()) };
         let Some(old) = self.writer.current(open, &target.layout, old)? else { return Ok(()) };
         let mut new_row = old.row.clone();
-        let mut assigned = Vec::with_capacity(assignments.len());
+        let mut assigned = Assigned::new();
         for (position, assignment) in assignments.iter().enumerate() {
             match &assignment.value {
                 None if target.maker.table.columns[assignment.column].is_generated() => {}
@@ -187,7 +198,7 @@ impl<'a> Updater<'a> {
                         Some(Some(values)) => values.datum(index, 0, from),
                         _ => value.eval_row(self.context.eval, &input, self.types)?,
                     };
-                    target.maker.assign(&mut new_row, assignment.column, &value, from)?;
+                    target.maker.assign_owned(&mut new_row, assignment.column, value, from)?;
                 }
             }
             assigned.push(assignment.column);
@@ -233,11 +244,11 @@ impl<'a> Updater<'a> {
             maker.warn(ErrorCode::DupEntry, layout.duplicate(other.index.as_ref(), new_row).to_string());
             return Ok(());
         }
-        let omitted = open.before_update(layout, &old.place, self.omitted);
+        let omitted = open.before_update(layout, &old.place, self.omitted)?;
         if !self.writer.apply(session, layout, Change::Update(before, after)).await? {
             return Ok(());
         }
-        session.writing()?.after_update(layout, omitted);
+        session.writing()?.after_update(layout, omitted)?;
         self.counts.changed += 1;
         self.counts.affected += 1;
         if let Some(value) =

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use tidewater_catalog::{IndexInfo, InfoSchema, TableInfo};
-use tidewater_codec::{RowPlace, TableId};
+use tidewater_codec::{Key, RowPlace, TableId};
 use tidewater_ddl::StatsScope;
 use tidewater_expr::EvalContext;
 use tidewater_statement::{Planned, convert_context};
 use tidewater_table::{TableLayout, mutation};
-use tidewater_txn::LockOptions;
+use tidewater_txn::internal::lookup;
+use tidewater_txn::{LockOptions, TxnError, Write};
 use tidewater_types::{Datum, Warning, WarningLevel, Warnings, on_heap};
 
 use crate::changes::OldRow;
@@ -19,6 +20,13 @@ use crate::session::WriteSession;
 use crate::transaction::WriteTransaction;
 
 type Row<'r> = (&'r [Datum], &'r RowPlace);
+
+impl WriteTransaction {
+    /// Returns what the transaction has written to a key.
+    pub(crate) fn own_write(&self, key: &Key) -> Result<Option<Write>, TxnError> {
+        lookup(self.txn.buffer(), key.as_bytes())
+    }
+}
 
 /// What happens to a row.
 #[derive(Clone, Copy)]
@@ -58,8 +66,8 @@ impl Change<'_> {
             else {
                 continue;
             };
-            let value = match open.txn.buffer().get(key.as_bytes()) {
-                Some(write) => write.value.clone(),
+            let value = match open.own_write(&key)? {
+                Some(write) => write.value,
                 None => open.writer_snapshot().get(&key).await?,
             };
             if let Some(value) = value
@@ -70,7 +78,7 @@ impl Change<'_> {
         }
         self.write_to_buffer(open, layout)?;
         for (index, key, value) in of_others {
-            match open.txn.buffer().get(key.as_bytes()).map(|write| write.value.clone()) {
+            match open.own_write(&key)?.map(|write| write.value) {
                 Some(None) => open.txn.put(key, value)?,
                 Some(Some(written)) if written != value => {
                     return Err(layout.duplicate(Some(index), row).into());
@@ -223,6 +231,21 @@ impl RowWriter {
         }
     }
 
+    /// Prepares the foreign key checks of rows that are about to be inserted.
+    pub(crate) async fn expect_inserts(
+        &mut self,
+        open: &WriteTransaction,
+        table: &TableInfo,
+        rows: &[Vec<Datum>],
+    ) -> Result<(), DmlError> {
+        match &mut self.keys {
+            Some((schema, keys)) if rows.len() > 1 => {
+                on_heap(|| keys.find_parents(schema, open, table, rows)).await
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Whether deleting a row of the table may concern other rows.
     pub(crate) fn has_side_effects(&self, table: &TableInfo) -> bool {
         let references = |schema: &InfoSchema| {
@@ -242,10 +265,7 @@ impl RowWriter {
         if let Some((_, keys)) = &mut self.keys
             && !keys.parents_to_lock.is_empty()
         {
-            let mut keys = std::mem::take(&mut keys.parents_to_lock);
-            // Written keys are locked exclusively.
-            keys.retain(|key| open.txn.buffer().get(key.as_bytes()).is_none());
-            open.lock_keys_shared(keys, LockOptions::default()).await?;
+            on_heap(|| keys.lock_parents(open)).await?;
         }
         Ok(())
     }
@@ -258,7 +278,7 @@ impl RowWriter {
         read: OldRow,
     ) -> Result<Option<OldRow>, DmlError> {
         if (self.meets_own_changes || self.keys.as_ref().is_some_and(|(_, keys)| keys.has_cascaded))
-            && let Some(write) = open.txn.buffer().get(layout.key_at(&read.place).as_bytes())
+            && let Some(write) = open.own_write(&layout.key_at(&read.place))?
         {
             return write.value.as_ref().map(|stored| OldRow::decode(layout, read.place, stored)).transpose();
         }

@@ -10,6 +10,7 @@ use std::io::Read;
 
 use tidewater_accounts::Rights;
 use tidewater_delimited::{LineMapping, LineReader, statement_file};
+use tidewater_executor::MemoryReservation;
 use tidewater_parser::ast::{LoadConflict, LoadData};
 use tidewater_rows::reaches_other_rows;
 use tidewater_types::{Collation, Datum, ErrorCode, FieldType, SqlError};
@@ -17,7 +18,7 @@ use tidewater_types::{Collation, Datum, ErrorCode, FieldType, SqlError};
 use crate::context::Statement;
 use crate::dml::DmlSession;
 use crate::environment::Environment;
-use crate::error::sql_error;
+use crate::error::{from_exec, sql_error};
 use crate::infile::{Destination, LocalInfile};
 use crate::prepared::Parameter;
 use crate::result::{OkResult, StatementResult};
@@ -25,8 +26,9 @@ use crate::transaction::TransactionState;
 
 use batches::{Committing, Written};
 
-/// Rows of one batch.
+/// Rows and file bytes of one batch.
 const BATCH_ROWS: usize = 5_000;
+const BATCH_BYTES: usize = 8 << 20;
 /// Rows and file bytes of later batches where a row is one key. They fit one request, and so commit in one phase.
 const ONE_PHASE_ROWS: usize = 4_000;
 const ONE_PHASE_BYTES: usize = 512 << 10;
@@ -37,6 +39,8 @@ const READ_BYTES: usize = 1 << 20;
 /// Parses the file's bytes and writes rows.
 pub(crate) struct Loader {
     reader: LineReader,
+    /// For the line whose end has not been read.
+    memory: MemoryReservation,
     mapping: LineMapping,
     rows: Vec<Vec<Datum>>,
     /// The length of their lines.
@@ -90,6 +94,7 @@ impl Loader {
         let collation = Collation::from_name(env.vars.by_name("collation_database")).unwrap_or_default();
         let mut loader = Loader {
             reader: LineReader::new(load, &table, env.vars.by_name("character_set_database"))?,
+            memory: env.exec_context_in_memory(env.eval_context(transaction)).memory.reservation(),
             mapping: LineMapping::new(load, &table, collation),
             rows: Vec::new(),
             row_bytes: 0,
@@ -147,7 +152,7 @@ impl Loader {
                 self.flush(session).await?;
             }
         }
-        Ok(())
+        self.memory.resize(self.reader.unread_bytes()).map_err(from_exec)
     }
 
     /// The file has ended.
@@ -179,7 +184,7 @@ impl Loader {
 
     fn is_batch_full(&self) -> bool {
         if self.is_indexed || self.records == 0 {
-            return self.rows.len() >= BATCH_ROWS;
+            return self.rows.len() >= BATCH_ROWS || self.row_bytes >= BATCH_BYTES;
         }
         self.rows.len() >= ONE_PHASE_ROWS || self.row_bytes >= ONE_PHASE_BYTES
     }

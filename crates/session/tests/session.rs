@@ -38,6 +38,8 @@ mod isolation;
 mod keyed_statements;
 #[path = "session/kill.rs"]
 mod kill;
+#[path = "session/large_statements.rs"]
+mod large_statements;
 #[path = "session/lifecycle.rs"]
 mod lifecycle;
 #[path = "session/load_data.rs"]

@@ -13,7 +13,7 @@ use tidewater_txn::LockOptions;
 use tidewater_txn::internal::{is_unseen, prefers_values_with_locks};
 use tidewater_types::{Datum, FieldType, on_heap};
 
-use super::{FoundRow, OldRow, Target, is_changing};
+use super::{FoundRow, OldRow, Target, is_changing, read_columns};
 use crate::error::DmlError;
 use crate::large_values::unused_columns;
 use crate::plans::input_types;
@@ -148,12 +148,7 @@ impl Columns {
         let columns = &table.source.info.columns;
         let is_decoded: Vec<_> =
             (0..columns.len()).map(|offset| point.columns.contains(&ScanColumn::Column(offset))).collect();
-        // The condition of a view may read any column.
-        let mut is_read = vec![!table.view_checks.is_empty(); point.columns.len()];
-        let values = assignments.unwrap_or_default().iter().flat_map(|assignment| &assignment.value);
-        for expr in conditions.iter().chain(values) {
-            expr.columns(&mut |column| is_read[column.index] = true);
-        }
+        let is_read = read_columns(point.columns.len(), table, conditions, assignments.unwrap_or_default());
         let mut omitted_by_delete = unused_columns(planned, Scope::Transaction).to_vec();
         omitted_by_delete.extend(unread_large_columns(&table.source.info, &point.columns));
         omitted_by_delete.sort_unstable();

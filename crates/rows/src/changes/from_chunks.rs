@@ -1,29 +1,35 @@
 //! The rows to change as operators return them: the table's row and its place out of a joined row.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tidewater_chunk::Chunk;
-use tidewater_codec::{Key, RowPlace};
+use tidewater_codec::RowPlace;
 use tidewater_distsql::HandleReader;
 use tidewater_executor::ExecError;
 use tidewater_expr::EvalContext;
 use tidewater_planner::PhysicalPlan;
-use tidewater_txn::LockOptions;
+use tidewater_statement::Planned;
 use tidewater_types::{Datum, FieldType};
 
 use super::{FoundRow, OldRow, Target, is_changing};
 use crate::contention::Attempts;
 use crate::error::DmlError;
-use crate::plans::{Reading, reading};
+use crate::key_set::{KeySet, Purpose};
+use crate::plans::{Reading, input_types, notes_rows, reading};
 use crate::session::WriteSession;
+use crate::stored_rows::StoredRows;
 use crate::transaction::WriteTransaction;
 
 /// Finds the rows of one target in the chunks of a statement's input.
 pub(crate) struct ChunkRows<'p> {
     types: &'p [FieldType],
     handles: HandleReader,
-    /// The rows that were met.
-    met: BTreeSet<RowPlace>,
+    /// For each column of the input, whether an expression reads it.
+    is_read: Vec<bool>,
+    /// The rows that are not to be changed, or not again.
+    met: KeySet,
+    /// Whether each row is added to `met`.
+    notes_rows: bool,
 }
 
 /// The rows of a chunk that are to be changed.
@@ -41,7 +47,7 @@ pub(crate) async fn lock_targets(
     targets: &[Target<'_>],
     finders: &mut [ChunkRows<'_>],
     plan: &PhysicalPlan,
-    chunks: &[Chunk],
+    rows: &StoredRows,
 ) -> Result<(), DmlError> {
     let Some(open) = session.transaction().filter(|open| open.is_pessimistic()) else { return Ok(()) };
     // Point reads have locked their rows.
@@ -49,33 +55,57 @@ pub(crate) async fn lock_targets(
         return Ok(());
     }
 
-    let mut rows = Vec::new();
-    for (index, (target, finder)) in targets.iter().zip(&*finders).enumerate() {
-        for chunk in chunks {
-            let places = finder.places(chunk)?.into_iter();
-            rows.extend(places.map(|(_, place)| (target.layout.key_at(&place), index, place)));
+    let mut keys = target_keys(open, targets, finders, rows).await?;
+    if attempts.may_ignore_new_rows(plan) {
+        let (mut locked, mut new) = (KeySet::default(), KeySet::default());
+        for key in keys.keys() {
+            let key = key?;
+            let set = if open.txn.holds_lock(&key) { &mut locked } else { &mut new };
+            set.insert(&open.txn, key)?;
+        }
+        if let [finder] = finders
+            && attempts.has_locked(locked.len())
+        {
+            (keys, finder.met) = (locked, new);
         }
     }
-    let count_locked = || rows.iter().filter(|(key, ..)| open.txn.holds_lock(key)).count();
-    if attempts.ignores_new_rows(plan, count_locked) {
-        for (_, index, place) in rows.extract_if(.., |(key, ..)| !open.txn.holds_lock(key)) {
-            finders[index].met.insert(place);
+    let locked = keys.lock(open, Purpose::Change).await;
+    if locked.is_ok() || keys.keys().all(|key| key.is_ok_and(|key| open.txn.holds_lock(&key))) {
+        attempts.note_complete_attempt(keys.len());
+    }
+    locked
+}
+
+/// The keys of all rows to change.
+pub(crate) async fn target_keys(
+    open: &WriteTransaction,
+    targets: &[Target<'_>],
+    finders: &[ChunkRows<'_>],
+    rows: &StoredRows,
+) -> Result<KeySet, DmlError> {
+    let (mut keys, mut pass) = (KeySet::default(), rows.pass().await?);
+    while let Some(chunk) = pass.next().await? {
+        for (target, finder) in targets.iter().zip(finders) {
+            for (_, place) in finder.places(&chunk)? {
+                keys.insert(&open.txn, target.layout.key_at(&place))?;
+            }
         }
     }
-    let keys: Vec<_> = rows.iter().map(|(key, ..)| key.clone()).collect();
-    let locked = open.lock_keys(keys, LockOptions::default()).await;
-    if locked.is_ok() || rows.iter().all(|(key, ..)| open.txn.holds_lock(key)) {
-        attempts.note_complete_attempt(rows.len());
-    }
-    locked.map(drop)
+    Ok(keys)
 }
 
 impl<'p> ChunkRows<'p> {
-    /// `types` are those of the chunks.
-    pub(crate) fn new(target: &Target<'_>, types: &'p [FieldType], eval: &EvalContext) -> Self {
+    /// `is_read` marks the columns that [`FoundRow::input`] needs.
+    pub(crate) fn new(
+        target: &Target<'_>,
+        planned: &'p Planned,
+        is_read: Vec<bool>,
+        eval: &EvalContext,
+    ) -> Self {
         let handles =
             HandleReader::new(&target.layout.info, target.positions.handle.clone(), &eval.time_zone);
-        Self { types, handles, met: BTreeSet::new() }
+        let (types, notes_rows) = (input_types(planned), notes_rows(planned));
+        Self { types, handles, is_read, met: KeySet::default(), notes_rows }
     }
 
     /// The rows of a chunk that the statement has not met: a row that joins with several others is changed once.
@@ -86,7 +116,13 @@ impl<'p> ChunkRows<'p> {
         chunk: &Chunk,
     ) -> Result<Fresh, DmlError> {
         let mut places = self.places(chunk)?;
-        places.retain(|(_, place)| self.met.insert(place.clone()));
+        if self.notes_rows || !self.met.is_empty() {
+            for (index, place) in std::mem::take(&mut places) {
+                if self.met.insert(&open.txn, target.layout.key_at(&place))? {
+                    places.push((index, place));
+                }
+            }
+        }
         let full = match is_changing(&target.layout.info) {
             true => Box::pin(full_rows(open, target, &places)).await?,
             false => BTreeMap::new(),
@@ -94,9 +130,9 @@ impl<'p> ChunkRows<'p> {
         Ok(Fresh { places, full })
     }
 
-    /// The keys of the rows that the statement has met.
-    pub(crate) fn met_keys(&self, target: &Target<'_>) -> impl Iterator<Item = Key> {
-        self.met.iter().map(|place| target.layout.key_at(place))
+    /// The keys of the rows that were met, if the statement [notes them](notes_rows).
+    pub(crate) fn into_met_keys(self) -> KeySet {
+        self.met
     }
 
     /// The places of a chunk's rows, without those where an outer join found no row.
@@ -117,11 +153,14 @@ impl<'p> ChunkRows<'p> {
         (index, place): (usize, RowPlace),
         full: &BTreeMap<RowPlace, Vec<Datum>>,
     ) -> FoundRow {
-        let input = chunk.row(index, self.types);
+        let value_at = |position: usize| chunk.datum(index, position, &self.types[position]);
+        let read =
+            |(position, is_read): (usize, &bool)| if *is_read { value_at(position) } else { Datum::Null };
+        let input = self.is_read.iter().enumerate().map(read).collect();
         let mut row = full.get(&place).cloned().unwrap_or_else(|| target.maker.blank());
         for (offset, value) in row.iter_mut().enumerate() {
             if let Some(position) = target.position(offset) {
-                *value = input[position].clone();
+                *value = value_at(position);
             }
         }
         // The child computed them by the session's rules, those who wrote the index entries did not.
@@ -142,8 +181,8 @@ async fn full_rows(
     let stored = snapshot.batch_get(keys.iter().map(|(_, key)| key)).await?;
     let mut rows = BTreeMap::new();
     for (place, key) in &keys {
-        let value = match open.txn.buffer().get(key.as_bytes()) {
-            Some(write) => write.value.clone(),
+        let value = match open.own_write(key)? {
+            Some(write) => write.value,
             None => stored.get(key).cloned(),
         };
         if let Some(value) = value {

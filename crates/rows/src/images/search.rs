@@ -219,8 +219,8 @@ impl RowSearch {
     }
 
     async fn get(&self, open: &WriteTransaction, key: &Key) -> Result<Option<Bytes>, DmlError> {
-        if let Some(write) = open.txn.buffer().get(key.as_bytes()) {
-            return Ok(write.value.clone());
+        if let Some(write) = open.own_write(key)? {
+            return Ok(write.value);
         }
         match self.stored.get(key) {
             Some(value) => Ok(Some(value.clone())),

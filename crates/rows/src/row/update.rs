@@ -3,12 +3,16 @@
 //! As in MySQL, generated columns and CHECK constraints are evaluated only if they read a column that the statement
 //! sets. A row that was written under another SQL mode or time zone can thus be updated, and keeps its stored values.
 
+use smallvec::SmallVec;
 use tidewater_catalog::ColumnInfo;
 use tidewater_expr::Expr;
 use tidewater_types::Datum;
 
 use super::RowMaker;
 use crate::error::DmlError;
+
+/// The offsets of the columns that an update sets.
+pub(crate) type Assigned = SmallVec<[usize; 8]>;
 
 impl RowMaker {
     /// Computes the generated columns of an updated row, and returns the result of [`Self::keeps_checks`]. `assigned`
@@ -17,7 +21,7 @@ impl RowMaker {
         &self,
         old: &[Datum],
         row: &mut [Datum],
-        mut assigned: Vec<usize>,
+        mut assigned: Assigned,
     ) -> Result<bool, DmlError> {
         for assignment in &self.generated {
             let Some(expression) = &assignment.value else { continue };

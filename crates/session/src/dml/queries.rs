@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tidewater_rows::internal::{StoredRows, store_locking};
 use tidewater_rows::{Calls, DmlError, Hooks, Host, RowsRead};
 use tidewater_types::SqlError;
 
@@ -17,7 +18,7 @@ pub(crate) async fn read_locking(
     session: &mut dyn DmlSession,
     planned: &Planned,
     context: &Statement,
-) -> Result<RowsRead, SqlError> {
+) -> Result<Source, SqlError> {
     let (env, transaction) = session.state();
     let autocommit = !transaction.locks_reads(env);
     if autocommit {
@@ -28,9 +29,14 @@ pub(crate) async fn read_locking(
         transaction.open(env).await?;
         transaction.enter_tables_of(env, planned).await?;
         let context = write_context(env, transaction, context);
-        tidewater_rows::read_locking(session, planned, &context).await
+        Ok(match store_locking(session, planned, &context).await? {
+            StoredRows::InMemory(RowsRead { chunks, memory }) => {
+                Source::Held { chunks: chunks.into(), _memory: memory }
+            }
+            StoredRows::InFile(file) => Source::Inline(file.scan().await?),
+        })
     };
-    let rows = rows.await;
+    let rows: Result<_, DmlError> = rows.await;
     let (env, transaction) = session.state();
     let rows = transaction.end_statement(env, rows).await;
     // Only a stored function can have written.

@@ -250,8 +250,7 @@ impl Session {
         let plan = &*planned.plan;
         if plan.traits.takes_locks {
             self.transaction.refuse_writes_in_stale_read()?;
-            let rows = on_heap(|| dml::read_locking(self, planned, context)).await?;
-            let source = Source::Held { chunks: rows.chunks.into(), _memory: rows.memory };
+            let source = on_heap(|| dml::read_locking(self, planned, context)).await?;
             return Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(QueryEnd::new(&self.env))));
         }
         if self.env.db.locks.has_table_locks() {

@@ -1,0 +1,91 @@
+//! The keys that a statement has to remember, in memory while they are few and in temporary files otherwise.
+
+use std::collections::BTreeSet;
+
+use tidewater_codec::Key;
+use tidewater_txn::internal::spill;
+use tidewater_txn::{LockOptions, LockWait, Transaction, TxnError};
+
+use crate::error::DmlError;
+use crate::transaction::WriteTransaction;
+
+/// What a key takes in a set or in a lock request, beside its bytes.
+pub(crate) const KEY_BYTES: usize = 96;
+
+/// The memory that one collection of a statement may take. A transaction that cannot spill sets no bound.
+pub(crate) fn collection_bytes_max(txn: &Transaction) -> usize {
+    spill(txn).map_or(usize::MAX, |spill| spill.threshold() / 8)
+}
+
+/// An ordered set of keys.
+#[derive(Default)]
+pub(crate) struct KeySet {
+    listed: BTreeSet<Key>,
+}
+
+/// Why keys are locked.
+#[derive(Clone, Copy)]
+pub(crate) enum Purpose {
+    /// They are rows that the statement has read and may change.
+    Change,
+    /// They are parents of the statement's rows.
+    Refer,
+}
+
+impl KeySet {
+    pub(crate) fn len(&self) -> usize {
+        self.listed.len()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.listed.is_empty()
+    }
+
+    /// Adds a key, and returns whether it is new.
+    pub(crate) fn insert(&mut self, _: &Transaction, key: Key) -> Result<bool, TxnError> {
+        Ok(self.listed.insert(key))
+    }
+
+    /// Returns the keys in ascending order.
+    pub(crate) fn keys(&self) -> Box<dyn Iterator<Item = Result<Key, TxnError>> + Send + '_> {
+        Box::new(self.listed.iter().cloned().map(Ok))
+    }
+
+    /// Locks the keys in ascending order, a page at a time.
+    pub(crate) async fn lock(&self, open: &mut WriteTransaction, purpose: Purpose) -> Result<(), DmlError> {
+        let (mut keys, bytes_max) = (self.keys().peekable(), collection_bytes_max(&open.txn));
+        while keys.peek().is_some() {
+            open.interrupt.check()?;
+            open.charge_writes()?;
+            let (mut page, mut bytes) = (Vec::new(), 0);
+            while bytes <= bytes_max
+                && let Some(key) = keys.next().transpose()?
+            {
+                bytes += key.as_bytes().len() + KEY_BYTES;
+                if purpose.needs_lock(open, &key)? {
+                    page.push(key);
+                }
+            }
+            match purpose {
+                // A conflict is reported when all rows are locked, or the statement could restart for every page.
+                Purpose::Change if keys.peek().is_some() => {
+                    open.lock_page(page, false, LockWait::Default).await?
+                }
+                Purpose::Change => open.lock_found(page).await?,
+                // A range cannot replace these locks: a store reports the commit of their holder as a conflict.
+                Purpose::Refer => drop(open.lock_keys_shared(page, LockOptions::default()).await?),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Purpose {
+    fn needs_lock(self, open: &WriteTransaction, key: &Key) -> Result<bool, TxnError> {
+        match self {
+            Self::Change => Ok(true),
+            // Written keys are locked exclusively.
+            Self::Refer => Ok(open.own_write(key)?.is_none()),
+        }
+    }
+}

@@ -23,6 +23,7 @@ use tidewater_catalog::{Job, JobError, JobKind, PartitionInfo, Storage, TableInf
 use tidewater_codec::{IndexId, Key, PhysicalTableId, RowPlace, StartTs, TableId, index_value, physical_key};
 use tidewater_expr::Expr;
 use tidewater_table::{GeneratedColumns, Partitioner, TableError, TableLayout, mutation};
+use tidewater_txn::internal::lookup;
 use tidewater_txn::{Isolation, LockOptions, LockWait, Stage, Transaction, TxnError, TxnKind};
 use tidewater_types::{ErrorCode, TimeZone};
 
@@ -362,7 +363,7 @@ impl Batch<'_> {
                 continue;
             }
             let other =
-                match self.txn.buffer().get(entry.key.as_bytes()).and_then(|write| write.value.clone()) {
+                match lookup(self.txn.buffer(), entry.key.as_bytes())?.and_then(|write| write.value) {
                     Some(value) => Some(value),
                     None => present.get(&entry.key).cloned(),
                 };

@@ -36,7 +36,8 @@ pub trait DirtyRows: Send + Sync {
     fn page(&self, range: &Range<Key>, order: SortOrder, count: usize) -> Vec<(Bytes, Bytes)> {
         first_values(self.range(range).iter().map(|(key, value)| (key, value)), order, count)
     }
-    /// The keys of the written rows that have an entry in some ranges of an index; `None` if they are not known.
+    /// The keys of the written rows that have an entry in some ranges of an index, and possibly of others; `None` if
+    /// they are not known.
     fn by_index(
         &self,
         _ctx: &ExecContext,
@@ -44,6 +45,26 @@ pub trait DirtyRows: Send + Sync {
     ) -> Result<Option<BTreeSet<Bytes>>, ExecError> {
         Ok(None)
     }
+    /// Like [`Self::get`], for writes that may be in a file. Readers call only this.
+    #[doc(hidden)]
+    fn try_get(&self, key: &[u8]) -> Result<Option<Option<Bytes>>, TxnError> {
+        Ok(self.get(key))
+    }
+    /// Like [`Self::page`], for writes that may be in a file. Readers call only this.
+    #[doc(hidden)]
+    fn try_page(&self, range: &Range<Key>, order: SortOrder, count: usize) -> Result<DirtyPage, TxnError> {
+        let values = self.page(range, order, count);
+        Ok(if values.len() < count { DirtyPage::Last(values) } else { DirtyPage::Full(values) })
+    }
+}
+
+/// The first values of a range, at most as many as were asked for.
+#[non_exhaustive]
+pub enum DirtyPage {
+    /// More may follow. It is never empty, but may be short because its values are large.
+    Full(Vec<(Bytes, Bytes)>),
+    /// The range has no others.
+    Last(Vec<(Bytes, Bytes)>),
 }
 
 fn first_values<'w>(

@@ -17,6 +17,7 @@ use tidewater_executor::{ExecError, Operator};
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_meter::{ReadKind, TableRead, record_read};
 use tidewater_plan::{BatchPointGet, LockWait, PointGet, ScanColumn};
+use tidewater_txn::internal::lookup;
 use tidewater_txn::{Snapshot, WriteBuffer};
 use tidewater_types::FieldType;
 
@@ -59,8 +60,9 @@ pub async fn read_point(
             Target::Row(place) => (physical_key::row_key(place.table, &place.handle), Ok(place)),
             Target::Entry(id, key) => (key, Err(id)),
         };
-        let value = match written.and_then(|written| written.get(key.as_bytes())) {
-            Some(write) => write.value.clone(),
+        let own = written.map_or(Ok(None), |written| lookup(written, key.as_bytes())).map_err(ReadError::from)?;
+        let value = match own {
+            Some(write) => write.value,
             None => snapshot.get(&key).await.map_err(ReadError::from)?,
         };
         match (place, value, index) {
@@ -230,7 +232,7 @@ impl PointReader {
     async fn values(&self, keys: &[Key]) -> Result<Vec<Option<Bytes>>, ExecError> {
         let (mut found, mut wanted) = (vec![None; keys.len()], Vec::new());
         for (key, value) in keys.iter().zip(&mut found) {
-            let own = self.ctx.dirty.as_ref().and_then(|dirty| dirty.get(key.as_bytes()));
+            let own = self.ctx.dirty.as_ref().map_or(Ok(None), |dirty| dirty.try_get(key.as_bytes())).map_err(ReadError::from)?;
             match own.or_else(|| Some(self.ctx.cached.as_ref()?.of_key(key)?.get()?.data)) {
                 Some(known) => *value = known,
                 None => wanted.push((key, value)),

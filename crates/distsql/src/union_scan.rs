@@ -19,9 +19,11 @@ use tidewater_expr::Expr;
 use tidewater_plan::{PhysicalPlan, Ranges, UnionScan};
 use tidewater_types::{Datum, FieldType};
 
+pub use self::written::PAGE_BYTES;
 use self::written::Written;
 use crate::build::lookup_ranges;
 use crate::context::{DirtyRows, IndexSearch, ReadContext};
+use crate::error::ReadError;
 use crate::handles::HandleReader;
 use crate::reader::{planned_ranges, stored_in};
 
@@ -210,7 +212,8 @@ impl Operator for Unwritten {
             for row in 0..chunk.num_rows() {
                 let place = self.handles.place(&chunk, row, self.child.schema())?;
                 let key = place.map(|place| physical_key::row_key(place.table, &place.handle));
-                mask.push(key.is_none_or(|key| self.dirty.get(key.as_bytes()).is_none()));
+                let write = key.map_or(Ok(None), |key| self.dirty.try_get(key.as_bytes()));
+                mask.push(write.map_err(ReadError::from)?.is_none());
             }
             let kept = chunk.filter(&mask.into());
             if kept.num_rows() > 0 {

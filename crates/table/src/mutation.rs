@@ -2,6 +2,7 @@
 
 use tidewater_catalog::IndexInfo;
 use tidewater_codec::{Handle, Key, RowPlace};
+use tidewater_txn::internal::lookup;
 use tidewater_txn::{Locking, Transaction};
 use tidewater_types::Datum;
 
@@ -33,7 +34,7 @@ pub fn insert(
         // Nobody else has this id.
         txn.put_with(key, value, Locking::AtCommit)?;
     } else {
-        if is_live(txn, &key) {
+        if is_live(txn, &key)? {
             return Err(layout.duplicate(None, row));
         }
         put_unique(txn, key, value, uniqueness)?;
@@ -90,7 +91,7 @@ pub fn update(
     let new_key = layout.key_at(new_place);
     let value = layout.row_value(new_row)?;
     if moves {
-        if is_live(txn, &new_key) {
+        if is_live(txn, &new_key)? {
             return Err(layout.duplicate(None, new_row));
         }
         txn.delete(layout.key_at(old_place))?;
@@ -241,7 +242,7 @@ fn put_entry(
         txn.put_with(entry.key, entry.value, Locking::Guarded)?;
         return Ok(());
     }
-    if is_live(txn, &entry.key) {
+    if is_live(txn, &entry.key)? {
         return Err(layout.duplicate(Some(index), row));
     }
     put_unique(txn, entry.key, entry.value, uniqueness)
@@ -254,8 +255,8 @@ fn delete_entry(txn: &mut Transaction, entry: IndexEntry) -> Result<(), TableErr
 }
 
 /// Whether the transaction itself has put something there.
-fn is_live(txn: &Transaction, key: &Key) -> bool {
-    txn.buffer().get(key.as_bytes()).is_some_and(|write| write.value.is_some())
+fn is_live(txn: &Transaction, key: &Key) -> Result<bool, TableError> {
+    Ok(lookup(txn.buffer(), key.as_bytes())?.is_some_and(|write| write.value.is_some()))
 }
 
 fn is_on_any(index: &IndexInfo, offsets: &[usize]) -> bool {

@@ -9,7 +9,12 @@
 //!
 //! A statement reads what the transaction wrote before it while it writes itself, so it is given a copy: a
 //! [`BufferView`].
+//!
+//! The buffer of a SQL transaction moves its entries and its undo log to temporary files when they grow large; see
+//! [`crate::spill`]. The entries in memory then override the spilled ones, and the methods that lend references panic
+//! rather than answer from a part of the writes.
 
+mod search;
 mod view;
 mod writes;
 
@@ -23,9 +28,16 @@ use parking_lot::Mutex;
 use tidewater_codec::Key;
 
 pub use view::{BufferView, WrittenValues};
+pub use search::SecondaryIndex;
 pub use writes::Writes;
+pub(crate) use writes::{Overlay, live_value};
 
 use crate::TxnError;
+use crate::scan::Direction;
+use crate::spill::{Account, Layers, RunWriter, Spill, Tiers, contains};
+
+/// The memory of an entry besides its key and value: its part of a tree node, and the headers of two shared buffers.
+const ENTRY_BYTES: usize = 192;
 
 /// What a transaction does to a key, and how it is to be checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,13 +85,19 @@ pub struct Stage {
 #[derive(Debug, Default)]
 pub struct WriteBuffer {
     entries: BTreeMap<Bytes, Tracked>,
-    /// Sizes of all keys and values.
+    /// Sizes of the keys and values in `entries`.
     bytes: usize,
+    /// The changes of `entries` since the last spill. A key without a previous entry may have a spilled write.
     undo: Vec<Undo>,
+    /// Sizes of the previous values in `undo`.
+    undo_bytes: usize,
     stages: Vec<OpenStage>,
     stages_opened: u64,
     writes_undone: u64,
     copy: Mutex<Copied>,
+    /// Absent if the buffer never spills.
+    account: Option<Account>,
+    spilled: Tiers,
 }
 
 /// What readers were last given.
@@ -109,7 +127,7 @@ impl Copied {
 #[derive(Debug, Clone)]
 struct Tracked {
     write: Write,
-    /// The stage whose undo log has this key's previous state; zero if none.
+    /// The stage that can restore this key's previous state; zero if none. It is the epoch of the write in a run.
     logged_in: u64,
 }
 
@@ -117,6 +135,12 @@ struct Tracked {
 struct Undo {
     key: Bytes,
     previous: Option<Tracked>,
+}
+
+impl Undo {
+    fn bytes(&self) -> usize {
+        self.previous.as_ref().and_then(|previous| previous.write.value.as_ref()).map_or(0, Bytes::len)
+    }
 }
 
 #[derive(Debug)]
@@ -131,48 +155,40 @@ impl WriteBuffer {
         Self::default()
     }
 
-    /// How many keys are written.
+    /// How many keys are written. A key that is written again after a SQL transaction has spilled may count twice.
     pub fn len(&self) -> usize {
-        self.entries.len()
+        self.entries.len() + self.layers().writes()
     }
 
     /// Whether nothing is written.
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.entries.is_empty() && !self.has_spilled()
     }
 
-    /// Sizes of all keys and values.
+    /// Sizes of all keys and values, counted like [`Self::len`].
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.layers().bytes()
     }
 
     /// The write of a key.
     pub fn get(&self, key: &[u8]) -> Option<&Write> {
+        self.assert_in_memory();
         self.entries.get(key).map(|tracked| &tracked.write)
     }
 
     /// Writes a value.
     pub fn put(&mut self, key: Bytes, value: Bytes, locking: Locking) {
-        // What was presumed of the key before the transaction holds on: an insert may be overwritten and is still an
-        // insert.
-        let presumption = self.presumption(&key);
-        self.set(key, Write { value: Some(value), presumption, locking });
+        self.write_in_memory(key, Write { value: Some(value), presumption: Presumption::None, locking });
     }
 
     /// Writes a value to a key that must not exist before the transaction, or that the transaction itself deleted.
     pub fn insert(&mut self, key: Bytes, value: Bytes, locking: Locking) {
-        // A key that the transaction deleted is known not to exist from here on, whatever it was before.
-        let presumption = match self.get(&key) {
-            Some(known) => known.presumption,
-            None => Presumption::NotExists,
-        };
-        self.set(key, Write { value: Some(value), presumption, locking });
+        self.write_in_memory(key, Write { value: Some(value), presumption: Presumption::NotExists, locking });
     }
 
     /// Deletes a key.
     pub fn delete(&mut self, key: Bytes, locking: Locking) {
-        let presumption = self.presumption(&key);
-        self.set(key, Write { value: None, presumption, locking });
+        self.write_in_memory(key, Write { value: None, presumption: Presumption::None, locking });
     }
 
     /// The presumption about a key was checked: it need not be checked again. Survives going back to a stage only if
@@ -180,6 +196,9 @@ impl WriteBuffer {
     pub fn presumption_checked(&mut self, key: &[u8]) {
         if let Some(tracked) = self.entries.get_mut(key) {
             tracked.write.presumption = Presumption::None;
+        } else if self.layers().may_presume(key) {
+            // After an error the presumption stays, and is checked again.
+            drop(self.override_presumption(key));
         }
     }
 
@@ -199,7 +218,7 @@ impl WriteBuffer {
             return view.clone();
         }
         let all = self.entries.iter().map(|(key, tracked)| (key.clone(), tracked.write.value.clone()));
-        copy.view.insert(BufferView::new(all.collect())).clone()
+        copy.view.insert(BufferView::new(all.collect(), self.layers().clone())).clone()
     }
 
     /// Opens a stage.
@@ -216,6 +235,7 @@ impl WriteBuffer {
             self.stages.truncate(stage.depth);
             if self.stages.is_empty() {
                 self.undo.clear();
+                self.undo_bytes = 0;
             }
         }
     }
@@ -227,12 +247,23 @@ impl WriteBuffer {
         }
         let undo_start = self.stages[stage.depth].undo_start;
         while self.undo.len() > undo_start {
-            if let Some(Undo { key, previous }) = self.undo.pop() {
-                self.replace(key, previous);
+            if let Some(undo) = self.undo.pop() {
+                self.undo_bytes -= undo.bytes();
+                self.replace(undo.key, undo.previous);
                 self.writes_undone += 1;
             }
         }
+        if self.layers().has_since(stage.id) {
+            let before = self.len();
+            self.spilled.roll_back(stage.id);
+            // The entries of `override_presumption` are in no undo log.
+            self.entries.retain(|_, tracked| tracked.logged_in < stage.id);
+            self.bytes = self.entries.iter().map(|(key, tracked)| write_bytes(key, &tracked.write)).sum();
+            self.writes_undone += (before - self.len()) as u64;
+            *self.copy.get_mut() = Copied::default();
+        }
         self.stages.truncate(stage.depth);
+        self.report_memory();
     }
 
     /// The number of writes that rollbacks have undone.
@@ -247,19 +278,13 @@ impl WriteBuffer {
 
     /// The keys written since a stage was opened, in order.
     pub fn written_since(&self, stage: Stage) -> Vec<Bytes> {
-        if !self.is_open(stage) {
-            return Vec::new();
-        }
-        let mut keys: Vec<_> =
-            self.undo[self.stages[stage.depth].undo_start..].iter().map(|undo| undo.key.clone()).collect();
-        keys.sort_unstable();
-        keys.dedup();
-        keys
+        self.assert_in_memory();
+        self.logged_since(stage)
     }
 
     /// All writes in the order of their keys.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&Bytes, &Write)> {
-        self.entries.iter().map(|(key, tracked)| (key, &tracked.write))
+        self.range_bytes(&[], &[])
     }
 
     /// The writes to a range of keys, in order; an empty end is unbounded.
@@ -275,110 +300,234 @@ impl WriteBuffer {
         start: &[u8],
         end: &[u8],
     ) -> impl DoubleEndedIterator<Item = (&'a Bytes, &'a Write)> + use<'a> {
-        // A map panics on a range that ends before it starts.
-        let upper = match end {
-            [] => Bound::Unbounded,
-            end if end < start => Bound::Excluded(start),
-            end => Bound::Excluded(end),
-        };
-        let lower = if start.is_empty() { Bound::Unbounded } else { Bound::Included(start) };
-        self.entries.range::<[u8], _>((lower, upper)).map(|(key, tracked)| (key, &tracked.write))
+        self.assert_in_memory();
+        self.entries.range::<[u8], _>(bounds(start, end)).map(|(key, tracked)| (key, &tracked.write))
     }
 
     /// The write of a key, in memory or spilled.
+    #[inline]
     pub(crate) fn lookup(&self, key: &[u8]) -> Result<Option<Write>, TxnError> {
-        Ok(self.get(key).cloned())
+        match self.entries.get(key) {
+            Some(tracked) => Ok(Some(tracked.write.clone())),
+            None if self.has_spilled() => Ok(self.layers().get(key)?.map(|(write, _)| write)),
+            None => Ok(None),
+        }
     }
 
     /// A snapshot of the writes to a range; an empty end is unbounded. It copies the entries that are in memory.
     pub(crate) fn writes(&self, range: &Range<Key>) -> Writes {
-        Writes::new(self.range(range).map(|(key, write)| (key.clone(), write.clone())).collect())
+        Writes::new(self.in_memory(range).collect(), self.layers().clone(), range.clone(), 0)
     }
 
     /// A snapshot of the current writes to the keys that were written since a stage was opened.
     pub(crate) fn writes_since(&self, stage: Stage) -> Writes {
-        let with_write = |key: Bytes| self.get(&key).cloned().map(|write| (key, write));
-        Writes::new(self.written_since(stage).into_iter().filter_map(with_write).collect())
+        let (memory, layers) = if self.is_open(stage) && self.layers().has_since(stage.id) {
+            let since = self.entries.iter().filter(|(_, tracked)| tracked.logged_in >= stage.id);
+            (since.map(|(key, tracked)| (key.clone(), tracked.write.clone())).collect(), self.layers().clone())
+        } else {
+            let with_write = |key: Bytes| self.entries.get(&key).map(|tracked| (key, tracked.write.clone()));
+            (self.logged_since(stage).into_iter().filter_map(with_write).collect(), Layers::default())
+        };
+        Writes::new(memory, layers, Range::default(), stage.id)
+    }
+
+    /// The writes to a range, without a copy.
+    pub(crate) fn scan(&self, range: &Range<Key>, direction: Direction) -> Overlay<'_> {
+        Overlay::new(self.in_memory(range), self.layers().scan(range, direction, 0), direction)
     }
 
     /// Whether a range has a write. It is also true if a read error hides the answer.
     pub(crate) fn has_writes(&self, range: &Range<Key>) -> bool {
-        self.range(range).next().is_some()
+        self.entries.range::<[u8], _>(bounds_of(range)).next().is_some() || self.layers().has_any(range)
     }
 
     /// Whether some writes are in temporary files.
+    #[inline]
     pub(crate) fn has_spilled(&self) -> bool {
-        false
+        !self.layers().is_empty()
     }
 
     /// The memory of the writes and the undo log.
+    #[inline]
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.bytes + self.entries.len() * 192
+        self.bytes + self.entries.len() * ENTRY_BYTES + self.undo_bytes + self.undo.len() * size_of::<Undo>()
     }
 
     /// False if all writes lie below a range. This is much cheaper than a search.
     pub(crate) fn may_overlap(&self, range: &Range<Key>) -> bool {
-        self.entries.last_key_value().is_some_and(|(last, _)| &last[..] >= range.start.as_bytes())
-    }
-
-    /// Removes the writes to a range as if they had never been made.
-    pub(crate) fn forget(&mut self, range: &Range<Key>) {
-        let keys: Vec<Bytes> = self.range(range).map(|(key, _)| key.clone()).collect();
-        for key in keys {
-            self.replace(key, None);
-        }
-        let (start, end) = (range.start.as_bytes(), range.end.as_bytes());
-        let is_gone = |undo: &Undo| &undo.key[..] >= start && &undo.key[..] < end;
-        for stage in &mut self.stages {
-            stage.undo_start -= self.undo[..stage.undo_start].iter().filter(|undo| is_gone(undo)).count();
-        }
-        self.undo.retain(|undo| !is_gone(undo));
-    }
-
-    /// Forgets all writes but those to a range, and all stages.
-    pub(crate) fn keep_only(&mut self, range: &Range<Key>) {
-        if self.range(range).next().is_none() {
-            *self = Self { stages_opened: self.stages_opened, ..Self::default() };
-            return;
-        }
         let start = range.start.as_bytes();
-        let before = self.entries.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(start)));
-        let after = self.range_bytes(range.end.as_bytes(), &[]);
-        let others: Vec<Bytes> =
-            before.map(|(key, _)| key).chain(after.map(|(key, _)| key)).cloned().collect();
-        for key in others {
-            self.replace(key, None);
-        }
-        self.stages.clear();
-        self.undo.clear();
+        self.entries.last_key_value().is_some_and(|(last, _)| &last[..] >= start) || self.layers().reaches(start)
     }
 
-    fn presumption(&self, key: &[u8]) -> Presumption {
-        self.get(key).map_or(Presumption::None, |write| write.presumption)
+    pub(crate) fn enable_spill(&mut self, spill: &Arc<Spill>) {
+        self.account = Some(Account::new(spill));
     }
 
-    fn set(&mut self, key: Bytes, write: Write) {
+    pub(crate) fn spill(&self) -> Option<&Arc<Spill>> {
+        self.account.as_ref().map(Account::spill)
+    }
+
+    /// Makes a write, unless it fails. Its presumption applies only if the key has no write yet: an insert that is
+    /// overwritten is still an insert, and a key that the transaction deleted may have existed before.
+    pub(crate) fn write(&mut self, key: Bytes, mut write: Write) -> Result<(), TxnError> {
+        self.spill_if_due()?;
         let current = self.stages.last().map_or(0, |stage| stage.id);
         let added = write_bytes(&key, &write);
-        let tracked = Tracked { write, logged_in: current };
         self.copy.get_mut().outdate(&key, self.entries.len());
         match self.entries.entry(key) {
             Entry::Occupied(mut entry) => {
                 self.bytes -= write_bytes(entry.key(), &entry.get().write);
-                let key = entry.key().clone();
-                let previous = entry.insert(tracked);
+                write.presumption = entry.get().write.presumption;
+                let previous = entry.insert(Tracked { write, logged_in: current });
                 if current != 0 && previous.logged_in != current {
-                    self.undo.push(Undo { key, previous: Some(previous) });
+                    let undo = Undo { key: entry.key().clone(), previous: Some(previous) };
+                    self.undo_bytes += undo.bytes();
+                    self.undo.push(undo);
                 }
             }
             Entry::Vacant(entry) => {
-                if current != 0 {
-                    self.undo.push(Undo { key: entry.key().clone(), previous: None });
+                let (key, layers) = (entry.key(), self.spilled.layers());
+                // Entries of non-unique indexes arrive in random order, and need no search of the runs.
+                if layers.reaches(key) && (write.presumption != Presumption::None || layers.may_presume(key)) {
+                    write.presumption = layers.presumption(key)?.unwrap_or(write.presumption);
                 }
-                entry.insert(tracked);
+                if current != 0 {
+                    self.undo.push(Undo { key: key.clone(), previous: None });
+                }
+                entry.insert(Tracked { write, logged_in: current });
             }
         }
         self.bytes += added;
+        Ok(())
+    }
+
+    /// Removes a key from a buffer that has no stages and has not spilled.
+    pub(crate) fn erase(&mut self, key: Bytes) {
+        assert!(self.stages.is_empty() && !self.has_spilled(), "only a deletion overrides an earlier write");
+        self.replace(key, None);
+    }
+
+    /// Removes the writes to a range as if they had never been made.
+    pub(crate) fn forget(&mut self, range: &Range<Key>) {
+        let is_gone = |undo: &Undo| contains(range, &undo.key);
+        for stage in &mut self.stages {
+            stage.undo_start -= self.undo[..stage.undo_start].iter().filter(|undo| is_gone(undo)).count();
+        }
+        self.undo.retain(|undo| !is_gone(undo));
+        self.undo_bytes = self.undo.iter().map(Undo::bytes).sum();
+        self.remove_ranges(std::slice::from_ref(range));
+    }
+
+    /// Forgets all writes but those to a range with both bounds, and all stages.
+    pub(crate) fn keep_only(&mut self, range: &Range<Key>) {
+        if !self.has_writes(range) {
+            *self = Self { stages_opened: self.stages_opened, account: self.account.take(), ..Self::default() };
+            return self.report_memory();
+        }
+        self.stages.clear();
+        self.undo.clear();
+        self.undo_bytes = 0;
+        self.remove_ranges(&[Key::default()..range.start.clone(), range.end.clone()..Key::default()]);
+    }
+
+    /// Moves all entries and the undo log to a new run, if spilling is enabled. After an error no write is lost.
+    #[cold]
+    pub(crate) fn spill_now(&mut self) -> Result<(), TxnError> {
+        let Some(spill) = self.spill().filter(|_| !self.entries.is_empty()) else { return Ok(()) };
+        let stages = self.stage_ids();
+        let mut writer = RunWriter::new(spill, &stages, self.bytes)?;
+        let mut older: Vec<_> =
+            self.undo.iter().rev().filter_map(|undo| Some((&undo.key, undo.previous.as_ref()?))).collect();
+        // The sort is stable, so the versions of a key stay newest first.
+        older.sort_by_key(|(key, _)| *key);
+        let mut older = older.into_iter().peekable();
+        for (key, tracked) in &self.entries {
+            writer.next_key();
+            writer.add(key, tracked.logged_in, &tracked.write)?;
+            while let Some((_, tracked)) = older.next_if(|(older, _)| *older == key) {
+                writer.add(key, tracked.logged_in, &tracked.write)?;
+            }
+        }
+        assert!(older.next().is_none(), "every key in the undo log has an entry");
+        drop(older);
+        let spilled_bytes = self.spilled.push(writer)?;
+        (self.entries, self.bytes, self.undo, self.undo_bytes) = Default::default();
+        self.stages.iter_mut().for_each(|stage| stage.undo_start = 0);
+        *self.copy.get_mut() = Copied::default();
+        self.report_memory();
+        self.spilled.merge(&stages, spilled_bytes)
+    }
+
+    #[inline]
+    pub(crate) fn layers(&self) -> &Layers {
+        self.spilled.layers()
+    }
+
+    #[inline]
+    fn spill_if_due(&mut self) -> Result<(), TxnError> {
+        let memory = self.memory_bytes();
+        let is_due = self.account.as_mut().is_some_and(|account| account.update(memory, self.spilled.layers()));
+        if is_due { self.spill_now() } else { Ok(()) }
+    }
+
+    fn report_memory(&mut self) {
+        let memory = self.memory_bytes();
+        if let Some(account) = &mut self.account {
+            account.update(memory, self.spilled.layers());
+        }
+    }
+
+    #[track_caller]
+    fn assert_in_memory(&self) {
+        assert!(!self.has_spilled(), "a buffer that has spilled cannot lend its writes");
+    }
+
+    fn write_in_memory(&mut self, key: Bytes, write: Write) {
+        self.write(key, write).expect("a buffer that callers can change has no files");
+    }
+
+    /// Overrides a spilled write with a copy that has no presumption. Both have one epoch, and are undone together.
+    fn override_presumption(&mut self, key: &[u8]) -> Result<(), TxnError> {
+        if let Some((write, logged_in)) = self.layers().get(key)?
+            && write.presumption != Presumption::None
+        {
+            self.spill_if_due()?;
+            let write = Write { presumption: Presumption::None, ..write };
+            self.replace(Bytes::copy_from_slice(key), Some(Tracked { write, logged_in }));
+        }
+        Ok(())
+    }
+
+    fn in_memory<'a>(&'a self, range: &Range<Key>) -> impl DoubleEndedIterator<Item = (Bytes, Write)> + use<'a> {
+        self.entries.range::<[u8], _>(bounds_of(range)).map(|(key, tracked)| (key.clone(), tracked.write.clone()))
+    }
+
+    /// The keys that the undo log has for a stage, in order.
+    fn logged_since(&self, stage: Stage) -> Vec<Bytes> {
+        if !self.is_open(stage) {
+            return Vec::new();
+        }
+        let mut keys: Vec<_> =
+            self.undo[self.stages[stage.depth].undo_start..].iter().map(|undo| undo.key.clone()).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        keys
+    }
+
+    fn stage_ids(&self) -> Vec<u64> {
+        self.stages.iter().map(|stage| stage.id).collect()
+    }
+
+    fn remove_ranges(&mut self, ranges: &[Range<Key>]) {
+        let entries = ranges.iter().flat_map(|range| self.entries.range::<[u8], _>(bounds_of(range)));
+        for key in entries.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.replace(key, None);
+        }
+        let stages = self.stage_ids();
+        if self.has_spilled() && self.spilled.forget(ranges, &stages) {
+            *self.copy.get_mut() = Copied::default();
+        }
+        self.report_memory();
     }
 
     fn replace(&mut self, key: Bytes, tracked: Option<Tracked>) {
@@ -395,6 +544,16 @@ impl WriteBuffer {
         }
         assert!(self.bytes == 0 || !self.entries.is_empty(), "{} bytes of nothing", self.bytes);
     }
+}
+
+/// Bounds for a map, which panics on a range that ends before it starts. An empty end is unbounded.
+fn bounds<'a>(start: &'a [u8], end: &'a [u8]) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
+    let lower = if start.is_empty() { Bound::Unbounded } else { Bound::Included(start) };
+    (lower, if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end.max(start)) })
+}
+
+fn bounds_of(range: &Range<Key>) -> (Bound<&[u8]>, Bound<&[u8]>) {
+    bounds(range.start.as_bytes(), range.end.as_bytes())
 }
 
 fn write_bytes(key: &Bytes, write: &Write) -> usize {

@@ -195,6 +195,7 @@ impl TxnError {
             | Self::LockNotAvailable { .. }
             | Self::EntryTooLarge { .. }
             | Self::TooLarge { .. } => Remedy::ReportStatement,
+            Self::Store { .. } if crate::spill::file_failure(self).is_some() => Remedy::ReportStatement,
             Self::AssertionFailed { .. }
             | Self::CommitUnsure { .. }
             | Self::Finished { .. }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_codec::{Key, Pairs};
 pub use tidewater_proto::internal::rangelockpb::{HeldRange, Mode as RangeMode};
@@ -10,13 +11,14 @@ use tidewater_proto::{PdService, StoreConnector};
 use tidewater_types::internal::Shortcuts;
 use tidewater_types::on_heap;
 
-pub use crate::buffer::Writes;
+pub use crate::buffer::{SecondaryIndex, Writes};
 use crate::cluster::Cluster;
 use crate::keyspace::Mode;
-pub use crate::spill::{Spill, TempSpace};
+use crate::scan::Direction;
+pub use crate::spill::{MapCursor, Spill, SpillMap, TempSpace};
 use crate::transaction::RangeLocks;
 use crate::{
-    LockOptions, LockWait, Locked, Presumption, Stage, StoreReport, Transaction, TxnClient, TxnConfig,
+    BufferView, LockOptions, LockWait, Locked, Presumption, Stage, StoreReport, Transaction, TxnClient, TxnConfig,
     TxnError, Write, WriteBuffer,
 };
 
@@ -81,6 +83,30 @@ pub fn has_spilled(buffer: &WriteBuffer) -> bool {
 /// Returns the memory of a transaction's writes, undo log and locks.
 pub fn memory_bytes(txn: &Transaction) -> usize {
     txn.memory_bytes()
+}
+
+/// Like [`lookup`], in a view: a value, or `None` for a deletion.
+#[inline]
+pub fn view_lookup(view: &BufferView, key: &[u8]) -> Result<Option<Option<Bytes>>, TxnError> {
+    view.lookup(key)
+}
+
+/// Like [`has_writes`], in a view.
+pub fn view_has_writes(view: &BufferView, range: &Range<Key>) -> bool {
+    view.has_writes(range)
+}
+
+/// The pairs of a view, without deletions.
+pub type ViewValues<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), TxnError>> + 'a>;
+
+/// Returns the values in a range of a view, in ascending order of their keys.
+pub fn view_values<'a>(view: &'a BufferView, range: &Range<Key>) -> ViewValues<'a> {
+    Box::new(view.scan(range, Direction::Forward))
+}
+
+/// Returns the values in a range of a view, in descending order of their keys.
+pub fn view_values_reverse<'a>(view: &'a BufferView, range: &Range<Key>) -> ViewValues<'a> {
+    Box::new(view.scan(range, Direction::Backward))
 }
 
 /// Whether a read followed by a lock costs a transaction two messages, so that the lock should return the value.

@@ -39,7 +39,7 @@ impl OwnRows {
 
     /// Whether something is written there, between two transactions.
     pub fn has_any(&self, range: &Range<Key>) -> bool {
-        self.rows.lock().range(range).next().is_some()
+        self.rows.lock().has_writes(range)
     }
 
     /// Removes keys for good, between two transactions.
@@ -68,6 +68,9 @@ impl Borrowed {
     pub(crate) fn new(home: Arc<OwnRows>, buffer: &mut WriteBuffer) -> Self {
         let mut rows = home.rows.lock();
         let start = (!rows.is_empty()).then(|| {
+            if let Some(spill) = buffer.spill() {
+                rows.enable_spill(spill);
+            }
             std::mem::swap(buffer, &mut rows);
             buffer.stage()
         });

@@ -23,6 +23,16 @@ pub(crate) enum Direction {
     Backward,
 }
 
+impl Direction {
+    /// `Less` if a scan meets the first key before the second.
+    pub(crate) fn order(self, first: &[u8], second: &[u8]) -> std::cmp::Ordering {
+        match self {
+            Self::Forward => first.cmp(second),
+            Self::Backward => second.cmp(first),
+        }
+    }
+}
+
 /// A scan under way: pairs in key order, fetched page by page and region by region.
 pub struct Scan {
     snapshot: Snapshot,

@@ -35,7 +35,7 @@ pub use prepared::{Decision, PreparedTransaction};
 pub use scan::TxnScan;
 
 use crate::TxnError;
-use crate::buffer::{Locking, Stage, Write, WriteBuffer, Writes};
+use crate::buffer::{Locking, Presumption, Stage, Write, WriteBuffer, Writes};
 use crate::cluster::Cluster;
 use crate::metering::CommitMode;
 use crate::own_rows::{Borrowed, OwnRows};
@@ -90,7 +90,6 @@ pub struct Transaction {
     lock_wait_timeout: Duration,
     snapshot: Snapshot,
     buffer: WriteBuffer,
-    spill: Option<Arc<Spill>>,
     /// The session's own rows, which are in the buffer, too.
     own: Option<Borrowed>,
     held: HeldLocks,
@@ -140,7 +139,6 @@ impl Transaction {
             cluster,
             snapshot,
             buffer: WriteBuffer::new(),
-            spill: None,
             own: None,
             held: HeldLocks::default(),
             shared: SharedLocks::default(),
@@ -187,12 +185,12 @@ impl Transaction {
     }
 
     pub(crate) fn enable_spill(&mut self, spill: &Arc<Spill>) {
-        self.spill = Some(Arc::clone(spill));
+        self.buffer.enable_spill(spill);
     }
 
     /// Where writes and locks go when they outgrow memory; `None` if they never do.
     pub(crate) fn spill(&self) -> Option<&Arc<Spill>> {
-        self.spill.as_ref()
+        self.buffer.spill()
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -211,14 +209,20 @@ impl Transaction {
 
     /// Whether anything is written for others than the session itself.
     fn has_writes_for_all(&self) -> bool {
-        self.writes_for_all().next().is_some()
+        match &self.own {
+            Some(own) if self.buffer.may_overlap(own.keys()) => {
+                let Range { start, end } = own.keys().clone();
+                self.buffer.has_writes(&(Key::default()..start)) || self.buffer.has_writes(&(end..Key::default()))
+            }
+            _ => !self.buffer.is_empty(),
+        }
     }
 
     fn is_own(&self, key: &[u8]) -> bool {
         self.own.as_ref().is_some_and(|own| own.contains(key))
     }
 
-    /// What is written for others than the session itself, in order.
+    /// What is written for others than the session itself, in order. The buffer must not have spilled.
     fn writes_for_all(&self) -> impl Iterator<Item = (&Bytes, &Write)> {
         // Without own rows: everything, and nothing.
         let (before, behind): (&[u8], Option<&[u8]>) = match &self.own {
@@ -309,8 +313,8 @@ impl Transaction {
 
     /// The value of a key, as the transaction has it.
     pub async fn get(&self, key: &Key) -> Result<Option<Bytes>, TxnError> {
-        match self.buffer.get(key.as_bytes()) {
-            Some(write) => Ok(write.value.clone()),
+        match self.buffer.lookup(key.as_bytes())? {
+            Some(write) => Ok(write.value),
             None => self.snapshot.get(key).await,
         }
     }
@@ -322,8 +326,8 @@ impl Transaction {
     pub async fn get_for_update(&mut self, key: &Key) -> Result<Option<Bytes>, TxnError> {
         let options = LockOptions { return_values: true, ..Default::default() };
         let mut locked = self.lock_latest(std::slice::from_ref(key), &options).await?;
-        match self.buffer.get(key.as_bytes()) {
-            Some(write) => Ok(write.value.clone()),
+        match self.buffer.lookup(key.as_bytes())? {
+            Some(write) => Ok(write.value),
             None => Ok(locked.values.remove(key).flatten()),
         }
     }
@@ -336,8 +340,8 @@ impl Transaction {
         let mut found = BTreeMap::new();
         let mut unwritten = Vec::new();
         for key in keys {
-            match self.buffer.get(key.as_bytes()) {
-                Some(write) => found.extend(write.value.clone().map(|value| (key.clone(), value))),
+            match self.buffer.lookup(key.as_bytes())? {
+                Some(write) => found.extend(write.value.map(|value| (key.clone(), value))),
                 None => unwritten.push(key),
             }
         }
@@ -370,16 +374,15 @@ impl Transaction {
     /// Writes a value, saying when its key is locked.
     pub fn put_with(&mut self, key: Key, value: impl Into<Bytes>, locking: Locking) -> Result<(), TxnError> {
         let (key, value) = self.fitting(key, value.into())?;
-        self.buffer.put(key, value, locking);
-        Ok(())
+        self.buffer.write(key, Write { value: Some(value), presumption: Presumption::None, locking })
     }
 
     /// Writes a value to a key that must not exist. The check is made when the key is locked, or else at commit, and
     /// fails with [`TxnError::KeyExists`].
     pub fn insert(&mut self, key: Key, value: impl Into<Bytes>) -> Result<(), TxnError> {
         let (key, value) = self.fitting(key, value.into())?;
-        self.buffer.insert(key, value, Locking::WithStatement);
-        Ok(())
+        let locking = Locking::WithStatement;
+        self.buffer.write(key, Write { value: Some(value), presumption: Presumption::NotExists, locking })
     }
 
     /// Deletes a key.
@@ -390,8 +393,7 @@ impl Transaction {
     /// Deletes a key, saying when it is locked.
     pub fn delete_with(&mut self, key: Key, locking: Locking) -> Result<(), TxnError> {
         let (key, _) = self.fitting(key, Bytes::new())?;
-        self.buffer.delete(key, locking);
-        Ok(())
+        self.buffer.write(key, Write { value: None, presumption: Presumption::None, locking })
     }
 
     /// Opens a stage: a point to go back to, for a statement or a savepoint.
@@ -487,10 +489,12 @@ impl Transaction {
         if bytes > config.entry_bytes_max {
             return Err(TxnError::EntryTooLarge { key, bytes, limit: config.entry_bytes_max });
         }
-        let total =
-            (self.buffer.bytes() + bytes).saturating_sub(self.own.as_ref().map_or(0, |own| own.bytes));
-        if total > config.txn_bytes_max {
-            return Err(TxnError::TooLarge { bytes: total, limit: config.txn_bytes_max });
+        if self.spill().is_none() {
+            let total =
+                (self.buffer.bytes() + bytes).saturating_sub(self.own.as_ref().map_or(0, |own| own.bytes));
+            if total > config.txn_bytes_max {
+                return Err(TxnError::TooLarge { bytes: total, limit: config.txn_bytes_max });
+            }
         }
         Ok((Bytes::from(key.into_bytes()), value))
     }

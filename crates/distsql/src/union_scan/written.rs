@@ -14,9 +14,12 @@ use tidewater_expr::{Expr, filter_mask};
 use tidewater_plan::{ScanColumn, UnionScan};
 use tidewater_types::FieldType;
 
-use crate::context::DirtyRows;
+use crate::context::{DirtyPage, DirtyRows};
 use crate::error::ReadError;
 use crate::rows::decode_rows;
+
+/// A page of written rows ends when its values have this size.
+pub const PAGE_BYTES: usize = 4 << 20;
 
 /// The rows in some ranges of row keys that fulfil the scan's conditions, in the scan's direction.
 pub(super) struct Written {
@@ -56,20 +59,24 @@ impl Written {
     }
 
     fn next_page(&mut self) -> Result<Vec<(RowPlace, Bytes)>, ReadError> {
-        let (mut rows, size) = (Vec::new(), self.sizer.advance());
+        let (mut rows, mut bytes, size) = (Vec::new(), 0, self.sizer.advance());
         while rows.len() < size
+            && bytes < PAGE_BYTES
             && let Some(range) = self.ranges.pop_front()
         {
-            let wanted = size - rows.len();
-            let page = self.dirty.page(&range, self.order, wanted);
-            if let Some((last, _)) = page.get(wanted - 1) {
+            let page = self.dirty.try_page(&range, self.order, size - rows.len())?;
+            if let DirtyPage::Full(page) = &page
+                && let Some((last, _)) = page.last()
+            {
                 let last = super::range_of_key(last);
                 self.ranges.push_front(match self.order {
                     SortOrder::Ascending => last.end..range.end,
                     SortOrder::Descending => range.start..last.start,
                 });
             }
+            let (DirtyPage::Full(page) | DirtyPage::Last(page)) = page;
             for (key, value) in page {
+                bytes += value.len();
                 let (table, handle) = physical_key::decode_row_key(&key)?;
                 rows.push((RowPlace { table, handle }, value));
             }

@@ -2,7 +2,7 @@
 //!
 //! There is one copy for all statements: each brings it up to date with what was written since the last one. A
 //! transaction that reads a thousand times between its writes copies each of them once. An index is built by its first
-//! search, and follows the writes in the same way.
+//! search, and follows the writes in the same way. Spilled writes are immutable, and shared instead of copied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -12,6 +12,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_codec::Key;
 
+use super::{Locking, Overlay, Presumption, Write, bounds_of, live_value};
+use crate::TxnError;
+use crate::scan::Direction;
+use crate::spill::{Layers, contains};
+
 /// The values of all writes at one moment; `None` is a deletion.
 pub type WrittenValues = BTreeMap<Bytes, Option<Bytes>>;
 
@@ -20,6 +25,8 @@ pub type WrittenValues = BTreeMap<Bytes, Option<Bytes>>;
 pub struct BufferView {
     values: Arc<WrittenValues>,
     indexes: Arc<Mutex<BTreeMap<Vec<u8>, Index>>>,
+    /// The writes that `values` overrides.
+    pub(super) spilled: Layers,
 }
 
 /// The values of a range of keys, by secondary keys.
@@ -34,12 +41,13 @@ struct Index {
 }
 
 impl BufferView {
-    pub(super) fn new(values: WrittenValues) -> Self {
-        Self { values: Arc::new(values), indexes: Arc::default() }
+    pub(super) fn new(values: WrittenValues, spilled: Layers) -> Self {
+        Self { values: Arc::new(values), indexes: Arc::default(), spilled }
     }
 
     /// All writes, by their keys.
     pub fn values(&self) -> &Arc<WrittenValues> {
+        self.assert_in_memory();
         &self.values
     }
 
@@ -48,6 +56,50 @@ impl BufferView {
     /// `secondary_keys` is called once for each key and value. Searches with the same `name` share its results, so they
     /// have to pass the same function and the same `indexed`.
     pub fn search<E>(
+        &self,
+        name: Vec<u8>,
+        indexed: Range<Key>,
+        ranges: &[Range<Key>],
+        secondary_keys: impl FnMut(&[u8], &[u8]) -> Result<Vec<Key>, E>,
+    ) -> Result<BTreeSet<Bytes>, E> {
+        self.assert_in_memory();
+        self.search_memory(name, indexed, ranges, secondary_keys)
+    }
+
+    /// The write to a key, in memory or spilled: a value, or `None` for a deletion.
+    pub(crate) fn lookup(&self, key: &[u8]) -> Result<Option<Option<Bytes>>, TxnError> {
+        match self.values.get(key) {
+            Some(value) => Ok(Some(value.clone())),
+            None => Ok(self.spilled.get(key)?.map(|(write, _)| write.value)),
+        }
+    }
+
+    /// Whether a range has a write. It is also true if a read error hides the answer.
+    pub(crate) fn has_writes(&self, range: &Range<Key>) -> bool {
+        self.values.range::<[u8], _>(bounds_of(range)).next().is_some() || self.spilled.has_any(range)
+    }
+
+    /// The values in a range, without deletions.
+    pub(crate) fn scan<'a>(
+        &'a self,
+        range: &Range<Key>,
+        direction: Direction,
+    ) -> impl Iterator<Item = Result<(Bytes, Bytes), TxnError>> + use<'a> {
+        let memory = self.values.range::<[u8], _>(bounds_of(range)).map(|(key, value)| {
+            let (presumption, locking) = (Presumption::default(), Locking::default());
+            (key.clone(), Write { value: value.clone(), presumption, locking })
+        });
+        let writes = Overlay::new(memory, self.spilled.scan(range, direction, 0), direction);
+        writes.filter_map(live_value)
+    }
+
+    #[track_caller]
+    fn assert_in_memory(&self) {
+        assert!(self.spilled.is_empty(), "a buffer that has spilled cannot lend its writes");
+    }
+
+    /// [`Self::search`] for the writes that have not spilled.
+    pub(super) fn search_memory<E>(
         &self,
         name: Vec<u8>,
         indexed: Range<Key>,
@@ -117,16 +169,12 @@ fn start_of(range: &Range<Key>) -> Bytes {
     Bytes::copy_from_slice(range.start.as_bytes())
 }
 
-fn contains(range: &Range<Key>, key: &[u8]) -> bool {
-    range.start.as_bytes() <= key && (range.end.is_empty() || key < range.end.as_bytes())
-}
-
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
 
     use super::*;
-    use crate::{Locking, WriteBuffer};
+    use crate::WriteBuffer;
 
     fn put(buffer: &mut WriteBuffer, key: u8, value: u8) {
         buffer.put(vec![b'r', key].into(), vec![value].into(), Locking::default());

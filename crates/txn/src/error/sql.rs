@@ -73,9 +73,10 @@ fn for_client(error: &TxnError) -> SqlError {
         ),
         TxnError::Unavailable { .. } => tidb_error(9005, format!("Region is unavailable: {error}")),
         TxnError::Pd(_) => tidb_error(9001, format!("PD server timeout: {error}")),
-        TxnError::Store { .. } | TxnError::Protocol { .. } => {
-            SqlError::new(ErrorCode::UnknownError, error.to_string())
-        }
+        TxnError::Store { .. } | TxnError::Protocol { .. } => match crate::spill::file_failure(error) {
+            Some(message) => tidb_error(1878, message),
+            None => SqlError::new(ErrorCode::UnknownError, error.to_string()),
+        },
     }
 }
 

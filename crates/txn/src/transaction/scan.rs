@@ -6,26 +6,24 @@ use tidewater_codec::Key;
 
 use super::Transaction;
 use crate::TxnError;
-use crate::buffer::Write;
+use crate::buffer::Overlay;
 use crate::scan::{Direction, Scan};
-
-type Writes<'a> = Peekable<Box<dyn Iterator<Item = (&'a Bytes, &'a Write)> + Send + 'a>>;
 
 /// A scan through a transaction's own writes: committed pairs and buffered writes merged in key order.
 pub struct TxnScan<'a> {
     committed: Scan,
-    writes: Writes<'a>,
+    writes: Peekable<Overlay<'a>>,
     direction: Direction,
 }
 
 impl<'a> TxnScan<'a> {
     pub(super) fn forward(txn: &'a Transaction, snapshot: &crate::Snapshot, range: Range<Key>) -> Self {
-        let writes: Box<dyn Iterator<Item = _> + Send> = Box::new(txn.buffer.range(&range));
+        let writes = txn.buffer.scan(&range, Direction::Forward);
         Self { committed: snapshot.scan(range), writes: writes.peekable(), direction: Direction::Forward }
     }
 
     pub(super) fn backward(txn: &'a Transaction, range: Range<Key>) -> Self {
-        let writes: Box<dyn Iterator<Item = _> + Send> = Box::new(txn.buffer.range(&range).rev());
+        let writes = txn.buffer.scan(&range, Direction::Backward);
         Self {
             committed: txn.snapshot.scan_reverse(range),
             writes: writes.peekable(),
@@ -36,12 +34,13 @@ impl<'a> TxnScan<'a> {
     /// The next pair.
     pub async fn next(&mut self) -> Result<Option<(Key, Bytes)>, TxnError> {
         loop {
-            let Some((written, write)) = self.writes.peek() else { return self.committed.next().await };
+            let (written, write) = match self.writes.peek() {
+                Some(Ok(pair)) => pair,
+                Some(Err(error)) => return Err(error.clone()),
+                None => return self.committed.next().await,
+            };
             let committed = self.committed.peek().await?;
-            let order = committed.map(|(key, _)| match self.direction {
-                Direction::Forward => key.as_bytes().cmp(written),
-                Direction::Backward => key.as_bytes().cmp(written).reverse(),
-            });
+            let order = committed.map(|(key, _)| self.direction.order(key.as_bytes(), written));
             match order {
                 Some(std::cmp::Ordering::Less) => return self.committed.next().await,
                 // Overwritten or deleted by us.

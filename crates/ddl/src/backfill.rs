@@ -362,11 +362,10 @@ impl Batch<'_> {
                 self.txn.put(entry.key, entry.value)?;
                 continue;
             }
-            let other =
-                match lookup(self.txn.buffer(), entry.key.as_bytes())?.and_then(|write| write.value) {
-                    Some(value) => Some(value),
-                    None => present.get(&entry.key).cloned(),
-                };
+            let other = match lookup(self.txn.buffer(), entry.key.as_bytes())?.and_then(|write| write.value) {
+                Some(value) => Some(value),
+                None => present.get(&entry.key).cloned(),
+            };
             match other {
                 None => self.txn.insert(entry.key, entry.value)?,
                 Some(value) => {

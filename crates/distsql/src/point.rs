@@ -60,7 +60,8 @@ pub async fn read_point(
             Target::Row(place) => (physical_key::row_key(place.table, &place.handle), Ok(place)),
             Target::Entry(id, key) => (key, Err(id)),
         };
-        let own = written.map_or(Ok(None), |written| lookup(written, key.as_bytes())).map_err(ReadError::from)?;
+        let own =
+            written.map_or(Ok(None), |written| lookup(written, key.as_bytes())).map_err(ReadError::from)?;
         let value = match own {
             Some(write) => write.value,
             None => snapshot.get(&key).await.map_err(ReadError::from)?,
@@ -232,7 +233,12 @@ impl PointReader {
     async fn values(&self, keys: &[Key]) -> Result<Vec<Option<Bytes>>, ExecError> {
         let (mut found, mut wanted) = (vec![None; keys.len()], Vec::new());
         for (key, value) in keys.iter().zip(&mut found) {
-            let own = self.ctx.dirty.as_ref().map_or(Ok(None), |dirty| dirty.try_get(key.as_bytes())).map_err(ReadError::from)?;
+            let own = self
+                .ctx
+                .dirty
+                .as_ref()
+                .map_or(Ok(None), |dirty| dirty.try_get(key.as_bytes()))
+                .map_err(ReadError::from)?;
             match own.or_else(|| Some(self.ctx.cached.as_ref()?.of_key(key)?.get()?.data)) {
                 Some(known) => *value = known,
                 None => wanted.push((key, value)),

@@ -15,7 +15,9 @@ use tidewater_distsql::internal::{DIRTY_PAGE_BYTES, DirtyPage};
 use tidewater_distsql::{DirtyCopy, DirtyRows, IndexSearch, ReadError};
 use tidewater_executor::{ExecContext, ExecError, SortOrder};
 use tidewater_statement::error::from_table;
-use tidewater_txn::internal::{SecondaryIndex, view_has_writes, view_lookup, view_values, view_values_reverse};
+use tidewater_txn::internal::{
+    SecondaryIndex, view_has_writes, view_lookup, view_values, view_values_reverse,
+};
 use tidewater_txn::{BufferView, TxnError};
 
 /// A transaction's uncommitted rows, searchable by key and by index.

@@ -37,6 +37,7 @@ use crate::processes::ProcessList;
 use crate::result::ResultField;
 use crate::session::{Session, SessionOptions};
 use crate::stack::on_growing_stack;
+use crate::transaction::TransactionSpill;
 use crate::variables::GlobalVariables;
 use crate::views::ViewsHost;
 
@@ -89,6 +90,7 @@ pub struct Database {
     pub(crate) memory: SessionMemory,
     /// The files of spilled rows.
     disk: MemoryTracker,
+    pub(crate) transaction_spill: TransactionSpill,
     pub(crate) watches_memory: AtomicBool,
     pub(crate) locks: Arc<NodeLocks>,
     /// Answers of stores that may be given again.
@@ -123,6 +125,7 @@ tidewater_types::internal::send_and_sync!(Database {
     services,
     memory,
     disk,
+    transaction_spill,
     watches_memory,
     locks,
     results,
@@ -194,10 +197,12 @@ impl Database {
                 Arc::clone(&recorders),
                 host,
             );
+            let disk = MemoryTracker::unlimited("disk");
             Self {
                 processes: ProcessList::new(services.ddl.number(), locks.metadata_waits().clone()),
                 memory: SessionMemory::new(budget),
-                disk: MemoryTracker::unlimited("disk"),
+                transaction_spill: TransactionSpill::new(&services.variables, &disk, shortcuts),
+                disk,
                 watches_memory: AtomicBool::new(false),
                 locks,
                 binlog: Binlog::new(Arc::clone(&services)),

@@ -4,8 +4,8 @@
 //! here and nowhere else, and goes with the session. `CREATE GLOBAL TEMPORARY TABLE` describes one in the catalog, for
 //! all; its rows belong to the session that writes them, and last as long as its transaction.
 //!
-//! Rows of both kinds lie in memory ([`OwnRows`]) under keys that no store has. So plans read them as they read what a
-//! transaction has written: the stores give nothing, and the union scan adds the rows.
+//! Rows of both kinds lie in a write buffer ([`OwnRows`]) under keys that no store has. So they spill and are read like
+//! the writes of a transaction: the stores return nothing, and the union scan adds the rows.
 
 use std::collections::HashMap;
 use std::ops::Range;

@@ -7,6 +7,7 @@
 //! start: it is what its commit checks.
 
 mod last_commit;
+mod spill;
 mod xa;
 
 use std::ops::{Deref, DerefMut};
@@ -39,6 +40,7 @@ use crate::result::StatusFlags;
 use crate::variables::{Hot, Isolation};
 
 pub(crate) use last_commit::LastCommit;
+pub(crate) use spill::TransactionSpill;
 pub(crate) use xa::{BranchRanges, OpenBranches};
 
 /// MySQL's number of the warning about an ignored snapshot: one of its storage engines' own.
@@ -541,6 +543,7 @@ impl TransactionState {
             let isolation = settings.isolation.unwrap_or(hot.isolation);
             let read_only = settings.read_only.unwrap_or(hot.read_only);
             let (schema, mut txn) = self.begin_by_schema(env, &options).await?;
+            env.db.transaction_spill.enable(&mut txn);
             txn.borrow_rows(Arc::clone(&self.temporary.rows));
             txn.use_fair_locking();
             if hot.range_locks && env.db.options.protocol.target == PushdownTarget::Tidewater {
@@ -650,6 +653,7 @@ impl TransactionState {
         let options =
             TxnOptions { kind: TxnKind::Optimistic, start_ts: Some(snapshot.ts()), ..TxnOptions::default() };
         let mut txn = env.db.client().begin(options).await.map_err(|error| from_txn(&error))?;
+        env.db.transaction_spill.enable(&mut txn);
         txn.borrow_rows(Arc::clone(&self.temporary.rows));
         self.next = NextTransaction::default();
         self.explicit = true;

@@ -27,8 +27,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_codec::Key;
 
-pub use view::{BufferView, WrittenValues};
 pub use search::SecondaryIndex;
+pub use view::{BufferView, WrittenValues};
 pub use writes::Writes;
 pub(crate) use writes::{Overlay, live_value};
 
@@ -323,7 +323,10 @@ impl WriteBuffer {
     pub(crate) fn writes_since(&self, stage: Stage) -> Writes {
         let (memory, layers) = if self.is_open(stage) && self.layers().has_since(stage.id) {
             let since = self.entries.iter().filter(|(_, tracked)| tracked.logged_in >= stage.id);
-            (since.map(|(key, tracked)| (key.clone(), tracked.write.clone())).collect(), self.layers().clone())
+            (
+                since.map(|(key, tracked)| (key.clone(), tracked.write.clone())).collect(),
+                self.layers().clone(),
+            )
         } else {
             let with_write = |key: Bytes| self.entries.get(&key).map(|tracked| (key, tracked.write.clone()));
             (self.logged_since(stage).into_iter().filter_map(with_write).collect(), Layers::default())
@@ -356,7 +359,8 @@ impl WriteBuffer {
     /// False if all writes lie below a range. This is much cheaper than a search.
     pub(crate) fn may_overlap(&self, range: &Range<Key>) -> bool {
         let start = range.start.as_bytes();
-        self.entries.last_key_value().is_some_and(|(last, _)| &last[..] >= start) || self.layers().reaches(start)
+        self.entries.last_key_value().is_some_and(|(last, _)| &last[..] >= start)
+            || self.layers().reaches(start)
     }
 
     pub(crate) fn enable_spill(&mut self, spill: &Arc<Spill>) {
@@ -388,7 +392,8 @@ impl WriteBuffer {
             Entry::Vacant(entry) => {
                 let (key, layers) = (entry.key(), self.spilled.layers());
                 // Entries of non-unique indexes arrive in random order, and need no search of the runs.
-                if layers.reaches(key) && (write.presumption != Presumption::None || layers.may_presume(key)) {
+                if layers.reaches(key) && (write.presumption != Presumption::None || layers.may_presume(key))
+                {
                     write.presumption = layers.presumption(key)?.unwrap_or(write.presumption);
                 }
                 if current != 0 {
@@ -421,7 +426,8 @@ impl WriteBuffer {
     /// Forgets all writes but those to a range with both bounds, and all stages.
     pub(crate) fn keep_only(&mut self, range: &Range<Key>) {
         if !self.has_writes(range) {
-            *self = Self { stages_opened: self.stages_opened, account: self.account.take(), ..Self::default() };
+            *self =
+                Self { stages_opened: self.stages_opened, account: self.account.take(), ..Self::default() };
             return self.report_memory();
         }
         self.stages.clear();
@@ -466,7 +472,8 @@ impl WriteBuffer {
     #[inline]
     fn spill_if_due(&mut self) -> Result<(), TxnError> {
         let memory = self.memory_bytes();
-        let is_due = self.account.as_mut().is_some_and(|account| account.update(memory, self.spilled.layers()));
+        let is_due =
+            self.account.as_mut().is_some_and(|account| account.update(memory, self.spilled.layers()));
         if is_due { self.spill_now() } else { Ok(()) }
     }
 
@@ -498,8 +505,13 @@ impl WriteBuffer {
         Ok(())
     }
 
-    fn in_memory<'a>(&'a self, range: &Range<Key>) -> impl DoubleEndedIterator<Item = (Bytes, Write)> + use<'a> {
-        self.entries.range::<[u8], _>(bounds_of(range)).map(|(key, tracked)| (key.clone(), tracked.write.clone()))
+    fn in_memory<'a>(
+        &'a self,
+        range: &Range<Key>,
+    ) -> impl DoubleEndedIterator<Item = (Bytes, Write)> + use<'a> {
+        self.entries
+            .range::<[u8], _>(bounds_of(range))
+            .map(|(key, tracked)| (key.clone(), tracked.write.clone()))
     }
 
     /// The keys that the undo log has for a stage, in order.

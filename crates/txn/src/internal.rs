@@ -18,8 +18,8 @@ use crate::scan::Direction;
 pub use crate::spill::{MapCursor, Spill, SpillMap, TempSpace};
 use crate::transaction::RangeLocks;
 use crate::{
-    BufferView, LockOptions, LockWait, Locked, Presumption, Stage, StoreReport, Transaction, TxnClient, TxnConfig,
-    TxnError, Write, WriteBuffer,
+    BufferView, LockOptions, LockWait, Locked, Presumption, Stage, StoreReport, Transaction, TxnClient,
+    TxnConfig, TxnError, Write, WriteBuffer,
 };
 
 /// Like [`TxnClient::new`]. The shortcuts apply to the client and to the SQL node that reads through it.

@@ -93,7 +93,11 @@ impl Spill {
         self.disk_bytes.load(Relaxed)
     }
 
-    fn with_budget(space: Box<dyn TempSpace>, threshold: Option<usize>, budget: &'static Budget) -> Arc<Self> {
+    fn with_budget(
+        space: Box<dyn TempSpace>,
+        threshold: Option<usize>,
+        budget: &'static Budget,
+    ) -> Arc<Self> {
         let (disk_bytes, buffer_bytes, index_bytes) = Default::default();
         let spill = Arc::new(Self { space, threshold, budget, disk_bytes, buffer_bytes, index_bytes });
         budget.register("spilled transaction indexes", Class::Reserved, Arc::<Self>::downgrade(&spill));

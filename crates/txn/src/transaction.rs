@@ -212,7 +212,8 @@ impl Transaction {
         match &self.own {
             Some(own) if self.buffer.may_overlap(own.keys()) => {
                 let Range { start, end } = own.keys().clone();
-                self.buffer.has_writes(&(Key::default()..start)) || self.buffer.has_writes(&(end..Key::default()))
+                self.buffer.has_writes(&(Key::default()..start))
+                    || self.buffer.has_writes(&(end..Key::default()))
             }
             _ => !self.buffer.is_empty(),
         }

@@ -38,7 +38,8 @@ impl<E> SecondaryIndex<'_, E> {
     ///
     /// The result may include keys that matched only before they were written again.
     pub fn search(&self, view: &BufferView, ranges: &[Range<Key>]) -> Result<Option<BTreeSet<Bytes>>, E> {
-        let mut found = view.search_memory(self.name.clone(), self.indexed.clone(), ranges, self.secondary_keys)?;
+        let mut found =
+            view.search_memory(self.name.clone(), self.indexed.clone(), ranges, self.secondary_keys)?;
         for layer in view.spilled.iter() {
             let index = self.index_of(layer)?;
             if index.is_empty() {

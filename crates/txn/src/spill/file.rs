@@ -70,7 +70,10 @@ impl TempFile {
         self.file.read_exact_at(&mut bytes, extent.offset).map_err(|error| io_error(&error))?;
         let (data, checksum) = bytes.split_at(extent.len);
         if crc32fast::hash(data).to_le_bytes() != checksum {
-            return Err(io_error(&io::Error::other(format!("checksum mismatch at offset {}", extent.offset))));
+            return Err(io_error(&io::Error::other(format!(
+                "checksum mismatch at offset {}",
+                extent.offset
+            ))));
         }
         Ok(Bytes::from(bytes).slice(..extent.len))
     }

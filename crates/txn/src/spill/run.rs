@@ -376,7 +376,12 @@ impl RunWriter {
             Locking::Guarded => GUARDED,
         };
         let has_value = if write.value.is_some() { HAS_VALUE } else { 0 };
-        self.add_record(key, epoch, presumption | locking | has_value, write.value.as_deref().unwrap_or_default())
+        self.add_record(
+            key,
+            epoch,
+            presumption | locking | has_value,
+            write.value.as_deref().unwrap_or_default(),
+        )
     }
 
     pub(super) fn copy(&mut self, key: &[u8], version: &Version<'_>) -> Result<(), TxnError> {

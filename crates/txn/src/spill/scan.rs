@@ -38,7 +38,8 @@ impl SpilledWrites {
         while let Some(key) = self.merger.key() {
             let newest = self.merger.versions().next().filter(|version| version.epoch >= self.since);
             // The key is copied because lock tables keep keys for long, and would keep their blocks.
-            let found = newest.map(|version| version.shared().map(|write| (Bytes::copy_from_slice(key), write)));
+            let found =
+                newest.map(|version| version.shared().map(|write| (Bytes::copy_from_slice(key), write)));
             self.merger.advance()?;
             if found.is_some() {
                 return found.transpose();

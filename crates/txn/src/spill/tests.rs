@@ -11,7 +11,8 @@ use crate::scan::Direction;
 use crate::{BufferView, Locking, Presumption, Stage, Write, WriteBuffer};
 
 fn spilling(threshold: usize, quota: u64) -> (WriteBuffer, Arc<Spill>) {
-    let (mut buffer, spill) = (WriteBuffer::new(), Spill::in_directory(&std::env::temp_dir(), threshold, quota));
+    let (mut buffer, spill) =
+        (WriteBuffer::new(), Spill::in_directory(&std::env::temp_dir(), threshold, quota));
     buffer.enable_spill(&spill);
     (buffer, spill)
 }
@@ -108,7 +109,8 @@ impl Trial {
         let key = self.key();
         self.buffer.presumption_checked(&key);
         let Some(&(_, written)) = self.model.get(&key) else { return };
-        for (write, _) in self.maps().filter_map(|map| map.get_mut(&key)).filter(|(_, step)| *step == written) {
+        for (write, _) in self.maps().filter_map(|map| map.get_mut(&key)).filter(|(_, step)| *step == written)
+        {
             write.presumption = Presumption::None;
         }
     }
@@ -151,7 +153,9 @@ impl Trial {
             secondary_keys: &|_, value| Ok(vec![secondary(value)]),
             file_error: |error| error,
         };
-        let Some(found) = index.search(&self.buffer.view(), std::slice::from_ref(&range)).unwrap() else { return };
+        let Some(found) = index.search(&self.buffer.view(), std::slice::from_ref(&range)).unwrap() else {
+            return;
+        };
         for (key, value) in values(pairs(&self.model, |_, _| true)) {
             assert!(found.contains(&key) || !range.contains(&secondary(&value)), "{key:?}");
         }
@@ -178,7 +182,8 @@ impl Trial {
 
     fn range(&mut self) -> Range<Key> {
         let start = self.rng.random_range(0..self.keys);
-        let [first, last] = [start, start + self.rng.random_range(0..self.keys / 2)].map(|n| Key::new(&key(n)[..]));
+        let [first, last] =
+            [start, start + self.rng.random_range(0..self.keys / 2)].map(|n| Key::new(&key(n)[..]));
         match self.rng.random_range(0..10) {
             0 => Key::default()..last,
             1 => first..Key::default(),
@@ -283,7 +288,10 @@ fn a_search_finds_exactly_its_keys_and_indexes_each_run_once() {
     };
     let search = |from, to| index.search(&buffer.view(), &[Key::new(&key(from)[..])..Key::new(&key(to)[..])]);
     for number in 0..150 {
-        assert_eq!(search(number, number + 1).unwrap(), Some(BTreeSet::from([2 * number, 2 * number + 1].map(key))));
+        assert_eq!(
+            search(number, number + 1).unwrap(),
+            Some(BTreeSet::from([2 * number, 2 * number + 1].map(key)))
+        );
     }
     assert_eq!((search(0, 150).unwrap(), calls.get()), (None, 300));
 }

@@ -61,7 +61,10 @@ impl Tiers {
                 None => Merge::new(&self.layers.list[inputs.clone()], stages)?,
             };
             if merge.advance(spilled_bytes.saturating_mul(MERGE_PACE))? {
-                assert!(Arc::ptr_eq(&merge.inputs[0], &self.layers.list[start]), "the oldest runs are merged");
+                assert!(
+                    Arc::ptr_eq(&merge.inputs[0], &self.layers.list[start]),
+                    "the oldest runs are merged"
+                );
                 let mut list = self.layers.list.clone();
                 list.splice(inputs, Layer::finish(merge.writer, tier + 1)?);
                 self.set(list);
@@ -107,7 +110,8 @@ impl Tiers {
 
 impl Merge {
     fn new(inputs: &[Arc<Layer>], stages: &[u64]) -> Result<Self, TxnError> {
-        let writer = RunWriter::new(inputs[0].spill(), stages, inputs.iter().map(|layer| layer.bytes()).sum())?;
+        let writer =
+            RunWriter::new(inputs[0].spill(), stages, inputs.iter().map(|layer| layer.bytes()).sum())?;
         let mut merger = Merger::new(Range::default(), Direction::Forward);
         merger.open(inputs)?;
         Ok(Self { inputs: inputs.to_vec(), merger, writer })

@@ -86,6 +86,8 @@ mod shortcuts;
 mod simulation;
 #[path = "session/slt.rs"]
 mod slt;
+#[path = "session/spilled_writes.rs"]
+mod spilled_writes;
 #[path = "session/standalone.rs"]
 mod standalone;
 #[path = "session/statistics.rs"]

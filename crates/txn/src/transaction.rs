@@ -90,6 +90,7 @@ pub struct Transaction {
     lock_wait_timeout: Duration,
     snapshot: Snapshot,
     buffer: WriteBuffer,
+    spill: Option<Arc<Spill>>,
     /// The session's own rows, which are in the buffer, too.
     own: Option<Borrowed>,
     held: HeldLocks,
@@ -139,6 +140,7 @@ impl Transaction {
             cluster,
             snapshot,
             buffer: WriteBuffer::new(),
+            spill: None,
             own: None,
             held: HeldLocks::default(),
             shared: SharedLocks::default(),
@@ -186,11 +188,12 @@ impl Transaction {
 
     pub(crate) fn enable_spill(&mut self, spill: &Arc<Spill>) {
         self.buffer.enable_spill(spill);
+        self.spill = Some(Arc::clone(spill));
     }
 
     /// Where writes and locks go when they outgrow memory; `None` if they never do.
     pub(crate) fn spill(&self) -> Option<&Arc<Spill>> {
-        self.buffer.spill()
+        self.spill.as_ref()
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

@@ -22,6 +22,8 @@ pub(crate) struct Layers {
     pub(super) list: Vec<Arc<Layer>>,
     /// No key is greater, so rows that arrive in key order need no search.
     last_key: Bytes,
+    writes: usize,
+    bytes: usize,
 }
 
 /// The visible part of a run.
@@ -42,7 +44,9 @@ pub(crate) struct Layer {
 impl Layers {
     pub(crate) fn new(list: Vec<Arc<Layer>>) -> Self {
         let last_key = list.iter().map(|layer| layer.run.last_key()).max().unwrap_or_default();
-        Self { last_key: Bytes::copy_from_slice(last_key), list }
+        let writes = list.iter().flat_map(|layer| &layer.tallies).map(|tally| tally.writes).sum();
+        let bytes = list.iter().map(|layer| layer.bytes()).sum();
+        Self { last_key: Bytes::copy_from_slice(last_key), list, writes, bytes }
     }
 
     #[inline]
@@ -56,12 +60,12 @@ impl Layers {
 
     /// The number of versions.
     pub(crate) fn writes(&self) -> usize {
-        self.list.iter().flat_map(|layer| &layer.tallies).map(|tally| tally.writes).sum()
+        self.writes
     }
 
     /// The sizes of the keys and values of all versions.
     pub(crate) fn bytes(&self) -> usize {
-        self.list.iter().map(|layer| layer.bytes()).sum()
+        self.bytes
     }
 
     /// False if all keys are below this one.

@@ -132,6 +132,11 @@ class Trial(ABC):
     def compare(self) -> None:
         require_equal(self.compared, self.read(self.replica), "the replica")
 
+    def drop_broken_views(self, facts: Snapshot) -> None:
+        """No server can create a view whose table or column is gone, so neither a dump nor a copy can have one."""
+        broken = [key[1] for key in facts if key[0] == "view" and facts["result", key[1]] == ERROR]
+        self.source.sql("DO 0", *(f"DROP VIEW {view}" for view in broken))
+
     @abstractmethod
     def start(self) -> None: ...
 
@@ -174,6 +179,7 @@ class Inbound(Trial):
         return has_succeeded
 
     def start(self) -> None:
+        self.drop_broken_views(self.read(self.source))
         self._migrate()
 
     def read(self, server: Server) -> Snapshot:
@@ -189,6 +195,7 @@ class Inbound(Trial):
         if sum(not statement.startswith(("USE ", "SET ")) for statement in step) == 1:
             self.compare()
         self.stops.append(reason)
+        self.drop_broken_views(self.read(self.source))
         self._migrate("--restart")
         return True
 
@@ -238,9 +245,7 @@ class Outbound(Trial):
 
     def finish(self) -> None:
         self.replica.sql("STOP REPLICA")
-        # No server can load a view whose table is gone.
-        broken = [key[1] for key in self.compared if key[0] == "view" and self.compared["result", key[1]] == ERROR]
-        self.source.sql("DO 0", *(f"DROP VIEW {view}" for view in broken))
+        self.drop_broken_views(self.compared)
         # MariaDB has another syntax for accounts.
         users = MOVED_NAMES if self.replica.name != "mariadb" else set()
         if difference := dump.load(self.source, self.replica, users):

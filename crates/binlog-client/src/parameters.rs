@@ -1,7 +1,7 @@
 //! Spells out the collations of the parameters of a routine.
 //!
-//! In MySQL 8, a parameter without a character set takes the collation of the creator's default database, which need not
-//! be that of the routine. Neither the binary log nor `SHOW CREATE` prints it.
+//! In MySQL 8, a parameter without a character set takes the collation of the creator's default database, which need
+//! not be that of the routine. Neither the binary log nor `SHOW CREATE` prints it.
 
 use std::ops::Range;
 

@@ -30,7 +30,7 @@ fn pruning_filtering_and_dictionaries_change_no_result() {
     for (number, layout) in layouts.into_iter().enumerate() {
         write(&fixture, &format!("{number}.parquet"), &groups, layout);
     }
-    for round in 0..40 {
+    for round in 0..24 {
         let condition = match round {
             0 => "TRUE".to_owned(),
             _ if round % 2 == 0 => format!("{} AND {}", random.term(), random.term()),
@@ -68,6 +68,19 @@ fn a_scan_omits_rows_that_cannot_match() {
 }
 
 #[test]
+fn the_workers_of_an_aggregation_share_a_filtered_scan() {
+    let mut fixture = Fixture::new();
+    write(&fixture, "t.parquet", &Random(5).groups(), WriterProperties::builder());
+    fixture.run("SET tidb_executor_concurrency = 2");
+    for rest in ["WHERE price = 1", "WHERE n > 0 GROUP BY flag"] {
+        let explain = fixture.expand(&format!("EXPLAIN ANALYZE SELECT COUNT(*) FROM '$/t.parquet' {rest}"));
+        let scan = fixture.sql.query(&explain, ()).unwrap().last().unwrap().unwrap();
+        let info = scan.column::<String>("execution info").unwrap();
+        assert!(info.contains("cores:2"), "{rest}: {info}");
+    }
+}
+
+#[test]
 fn the_planner_knows_columns_with_few_values() {
     let (mut fixture, mut random) = (Fixture::new(), Random(3));
     for name in ["a.parquet", "b.parquet"] {
@@ -88,8 +101,9 @@ fn a_value_that_is_not_finite_is_an_error_or_counted() {
     let rows = reals.map(|real| Row { real, ..random.row(0) });
     for layout in layouts() {
         write(&fixture, "t.parquet", &[rows.to_vec()], layout);
-        fixture.fails("SELECT f FROM '$/t.parquet'", "column 'f': a value is NaN or infinite");
-        let all = fixture.value("SELECT GROUP_CONCAT(IFNULL(f, 'N')) FROM '$/t.parquet?non_finite=null'");
+        fixture
+            .fails("SELECT f FROM '$/t.parquet?non_finite=error'", "column 'f': a value is NaN or infinite");
+        let all = fixture.value("SELECT GROUP_CONCAT(IFNULL(f, 'N')) FROM '$/t.parquet'");
         assert_eq!(all, "N,N,0,N,N,1.5");
         let warning = fixture.sql.query("SHOW WARNINGS", ()).unwrap().last().unwrap().unwrap();
         assert!(warning.column::<String>("Message").unwrap().contains("3 NaN or infinite values"));

@@ -8,6 +8,7 @@
 //! the exchange that it usually has.
 
 use tidewater_expr::{AggregateCall, AggregateFunction, AggregateMode, ColumnRef, Expr};
+use tidewater_parser::ast::FILE_DATABASE;
 use tidewater_plan::*;
 use tidewater_types::{EvalType, FieldType};
 
@@ -221,7 +222,7 @@ fn by_join_keys(mut task: Task) -> Option<Task> {
 /// A grouping by hash, or one without keys, over rows that are where `input` says.
 pub(super) fn grouping_task(mut node: Aggregation, input: &Spread, mut cost: f64) -> Task {
     let (rows, has_keys) = (node.child.rows(), !node.group_by.is_empty());
-    let is_shared = rows >= SHARED_ROWS_MIN
+    let is_shared = divided_rows(&node) >= SHARED_ROWS_MIN
         && node.group_by.iter().all(Distribution::allows)
         && node.aggregates.iter().flat_map(AggregateCall::inputs).all(Distribution::allows);
     let shown = node.base.schema[node.base.schema.len() - node.group_by.len()..].iter();
@@ -255,6 +256,17 @@ pub(super) fn grouping_task(mut node: Aggregation, input: &Spread, mut cost: f64
     Task { spread, ..Task::root(plan, cost) }
 }
 
+/// The rows that the workers of a grouping divide among them. They also read a file, however few of its rows remain.
+fn divided_rows(node: &Aggregation) -> f64 {
+    if let PhysicalPlan::Selection(filter) = &*node.child
+        && let PhysicalPlan::VirtualTableScan(scan) = &*filter.child
+        && &*scan.table.database == FILE_DATABASE
+    {
+        return scan.base.rows;
+    }
+    node.child.rows()
+}
+
 /// Whether there are few groups, partial results can be merged, and the answer is the same whichever row of a group
 /// comes first.
 fn is_worth_merging(node: &Aggregation) -> bool {
@@ -270,7 +282,7 @@ fn is_worth_merging(node: &Aggregation) -> bool {
             && call.can_split()
             && is_exact(&call.field_type)
     };
-    node.base.rows * ROWS_PER_GROUP_MIN <= node.child.rows()
+    node.base.rows * ROWS_PER_GROUP_MIN <= divided_rows(node)
         && !(node.group_by.is_empty() && node.aggregates.is_empty())
         && node.aggregates.iter().all(merges)
         && node.group_by.iter().all(|key| is_exact(key.field_type_ref()))

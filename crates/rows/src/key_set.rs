@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use tidewater_codec::Key;
-use tidewater_txn::internal::spill;
+use tidewater_txn::internal::{SpillMap, spill};
 use tidewater_txn::{LockOptions, LockWait, Transaction, TxnError};
 
 use crate::error::DmlError;
@@ -20,7 +21,11 @@ pub(crate) fn collection_bytes_max(txn: &Transaction) -> usize {
 /// An ordered set of keys.
 #[derive(Default)]
 pub(crate) struct KeySet {
+    /// Empty once `spilled` exists.
     listed: BTreeSet<Key>,
+    listed_bytes: usize,
+    spilled: Option<Box<SpillMap>>,
+    len: usize,
 }
 
 /// Why keys are locked.
@@ -34,21 +39,50 @@ pub(crate) enum Purpose {
 
 impl KeySet {
     pub(crate) fn len(&self) -> usize {
-        self.listed.len()
+        self.len
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.listed.is_empty()
+        self.len == 0
+    }
+
+    pub(crate) fn contains(&self, key: &Key) -> Result<bool, TxnError> {
+        match &self.spilled {
+            Some(map) => Ok(map.get(key.as_bytes())?.is_some()),
+            None => Ok(self.listed.contains(key)),
+        }
     }
 
     /// Adds a key, and returns whether it is new.
-    pub(crate) fn insert(&mut self, _: &Transaction, key: Key) -> Result<bool, TxnError> {
-        Ok(self.listed.insert(key))
+    pub(crate) fn insert(&mut self, txn: &Transaction, key: Key) -> Result<bool, TxnError> {
+        if self.contains(&key)? {
+            return Ok(false);
+        }
+        self.len += 1;
+        if let Some(map) = &mut self.spilled {
+            map.insert(key.into_bytes().into(), Bytes::new())?;
+            return Ok(true);
+        }
+        self.listed_bytes += key.as_bytes().len() + KEY_BYTES;
+        self.listed.insert(key);
+        if let Some(spill) = spill(txn).filter(|_| self.listed_bytes > collection_bytes_max(txn)) {
+            let map = self.spilled.insert(Box::new(SpillMap::new(spill)));
+            for key in std::mem::take(&mut self.listed) {
+                map.insert(key.into_bytes().into(), Bytes::new())?;
+            }
+        }
+        Ok(true)
     }
 
     /// Returns the keys in ascending order.
     pub(crate) fn keys(&self) -> Box<dyn Iterator<Item = Result<Key, TxnError>> + Send + '_> {
-        Box::new(self.listed.iter().cloned().map(Ok))
+        match &self.spilled {
+            Some(map) => {
+                let pairs = map.range(&(Key::default()..Key::default()));
+                Box::new(pairs.map(|pair| pair.map(|(key, _)| Key::new(&key[..]))))
+            }
+            None => Box::new(self.listed.iter().cloned().map(Ok)),
+        }
     }
 
     /// Locks the keys in ascending order, a page at a time.

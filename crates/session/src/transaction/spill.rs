@@ -25,9 +25,6 @@ impl TransactionSpill {
 
     /// Lets a transaction spill, unless `tidb_enable_tmp_storage_on_oom` forbids temporary files.
     pub(super) fn enable(&self, txn: &mut Transaction) {
-        if std::env::var_os("TIDEWATER_SPILL").is_none() {
-            return;
-        }
         if self.variables.spilling().is_some() {
             enable_spill(txn, &self.spill);
         }

@@ -1,6 +1,7 @@
 //! Turns the locks of committed transactions into versions, which are all that column files are built from.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tidewater_codec::{Key, StartTs};
@@ -8,14 +9,13 @@ use tidewater_proto::kvrpcpb::{self, Op};
 
 use crate::TxnError;
 use crate::cluster::{Cluster, Sent};
-use crate::error::start;
 use crate::key_error::KeyFailure;
 use crate::resolver::earlier_end;
 
 const LOCKS_PER_REQUEST: u32 = 1_024;
 
 /// Resolves the locks in a bounded range as a reader would, without reading the rows.
-pub(crate) async fn settle_commits(cluster: &Cluster, range: Range<Key>) -> Result<(), TxnError> {
+pub(crate) async fn settle_commits(cluster: &Arc<Cluster>, range: Range<Key>) -> Result<(), TxnError> {
     let (now, end) = (StartTs(cluster.timestamp().await?), range.end.as_bytes());
     let (mut from, mut later) = (Bytes::from(range.start.into_bytes()), Vec::new());
     let mut backoff = cluster.backoff(cluster.config.patience.read);
@@ -41,12 +41,13 @@ pub(crate) async fn settle_commits(cluster: &Cluster, range: Range<Key>) -> Resu
         locks.retain(|lock| {
             matches!(lock.lock_type(), Op::Put | Op::Del | Op::Insert)
                 && lock.min_commit_ts <= now.into_inner()
-                && !later.contains(&start(lock.lock_version))
+                && !later.contains(&lock.lock_version)
         });
         if locks.is_empty() {
             (from, backoff) = (next, cluster.backoff(cluster.config.patience.read));
         } else {
-            later.extend(cluster.clear_for_read(locks, now, &mut backoff).await?);
+            // The locks of a large commit are only passed at first, and resolved when they are met again.
+            later.extend(cluster.clear_for_read(locks, now, &mut backoff).await?.ignored);
         }
     }
     Ok(())

@@ -18,7 +18,9 @@ pub const SERVER_MEMORY_MIN: Size = Size::b(LIMIT_MIN);
 pub const PD_MEMORY_MIN: Size = Size::mib(64);
 
 const KEY: &str = "memory";
-/// A process stops asking for huge pages once it has used its limit divided by this.
+/// Huge pages speed up large hash tables, but waste more than 100 MiB. A process with a limit up to this uses none.
+const SMALL_LIMIT_MAX: u64 = 4 << 30;
+/// A larger process stops asking for them once it has used its limit divided by this.
 const HUGE_PAGES_DIVISOR: u64 = 3;
 
 /// The option `--memory`.
@@ -90,7 +92,11 @@ pub(crate) fn start() -> anyhow::Result<()> {
     tidewater_telemetry::internal::watch_memory(limit, || {
         serde_json::to_vec(&[budget().report()]).unwrap_or_default()
     });
-    govern(Box::new(Server { has_huge_pages: true })).context("cannot start the memory governor")
+    let mut server = Server { has_huge_pages: true };
+    if limit <= SMALL_LIMIT_MAX {
+        server.stop_huge_pages();
+    }
+    govern(Box::new(server)).context("cannot start the memory governor")
 }
 
 /// Exact, so that a listed value can be set again.

@@ -33,8 +33,8 @@ struct Sizes {
 
 impl BlockCache {
     pub(super) fn new(bytes: usize) -> Arc<Self> {
-        // Pressure can reduce the cache to a quarter, and its shards with it.
-        let smallest = (bytes / 4).max(bytes.min(2 * SHARD_BYTES_MIN));
+        // Pressure can reduce the cache, and its shards with it.
+        let smallest = (bytes / 2).max(bytes.min(2 * SHARD_BYTES_MIN));
         let mut options = LruCacheOptions::default();
         options.set_capacity(bytes);
         options.set_num_shard_bits((smallest / SHARD_BYTES_MIN).clamp(1, 64).ilog2() as i32);

@@ -22,6 +22,8 @@ use super::{Budget, Class, Consumer, Entry, Pressure, budget};
 
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// While a host program causes the pressure, which may last indefinitely.
+const HOST_PAUSE: Duration = Duration::from_millis(100);
 /// The next measurement comes before a process that grows at this rate has to queue work.
 const GROWTH_BYTES_PER_MS: u64 = 2 << 20;
 /// How often restricted caches may grow, and the process is maintained.
@@ -96,7 +98,9 @@ impl<'b> Governor<'b> {
         let mut used = measure();
         let highest = if used >= spill { self.highest_pressure() } else { Pressure::Cancel };
         self.settled = self.settled.min(used);
-        let target = if used >= spill { shrink - margin } else { self.settled.max(shrink - margin) };
+        let is_host_full = highest == Pressure::Shrink;
+        let target =
+            if used >= spill && !is_host_full { shrink - margin } else { self.settled.max(shrink - margin) };
         if used >= shrink && used > target + margin / 8 {
             // Work responds at once, but is not canceled for memory that is about to be freed.
             budget.observe_up_to(used, highest.min(budget.pressure().max(Pressure::Queue)));
@@ -117,8 +121,9 @@ impl<'b> Governor<'b> {
             self.count_reclaimable();
         }
         budget.observe_up_to(used, highest);
-        if highest == Pressure::Shrink {
+        if is_host_full {
             budget.room.fetch_max(SHARED_WORK_BYTES_MIN, Relaxed);
+            return HOST_PAUSE;
         }
         Duration::from_millis(queue.saturating_sub(used) / GROWTH_BYTES_PER_MS).clamp(PAUSE_MIN, PAUSE_MAX)
     }
@@ -153,7 +158,7 @@ impl<'b> Governor<'b> {
         self.budget.reclaimable.store(bytes, Relaxed);
     }
 
-    /// Takes the same fraction from what each cache holds above its floor. Returns whether there was any.
+    /// Takes the same fraction from what each cache holds above its floor. Returns whether they freed any.
     fn shrink_caches(&self, bytes: u64) -> bool {
         let measure = |(entry, cache): (_, Arc<dyn Consumer>)| {
             let floor = self.floor(&*cache);
@@ -162,12 +167,14 @@ impl<'b> Governor<'b> {
         let caches: Vec<_> = self.caches().map(measure).collect();
         let spare: u64 = caches.iter().map(|(_, _, spare, _)| spare).sum();
         let kept = spare.saturating_sub(bytes) as f64 / spare.max(1) as f64;
+        let mut has_freed = false;
         for (entry, floor, spare, cache) in caches {
             let bytes_max = (floor + (spare as f64 * kept) as u64).min(entry.restriction.load(Relaxed));
             entry.restriction.store(bytes_max, Relaxed);
             cache.restrict(bytes_max);
+            has_freed |= spare > 0 && cache.bytes() < floor + spare;
         }
-        spare > 0
+        has_freed
     }
 
     /// Divides `bytes` among the restricted caches, in proportion to their capacities.

@@ -8,6 +8,7 @@
 //! * **Input from the network never panics**: every read of a packet is checked, sizes are limited, and before login a
 //!   client can make the server hold no more than [`LOGIN_PACKET_BYTES`].
 //! * **A result is never collected**: rows go from chunk to socket, and a slow client slows its statement.
+//! * **A large command reserves its memory before it is parsed**, and waits for it on disk.
 //! * **One task per connection**, and no lock held while it waits.
 //!
 //! # Tour

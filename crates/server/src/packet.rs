@@ -278,13 +278,7 @@ impl PacketStream {
         let _ = self.framing.encode(&[], &mut BytesMut::new());
     }
 
-    /// Reads one packet and gives it away; [`PacketStream::recycle`] takes its memory back. Cancel safe.
-    pub async fn read_owned(&mut self) -> Result<Vec<u8>, PacketError> {
-        self.read().await?;
-        Ok(std::mem::take(&mut self.packet))
-    }
-
-    /// Takes back the memory of a packet that was given away.
+    /// Takes back the memory of a piece.
     pub fn recycle(&mut self, packet: Vec<u8>) {
         self.packet = packet;
     }

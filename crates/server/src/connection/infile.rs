@@ -6,6 +6,7 @@ use tidewater_types::SqlError;
 
 use super::{Connection, attended, results};
 use crate::error::ConnectionError;
+use crate::packet::Piece;
 use crate::packets;
 
 impl Connection {
@@ -20,10 +21,11 @@ impl Connection {
         self.stream.queue(&self.payload)?;
         self.stream.flush().await?;
         let mut fault: Option<SqlError> = None;
+        let mut begins_packet = true;
         loop {
             self.stream.expect_packet();
-            let data = self.stream.read_owned().await?;
-            if data.is_empty() {
+            let Piece { bytes: data, is_last } = self.stream.read_piece().await?;
+            if std::mem::replace(&mut begins_packet, is_last) && data.is_empty() {
                 break;
             }
             // After a fault the rest is still read: the client does not listen before it has sent everything.

@@ -91,13 +91,16 @@ impl Fixture {
     async fn holder(&mut self, bytes: usize) -> Client {
         let mut client = self.app().await;
         client.query(&format!("SET @v = REPEAT('x', {bytes})")).await.unwrap();
-        self.until(&client, &format!("mem >= {bytes}")).await;
+        self.until(&client, &format!("controlled_memory >= {bytes}")).await;
         client
     }
 
     async fn until(&mut self, client: &Client, condition: &str) {
-        let sql =
-            format!("SELECT 1 FROM information_schema.processlist WHERE id = {} AND {condition}", client.id);
+        let sql = format!(
+            "SELECT 1 FROM information_schema.processlist JOIN performance_schema.threads ON id = processlist_id \
+             WHERE id = {} AND {condition}",
+            client.id
+        );
         eventually(async || !self.admin.query(&sql).await.unwrap().is_empty(), condition).await;
     }
 }
@@ -241,12 +244,12 @@ async fn large_commands_wait_on_disk_and_arrive_whole() {
     for piece in [&value[..100], &value[100..]] {
         prepared.send(0x18, &[&id[..], &[0, 0], piece.as_bytes()].concat()).await;
     }
-    server.until(&prepared, "mem >= 1 << 20").await;
+    server.until(&prepared, "controlled_memory >= 1 << 20").await;
     server.press(Pressure::Queue);
     plain.send(0x03, format!("INSERT INTO t VALUES (1, '{value}')").as_bytes()).await;
     prepared.send(0x17, &[&id[..], &[0, 1, 0, 0, 0], &[0, 1, 252, 0]].concat()).await;
     for client in [&plain, &prepared] {
-        server.until(client, &format!("{WAITING} AND mem < 10000")).await;
+        server.until(client, &format!("{WAITING} AND controlled_memory < 10000")).await;
     }
     server.press(Pressure::None);
     plain.answer().await.unwrap();
@@ -295,7 +298,7 @@ async fn a_query_that_is_not_being_read_is_canceled() {
     let mut reader = server.app().await;
     // The join holds the table, and its result is larger than any buffer of the network.
     reader.send(0x03, b"SELECT a.v, b.v FROM t a, t b").await;
-    server.until(&reader, "mem > 1 << 20").await;
+    server.until(&reader, "controlled_memory > 1 << 20").await;
     server.press(Pressure::Cancel);
     server.until(&reader, "command = 'Sleep'").await;
     server.press(Pressure::None);

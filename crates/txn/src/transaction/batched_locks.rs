@@ -1,5 +1,6 @@
 //! The locks of a large statement, taken in batches so that their number does not affect memory.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -58,7 +59,11 @@ impl Transaction {
         }
         if self.ranges.is_covering() {
             self.check_active()?;
+            let count = keys.len();
             keys.retain(|key| !self.is_covered(key.as_bytes(), mode));
+            if mode == Mode::Exclusive {
+                self.ranges.covered_keys += count - keys.len();
+            }
         }
         let keys = keys.into_iter().map(|key| key.into_bytes().into()).collect();
         self.lock_batch(keys, LockOptions { wait, ..LockOptions::default() }, mode).await.map(drop)
@@ -226,7 +231,7 @@ impl Transaction {
         primary: &mut Option<Bytes>,
         is_chosen: fn(Option<bool>) -> bool,
     ) -> Result<(), TxnError> {
-        let mut chosen = std::collections::BTreeSet::new();
+        let mut chosen = BTreeSet::new();
         for key in keys {
             if self.held.get(&key)?.is_some_and(|held| is_chosen(held.exists)) {
                 chosen.insert(key);

@@ -578,6 +578,7 @@ impl Transaction {
     /// The work that a rollback would discard.
     pub(super) fn weight(&self) -> u64 {
         (self.held.len()
+            + self.ranges.covered_keys
             + self.buffer.len()
             + usize::from(!self.shared.is_empty() || !self.ranges.is_empty())) as u64
     }

@@ -50,6 +50,8 @@ pub(crate) struct RangeLocks {
     has_stray_intentions: bool,
     /// The number of statements that have tried to reserve keys.
     reservations: u64,
+    /// The exclusive key locks that ranges have replaced. They count in deadlocks as those would.
+    pub(super) covered_keys: usize,
 }
 
 impl Transaction {

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use tidewater_kv::internal::open_node;
 use tidewater_kv::{MemoryEngine, Node, NodeConfig};
 use tidewater_pd::{MemoryStorage, PdConfig, PlacementDriver};
 use tidewater_proto::{StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError};
 use tidewater_txn::{LockOptions, LockWait, OnePhaseCommit, Transaction, TxnClient, TxnConfig};
+use tidewater_types::internal::Shortcuts;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{StoreKind, TestCluster, TokioClock, apply, key, name, on_each_store};
@@ -34,6 +36,7 @@ pub(crate) async fn commit(mut txn: Transaction, writes: &str) -> &'static str {
 #[derive(Clone, Default)]
 pub(crate) struct Store {
     engine: Arc<MemoryEngine>,
+    shortcuts: Shortcuts,
     node: Arc<Mutex<Option<Arc<Node>>>>,
     last_lock: Arc<Mutex<Option<StoreRequest>>>,
 }
@@ -41,7 +44,8 @@ pub(crate) struct Store {
 impl Store {
     pub(crate) async fn restart(&self, cluster: &TestCluster) {
         let config = NodeConfig { gc_poll_interval: None, ..NodeConfig::default() };
-        let node = Node::open(config, self.engine.clone(), cluster.pd.clone()).await.unwrap();
+        let node =
+            open_node(config, self.engine.clone(), cluster.pd.clone(), None, self.shortcuts).await.unwrap();
         *self.node.lock() = Some(node);
     }
 }
@@ -66,10 +70,14 @@ impl StoreConnector for Store {
 
 /// Runs a test with locks that are confirmed between two phases, and within one.
 pub(crate) async fn with_each_commit(test: impl AsyncFn(TestCluster, Store)) {
+    with_each_commit_on(Shortcuts::default(), test).await;
+}
+
+pub(crate) async fn with_each_commit_on(shortcuts: Shortcuts, test: impl AsyncFn(TestCluster, Store)) {
     for one_phase_commit in [OnePhaseCommit::WhenPossible, OnePhaseCommit::AcrossRegions] {
         let clock = Arc::new(TokioClock(Instant::now()));
         let pd = PlacementDriver::open(PdConfig::default(), Arc::new(MemoryStorage::new()), clock).unwrap();
-        let store = Store::default();
+        let store = Store { shortcuts, ..Store::default() };
         let connector = Arc::new(store.clone());
         let client = TxnClient::new(
             pd.clone(),

@@ -1,4 +1,4 @@
-//! Range locks, and the writes that they wait for. Neither is durable, and both are kept by store, so a split moves nothing.
+//! Range locks, and the writes that they wait for. Both are volatile and kept by store, so a split moves nothing.
 //!
 //! ```text
 //! reader:  read at f ── lock the ranges; reread if written after f ── confirm ── commit ── release

@@ -159,7 +159,7 @@ pub fn complete_early_prewrites(txn: &mut Transaction) {
 
 /// Locks keys that the statement has read and that exist. In a large transaction, those in its ranges cost nothing.
 ///
-/// Changed keys are locked too, so that a statement can lock page by page. It has to call [`check_conflict`] at the end.
+/// Changed keys are locked too, so that a statement can lock page by page. It has to end with [`check_conflict`].
 pub fn lock_found(
     txn: &mut Transaction,
     keys: Vec<Key>,

@@ -111,6 +111,9 @@ pub struct Transaction {
     allows_one_phase: bool,
     allows_async: bool,
     on_full_disk: bool,
+    /// Without both, no insert was deleted again, and the commit need not search the spilled writes for one.
+    has_inserted: bool,
+    has_deleted: bool,
     kept_columns: Vec<tidewater_codec::ColumnId>,
     interrupt: Option<Arc<AtomicBool>>,
     state: State,
@@ -156,6 +159,8 @@ impl Transaction {
             allows_one_phase: true,
             allows_async: true,
             on_full_disk: false,
+            has_inserted: false,
+            has_deleted: false,
             kept_columns: Vec::new(),
             interrupt: options.interrupt.clone(),
             state: State::Active,
@@ -386,6 +391,7 @@ impl Transaction {
     pub fn insert(&mut self, key: Key, value: impl Into<Bytes>) -> Result<(), TxnError> {
         let (key, value) = self.fitting(key, value.into())?;
         let locking = Locking::WithStatement;
+        self.has_inserted = true;
         self.buffer.write(key, Write { value: Some(value), presumption: Presumption::NotExists, locking })
     }
 
@@ -397,6 +403,7 @@ impl Transaction {
     /// Deletes a key, saying when it is locked.
     pub fn delete_with(&mut self, key: Key, locking: Locking) -> Result<(), TxnError> {
         let (key, _) = self.fitting(key, Bytes::new())?;
+        self.has_deleted = true;
         self.buffer.write(key, Write { value: None, presumption: Presumption::None, locking })
     }
 

@@ -15,7 +15,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tidewater_codec::{Pairs, StartTs};
+use tidewater_codec::Pairs;
 use tidewater_proto::metapb;
 
 use crate::{
@@ -37,16 +37,9 @@ pub(crate) enum RegionEvent<'a> {
     Ingest { records: &'a Pairs, served: &'a [Arc<Region>] },
     /// A sorted run of `lock` records, all of one transaction.
     IngestLocks { locks: &'a Pairs, served: &'a [Arc<Region>] },
-    /// All locks in a range are removed. They are of one transaction, whose versions have been ingested before.
-    /// `unwritten` has the locked keys that got no version.
-    ClearLocks {
-        #[allow(dead_code, reason = "for observers that follow transactions")]
-        start_ts: StartTs,
-        lower: &'a [u8],
-        upper: &'a [u8],
-        unwritten: &'a Pairs,
-        served: &'a [Arc<Region>],
-    },
+    /// A run of locks of one transaction is removed. Its versions have been ingested before, and `unwritten` has the
+    /// keys that got none.
+    ClearLocks { unwritten: &'a Pairs, served: &'a [Arc<Region>] },
     /// All versions in a range are removed, because it was dropped or its replica leaves this store.
     DeleteRange { lower: &'a [u8], upper: &'a [u8], served: &'a [Arc<Region>] },
     /// The transactional data in a range is replaced by that of another replica.

@@ -119,7 +119,7 @@ impl Scheduler {
                 this.concurrency.note_commit(commit_ts);
                 region.version.note_timestamp(commit_ts.0);
             }
-            let written = this.write_resolved(&region, start_ts, run);
+            let written = this.write_resolved(&region, run);
             drop(latch);
             Ok(written?)
         })
@@ -149,7 +149,6 @@ impl Scheduler {
     fn write_resolved(
         &self,
         region: &Arc<Region>,
-        start_ts: StartTs,
         ResolvedRun { versions, values, unwritten, span }: ResolvedRun,
     ) -> Result<(), EngineError> {
         let served = std::slice::from_ref(region);
@@ -160,14 +159,13 @@ impl Scheduler {
         } else if unwritten.size() == 0 {
             return Ok(());
         }
-        let (lower, upper) = (&span.start[..], &span.end[..]);
-        let event = RegionEvent::ClearLocks { start_ts, lower, upper, unwritten: &unwritten, served };
+        let event = RegionEvent::ClearLocks { unwritten: &unwritten, served };
         let clear = || {
             // No reader looks at the values of a transaction that is rolled back.
             if !values.is_empty() {
                 self.engine.write(values, Durability::Buffered)?;
             }
-            self.engine.clear_locks(lower, upper)
+            self.engine.clear_locks(&span.start, &span.end)
         };
         self.stream.apply(&event, clear).inspect_err(|error| self.replication.stop_writes(error))?;
         let committed = versions.iter().flat_map(|(key, _)| split_ts(key)).map(|(key, _)| key);

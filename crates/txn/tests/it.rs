@@ -18,6 +18,8 @@ mod garbage;
 mod gate;
 #[path = "it/guarded.rs"]
 mod guarded;
+#[path = "it/large_commits.rs"]
+mod large_commits;
 #[path = "it/large_locks.rs"]
 mod large_locks;
 #[path = "it/locking.rs"]

@@ -7,9 +7,16 @@ use tidewater_types::FieldType;
 
 use crate::context::ExecContext;
 use crate::error::ExecError;
+use crate::memory::budget_share;
 use crate::operator::{BoxedOperator, Operator};
 use crate::pieces::Pieces;
 use crate::runtime_filter::{RuntimeFilter, can_skip_rows, filterable_column};
+
+/// Computed strings may be of any length. This many rows show how long they are.
+const PROBE_ROWS: usize = 32;
+/// A chunk of them may take this fraction of the statement's share of memory, and at least so many bytes.
+const SHARE_DIVISOR: u64 = 32;
+const CHUNK_BYTES_MIN: u64 = 256 << 10;
 
 /// The SELECT list and other computed columns.
 pub struct Projection {
@@ -22,6 +29,10 @@ pub struct Projection {
     /// The child has yet to be read to its end, so that its own assignments come before all of these.
     waits_for_child: bool,
     pieces: Pieces,
+    /// How many rows are computed at a time, if their size depends on the expressions.
+    rows_max: Option<usize>,
+    /// The rest of a longer chunk.
+    rest: Option<Chunk>,
 }
 
 impl Projection {
@@ -29,6 +40,9 @@ impl Projection {
     pub fn new(ctx: &ExecContext, child: BoxedOperator, expressions: Vec<Expr>) -> Projection {
         let schema = expressions.iter().map(|expression| expression.field_type()).collect();
         let by_row = expressions.iter().any(Expr::sets_variable);
+        let makes_strings = expressions.iter().any(|expression| {
+            expression.field_type_ref().is_string() && filterable_column(expression).is_none()
+        });
         Projection {
             ctx: ctx.clone(),
             child,
@@ -37,6 +51,8 @@ impl Projection {
             by_row,
             waits_for_child: by_row,
             pieces: Pieces::default(),
+            rows_max: makes_strings.then_some(PROBE_ROWS),
+            rest: None,
         }
     }
 
@@ -56,6 +72,20 @@ impl Projection {
         let projected = pieces.next(|piece| self.project(&piece));
         self.pieces = pieces;
         projected.transpose()
+    }
+
+    /// Computes the first rows of a long chunk, and learns from them how many the memory allows at a time.
+    fn next_within_budget(&mut self, chunk: Chunk, rows_max: usize) -> Result<Option<Chunk>, ExecError> {
+        let (share, count) = (budget_share(&self.ctx.memory), chunk.num_rows());
+        let rows = if share == u64::MAX { count } else { rows_max.min(count) };
+        self.rest = (rows < count).then(|| chunk.slice(rows, count - rows));
+        self.pieces.begin(if rows < count { chunk.slice(0, rows) } else { chunk });
+        let projected = self.next_piece()?;
+        if let Some(projected) = &projected {
+            let row_bytes = (projected.memory_size() / projected.num_rows()) as u64 + 1;
+            self.rows_max = Some(((share / SHARE_DIVISOR).max(CHUNK_BYTES_MIN) / row_bytes).max(1) as usize);
+        }
+        Ok(projected)
     }
 }
 
@@ -91,10 +121,12 @@ impl Operator for Projection {
         if let Some(projected) = self.next_piece()? {
             return Ok(Some(projected));
         }
-        let Some(chunk) = self.child.next().await? else {
-            return Ok(None);
-        };
+        let chunk = if self.rest.is_some() { self.rest.take() } else { self.child.next().await? };
+        let Some(chunk) = chunk else { return Ok(None) };
         self.ctx.kill.check()?;
+        if let Some(rows_max) = self.rows_max.filter(|_| !self.by_row && chunk.num_rows() > PROBE_ROWS) {
+            return self.next_within_budget(chunk, rows_max);
+        }
         if !self.by_row || chunk.num_rows() <= 1 {
             self.pieces.begin(chunk);
             return self.next_piece();
@@ -106,6 +138,7 @@ impl Operator for Projection {
 
     async fn close(&mut self) {
         self.pieces.clear();
+        self.rest = None;
         self.child.close().await;
     }
 }

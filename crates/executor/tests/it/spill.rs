@@ -108,6 +108,19 @@ fn sorts_that_are_read_slowly_stay_within_the_budget_and_give_way() {
 }
 
 #[test]
+fn long_computed_strings_come_in_chunks_that_fit_the_budget() {
+    let folder = tempfile::tempdir().unwrap();
+    let (ctx, ..) = budgeted(folder.path(), Pressure::None);
+    let repeated = |ctx: &ExecContext| -> BoxedOperator {
+        let text = call(ctx, "repeat", vec![column(2, FieldType::string()), Expr::int(500)]);
+        Box::new(Projection::new(ctx, input(ctx, 1000, 50), vec![int(1), text]))
+    };
+    let chunks = block_on(tidewater_executor::collect(repeated(&ctx).as_mut())).unwrap();
+    assert!(chunks.iter().all(|chunk| chunk.memory_size() < 300 << 10));
+    assert!(run(repeated(&ctx)) == run(repeated(&ExecContext::default())));
+}
+
+#[test]
 fn groups_are_whole_with_every_layout_of_keys() {
     for keys in [vec![int(0)], vec![int(0), int(0)], vec![column(2, FieldType::string())]] {
         let (plain, spilled) = both(|ctx| {

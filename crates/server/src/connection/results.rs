@@ -11,6 +11,7 @@ use tidewater_executor::internal::Spool;
 use tidewater_session::internal::{command_spool, session_memory};
 use tidewater_session::{OkResult, RecordSet, ResultField, StatementResult, StatusFlags};
 use tidewater_types::{Charset, SqlError};
+use tokio::sync::Semaphore;
 
 use super::{Connection, attended};
 use crate::definitions;
@@ -40,6 +41,10 @@ async fn send_through_file(
     chunk: Chunk,
     results: Charset,
 ) -> Result<(), RowError> {
+    // Encoding makes two more copies of a row, so few connections do it at a time.
+    static ENCODERS: Semaphore = Semaphore::const_new(2);
+    let turn = ENCODERS.acquire().await;
+    begin_long_computation();
     // If the disk is full, the remaining rows wait in the stream's buffer.
     let (mut stored, mut has_room) = (0, true);
     rows::for_each_row(format, fields, &chunk, results, &mut |row| {
@@ -50,7 +55,7 @@ async fn send_through_file(
         }
         Ok(())
     })?;
-    drop(chunk);
+    drop((chunk, turn));
     let (rest, mut buffer) = (stream.take_output(), vec![0; FLUSH_BYTES]);
     for offset in (0..stored).step_by(FLUSH_BYTES) {
         let bytes = &mut buffer[..FLUSH_BYTES.min(stored - offset)];

@@ -3,7 +3,7 @@
 /// A value is copied into the statement's text, its syntax tree, its plan, a row, the transaction and the store.
 const BYTES_PER_BYTE: u64 = 10;
 /// A literal or name becomes a node of the syntax tree, an expression of the plan, and a part of a row or a key range.
-const BYTES_PER_TOKEN: u64 = 400;
+const BYTES_PER_TOKEN: u64 = 900;
 /// The part of that which is in the syntax tree.
 const TREE_BYTES_PER_TOKEN: u64 = 128;
 

@@ -8,7 +8,7 @@
 //! does no I/O: it drops the runs that have only such epochs, and hides them in the others. Runs are merged across open
 //! stages, and keep an older version of a key only while a rollback can restore it.
 //!
-//! [`run`] has the format, [`layers`] the lookups, [`scan`] the cursors and [`tiers`] the merging.
+//! `run` has the format, `layers` the lookups, `scan` the cursors and `tiers` the merging.
 
 mod file;
 mod layers;
@@ -41,7 +41,7 @@ const SHARED_THRESHOLDS: usize = 4;
 const EARLY_DIVISOR: usize = 16;
 /// A buffer reports its memory in steps of this size, so small transactions touch no shared counter.
 const REPORT_BYTES: usize = 64 << 10;
-/// A tiny threshold grows with the transaction up to this size, or tests with many rows would create a file for each.
+/// A tiny threshold grows with the transaction up to this size, or tests with many rows would create as many files.
 const GROWN_THRESHOLD_MAX: usize = 256 << 10;
 
 const QUOTA_EXCEEDED: &str = "Out Of Quota For Local Temporary Space!";

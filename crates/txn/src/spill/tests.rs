@@ -240,7 +240,7 @@ fn thousands_of_statements_and_savepoints_leave_few_runs_and_can_be_undone() {
 }
 
 #[test]
-fn a_merge_that_spans_several_spills_survives_a_rollback() {
+fn a_merge_spans_several_spills_and_starts_again_after_a_rollback() {
     let (mut buffer, _) = spilling(usize::MAX, u64::MAX);
     let mut stages = Vec::new();
     for run in 0..8 {

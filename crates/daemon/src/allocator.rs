@@ -128,8 +128,9 @@ pub fn give_memory_back() {
     }
 }
 
-/// Returns all free pages to the operating system, without the usual delay.
+/// Returns the calling thread's free pages, and those that no thread owns, without the usual delay.
 pub(crate) fn release_now() {
+    free_lists::empty();
     // SAFETY: it may be called at any time, by any thread.
     unsafe { mi_collect(true) };
 }

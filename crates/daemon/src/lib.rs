@@ -209,9 +209,9 @@ pub fn serve_with<F: Future<Output = anyhow::Result<()>>>(
     if !cfg!(debug_assertions) {
         code_pages::request_huge_pages();
     }
-    memory::start()?;
     let compute = runtime("compute", false)?;
     let network = runtime("network", true)?;
+    memory::start([&compute, &network].map(|runtime| runtime.handle().clone()))?;
     let outcome = network.block_on(async {
         let stop = CancellationToken::new();
         tokio::spawn(cancel_on_signal(stop.clone()));

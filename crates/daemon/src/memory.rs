@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::Args;
 use serde::Deserialize;
 use tidewater_resource::internal::memory::{LIMIT_MIN, Process, budget, govern};
 use tidewater_types::machine;
+use tokio::runtime::Handle;
 use toml::{Spanned, Value};
 
 use crate::Size;
@@ -18,6 +20,8 @@ pub const SERVER_MEMORY_MIN: Size = Size::b(LIMIT_MIN);
 pub const PD_MEMORY_MIN: Size = Size::mib(64);
 
 const KEY: &str = "memory";
+/// A task of a sweep occupies its worker this long, so that the other tasks reach other workers.
+const SWEEP_HOLD: Duration = Duration::from_millis(1);
 /// Huge pages speed up large hash tables, but waste more than 100 MiB. A process with a limit up to this uses none.
 const SMALL_LIMIT_MAX: u64 = 4 << 30;
 /// A larger process stops asking for them once it has used its limit divided by this.
@@ -80,7 +84,7 @@ fn split(mut text: String) -> anyhow::Result<(Option<Size>, String)> {
 }
 
 /// Starts the governor if the process has a limit.
-pub(crate) fn start() -> anyhow::Result<()> {
+pub(crate) fn start(runtimes: [Handle; 2]) -> anyhow::Result<()> {
     let Some(limit) = budget().limit() else { return Ok(()) };
     tracing::info!(limit = %Size::b(limit), "memory limit");
     if let Some(available) = machine::memory_bytes().filter(|available| *available < limit) {
@@ -92,7 +96,7 @@ pub(crate) fn start() -> anyhow::Result<()> {
     tidewater_telemetry::internal::watch_memory(limit, || {
         serde_json::to_vec(&[budget().report()]).unwrap_or_default()
     });
-    let mut server = Server { has_huge_pages: true };
+    let mut server = Server { runtimes, has_huge_pages: true, has_released: false };
     if limit <= SMALL_LIMIT_MAX {
         server.stop_huge_pages();
     }
@@ -105,10 +109,25 @@ pub(crate) fn exact(bytes: u64) -> String {
 }
 
 struct Server {
+    runtimes: [Handle; 2],
     has_huge_pages: bool,
+    /// Since the last maintenance.
+    has_released: bool,
 }
 
 impl Server {
+    /// Only the thread that owns a page of the allocator can free it, and an idle thread never does.
+    fn sweep_workers(&self) {
+        for runtime in &self.runtimes {
+            for _ in 0..runtime.metrics().num_workers() {
+                runtime.spawn(async {
+                    release_own_pages();
+                    std::thread::park_timeout(SWEEP_HOLD);
+                });
+            }
+        }
+    }
+
     /// The allocator returns memory in small pieces. The kernel later fills the gaps to make huge pages of them again,
     /// and the allocator does not know that it would have to return them a second time.
     fn stop_huge_pages(&mut self) {
@@ -125,15 +144,23 @@ impl Server {
 impl Process for Server {
     fn release(&mut self) {
         self.stop_huge_pages();
-        #[cfg(feature = "allocator")]
-        crate::allocator::release_now();
+        self.has_released = true;
+        release_own_pages();
     }
 
     fn maintain(&mut self) {
+        if std::mem::take(&mut self.has_released) {
+            self.sweep_workers();
+        }
         if budget().used() > budget().share(HUGE_PAGES_DIVISOR, 0, u64::MAX) {
             self.stop_huge_pages();
         }
     }
+}
+
+fn release_own_pages() {
+    #[cfg(feature = "allocator")]
+    crate::allocator::release_now();
 }
 
 #[cfg(test)]

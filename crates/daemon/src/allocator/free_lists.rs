@@ -100,20 +100,25 @@ pub(super) unsafe fn release(class: SizeClass, block: *mut u8) {
     });
 }
 
+/// Frees the blocks of the calling thread.
+pub(super) fn empty() {
+    LISTS.with(|lists| {
+        for list in lists {
+            while let Some(block) = list.pop() {
+                // SAFETY: the list owned it.
+                unsafe { mi_free(block) };
+            }
+        }
+    });
+}
+
 /// Empties and closes the lists when the thread exits.
 struct Owner;
 
 impl Drop for Owner {
     fn drop(&mut self) {
-        LISTS.with(|lists| {
-            for list in lists {
-                while let Some(block) = list.pop() {
-                    // SAFETY: the list owned it.
-                    unsafe { mi_free(block) };
-                }
-                list.room.set(0);
-            }
-        });
+        empty();
+        LISTS.with(|lists| lists.iter().for_each(|list| list.room.set(0)));
     }
 }
 

@@ -73,9 +73,9 @@ pub(super) struct Deltas {
 }
 
 impl Deltas {
-    /// They may take as much as the column cache, but have a minimum of their own.
+    /// They may take as much as the column cache, within bounds of their own: unlike it, they cannot shrink.
     pub(super) fn new(column_cache_bytes: u64, changes_max: usize) -> Arc<Self> {
-        let bytes_max = column_cache_bytes.max(budget().share(16, 8 << 20, 64 << 20));
+        let bytes_max = budget().share(4, 0, column_cache_bytes).max(budget().share(16, 8 << 20, 64 << 20));
         let own = Budget::new(usize::try_from(bytes_max).unwrap_or(usize::MAX), changes_max);
         budget().track("columnar changes", Class::Reserved, Self { budget: own, bytes_max })
     }

@@ -12,6 +12,7 @@ use tidewater_embedded::blocking::{Connection, Database};
 use tidewater_embedded::{Extensions, OpenOptions};
 use tidewater_session::extensions::{Service, async_trait};
 use tidewater_types::SqlError;
+use tokio::runtime::Runtime;
 
 #[test]
 fn a_file_is_a_table_wherever_one_is_read() {
@@ -154,6 +155,11 @@ fn a_negative_zero_keeps_its_sign() {
     }
 }
 
+/// As in a server, large scans run on a runtime without sockets.
+fn two_threads() -> Runtime {
+    tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap()
+}
+
 /// Reaches the settings that SQL cannot change.
 #[derive(Default)]
 struct Node(OnceLock<Weak<tidewater_session::Database>>);
@@ -182,6 +188,10 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         Self::with_options(OpenOptions::default())
+    }
+
+    fn computing_on(compute: &Runtime) -> Self {
+        Self::with_options(OpenOptions { compute: Some(compute.handle().clone()), ..OpenOptions::default() })
     }
 
     fn with_options(options: OpenOptions) -> Self {

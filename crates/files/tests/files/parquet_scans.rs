@@ -11,14 +11,15 @@ use parquet::file::properties::{WriterProperties, WriterPropertiesBuilder, Write
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::parser::parse_message_type;
 
-use super::Fixture;
+use super::{Fixture, two_threads};
 
 /// One is longer than a chunk.
 const GROUP_ROWS: [usize; 7] = [150, 150, 1, 4300, 150, 700, 150];
 
 #[test]
 fn pruning_filtering_and_dictionaries_change_no_result() {
-    let (mut fixture, mut random) = (Fixture::new(), Random(1));
+    let compute = two_threads();
+    let (mut fixture, mut random) = (Fixture::computing_on(&compute), Random(1));
     let groups = random.groups();
     let literals = Vec::from_iter(groups.iter().flatten().map(Row::literal)).join(",");
     fixture.run(&format!(
@@ -69,9 +70,9 @@ fn a_scan_omits_rows_that_cannot_match() {
 
 #[test]
 fn the_workers_of_an_aggregation_share_a_filtered_scan() {
-    let mut fixture = Fixture::new();
+    let compute = two_threads();
+    let mut fixture = Fixture::computing_on(&compute);
     write(&fixture, "t.parquet", &Random(5).groups(), WriterProperties::builder());
-    fixture.run("SET tidb_executor_concurrency = 2");
     for rest in ["WHERE price = 1", "WHERE n > 0 GROUP BY flag"] {
         let explain = fixture.expand(&format!("EXPLAIN ANALYZE SELECT COUNT(*) FROM '$/t.parquet' {rest}"));
         let scan = fixture.sql.query(&explain, ()).unwrap().last().unwrap().unwrap();

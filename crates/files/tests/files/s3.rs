@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 
-use tidewater_embedded::OpenOptions;
-
-use crate::Fixture;
+use crate::{Fixture, two_threads};
 
 #[test]
 fn files_are_written_to_and_read_from_a_bucket() {
@@ -16,11 +14,8 @@ fn files_are_written_to_and_read_from_a_bucket() {
         let mut objects = BTreeMap::from([("d/".to_owned(), Vec::new())]);
         listener.incoming().flatten().for_each(|socket| _ = serve(socket, &mut objects));
     });
-    // As in a server, large scans run on a runtime without sockets.
-    let compute =
-        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap();
-    let options = OpenOptions { compute: Some(compute.handle().clone()), ..OpenOptions::default() };
-    let mut fixture = Fixture::with_options(options);
+    let compute = two_threads();
+    let mut fixture = Fixture::computing_on(&compute);
     let rows = "WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < 900) \
                 SELECT n, MD5(n) AS hash FROM n, (SELECT 1 UNION SELECT 2) twice";
     let export =

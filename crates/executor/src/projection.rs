@@ -41,7 +41,7 @@ impl Projection {
         let schema = expressions.iter().map(|expression| expression.field_type()).collect();
         let by_row = expressions.iter().any(Expr::sets_variable);
         let makes_strings = expressions.iter().any(|expression| {
-            expression.field_type_ref().is_string() && filterable_column(expression).is_none()
+            expression.field_type_ref().is_string() && !matches!(expression, Expr::Column(_))
         });
         Projection {
             ctx: ctx.clone(),

@@ -253,6 +253,32 @@ async fn pages_join_to_the_whole() {
 }
 
 #[tokio::test]
+async fn a_page_of_long_values_has_few_rows() {
+    let (engine, mut batch) = (MemoryEngine::new(), WriteBatch::new());
+    let types = [FieldType::int(), FieldType::new(tidewater_types::TypeCode::LongBlob)];
+    let row = |id: i64| vec![Datum::Int(id), Datum::Bytes(vec![id as u8; 1 << 20])];
+    for id in 0..12 {
+        let (key, mut value) = (DataKey::from_raw(row_key(id).as_bytes()), Vec::new());
+        RowEncoder::new().encode(&[(ColumnId(2), &row(id)[1], &types[1])], &mut value).unwrap();
+        let write = Write::new(WriteType::Put, StartTs::new(10), None);
+        batch.put(Cf::Default, key.with_ts(TimeStamp::new(10)), value);
+        batch.put(Cf::Write, key.with_ts(TimeStamp::new(20)), write.to_bytes());
+    }
+    engine.write(batch, Durability::Sync).unwrap();
+    let mut scan = table_scan(false);
+    scan.tbl_scan.as_mut().unwrap().columns = vec![column_info(1, &types[0]), column_info(2, &types[1])];
+    let (mut joined, mut ranges) = (Vec::new(), all_rows());
+    while let Some(range) = ranges.pop() {
+        let page = run(&engine, request(vec![scan.clone()], vec![range.clone()], 1000)).await;
+        let found = rows(&page, &types);
+        assert!(found.len() <= 5);
+        joined.extend(found);
+        ranges.extend(page.range.map(|scanned| KeyRange { start: scanned.end, end: range.end }));
+    }
+    assert!(joined == (0..12).map(row).collect::<Vec<_>>());
+}
+
+#[tokio::test]
 async fn pieces_join_to_the_whole() {
     let engine = engine();
     let condition = selection(call("gt", vec![column(2), Expr::int(500)]));

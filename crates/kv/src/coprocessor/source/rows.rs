@@ -5,21 +5,33 @@ use std::sync::Arc;
 use tidewater_chunk::{Chunk, ColumnBuilder};
 use tidewater_executor::ExecError;
 use tidewater_expr::EvalContext;
+use tidewater_types::{FieldType, TypeCode};
 
 use super::{RangeSource, ScanSource};
 use crate::coprocessor::batch::Batch;
 use crate::coprocessor::outputs::{EntryDecoder, Outputs};
 use crate::coprocessor::scan::{Demand, ScanError};
 
+/// A chunk of long values ends at about this size, however few its rows.
+const CHUNK_BYTES: usize = 2 << 20;
+/// Strings of a column that is declared longer than this count as long values.
+const SHORT_LENGTH_MAX: usize = 1024;
+/// Rows with long values are read in steps, which begin with this many and grow by this factor.
+const STEP_ROWS_FIRST: usize = 2;
+const STEP_GROWTH: usize = 4;
+
 pub(in crate::coprocessor) struct RowSource {
     outputs: Arc<Outputs>,
     /// Created by the first read.
     decoder: Option<EntryDecoder>,
+    /// The rows to read before the size is checked; `None` if there are no long values.
+    step: Option<usize>,
 }
 
 impl RowSource {
     pub(in crate::coprocessor) fn new(outputs: Arc<Outputs>) -> Self {
-        Self { outputs, decoder: None }
+        let has_long_values = (0..outputs.count()).any(|output| may_be_long(outputs.field_type(output)));
+        Self { outputs, decoder: None, step: has_long_values.then_some(STEP_ROWS_FIRST) }
     }
 
     fn decode(&mut self, cursor: &mut RangeSource, rows: usize) -> Result<Option<Chunk>, ScanError> {
@@ -29,10 +41,29 @@ impl RowSource {
             cursor.leave_keys_out();
         }
         let mut builders = self.outputs.builders(all, rows);
-        let count = cursor.read(rows, |key, value| decoder.decode(key, value, &mut builders))?;
+        let (mut count, mut bytes) = (0, 0);
+        loop {
+            let wanted = self.step.unwrap_or(rows).min(rows - count);
+            let read = cursor.read(wanted, |key, value| {
+                bytes += value.len();
+                decoder.decode(key, value, &mut builders)
+            })?;
+            count += read;
+            let Some(step) = self.step.as_mut().filter(|_| read == wanted && read > 0) else { break };
+            *step = (CHUNK_BYTES / (bytes / count + 1)).clamp(1, *step * STEP_GROWTH);
+            if count == rows || bytes >= CHUNK_BYTES {
+                break;
+            }
+        }
         decoder.finish(&mut builders)?;
         Ok((count > 0).then(|| Chunk::new(builders.into_iter().map(ColumnBuilder::finish).collect(), count)))
     }
+}
+
+fn may_be_long(field_type: &FieldType) -> bool {
+    let is_short =
+        usize::try_from(field_type.length).is_ok_and(|length| (1..=SHORT_LENGTH_MAX).contains(&length));
+    matches!(field_type.code, TypeCode::Json | TypeCode::Geometry) || (field_type.is_string() && !is_short)
 }
 
 impl ScanSource for RowSource {

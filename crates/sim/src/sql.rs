@@ -219,6 +219,13 @@ fn options(txn: TxnClient, seed: u64) -> DatabaseOptions {
 
 /// A node that no partition cuts off and no fault hits, to look at the end of it all.
 pub(crate) async fn calm_database(txn: TxnClient) -> Result<Arc<Database>, SqlError> {
+    // The link to PD loses messages even here, and a node that is opening does not repeat all of them.
+    for _ in 1..CALM_TRIES {
+        match Database::open(options(txn.clone(), 0)).await {
+            Err(error) if error.code == PD_TIMEOUT => tokio::time::sleep(LOOK).await,
+            opened => return opened,
+        }
+    }
     Database::open(options(txn, 0)).await
 }
 
@@ -313,6 +320,7 @@ pub(crate) async fn insist(session: &mut Session, sql: &str) -> Result<Answer, S
 pub(crate) const INCONSISTENT: u16 = 8003;
 /// Nobody knows whether a commit has happened.
 const UNDETERMINED: u16 = 8501;
+const PD_TIMEOUT: u16 = 9001;
 /// What a client is told that nothing is wrong with: to try again, or that a schema change was quicker.
 const HARMLESS: [u16; 20] = [
     9007, // a write conflict

@@ -68,8 +68,8 @@
 //! ```
 //!
 //! # What it does not do yet
-//! Flushing of very large transactions, other than imports; choosing the nearest replica; buckets of regions; asking
-//! the placement driver for the id of a keyspace by its name.
+//! Transactions larger than memory, other than those of the SQL layer; choosing the nearest replica; buckets of
+//! regions; asking the placement driver for the id of a keyspace by its name.
 
 mod backdate;
 mod backoff;

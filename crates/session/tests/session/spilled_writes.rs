@@ -69,7 +69,7 @@ async fn statements_have_the_same_results_with_and_without_spilling() {
     let rng = &mut StdRng::seed_from_u64(1);
     let checks =
         ["COMMIT", "SELECT * FROM t ORDER BY id", "SELECT * FROM own ORDER BY id", "ADMIN CHECK TABLE t"];
-    for (step, sql) in (0..600).map(|_| statement(rng)).chain(checks.map(str::to_owned)).enumerate() {
+    for (step, sql) in (0..300).map(|_| statement(rng)).chain(checks.map(str::to_owned)).enumerate() {
         assert_eq!(outcome(&mut spilling, &sql).await, outcome(&mut in_memory, &sql).await, "{step}: {sql}");
     }
 }

@@ -125,10 +125,10 @@ async fn act(
         Action::InsertEntries => {
             let own = txn.start_ts().into_inner();
             let unique = |number| Key::new([entry(number).as_bytes(), &own.to_be_bytes()].concat());
-            numbers.into_iter().try_for_each(|number| txn.put_with(unique(number), "", Locking::Guarded))
+            numbers.map(unique).try_for_each(|key| txn.put_with(key, "", Locking::Guarded))
         }
         Action::UpdateEven => {
-            let keys: Vec<Key> = numbers.filter(|number| number % 2 == 0).map(row).collect();
+            let keys: Vec<Key> = numbers.filter(|number| number.is_multiple_of(2)).map(row).collect();
             txn.lock_keys(keys.clone(), options.clone()).await?;
             keys.into_iter().try_for_each(|key| txn.put(key, value.clone()))
         }
@@ -198,8 +198,8 @@ async fn spilling_changes_neither_conflicts_nor_results() {
         let (expected, spilled) =
             (Box::pin(transcript(seed, false)).await, Box::pin(transcript(seed, true)).await);
         assert!(expected.iter().any(|line| line.ends_with(BUSY)), "seed {seed} has no conflict");
-        for step in 0..expected.len() {
-            assert_eq!(spilled[step], expected[step], "seed {seed}, after {:#?}", &expected[..step]);
+        for (step, (found, wanted)) in spilled.iter().zip(&expected).enumerate() {
+            assert_eq!(found, wanted, "seed {seed}, after {:#?}", &expected[..step]);
         }
     }
 }

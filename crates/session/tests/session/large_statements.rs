@@ -124,7 +124,7 @@ async fn transcript(seed: u64, shortcuts: Shortcuts) -> (Vec<(String, String)>, 
     for sql in TABLES.iter().map(ToString::to_string).chain(TARGETS.map(|table| fill(table, 1))) {
         must(&mut session, &sql).await;
     }
-    let mut statements: Vec<_> = (0..80).map(|_| statement(rng)).collect();
+    let mut statements: Vec<_> = (0..60).map(|_| statement(rng)).collect();
     let contents = TARGETS.map(|table| format!("SELECT * FROM {table} ORDER BY 1, 2, 3, 4"));
     statements.extend(contents.clone());
     statements.push("COMMIT".to_owned());

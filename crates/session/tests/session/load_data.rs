@@ -203,3 +203,15 @@ async fn fields_of_generated_columns_are_passed_over() {
         assert_eq!(rows(&mut session, "SELECT * FROM t").await, [["1", "2", "x"]], "{file}");
     }
 }
+
+#[tokio::test]
+async fn a_line_without_an_end_stops_at_the_memory_quota() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    table(&mut session).await;
+    run(&mut session, "SET tidb_mem_quota_query = 1048576").await.unwrap();
+    let file = "1\tname;".repeat(500_000);
+    let error = load(&mut session, "LOAD DATA LOCAL INFILE 'f' INTO TABLE t", &file).await.unwrap_err();
+    assert_eq!(error.code, 8175, "{error}");
+    database.close().await;
+}

@@ -16,7 +16,7 @@ fn generate(mut state: u32) -> (Log, BTreeSet<i32>) {
     let (mut log, mut rows, mut savepoints) = (Log::mysql().run("BEGIN"), BTreeSet::new(), Vec::new());
     for _ in 0..150 {
         state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-        let id = (state >> 8 & 63) as i32;
+        let id = ((state >> 8) & 63) as i32;
         log = match state >> 27 {
             0 | 1 => {
                 savepoints.push(rows.clone());

@@ -3,9 +3,10 @@
 //! The budget measures the process at intervals. What the trackers have charged since the last measurement is
 //! subtracted from its room, so that statements that grow at the same time see each other at once.
 //!
-//! An operator spills when it would hold more than half of what is still free. A single operator thus gets a third of
-//! the memory, and any number of them leave a part unused, without knowing of each other (Choudhury and Hahne, "Dynamic
-//! queue length thresholds for shared-memory packet switches", 1998).
+//! Spilling copies rows before it frees them, so as much as is charged counts as taken a second time. An operator
+//! spills when it would hold more than half of what is free beyond that. One operator thus gets a quarter of the memory
+//! and any number of them half, without knowing of each other (Choudhury and Hahne, "Dynamic queue length thresholds
+//! for shared-memory packet switches", 1998).
 
 use std::fmt;
 use std::sync::Arc;
@@ -121,7 +122,8 @@ impl Headroom {
     /// Whether an operator that needs `bytes` in all has to spill.
     pub(crate) fn is_too_much(&self, consumed: u64, bytes: u64) -> bool {
         bytes > self.floor()
-            && (self.budget.pressure() >= Pressure::Spill || bytes > self.unpromised(consumed) / 2)
+            && (self.budget.pressure() >= Pressure::Spill
+                || bytes > self.unpromised(consumed).saturating_sub(consumed) / 2)
     }
 
     /// Whether `bytes` that are no longer growing are worth writing out.

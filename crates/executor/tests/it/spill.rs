@@ -59,10 +59,10 @@ fn sorts_stay_stable_through_merges_of_merges() {
     assert_eq!(plain[700..1600], top);
 }
 
-/// A context without a quota, in a process that has 4 MiB.
+/// A context without a quota, in a process that has 8 MiB.
 fn budgeted(folder: &std::path::Path, level: Pressure) -> (ExecContext, &'static Budget, MemoryTracker) {
     let budget: &'static Budget = Box::leak(Box::default());
-    budget.set_limit(4 << 20);
+    budget.set_limit(8 << 20);
     budget.observe(budget.threshold(level));
     let (memory, disk) =
         (Pool::new("test", u64::MAX, budget).tracker().clone(), MemoryTracker::unlimited("disk"));
@@ -97,7 +97,7 @@ fn sorts_that_are_read_slowly_stay_within_the_budget_and_give_way() {
         block_on(sort.open()).unwrap();
     }
     let mut rows: usize = sorts.iter_mut().map(read).sum();
-    assert!(disk.consumed() > 0 && (1 << 20..budget.room()).contains(&ctx.memory.consumed()));
+    assert!(disk.consumed() > 0 && (1..budget.room() / 2).contains(&ctx.memory.consumed()));
     budget.observe(budget.threshold(Pressure::Spill));
     rows += sorts.iter_mut().map(read).sum::<usize>();
     assert_eq!(ctx.memory.consumed(), 0);

@@ -271,13 +271,13 @@ async fn a_kill_at_any_request_leaves_all_or_nothing() {
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_bad_network_and_a_dropped_commit_leave_all_or_nothing() {
     let mut commits = 0;
-    for seed in 0..24 {
+    for seed in 0..24_u64 {
         let mut world = World::start(seed).await;
         let faults = Faults { duplicate: 0.2, ..Faults::default() };
         let network = FaultyConnector::new(Arc::new(Link::to(&world.store)), faults, seed);
         let (writer, kind) = (world.writer(Arc::new(network), 4), world.random_kind());
         let (mut txn, after) = world.random_txn(&writer, kind).await;
-        if seed % 3 == 0 {
+        if seed.is_multiple_of(3) {
             txn.lock_keys_shared(
                 (0..20).map(|number| key(&format!("parent{number}"))),
                 LockOptions::default(),
@@ -285,7 +285,7 @@ async fn a_bad_network_and_a_dropped_commit_leave_all_or_nothing() {
             .await
             .unwrap();
         }
-        let patience = Duration::from_millis(if seed % 2 == 0 { 60_000 } else { seed * 15 });
+        let patience = Duration::from_millis(if seed.is_multiple_of(2) { 60_000 } else { seed * 15 });
         let watch = async {
             let mut seen = Vec::new();
             for _ in 0..8 {
@@ -311,7 +311,7 @@ async fn a_bad_network_and_a_dropped_commit_leave_all_or_nothing() {
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_prepared_transaction_is_finished_after_a_kill_at_any_step() {
     let (mut finished, mut unprepared) = (0, 0);
-    for seed in 0..24 {
+    for seed in 0..24_u64 {
         let mut world = World::start(seed).await;
         let link = Link::to(&world.store);
         let writer = world.writer(Arc::new(link.clone()), 32);

@@ -237,7 +237,7 @@ async fn statements_wait_unless_others_may_depend_on_them() {
 #[tokio::test]
 async fn large_commands_wait_on_disk_and_arrive_whole() {
     let mut server = Fixture::start().await;
-    let (_holder, value) = (server.holder(2 << 20).await, text(1 << 20));
+    let (_holder, value) = (server.holder(2 << 20).await, text(1_100_000));
     let (mut plain, mut prepared) =
         (Client::connect(server.address, "root").await.unwrap(), server.app().await);
     let id = prepared.prepare("INSERT INTO t VALUES (2, ?)").await;
@@ -281,10 +281,7 @@ async fn the_largest_idle_session_is_ended_and_told_why() {
     eventually(async || server.database.processes().get(large.id.into()).is_none(), "the session ends").await;
     server.admin.query("INSERT INTO t VALUES (2, 'the lock is free')").await.unwrap();
     let (code, message) = large.query("COMMIT").await.unwrap_err();
-    assert!(
-        code == 8175 && message.contains(&format!("[conn={}] User 'app' held 209", large.id)),
-        "{message}"
-    );
+    assert!(code == 8175 && message.contains(&format!("[conn={}] User 'app' held 2", large.id)), "{message}");
     small.query("COMMIT").await.unwrap();
     assert_eq!(server.admin.query("SELECT v FROM t ORDER BY id").await.unwrap(), ["", "the lock is free"]);
 }

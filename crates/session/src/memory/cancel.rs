@@ -98,8 +98,9 @@ impl State {
                 return false;
             }
             let is_overdue = now - *since >= ABANDONED_TIME;
-            let is_stuck = process.statement_count() == *statement && is_candidate_for_ending(process);
-            if is_overdue && is_stuck && !process.is_connection_killed() {
+            let is_running = process.busy_since().is_some() && process.statement_count() == *statement;
+            if is_overdue && is_running && is_candidate_for_ending(process) && !process.is_connection_killed()
+            {
                 cancel(db, process, *bytes, Scope::Session);
             }
             !is_overdue

@@ -137,6 +137,11 @@ class Lab:
                 print(f"--- {server.name}", *server.log.read_text(errors="replace").splitlines()[-5:], sep="\n")
         shutil.rmtree(self.root)
 
+    def discard(self, server: Server) -> None:
+        """Kills a server and deletes its data."""
+        server.kill()
+        shutil.rmtree(self.root / server.name)
+
     def source(self, kind):
         return self.mariadb() if kind == "mariadb" else self.mysql("mysql")
 

@@ -11,7 +11,7 @@ use anyhow::{Context, ensure};
 use clap::Args;
 
 use crate::totals::Totals;
-use crate::{command, dashboard, monitoring, python, replication, rocksdb, system, tidy, warnings};
+use crate::{command, dashboard, memory, monitoring, python, replication, rocksdb, system, tidy, warnings};
 
 /// What to run.
 #[derive(Args)]
@@ -120,7 +120,8 @@ fn test(build: &Build<'_>, steps: &Steps) -> anyhow::Result<Totals> {
         let clients = || {
             steps.time("browser tests", || dashboard::test(&program))?;
             steps.time("monitoring", || monitoring::check(&program))?;
-            steps.time("replication", || replication::check(&program))
+            steps.time("replication", || replication::check(&program))?;
+            steps.time("large transactions", || memory::check(&program))
         };
         concurrently(rust, clients).map(|(totals, ())| totals)
     };

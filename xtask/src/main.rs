@@ -8,6 +8,7 @@ mod ci;
 mod dashboard;
 mod isolation;
 mod measure;
+mod memory;
 mod metrics;
 mod monitoring;
 mod python;
@@ -61,6 +62,8 @@ enum Task {
     Suites(suites::Options),
     /// Compare isolation with MySQL's: run Hermitage's cases, or application patterns that need range locks.
     Isolation(isolation::Options),
+    /// Commit, kill and time transactions that are larger than memory, or run mixed work under a memory limit.
+    Memory(memory::Options),
     /// Play seeds of the simulated cluster, and check what its clients saw.
     Sim(sim::Options),
     /// Install real applications, and run each against a fresh server.
@@ -99,6 +102,7 @@ fn main() -> anyhow::Result<()> {
         Task::Upgrade(options) => upgrade::run(&options),
         Task::Suites(options) => suites::run(&options),
         Task::Isolation(options) => isolation::run(&options),
+        Task::Memory(options) => memory::run(&options),
         Task::Sim(options) => sim::run(&options),
         Task::Applications(options) => measure::run("applications", &options),
         Task::Clients(options) => measure::run("clients", &options),

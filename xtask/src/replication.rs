@@ -37,7 +37,8 @@ pub fn run_module(module: &str, program: Option<&Path>, arguments: &[String]) ->
     command::run(scenario.arg("--mysqld").arg(system::ensure_mysql()?).args(arguments))
 }
 
-fn module_command(module: &str, program: &Path) -> anyhow::Result<Command> {
+/// The command that runs such a package.
+pub fn module_command(module: &str, program: &Path) -> anyhow::Result<Command> {
     let environment = absolute(command::target_dir().join("python-replication"))?;
     let python = environment.join("bin/python");
     if !environment.join("bin/pip").exists() {

@@ -1,0 +1,1 @@
+"""Large transactions and the memory limit, tested on server processes."""

@@ -1,0 +1,31 @@
+//! `cargo xtask memory`: runs a scenario of `xtask/memory`, with large transactions and a memory limit.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use crate::{command, replication, system};
+
+/// Options of `cargo xtask memory`.
+#[derive(Args)]
+pub struct Options {
+    /// The `tidewater` program to test, instead of a fresh release build.
+    #[arg(long)]
+    program: Option<PathBuf>,
+    /// `transaction`, `bulk` or `mixed`; `bulk --help` lists the options.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    scenario: Vec<String>,
+}
+
+/// Installs MariaDB and the driver if they are missing, and runs the scenario.
+pub fn run(options: &Options) -> anyhow::Result<()> {
+    system::ensure_mariadb()?;
+    let program = command::release_program(options.program.as_deref())?;
+    command::run(replication::module_command("memory", &program)?.args(&options.scenario))
+}
+
+/// Commits and kills a transaction that is just large enough to spill, for CI.
+pub fn check(program: &Path) -> anyhow::Result<()> {
+    let scenario = ["transaction", "--memory=512", "--mebibytes=24", "--only", "commit", "kill-committing"];
+    command::run(replication::module_command("memory", program)?.args(scenario))
+}

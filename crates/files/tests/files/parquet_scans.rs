@@ -31,10 +31,10 @@ fn pruning_filtering_and_dictionaries_change_no_result() {
     for (number, layout) in layouts.into_iter().enumerate() {
         write(&fixture, &format!("{number}.parquet"), &groups, layout);
     }
-    for round in 0..24 {
+    for round in 0..24_usize {
         let condition = match round {
             0 => "TRUE".to_owned(),
-            _ if round % 2 == 0 => format!("{} AND {}", random.term(), random.term()),
+            _ if round.is_multiple_of(2) => format!("{} AND {}", random.term(), random.term()),
             _ => format!("{} AND ({} OR {})", random.term(), random.term(), random.term()),
         };
         let keys = ["s", "s, flag", "LEFT(s, 6), n", "YEAR(day), f"][round / 2 % 4];

@@ -49,16 +49,6 @@ impl Cluster {
         items: Vec<T>,
         backoff: &mut Backoff,
     ) -> Result<Vec<Batch<T>>, TxnError> {
-        self.joined_batches(items, 1, backoff).await
-    }
-
-    /// Like [`Self::batches`], with batches as large as so many requests.
-    pub(crate) async fn joined_batches<T: Keyed>(
-        &self,
-        items: Vec<T>,
-        requests: usize,
-        backoff: &mut Backoff,
-    ) -> Result<Vec<Batch<T>>, TxnError> {
         debug_assert!(items.is_sorted_by(|a, b| a.key() <= b.key()));
         let mut batches = Vec::new();
         let mut current: Option<(Arc<Region>, Vec<T>, usize)> = None;
@@ -66,8 +56,8 @@ impl Cluster {
             let bytes = item.bytes();
             let fits = current.as_ref().is_some_and(|(region, items, size)| {
                 region.contains(item.key())
-                    && size + bytes <= self.config.request_bytes_max.saturating_mul(requests)
-                    && items.len() < self.config.request_keys_max.saturating_mul(requests)
+                    && size + bytes <= self.config.request_bytes_max
+                    && items.len() < self.config.request_keys_max
             });
             if fits {
                 if let Some((_, items, size)) = &mut current {
@@ -86,6 +76,22 @@ impl Cluster {
         }
         if let Some((region, items, _)) = current {
             batches.push(Batch { region, items: items.into() });
+        }
+        Ok(batches)
+    }
+
+    /// Cuts sorted items only where a region ends, whatever their size.
+    pub(crate) async fn region_batches<T: Keyed + Clone>(
+        &self,
+        mut items: &[T],
+        backoff: &mut Backoff,
+    ) -> Result<Vec<Batch<T>>, TxnError> {
+        let mut batches = Vec::new();
+        while let Some(first) = items.first() {
+            let region = self.locate(first.key(), backoff).await?;
+            let (inside, rest) = items.split_at(items.partition_point(|item| region.contains(item.key())));
+            batches.push(Batch { region, items: inside.into() });
+            items = rest;
         }
         Ok(batches)
     }

@@ -84,15 +84,15 @@ impl Scheduler {
             loop {
                 let (rest, bytes) = (from.clone()..upper.clone(), bytes.clone());
                 let find = move |this: &Self| find_run(&*this.engine.snapshot(), &rest, start_ts, &bytes);
-                let Some(span) = self.off_thread(find).await? else { return Ok::<_, CommandError>(()) };
+                let Some(run) = self.off_thread(find).await? else { return Ok::<_, CommandError>(()) };
                 if running.len() == RUNS_PARALLEL_MAX
                     && let Some(oldest) = running.pop_front()
                 {
                     oldest.await.map_err(aborted)??;
                     resolved(&region);
                 }
-                from.clone_from(&span.end);
-                let task = Arc::clone(self).resolve_span(enter()?, span, start_ts, commit_ts);
+                from.clone_from(&run.0.end);
+                let task = Arc::clone(self).resolve_span(enter()?, run, start_ts, commit_ts);
                 running.push_back(tokio::spawn(inherit(task)));
             }
         };
@@ -107,14 +107,14 @@ impl Scheduler {
     async fn resolve_span(
         self: Arc<Self>,
         region: RegionGuard,
-        span: KeySpan,
+        (span, size): (KeySpan, usize),
         start_ts: StartTs,
         commit_ts: Option<CommitTs>,
     ) -> Result<(), CommandError> {
         self.replication.check_writable()?;
         let latch = self.latches.acquire_span(span.clone()).await;
         self.off_thread(move |this| {
-            let run = resolve_run(&*this.engine.snapshot(), span, start_ts, commit_ts)?;
+            let run = resolve_run(&*this.engine.snapshot(), (span, size), start_ts, commit_ts)?;
             if let Some(commit_ts) = commit_ts {
                 this.concurrency.note_commit(commit_ts);
                 region.version.note_timestamp(commit_ts.0);

@@ -234,9 +234,12 @@ impl Transaction {
         backoff.interrupt.clone_from(&self.interrupt);
         let part = self.large_part(primary, chunk);
         Box::pin(async move {
-            let is_lone = part.cluster.config.one_phase_commit == OnePhaseCommit::AcrossRegions;
-            let requests = if is_lone { LONE_STORE_REQUESTS } else { 1 };
-            let batches = part.cluster.joined_batches(part.mutations.clone(), requests, &mut backoff).await?;
+            let batches = match part.cluster.config.one_phase_commit {
+                OnePhaseCommit::AcrossRegions => {
+                    part.cluster.region_batches(&part.mutations, &mut backoff).await?
+                }
+                _ => part.cluster.batches(part.mutations.clone(), &mut backoff).await?,
+            };
             part.prewrite(batches, &mut backoff).await
         })
     }

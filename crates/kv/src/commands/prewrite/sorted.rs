@@ -8,8 +8,8 @@ use crate::commands::CommandContext;
 use crate::error::CommandError;
 use crate::mvcc::{DataKey, MvccTxn};
 
-/// The type, the timestamps and the other numbers of a lock record.
-const LOCK_FIELDS_BYTES: usize = 40;
+/// The type, the timestamps and the other numbers of a lock record, and its lengths in a run.
+const LOCK_FIELDS_BYTES: usize = 64;
 /// The client deals with these before it repeats the request.
 const LOCKS_REPORTED_MAX: usize = 1_024;
 
@@ -22,7 +22,7 @@ impl Prewrite {
         Some((&self.mutations.first().filter(|_| is_sorted)?.key, &self.mutations.last()?.key))
     }
 
-    /// Roughly the size of the lock records.
+    /// A generous estimate of the size of the lock records.
     pub(crate) fn lock_bytes(&self) -> usize {
         let value_len = |change: &Change| match change {
             Change::Put(value) | Change::Insert(value) if value.len() <= SHORT_VALUE_LEN_MAX => value.len(),
@@ -44,7 +44,8 @@ impl Prewrite {
         let refusal = |locked| Ok((Pairs::default(), MvccTxn::default(), answer(locked)));
         context.concurrency.note_read(self.start_ts.0);
         let primary = DataKey::from_raw(self.primary.as_bytes());
-        let (mut run, mut txn, mut record) = (Pairs::default(), MvccTxn::default(), Vec::new());
+        let (mut run, mut txn) = (Pairs::with_capacity(self.lock_bytes()), MvccTxn::default());
+        let mut record = Vec::new();
         let (mut locked, mut checked, mut batched) = (Vec::new(), Vec::new(), Vec::new());
         let mut accesses = Vec::with_capacity(self.mutations.len());
         txn.acquired.reserve(self.mutations.len());

@@ -30,13 +30,14 @@ pub(crate) struct ResolvedRun {
     pub span: KeySpan,
 }
 
-/// The first run in a span whose size is at least the start of `bytes`. It is cut off at the end of `bytes`.
+/// The first run in a span whose size is at least the start of `bytes`, with that size. It is cut off at the end of
+/// `bytes`.
 pub(crate) fn find_run(
     snapshot: &dyn Snapshot,
     span: &KeySpan,
     start_ts: StartTs,
     bytes: &Range<usize>,
-) -> Result<Option<KeySpan>, CommandError> {
+) -> Result<Option<(KeySpan, usize)>, CommandError> {
     let (mut locks, mut run, mut size) = (open(snapshot, span)?, KeySpan::default(), 0);
     while locks.valid() && size < bytes.end {
         if owner(locks.value())? == start_ts {
@@ -53,18 +54,20 @@ pub(crate) fn find_run(
         locks.next()?;
     }
     run.end.push(0);
-    Ok((size >= bytes.start).then_some(run))
+    Ok((size >= bytes.start).then_some((run, size)))
 }
 
 /// Resolves the locks of a latched span, up to the first that belongs to another transaction or needs more care.
 pub(crate) fn resolve_run(
     snapshot: &dyn Snapshot,
-    span: KeySpan,
+    (span, size): (KeySpan, usize),
     start_ts: StartTs,
     commit_ts: Option<CommitTs>,
 ) -> Result<ResolvedRun, CommandError> {
     let mut locks = open(snapshot, &span)?;
-    let (mut run, mut record) = (ResolvedRun { span, ..Default::default() }, Vec::new());
+    // A version is smaller than its lock.
+    let versions = Pairs::with_capacity(if commit_ts.is_some() { size } else { 0 });
+    let (mut run, mut record) = (ResolvedRun { span, versions, ..Default::default() }, Vec::new());
     // All locks name the same primary.
     let (mut primary, mut version_key) = (None, Vec::new());
     while locks.valid() {

@@ -60,7 +60,7 @@ impl ChunkSize {
     ) -> Result<Option<Vec<Mutation>>, TxnError> {
         tidewater_types::checkpoint();
         self.begin();
-        let mut chunk = Vec::new();
+        let mut chunk = Vec::with_capacity(self.keys_left.min(self.bytes_left / MUTATION_BYTES + 1));
         for mutation in mutations {
             let mutation = mutation?;
             let has_room = self.add(&mutation);

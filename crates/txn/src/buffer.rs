@@ -147,6 +147,9 @@ impl Undo {
 struct OpenStage {
     id: u64,
     undo_start: usize,
+    /// Whether the buffer has spilled since. All entries in memory were then made within the stage, so their epochs
+    /// identify its writes, and its new keys need no undo log.
+    spans_spill: bool,
 }
 
 impl WriteBuffer {
@@ -225,7 +228,7 @@ impl WriteBuffer {
     pub fn stage(&mut self) -> Stage {
         self.stages_opened += 1;
         let id = self.stages_opened;
-        self.stages.push(OpenStage { id, undo_start: self.undo.len() });
+        self.stages.push(OpenStage { id, undo_start: self.undo.len(), spans_spill: false });
         Stage { depth: self.stages.len() - 1, id }
     }
 
@@ -253,10 +256,10 @@ impl WriteBuffer {
                 self.writes_undone += 1;
             }
         }
-        if self.layers().has_since(stage.id) {
+        if self.stages[stage.depth].spans_spill {
             let before = self.len();
             self.spilled.roll_back(stage.id);
-            // The entries of `override_presumption` are in no undo log.
+            // Only entries of `override_presumption` can have an earlier epoch.
             self.entries.retain(|_, tracked| tracked.logged_in < stage.id);
             self.bytes = self.entries.iter().map(|(key, tracked)| write_bytes(key, &tracked.write)).sum();
             self.writes_undone += (before - self.len()) as u64;
@@ -307,7 +310,9 @@ impl WriteBuffer {
     /// The write of a key, in memory or spilled.
     #[inline]
     pub(crate) fn lookup(&self, key: &[u8]) -> Result<Option<Write>, TxnError> {
-        match self.entries.get(key) {
+        // Rows often arrive in key order, and a key beyond the last is the most expensive to search for.
+        let may_be_in_memory = self.entries.last_key_value().is_some_and(|(last, _)| key <= &last[..]);
+        match may_be_in_memory.then(|| self.entries.get(key)).flatten() {
             Some(tracked) => Ok(Some(tracked.write.clone())),
             None if self.has_spilled() => Ok(self.layers().get(key)?.map(|(write, _)| write)),
             None => Ok(None),
@@ -321,7 +326,7 @@ impl WriteBuffer {
 
     /// A snapshot of the current writes to the keys that were written since a stage was opened.
     pub(crate) fn writes_since(&self, stage: Stage) -> Writes {
-        let (memory, layers) = if self.is_open(stage) && self.layers().has_since(stage.id) {
+        let (memory, layers) = if self.is_open(stage) && self.stages[stage.depth].spans_spill {
             let since = self.entries.iter().filter(|(_, tracked)| tracked.logged_in >= stage.id);
             (
                 since.map(|(key, tracked)| (key.clone(), tracked.write.clone())).collect(),
@@ -396,7 +401,7 @@ impl WriteBuffer {
                 {
                     write.presumption = layers.presumption(key)?.unwrap_or(write.presumption);
                 }
-                if current != 0 {
+                if self.stages.last().is_some_and(|stage| !stage.spans_spill) {
                     self.undo.push(Undo { key: key.clone(), previous: None });
                 }
                 entry.insert(Tracked { write, logged_in: current });
@@ -458,7 +463,9 @@ impl WriteBuffer {
         drop(older);
         let spilled_bytes = self.spilled.push(writer)?;
         (self.entries, self.bytes, self.undo, self.undo_bytes) = Default::default();
-        self.stages.iter_mut().for_each(|stage| stage.undo_start = 0);
+        for stage in &mut self.stages {
+            (stage.undo_start, stage.spans_spill) = (0, true);
+        }
         *self.copy.get_mut() = Copied::default();
         self.report_memory();
         self.spilled.merge(&stages, spilled_bytes)
@@ -514,10 +521,14 @@ impl WriteBuffer {
             .map(|(key, tracked)| (key.clone(), tracked.write.clone()))
     }
 
-    /// The keys that the undo log has for a stage, in order.
+    /// The keys in memory that were written since a stage was opened, in order.
     fn logged_since(&self, stage: Stage) -> Vec<Bytes> {
         if !self.is_open(stage) {
             return Vec::new();
+        }
+        if self.stages[stage.depth].spans_spill {
+            let since = self.entries.iter().filter(|(_, tracked)| tracked.logged_in >= stage.id);
+            return since.map(|(key, _)| key.clone()).collect();
         }
         let mut keys: Vec<_> =
             self.undo[self.stages[stage.depth].undo_start..].iter().map(|undo| undo.key.clone()).collect();

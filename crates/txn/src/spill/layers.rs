@@ -74,11 +74,6 @@ impl Layers {
         !self.is_empty() && key <= &self.last_key[..]
     }
 
-    /// Whether anything was written since the stage with this id was opened.
-    pub(crate) fn has_since(&self, stage: u64) -> bool {
-        self.list.iter().any(|layer| layer.last_epoch() >= stage)
-    }
-
     /// Whether a range has a write. It is also true if a read error hides the answer.
     pub(crate) fn has_any(&self, range: &Range<Key>) -> bool {
         self.list.iter().any(|layer| layer.has_any(range))

@@ -1,6 +1,6 @@
 //! Many Raft groups in one process, over one log.
 //!
-//! Floor 1: the stores' regions and the placement drivers replicate their state machines with this crate. It is our one
+//! The stores' regions and the placement drivers replicate their state machines with this crate. It is our one
 //! wrapping of `openraft`: no type of that crate shows.
 //!
 //! # Invariants

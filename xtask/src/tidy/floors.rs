@@ -17,7 +17,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("tidewater-resource", 1),
     ("tidewater-rpc", 2),
     ("tidewater-telemetry", 1),
-    ("tidewater-raft", 1),
+    ("tidewater-raft", 2),
     ("tidewater-codec", 1),
     ("tidewater-spatial", 1),
     ("tidewater-tabular", 1),

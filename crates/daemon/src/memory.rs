@@ -67,10 +67,10 @@ pub fn limit_in_file(path: &Path) -> anyhow::Result<Option<Size>> {
 /// Reads a configuration file, and separates the limit of the process from the settings of its component.
 pub(crate) fn read_file(path: &Path) -> anyhow::Result<(Option<Size>, String)> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-    split(text).with_context(|| format!("invalid configuration in {}", path.display()))
+    take_limit(text).with_context(|| format!("invalid configuration in {}", path.display()))
 }
 
-fn split(mut text: String) -> anyhow::Result<(Option<Size>, String)> {
+fn take_limit(mut text: String) -> anyhow::Result<(Option<Size>, String)> {
     #[derive(Deserialize)]
     struct File {
         memory: Option<Spanned<Size>>,
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn only_the_top_level_key_is_removed() {
-        let split = |text: &str| split(text.to_owned()).map_err(|error| error.to_string());
+        let split = |text: &str| take_limit(text.to_owned()).map_err(|error| error.to_string());
         let file = "a = 1\n\"memory\" = '1GiB' # comment\n[log]\nmemory = 2\n";
         assert_eq!(
             split(file),

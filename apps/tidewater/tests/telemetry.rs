@@ -155,7 +155,7 @@ async fn summaries_and_the_slow_log_count_allocations_and_engine_reads() {
         );
         let (allocations, reads): (u64, u64) = root.query_first(summary).await.unwrap().unwrap();
         assert!(allocations > 0 && reads > 0, "{allocations} allocations and {reads} reads");
-        lines.push(format!("# Server_allocations: {allocations}  Local_engine_reads: {reads}\n"));
+        lines.push(format!("# Server_allocations: {allocations}  Local_engine_reads: {reads} "));
     }
     root.query_drop("FLUSH SLOW LOGS").await.unwrap();
     let file: String = root.query_first("SELECT @@slow_query_log_file").await.unwrap().unwrap();

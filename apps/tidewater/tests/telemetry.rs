@@ -134,7 +134,7 @@ fn every_line_of_a_json_log_is_an_object() {
     std::fs::write(&config, "log-format = 'json'\nin-memory = true\ntls-ca = 'absent.pem'").unwrap();
     let log = refused_with(&["serve", "--config", &config, "--log=info", "--port=0", "--status-port=0"]);
     let lines: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    assert_eq!(lines[0]["fields"]["message"], "memory limit");
+    assert_eq!(lines[0]["message"], "memory limit");
     assert_eq!(lines[1]["fields"]["file"], *config);
     assert_eq!(lines[2]["level"], "ERROR");
 }

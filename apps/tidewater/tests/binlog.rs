@@ -102,21 +102,26 @@ async fn dumps_start_at_a_named_file_and_replace_those_of_the_same_replica() {
 
 #[tokio::test]
 async fn definitions_that_mysql_cannot_hold_raise_one_warning_and_are_listed() {
-    let data = tempfile::tempdir().unwrap();
-    let server = ServerProcess::start_with(data.path(), &["--log-bin"]);
+    let (data, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let directory = files.path().to_str().unwrap();
+    std::fs::write(files.path().join("u.csv"), "id,DB_ROW_ID\n1,2\n").unwrap();
+    let import = format!("IMPORT INTO test.u FROM '{directory}/u.csv' WITH create_table");
+    let server = ServerProcess::start_with(data.path(), &["--log-bin", "--secure-file-priv", directory]);
     let mut sql = server.connect().await;
     for (statement, expected) in [
         ("CREATE TABLE test.t (a INT, s TEXT) PARTITION BY HASH (a)", &[][..]),
         ("ALTER TABLE test.t ADD FULLTEXT (s)", &[8901]),
         ("ALTER TABLE test.t ADD b INT", &[]),
         ("CREATE VIEW test.v AS SELECT SM3(s) FROM test.t", &[8900]),
+        (import.as_str(), &[8900]),
     ] {
         sql.query_drop(statement).await.unwrap();
         let warnings: Vec<(String, u16, String)> = sql.query("SHOW WARNINGS").await.unwrap();
         assert!(warnings.iter().map(|(_, code, _)| code).eq(expected), "{statement}: {warnings:?}");
     }
-    let listed = "SELECT CONCAT(object_name, ' ', effect) FROM information_schema.mysql_incompatibilities";
-    assert_eq!(sql.query::<String, _>(listed).await.unwrap(), ["t differs", "v stops"]);
+    let listed =
+        "SELECT CONCAT(object_name, ' ', effect) FROM information_schema.mysql_incompatibilities ORDER BY 1";
+    assert_eq!(sql.query::<String, _>(listed).await.unwrap(), ["t differs", "u stops", "v stops"]);
 }
 
 #[tokio::test]

@@ -113,10 +113,7 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        Self::with_extensions(Extensions::default())
-    }
-
-    fn with_extensions(mut extensions: Extensions) -> Self {
+        let mut extensions = Extensions::default();
         tidewater_import::register(&mut extensions);
         let database = Database::open_with_extensions(OpenOptions::default(), extensions).unwrap();
         let mut fixture =

@@ -1,11 +1,5 @@
 //! Previews, rejected rows, warnings and the list of jobs.
 
-use std::sync::Arc;
-
-use tidewater_embedded::Extensions;
-use tidewater_session::extensions::{Service, async_trait};
-use tidewater_types::SqlError;
-
 use super::Fixture;
 
 #[test]
@@ -87,26 +81,4 @@ fn jobs_are_listed_with_their_outcome() {
     assert_eq!(fixture.rows("SHOW IMPORT JOBS WHERE Imported_Rows = 2 AND Job_ID > 1", &[5]), "finished");
     fixture.fails("SHOW IMPORT JOB 4", "Job ID 4 doesn't exist");
     fixture.fails("SHOW IMPORT ERRORS", "max_rejected_rows");
-}
-
-#[test]
-fn a_new_table_that_mysql_cannot_hold_raises_a_warning_while_the_log_is_on() {
-    for log_bin in ["OFF", "ON"] {
-        let mut extensions = Extensions::default();
-        extensions.add_service(Arc::new(LogBin(log_bin)));
-        let mut fixture = Fixture::with_extensions(extensions);
-        let file = fixture.file("a.csv", "id,DB_ROW_ID\n1,2\n");
-        fixture.run(&format!("IMPORT INTO t FROM {file} WITH create_table"));
-        assert_eq!(fixture.rows("SHOW WARNINGS", &[2]).contains("replica will stop"), log_bin == "ON");
-    }
-}
-
-struct LogBin(&'static str);
-
-#[async_trait]
-impl Service for LogBin {
-    async fn start(&self, db: &Arc<tidewater_session::Database>) -> Result<(), SqlError> {
-        db.set_variable_default("log_bin", self.0);
-        Ok(())
-    }
 }

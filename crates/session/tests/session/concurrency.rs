@@ -74,6 +74,8 @@ async fn an_index_built_under_writes_agrees_with_the_rows() {
                 let mut session = root(&database);
                 let mut step = writer;
                 while !done.load(Ordering::SeqCst) {
+                    // A client waits for its socket. Without that, this task can starve those that finish its commits.
+                    tokio::task::yield_now().await;
                     step = step.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
                     let id = (step >> 8) % ROWS;
                     let statements = match writer {

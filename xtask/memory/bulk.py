@@ -1,6 +1,7 @@
 """Times statements that write every row of a table, beside MariaDB."""
 
 import statistics
+import sys
 import time
 from argparse import Namespace
 from collections import defaultdict
@@ -53,6 +54,7 @@ def turn(server: Server, seconds: dict[tuple[str, Server], list[float]]) -> list
         started = time.monotonic()
         server.sql(statement)
         seconds[name, server].append(time.monotonic() - started)
+        print(f"{server.name}: {name}: {seconds[name, server][-1]:.1f} s", file=sys.stderr)
         results.append(server.sql(SUMMARY))
         settle(server)
     return results

@@ -10,7 +10,7 @@ SCHEMA = ["CREATE DATABASE large", "CREATE TABLE large.t (t VARBINARY(1000))"]
 # Statistics would be collected at some point of some runs, and fill the block cache.
 NO_STATISTICS = "SET GLOBAL tidb_enable_auto_analyze = OFF"
 ROWS_PER_MEBIBYTE = 1024
-# With its key and header a row has just under 1 KiB, so that the default size is within Tidewater's limit.
+# With its key and header a row has just under 1 KiB.
 VALUE_BYTES = 992
 
 
@@ -57,11 +57,10 @@ def inbound(lab: Lab, options: Namespace) -> None:
 
 
 def outbound(lab: Lab, options: Namespace) -> None:
-    """The transaction itself is held in memory until it commits, so the baseline is a server without a log."""
+    """The transaction itself needs memory, so the baseline is a server without a log."""
     plain = lab.tidewater("tidewater")
     plain.sql(NO_STATISTICS, *SCHEMA)
     commit(plain, options.mebibytes)
-    # COMMIT returns before all locks are released.
     wait_until("the end of the commit", lambda: is_idle(plain))
     baseline = plain.peak_mebibytes()
     plain.kill()

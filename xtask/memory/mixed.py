@@ -75,9 +75,12 @@ def run(lab: Lab, options: Namespace) -> None:
 
     with peak.watch(), ExitStack() as running:
         administrator = running.enter_context(Repeating(lambda: server.sql("SHOW PROCESSLIST"), 0.5))
-        for step in [work.transaction, work.sort, work.join, work.upload, work.lookups] * 4:
-            running.enter_context(client(step))
+        steps = [work.transaction, work.sort, work.join, work.upload, work.lookups] * 4
+        workers = [running.enter_context(client(step)) for step in steps]
         administrator.ended.wait(options.seconds)
+        # All stop together, or those that go on could keep a queued one waiting.
+        for worker in workers:
+            worker.ended.set()
     for (name, outcome), count in sorted(outcomes.items()):
         print(f"{name}: {count} {outcome}")
     print(f"peak memory: {peak.mebibytes} of {options.memory} MiB")

@@ -59,7 +59,7 @@ const SERIAL_PAGES: u32 = 6;
 /// Each task under way needs so much room in the quota: four of the stores' largest pages.
 const TASK_ROOM_BYTES: u64 = 12 << 20;
 
-/// When the process is short of memory, a page has one row for so many bytes of the statement's share.
+/// Under memory pressure, the row limit of a page is the statement's share of memory divided by this.
 const SHARE_BYTES_PER_ROW: u64 = 1024;
 
 /// A region's scan is cut into so many tasks at most: some per core, so that uneven ones even out.

@@ -14,7 +14,7 @@ use crate::runtime_filter::{RuntimeFilter, can_skip_rows, filterable_column};
 
 /// Computed strings may be of any length. This many rows show how long they are.
 const PROBE_ROWS: usize = 32;
-/// A chunk of them may take this fraction of the statement's share of memory, and at least so many bytes.
+/// A chunk of them may take this fraction of the statement's share of memory, subject to a minimum size.
 const SHARE_DIVISOR: u64 = 32;
 const CHUNK_BYTES_MIN: u64 = 256 << 10;
 

@@ -284,8 +284,8 @@ pub trait Engine: Send + Sync {
     }
     /// Removes all keys in `start..end` for good, without regard to snapshots of it.
     fn delete_range(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<(), EngineError>;
-    /// Removes the keys of [`Cf::Lock`] in `start..end` as a buffered write; snapshots keep them. Nobody else may
-    /// write to that range meanwhile.
+    /// Removes the keys of [`Cf::Lock`] in `start..end` as a buffered write; snapshots keep them. The caller must
+    /// exclude concurrent writes to that range.
     #[doc(hidden)]
     fn clear_locks(&self, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
         let range = IteratorOptions::range(start.to_vec(), Some(end.to_vec()));

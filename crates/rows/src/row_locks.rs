@@ -109,7 +109,7 @@ impl LockKind {
 /// When a statement takes the locks that it has noted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Timing {
-    /// It goes on reading. A write conflict is reported at the end, so that the statement restarts only once.
+    /// More rows follow. A write conflict is reported at the end, so that the statement restarts only once.
     Page,
     /// It is about to use what it has read.
     End,

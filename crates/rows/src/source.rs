@@ -153,7 +153,7 @@ impl RowSource {
         {
             let size = chunk.memory_size();
             bytes += size + chunk.num_rows() * KEY_BYTES;
-            // The chunk that passes the bound goes on to a file or to the writer at once.
+            // The chunk that exceeds the limit is passed to a file or to the writer immediately.
             if bytes <= bytes_max {
                 self.memory.grow(size)?;
             }

@@ -15,8 +15,8 @@ use crate::mvcc::{WriteRef, decode_raw, split_ts, write_head};
 use crate::replication::Outcome;
 use crate::{Cf, Durability, IteratorOptions, Snapshot, WriteBatch, WriteOp};
 
-/// An ingested run is logged if it has up to so many blocks of rows, as one of a large but scattered update has. A
-/// longer run voids its parts.
+/// The maximum number of row blocks in an ingested run that is logged, which covers large but scattered updates. A
+/// longer run invalidates its parts.
 const INGESTED_BLOCKS_MAX: usize = 4;
 
 /// A change in progress.

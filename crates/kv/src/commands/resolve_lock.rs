@@ -67,7 +67,7 @@ impl WriteCommand for ResolveLocks {
 }
 
 /// Whether a lock is rolled back without a record. Millions of records would slow later reads, and only that of the
-/// primary decides: a lock from a late prewrite is rolled back again by whoever meets it.
+/// primary decides: a lock from a late prewrite is rolled back again by the next request that encounters it.
 fn is_large_secondary(lock: &Lock, is_primary: bool) -> bool {
     lock.txn_size >= LARGE_TXN_KEYS
         && !is_primary

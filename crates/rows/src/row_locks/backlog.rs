@@ -6,7 +6,7 @@ use tidewater_txn::Transaction;
 use tidewater_txn::internal::spill;
 use tokio::sync::Notify;
 
-/// A page has one key for so many bytes of the transaction's spill threshold.
+/// The key limit of a page is the transaction's spill threshold divided by this.
 const THRESHOLD_BYTES_PER_KEY: usize = 256;
 const PAGE_KEYS_MAX: usize = 16 << 10;
 

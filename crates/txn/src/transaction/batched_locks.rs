@@ -13,7 +13,7 @@ use super::statement_locks::Need;
 use crate::buffer::{Presumption, Writes};
 use crate::{Remedy, TxnError};
 
-/// A batch has one key for so many bytes of the spill threshold.
+/// The key limit of a batch is the spill threshold divided by this.
 const THRESHOLD_BYTES_PER_KEY: usize = 256;
 const BATCH_KEYS_MAX: usize = 1024;
 /// A pass over writes that sends nothing lets other tasks run after this many.

@@ -16,6 +16,7 @@ use tidewater_txn::TxnClient;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::drain::{Drain, DrainOptions};
 use crate::extensions::ExtensionOptions;
 use crate::{Settings, own_address};
 
@@ -39,6 +40,8 @@ pub struct FrontendOptions {
     /// which it reaches the placement driver.
     #[arg(long, value_name = "IP")]
     advertise_address: Option<IpAddr>,
+    #[command(flatten)]
+    drain: DrainOptions,
     #[command(flatten)]
     extensions: ExtensionOptions,
     #[arg(skip)]
@@ -131,7 +134,7 @@ pub struct Frontend {
     scheme: &'static str,
     server: Server,
     status: StatusServer,
-    stop: CancellationToken,
+    drain: Drain,
 }
 
 impl Frontend {
@@ -162,6 +165,8 @@ impl Frontend {
         if let Some(path) = &options.socket {
             server = server.with_socket(SocketFile::bind(path).await?);
         }
+        let drain = Drain::new(options.drain, stop);
+        let pages = drain.report_in(pages);
         let pages = pages.with_health_check(txn.clone(), |txn| async move { txn.check_health().await });
         let mut status = StatusServer::bind(&settings.status_address(), Security::default(), pages).await?;
         let mut scheme = "http";
@@ -176,11 +181,11 @@ impl Frontend {
         let status = status
             .beside(dashboard.guard(profiles))
             .beside(dashboard.guard(schema_routes(database.clone())))
-            .beside(dashboard.router(stop.clone()));
+            .beside(dashboard.router(drain.closing()));
         let (sql, http) = (server.local_addr()?, status.local_addr()?);
         database
             .announce(&options.advertised(settings, sql).await?, &options.advertised(settings, http).await?);
-        Ok(Self { sql, http, scheme, server, status, stop })
+        Ok(Self { sql, http, scheme, server, status, drain })
     }
 
     /// The address of the dashboard, with HTTPS if the status port has a certificate.
@@ -193,10 +198,14 @@ impl Frontend {
         Self { status: self.status.beside(routes), ..self }
     }
 
-    /// Serves until the process is told to stop.
+    /// Serves until the process is told to stop, and then drains.
     pub async fn run(self) {
-        let status = tokio::spawn(self.status.run(self.stop.clone()));
-        self.server.run(self.stop).await;
+        // The status port outlasts the connections, so that a load balancer never mistakes the node for a dead one.
+        let drained = CancellationToken::new();
+        let status = tokio::spawn(self.status.run(drained.clone()));
+        let drained = drained.drop_guard();
+        self.drain.serve(self.server).await;
+        drop(drained);
         let _ = status.await;
     }
 }

@@ -1,6 +1,7 @@
 //! The SQL node's process: settings, wiring, start and stop. No logic.
 
 mod address;
+mod drain;
 mod extensions;
 mod first_start;
 mod frontend;

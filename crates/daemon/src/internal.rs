@@ -1,5 +1,7 @@
 //! Items that only Tidewater's programs use. They are not part of the stable API.
 
+use std::time::Duration;
+
 use anyhow::Context;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -32,4 +34,9 @@ pub fn run_server<T: DeserializeOwned + Serialize + Default, F: Future<Output = 
         print!("{}", options.to_toml());
     }
     crate::run_settings(settings, common, telemetry, log, change, work)
+}
+
+/// Parses the value of an option such as `10s`, `500ms` or `24h`.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    humantime_serde::re::humantime::parse_duration(text).map_err(|error| error.to_string())
 }

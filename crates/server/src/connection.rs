@@ -38,6 +38,8 @@ use crate::server::{Place, Shared};
 
 /// How long a connection whose session was ended for its memory waits to tell the client.
 const NOTICE_TIME: Duration = Duration::from_secs(600);
+/// How long a stopping server waits for a command that may already be on its way.
+const SHUTDOWN_NOTICE_TIME: Duration = Duration::from_millis(250);
 
 /// Where a client comes from.
 #[derive(Debug, Clone)]
@@ -238,7 +240,7 @@ impl Connection {
                 },
                 alarm = alarms.next(timeout, in_transaction) => {
                     if alarm == Alarm::Stopping {
-                        self.shutdown_notice().await?;
+                        Box::pin(self.shutdown_notice()).await?;
                     }
                     return Ok(End::Aborted);
                 }
@@ -295,8 +297,14 @@ impl Connection {
         }
     }
 
-    /// Tells an idle client that the server is stopping.
+    /// Tells a client that the server is stopping. A driver takes an error that precedes its command for a lost
+    /// connection, and cannot know that the command was not run. So the error of a busy client answers its command.
     async fn shutdown_notice(&mut self) -> Result<(), ConnectionError> {
+        let command = async {
+            while !self.stream.read_piece().await?.is_last {}
+            Ok::<_, PacketError>(())
+        };
+        tokio::time::timeout(SHUTDOWN_NOTICE_TIME, command).await.unwrap_or(Ok(()))?;
         self.send_error(&SqlError::new(ErrorCode::ServerShutdown, "Server shutdown in progress"))?;
         Ok(self.stream.flush().await?)
     }

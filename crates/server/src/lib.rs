@@ -37,6 +37,8 @@ mod connection;
 mod definitions;
 mod error;
 mod handshake;
+#[doc(hidden)]
+pub mod internal;
 mod login;
 mod packet;
 mod packets;

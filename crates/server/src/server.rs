@@ -26,8 +26,11 @@ use crate::presence::Presence;
 use crate::tls::{self, TlsError, TlsSettings};
 use crate::{ProxyNetworks, SocketFile, handshake, packets};
 
-/// Connections that are open when the server stops have this long to finish their statement and transaction.
-const DRAIN_TIME: Duration = Duration::from_secs(5);
+/// By default, connections that are open when the server stops have this long to finish their statement and
+/// transaction.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long connections may take to end after they were killed.
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// So many clients may try to log in beyond `max_connections`, so that those that retry do not crowd out an
 /// administrator. Further ones are refused without a greeting.
@@ -122,6 +125,7 @@ pub struct Server {
     socket: Option<SocketFile>,
     proxies: ProxyNetworks,
     tasks: TaskTracker,
+    pub(crate) drain_timeout: Duration,
 }
 
 impl Server {
@@ -149,6 +153,7 @@ impl Server {
             socket: None,
             proxies: ProxyNetworks::default(),
             tasks: TaskTracker::new(),
+            drain_timeout: DRAIN_TIMEOUT,
         })
     }
 
@@ -202,7 +207,7 @@ impl Server {
         self.listener.local_addr()
     }
 
-    /// Serves until `stop` is cancelled. Then idle connections close at once; the others finish their statement and
+    /// Serves until `stop` is cancelled. Then idle connections close; the others finish their statement and
     /// transaction, or are killed after a few seconds.
     pub async fn run(self, stop: CancellationToken) {
         let monitor = tokio::spawn(self.shared.db.clone().monitor_statements());
@@ -247,11 +252,15 @@ impl Server {
         drop((self.listener, self.socket));
         self.shared.stopping.cancel();
         self.tasks.close();
-        if tokio::time::timeout(DRAIN_TIME, self.tasks.wait()).await.is_err() {
+        if tokio::time::timeout(self.drain_timeout, self.tasks.wait()).await.is_err() {
+            tracing::warn!(
+                connections = self.tasks.len(),
+                "the drain timeout has expired; closing connections"
+            );
             for process in self.shared.db.processes().list() {
                 process.kill_connection();
             }
-            let _ = tokio::time::timeout(DRAIN_TIME, self.tasks.wait()).await;
+            let _ = tokio::time::timeout(KILL_TIMEOUT, self.tasks.wait()).await;
         }
     }
 }

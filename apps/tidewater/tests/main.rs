@@ -11,6 +11,7 @@ mod cluster_process;
 mod columnar;
 mod connections;
 mod ctl;
+mod drain;
 mod drivers;
 mod grow;
 mod import;

@@ -60,9 +60,13 @@ impl ServerProcess {
 
     /// Asks the process to stop and returns whether it ended well.
     pub fn stop(&mut self) -> bool {
-        let id = self.child.id().to_string();
-        Command::new("kill").args(["-TERM", &id]).status().expect("kill runs");
+        self.terminate();
         self.child.wait().expect("the process ended").success()
+    }
+
+    /// Sends SIGTERM without waiting for its effect.
+    pub fn terminate(&self) {
+        Command::new("kill").args(["-TERM", &self.child.id().to_string()]).status().expect("kill runs");
     }
 
     /// The most memory that the process has used.

@@ -31,7 +31,7 @@ pub fn request(address: &str, line: &str, headers: &str) -> String {
     response
 }
 
-async fn wait_for_health(address: &str, status: u16) -> String {
+pub async fn wait_for_health(address: &str, status: u16) -> String {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
     loop {
         let response = request(address, "GET /health", "");

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crate::pdpb;
+use crate::{metapb, pdpb};
 
 /// A set of stored formats and commands. Values without a constant come from newer releases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,6 +52,18 @@ pub struct VersionRange {
 
 /// Separates a store's release from its range, which is build metadata in the terms of semantic versioning.
 const RANGE_MARK: &str = "+cluster.";
+/// Ends the build metadata of a store that encrypts its files.
+const ENCRYPTED_MARK: &str = ".encrypted";
+
+/// Returns the `version` that a store of this release registers.
+pub fn own_store_version(release: &str, is_encrypted: bool) -> String {
+    VersionRange::SUPPORTED.store_version(release) + if is_encrypted { ENCRYPTED_MARK } else { "" }
+}
+
+/// Whether a store encrypted its files when it last started.
+pub fn is_store_encrypted(store: &metapb::Store) -> bool {
+    store.version.ends_with(ENCRYPTED_MARK)
+}
 
 impl VersionRange {
     /// The range of this binary.
@@ -66,6 +78,7 @@ impl VersionRange {
 
     /// Extracts the range from the `version` of a store.
     pub fn from_store_version(version: &str) -> Self {
+        let version = version.strip_suffix(ENCRYPTED_MARK).unwrap_or(version);
         Self::from_report(version.split_once(RANGE_MARK).map_or("", |(_, range)| range))
     }
 
@@ -181,6 +194,9 @@ mod tests {
     fn a_store_without_a_range_supports_only_the_first_version() {
         let current = VersionRange::SUPPORTED.store_version("0.1.2");
         assert_eq!(VersionRange::from_store_version(&current), VersionRange::SUPPORTED);
+        let encrypted = metapb::Store { version: own_store_version("0.1.2", true), ..Default::default() };
+        assert!(is_store_encrypted(&encrypted));
+        assert_eq!(VersionRange::from_store_version(&encrypted.version), VersionRange::SUPPORTED);
         for version in ["", "0.1.1", "8.5.0-alpha"] {
             assert_eq!(VersionRange::from_store_version(version).to_string(), "0.1.1");
         }

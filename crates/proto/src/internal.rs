@@ -4,6 +4,7 @@ pub mod command;
 pub mod wire;
 
 pub use crate::cluster_version::{
-    ClusterVersion, NodeVersions, VersionRange, VersionRequest, VersionResponse,
+    ClusterVersion, NodeVersions, VersionRange, VersionRequest, VersionResponse, is_store_encrypted,
+    own_store_version,
 };
 pub use crate::packages::rangelockpb;

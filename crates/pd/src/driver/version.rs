@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidewater_proto::internal::{
-    ClusterVersion, NodeVersions, VersionRange, VersionRequest, VersionResponse,
+    ClusterVersion, NodeVersions, VersionRange, VersionRequest, VersionResponse, is_store_encrypted,
 };
 use tidewater_proto::{PdError, metapb};
 
@@ -55,8 +55,16 @@ impl PlacementDriver {
     }
 }
 
-/// Refuses a store that cannot run at the active version.
+/// Refuses a store that cannot run at the active version, and a new one that would store encrypted data in plain text.
 pub(super) fn check_store(cluster: &Cluster, store: &metapb::Store) -> Result<(), PdError> {
+    if !cluster.stores.contains_key(&store.id) && !is_store_encrypted(store) {
+        let mut others = cluster.stores.values().map(|record| &record.store).filter(|other| !is_gone(other));
+        if others.next().is_some_and(is_store_encrypted) && others.all(is_store_encrypted) {
+            let reason = "every store of the cluster is encrypted: start the new store in an empty directory, with \
+                          --encryption-key-file or --encryption-key-command";
+            return Err(invalid(reason.to_owned()));
+        }
+    }
     match describe(store).objection_to(cluster.version) {
         Some(objection) => Err(invalid(format!("{objection}, which is active: start a release that does"))),
         None => Ok(()),

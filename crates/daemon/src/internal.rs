@@ -9,6 +9,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 pub use crate::memory::{MemoryOptions, PD_MEMORY_MIN, SERVER_MEMORY_MIN, limit_in_file};
+pub use crate::remembered::RememberedOptions;
 use crate::{CommonOptions, LogSettings, Size, TelemetryOptions, memory, parse_settings};
 
 /// Like [`run_with`](crate::run_with), under a memory limit from the command line, the file or the machine. The limit

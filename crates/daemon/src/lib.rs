@@ -17,6 +17,7 @@ mod live_config;
 mod logs;
 mod memory;
 mod option_file;
+mod remembered;
 mod telemetry;
 
 use std::io::Read;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::error::ContextKind;
@@ -13,7 +13,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Parser};
 use toml::{Table, Value};
 
-const FILE_OPTION: &str = "config";
+pub(crate) const FILE_OPTION: &str = "config";
 
 /// Parses a command line. If it selects `subcommand` with `--config FILE`, the file supplies the options that neither
 /// the command line nor the environment sets. Like [`Parser::parse`], this exits for `--help` and usage errors.
@@ -31,14 +31,16 @@ pub fn parse_with_option_file<P: Parser>(
     };
     let from_file = file_arguments(command, given, crate::load_settings(Some(path))?);
     arguments.extend(from_file.with_context(|| format!("invalid option in {}", path.display()))?);
-    P::try_parse_from(arguments).map_err(|error| {
-        let text = error.to_string();
-        let reason = text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
-        anyhow!("invalid option in {} or on the command line: {reason}", path.display())
-    })
+    P::try_parse_from(arguments).map_err(|error| usage_error(&error, path))
 }
 
-fn file_arguments(command: &Command, given: &ArgMatches, file: Table) -> anyhow::Result<Vec<OsString>> {
+pub(crate) fn usage_error(error: &clap::Error, file: &Path) -> anyhow::Error {
+    let text = error.to_string();
+    let reason = text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
+    anyhow!("invalid option in {} or on the command line: {reason}", file.display())
+}
+
+pub(crate) fn file_arguments(command: &Command, given: &ArgMatches, file: Table) -> anyhow::Result<Vec<OsString>> {
     let (mut arguments, mut seen) = (Vec::new(), BTreeSet::new());
     for (key, value) in file {
         let name = key.replace('_', "-");

@@ -72,10 +72,21 @@ impl Accounts {
 
     /// Returns an `ALTER USER` for each privileged account that other machines can use without a credential.
     pub fn without_password(&self) -> Vec<String> {
+        let names = self.open_to_network().into_iter().map(|(name, _)| name);
+        names.map(|name| format!("ALTER USER {name} IDENTIFIED BY '...'")).collect()
+    }
+
+    /// Returns the accounts of [`Self::without_password`], each with its quoted name.
+    #[doc(hidden)]
+    pub fn open_to_network(&self) -> Vec<(String, &Account)> {
         let has_rights = |account: &Account| {
             let mut grants =
                 [&self.databases, &self.tables, &self.columns, &self.routines].into_iter().flatten();
-            !account.rights.is_empty() || grants.any(|grant| grant.to == account.name())
+            let name = account.name();
+            !account.rights.is_empty()
+                || grants.any(|grant| grant.to == name)
+                || self.roles.iter().any(|grant| grant.to == name)
+                || self.dynamic.iter().any(|grant| grant.to == name)
         };
         let is_open = |account: &&Account| {
             account.auth_string.is_empty()
@@ -84,10 +95,8 @@ impl Accounts {
                 && !matches!(account.host.as_str(), "localhost" | "127.0.0.1" | "::1")
                 && has_rights(account)
         };
-        let statement = |account: &Account| {
-            format!("ALTER USER {} IDENTIFIED BY '...'", crate::show::quoted_name(&account.name()))
-        };
-        self.users.iter().filter(is_open).map(statement).collect()
+        let open = self.users.iter().filter(is_open);
+        open.map(|account| (crate::show::quoted_name(&account.name()), account)).collect()
     }
 
     /// Returns the snapshot without the grants on a routine, or `None` if there are none. The path is the database, the

@@ -40,7 +40,11 @@ pub(crate) fn usage_error(error: &clap::Error, file: &Path) -> anyhow::Error {
     anyhow!("invalid option in {} or on the command line: {reason}", file.display())
 }
 
-pub(crate) fn file_arguments(command: &Command, given: &ArgMatches, file: Table) -> anyhow::Result<Vec<OsString>> {
+pub(crate) fn file_arguments(
+    command: &Command,
+    given: &ArgMatches,
+    file: Table,
+) -> anyhow::Result<Vec<OsString>> {
     let (mut arguments, mut seen) = (Vec::new(), BTreeSet::new());
     for (key, value) in file {
         let name = key.replace('_', "-");

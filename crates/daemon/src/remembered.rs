@@ -16,7 +16,8 @@ use toml::{Table, Value};
 
 use crate::option_file::{FILE_OPTION, file_arguments, usage_error};
 
-const HEADER: &str = "# Options of earlier starts. The command line overrides and updates them; delete a line to reset one.\n";
+const HEADER: &str =
+    "# Options of earlier starts. The command line overrides and updates them; delete a line to reset one.\n";
 
 /// The options to keep for the next start.
 #[derive(Debug)]
@@ -154,7 +155,10 @@ mod tests {
             ("", "2 c true "),
         ] {
             let Options { port, labels, strict, token, .. } = start(directory.path(), flags).unwrap();
-            assert_eq!(format!("{port} {} {strict} {}", labels.join(","), token.unwrap_or_default()), expected);
+            assert_eq!(
+                format!("{port} {} {strict} {}", labels.join(","), token.unwrap_or_default()),
+                expected
+            );
         }
         let socket = start(directory.path(), "").unwrap().socket;
         assert_eq!(socket, Some(std::env::current_dir().unwrap().join("s")));

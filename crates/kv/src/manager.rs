@@ -137,6 +137,11 @@ impl RegionManager {
         }
     }
 
+    /// Sends the heartbeats of the store and its regions ahead of their time.
+    pub(crate) async fn report_now(&self) {
+        self.report().await;
+    }
+
     /// Starts the regular heartbeats and accepts PD's commands from now on.
     pub(crate) async fn open(&self, tasks: &Tasks) {
         tasks.spawn(report::heartbeats(self.this.clone(), self.config.heartbeat_interval));

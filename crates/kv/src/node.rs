@@ -119,6 +119,12 @@ impl Node {
         self.scheduler.waits.count()
     }
 
+    /// Sends the heartbeats of the store and its regions ahead of their time.
+    #[doc(hidden)]
+    pub async fn report_now(&self) {
+        self.manager.report_now().await;
+    }
+
     /// How slow the store finds its disk, from 1 (well) to 100; 0 says that nobody has measured.
     pub fn slow_score(&self) -> u64 {
         self.health.slow_score()

@@ -40,15 +40,11 @@ pub struct Authority {
 impl Authority {
     /// Creates the authority of a new cluster.
     pub fn create(now: SystemTime) -> Result<Self, TrustError> {
-        Self::generate(ClusterId(random_bytes()?), now)
+        Self::for_cluster(ClusterId(random_bytes()?), now)
     }
 
-    /// Creates an authority with a new key for the same cluster.
-    pub fn successor(&self, now: SystemTime) -> Result<Self, TrustError> {
-        Self::generate(self.cluster, now)
-    }
-
-    fn generate(cluster: ClusterId, now: SystemTime) -> Result<Self, TrustError> {
+    /// Creates an authority with a new key for an existing cluster.
+    pub fn for_cluster(cluster: ClusterId, now: SystemTime) -> Result<Self, TrustError> {
         let key = KeyPair::generate()?;
         let mut params = authority_params(cluster, &key);
         set_validity(&mut params, now, AUTHORITY_LIFETIME)?;

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! authority   O=Tidewater cluster 5f0c..., CN=authority 91ab...
-//! node        O=Tidewater cluster 5f0c..., CN=node 3
+//! node        O=Tidewater cluster 5f0c..., CN=node 07d2...
 //! ```
 //!
 //! The issuer receives only a public key, so a node cannot request a name. An authority is rotated in three steps: all

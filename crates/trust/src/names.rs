@@ -25,14 +25,22 @@ impl fmt::Display for ClusterId {
     }
 }
 
-/// A node's number within its cluster. The issuer assigns it, and must never reuse it.
+/// A node's name within its cluster, displayed and serialized as 16 hexadecimal digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
+#[serde(into = "String", try_from = "String")]
 pub struct NodeId(pub u64);
+
+impl NodeId {
+    /// Derives the ID from a node's public key, so that a repeated request comes from the same node. The hash is too
+    /// short to prove that: the issuer must compare the key with the one that it has recorded.
+    pub fn of(public_key: &[u8]) -> Self {
+        Self(u64::from_be_bytes(*Fingerprint::of(public_key).0.first_chunk().expect("SHA-256 has 32 bytes")))
+    }
+}
 
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        write!(f, "{:016x}", self.0)
     }
 }
 
@@ -40,7 +48,21 @@ impl FromStr for NodeId {
     type Err = ParseIntError;
 
     fn from_str(text: &str) -> Result<Self, ParseIntError> {
-        text.parse().map(Self)
+        u64::from_str_radix(text, 16).map(Self)
+    }
+}
+
+impl From<NodeId> for String {
+    fn from(node: NodeId) -> Self {
+        node.to_string()
+    }
+}
+
+impl TryFrom<String> for NodeId {
+    type Error = ParseIntError;
+
+    fn try_from(text: String) -> Result<Self, ParseIntError> {
+        text.parse()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rand::rngs::StdRng;
+use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
@@ -56,7 +56,7 @@ fn a_certificate_is_valid_from_a_day_before_its_issue_for_a_year() {
 fn a_stored_authority_and_its_successor_issue_for_the_same_cluster() {
     let created = Authority::create(hour(0)).unwrap();
     let old = Authority::from_pem(created.to_pem().as_bytes()).unwrap();
-    let new = old.successor(hour(0)).unwrap();
+    let new = Authority::for_cluster(old.cluster(), hour(0)).unwrap();
     let key = NodeKey::from_pem(NodeKey::generate().unwrap().to_pem().as_bytes()).unwrap();
     let [before, after] =
         [&old, &new].map(|issuer| issuer.issue(NodeId(1), key.public_key(), hour(0)).unwrap());
@@ -86,7 +86,7 @@ fn invalid_keys_and_certificates_are_errors() {
 #[test]
 fn a_mistyped_or_truncated_token_is_reported_as_such() {
     const CHARACTERS: &[u8] = b"ABCXYZabcxyz0189-_+/=.'";
-    let mut random = StdRng::seed_from_u64(1);
+    let mut random = SmallRng::seed_from_u64(1);
     for _ in 0..40 {
         let addresses: Vec<_> =
             (0..random.random_range(1..5)).map(|_| format!("host{}:2379", random.random::<u16>())).collect();

@@ -8,7 +8,7 @@ mod rocks;
 pub use file::FileDevice;
 pub use memory::MemoryDevice;
 #[cfg(feature = "rocksdb")]
-pub use rocks::RocksDevice;
+pub use rocks::{RocksDevice, read_only::ReadOnlyLog};
 
 /// Called when what was submitted, and everything before it, is durable, or never will be.
 pub type Written = Box<dyn FnOnce(Result<(), DeviceError>) + Send>;

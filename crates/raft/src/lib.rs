@@ -23,6 +23,8 @@ mod batching;
 mod device;
 mod election;
 mod group;
+#[doc(hidden)]
+pub mod internal;
 mod log;
 mod log_truncation;
 mod machine;

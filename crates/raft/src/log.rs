@@ -1,5 +1,7 @@
 //! The log of one group on the device that all groups share.
 
+pub(crate) mod stored;
+
 use std::{
     collections::VecDeque,
     fmt::Debug,

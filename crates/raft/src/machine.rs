@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 
 use crate::log::GroupLog;
 use crate::spool::Spooled;
-use crate::types::{Applied, LogId, Membership, Payload, Position, RaftStored, SnapshotMeta, Types};
+use crate::types::{Applied, Entry, LogId, Membership, Payload, Position, RaftStored, SnapshotMeta, Types};
 
 /// Entries applied in one go, at most.
 const APPLY_ENTRIES_MAX: usize = 1024;
@@ -46,6 +46,15 @@ pub enum Content {
     Command(Bytes),
     /// The members have changed.
     Membership(Membership),
+}
+
+pub(crate) fn plain_entry(entry: Entry) -> Committed {
+    let content = match entry.payload {
+        Payload::Blank => Content::Blank,
+        Payload::Normal(command) => Content::Command(command.0),
+        Payload::Membership(membership) => Content::Membership(Membership::of(&membership)),
+    };
+    Committed { position: Position::of(&entry.log_id), content }
 }
 
 /// The whole state at one moment, in pieces of convenient size.
@@ -172,12 +181,7 @@ impl Adapter {
         let mut entries = Vec::with_capacity(batch.len());
         let mut responders = Vec::with_capacity(batch.len());
         for (entry, responder) in batch {
-            let content = match entry.payload {
-                Payload::Blank => Content::Blank,
-                Payload::Normal(command) => Content::Command(command.0),
-                Payload::Membership(membership) => Content::Membership(Membership::of(&membership)),
-            };
-            entries.push(Committed { position: Position::of(&entry.log_id), content });
+            entries.push(plain_entry(entry));
             responders.push(responder);
         }
         // What every replica sees is the same only if none sees an entry twice, or misses one.

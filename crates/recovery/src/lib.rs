@@ -21,6 +21,8 @@
 
 mod check;
 mod error;
+#[doc(hidden)]
+pub mod internal;
 mod repair;
 mod report;
 mod salvage;

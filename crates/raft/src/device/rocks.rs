@@ -1,5 +1,7 @@
 //! A device on disk: a RocksDB database of its own, and one thread that writes for all groups.
 
+pub(super) mod read_only;
+
 use std::{path::Path, sync::Arc, thread::JoinHandle, time::Duration};
 
 use crossbeam_channel::{Receiver, Sender};
@@ -273,28 +275,36 @@ impl LogDevice for RocksDevice {
     }
 
     fn scan(&self, start: &[u8], end: &[u8], bytes_max: usize) -> Result<KeysAndValues, DeviceError> {
-        let mut options = ReadOptions::default();
-        options.set_iterate_upper_bound(end);
-        let mut found = Vec::new();
-        let mut bytes = 0;
-        for entry in self.db.iterator_opt(IteratorMode::From(start, rocksdb::Direction::Forward), options) {
-            let (key, value) = entry.map_err(failed("read"))?;
-            bytes += value.len();
-            if bytes > bytes_max && !found.is_empty() {
-                break;
-            }
-            found.push((key.into_vec(), value.into_vec()));
-        }
-        Ok(found)
+        scan_in(&self.db, start, end, bytes_max)
     }
 
     fn last(&self, start: &[u8], end: &[u8]) -> Result<Option<KeyAndValue>, DeviceError> {
-        let mut options = ReadOptions::default();
-        options.set_iterate_lower_bound(start);
-        options.set_iterate_upper_bound(end);
-        let last = self.db.iterator_opt(IteratorMode::End, options).next().transpose();
-        Ok(last.map_err(failed("read"))?.map(|(key, value)| (key.into_vec(), value.into_vec())))
+        last_in(&self.db, start, end)
     }
+}
+
+fn scan_in(db: &DB, start: &[u8], end: &[u8], bytes_max: usize) -> Result<KeysAndValues, DeviceError> {
+    let mut options = ReadOptions::default();
+    options.set_iterate_upper_bound(end);
+    let mut found = Vec::new();
+    let mut bytes = 0;
+    for entry in db.iterator_opt(IteratorMode::From(start, rocksdb::Direction::Forward), options) {
+        let (key, value) = entry.map_err(failed("read"))?;
+        bytes += value.len();
+        if bytes > bytes_max && !found.is_empty() {
+            break;
+        }
+        found.push((key.into_vec(), value.into_vec()));
+    }
+    Ok(found)
+}
+
+fn last_in(db: &DB, start: &[u8], end: &[u8]) -> Result<Option<KeyAndValue>, DeviceError> {
+    let mut options = ReadOptions::default();
+    options.set_iterate_lower_bound(start);
+    options.set_iterate_upper_bound(end);
+    let last = db.iterator_opt(IteratorMode::End, options).next().transpose();
+    Ok(last.map_err(failed("read"))?.map(|(key, value)| (key.into_vec(), value.into_vec())))
 }
 
 impl Drop for RocksDevice {

@@ -1,0 +1,5 @@
+//! Items that only other Tidewater crates use. They are not part of the stable API.
+
+#[cfg(feature = "rocksdb")]
+pub use crate::device::ReadOnlyLog;
+pub use crate::log::stored::{StoredLog, read_entries, remove_ops};

@@ -5,9 +5,11 @@ use std::time::Duration;
 use anyhow::Context;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+pub use tidewater_disk::internal::encryption::Unlocked;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+pub use crate::encryption::EncryptionOptions;
 pub use crate::memory::{MemoryOptions, PD_MEMORY_MIN, SERVER_MEMORY_MIN, limit_in_file};
 pub use crate::remembered::RememberedOptions;
 use crate::{CommonOptions, LogSettings, Size, TelemetryOptions, memory, parse_settings};

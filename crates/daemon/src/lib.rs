@@ -11,6 +11,7 @@
 mod allocator;
 #[cfg(target_os = "linux")]
 mod code_pages;
+mod encryption;
 #[doc(hidden)]
 pub mod internal;
 mod live_config;

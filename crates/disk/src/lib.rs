@@ -1,4 +1,5 @@
-//! File system helpers shared by the storage components: private directories, directory locks and watermarks.
+//! File system helpers shared by the storage components: private directories, directory locks, watermarks and
+//! encryption at rest.
 //!
 //! Sits below `raft`, `kv`, `pd` and `backup`. It does not parse their logs and does not link RocksDB.
 //!
@@ -20,6 +21,9 @@
 //! ```
 
 mod directory;
+mod encryption;
+#[doc(hidden)]
+pub mod internal;
 mod rocks;
 mod watermark;
 

@@ -6,7 +6,6 @@
 //!
 //! RocksDB appends to the manifest from its own threads without notification, so a thread polls it.
 
-use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
@@ -17,6 +16,9 @@ use parking_lot::Mutex;
 
 use crate::Watermark;
 use crate::directory::{at, damaged, files_with_extension, if_exists, sync_parent};
+use crate::encryption::file::File;
+use crate::encryption::keyring::{Keyring, is_encrypted};
+use crate::encryption::{keyring, missing_keyring};
 
 const FILE_NAME: &str = "WATERMARK";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -47,16 +49,17 @@ pub struct RocksWatermark {
 impl RocksWatermark {
     /// Verifies `CURRENT` and the manifest of a closed database, without writing.
     pub fn verify(directory: &Path) -> io::Result<RocksState> {
+        let keyring = keyring(directory)?;
         let mark = Mark::read(directory)?;
         let has = |extension| files_with_extension(directory, extension).map(|files| !files.is_empty());
-        let Some(number) = if_exists(current_manifest(directory))? else {
+        let Some(number) = if_exists(current_manifest(directory, keyring.as_deref()))? else {
             return match mark.is_some() || has("sst")? || has("log")? {
                 true => Err(damaged(&directory.join("CURRENT"), "is missing")),
                 false => Ok(RocksState::Empty),
             };
         };
         let path = manifest_path(directory, number);
-        let file = if_exists(File::open(&path)).map_err(at(&path))?;
+        let file = if_exists(open(&path, keyring.as_deref()))?;
         let file = file.ok_or_else(|| damaged(&path, "is missing"))?;
         let Some(Mark { manifest, progress }) = mark else {
             return match has("sst")? && !has("log")? {
@@ -81,9 +84,11 @@ impl RocksWatermark {
 
     /// Writes the watermark of a database that was just opened, and starts following its manifest.
     pub fn start(directory: &Path, progress: Progress) -> io::Result<Self> {
-        let mark = Mark { manifest: Manifest::default().follow(directory)?, progress };
+        let keyring = keyring(directory)?;
+        let mark = Mark { manifest: Manifest::default().follow(directory, keyring.as_deref())?, progress };
         let shared = Arc::new(Shared {
             directory: directory.to_owned(),
+            keyring,
             file: Watermark::create(&directory.join(FILE_NAME), mark.values())?,
             state: Mutex::new(State { current: mark, written: mark }),
         });
@@ -125,6 +130,7 @@ impl Drop for RocksWatermark {
 #[derive(Debug)]
 struct Shared {
     directory: PathBuf,
+    keyring: Option<Arc<Keyring>>,
     file: Watermark<6>,
     /// Never held across a sync, because commits take it.
     state: Mutex<State>,
@@ -147,7 +153,7 @@ impl Shared {
 
     fn refresh(&self) {
         let known = self.state.lock().current.manifest;
-        match known.follow(&self.directory) {
+        match known.follow(&self.directory, self.keyring.as_deref()) {
             Ok(found) => {
                 let mut state = self.state.lock();
                 state.current.manifest = state.current.manifest.max(found);
@@ -189,13 +195,13 @@ struct Manifest {
 }
 
 impl Manifest {
-    fn follow(self, directory: &Path) -> io::Result<Self> {
-        let number = current_manifest(directory)?;
+    fn follow(self, directory: &Path, keyring: Option<&Keyring>) -> io::Result<Self> {
+        let number = current_manifest(directory, keyring)?;
         let known = if number == self.number { self } else { Self { number, ..Self::default() } };
         let path = manifest_path(directory, number);
-        let mut file = File::open(&path)?;
+        let mut file = open(&path, keyring)?;
         file.seek(SeekFrom::Start(known.length))?;
-        let found = known.extend(&file)?;
+        let found = known.extend(&mut file)?;
         // RocksDB may not have synced what was just read.
         if found != self {
             file.sync_data()?;
@@ -219,11 +225,18 @@ impl Manifest {
     }
 }
 
-fn current_manifest(directory: &Path) -> io::Result<u64> {
-    let path = directory.join("CURRENT");
-    let bytes = fs::read(&path).map_err(at(&path))?;
+fn current_manifest(directory: &Path, keyring: Option<&Keyring>) -> io::Result<u64> {
+    let (path, mut bytes) = (directory.join("CURRENT"), Vec::new());
+    open(&path, keyring)?.read_to_end(&mut bytes).map_err(at(&path))?;
+    if is_encrypted(&bytes) {
+        return Err(missing_keyring(&path));
+    }
     let number = || str::from_utf8(&bytes).ok()?.strip_prefix("MANIFEST-")?.strip_suffix('\n')?.parse().ok();
     number().ok_or_else(|| damaged(&path, "does not name a manifest"))
+}
+
+fn open(path: &Path, keyring: Option<&Keyring>) -> io::Result<File> {
+    File::decrypt(std::fs::File::open(path).map_err(at(path))?, keyring).map_err(at(path))
 }
 
 fn manifest_path(directory: &Path, number: u64) -> PathBuf {
@@ -232,6 +245,8 @@ fn manifest_path(directory: &Path, number: u64) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

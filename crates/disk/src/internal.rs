@@ -1,0 +1,15 @@
+//! Items that only Tidewater's crates use. They are not part of the stable API.
+
+pub mod encryption {
+    //! Encryption at rest, for whole directories.
+
+    pub use crate::encryption::cipher::Cipher;
+    pub use crate::encryption::file::{File, read, write_atomically};
+    pub use crate::encryption::keyring::{HEADER_BYTES, Keyring, RECORD_OVERHEAD, is_encrypted};
+    pub use crate::encryption::keyring_file::{KEYRING, Status, status};
+    pub use crate::encryption::master_key::{Fingerprint, MasterKey};
+    pub use crate::encryption::{
+        Unlocked, activate, is_active, key_source, keyring, missing_keyring, process_keyring,
+        rotate_master_key, unlock, unlock_existing,
+    };
+}

@@ -11,9 +11,10 @@ use tidewater_codec::TimeStamp;
 use tidewater_proto::{PdService, metapb, pdpb};
 
 use crate::{
-    Engine, EngineError, WriteCost,
+    Durability, Engine, EngineError, WriteBatch, WriteCost,
     commands::gc::{GcKeys, find_garbage},
     error::CommandError,
+    meta,
     mvcc::data_range,
     node::Parts,
     region::{Region, RegionTable},
@@ -47,6 +48,8 @@ pub(crate) struct Collector {
     regions: Arc<RegionTable>,
     /// The last safe point for which all regions were collected.
     done: Mutex<TimeStamp>,
+    /// The safe point in the engine, from which a lost PD is rebuilt. `None` in a standalone server.
+    recorded: Option<tokio::sync::Mutex<TimeStamp>>,
     /// By region ID.
     passes: Mutex<BTreeMap<u64, Pass>>,
 }
@@ -62,7 +65,27 @@ struct Pass {
 impl Collector {
     pub(crate) fn new(parts: &Parts) -> Arc<Self> {
         let Parts { pd, scheduler, regions, .. } = parts.clone();
-        Arc::new(Self { pd, scheduler, regions, done: Mutex::new(TimeStamp::ZERO), passes: Mutex::default() })
+        let recorded = parts.links.has_peers().then(|| tokio::sync::Mutex::new(TimeStamp::ZERO));
+        let (done, passes) = (Mutex::new(TimeStamp::ZERO), Mutex::default());
+        Arc::new(Self { pd, scheduler, regions, done, recorded, passes })
+    }
+
+    /// Makes a safe point durable before anything below it is deleted.
+    async fn record(&self, safe_point: TimeStamp) -> Result<(), CommandError> {
+        let Some(recorded) = &self.recorded else { return Ok(()) };
+        let mut recorded = recorded.lock().await;
+        if safe_point <= *recorded {
+            return Ok(());
+        }
+        let write = move |engine: &dyn Engine| -> Result<(), CommandError> {
+            let mut batch = WriteBatch::new();
+            let highest = meta::collected_safe_point(engine)?.max(safe_point.into_inner());
+            meta::put_collected_safe_point(&mut batch, highest);
+            Ok(engine.write(batch, Durability::Sync)?)
+        };
+        self.off_thread(write).await?;
+        *recorded = safe_point;
+        Ok(())
     }
 
     fn last_pass_is(&self, region: &Arc<Region>, test: impl FnOnce(&Pass) -> bool) -> bool {
@@ -101,6 +124,10 @@ impl Collector {
         if safe_point <= *self.done.lock() {
             return;
         }
+        // A store that leads no region still applies the deletions of others.
+        if let Err(error) = self.record(safe_point).await {
+            return tracing::warn!(%error, "failed to record the GC safe point");
+        }
         let (mut is_done, mut pauses_left) = (true, ROUND_PAUSES_MAX);
         self.passes.lock().retain(|_, pass| pass.region.strong_count() > 0);
         for region in self.regions.all() {
@@ -134,6 +161,7 @@ impl Collector {
         safe_point: TimeStamp,
         pauses_left: &mut Duration,
     ) -> Result<usize, CommandError> {
+        self.record(safe_point).await?;
         self.scheduler.concurrency.note_collection(safe_point);
         let mut clean_at = region.version.finished_writes();
         if clean_at.is_some() && self.last_pass_is(region, |pass| pass.clean_at == clean_at) {

@@ -9,6 +9,8 @@ use tidewater_types::internal::Shortcuts;
 pub use crate::cache_sizes::CacheSizes;
 pub use crate::engine::Simulated;
 pub use crate::engine::journal::{Database, JournalDevice, JournalWriter, Lap, Recovered, Salt, Synced};
+pub use crate::generation::accept_directory;
+pub use crate::meta::collected_safe_point;
 use crate::{Engine, Node, NodeConfig, NodeError};
 
 /// Like [`Node::open_in_cluster`] with `peers`, and like [`Node::open`] without. The engine has its own shortcuts.

@@ -52,6 +52,7 @@ mod error;
 mod feed;
 mod flaws;
 mod gc;
+mod generation;
 mod health;
 mod hot_range;
 #[doc(hidden)]

@@ -34,8 +34,10 @@ impl Links {
     /// Connects to the address that PD knows now.
     pub(crate) async fn connect(&self, store_id: u64) -> Result<Arc<dyn StoreService>, PdError> {
         let found = self.pd.get_store(pdpb::GetStoreRequest { store_id, ..Default::default() }).await?;
+        // A store has no address from the time that another takes it until it registers again.
+        let store = found.store.filter(|store| !store.address.is_empty());
         let (store, connector) =
-            found.store.zip(self.connector.as_ref()).ok_or(PdError::StoreNotFound { store_id })?;
+            store.zip(self.connector.as_ref()).ok_or(PdError::StoreNotFound { store_id })?;
         Ok(connector.connect(&store.address).await?)
     }
 

@@ -23,6 +23,8 @@ pub(crate) const PREFIX: u8 = 0x01;
 const FORMAT_KEY: &[u8] = b"\x01format";
 const IDENT_KEY: &[u8] = b"\x01ident";
 const CLUSTER_KEY: &[u8] = b"\x01cluster";
+const GENERATION_KEY: &[u8] = b"\x01generation";
+const SAFE_POINT_KEY: &[u8] = b"\x01safe-point";
 const FENCE_KEY: &[u8] = b"\x01fence";
 const SPLIT_PENDING_KEY: &[u8] = b"\x01split-pending";
 const REGION_PREFIX: &[u8] = b"\x01region";
@@ -109,6 +111,35 @@ pub(crate) fn load_cluster_id(engine: &dyn Engine) -> Result<Option<u64>, Engine
 
 pub(crate) fn put_cluster_id(batch: &mut WriteBatch, cluster_id: u64) {
     batch.put(Cf::Default, CLUSTER_KEY.to_vec(), cluster_id.to_be_bytes().to_vec());
+}
+
+/// See [`crate::generation`].
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Generation {
+    #[prost(uint64, tag = "1")]
+    pub current: u64,
+    /// The highest generation that PD is known to have recorded.
+    #[prost(uint64, tag = "2")]
+    pub confirmed: u64,
+}
+
+pub(crate) fn load_generation(engine: &dyn Engine) -> Result<Generation, EngineError> {
+    let record = engine.get(Cf::Default, GENERATION_KEY)?.unwrap_or_default();
+    Generation::decode(&record[..])
+        .map_err(|error| EngineError::Corrupt { what: "generation record", reason: error.to_string() })
+}
+
+pub(crate) fn put_generation(batch: &mut WriteBatch, generation: Generation) {
+    batch.put(Cf::Default, GENERATION_KEY.to_vec(), generation.encode_to_vec());
+}
+
+/// The highest safe point at which this store of a cluster has collected garbage; 0 if none is recorded.
+pub fn collected_safe_point(engine: &dyn Engine) -> Result<u64, EngineError> {
+    Ok(load_number(engine, SAFE_POINT_KEY, "safe point record")?.unwrap_or(0))
+}
+
+pub(crate) fn put_collected_safe_point(batch: &mut WriteBatch, safe_point: u64) {
+    batch.put(Cf::Default, SAFE_POINT_KEY.to_vec(), safe_point.to_be_bytes().to_vec());
 }
 
 pub(crate) fn put_region(batch: &mut WriteBatch, region: &metapb::Region) {

@@ -87,6 +87,8 @@ pub struct Node {
     health: Arc<Health>,
     /// `None` in a standalone server.
     replicas: Option<Arc<Replicas>>,
+    /// `None` in a standalone server.
+    generation: Option<Arc<crate::generation::GenerationKeeper>>,
     manager: Arc<RegionManager>,
     safe_ts: SafeTs,
     feed: ChangeFeed,
@@ -203,6 +205,9 @@ impl Node {
     pub async fn close(&self) {
         if let Some(replicas) = &self.replicas {
             replicas.close().await;
+        }
+        if let Some(generation) = &self.generation {
+            generation.close(&self.health).await;
         }
     }
 }

@@ -27,6 +27,8 @@ pub(crate) struct Cluster {
     pub(crate) bootstrapped: bool,
     pub(crate) version: ClusterVersion,
     pub(crate) stores: BTreeMap<u64, StoreRecord>,
+    /// By store ID.
+    pub(crate) generations: BTreeMap<u64, StoreGeneration>,
     pub(crate) regions: RegionTree,
     pub(crate) safe_points: SafePoints,
     pub(crate) keyspaces: Keyspaces,
@@ -58,6 +60,16 @@ impl StoreRecord {
     }
 }
 
+/// The highest generation that a store has reported of its directory.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct StoreGeneration {
+    #[prost(uint64, tag = "1")]
+    pub(crate) number: u64,
+    /// False after a forced recovery, which may have lost later reports.
+    #[prost(bool, tag = "2")]
+    pub(crate) is_exact: bool,
+}
+
 /// The numbers that live beside the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
@@ -72,6 +84,7 @@ pub(crate) enum Update {
     Bootstrapped,
     Version(ClusterVersion),
     Store(metapb::Store),
+    Generation { store_id: u64, generation: StoreGeneration },
     Region(Change),
     GcSafePoint(u64),
     TxnSafePoint(u64),
@@ -103,6 +116,9 @@ impl Update {
                 batch.push((records::CLUSTER_VERSION.to_owned(), Some(version.to_string().into_bytes())));
             }
             Self::Store(store) => batch.push((records::store(store.id), Some(store.encode_to_vec()))),
+            Self::Generation { store_id, generation } => {
+                batch.push((records::store_generation(*store_id), Some(generation.encode_to_vec())));
+            }
             // See `Cluster::late_leaders`.
             Self::Region(change) if change.is_of_leader => {}
             Self::Region(change) => {
@@ -177,6 +193,10 @@ impl Cluster {
                 assert!(is_gone(&store) || !is_gone(known), "store {id} is gone and comes back");
                 *known = store;
             }
+            Update::Generation { store_id, generation } => {
+                let known = self.generations.insert(store_id, generation).unwrap_or_default();
+                assert!(generation.number >= known.number, "the generation of store {store_id} went back");
+            }
             Update::Region(change) => self.regions.apply(&change),
             Update::GcSafePoint(safe_point) => {
                 let known = &mut self.safe_points.gc;
@@ -241,14 +261,17 @@ impl Cluster {
                     cluster.safe_points.txn_advanced = records::decode_u64(name, value)?;
                 }
                 _ if name.starts_with(records::STORE_PREFIX) => {
-                    cluster.apply(Update::Store(records::decode_store(name, value)?));
+                    cluster.apply(Update::Store(records::decode_message(name, value)?));
+                }
+                _ if name.starts_with(records::STORE_GENERATION_PREFIX) => {
+                    cluster.generations.insert(records::id_in(name)?, records::decode_message(name, value)?);
                 }
                 _ if name.starts_with(records::REGION_PREFIX) => {
                     let (region, leader) = records::decode_region(name, value)?;
                     cluster.load_region(RegionRecord { region, leader });
                 }
                 _ if name.starts_with(records::KEYSPACE_PREFIX) => {
-                    cluster.apply(Update::Keyspace(records::decode_keyspace(name, value)?));
+                    cluster.apply(Update::Keyspace(records::decode_message(name, value)?));
                 }
                 _ if name.starts_with(records::RULE_PREFIX) => {
                     cluster.rules.insert(records::decode_rule(name, value)?);
@@ -280,7 +303,7 @@ impl Cluster {
         Ok((cluster, counters))
     }
 
-    fn load_region(&mut self, record: RegionRecord) {
+    pub(crate) fn load_region(&mut self, record: RegionRecord) {
         let id = record.region.id;
         match self.regions.check(record) {
             Ok(Some(change)) => self.regions.apply(&change),

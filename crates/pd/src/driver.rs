@@ -3,6 +3,7 @@ pub(crate) mod checks;
 mod counters;
 mod gauges;
 mod gc;
+mod generations;
 mod keyspaces;
 mod manual_operators;
 mod opening;

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use prost::Message;
 use tidewater_proto::internal::{ClusterVersion, VersionRange};
-use tidewater_proto::{keyspacepb, metapb, pdpb};
+use tidewater_proto::{metapb, pdpb};
 
 use crate::OpenError;
 use crate::schedule::{LabelConstraint, LabelOp, PlacementRule, ReplicaRole, Rest, SchedulerKind};
@@ -20,6 +20,7 @@ pub(crate) const ID_BOUND: &str = "id/bound";
 pub(crate) const GC_SAFE_POINT: &str = "gc/safe_point";
 pub(crate) const TXN_SAFE_POINT: &str = "gc/txn_safe_point";
 pub(crate) const STORE_PREFIX: &str = "store/";
+pub(crate) const STORE_GENERATION_PREFIX: &str = "generation/";
 pub(crate) const REGION_PREFIX: &str = "region/";
 pub(crate) const KEYSPACE_PREFIX: &str = "keyspace/";
 pub(crate) const SERVICE_PREFIX: &str = "gc/service/";
@@ -35,9 +36,17 @@ pub(crate) const LOCAL_PREFIX: &str = "raft/";
 pub(crate) const APPLIED: &str = "raft/applied";
 /// Who the member is.
 pub(crate) const IDENTITY: &str = "raft/self";
+/// The generations of this member and of those that it has seen.
+pub(crate) const MEMBER_GENERATION_PREFIX: &str = "raft/generation/";
+/// Present once the member has learned that PD was recovered without it. Holds a URL of the recovered PD.
+pub(crate) const RETIRED: &str = "raft/retired";
 /// Records with this prefix are about the members, and no business of the driver.
 const MEMBERS_PREFIX: &str = "members/";
 pub(crate) const MEMBER_PREFIX: &str = "members/id/";
+/// Removed members, whose votes may still be needed to complete their removal.
+pub(crate) const LEAVING_PREFIX: &str = "members/leaving/";
+/// The last forced recovery.
+pub(crate) const RECOVERY: &str = "members/recovery";
 pub(crate) const NEXT_MEMBER: &str = "members/next_id";
 /// The last session that a leader has begun.
 pub(crate) const SESSION: &str = "members/session";
@@ -117,6 +126,18 @@ pub(crate) fn member(id: u64) -> String {
     format!("{MEMBER_PREFIX}{id:020}")
 }
 
+pub(crate) fn leaving_member(id: u64) -> String {
+    format!("{LEAVING_PREFIX}{id:020}")
+}
+
+pub(crate) fn member_generation(id: u64) -> String {
+    format!("{MEMBER_GENERATION_PREFIX}{id:020}")
+}
+
+pub(crate) fn store_generation(id: u64) -> String {
+    format!("{STORE_GENERATION_PREFIX}{id:020}")
+}
+
 /// Whether a replicated record is one of the driver's.
 pub(crate) fn is_of_driver(name: &str) -> bool {
     !name.starts_with(MEMBERS_PREFIX)
@@ -143,12 +164,13 @@ pub(crate) fn decode_version(name: &str, value: &[u8]) -> Result<ClusterVersion,
     })
 }
 
-pub(crate) fn decode_store(name: &str, value: &[u8]) -> Result<metapb::Store, OpenError> {
-    metapb::Store::decode(value).map_err(|error| damaged(name, &error.to_string()))
+pub(crate) fn decode_message<M: Message + Default>(name: &str, value: &[u8]) -> Result<M, OpenError> {
+    M::decode(value).map_err(|error| damaged(name, &error.to_string()))
 }
 
-pub(crate) fn decode_keyspace(name: &str, value: &[u8]) -> Result<keyspacepb::KeyspaceMeta, OpenError> {
-    keyspacepb::KeyspaceMeta::decode(value).map_err(|error| damaged(name, &error.to_string()))
+/// The ID at the end of a record's name.
+pub(crate) fn id_in(name: &str) -> Result<u64, OpenError> {
+    name.rsplit('/').next().and_then(|id| id.parse().ok()).ok_or_else(|| damaged(name, "its key has no ID"))
 }
 
 pub(crate) fn decode_region(

@@ -32,10 +32,15 @@
 //! records, step by step: a newcomer gets the records first and its vote when it has caught up; a member without a
 //! record loses its vote. So nothing has to be finished by whoever has begun it.
 //!
+//! Members also greet each other outside of Raft, to find those that have moved and to refuse older copies of their
+//! directories (`greeting`).
+//!
 //! Left out: members that do not vote for good; priorities of leaders; reads from followers.
 
 mod clock;
 mod found;
+mod generations;
+mod greeting;
 mod keys;
 mod leadership;
 mod link;
@@ -69,7 +74,8 @@ pub struct MemberConfig {
     pub initial_cluster: BTreeMap<String, String>,
     /// Tells clusters apart that begin with the same members.
     pub initial_cluster_token: String,
-    /// Peer URLs of members of a running cluster that a member without data is to join.
+    /// Peer URLs of members of a running cluster that a member without data is to join. A member with data looks for
+    /// others there if they are missing.
     pub join: Vec<String>,
     /// Settings of the driver, in force while this member leads.
     pub pd: PdConfig,

@@ -7,4 +7,5 @@ pub use crate::cluster_version::{
     ClusterVersion, NodeVersions, VersionRange, VersionRequest, VersionResponse, is_store_encrypted,
     own_store_version,
 };
+pub use crate::generation::{GenerationRequest, GenerationResponse, Greeting, MemberGeneration};
 pub use crate::packages::rangelockpb;

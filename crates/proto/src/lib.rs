@@ -32,6 +32,7 @@
 mod cluster_version;
 mod diagnostics;
 mod direct;
+mod generation;
 #[doc(hidden)]
 pub mod internal;
 mod key_values;

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use crate::internal::{VersionRequest, VersionResponse};
+use crate::internal::{GenerationRequest, GenerationResponse, VersionRequest, VersionResponse};
 use crate::{KeyValues, TransportError, keyspacepb, metapb, pdpb};
 
 /// Why the placement driver did not do what was asked.
@@ -109,6 +109,12 @@ pub trait PdService: Send + Sync {
         &self,
         request: pdpb::StoreHeartbeatRequest,
     ) -> Result<pdpb::StoreHeartbeatResponse, PdError>;
+
+    /// Records the generation of a store's directory. The default records none.
+    #[doc(hidden)]
+    async fn note_generation(&self, _: GenerationRequest) -> Result<GenerationResponse, PdError> {
+        Ok(GenerationResponse::default())
+    }
 
     /// Whether the first region exists.
     async fn is_bootstrapped(&self) -> Result<bool, PdError>;

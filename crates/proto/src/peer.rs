@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
+use crate::internal::Greeting;
 use crate::{TransportError, pdpeerpb, raftpb};
 
 /// A member of a placement driver, near or far: the member itself, a gRPC stub, or a test's network.
@@ -22,6 +23,11 @@ pub trait PdPeer: Send + Sync {
     #[doc(hidden)]
     async fn supported_versions(&self) -> Result<String, TransportError> {
         Ok(String::new())
+    }
+    /// Exchanges addresses and generations; `None` if the member does not support that.
+    #[doc(hidden)]
+    async fn greet(&self, _: Greeting) -> Result<Option<Greeting>, TransportError> {
+        Ok(None)
     }
 }
 

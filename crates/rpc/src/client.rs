@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 
 use crate::{Security, SecurityError};
 
-pub use pd::GrpcPd;
+pub use pd::{GrpcPd, recall_pd_endpoints, remember_pd_members};
 pub use peers::GrpcPeerConnector;
 pub use store::GrpcConnector;
 

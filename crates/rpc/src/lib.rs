@@ -24,6 +24,8 @@ mod basic_auth;
 mod batches;
 mod client;
 mod encoded;
+#[doc(hidden)]
+pub mod internal;
 mod metering;
 mod pd_error;
 mod security;

@@ -27,7 +27,7 @@ headed! {
         SetGlobalGcBarrierResponse DeleteGlobalGcBarrierResponse GetMinTsResponse
         GetClusterConfigResponse SetRuleGroupResponse;
     keyspacepb: LoadKeyspaceResponse GetAllKeyspacesResponse CreateKeyspaceResponse;
-    internal: VersionResponse;
+    internal: GenerationResponse VersionResponse;
 }
 
 pub(crate) fn to_wire(error: &PdError) -> pdpb::Error {

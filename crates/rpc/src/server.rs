@@ -5,6 +5,7 @@ mod meta_storage;
 mod methods;
 mod onward;
 mod pd;
+mod pd_generations;
 mod pd_http;
 mod pd_members;
 mod services;

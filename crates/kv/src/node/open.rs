@@ -23,6 +23,7 @@ use crate::{
     detector::{DeadlockService, Reports, report_waits},
     feed::{ChangeFeed, CommitWindow},
     gc::{Collector, follow_safe_point},
+    generation::{self, GenerationKeeper},
     health::Health,
     key_traffic::KeyTraffic,
     links::Links,
@@ -45,8 +46,9 @@ use crate::{
 const CLOCK_DISTANCE_MAX: std::time::Duration = std::time::Duration::from_secs(24 * 3600);
 const CLOCK_DISTANCE_FINE: std::time::Duration = std::time::Duration::from_secs(5);
 /// How long a store is asked at its former address whether it runs there still. A machine that is there, without the
-/// store, says so at once.
-const TWIN_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
+/// store, says so at once; for an address that no machine has, the connection times out first.
+const TWIN_PATIENCE: std::time::Duration = std::time::Duration::from_secs(5);
+const OWN_ADDRESS_PATIENCE: std::time::Duration = std::time::Duration::from_millis(500);
 /// How long a columnar store waits for the first ordinary store.
 const BOOTSTRAP_WAIT_SECONDS: u32 = 15;
 
@@ -167,12 +169,18 @@ impl Node {
             check_cluster(&*engine, &*pd).await?;
             if peers.is_some() {
                 check_clock(&config, &*pd).await?;
+                generation::check(&*engine, &*pd).await?;
                 if config.is_columnar() {
                     await_bootstrap(&*pd).await?;
                 }
             }
-            let (store_id, cluster_id) = join_cluster(&config, &*engine, &*pd, peers.as_deref()).await?;
+            let (store, cluster_id) = join_cluster(&config, &*engine, &*pd, peers.as_deref()).await?;
             note_cluster(&*engine, cluster_id)?;
+            let store_id = store.id;
+            let generation = match peers.is_some() {
+                true => Some(GenerationKeeper::start(engine.clone(), pd.clone(), store).await?),
+                false => None,
+            };
             let has_default_log = peers.is_some() && config.raft.is_none();
             if has_default_log {
                 config.raft = Some(default_log::settings(&engine)?);
@@ -220,7 +228,7 @@ impl Node {
                 links,
                 holders,
             };
-            let node = Self::assemble(parts, columns, commits, unfinished, shortcuts).await?;
+            let node = Self::assemble(parts, generation, columns, commits, unfinished, shortcuts).await?;
             node.manager.split_at_bootstrap().await?;
             node.start_tasks();
             // Callers that did not ask for Raft expect the regions to be served on return.
@@ -234,6 +242,7 @@ impl Node {
 
     async fn assemble(
         parts: Parts,
+        generation: Option<Arc<GenerationKeeper>>,
         columns: Arc<ColumnStore>,
         commits: Arc<CommitWindow>,
         unfinished: Vec<Unfinished>,
@@ -269,6 +278,7 @@ impl Node {
             health,
             columns,
             replicas,
+            generation,
             deadlocks,
             tasks,
         }))
@@ -291,6 +301,9 @@ impl Node {
         tasks.spawn(super::metrics::publish_regularly(Arc::downgrade(self)));
         let interval = self.config.heartbeat_interval;
         tasks.spawn(super::version::follow(Arc::downgrade(self), self.pd.clone(), interval));
+        if let Some(keeper) = &self.generation {
+            tasks.spawn(generation::keep(Arc::downgrade(keeper), self.health.clone(), interval));
+        }
         let (node, columns) = (Arc::downgrade(self), Arc::downgrade(&self.columns));
         let held = move || Some(node.upgrade()?.held_regions());
         tasks.spawn(columnar::maintain(columns, self.compute.clone(), held));
@@ -390,13 +403,13 @@ async fn await_bootstrap(pd: &dyn PdService) -> Result<(), PdError> {
 
 /// Finds out who this store is and in which cluster; gets an id, and the first region if the cluster is new.
 ///
-/// Returns the store's id and the cluster's, which is zero if the placement driver does not tell.
+/// Returns the store as registered, and the cluster's ID, which is zero if the placement driver does not tell.
 async fn join_cluster(
     config: &NodeConfig,
     engine: &dyn Engine,
     pd: &dyn PdService,
     peers: Option<&dyn StoreConnector>,
-) -> Result<(u64, u64), NodeError> {
+) -> Result<(metapb::Store, u64), NodeError> {
     let known = meta::load_store_id(engine)?;
     let store_id = match known {
         Some(store_id) => store_id,
@@ -430,30 +443,57 @@ async fn join_cluster(
         Some(peers) if known.is_some() => has_moved(pd, peers, &store).await,
         _ => false,
     };
-    let request = pdpb::PutStoreRequest { store: Some(store), has_moved, ..Default::default() };
+    let request = pdpb::PutStoreRequest { store: Some(store.clone()), has_moved, ..Default::default() };
     let answer = pd.put_store(request).await?;
-    Ok((store_id, answer.header.map_or(0, |header| header.cluster_id)))
+    Ok((store, answer.header.map_or(0, |header| header.cluster_id)))
 }
 
-/// Whether it is certain that this store does not run at the address that is known of it: two processes on copies of
-/// the same data would do harm.
+/// Whether it is certain that this store does not run at the address that is known of it, and that no other runs at its
+/// new one: two processes on copies of the same data would do harm.
 async fn has_moved(pd: &dyn PdService, peers: &dyn StoreConnector, store: &metapb::Store) -> bool {
     let request = pdpb::GetStoreRequest { store_id: store.id, ..Default::default() };
-    let known = pd.get_store(request).await.ok().and_then(|answer| answer.store).unwrap_or_default();
-    if known.address.is_empty() || known.address == store.address {
+    let Some(known) = pd.get_store(request).await.ok().and_then(|answer| answer.store) else { return false };
+    if known.address == store.address {
         return false;
     }
+    // PD has cleared the address if another store has taken it.
+    let has_left = known.address.is_empty()
+        || matches!(
+            occupant(peers, &known.address, store.id, TWIN_PATIENCE).await,
+            Occupant::Nobody | Occupant::Other
+        );
+    // This store may have bound its port, but does not respond yet.
+    has_left
+        && !matches!(occupant(peers, &store.address, store.id, OWN_ADDRESS_PATIENCE).await, Occupant::Other)
+}
+
+/// Who responds at an address.
+enum Occupant {
+    Nobody,
+    Other,
+    /// A store with the same ID, or one that does not respond in time.
+    MaybeTwin,
+}
+
+async fn occupant(
+    peers: &dyn StoreConnector,
+    address: &str,
+    store_id: u64,
+    patience: std::time::Duration,
+) -> Occupant {
     // No store serves region 0: who answers says whether it is another store.
-    let peer = Some(metapb::Peer { store_id: store.id, ..Default::default() });
+    let peer = Some(metapb::Peer { store_id, ..Default::default() });
     let context = Some(kvrpcpb::Context { peer, ..Default::default() });
     let question = StoreRequest::MvccGetByKey(kvrpcpb::MvccGetByKeyRequest { context, ..Default::default() });
-    let ask = async { peers.connect(&known.address).await?.call(question).await };
-    match tokio::time::timeout(TWIN_PATIENCE, ask).await {
-        Ok(Ok(StoreResponse::MvccGetByKey(answer))) => {
-            answer.region_error.is_some_and(|error| error.store_not_match.is_some())
+    let ask = async { peers.connect(address).await?.call(question).await };
+    match tokio::time::timeout(patience, ask).await {
+        Ok(Ok(StoreResponse::MvccGetByKey(answer)))
+            if answer.region_error.as_ref().is_some_and(|error| error.store_not_match.is_some()) =>
+        {
+            Occupant::Other
         }
-        Ok(Err(TransportError::Unreachable { .. })) => true,
-        _ => false,
+        Ok(Err(TransportError::Unreachable { .. })) => Occupant::Nobody,
+        _ => Occupant::MaybeTwin,
     }
 }
 

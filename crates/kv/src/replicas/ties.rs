@@ -157,6 +157,13 @@ impl Transport for StoreTransport {
             self.links.upgrade().ok_or_else(gone)?.get(store_id).await.map_err(|error| failed(&error))?;
         match link.call(StoreRequest::Raft(request)).await {
             Ok(StoreResponse::Raft(response)) => {
+                // Another store may have taken over the address.
+                if let Some(raftpb::response::Body::Refusal(refusal)) = &response.body
+                    && refusal.reason() == raftpb::refusal::Reason::Malformed
+                {
+                    self.links.upgrade().inspect(|links| links.forget(store_id));
+                    return Ok(response);
+                }
                 self.health.note_peer(store_id, response.is_full);
                 Ok(response)
             }

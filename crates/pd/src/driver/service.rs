@@ -1,7 +1,9 @@
 //! The driver as the service that clients and stores know: which call is answered where.
 
 use async_trait::async_trait;
-use tidewater_proto::internal::{NodeVersions, VersionRange, VersionRequest, VersionResponse};
+use tidewater_proto::internal::{
+    GenerationRequest, GenerationResponse, NodeVersions, VersionRange, VersionRequest, VersionResponse,
+};
 use tidewater_proto::{KeyValues, PdError, PdService, keyspacepb::KeyspaceMeta, metapb, pdpb};
 
 use super::PlacementDriver;
@@ -23,6 +25,10 @@ macro_rules! service {
 
             async fn alloc_id(&self, count: u32) -> Result<u64, PdError> {
                 self.take_ids(count).await
+            }
+
+            async fn note_generation(&self, request: GenerationRequest) -> Result<GenerationResponse, PdError> {
+                self.answer_generation(request).await
             }
 
             async fn is_bootstrapped(&self) -> Result<bool, PdError> {

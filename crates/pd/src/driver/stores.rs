@@ -211,11 +211,19 @@ impl PlacementDriver {
             if known == Some(metapb::StoreState::Offline) && stays {
                 store.set_state(metapb::StoreState::Offline);
             }
-            check_address(cluster, &store)?;
+            let mut updates = Vec::new();
+            if let Some(holder) = holder_of_address(cluster, &store) {
+                // Stores that exchange addresses cannot all be the first to release one.
+                if record.is_none() || !request.has_moved {
+                    return Err(address_taken(&holder.store));
+                }
+                updates.push(Update::Store(metapb::Store { address: String::new(), ..holder.store.clone() }));
+            }
             if stays {
                 super::version::check_store(cluster, &store)?;
             }
-            Ok((vec![Update::Store(store)], ()))
+            updates.push(Update::Store(store));
+            Ok((updates, ()))
         })
         .await?;
         if stays {
@@ -401,7 +409,8 @@ fn check_twin(
     silence_max: Duration,
 ) -> Result<(), PdError> {
     let silence = known.short_silence(now_micros, silence_max);
-    let Some(silence) = silence.filter(|_| known.store.address != store.address) else { return Ok(()) };
+    let is_elsewhere = !known.store.address.is_empty() && known.store.address != store.address;
+    let Some(silence) = silence.filter(|_| is_elsewhere) else { return Ok(()) };
     let (id, there, here) = (store.id, &known.store.address, &store.address);
     let (heard, wait) = (silence.as_secs(), (silence_max - silence).as_secs() + 1);
     Err(invalid(format!(
@@ -411,16 +420,22 @@ fn check_twin(
     )))
 }
 
-fn check_address(cluster: &Cluster, store: &metapb::Store) -> Result<(), PdError> {
+fn holder_of_address<'a>(cluster: &'a Cluster, store: &metapb::Store) -> Option<&'a StoreRecord> {
+    if store.address.is_empty() || is_gone(store) {
+        return None;
+    }
     let is_taken = |other: &&StoreRecord| {
         other.store.id != store.id && other.store.address == store.address && !is_gone(&other.store)
     };
-    let Some(other) = cluster.stores.values().find(is_taken) else { return Ok(()) };
-    let (id, address) = (other.store.id, &store.address);
-    Err(invalid(format!(
+    cluster.stores.values().find(is_taken)
+}
+
+fn address_taken(holder: &metapb::Store) -> PdError {
+    let (id, address) = (holder.id, &holder.address);
+    invalid(format!(
         "store {id} already has the address {address}: choose another one, or, if the data of store {id} is \
          lost, run `tidewater ctl store {id} destroyed` and start again"
-    )))
+    ))
 }
 
 /// Labels with those of the same keys replaced, in the order of the keys. One without a value is taken away.

@@ -62,6 +62,10 @@ pub(crate) async fn settle(
     clock: &dyn WallClock,
 ) -> Result<Identity, MemberError> {
     let stored = storage.load()?;
+    if let Some(url) = stored.get(records::RETIRED) {
+        let url = String::from_utf8_lossy(url).into_owned();
+        return Err(MemberError::Removed { name: config.name.clone(), url });
+    }
     if let Some(bytes) = stored.get(records::IDENTITY) {
         let identity = Identity::decode(&bytes[..]).map_err(|error| MemberError::Stopped {
             reason: format!("the stored record {} is damaged: {error}", records::IDENTITY),
@@ -100,6 +104,10 @@ fn settings(reason: impl Into<String>) -> MemberError {
     MemberError::Settings { reason: reason.into() }
 }
 
+fn without_scheme(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, rest)| rest)
+}
+
 /// A member that a cluster begins with.
 fn founder(
     config: &MemberConfig,
@@ -110,7 +118,8 @@ fn founder(
     let url = named.ok_or_else(|| {
         settings(format!("--initial-cluster does not name this member: {:?} is missing", config.name))
     })?;
-    if !config.peer_urls.contains(url) {
+    // The scheme follows from the TLS settings, whatever a URL says.
+    if !config.peer_urls.iter().any(|own| without_scheme(own) == without_scheme(url)) {
         return Err(settings(format!(
             "--initial-cluster lists {:?} at {url}, but --peer-urls (or --advertise-peer-urls) is {}; they \
              must match",

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::{Mutex, RwLock};
-use tidewater_proto::internal::VersionRange;
+use tidewater_proto::internal::{Greeting, VersionRange};
 use tidewater_proto::pdpeerpb::{self, change_request::Change, change_response::Outcome};
 use tidewater_proto::{PdPeer, PdPeerConnector, TransportError, raftpb};
 use tidewater_raft::{Group, GroupError, LogDevice, Observer, RaftNode, Role, Spools, Status};
@@ -17,8 +17,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::clock::AgreedClock;
 use super::found::{self, Identity};
+use super::generations::Generations;
+use super::greeting::{self, Witnesses};
 use super::leadership::Leadership;
-use super::link::Links;
+use super::link::{HELD, Links};
 use super::neighbors::{self, Neighbors};
 use super::state::{Machine, SessionId, State};
 use super::{MemberConfig, MemberError, roster};
@@ -41,6 +43,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(3);
 const CATCH_UP_LAG: u64 = 16;
 /// How long a leader that resigns waits for the other one to take over.
 const RESIGN_PATIENCE: Duration = Duration::from_secs(1);
+/// How long the response to a removal waits for Raft's membership to follow.
+const DEPARTURE_PATIENCE: Duration = Duration::from_secs(1);
 /// How often the log is asked whether it still works.
 const HEALTH_TURN: Duration = Duration::from_secs(2);
 
@@ -49,16 +53,18 @@ const HEALTH_TURN: Duration = Duration::from_secs(2);
 /// As a [`PdService`](tidewater_proto::PdService) it answers while it leads; as a [`PdPeer`] it answers the other
 /// members.
 pub struct Member {
-    config: MemberConfig,
+    pub(super) config: MemberConfig,
     identity: Mutex<Identity>,
     id: u64,
     group_id: u64,
     pub(super) state: Arc<RwLock<State>>,
-    storage: Arc<dyn Storage>,
+    pub(super) storage: Arc<dyn Storage>,
     node: Arc<RaftNode>,
     pub(super) group: Arc<Group>,
     pub(super) links: Arc<Links>,
     pub(super) neighbors: Neighbors,
+    pub(super) generations: Generations,
+    pub(super) witnesses: Witnesses,
     pub(super) clock: Arc<AgreedClock>,
     session: RwLock<Option<Arc<Session>>>,
     /// How many sessions this process has begun.
@@ -108,7 +114,10 @@ impl Member {
         clock: Arc<dyn WallClock>,
     ) -> Result<Arc<Self>, MemberError> {
         let mut identity = found::settle(&config, &*storage, &connector, &*clock).await?;
-        let state = State::of_stored(storage.load()?).map_err(|error| stopped(&error))?;
+        let stored = storage.load()?;
+        let generations = Generations::load(&identity, &stored, storage.clone())?;
+        let has_run = identity.ready;
+        let state = State::of_stored(stored).map_err(|error| stopped(&error))?;
         let state = Arc::new(RwLock::new(state));
         let links =
             Arc::new(Links::new(state.clone(), connector, hints(&config, &identity, &state.read().records)));
@@ -138,6 +147,8 @@ impl Member {
             group,
             links,
             neighbors: Neighbors::default(),
+            generations,
+            witnesses: Witnesses::default(),
             clock: Arc::new(AgreedClock::new(clock)),
             session: RwLock::default(),
             sessions: AtomicU64::new(0),
@@ -146,11 +157,15 @@ impl Member {
             failure: watch::Sender::default(),
             stopped: AtomicBool::new(false),
         });
+        if !has_run || member.is_alone() {
+            member.links.release();
+        }
         if member.is_alone() {
             // Nobody is there who could be disturbed.
             let _ = member.group.campaign().await;
         }
         tokio::spawn(watch_leadership(Arc::downgrade(&member), member.watcher.changed.clone()));
+        tokio::spawn(greeting::run(Arc::downgrade(&member)));
         tokio::spawn(keep_house(Arc::downgrade(&member)));
         tokio::spawn(neighbors::watch(Arc::downgrade(&member)));
         Ok(member)
@@ -186,7 +201,10 @@ impl Member {
             Role::Leader => self.leading().map_or(0, |_| self.id),
             _ => status.leader.filter(|leader| *leader != self.id).unwrap_or(0),
         };
-        let members = roster::members(&self.state.read().records);
+        let mut members = roster::members(&self.state.read().records);
+        // A member that is not listed stops, which it must not do while its vote counts.
+        let leaving = roster::leaving(&self.state.read().records);
+        members.extend(leaving.into_iter().filter(|member| status.membership.is_voter(member.id)));
         let others = members.iter().map(|member| member.id).filter(|id| *id != self.id);
         pdpeerpb::Description {
             silent_ids: others.filter(|id| self.neighbors.is_silent(*id)).collect(),
@@ -292,6 +310,7 @@ impl Member {
 
     pub(super) fn fail(&self, error: MemberError) {
         tracing::error!(%error, "PD member stopped after a fatal error");
+        self.links.hold();
         self.failure.send_if_modified(|failure| {
             let is_first = failure.is_none();
             failure.get_or_insert_with(|| Arc::new(error));
@@ -457,6 +476,11 @@ impl Member {
         }
         if let Some(session) = self.leading() {
             return match request.change {
+                Some(change @ Change::Remove(_)) => {
+                    let response = self.change_here(&session, change).await;
+                    self.await_departure(response.member_id).await;
+                    response
+                }
                 Some(change) => self.change_here(&session, change).await,
                 None => answer(Outcome::Refused, "empty request"),
             };
@@ -502,6 +526,14 @@ impl Member {
         pdpeerpb::ChangeResponse { member_id, cluster: Some(self.description()), ..Default::default() }
     }
 
+    /// Gives a removal the time to complete, so that whoever asked for it does not find the member listed.
+    async fn await_departure(&self, member_id: u64) {
+        let asked = Instant::now();
+        while self.group.status().membership.is_voter(member_id) && asked.elapsed() < DEPARTURE_PATIENCE {
+            sleep(Duration::from_millis(5)).await;
+        }
+    }
+
     /// Whether the others could go on by themselves.
     fn check_majority_without(&self, leaver: u64) -> Result<(), String> {
         let membership = self.group.status().membership;
@@ -522,6 +554,11 @@ impl Member {
 
 fn stopped(error: &dyn std::error::Error) -> MemberError {
     MemberError::Stopped { reason: error.to_string() }
+}
+
+fn not_ready(message: String) -> raftpb::Response {
+    let refusal = raftpb::Refusal { message, ..Default::default() };
+    raftpb::Response { body: Some(raftpb::response::Body::Refusal(refusal)), ..Default::default() }
 }
 
 fn answer(outcome: Outcome, reason: impl Into<String>) -> pdpeerpb::ChangeResponse {
@@ -596,17 +633,21 @@ async fn keep_house(member: Weak<Member>) {
 #[async_trait]
 impl PdPeer for Member {
     async fn raft(&self, request: raftpb::Request) -> Result<raftpb::Response, TransportError> {
+        if self.links.is_held() {
+            return Ok(not_ready(HELD.to_owned()));
+        }
         match self.objection_to(&request).await {
             None => Ok(self.node.handle(request).await),
             Some(message) => {
                 tracing::info!(member = self.id, candidate = request.from_store, %message, "rejecting a vote request");
-                let refusal = raftpb::Refusal { message, ..Default::default() };
-                Ok(raftpb::Response {
-                    body: Some(raftpb::response::Body::Refusal(refusal)),
-                    ..Default::default()
-                })
+                Ok(not_ready(message))
             }
         }
+    }
+
+    async fn greet(&self, greeting: Greeting) -> Result<Option<Greeting>, TransportError> {
+        self.hear(greeting).await;
+        Ok(Some(self.greeting()))
     }
 
     async fn describe(&self) -> Result<pdpeerpb::Description, TransportError> {

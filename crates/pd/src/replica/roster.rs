@@ -16,7 +16,30 @@ pub(crate) fn member(records: &Records, id: u64) -> Option<Member> {
 
 /// All members, by id.
 pub(crate) fn members(records: &Records) -> Vec<Member> {
-    let prefix = records::MEMBER_PREFIX;
+    members_under(records, records::MEMBER_PREFIX)
+}
+
+/// Members that were removed and may not have left Raft's membership yet.
+pub(crate) fn leaving(records: &Records) -> Vec<Member> {
+    members_under(records, records::LEAVING_PREFIX)
+}
+
+/// The last forced recovery of the cluster.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Recovery {
+    /// Its time, which is later than that of any earlier one. Zero if there was none.
+    #[prost(uint64, tag = "1")]
+    pub(crate) micros: u64,
+    /// The peer URLs of the members that it left out.
+    #[prost(string, repeated, tag = "2")]
+    pub(crate) former_urls: Vec<String>,
+}
+
+pub(crate) fn recovery(records: &Records) -> Recovery {
+    records.get(records::RECOVERY).and_then(|bytes| Recovery::decode(&bytes[..]).ok()).unwrap_or_default()
+}
+
+fn members_under(records: &Records, prefix: &str) -> Vec<Member> {
     let found = records.range(prefix.to_owned()..).take_while(|(name, _)| name.starts_with(prefix));
     found.filter_map(|(_, bytes)| Member::decode(&bytes[..]).ok()).collect()
 }
@@ -103,5 +126,6 @@ pub(crate) fn remove(records: &Records, remove: &Remove) -> Result<(u64, Batch),
     if known.len() == 1 {
         return Err("the last member cannot be removed".to_owned());
     }
-    Ok((member.id, vec![(records::member(member.id), None)]))
+    let leaving = (records::leaving_member(member.id), Some(member.encode_to_vec()));
+    Ok((member.id, vec![(records::member(member.id), None), leaving]))
 }

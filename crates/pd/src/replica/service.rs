@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tidewater_proto::internal::{VersionRequest, VersionResponse};
+use tidewater_proto::internal::{GenerationRequest, GenerationResponse, VersionRequest, VersionResponse};
 use tidewater_proto::{KeyValues, PdError, PdService, keyspacepb, metapb, pdpb};
 use tidewater_raft::Role;
 use tokio::time::{Instant, sleep};
@@ -116,6 +116,7 @@ service! {
     read get_all_stores(pdpb::GetAllStoresRequest) -> pdpb::GetAllStoresResponse;
     write put_store(pdpb::PutStoreRequest) -> pdpb::PutStoreResponse;
     read store_heartbeat(pdpb::StoreHeartbeatRequest) -> pdpb::StoreHeartbeatResponse;
+    read note_generation(GenerationRequest) -> GenerationResponse;
     write bootstrap(pdpb::BootstrapRequest) -> pdpb::BootstrapResponse;
     read region_heartbeat(pdpb::RegionHeartbeatRequest) -> pdpb::RegionHeartbeatResponse;
     write ask_batch_split(pdpb::AskBatchSplitRequest) -> pdpb::AskBatchSplitResponse;

@@ -9,7 +9,9 @@
 //! callers see the change of a leader as a delay. A call whose answer was lost may so be carried out twice, which does
 //! no harm to any but the founding of the cluster: that one is made again only if it certainly was not carried out.
 
+mod generation;
 mod key_values;
+mod members;
 mod store_state;
 mod version;
 
@@ -22,7 +24,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use tidewater_proto::internal::{VersionRequest, VersionResponse};
+use tidewater_proto::internal::{GenerationRequest, GenerationResponse, VersionRequest, VersionResponse};
 use tidewater_proto::keyspacepb;
 use tidewater_proto::pdpb::{self, pd_client::PdClient};
 use tidewater_proto::{KeyValues, PdError, PdService, TransportError, metapb};
@@ -36,6 +38,8 @@ use tonic::{Code, Request, Response, Status};
 use super::{ChannelOptions, lost};
 use crate::pd_error::{self, Headed};
 use crate::{MESSAGE_BYTES_MAX, encoded};
+use members::Endpoints;
+pub use members::{recall_pd_endpoints, remember_pd_members};
 
 /// How long one unary call may take.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,8 +61,7 @@ pub struct GrpcPd {
     network: Handle,
     /// The cluster that was found first, and is stayed with.
     cluster_id: OnceLock<u64>,
-    /// Where members were last known to be.
-    members: Mutex<Vec<String>>,
+    endpoints: Endpoints,
     connection: Mutex<Option<Arc<Connection>>>,
     /// One search for the leader at a time.
     searching: tokio::sync::Mutex<()>,
@@ -97,12 +100,19 @@ impl GrpcPd {
             options,
             network: Handle::current(),
             cluster_id: OnceLock::new(),
-            members: Mutex::new(endpoints.to_vec()),
+            endpoints: Endpoints::new(endpoints),
             connection: Mutex::default(),
             searching: tokio::sync::Mutex::default(),
         });
         pd.insist(Repeat::Always, |_| async { Ok(()) }).await?;
+        pd.network.spawn(members::refresh(Arc::downgrade(&pd)));
         Ok(pd)
+    }
+
+    /// Adds addresses at which to look for members.
+    #[doc(hidden)]
+    pub fn add_endpoints(&self, endpoints: &[String]) {
+        self.endpoints.add(endpoints);
     }
 
     /// [`Self::connect`], again and again until somebody answers; `None` if `stop` is cancelled before.
@@ -156,12 +166,12 @@ impl GrpcPd {
         let search = Search {
             options: self.options.clone(),
             cluster_id: self.cluster_id.get().copied(),
-            members: self.members.lock().clone(),
+            members: self.endpoints.all(),
         };
         let found = self.network.spawn(search.find_leader()).await;
         let (connection, members) = found.map_err(|_| TransportError::Closed)??;
         self.cluster_id.get_or_init(|| connection.cluster_id);
-        *self.members.lock() = members;
+        self.endpoints.note_listed(members);
         Ok(connection)
     }
 
@@ -185,7 +195,7 @@ impl GrpcPd {
     {
         let asked = Instant::now();
         loop {
-            let has_choice = self.members.lock().len() > 1;
+            let has_choice = self.endpoints.has_choice();
             let limit = if has_choice { ATTEMPT_TIMEOUT } else { CALL_TIMEOUT };
             let failure = match self.connection().await {
                 Err(PdError::Transport(error)) => Failure { error, is_undone: true },
@@ -248,8 +258,8 @@ struct Search {
 }
 
 impl Search {
-    /// Asks the known members who leads. Returns whom to ask next time, too.
-    async fn find_leader(self) -> Result<(Connection, Vec<String>), PdError> {
+    /// Asks the known members who leads. Returns the members, too.
+    async fn find_leader(self) -> Result<(Connection, Vec<pdpb::Member>), PdError> {
         let mut failure = TransportError::Unreachable {
             address: String::new(),
             reason: "no PD address is configured".to_owned(),
@@ -266,7 +276,7 @@ impl Search {
         Err(failure.into())
     }
 
-    async fn ask_member(&self, address: &str) -> Result<(Connection, Vec<String>), TransportError> {
+    async fn ask_member(&self, address: &str) -> Result<(Connection, Vec<pdpb::Member>), TransportError> {
         let nobody = |reason: &str| TransportError::Unreachable {
             address: address.to_owned(),
             reason: reason.to_owned(),
@@ -281,18 +291,10 @@ impl Search {
             )));
         }
         let leader = members.leader.ok_or_else(|| nobody("PD has no leader"))?;
-        let mut known: Vec<_> = members.members.into_iter().flat_map(|member| member.client_urls).collect();
         for url in leader.client_urls {
             // Listed URLs may be of no use from here, unlike the one that answered.
             match self.open(&url, cluster_id).await {
-                Ok(connection) => {
-                    for old in &self.members {
-                        if !known.contains(old) {
-                            known.push(old.clone());
-                        }
-                    }
-                    return Ok((connection, known));
-                }
+                Ok(connection) => return Ok((connection, members.members)),
                 Err(error) => tracing::debug!(%url, %error, "failed to reach the PD leader"),
             }
         }
@@ -504,6 +506,10 @@ impl PdService for GrpcPd {
         request: pdpb::StoreHeartbeatRequest,
     ) -> Result<pdpb::StoreHeartbeatResponse, PdError> {
         call!(self, "/pdpb.PD/StoreHeartbeat", request)
+    }
+
+    async fn note_generation(&self, request: GenerationRequest) -> Result<GenerationResponse, PdError> {
+        generation::note(self, &request).await
     }
 
     async fn is_bootstrapped(&self) -> Result<bool, PdError> {

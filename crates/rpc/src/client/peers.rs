@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use tidewater_proto::internal::Greeting;
 use tidewater_proto::pdpeerpb::{self, peer_client::PeerClient};
 use tidewater_proto::{PdPeer, PdPeerConnector, TransportError, raftpb};
 use tonic::transport::Channel;
@@ -70,6 +71,17 @@ impl PdPeer for GrpcPeer {
         request: pdpeerpb::ChangeRequest,
     ) -> Result<pdpeerpb::ChangeResponse, TransportError> {
         ask!(self, change, request)
+    }
+
+    async fn greet(&self, greeting: Greeting) -> Result<Option<Greeting>, TransportError> {
+        let path = "/tidewater.PdPeer/Greet";
+        let response = encoded::call(self.channel.clone(), path, encoded::encode(&greeting)).await;
+        match response.and_then(encoded::decode::<Greeting>) {
+            Ok(greeting) => Ok(Some(greeting)),
+            // Release 0.1.1 lacks the method.
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            Err(status) => Err(lost(&self.url, &status)),
+        }
     }
 
     async fn supported_versions(&self) -> Result<String, TransportError> {

@@ -18,6 +18,7 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::onward::Onward;
+use super::pd_generations;
 use super::pd_http;
 use super::pd_members::{Known, Membership, peer_service};
 use super::{services, versions};
@@ -57,6 +58,7 @@ pub fn pd_member_routes(pd: Arc<dyn PdService>, member: Arc<dyn PdPeer>, channel
     let onward = Some(Onward::new(channels));
     let mut all = routes(pd, Membership::Member(member.clone()), onward);
     versions::add_peer(&mut all, member.clone());
+    pd_generations::add_peer(&mut all, member.clone());
     all.add_service(peer_service(member))
 }
 
@@ -66,6 +68,7 @@ fn routes(pd: Arc<dyn PdService>, membership: Membership, onward: Option<Onward>
         .add_service(ClusterServer::new(server.clone()))
         .add_service(MetaStorageServer::new(server.clone()));
     let service = Arc::new(server.clone());
+    pd_generations::add_pd(&mut routes, &service);
     services::add_pd(&mut routes, &service);
     services::add_keys(&mut routes, &service);
     versions::add_pd(&mut routes, &service);

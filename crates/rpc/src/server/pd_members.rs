@@ -75,6 +75,7 @@ impl Membership {
 /// The `pdpeerpb.Peer` service of a member, for a port of its own.
 pub fn pd_peer_routes(member: Arc<dyn PdPeer>) -> Routes {
     let mut routes = Routes::new(peer_service(member.clone()));
+    super::pd_generations::add_peer(&mut routes, member.clone());
     super::versions::add_peer(&mut routes, member);
     routes
 }

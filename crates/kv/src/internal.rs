@@ -13,6 +13,20 @@ pub use crate::generation::accept_directory;
 pub use crate::meta::collected_safe_point;
 use crate::{Engine, Node, NodeConfig, NodeError};
 
+/// Forced recovery after the loss of a majority of stores.
+pub mod forced {
+    pub use crate::forced::{
+        ForcedError, KeyRange, Loss, NewRegion, Plan, ReplicaReport, StoreReport, Survivor, apply, check_unchanged,
+        copy_logged_writes, pending_plan, plan, survey,
+    };
+}
+
+/// The node's own records in a directory that has not been opened for writing.
+#[cfg(feature = "rocksdb")]
+pub fn stored_metadata(engine: &crate::VerifiedEngine) -> Result<&dyn Engine, crate::EngineError> {
+    Ok(engine.metadata()?)
+}
+
 /// Like [`Node::open_in_cluster`] with `peers`, and like [`Node::open`] without. The engine has its own shortcuts.
 pub fn open_node(
     config: NodeConfig,

@@ -51,6 +51,7 @@ mod engine;
 mod error;
 mod feed;
 mod flaws;
+mod forced;
 mod gc;
 mod generation;
 mod health;

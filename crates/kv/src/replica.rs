@@ -24,11 +24,11 @@ mod snapshot;
 
 pub(crate) use command::{
     answer_error, encode_abort_merge, encode_commit_merge, encode_compute_hash, encode_locks,
-    encode_prepare_merge, encode_rollback_merge, encode_split, encode_verify_hash, encode_write,
+    encode_prepare_merge, encode_rollback_merge, encode_split, encode_verify_hash, encode_write, put_op,
 };
 pub(crate) use handed::HandedLocks;
 pub(crate) use hash::{HashState, HashTask, Hashed};
-pub(crate) use install::{Unfinished, finish_installations};
+pub(crate) use install::{Unfinished, finish_installations, installed_shape};
 pub(crate) use machine::{Hooks, RegionMachine, members_of};
 pub(crate) use merge::merged_region;
 pub(crate) use snapshot::first_piece_region;
@@ -58,6 +58,15 @@ pub(crate) struct Replica {
 
 tidewater_types::internal::send_and_sync!(Replica { group, shape, is_absorbed, follower, hashed });
 
+/// The part of a replica that the state machine of another one needs in order to absorb it.
+#[derive(Clone)]
+pub(crate) struct Neighbor {
+    pub region_id: u64,
+    pub peer_id: u64,
+    pub shape: Arc<Mutex<Shape>>,
+    pub is_absorbed: Arc<Mutex<bool>>,
+}
+
 /// What a replica is a replica of, as applied here.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Shape {
@@ -75,6 +84,11 @@ pub(crate) struct Shape {
 }
 
 impl Replica {
+    pub(crate) fn as_neighbor(&self) -> Neighbor {
+        let (region_id, peer_id) = (self.group.id(), self.group.peer_id());
+        Neighbor { region_id, peer_id, shape: self.shape.clone(), is_absorbed: self.is_absorbed.clone() }
+    }
+
     pub(crate) fn meta(&self) -> Option<metapb::Region> {
         self.shape.lock().region.clone()
     }

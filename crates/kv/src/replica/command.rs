@@ -92,7 +92,7 @@ fn encode(command: Command) -> Bytes {
 }
 
 /// A step of a stored or sent batch.
-pub(super) fn put_op(batch: &mut WriteBatch, op: regionpb::Op) -> Result<(), String> {
+pub(crate) fn put_op(batch: &mut WriteBatch, op: regionpb::Op) -> Result<(), String> {
     let cf = family(op.cf)?;
     match op.value {
         Some(value) => batch.put(cf, op.key.into(), value.into()),

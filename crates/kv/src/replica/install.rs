@@ -132,6 +132,17 @@ pub(crate) fn finish_installations(
     Ok(unfinished)
 }
 
+/// What an interrupted installation will make of its replica, if all of its snapshot is readable.
+pub(crate) fn installed_shape(spools: &Arc<Spools>, installation: &Installation) -> Option<(Shape, metapb::Region)> {
+    let found = spools.open(&installation.snapshot).ok()??;
+    let head = found.pieces().ok().and_then(|mut pieces| {
+        let head = take_head(installation.region_id, &mut pieces).ok();
+        head.filter(|_| pieces.all(|piece| piece.is_ok()))
+    });
+    found.leave();
+    head
+}
+
 fn finish(
     engine: &dyn Engine,
     stream: &ApplyStream,

@@ -12,7 +12,7 @@ use tidewater_proto::{
 use tidewater_raft::{Applied, Committed, Content, MachineError, Membership, Pieces, Spooled, StateMachine};
 
 use super::{
-    HandedLocks, HashTask, Replica, Shape,
+    HandedLocks, HashTask, Neighbor, Shape,
     command::{encode_answer, encode_index, put_op},
     install::{Installer, Writes},
     snapshot,
@@ -67,10 +67,10 @@ pub(crate) trait Hooks: Send + Sync {
     fn served(&self) -> Option<Arc<Region>>;
 
     /// This store's replica of a region.
-    fn replica(&self, region_id: u64) -> Option<Arc<Replica>>;
+    fn replica(&self, region_id: u64) -> Option<Neighbor>;
 
     /// This store's replicas of other regions that hold keys of this one.
-    fn overlapping(&self, region: &metapb::Region) -> Vec<Arc<Replica>>;
+    fn overlapping(&self, region: &metapb::Region) -> Vec<Neighbor>;
 }
 
 /// The state machine of one replica.

@@ -18,7 +18,7 @@
 use tidewater_proto::{metapb, regionpb};
 
 use super::{
-    Replica,
+    Neighbor,
     machine::{News, RegionMachine, Verdict},
 };
 use crate::{
@@ -108,7 +108,7 @@ impl RegionMachine {
     /// like that.
     fn end_source(
         &self,
-        replica: &Replica,
+        replica: &Neighbor,
         batch: &mut WriteBatch,
         is_expected: impl Fn(&metapb::Region) -> bool,
     ) -> bool {
@@ -118,14 +118,14 @@ impl RegionMachine {
         if !is_prepared || !shape.region.as_ref().is_some_and(is_expected) {
             return false;
         }
-        meta::delete_damage(batch, replica.group.id());
+        meta::delete_damage(batch, replica.region_id);
         *is_absorbed = true;
         shape.region = None;
-        let region_id = replica.group.id();
+        let region_id = replica.region_id;
         meta::delete_region(batch, region_id);
         meta::delete_applied(batch, region_id);
         meta::set_merging(batch, region_id, None);
-        meta::put_tombstone(batch, region_id, replica.group.peer_id());
+        meta::put_tombstone(batch, region_id, replica.peer_id);
         true
     }
 
@@ -134,7 +134,7 @@ impl RegionMachine {
     pub(super) fn end_sources_within(&self, region: &metapb::Region, batch: &mut WriteBatch) -> Vec<u64> {
         let mut overlapping = self.hooks.overlapping(region);
         overlapping.retain(|replica| self.end_source(replica, batch, |_| true));
-        overlapping.iter().map(|replica| replica.group.id()).collect()
+        overlapping.iter().map(|replica| replica.region_id).collect()
     }
 }
 

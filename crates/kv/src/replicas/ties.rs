@@ -12,7 +12,7 @@ use crate::{
     health::Health,
     links::Links,
     region::Region,
-    replica::{HashTask, Hooks, Replica},
+    replica::{HashTask, Hooks, Neighbor},
 };
 
 /// Connects a replica's machine and member with the node.
@@ -112,12 +112,13 @@ impl Hooks for Ties {
         self.replicas.upgrade()?.regions.get(self.region_id)
     }
 
-    fn replica(&self, region_id: u64) -> Option<Arc<Replica>> {
-        self.replicas.upgrade()?.get(region_id)
+    fn replica(&self, region_id: u64) -> Option<Neighbor> {
+        self.replicas.upgrade()?.get(region_id).map(|replica| replica.as_neighbor())
     }
 
-    fn overlapping(&self, region: &metapb::Region) -> Vec<Arc<Replica>> {
-        self.replicas.upgrade().map_or_else(Vec::new, |replicas| replicas.overlapping(region))
+    fn overlapping(&self, region: &metapb::Region) -> Vec<Neighbor> {
+        let found = self.replicas.upgrade().map_or_else(Vec::new, |replicas| replicas.overlapping(region));
+        found.iter().map(|replica| replica.as_neighbor()).collect()
     }
 }
 

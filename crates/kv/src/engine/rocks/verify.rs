@@ -97,7 +97,7 @@ impl VerifiedEngine {
         RocksEngine::open_verified(&self.path, config, self.state, lock, shortcuts)
     }
 
-    fn metadata(&self) -> Result<&MemoryEngine, EngineError> {
+    pub(crate) fn metadata(&self) -> Result<&MemoryEngine, EngineError> {
         self.metadata.as_ref().map_err(Clone::clone)
     }
 }

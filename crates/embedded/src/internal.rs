@@ -48,6 +48,11 @@ pub struct Setup {
     pub adjust_sql: Option<AdjustSql>,
 }
 
+/// A connection over a session of any SQL layer, such as a node of a cluster.
+pub fn connection(session: tidewater_session::Session) -> crate::Connection {
+    crate::Connection::new(session)
+}
+
 /// Opens the placement driver, the store and its client. Their background tasks run on the current runtime.
 pub async fn open_store(options: OpenOptions, setup: Setup) -> Result<KeyValueStore, OpenError> {
     let Setup { shortcuts, clock, storage, pd, txn, wrap_store, adjust_sql: _ } = setup;

@@ -16,8 +16,8 @@ use crate::{Engine, Node, NodeConfig, NodeError};
 /// Forced recovery after the loss of a majority of stores.
 pub mod forced {
     pub use crate::forced::{
-        ForcedError, KeyRange, Loss, NewRegion, Plan, ReplicaReport, StoreReport, Survivor, apply, check_unchanged,
-        copy_logged_writes, pending_plan, plan, survey,
+        ForcedError, KeyRange, Loss, NewRegion, Plan, ReplicaReport, StoreReport, Survivor, apply,
+        check_unchanged, copy_logged_writes, pending_plan, plan, survey,
     };
 }
 

@@ -19,7 +19,8 @@ const IDS_PER_CALL: u64 = 1 << 20;
 pub(crate) async fn announce(engine: &dyn Engine, pd: &dyn PdService) -> Result<(), NodeError> {
     let Some(progress) = load_progress(engine)? else { return Ok(()) };
     if progress.stage != Stage::Done {
-        let reason = "its recovery was interrupted; run the same `tidewater recover` command again".to_owned();
+        let reason =
+            "its recovery was interrupted; run the same `tidewater recover` command again".to_owned();
         return Err(EngineError::Failed { operation: "open the store", reason }.into());
     }
     let plan = progress.plan;
@@ -58,7 +59,9 @@ async fn other_stores_with_peers(plan: &Plan, pd: &dyn PdService) -> Result<Vec<
     for store in pd.get_all_stores(pdpb::GetAllStoresRequest::default()).await?.stores {
         let is_planned = plan.lost_stores.contains(&store.id)
             || plan.survivors.iter().any(|survivor| survivor.store_id == store.id);
-        if !is_planned && describe(store.id, pd).await?.statistics.is_some_and(|counts| counts.region_count > 0) {
+        if !is_planned
+            && describe(store.id, pd).await?.statistics.is_some_and(|counts| counts.region_count > 0)
+        {
             found.push(store.id);
         }
     }
@@ -85,8 +88,12 @@ async fn deny(store_id: u64, pd: &dyn PdService) -> Result<(), PdError> {
     let known = describe(store_id, pd).await?.store;
     // PD replaces the remaining peers of an offline store, and then makes it a tombstone.
     let state = if known.is_some() { metapb::StoreState::Offline } else { metapb::StoreState::Tombstone };
-    let store =
-        metapb::Store { id: store_id, state: state.into(), physically_destroyed: true, ..known.unwrap_or_default() };
+    let store = metapb::Store {
+        id: store_id,
+        state: state.into(),
+        physically_destroyed: true,
+        ..known.unwrap_or_default()
+    };
     match pd.put_store(pdpb::PutStoreRequest { store: Some(store), ..Default::default() }).await {
         // This is also the answer to the request that marks the store.
         Ok(_) | Err(PdError::StoreTombstone { .. }) => Ok(()),

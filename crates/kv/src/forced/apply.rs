@@ -12,6 +12,7 @@ use super::replay::{Data, Replay};
 use super::{ForcedError, Loss, Plan, Survivor, survey};
 use crate::apply::{ApplyStream, RegionEvent};
 use crate::columnar::ColumnStore;
+use crate::generation::accept_directory;
 use crate::region::Region;
 use crate::replica::{finish_installations, members_of};
 use crate::row_cache::RowCache;
@@ -91,7 +92,8 @@ pub async fn apply(
     spools: Arc<Spools>,
 ) -> Result<(), ForcedError> {
     let own = check_unchanged(plan, &*engine, &log, &spools)?;
-    let stage = load_progress(&*engine)?.filter(|progress| progress.plan == *plan).map(|progress| progress.stage);
+    let stage =
+        load_progress(&*engine)?.filter(|progress| progress.plan == *plan).map(|progress| progress.stage);
     if plan.regions.is_empty() || stage == Some(Stage::Done) {
         return Ok(());
     }
@@ -108,6 +110,7 @@ pub async fn apply(
     }
     delete_other_data(plan, own, &*engine, &stream)?;
     remove_logs(own, &*log).await?;
+    accept_directory(&*engine)?;
     Ok(advance(&*engine, WriteBatch::new(), plan, Stage::Done)?)
 }
 
@@ -134,7 +137,13 @@ fn replace_regions(plan: &Plan, own: &Survivor) -> WriteBatch {
     for new in plan.regions.iter().filter(|region| region.store_id == own.store_id) {
         let region = plan.region(new);
         meta::put_region(&mut batch, &region);
-        meta::put_applied(&mut batch, region.id, region.peers[0].id, &Applied::origin(members_of(&region)), 0);
+        meta::put_applied(
+            &mut batch,
+            region.id,
+            region.peers[0].id,
+            &Applied::origin(members_of(&region)),
+            0,
+        );
     }
     // The next start would delete a first region that PD does not know.
     meta::delete_split_pending(&mut batch);
@@ -148,7 +157,8 @@ fn delete_other_data(
     engine: &dyn Engine,
     stream: &ApplyStream,
 ) -> Result<(), EngineError> {
-    let others = plan.regions.iter().filter(|new| new.store_id != own.store_id || new.loss == Loss::Everything);
+    let others =
+        plan.regions.iter().filter(|new| new.store_id != own.store_id || new.loss == Loss::Everything);
     let mut spans: Vec<metapb::Region> = others.map(|new| plan.region(new)).collect();
     spans.dedup_by(|next, span| {
         let is_adjacent = span.end_key == next.start_key;

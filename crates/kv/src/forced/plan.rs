@@ -166,7 +166,8 @@ impl<'r> Group<'r> {
     }
 
     fn has_majority(&self) -> bool {
-        let intact = self.replicas.iter().map(|(_, each)| each).filter(|each| !each.is_damaged && !each.cannot_vote);
+        let intact =
+            self.replicas.iter().map(|(_, each)| each).filter(|each| !each.is_damaged && !each.cannot_vote);
         let present: BTreeSet<_> = intact.map(|each| each.peer_id).collect();
         let sets = &self.best.1.voters;
         !sets.is_empty() && sets.iter().all(|voters| 2 * voters.intersection(&present).count() > voters.len())
@@ -283,8 +284,13 @@ fn check_reports(reports: &[&StoreReport]) -> Result<(), String> {
     let is_valid = |replica: &ReplicaReport| {
         !replica.range.is_empty() && !replica.extent.is_empty() && replica.version <= NUMBER_MAX
     };
-    match reports.iter().find(|report| report.highest_id > NUMBER_MAX || !report.replicas.iter().all(is_valid)) {
-        Some(report) => Err(format!("the report of store {} is inconsistent; make a new one", report.store_id)),
+    match reports
+        .iter()
+        .find(|report| report.highest_id > NUMBER_MAX || !report.replicas.iter().all(is_valid))
+    {
+        Some(report) => {
+            Err(format!("the report of store {} is inconsistent; make a new one", report.store_id))
+        }
         None => Ok(()),
     }
 }

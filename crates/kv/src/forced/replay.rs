@@ -76,7 +76,8 @@ impl<'e> Replay<'e> {
         let half_installed: BTreeSet<_> =
             meta::load_installations(&*snapshot)?.iter().map(|each| each.region_id).collect();
         for region in meta::load_regions(&*snapshot)?.into_iter().filter(|region| is_wanted(region.id)) {
-            let report = ReplicaReport { is_damaged: half_installed.contains(&region.id), ..Default::default() };
+            let report =
+                ReplicaReport { is_damaged: half_installed.contains(&region.id), ..Default::default() };
             self.enqueue(region, report)?;
         }
         // A source that has rolled its merge back must do so before a stale entry of the target can absorb it.
@@ -115,7 +116,8 @@ impl<'e> Replay<'e> {
             ..Shape::default()
         };
         note_shape(&mut report, &shape, true);
-        let replica = Neighbor { region_id, peer_id, shape: Arc::new(Mutex::new(shape)), is_absorbed: Arc::default() };
+        let replica =
+            Neighbor { region_id, peer_id, shape: Arc::new(Mutex::new(shape)), is_absorbed: Arc::default() };
         let machine = RegionMachine {
             region_id,
             peer_id,
@@ -250,7 +252,8 @@ fn note_shape(report: &mut ReplicaReport, shape: &Shape, is_committed: bool) {
     }
     if let Some(region) = shape.region.as_ref().filter(|_| is_committed) {
         report.range = KeyRange::of(region);
-        report.version = region.region_epoch.map_or(0, |epoch| epoch.version);
+        let epoch = region.region_epoch.unwrap_or_default();
+        (report.version, report.conf_ver) = (epoch.version, epoch.conf_ver);
         report.merging_into = shape.merging_into.as_ref().map(|target| target.id);
     }
 }

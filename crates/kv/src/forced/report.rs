@@ -94,6 +94,8 @@ pub struct ReplicaReport {
     pub range: KeyRange,
     /// The version of the epoch after that entry.
     pub version: u64,
+    /// The number of membership changes until then.
+    pub conf_ver: u64,
     /// The target of a merge that is prepared after that entry.
     pub merging_into: Option<u64>,
     /// Covers the bounds and merge targets after every entry that has not been applied.

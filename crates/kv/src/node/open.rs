@@ -170,6 +170,7 @@ impl Node {
             if peers.is_some() {
                 check_clock(&config, &*pd).await?;
                 generation::check(&*engine, &*pd).await?;
+                crate::forced::announce(&*engine, &*pd).await?;
                 if config.is_columnar() {
                     await_bootstrap(&*pd).await?;
                 }

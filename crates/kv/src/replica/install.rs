@@ -133,7 +133,10 @@ pub(crate) fn finish_installations(
 }
 
 /// What an interrupted installation will make of its replica, if all of its snapshot is readable.
-pub(crate) fn installed_shape(spools: &Arc<Spools>, installation: &Installation) -> Option<(Shape, metapb::Region)> {
+pub(crate) fn installed_shape(
+    spools: &Arc<Spools>,
+    installation: &Installation,
+) -> Option<(Shape, metapb::Region)> {
     let found = spools.open(&installation.snapshot).ok()??;
     let head = found.pieces().ok().and_then(|mut pieces| {
         let head = take_head(installation.region_id, &mut pieces).ok();

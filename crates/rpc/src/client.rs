@@ -4,18 +4,22 @@ mod pd;
 mod peers;
 mod pulse;
 mod store;
+mod tls;
 
 use std::time::Duration;
 
 use tidewater_proto::TransportError;
-use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
+use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Status};
 
-use crate::{Security, SecurityError};
+use crate::Security;
+use crate::security::Peer;
 
 pub use pd::{GrpcPd, recall_pd_endpoints, remember_pd_members};
 pub use peers::GrpcPeerConnector;
 pub use store::GrpcConnector;
+pub use tls::TlsClient;
+pub(crate) use tls::handshake;
 
 /// How connections are made and kept.
 #[derive(Debug, Clone)]
@@ -52,14 +56,12 @@ const FRAME_BYTES_MAX: u32 = 1 << 20;
 
 impl ChannelOptions {
     /// The settings of connections to `host:port`, with or without a scheme in front, which the TLS setting replaces.
-    fn endpoint(&self, address: &str) -> Result<Endpoint, TransportError> {
-        let unreachable =
-            |reason: String| TransportError::Unreachable { address: address.to_owned(), reason };
-        let host = address.trim_start_matches("http://").trim_start_matches("https://");
-        let tls = self.security.client().map_err(|error: SecurityError| unreachable(error.to_string()))?;
-        let scheme = if tls.is_some() { "https" } else { "http" };
-        let mut endpoint = Endpoint::from_shared(format!("{scheme}://{host}"))
-            .map_err(|error| unreachable(error.to_string()))?
+    fn endpoint(&self, address: &str, peer: Peer) -> Result<(Endpoint, Option<TlsClient>), TransportError> {
+        let host = without_scheme(address);
+        let tls = TlsClient::for_peer(&self.security, peer).map_err(|error| unreachable(address, &error))?;
+        // With `https`, tonic would attempt a second handshake on top of ours.
+        let mut endpoint = Endpoint::from_shared(format!("http://{host}"))
+            .map_err(|error| unreachable(address, &error))?
             .connect_timeout(self.connect_timeout)
             .tcp_nodelay(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -68,35 +70,47 @@ impl ChannelOptions {
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(true);
-        if let Some(tls) = tls {
-            endpoint = endpoint.tls_config(tls).map_err(|error| unreachable(error.to_string()))?;
+        if tls.is_some() {
+            let origin =
+                format!("https://{host}").parse::<Uri>().map_err(|error| unreachable(address, &error))?;
+            endpoint = endpoint.origin(origin);
         }
-        Ok(endpoint)
+        Ok((endpoint, tls))
     }
 
     /// A channel that is connected.
     pub(crate) async fn connect(&self, address: &str) -> Result<Channel, TransportError> {
-        let unreachable =
-            |reason: String| TransportError::Unreachable { address: address.to_owned(), reason };
-        self.endpoint(address)?.connect().await.map_err(|error| unreachable(error.to_string()))
+        let connected = match self.endpoint(address, Peer::Member)? {
+            (endpoint, Some(tls)) => endpoint.connect_with_connector(tls).await,
+            (endpoint, None) => endpoint.connect().await,
+        };
+        connected.map_err(|error| unreachable(address, &error))
     }
 
     /// A channel that connects when it is first used, and again when the connection is lost.
     pub(crate) fn lazy(&self, address: &str) -> Result<Channel, TransportError> {
-        Ok(self.endpoint(address)?.connect_lazy())
+        self.lazy_to(address, Peer::Member)
     }
 
     /// Like [`Self::lazy`], to the status port of a SQL node.
     pub(crate) fn lazy_to_sql_node(&self, address: &str) -> Result<Channel, TransportError> {
-        if !self.security.is_enabled() {
-            return self.lazy(address);
-        }
-        let unreachable =
-            |reason: String| TransportError::Unreachable { address: address.to_owned(), reason };
-        let verifier = self.security.member_verifier().map_err(|error| unreachable(error.to_string()))?;
-        let endpoint = self.endpoint(address)?.tls_config_with_verifier(ClientTlsConfig::new(), verifier);
-        Ok(endpoint.map_err(|error| unreachable(error.to_string()))?.connect_lazy())
+        self.lazy_to(address, Peer::SqlNode)
     }
+
+    fn lazy_to(&self, address: &str, peer: Peer) -> Result<Channel, TransportError> {
+        Ok(match self.endpoint(address, peer)? {
+            (endpoint, Some(tls)) => endpoint.connect_with_connector_lazy(tls),
+            (endpoint, None) => endpoint.connect_lazy(),
+        })
+    }
+}
+
+pub(crate) fn without_scheme(address: &str) -> &str {
+    address.trim_start_matches("http://").trim_start_matches("https://")
+}
+
+fn unreachable(address: &str, error: &dyn std::fmt::Display) -> TransportError {
+    TransportError::Unreachable { address: address.to_owned(), reason: error.to_string() }
 }
 
 /// What a gRPC status says about a request that brought no answer.
@@ -113,7 +127,11 @@ fn describe(status: &Status) -> String {
     let mut text = status.message().to_owned();
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
-        text = format!("{text}: {error}");
+        // Several layers repeat the words of their source.
+        let words = error.to_string();
+        if !text.ends_with(&words) {
+            text = format!("{text}: {words}");
+        }
         source = error.source();
     }
     text

@@ -1,7 +1,7 @@
 //! The network between components: the seams of [`tidewater_proto`] over gRPC, in both directions, and status over
 //! HTTP.
 //!
-//! Sits above `proto`, `meter` and `resource`, and depends on neither `kv` nor `pd`. A
+//! Sits above `proto`, `meter`, `resource` and `trust`, and depends on neither `kv` nor `pd`. A
 //! [`StoreService`](tidewater_proto::StoreService) or [`PdService`](tidewater_proto::PdService) goes in on one machine
 //! and comes out on another.
 //!
@@ -23,11 +23,13 @@
 mod basic_auth;
 mod batches;
 mod client;
+mod door;
 mod encoded;
 #[doc(hidden)]
 pub mod internal;
 mod metering;
 mod pd_error;
+mod port;
 mod security;
 mod server;
 mod sql_peer;

@@ -1,24 +1,29 @@
-//! TLS between components: one authority signs the certificates of all, and everybody shows one.
+//! TLS between components: every server and client shows a certificate of an authority that the others trust.
+//!
+//! Each handshake uses the current contents of the files. Open connections are not affected by a change.
 
+mod connection;
+mod files;
 mod https;
-mod member;
+mod identity;
+mod options;
+mod verify;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::client::danger::ServerCertVerifier;
-use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::ClientCertVerifier;
-use rustls::{RootCertStore, ServerConfig};
+use rustls::ServerConfig;
+use rustls::crypto::CryptoProvider;
 use serde::{Deserialize, Serialize};
-use tonic::transport::{Certificate, ClientTlsConfig, Identity, ServerTlsConfig};
+use tidewater_trust::internal::NodeId;
+use tonic::transport::{self, Certificate, ClientTlsConfig, ServerTlsConfig};
 
+pub use connection::Connection;
+pub(crate) use connection::{explain, tls_error};
 pub use https::HttpsCertificate;
-
-/// What is spoken behind the handshake, the preferred first.
-const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
+pub(crate) use identity::{Identity, anonymous_client_config};
+pub use options::{ClusterTls, ClusterTlsOptions, check_client_authority};
+pub(crate) use verify::{Peer, PinnedVerifier, claimed_node};
 
 /// Where the certificates are; the names are those of TiKV's and PD's `[security]` sections. All empty: no TLS.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,31 +77,7 @@ impl Security {
 
     /// [`Self::server`] for those who make the handshake themselves. Clients may speak HTTP/1.1, too.
     pub fn acceptor_config(&self) -> Result<Option<Arc<ServerConfig>>, SecurityError> {
-        if !self.is_enabled() {
-            return Ok(None);
-        }
-        for path in [&self.ca_path, &self.cert_path, &self.key_path] {
-            if path.as_os_str().is_empty() {
-                return Err(SecurityError::Incomplete);
-            }
-        }
-        server_config(&self.cert_path, &self.key_path, self.client_verifier()?).map(Some)
-    }
-
-    fn client_verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, SecurityError> {
-        let mut roots = RootCertStore::empty();
-        for authority in certificates(&self.ca_path)? {
-            roots.add(authority).map_err(|error| unusable(&self.ca_path, &error))?;
-        }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
-            .build()
-            .map_err(|error| unusable(&self.ca_path, &error))
-    }
-
-    /// Accepts any member of the cluster as a server, whatever names its certificate has.
-    pub(crate) fn member_verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, SecurityError> {
-        Ok(Arc::new(member::MemberVerifier(self.client_verifier()?)))
+        Ok(self.identity()?.map(|identity| Arc::new(identity.server_config(Peer::Member))))
     }
 
     /// For those who connect.
@@ -106,60 +87,45 @@ impl Security {
             .map(|(authority, identity)| ClientTlsConfig::new().identity(identity).ca_certificate(authority)))
     }
 
-    fn load(&self) -> Result<Option<(Certificate, Identity)>, SecurityError> {
+    fn load(&self) -> Result<Option<(Certificate, transport::Identity)>, SecurityError> {
         if !self.is_enabled() {
             return Ok(None);
         }
-        let read = |path: &PathBuf| {
-            if path.as_os_str().is_empty() {
-                return Err(SecurityError::Incomplete);
-            }
-            std::fs::read(path).map_err(|source| SecurityError::Read { path: path.clone(), source })
-        };
-        let authority = Certificate::from_pem(read(&self.ca_path)?);
-        Ok(Some((authority, Identity::from_pem(read(&self.cert_path)?, read(&self.key_path)?))))
+        let [authority, chain, key] = self.paths()?;
+        let authority = Certificate::from_pem(files::read(&authority)?);
+        Ok(Some((authority, transport::Identity::from_pem(files::read(&chain)?, files::read_key(&key)?))))
+    }
+
+    fn paths(&self) -> Result<[PathBuf; 3], SecurityError> {
+        let paths = [&self.ca_path, &self.cert_path, &self.key_path];
+        match paths.iter().any(|path| path.as_os_str().is_empty()) {
+            true => Err(SecurityError::Incomplete),
+            false => Ok(paths.map(PathBuf::clone)),
+        }
+    }
+
+    /// The loaded files, or `None` if TLS is off.
+    pub(crate) fn identity(&self) -> Result<Option<Arc<Identity>>, SecurityError> {
+        self.is_enabled().then(|| Identity::of(self)).transpose()
     }
 }
 
-fn server_config(
-    chain: &Path,
-    key: &Path,
-    clients: Arc<dyn ClientCertVerifier>,
-) -> Result<Arc<ServerConfig>, SecurityError> {
-    let key = PrivateKeyDer::from_pem_file(key).map_err(|error| read(key, error))?;
-    let mut config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| unusable(chain, &error))?
-        .with_client_cert_verifier(clients)
-        .with_single_cert(certificates(chain)?, key)
-        .map_err(|error| unusable(chain, &error))?;
-    config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
-    Ok(Arc::new(config))
+/// Refuses these nodes until the process ends, and closes their connections, in every server and client whose
+/// [`Security`] equals `security`.
+pub fn deny_nodes(security: &Security, nodes: &[NodeId]) -> Result<(), SecurityError> {
+    let identity = Identity::of(security)?;
+    nodes.iter().for_each(|&node| identity.deny(node));
+    Ok(())
 }
 
-fn unusable(path: &Path, error: &dyn std::fmt::Display) -> SecurityError {
-    SecurityError::Unusable { path: path.to_owned(), reason: error.to_string() }
-}
-
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
-    let found: Vec<_> =
-        CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(|error| read(path, error))?;
-    match found.is_empty() {
-        true => Err(read(path, pem::Error::NoItemsFound)),
-        false => Ok(found),
-    }
-}
-
-fn read(path: &Path, error: pem::Error) -> SecurityError {
-    let path = path.to_owned();
-    match error {
-        pem::Error::Io(source) => SecurityError::Read { path, source },
-        other => SecurityError::Unusable { path, reason: other.to_string() },
-    }
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
 
     #[test]

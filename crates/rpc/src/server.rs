@@ -14,21 +14,27 @@ mod tls;
 mod versions;
 mod watching;
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::ConnectInfo;
 use axum::http::{Extensions, StatusCode, header};
 use axum::response::IntoResponse;
-use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
-use tokio::net::TcpListener;
+use tidewater_trust::internal::NodeIdentity;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::{TcpConnectInfo, TcpIncoming, TlsConnectInfo};
 
+use self::tls::Policy;
+use crate::door::Door;
+use crate::port::ReservedPort;
+use crate::security::{Identity, claimed_node};
 use crate::{HttpsCertificate, Security, SecurityError};
 
 pub use pd::{PdIdentity, pd_member_routes, pd_routes};
@@ -49,6 +55,8 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long requests under way may take to end after a stop.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
+/// How often the certificates are checked for the metric of their expiry.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a port is not served.
 #[derive(Debug, thiserror::Error)]
@@ -71,40 +79,57 @@ pub enum ServeError {
 
 /// A port with gRPC, and HTTP beside it where the routes have some.
 pub struct RpcServer {
-    listener: TcpListener,
+    port: ReservedPort,
     security: Security,
     /// Offered beside plain connections, unless `security` requires mutual TLS.
     pub(crate) https: Option<HttpsCertificate>,
+    door: Option<AssertUnwindSafe<Arc<dyn Door>>>,
 }
 
 impl RpcServer {
-    /// Takes the address.
+    /// Takes the address. Connections wait in the kernel's queue until [`Self::run`] serves them.
     pub async fn bind(address: &str, security: Security) -> Result<Self, ServeError> {
-        let listener = TcpListener::bind(address)
-            .await
-            .map_err(|source| ServeError::Bind { address: address.to_owned(), source })?;
-        Ok(Self { listener, security, https: None })
+        let server = Self::reserve(address, security).await?;
+        server.port.open().map_err(|source| bind_error(address, source))?;
+        Ok(server)
+    }
+
+    /// Takes the address, but refuses connections until [`Self::run`] is called.
+    #[doc(hidden)]
+    pub async fn reserve(address: &str, security: Security) -> Result<Self, ServeError> {
+        let port = ReservedPort::reserve(address).await.map_err(|source| bind_error(address, source))?;
+        Ok(Self::on(port, security))
+    }
+
+    /// Like [`Self::reserve`], for a port that was reserved earlier.
+    #[doc(hidden)]
+    pub fn on(port: ReservedPort, security: Security) -> Self {
+        Self { port, security, https: None, door: None }
+    }
+
+    /// Also serves `door` to clients without a certificate. This needs TLS.
+    #[doc(hidden)]
+    pub fn with_door(self, door: Arc<dyn Door>) -> Self {
+        Self { door: Some(AssertUnwindSafe(door)), ..self }
     }
 
     /// The address it listens on.
     pub fn local_addr(&self) -> std::io::Result<SocketAddr> {
-        self.listener.local_addr()
+        Ok(self.port.local_addr())
     }
 
     /// Serves until `stop` is cancelled; then tells watchers of the health service, lets requests under way and streams
-    /// of commands end, and returns.
-    pub async fn run(self, routes: Routes, stop: CancellationToken) -> Result<(), ServeError> {
-        self.serve_boxed(routes, stop).await
-    }
-
-    /// Boxing here keeps the HTTP server from being compiled again in every crate that awaits it.
+    /// of commands end, and returns. Clients can connect as soon as this is called, before the future is polled.
     #[inline(never)]
-    fn serve_boxed(
+    pub fn run(
         self,
         routes: Routes,
         stop: CancellationToken,
-    ) -> BoxFuture<'static, Result<(), ServeError>> {
-        Box::pin(self.serve(routes, stop))
+    ) -> impl Future<Output = Result<(), ServeError>> + Send {
+        // `serve` repeats this, and reports a failure.
+        _ = self.port.open();
+        // Boxing keeps the HTTP server from being compiled again in every crate that awaits it.
+        self.serve(routes, stop).boxed()
     }
 
     async fn serve(self, routes: Routes, stop: CancellationToken) -> Result<(), ServeError> {
@@ -118,7 +143,10 @@ impl RpcServer {
             .http2_max_pending_accept_reset_streams(Some(STREAMS_RESET_MAX))
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT));
-        let tls = self.security.acceptor_config()?;
+        let mutual = self.security.identity()?;
+        let identity = mutual.clone().or_else(|| self.https.as_ref()?.identity().cloned());
+        let address = self.port.local_addr().to_string();
+        let listener = self.port.listen().map_err(|source| bind_error(&address, source))?;
         let told = {
             let stop = stop.clone();
             async move {
@@ -127,14 +155,21 @@ impl RpcServer {
             }
             .shared()
         };
-        let routes = with_stop(with_fallback(routes.add_service(health_service)), stop.clone());
-        let (plain, encrypted) = match (tls, self.https) {
-            (Some(mutual), _) => (None, Some(tls::incoming(self.listener, mutual, None))),
-            (None, None) => (Some(TcpIncoming::from(self.listener).with_nodelay(Some(true)).boxed()), None),
-            (None, Some(HttpsCertificate { config, .. })) => {
+        let mut routes = with_stop(with_fallback(routes.add_service(health_service)), stop.clone());
+        if mutual.is_none() && identity.as_ref().is_some_and(|identity| identity.is_node()) {
+            let router = routes.axum_router_mut();
+            *router = std::mem::take(router).layer(axum::Extension(PeersAreNodes));
+        }
+        let (plain, encrypted) = match (mutual, self.https) {
+            (Some(identity), _) => {
+                let door = self.door.map(|door| door.0);
+                (None, Some(tls::incoming(listener, Policy::Mutual { identity, door })))
+            }
+            (None, None) => (Some(TcpIncoming::from(listener).with_nodelay(Some(true)).boxed()), None),
+            (None, Some(certificate)) => {
                 let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
                 let plain = futures::stream::poll_fn(move |cx| receiver.poll_recv(cx)).map(Ok).boxed();
-                (Some(plain), Some(tls::incoming(self.listener, config, Some(sender))))
+                (Some(plain), Some(tls::incoming(listener, Policy::Https { certificate, plain: sender })))
             }
         };
         let mut router = || server.add_routes(routes.clone());
@@ -151,9 +186,31 @@ impl RpcServer {
         tokio::select! {
             served = serving => Ok(served.map(drop)?),
             () = out_of_patience => Ok(()),
+            never = report_expiry(identity) => match never {},
         }
     }
 }
+
+fn bind_error(address: &str, source: std::io::Error) -> ServeError {
+    ServeError::Bind { address: address.to_owned(), source }
+}
+
+async fn report_expiry(identity: Option<Arc<Identity>>) -> Infallible {
+    let Some(identity) = identity else { return std::future::pending().await };
+    loop {
+        identity.report_expiry();
+        tokio::time::sleep(EXPIRY_INTERVAL).await;
+    }
+}
+
+/// The node that sent a request to an [`RpcServer`], if it has a certificate of the cluster's own authority.
+pub fn caller(extensions: &Extensions) -> Option<NodeIdentity> {
+    claimed_node(extensions.get::<TlsConnectInfo<TcpConnectInfo>>()?.peer_certs()?.first()?)
+}
+
+/// Marks requests to the open status port of a node whose cluster has its own authority.
+#[derive(Clone, Copy)]
+pub(crate) struct PeersAreNodes;
 
 /// The connection over which an HTTP request arrived.
 #[derive(Debug, Clone, Copy)]

@@ -1,7 +1,8 @@
 //! Calls between SQL nodes over gRPC.
 //!
 //! The status port is often reachable from more hosts than the stores are. A caller must therefore present a secret
-//! that only clients of the stores can read. It is checked before the request body is read.
+//! that only clients of the stores can read. It is checked before the request body is read. If the cluster has its
+//! own authority, the caller also needs a node's certificate.
 
 use std::sync::Arc;
 
@@ -20,19 +21,20 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use crate::client::lost;
+use crate::server::{PeersAreNodes, caller};
 use crate::{ChannelOptions, MESSAGE_BYTES_MAX};
 
 const SECRET_HEADER: &str = "tidewater-peer-secret-bin";
 
 /// Serves `service` to callers that know `secret`. Pass the result to [`StatusServer::beside`](crate::StatusServer).
 pub fn sql_peer_routes(service: Arc<dyn SqlPeerService>, secret: [u8; 32]) -> Router {
-    let authenticate = move |request: Request<()>| match request
-        .metadata()
-        .get_bin(SECRET_HEADER)
-        .and_then(|value| value.to_bytes().ok())
-    {
-        Some(presented) if bool::from(presented[..].ct_eq(&secret)) => Ok(request),
-        _ => Err(to_status(PeerError::Unauthenticated)),
+    let authenticate = move |request: Request<()>| {
+        let extensions = request.extensions();
+        let may_call = extensions.get::<PeersAreNodes>().is_none() || caller(extensions).is_some();
+        match request.metadata().get_bin(SECRET_HEADER).and_then(|value| value.to_bytes().ok()) {
+            Some(presented) if may_call && bool::from(presented[..].ct_eq(&secret)) => Ok(request),
+            _ => Err(to_status(PeerError::Unauthenticated)),
+        }
     };
     let server = SqlPeerServer::with_interceptor(PeerServer(service), authenticate);
     Router::new().route_service("/sqlpeerpb.SqlPeer/Invoke", server)

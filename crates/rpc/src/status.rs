@@ -131,6 +131,18 @@ impl StatusServer {
         Ok(Self { server: RpcServer::bind(address, security).await?, pages, beside: Router::new() })
     }
 
+    /// Takes the address, but refuses connections until [`Self::run`] is called.
+    #[doc(hidden)]
+    pub async fn reserve(address: &str, security: Security, pages: StatusPages) -> Result<Self, ServeError> {
+        Ok(Self { server: RpcServer::reserve(address, security).await?, pages, beside: Router::new() })
+    }
+
+    /// Like [`Self::reserve`], for a port that was reserved earlier.
+    #[doc(hidden)]
+    pub fn on(port: crate::port::ReservedPort, security: Security, pages: StatusPages) -> Self {
+        Self { server: RpcServer::on(port, security), pages, beside: Router::new() }
+    }
+
     /// The address it listens on.
     pub fn local_addr(&self) -> std::io::Result<SocketAddr> {
         self.server.local_addr()
@@ -147,17 +159,20 @@ impl StatusServer {
         Self { beside: self.beside.merge(pages), ..self }
     }
 
-    /// Serves until `stop` is cancelled.
-    pub async fn run(self, stop: CancellationToken) {
+    /// Serves until `stop` is cancelled. Clients can connect as soon as this is called.
+    pub fn run(self, stop: CancellationToken) -> impl Future<Output = ()> + Send {
         let mut routes = Routes::default();
         let router = routes.axum_router_mut();
         *router = std::mem::take(router).merge(self.pages.router()).merge(self.beside);
-        let served = tokio::select! {
-            served = self.server.run(routes, stop) => served,
-            never = self.pages.upkeep() => match never {},
-        };
-        if let Err(error) = served {
-            tracing::warn!(%error, "the status server stopped");
+        let (serving, pages) = (self.server.run(routes, stop), self.pages);
+        async move {
+            let served = tokio::select! {
+                served = serving => served,
+                never = pages.upkeep() => match never {},
+            };
+            if let Err(error) = served {
+                tracing::warn!(%error, "the status server stopped");
+            }
         }
     }
 }

@@ -12,6 +12,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use tidewater_session::Database;
 use tidewater_session::extensions::TlsListeners;
+use tidewater_trust::internal::Certificate;
 use tokio_rustls::TlsAcceptor;
 
 /// Where the server's certificate comes from.
@@ -94,7 +95,16 @@ pub fn acceptor(settings: &TlsSettings, client_ca: Option<&Path>) -> Result<Opti
         None => WebPkiClientVerifier::no_client_auth(),
         Some(path) => {
             let mut roots = RootCertStore::empty();
-            certificates(path)?.into_iter().try_for_each(|certificate| roots.add(certificate))?;
+            for certificate in certificates(path)? {
+                if Certificate::from_der(&certificate).is_ok_and(|parsed| parsed.authority_of().is_some()) {
+                    let reason = format!(
+                        "{} contains the authority of a cluster's nodes, which cannot authenticate SQL accounts",
+                        path.display()
+                    );
+                    return Err(rustls::Error::General(reason).into());
+                }
+                roots.add(certificate)?;
+            }
             // The account, which is not known yet, decides whether a certificate is required.
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
                 .allow_unauthenticated()
@@ -133,5 +143,14 @@ mod tests {
         let missing = TlsSettings::Files { certificate: "no-such.pem".into(), key: "no-such.key".into() };
         let Err(error) = acceptor(&missing, None) else { panic!("a missing file was accepted") };
         assert!(error.to_string().contains("no-such.pem"));
+    }
+
+    #[test]
+    fn the_authority_of_nodes_cannot_authenticate_accounts() {
+        let authority = tidewater_trust::internal::Authority::create(std::time::UNIX_EPOCH).unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), authority.certificate().to_pem()).unwrap();
+        let error = TlsSettings::SelfSigned.verify(Some(file.path())).unwrap_err();
+        assert!(error.to_string().contains("cannot authenticate SQL accounts"), "{error}");
     }
 }

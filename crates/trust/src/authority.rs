@@ -80,11 +80,22 @@ impl Authority {
 
     /// Issues a certificate for both ends of a connection, valid for [`NODE_LIFETIME`].
     pub fn issue(&self, node: NodeId, public_key: &[u8], now: SystemTime) -> Result<Certificate, TrustError> {
+        self.issue_for(node, public_key, now, NODE_LIFETIME)
+    }
+
+    /// Like [`Self::issue`], with another lifetime.
+    pub fn issue_for(
+        &self,
+        node: NodeId,
+        public_key: &[u8],
+        now: SystemTime,
+        lifetime: Duration,
+    ) -> Result<Certificate, TrustError> {
         if public_key.len() != PUBLIC_KEY_BYTES || public_key[0] != UNCOMPRESSED_POINT {
             return Err(TrustError::PublicKey);
         }
         let mut params = named(self.cluster, format!("{NODE_PREFIX}{node}"));
-        set_validity(&mut params, now, NODE_LIFETIME)?;
+        set_validity(&mut params, now, lifetime)?;
         params.subject_alt_names = vec![SanType::DnsName(NODE_HOST_NAME.try_into()?)];
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -179,7 +190,7 @@ fn set_validity(
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().min(TIME_MAX);
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
     params.not_before = epoch + now.saturating_sub(CLOCK_SKEW_MAX);
-    params.not_after = epoch + (now + lifetime).min(TIME_MAX);
+    params.not_after = epoch + now.saturating_add(lifetime).min(TIME_MAX);
     params.serial_number = Some(random_bytes()?.to_vec().into());
     Ok(())
 }

@@ -5,10 +5,9 @@
 //! again.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use clap::Args;
@@ -16,14 +15,11 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION};
 use hyper::{Method, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
+use tidewater_rpc::internal::TlsClient;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -58,10 +54,10 @@ pub(super) struct Login {
 }
 
 /// Knows where the members are.
-pub(super) struct Client {
+pub(crate) struct Client {
     addresses: Vec<String>,
-    tls: Option<TlsConnector>,
-    authorization: String,
+    tls: Option<TlsClient>,
+    authorization: Option<String>,
 }
 
 /// Why one address was of no use.
@@ -74,7 +70,17 @@ enum Trouble {
 
 impl Client {
     pub(super) fn new(addresses: &[String], security: &Security, login: &Login) -> anyhow::Result<Self> {
-        let tls = security.connector()?;
+        let credentials = format!("{}:{}", login.user, login.password.as_deref().unwrap_or_default());
+        let authorization = Some(format!("Basic {}", BASE64_STANDARD.encode(credentials)));
+        Ok(Self { authorization, ..Self::with_security(addresses, &security.files()?)? })
+    }
+
+    /// A client without a SQL account. With certificates it always uses TLS, whatever the scheme of an address.
+    pub(crate) fn with_security(
+        addresses: &[String],
+        security: &tidewater_rpc::Security,
+    ) -> anyhow::Result<Self> {
+        let tls = TlsClient::new(security)?;
         let scheme = if tls.is_some() { "https" } else { "http" };
         let trimmed = addresses.iter().map(|address| address.trim().trim_end_matches('/'));
         let addresses: Vec<_> = trimmed
@@ -85,24 +91,28 @@ impl Client {
             })
             .collect();
         ensure!(!addresses.is_empty(), "--pd has no address");
-        let credentials = format!("{}:{}", login.user, login.password.as_deref().unwrap_or_default());
-        Ok(Self { addresses, tls, authorization: format!("Basic {}", BASE64_STANDARD.encode(credentials)) })
+        Ok(Self { addresses, tls, authorization: None })
+    }
+
+    /// The URLs of the members.
+    pub(crate) fn addresses(&self) -> &[String] {
+        &self.addresses
     }
 
     /// A page under `/pd/api/v1/`.
-    pub(super) async fn get(&self, path: &str) -> anyhow::Result<Value> {
+    pub(crate) async fn get(&self, path: &str) -> anyhow::Result<Value> {
         self.ask(Method::GET, path, None).await
     }
 
     /// Sends a request to the first address that takes it.
-    pub(super) async fn ask(
+    pub(crate) async fn ask(
         &self,
         method: Method,
         path: &str,
         body: Option<&Value>,
     ) -> anyhow::Result<Value> {
         let mut tried = Vec::new();
-        for address in &self.addresses {
+        for address in self.addresses() {
             match self.ask_at(format!("{address}/pd/api/v1/{path}"), &method, body).await {
                 Ok(page) => return Ok(page),
                 Err(Trouble::Unreached(reason)) => tried.push(format!("  {reason}")),
@@ -113,7 +123,7 @@ impl Client {
     }
 
     /// Sends a request to the status pages of a store.
-    pub(super) async fn ask_store(&self, address: &str, method: Method, path: &str) -> anyhow::Result<Value> {
+    pub(crate) async fn ask_store(&self, address: &str, method: Method, path: &str) -> anyhow::Result<Value> {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         let url = match address.contains("://") {
             true => format!("{address}/{path}"),
@@ -132,7 +142,7 @@ impl Client {
             let (status, location, page) = match self.send(&url, method, body, None).await? {
                 // Never after a redirect: the password is for the address that the user gave.
                 (StatusCode::UNAUTHORIZED, ..) if url == first => {
-                    self.send(&url, method, body, Some(&self.authorization)).await?
+                    self.send(&url, method, body, self.authorization.as_deref()).await?
                 }
                 response => response,
             };
@@ -170,7 +180,10 @@ impl Client {
         let unreached = |reason: String| Trouble::Unreached(format!("{url}: {reason}"));
         let uri: Uri = url.parse().map_err(|error| unreached(format!("invalid URL: {error}")))?;
         let authority = uri.authority().ok_or_else(|| unreached("the URL has no host".to_owned()))?;
-        let is_encrypted = uri.scheme_str() == Some("https");
+        let is_encrypted = self.tls.is_some();
+        if !is_encrypted && uri.scheme_str() == Some("https") {
+            return Err(unreached("https needs --cacert, --cert and --cert-key".to_owned()));
+        }
         let port = authority.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 });
         let host = authority.host().trim_start_matches('[').trim_end_matches(']').to_owned();
         let connecting = TcpStream::connect((host.as_str(), port));
@@ -191,21 +204,20 @@ impl Client {
             .map_err(|error| unreached(error.to_string()))?;
         let is_change = *method != Method::GET;
         let answered = async {
-            match (is_encrypted, &self.tls) {
-                (false, _) => exchange(stream, request).await,
-                (true, Some(tls)) => {
-                    let name =
-                        ServerName::try_from(host).context("the host is not a valid TLS server name")?;
-                    exchange(tls.connect(name, stream).await.context("TLS")?, request).await
-                }
-                (true, None) => bail!("https needs --cacert, --cert and --cert-key"),
+            match &self.tls {
+                None => Ok(exchange(stream, request).await),
+                Some(tls) => match tls.connect(&host, stream).await {
+                    Ok(stream) => Ok(exchange(stream, request).await),
+                    Err(error) => Err(unreached(format!("TLS: {error}"))),
+                },
             }
         };
         match timeout(ANSWER_TIMEOUT, answered).await {
-            Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) if !is_change => Err(unreached(format!("{error:#}"))),
+            Ok(Ok(Ok(answer))) => Ok(answer),
+            Ok(Err(unsent)) => Err(unsent),
+            Ok(Ok(Err(error))) if !is_change => Err(unreached(format!("{error:#}"))),
             Err(_) if !is_change => Err(unreached(format!("no response within {ANSWER_TIMEOUT:?}"))),
-            Ok(Err(error)) => Err(unanswered(method, url, &format!("{error:#}"))),
+            Ok(Ok(Err(error))) => Err(unanswered(method, url, &format!("{error:#}"))),
             Err(_) => Err(unanswered(method, url, &format!("no response within {ANSWER_TIMEOUT:?}"))),
         }
     }
@@ -266,31 +278,13 @@ fn words(page: &[u8]) -> String {
 }
 
 impl Security {
-    fn connector(&self) -> anyhow::Result<Option<TlsConnector>> {
-        let (authority, chain, key) = match (&self.cacert, &self.cert, &self.cert_key) {
-            (None, None, None) => return Ok(None),
-            (Some(authority), Some(chain), Some(key)) => (authority, chain, key),
+    fn files(&self) -> anyhow::Result<tidewater_rpc::Security> {
+        match (self.cacert.clone(), self.cert.clone(), self.cert_key.clone()) {
+            (None, None, None) => Ok(tidewater_rpc::Security::default()),
+            (Some(ca_path), Some(cert_path), Some(key_path)) => {
+                Ok(tidewater_rpc::Security { ca_path, cert_path, key_path })
+            }
             _ => bail!("TLS needs all of --cacert, --cert and --cert-key"),
-        };
-        let certificates = |path: &PathBuf| -> anyhow::Result<Vec<CertificateDer<'static>>> {
-            let found: Result<Vec<_>, _> = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-            let found = found.with_context(|| format!("cannot read certificates from {}", path.display()))?;
-            ensure!(!found.is_empty(), "there is no certificate in {}", path.display());
-            Ok(found)
-        };
-        let mut roots = RootCertStore::empty();
-        for certificate in certificates(authority)? {
-            roots
-                .add(certificate)
-                .with_context(|| format!("invalid certificate in {}", authority.display()))?;
         }
-        let key = PrivateKeyDer::from_pem_file(key)
-            .with_context(|| format!("cannot read a private key from {}", key.display()))?;
-        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_client_auth_cert(certificates(chain)?, key)
-            .context("the certificate does not match the private key")?;
-        Ok(Some(TlsConnector::from(Arc::new(config))))
     }
 }

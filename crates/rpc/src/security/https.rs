@@ -1,20 +1,22 @@
 //! The certificate of a status port.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::RwLock;
 use rustls::ServerConfig;
-use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 
-use super::{SecurityError, server_config};
+use super::identity::server_config;
+use super::{Identity, Peer, Security, SecurityError, files};
 
 /// A certificate with which a status port serves HTTPS to clients that have no certificate of their own.
 #[derive(Clone)]
-pub struct HttpsCertificate {
-    pub(crate) config: Arc<ServerConfig>,
-    files: Arc<Files>,
+pub struct HttpsCertificate(Source);
+
+#[derive(Clone)]
+enum Source {
+    Files(Arc<files::Watched<Arc<CertifiedKey>, 2>>),
+    Cluster(Arc<Identity>),
 }
 
 // Keeps `RpcServer` unwind safe, as it was released. The certificate is only replaced as a whole.
@@ -22,35 +24,39 @@ impl std::panic::UnwindSafe for HttpsCertificate {}
 impl std::panic::RefUnwindSafe for HttpsCertificate {}
 
 impl HttpsCertificate {
-    /// Reads a certificate chain and its private key from PEM files.
+    /// Reads a certificate chain and its private key from PEM files. Changes of the files apply to new connections.
     pub fn load(chain: &Path, key: &Path) -> Result<Self, SecurityError> {
-        let mut config = read(chain, key)?;
-        let current = RwLock::new(Arc::clone(&config.cert_resolver));
-        let files = Arc::new(Files { chain: chain.to_owned(), key: key.to_owned(), current });
-        config.cert_resolver = files.clone();
-        Ok(Self { config: Arc::new(config), files })
+        let paths = [chain.to_owned(), key.to_owned()];
+        let watched = files::Watched::load(paths, |[chain, key]| files::certified_key(chain, key))?;
+        Ok(Self(Source::Files(Arc::new(watched))))
+    }
+
+    /// Uses the cluster certificate. If the cluster has its own authority, calls between SQL nodes on this port need a
+    /// node's certificate, since a removed node still knows their secret.
+    #[doc(hidden)]
+    pub fn of_cluster(security: &Security) -> Result<Self, SecurityError> {
+        Ok(Self(Source::Cluster(Identity::of(security)?)))
     }
 
     /// Reads the files again, for all clones. After an error the previous certificate stays in use.
     pub fn reload(&self) -> Result<(), SecurityError> {
-        *self.files.current.write() = read(&self.files.chain, &self.files.key)?.cert_resolver;
-        Ok(())
+        match &self.0 {
+            Source::Files(files) => files.reload(),
+            Source::Cluster(identity) => identity.reload(),
+        }
     }
-}
 
-#[derive(Debug)]
-struct Files {
-    chain: PathBuf,
-    key: PathBuf,
-    current: RwLock<Arc<dyn ResolvesServerCert>>,
-}
-
-impl ResolvesServerCert for Files {
-    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.current.read().resolve(hello)
+    pub(crate) fn identity(&self) -> Option<&Arc<Identity>> {
+        match &self.0 {
+            Source::Files(_) => None,
+            Source::Cluster(identity) => Some(identity),
+        }
     }
-}
 
-fn read(chain: &Path, key: &Path) -> Result<ServerConfig, SecurityError> {
-    server_config(chain, key, WebPkiClientVerifier::no_client_auth()).map(Arc::unwrap_or_clone)
+    pub(crate) fn server_config(&self) -> ServerConfig {
+        match &self.0 {
+            Source::Files(files) => server_config(Arc::clone(&*files.current()), None),
+            Source::Cluster(identity) => identity.server_config(Peer::Visitor),
+        }
+    }
 }

@@ -2,6 +2,8 @@
 
 #[path = "it/bad_input.rs"]
 mod bad_input;
+#[path = "it/certificates.rs"]
+mod certificates;
 #[path = "it/cluster.rs"]
 mod cluster;
 #[path = "it/connections.rs"]

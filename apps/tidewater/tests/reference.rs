@@ -103,7 +103,7 @@ fn compatibility_variables() -> String {
         (
             Effect::Reported,
             "Set by the server",
-            "These describe the binary log. Another value raises warning 8144.",
+            "These describe the binary log and encryption at rest. Another value raises warning 8144.",
         ),
         (Effect::Refused, "Fixed security settings", "Any value except the default fails with error 1235."),
         (

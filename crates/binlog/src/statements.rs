@@ -206,7 +206,8 @@ impl Binlog {
             ));
         }
         let (_, files) = self.current_files().await?;
-        let rows = files.iter().map(|file| vec![text(file.name()), file.size.into(), text("No")]);
+        let encrypted = if cx.services.variables.is_encrypted() { "Yes" } else { "No" };
+        let rows = files.iter().map(|file| vec![text(file.name()), file.size.into(), text(encrypted)]);
         Ok(table(&["Log_name", "File_size", "Encrypted"], &[1], rows.collect()))
     }
 

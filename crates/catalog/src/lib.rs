@@ -72,3 +72,9 @@ pub use show_create::{
 };
 pub use state::SchemaState;
 pub use table::{Definer, ForeignKeyInfo, HandleKind, TableInfo, ViewInfo, VirtualKind};
+
+/// Items that only other Tidewater crates use. They are not part of the stable API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::show_create::{show_create_encrypted_database, show_create_encrypted_table};
+}

@@ -37,6 +37,15 @@ pub fn quote_identifier(name: &str, quote: char) -> String {
 
 /// The statement that makes `database`. Readers of MySQL dumps understand the version comment.
 pub fn show_create_database(database: &DbInfo, if_not_exists: bool) -> String {
+    database_text(database, if_not_exists, "")
+}
+
+/// Like [`show_create_database`], for a server that encrypts its data.
+pub fn show_create_encrypted_database(database: &DbInfo, if_not_exists: bool) -> String {
+    database_text(database, if_not_exists, " /*!80016 DEFAULT ENCRYPTION='Y' */")
+}
+
+fn database_text(database: &DbInfo, if_not_exists: bool, encryption: &str) -> String {
     let collation = database.default_collation();
     let charset = collation.charset();
     let mut text = String::from("CREATE DATABASE ");
@@ -46,7 +55,7 @@ pub fn show_create_database(database: &DbInfo, if_not_exists: bool) -> String {
     text.push_str(&quote_identifier(database.name.as_str(), '`'));
     // The default collation of a character set depends on the server that reads the statement.
     let _ = write!(text, " /*!40100 DEFAULT CHARACTER SET {} COLLATE {}", charset.name(), collation.name());
-    text + " */" + &placement(database.placement_policy.as_ref(), '`')
+    text + " */" + encryption + &placement(database.placement_policy.as_ref(), '`')
 }
 
 fn placement(policy: Option<&CiName>, quote: char) -> String {
@@ -95,7 +104,7 @@ fn comment(table: &TableInfo) -> String {
 ///
 /// TIMESTAMP defaults are stored in UTC and shown in the zone of `context`.
 pub fn show_create_table(table: &TableInfo, options: ShowCreateOptions, context: &ConvertContext) -> String {
-    Printer { database: None, table, options, context }.print()
+    Printer { database: None, table, options, context, encryption: "" }.print()
 }
 
 /// The statement that makes a table of `database`: foreign keys name the database of the table they refer to where it
@@ -106,7 +115,20 @@ pub fn show_create_table_of(
     options: ShowCreateOptions,
     context: &ConvertContext,
 ) -> String {
-    Printer { database: Some(database), table, options, context }.print()
+    Printer { database: Some(database), table, options, context, encryption: "" }.print()
+}
+
+/// Like [`show_create_table_of`], for a server that encrypts its data.
+pub fn show_create_encrypted_table(
+    database: &str,
+    table: &TableInfo,
+    options: ShowCreateOptions,
+    context: &ConvertContext,
+) -> String {
+    // MySQL refuses the clause on temporary tables.
+    let is_stored = table.virtual_kind.is_none() && !table.id.is_temporary();
+    let encryption = if is_stored { " /*!80016 ENCRYPTION='Y' */" } else { "" };
+    Printer { database: Some(database), table, options, context, encryption }.print()
 }
 
 impl ShowCreateOptions {
@@ -120,6 +142,7 @@ struct Printer<'a> {
     table: &'a TableInfo,
     options: ShowCreateOptions,
     context: &'a ConvertContext,
+    encryption: &'static str,
 }
 
 impl Printer<'_> {
@@ -187,6 +210,7 @@ impl Printer<'_> {
         if !given.is_empty() {
             let _ = write!(text, " /*T! {} */", given.join(" "));
         }
+        text.push_str(self.encryption);
         text.push_str(&comment(self.table));
         text.push_str(&placement(self.table.placement_policy.as_ref(), self.options.quote()));
         if self.table.caching == crate::Caching::On {

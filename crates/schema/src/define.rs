@@ -17,7 +17,7 @@ use crate::database::{alter_database, create_database, drop_database};
 use crate::drop::{drop_table, drop_view, truncate_table};
 use crate::host::SchemaHost;
 use crate::incompatible::warn_of_incompatibilities;
-use crate::options::{warn_of_actions, warn_of_options};
+use crate::options::{warn_of_actions, warn_of_database_options, warn_of_options};
 use crate::policy::change_policy;
 use crate::program::{alter_program, create_program, drop_program};
 use crate::reload::reload_system_table;
@@ -121,6 +121,8 @@ async fn define_with_retries(
     match statement {
         Statement::CreateTable(create) => warn_of_options(cx, host, &create.name, &create.options),
         Statement::AlterTable(alter) => warn_of_actions(cx, host, alter),
+        Statement::CreateDatabase(create) => warn_of_database_options(cx, &create.options),
+        Statement::AlterDatabase(alter) => warn_of_database_options(cx, &alter.options),
         _ => {}
     }
     Ok(outcome)

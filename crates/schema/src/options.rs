@@ -1,6 +1,6 @@
 //! Options of tables that are taken and have no effect.
 
-use tidewater_parser::ast::{AlterAction, AlterTable, ObjectName, TableOption};
+use tidewater_parser::ast::{AlterAction, AlterTable, DatabaseOption, ObjectName, TableOption};
 use tidewater_statement::StatementContext;
 use tidewater_types::{ErrorCode, Warning};
 
@@ -35,6 +35,11 @@ pub(crate) fn warn_of_options(
             {
                 warn_without_effect(cx, &name.to_uppercase())
             }
+            TableOption::Other { name, value }
+                if matches!((name.as_str(), value.to_lowercase().as_str()), ("encryption", "n") | ("encrypted", "no")) =>
+            {
+                warn_if_encrypted(cx)
+            }
             _ => {}
         }
     }
@@ -54,6 +59,20 @@ pub(crate) fn warn_of_actions(cx: &StatementContext, host: &dyn SchemaHost, alte
             }
             _ => {}
         }
+    }
+}
+
+pub(crate) fn warn_of_database_options(cx: &StatementContext, options: &[DatabaseOption]) {
+    if options.iter().any(|it| matches!(it, DatabaseOption::Encryption(value) if value.eq_ignore_ascii_case("n"))) {
+        warn_if_encrypted(cx);
+    }
+}
+
+/// Not an error, because every dump of MySQL has `DEFAULT ENCRYPTION='N'`.
+fn warn_if_encrypted(cx: &StatementContext) {
+    if cx.services.variables.is_encrypted() {
+        let message = "ENCRYPTION='N' has no effect, because all data is encrypted";
+        cx.warnings.push(Warning::new(ErrorCode::NotSupportedYet, message.to_owned()));
     }
 }
 

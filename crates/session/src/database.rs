@@ -257,6 +257,7 @@ impl Database {
             self.load_global_variables().await?;
             self.choose_version();
             crate::upgrade::resume(self).await?;
+            crate::encryption::refresh(self).await?;
             if self.options.protocol.target == tidewater_planner::PushdownTarget::Tikv {
                 tracing::warn!(
                     "TiKV has no range locks: locking reads at REPEATABLE READ do not prevent phantoms"

@@ -32,6 +32,7 @@ mod cache_reload;
 mod context;
 mod database;
 mod dml;
+mod encryption;
 mod environment;
 pub mod extensions;
 mod files;

@@ -41,6 +41,11 @@ pub use memory_limit::{MemoryLimit, Unit};
 pub use protocol::{Protocol, TransactionTracking};
 pub use recording::{GlobalRecording, Recording, Redaction, is_log_file_name};
 
+/// The variables that report whether data is encrypted at rest.
+#[doc(hidden)]
+pub const ENCRYPTION_VARIABLES: [&str; 4] =
+    ["default_table_encryption", "binlog_encryption", "innodb_redo_log_encrypt", "innodb_undo_log_encrypt"];
+
 /// Where a variable may be set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
@@ -321,6 +326,22 @@ impl GlobalVariables {
         self.0.load().hot.writes
     }
 
+    /// Whether this node and every store encrypt their files.
+    #[doc(hidden)]
+    pub fn is_encrypted(&self) -> bool {
+        self.is_on(ENCRYPTION_VARIABLES[0])
+    }
+
+    /// Changes what [`Self::is_encrypted`] and the variables of encryption report.
+    #[doc(hidden)]
+    pub fn set_encrypted(&self, is_encrypted: bool) {
+        if self.is_encrypted() != is_encrypted {
+            for id in ENCRYPTION_VARIABLES.into_iter().filter_map(find) {
+                self.set_default(id, if is_encrypted { "ON" } else { "OFF" });
+            }
+        }
+    }
+
     /// Whether DDL waits for transactions.
     pub fn metadata_locks(&self) -> bool {
         self.0.load().hot.metadata_locks
@@ -409,6 +430,9 @@ impl SessionVariables {
 
     /// Sets a value that went through [`check()`].
     pub fn set(&mut self, id: VariableId, value: &str) {
+        if id.definition().effect == Effect::Reported {
+            return;
+        }
         self.values.set_with_companion(id, value);
         self.hot.refresh(id.definition().name, &self.values);
     }

@@ -27,6 +27,7 @@ pub(crate) const REASONS: &[(&[&str], &str)] = &[
         &["binlog_format", "binlog_row_image", "sql_log_bin"],
         "The binary log is derived from the stored changes of all sessions, as full rows.",
     ),
+    (&crate::ENCRYPTION_VARIABLES, "All data is encrypted if the servers were started with a master key."),
     (&["tidb_cost_model_version"], "There is one cost model."),
     (
         &["tidb_disable_txn_auto_retry"],

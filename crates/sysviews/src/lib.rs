@@ -27,6 +27,7 @@ mod infoschema;
 mod jobs;
 mod key_owners;
 mod key_traffic;
+mod keyring;
 mod metrics;
 mod mpp;
 mod mysql;

@@ -25,6 +25,7 @@ const FAMILIES: &[fn() -> Vec<VirtualTable>] = &[
     crate::key_traffic::tables,
     crate::processes::tables,
     crate::config::tables,
+    crate::keyring::tables,
     crate::mysql::tables,
     crate::empty::tables,
 ];

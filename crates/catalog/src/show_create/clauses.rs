@@ -7,7 +7,7 @@ use crate::{ColumnInfo, ForeignKeyInfo, IndexInfo, PartitionInfo, TableInfo};
 
 fn print(table: &TableInfo, clause: impl FnOnce(&Printer<'_>) -> String) -> String {
     let context = &ConvertContext { time_zone: TimeZone::utc(), ..ConvertContext::new(SqlMode::empty()) };
-    clause(&Printer { database: None, table, options: ShowCreateOptions::default(), context })
+    clause(&Printer { database: None, table, options: ShowCreateOptions::default(), context, encryption: "" })
         .trim_start()
         .to_owned()
 }

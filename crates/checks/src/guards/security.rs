@@ -11,7 +11,7 @@ use crate::SessionView;
 const NO_ENCRYPTION: ErrorDefinition = ErrorDefinition::new(
     3185,
     b"HY000",
-    "Tidewater does not encrypt data at rest; remove the encryption option and use an encrypted file system",
+    "Can't find master key from keyring; start every node with --encryption-key-file or --encryption-key-command",
 );
 
 /// Whether a session whose password has expired can run the statement.
@@ -26,14 +26,14 @@ pub fn is_allowed_when_expired(privileges: &Privileges, statement: &Statement) -
     }
 }
 
-/// Refuses encryption at rest, and foreign keys without the REFERENCES privilege on the parent.
+/// Refuses encryption that is not in force, and foreign keys without the REFERENCES privilege on the parent.
 pub(super) fn check_definition(session: &dyn SessionView, statement: &Statement) -> Result<(), SqlError> {
     match statement {
-        Statement::CreateDatabase(create) => check_database_options(&create.options),
-        Statement::AlterDatabase(alter) => check_database_options(&alter.options),
+        Statement::CreateDatabase(create) => check_database_options(session, &create.options),
+        Statement::AlterDatabase(alter) => check_database_options(session, &alter.options),
         Statement::CreateTable(create) => {
-            check_table_options(&create.options)?;
-            create.partition.iter().try_for_each(|by| check_partitions(&by.partitions))?;
+            check_table_options(session, &create.options)?;
+            create.partition.iter().try_for_each(|by| check_partitions(session, &by.partitions))?;
             check_references(session, &create.name, &create.constraints)
         }
         Statement::AlterTable(alter) => {
@@ -50,10 +50,10 @@ pub(super) fn check_definition(session: &dyn SessionView, statement: &Statement)
             alter.actions.iter().try_for_each(|action| match action {
                 AlterAction::AddConstraint(constraint) => references(std::slice::from_ref(constraint)),
                 AlterAction::AddColumns { constraints, .. } => references(constraints),
-                AlterAction::Options(options) => check_table_options(options),
-                AlterAction::PartitionBy(by) => check_partitions(&by.partitions),
+                AlterAction::Options(options) => check_table_options(session, options),
+                AlterAction::PartitionBy(by) => check_partitions(session, &by.partitions),
                 AlterAction::AddPartitions(new) | AlterAction::ReorganizePartitions { into: new, .. } => {
-                    check_partitions(new)
+                    check_partitions(session, new)
                 }
                 _ => Ok(()),
             })
@@ -77,9 +77,9 @@ fn check_references(
     Ok(())
 }
 
-fn check_database_options(options: &[DatabaseOption]) -> Result<(), SqlError> {
+fn check_database_options(session: &dyn SessionView, options: &[DatabaseOption]) -> Result<(), SqlError> {
     options.iter().try_for_each(|option| match option {
-        DatabaseOption::Encryption(value) if value.eq_ignore_ascii_case("y") => Err(NO_ENCRYPTION.with(&[])),
+        DatabaseOption::Encryption(value) if value.eq_ignore_ascii_case("y") => require_encryption(session),
         DatabaseOption::Encryption(value) if !value.eq_ignore_ascii_case("n") => {
             Err(SqlError::with(ErrorCode::WrongPartitionValue, &[&"argument (should be Y or N)", value]))
         }
@@ -87,22 +87,26 @@ fn check_database_options(options: &[DatabaseOption]) -> Result<(), SqlError> {
     })
 }
 
-fn check_partitions(partitions: &[PartitionDef]) -> Result<(), SqlError> {
+fn check_partitions(session: &dyn SessionView, partitions: &[PartitionDef]) -> Result<(), SqlError> {
     partitions.iter().try_for_each(|partition| {
-        check_table_options(&partition.options)?;
-        partition.subpartitions.iter().try_for_each(|(_, options)| check_table_options(options))
+        check_table_options(session, &partition.options)?;
+        partition.subpartitions.iter().try_for_each(|(_, options)| check_table_options(session, options))
     })
 }
 
-fn check_table_options(options: &[TableOption]) -> Result<(), SqlError> {
+fn check_table_options(session: &dyn SessionView, options: &[TableOption]) -> Result<(), SqlError> {
     options.iter().try_for_each(|option| {
         let TableOption::Other { name, value } = option else { return Ok(()) };
         // ENCRYPTED is MariaDB's option.
         match (name.as_str(), value.to_lowercase().as_str()) {
             ("encryption", "n" | "") | ("encrypted", "no" | "default") => Ok(()),
-            ("encryption", "y") | ("encrypted", _) => Err(NO_ENCRYPTION.with(&[])),
+            ("encryption", "y") | ("encrypted", _) => require_encryption(session),
             ("encryption", _) => Err(SqlError::with(ErrorCode::InvalidEncryptionOption, &[])),
             _ => Ok(()),
         }
     })
+}
+
+fn require_encryption(session: &dyn SessionView) -> Result<(), SqlError> {
+    if session.globals().is_encrypted() { Ok(()) } else { Err(NO_ENCRYPTION.with(&[])) }
 }

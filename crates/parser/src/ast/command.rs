@@ -57,6 +57,10 @@ pub enum Command {
     Export(Box<super::Export>),
     /// `SHOW IMPORT ...`.
     ShowImport(ShowImport),
+    /// `ALTER INSTANCE ROTATE INNODB MASTER KEY`.
+    RotateInnodbKey,
+    /// `ALTER INSTANCE ROTATE BINLOG MASTER KEY`.
+    RotateBinlogKey,
 }
 
 /// A statement on columnar replicas. `COLUMNAR` is a synonym of `TIFLASH`.

@@ -69,6 +69,10 @@ impl Cursor<'_> {
                 return self.unsupported("NO ROLLBACK ON ERROR");
             }
             Command::ReloadTls
+        } else if self.eat_words(&["ALTER", "INSTANCE", "ROTATE", "INNODB", "MASTER", "KEY"]) {
+            Command::RotateInnodbKey
+        } else if self.eat_words(&["ALTER", "INSTANCE", "ROTATE", "BINLOG", "MASTER", "KEY"]) {
+            Command::RotateBinlogKey
         } else if is("ALTER")
             && let Some(command) = self.columnar()?
         {

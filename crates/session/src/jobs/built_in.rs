@@ -45,6 +45,15 @@ pub(crate) fn start(database: &Arc<Database>) {
             run: |db, _| crate::upgrade::refresh(db).map_ok(drop).boxed(),
         }
         .start(database, here);
+        if tidewater_disk::internal::encryption::is_active() {
+            Job::<()> {
+                name: "encryption_status",
+                schedule: Schedule::Every(crate::encryption::REFRESH_INTERVAL),
+                scope: EveryNode,
+                run: |db, _| crate::encryption::refresh(db).boxed(),
+            }
+            .start(database, here);
+        }
     }
     Job::<()> {
         name: "gc_safe_point",

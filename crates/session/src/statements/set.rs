@@ -235,15 +235,13 @@ fn check_meaning(env: &Environment, definition: &Definition, value: &str) -> Res
             ))
         }
         // A warning is not enough where the setting promises protection.
-        name @ ("default_table_encryption"
-        | "binlog_encryption"
-        | "innodb_redo_log_encrypt"
-        | "innodb_undo_log_encrypt"
-        | "tls_ciphersuites")
-            if value != definition.default =>
+        name if value == "ON"
+            && tidewater_sysvars::ENCRYPTION_VARIABLES.contains(&name)
+            && !env.db.services.variables.is_encrypted() =>
         {
-            Err(crate::error::unsupported(name))
+            Err(crate::encryption::refusal(name))
         }
+        name @ "tls_ciphersuites" if value != definition.default => Err(crate::error::unsupported(name)),
         "require_secure_transport" if value == "ON" && !env.internal && env.options.tls.is_none() => {
             // Whoever says it over a plain connection could not come back to take it back.
             Err(sql_error(

@@ -2,7 +2,7 @@
 
 use super::Kind::{Bool, Enum, Int, Text, Unsigned};
 use super::Scope::{Both, Global, ReadOnly};
-use super::{BIG, Definition, U32, absent, always, fixed, idle, moot, refused};
+use super::{BIG, Definition, U32, absent, always, fixed, idle, moot, reported};
 
 pub(super) const ENGINES: &[Definition] = &[
     idle("authentication_ldap_sasl_auth_method_name", Global, Text, "SCRAM-SHA-1"),
@@ -122,7 +122,7 @@ pub(super) const ENGINES: &[Definition] = &[
     fixed("innodb_read_io_threads", Int(1, 64), "4"),
     fixed("innodb_read_only", Bool, "OFF"),
     idle("innodb_redo_log_capacity", Global, Int(8_388_608, BIG), "104857600"),
-    refused("innodb_redo_log_encrypt", Global, Bool, "OFF"),
+    reported("innodb_redo_log_encrypt", Global, Bool, "OFF"),
     idle("innodb_replication_delay", Global, Int(0, BIG), "0"),
     fixed("innodb_rollback_on_timeout", Bool, "OFF"),
     idle("innodb_rollback_segments", Global, Int(0, BIG), "128"),
@@ -144,7 +144,7 @@ pub(super) const ENGINES: &[Definition] = &[
     idle("innodb_thread_concurrency", Global, Int(0, 1000), "0"),
     idle("innodb_thread_sleep_delay", Global, Int(0, BIG), "10000"),
     fixed("innodb_undo_directory", Text, "."),
-    refused("innodb_undo_log_encrypt", Global, Bool, "OFF"),
+    reported("innodb_undo_log_encrypt", Global, Bool, "OFF"),
     idle("innodb_undo_log_truncate", Global, Text, ""),
     fixed("innodb_undo_tablespaces", Int(0, BIG), "0"),
     fixed("innodb_use_native_aio", Int(0, BIG), "0"),

@@ -13,6 +13,7 @@ use tidewater_types::{Datum, SqlError, TimeZone};
 use super::{Located, Row, Source, optional, text, visible_tables};
 
 pub(super) fn schemata(source: &Source) -> Vec<Row> {
+    let is_encrypted = source.node.services.variables.is_encrypted();
     source
         .schema
         .databases()
@@ -25,7 +26,7 @@ pub(super) fn schemata(source: &Source) -> Vec<Row> {
                 text(collation.charset().name()),
                 text(collation.name()),
                 Datum::Null,
-                text("NO"),
+                text(if is_encrypted && !database.is_virtual { "YES" } else { "NO" }),
                 optional(database.placement_policy.as_ref().map(CiName::as_str)),
             ]
         })
@@ -52,6 +53,7 @@ pub(crate) async fn table_rows(source: &Source, only: Option<DbId>) -> Result<Ve
     } else {
         Default::default()
     };
+    let is_encrypted = source.node.services.variables.is_encrypted();
     let rows = tables.into_iter().map(|(database, table)| {
         let stored = table.is_base_table();
         let number = |value: u64| if stored { Datum::UInt(value) } else { Datum::Null };
@@ -79,12 +81,7 @@ pub(crate) async fn table_rows(source: &Source, only: Option<DbId>) -> Result<Ve
             Datum::Null,
             if table.is_view() { Datum::Null } else { text(table.default_collation().name()) },
             Datum::Null,
-            match &table.partition {
-                _ if table.is_view() => Datum::Null,
-                Some(_) => text("partitioned"),
-                None if table.caching == tidewater_catalog::Caching::On => text("cached=on"),
-                None => text(""),
-            },
+            if table.is_view() { Datum::Null } else { text(create_options(table, is_encrypted && stored)) },
             text(if table.is_view() { "VIEW" } else { table.comment.as_str() }),
             Datum::Int(if table.partition.is_some() { table.id.0 } else { table.whole().0 }),
             optional(sharding(table)),
@@ -93,6 +90,14 @@ pub(crate) async fn table_rows(source: &Source, only: Option<DbId>) -> Result<Ve
         ]
     });
     Ok(rows.collect())
+}
+
+fn create_options(table: &TableInfo, is_encrypted: bool) -> String {
+    let layout = match table.partition {
+        Some(_) => Some("partitioned"),
+        None => (table.caching == tidewater_catalog::Caching::On).then_some("cached=on"),
+    };
+    Vec::from_iter(is_encrypted.then_some("ENCRYPTION='Y'").into_iter().chain(layout)).join(" ")
 }
 
 /// The bytes of an average row's values, and of those in its index entries, before compression.

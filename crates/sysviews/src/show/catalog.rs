@@ -1,6 +1,7 @@
 //! SHOW DATABASES, TABLES, TABLE STATUS, CREATE ...
 
 use tidewater_accounts::Rights;
+use tidewater_catalog::internal::{show_create_encrypted_database, show_create_encrypted_table};
 use tidewater_catalog::{
     InfoSchema, ShowCreateOptions, show_create_database, show_create_table_of, show_create_view,
 };
@@ -120,11 +121,12 @@ pub(super) async fn create_table(
     let options = ShowCreateOptions { next_auto_increment: next, ..options_of(cx) };
     let context = convert_context(&cx.eval);
     let table = printable_table(&cx.services.schema(), &database, &table);
+    let show = if cx.services.variables.is_encrypted() { show_create_encrypted_table } else { show_create_table_of };
     Ok(Table::of_text(
         &["Table", "Create Table"],
         vec![vec![
             text(table.name.as_str()),
-            text(show_create_table_of(&database, &table, options, &context)),
+            text(show(&database, &table, options, &context)),
         ]],
     ))
 }
@@ -165,6 +167,9 @@ pub(super) fn create_view(cx: &StatementContext, name: &ObjectName) -> Result<Ta
 
 pub(super) fn create_database(source: &Source, name: &str, if_not_exists: bool) -> Result<Table, SqlError> {
     let database = source.schema.database(name).ok_or_else(|| unknown_database(name))?;
-    let sql = show_create_database(database, if_not_exists);
+    let sql = match source.node.services.variables.is_encrypted() && !database.is_virtual {
+        true => show_create_encrypted_database(database, if_not_exists),
+        false => show_create_database(database, if_not_exists),
+    };
     Ok(Table::of_text(&["Database", "Create Database"], vec![vec![text(database.name.as_str()), text(sql)]]))
 }

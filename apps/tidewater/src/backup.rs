@@ -9,12 +9,15 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use tidewater::{DataDirectory, KeyValueStore, OpenOptions};
 use tidewater_archive::{Location, RestorePlan, parse_time};
-use tidewater_backup::{BackupOptions, JobReporter, Progress, RestoreOptions, backup, restore};
+use tidewater_backup::internal::{BackupEncryption, BackupKey, BackupSource, backup_with, restore_from};
+use tidewater_backup::{BackupOptions, JobReporter, Progress, RestoreOptions};
 use tidewater_codec::StartTs;
 use tidewater_daemon::Size;
+use tidewater_daemon::internal::{EncryptionOptions, Unlocked};
+use tidewater_disk::internal::encryption::{KEYRING, MasterKey};
 use tidewater_kv::{DiskWatch, FolderDisk};
 use tidewater_proto::PdService;
-use tidewater_rpc::{ChannelOptions, GrpcConnector, GrpcPd};
+use tidewater_rpc::{ChannelOptions, GrpcConnector, GrpcPd, Security};
 use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::TimeZone;
 use tokio::runtime::Handle;
@@ -37,6 +40,8 @@ struct Place {
     reserve_space: Size,
     #[command(flatten)]
     tls: ClusterTls,
+    #[command(flatten)]
+    encryption: EncryptionOptions,
     /// What to log.
     #[arg(long, short = 'L', env = "TIDEWATER_LOG", default_value = "warn")]
     log_level: String,
@@ -53,6 +58,9 @@ pub struct Backup {
     /// The timestamp to read at, as `@@tidb_current_ts` shows it; now if absent.
     #[arg(long, value_name = "TS")]
     at: Option<u64>,
+    /// Do not encrypt the backup, even if the database is encrypted. It then omits the passwords of replication.
+    #[arg(long)]
+    plaintext: bool,
 }
 
 /// Options of `tidewater restore`.
@@ -66,7 +74,7 @@ pub struct Restore {
     /// The date and time, or the timestamp, to restore from an archive; its latest if absent.
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
-    /// The key of an encrypted archive.
+    /// The key of an encrypted backup or archive, if it is not the master key of the restored database.
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// Go on after a restore that did not end.
@@ -78,11 +86,13 @@ pub struct Restore {
 struct Opened {
     client: TxnClient,
     pd: Arc<dyn PdService>,
+    _unlocked: Unlocked,
 }
 
 impl Place {
     async fn open(self, compute: Handle, stop: &CancellationToken) -> anyhow::Result<Opened> {
         if let Some(folder) = self.data {
+            let _unlocked = self.encryption.unlock(&folder)?;
             let mut options =
                 OpenOptions { path: Some(folder.clone()), compute: Some(compute), ..OpenOptions::default() };
             let reserve_bytes = self.reserve_space.as_u64();
@@ -96,28 +106,41 @@ impl Place {
                      driver with --pd"
                 )
             })?;
-            return Ok(Opened { client: opened.client, pd: opened.pd });
+            return Ok(Opened { client: opened.client, pd: opened.pd, _unlocked });
         }
-        let channels = ChannelOptions { security: self.tls.into(), ..ChannelOptions::default() };
+        let security: Security = self.tls.into();
+        // The private key of a node is encrypted with its data directory.
+        let key_path = std::path::absolute(&security.key_path).unwrap_or_default();
+        let node = key_path.ancestors().find(|directory| directory.join(KEYRING).is_file());
+        let _unlocked =
+            node.map(|node| self.encryption.unlock_existing(node)).transpose()?.unwrap_or_default();
+        let channels = ChannelOptions { security, ..ChannelOptions::default() };
         let Some(pd) = GrpcPd::wait_for(&self.pd, channels.clone(), stop).await? else {
             bail!("interrupted before the placement driver responded")
         };
         let connector = Arc::new(GrpcConnector::new(channels));
-        Ok(Opened { client: TxnClient::new(pd.clone(), connector, TxnConfig::default()), pd })
+        Ok(Opened { client: TxnClient::new(pd.clone(), connector, TxnConfig::default()), pd, _unlocked })
     }
 }
 
 /// Runs `tidewater backup`.
-pub fn run_backup(options: Backup) -> anyhow::Result<()> {
+pub fn run_backup(mut options: Backup) -> anyhow::Result<()> {
     if is_url(&options.to) {
-        bail!(
-            "--to takes a directory; for S3, encryption, incremental and log backup, use the BACKUP statement"
-        );
+        bail!("--to takes a directory; for S3, incremental and log backup, use the BACKUP statement");
     }
     let log = options.place.log_level.clone();
     tidewater_daemon::serve(&log, |compute, stop| async move {
         if let Some(folder) = options.place.data.as_ref().filter(|folder| !folder.is_dir()) {
             bail!("{} does not exist", folder.display());
+        }
+        let encryption = match options.place.encryption.key() {
+            _ if options.plaintext => BackupEncryption::Plaintext,
+            Some(master) => BackupEncryption::Key(BackupKey::generate(&master)?),
+            None => BackupEncryption::Automatic,
+        };
+        // The key of an unencrypted server's backup does not apply to its directory.
+        if options.place.data.as_ref().is_some_and(|folder| !folder.join(KEYRING).exists()) {
+            options.place.encryption = EncryptionOptions::default();
         }
         let (bar, job) = (progress_bar("Backing up")?, JobReporter::backup(&options.to));
         let show = |progress: Progress| {
@@ -127,10 +150,15 @@ pub fn run_backup(options: Backup) -> anyhow::Result<()> {
         let made = async {
             // A server that runs has the folder to itself, and does it.
             if let Some(folder) = &options.place.data
-                && let Some(made) = control::ask_for_backup(folder, &options.to, options.at, &show).await?
+                && let Some(made) =
+                    control::ask_for_backup(folder, &options.to, options.at, encryption.clone(), &show)
+                        .await?
             {
                 return Ok(made);
             }
+            let stopped =
+                options.place.data.as_ref().map(|folder| options.place.encryption.unlock_existing(folder));
+            let _unlocked = stopped.transpose()?;
             if let Some(folder) = &options.place.data
                 && DataDirectory::verify(folder).is_ok_and(|directory| directory.is_empty())
             {
@@ -139,7 +167,8 @@ pub fn run_backup(options: Backup) -> anyhow::Result<()> {
             let opened = options.place.open(compute, &stop).await?;
             let at = options.at.map(StartTs::new);
             let wanted = BackupOptions { at, ..BackupOptions::new(&options.to) };
-            anyhow::Ok(job.run(&*opened.pd, backup(&opened.client, &*opened.pd, &wanted, &show)).await?)
+            let copying = backup_with(&opened.client, &*opened.pd, &wanted, encryption, &show);
+            anyhow::Ok(job.run(&*opened.pd, copying).await?)
         };
         let manifest = tokio::select! {
             made = made => made?,
@@ -162,26 +191,32 @@ pub fn run_backup(options: Backup) -> anyhow::Result<()> {
 pub fn run_restore(options: Restore) -> anyhow::Result<()> {
     let log = options.place.log_level.clone();
     tidewater_daemon::serve(&log, |compute, stop| async move {
+        let _key = options.place.encryption.activate()?;
         if is_url(&options.from) || tidewater_archive::is_archive(&options.from) {
             return restore_archive(options, compute, &stop).await;
         }
-        if options.at.is_some() || options.key_file.is_some() {
-            bail!("{} is not an archive, so --at and --key-file do not apply", options.from.display());
+        if options.at.is_some() {
+            bail!("{} is not an archive, so --at does not apply", options.from.display());
+        }
+        let master = options.key_file.clone().map(MasterKey::File).or_else(|| options.place.encryption.key());
+        let source = BackupSource::open(&options.from, master).await?;
+        if options.key_file.is_some() && !source.is_encrypted() {
+            bail!("{} is not encrypted, so --key-file does not apply", options.from.display());
         }
         // Before anything is made for it.
-        let verified = stop.run_until_cancelled(tidewater_backup::verify(&options.from)).await;
-        let total_bytes = verified.context("stopped")??.bytes;
+        stop.run_until_cancelled(source.verify()).await.context("stopped")??;
+        let manifest = source.manifest();
         let opened = options.place.open(compute, &stop).await?;
         let (bar, job) = (progress_bar("Restoring")?, JobReporter::restore(&options.from));
         let wanted = RestoreOptions { resume: options.resume, ..RestoreOptions::new(&options.from) };
         let show = |progress: Progress| {
             job.update(progress);
-            show_progress(&bar, progress.bytes, total_bytes, progress.bytes);
+            show_progress(&bar, progress.bytes, manifest.bytes, progress.bytes);
         };
-        let manifest = tokio::select! {
-            done = job.run(&*opened.pd, restore(&opened.client, &wanted, &show)) => done?,
+        tokio::select! {
+            done = job.run(&*opened.pd, restore_from(&opened.client, &source, &wanted, &show)) => done?,
             () = stop.cancelled() => bail!("interrupted; continue with --resume"),
-        };
+        }
         bar.finish_and_clear();
         println!(
             "{} pairs, {} of {} are restored.",

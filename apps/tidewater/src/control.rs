@@ -2,10 +2,11 @@
 //! to itself.
 //!
 //! HTTP, and no passwords: the socket can be opened by the user that the server runs as, who may read the data anyway.
-//! There is one route:
+//! The routes:
 //!
 //! ```text
 //! POST /backup  {"to": "/backups/monday", "at": 459123}      `at` may be null
+//! POST /backup/encryption      the same with "encryption", which an earlier release must not ignore
 //!   {"progress": {"pairs": 1024, "bytes": 70000, "done": 0, "total": 9}}      a line of JSON now and then, and at the end one of these:
 //!   {"manifest": {...}}
 //!   {"error": "..."}
@@ -33,7 +34,8 @@ use hyper_util::rt::TokioIo;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tidewater::Database;
-use tidewater_backup::{BackupOptions, JobReporter, Manifest, Progress, backup};
+use tidewater_backup::internal::{BackupEncryption, backup_with};
+use tidewater_backup::{BackupOptions, JobReporter, Manifest, Progress};
 use tidewater_codec::StartTs;
 use tidewater_pd::PlacementDriver;
 use tidewater_txn::TxnClient;
@@ -54,10 +56,12 @@ pub struct ControlSocket {
 }
 
 /// A backup that is wanted.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Wanted {
     to: PathBuf,
     at: Option<u64>,
+    #[serde(default)]
+    encryption: BackupEncryption,
 }
 
 /// A line of the answer.
@@ -95,7 +99,7 @@ impl ControlSocket {
     /// Serves until `stop` is cancelled.
     pub async fn run(self, database: &Database, stop: CancellationToken) {
         let (client, pd) = (database.client().clone(), database.placement_driver().clone());
-        let router = Router::new().route("/backup", post(back_up));
+        let router = Router::new().route("/backup", post(back_up)).route("/backup/encryption", post(back_up));
         let router = router.with_state(Served { client, pd, stop: stop.clone() });
         let served = axum::serve(self.listener, router).with_graceful_shutdown(stop.cancelled_owned()).await;
         if let Err(error) = served {
@@ -131,7 +135,7 @@ async fn carry_out(served: Served, wanted: Wanted, lines: mpsc::Sender<String>) 
     };
     let made = async {
         tokio::select! {
-            made = backup(&served.client, &*served.pd, &options, &show) => made.map_err(|error| error.to_string()),
+            made = backup_with(&served.client, &*served.pd, &options, wanted.encryption.clone(), &show) => made.map_err(|error| error.to_string()),
             () = served.stop.cancelled() => Err("the server is shutting down".to_owned()),
             () = lines.closed() => Err("canceled by the client".to_owned()),
         }
@@ -151,6 +155,7 @@ pub async fn ask_for_backup(
     folder: &Path,
     to: &Path,
     at: Option<u64>,
+    encryption: BackupEncryption,
     show: &(dyn Fn(Progress) + Sync),
 ) -> anyhow::Result<Option<Manifest>> {
     let open = File::open(folder).with_context(|| format!("cannot open {}", folder.display()))?;
@@ -166,10 +171,11 @@ pub async fn ask_for_backup(
                 .with_context(|| format!("cannot connect to the server at {}", socket.display()));
         }
     };
-    let wanted = Wanted { to: std::path::absolute(to)?, at };
+    let route = if matches!(encryption, BackupEncryption::Key(_)) { "/backup/encryption" } else { "/backup" };
+    let wanted = Wanted { to: std::path::absolute(to)?, at, encryption };
     let request = Request::builder()
         .method(Method::POST)
-        .uri("/backup")
+        .uri(route)
         .header(HOST, "localhost")
         .header(CONTENT_TYPE, "application/json")
         .body(Full::<bytes::Bytes>::from(serde_json::to_vec(&wanted)?))?;

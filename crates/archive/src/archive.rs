@@ -4,21 +4,27 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use serde::{Deserialize, Serialize};
+use tidewater_backup::internal::uses_encryption;
 use tidewater_backup::{BackupError, KeyspaceEntry};
 use tidewater_codec::Key;
+use tidewater_disk::internal::encryption::key_source;
+use tidewater_txn::{TxnClient, TxnError};
 use tokio::task::spawn_blocking;
 
 use crate::chain::{Chain, Segment};
 use crate::error::{ArchiveError, Result, invalid};
+use crate::keys::{self, ArchiveKey};
 use crate::location::Location;
 use crate::ranges::Ranges;
 use crate::scope::Scope;
-use crate::seal::{Seal, random_id};
+use crate::seal::{Seal, random, random_id};
 use crate::storage::{self, HEADER, Patience, Storage};
 use crate::transfer::Transfer;
 
 const MANIFEST_SUFFIX: &str = "manifest";
 const FORMAT: u32 = 1;
+/// The format of an archive with a random key, which master keys protect.
+const WRAPPED_KEY_FORMAT: u32 = 2;
 
 /// Whether a directory holds an archive.
 pub fn is_archive(directory: &std::path::Path) -> bool {
@@ -34,6 +40,9 @@ struct Header {
     is_encrypted: bool,
     /// The sealed [`Origin`] in hexadecimal, which also tests the key.
     origin: String,
+    /// The archive's key in hexadecimal, wrapped by the master key that was current at its creation.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    wrapped_key: String,
 }
 
 /// What all segments of an archive are backups of.
@@ -61,6 +70,10 @@ pub(crate) struct DataObject {
 
 pub(crate) struct Archive {
     pub origin: Origin,
+    /// The key, if master keys protect it.
+    pub key: Option<ArchiveKey>,
+    /// The archive is less protected than the database.
+    pub omits_credentials: bool,
     location: Location,
     storage: Box<dyn Storage>,
     seal: Arc<Seal>,
@@ -81,45 +94,81 @@ impl Archive {
         let header = header.ok_or_else(|| invalid(format!("{location} holds no backup archive")))?;
         let header: Header =
             serde_json::from_slice(&header).map_err(|_| damaged(HEADER, "is not valid JSON"))?;
-        if header.format > FORMAT {
-            return Err(BackupError::NewerFormat { found: header.format, supported: FORMAT }.into());
+        if header.format > WRAPPED_KEY_FORMAT {
+            return Err(
+                BackupError::NewerFormat { found: header.format, supported: WRAPPED_KEY_FORMAT }.into()
+            );
         }
-        match (header.is_encrypted, &location.key_file) {
-            (true, None) => return Err(invalid(format!("{location} is encrypted; specify its key file"))),
+        let needs_key = || invalid(format!("{location} is encrypted; specify its key file"));
+        let key = match (header.is_encrypted, &location.key_file) {
+            (true, _) if location.is_plaintext => {
+                return Err(invalid(format!("{location} is encrypted; omit ENCRYPTION_METHOD")));
+            }
+            (true, _) if location.archive_key.is_some() => location.archive_key,
+            (true, _) if header.format == WRAPPED_KEY_FORMAT => {
+                let wrapped =
+                    hex::decode(&header.wrapped_key).map_err(|_| damaged(HEADER, "has an invalid key"))?;
+                let master = location.master_key().ok_or_else(needs_key)?;
+                Some(keys::recover(&*storage, master, wrapped).await.map_err(failure(location))?)
+            }
+            (true, None) => return Err(needs_key()),
             (false, Some(_)) => {
                 return Err(invalid(format!("{location} is not encrypted; omit the key file")));
             }
-            _ => {}
-        }
-        let seal = Arc::new(Seal::new(&header.id, location.key_file.as_deref())?);
+            _ => None,
+        };
+        let seal = Arc::new(seal(&header.id, key.as_ref(), location)?);
         let origin = match hex::decode(&header.origin).ok().and_then(|sealed| seal.open(HEADER, sealed)) {
             Some(origin) => serde_json::from_slice(&origin)?,
             None if header.is_encrypted => return Err(invalid(format!("the key does not open {location}"))),
             None => return Err(damaged(HEADER, "has a wrong checksum")),
         };
-        Ok(Self { origin, location: location.clone(), storage, seal })
+        Ok(Self { origin, key, omits_credentials: false, location: location.clone(), storage, seal })
     }
 
     /// Opens an archive of this origin for writing, or creates it in an empty location.
-    pub(crate) async fn open_or_create(location: &Location, origin: &Origin) -> Result<Self> {
+    pub(crate) async fn open_or_create(
+        client: &TxnClient,
+        location: &Location,
+        origin: &Origin,
+    ) -> Result<Self> {
         let storage = storage::open(&location.place, Patience::Long).await.map_err(failure(location))?;
         if storage.get(HEADER).await.map_err(failure(location))?.is_none() {
             let names = storage.list().await.map_err(failure(location))?;
             if names.iter().any(|name| !name.starts_with(HEADER) && name != "lost+found") {
                 return Err(invalid(format!("{location} is neither empty nor a backup archive")));
             }
-            let (id, is_encrypted) = (random_id(), location.key_file.is_some());
-            let sealed =
-                Seal::new(&id, location.key_file.as_deref())?.close(HEADER, &serde_json::to_vec(origin)?)?;
-            let header = Header { format: FORMAT, id, is_encrypted, origin: hex::encode(sealed) };
+            let (mut header, mut key) =
+                (Header { format: FORMAT, id: random_id(), ..Header::default() }, None);
+            if location.key_file.is_none() && !location.is_plaintext {
+                if let Some(master) = key_source() {
+                    let wrapped =
+                        keys::wrap(master, *key.insert(random())).await.map_err(failure(location))?;
+                    (header.format, header.wrapped_key) = (WRAPPED_KEY_FORMAT, hex::encode(wrapped));
+                } else {
+                    check_plain_text(client, location).await?;
+                }
+            }
+            let seal = seal(&header.id, key.as_ref(), location)?;
+            header.is_encrypted = seal.is_encrypted();
+            header.origin = hex::encode(seal.close(HEADER, &serde_json::to_vec(origin)?)?);
             storage.create(HEADER, serde_json::to_vec_pretty(&header)?).await.map_err(failure(location))?;
         }
-        let archive = Self::open_in(location, storage).await?;
-        archive.check_origin(origin)?;
-        Ok(archive)
+        Self::open_in(location, storage).await?.for_writing(client, origin).await
     }
 
-    pub(crate) fn check_origin(&self, origin: &Origin) -> Result<()> {
+    /// Checks that backups of this origin may be added, and that the current master key will open them.
+    pub(crate) async fn for_writing(mut self, client: &TxnClient, origin: &Origin) -> Result<Self> {
+        self.check_origin(origin)?;
+        if let Some(key) = self.key {
+            keys::share(&*self.storage, key).await.map_err(failure(&self.location))?;
+        } else if !self.seal.is_encrypted() {
+            self.omits_credentials = check_plain_text(client, &self.location).await?;
+        }
+        Ok(self)
+    }
+
+    fn check_origin(&self, origin: &Origin) -> Result<()> {
         let other = if self.origin.cluster_id == origin.cluster_id {
             "other databases or tables"
         } else {
@@ -192,6 +241,25 @@ impl Archive {
     async fn delete(&self, name: &str) -> Result<()> {
         self.storage.delete(name).await.map_err(failure(&self.location))
     }
+}
+
+fn seal(archive_id: &str, key: Option<&ArchiveKey>, location: &Location) -> Result<Seal> {
+    match key {
+        Some(key) => Ok(Seal::with_key(archive_id, key)),
+        None => Seal::new(archive_id, location.key_file.as_deref()),
+    }
+}
+
+/// Fails unless the database may be written to an unencrypted archive. Returns whether the database is encrypted.
+async fn check_plain_text(client: &TxnClient, location: &Location) -> Result<bool> {
+    let is_encrypted = uses_encryption(&**client.pd()).await.map_err(TxnError::Pd)?;
+    if is_encrypted && !location.is_plaintext {
+        return Err(invalid(format!(
+            "the database is encrypted, but {location} would not be; use a new location and a key, or \
+             ENCRYPTION_METHOD = 'plaintext'"
+        )));
+    }
+    Ok(is_encrypted)
 }
 
 fn failure(location: &Location) -> impl FnOnce(std::io::Error) -> ArchiveError + '_ {

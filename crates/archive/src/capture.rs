@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use futures::FutureExt;
+use tidewater_backup::internal::without_credentials;
 use tidewater_backup::{KeyspaceEntry, holding_gc};
 use tidewater_cdc::KeyFeed;
 use tidewater_codec::feed::{Change, binlog_range};
@@ -190,7 +191,13 @@ impl<'a> Writer<'a> {
         if change.key > buffer.last_key.as_slice() {
             change.key.clone_into(&mut buffer.last_key);
         }
-        change.write(&mut buffer.records);
+        let value = change.value.filter(|_| self.capture.archive.omits_credentials);
+        match value.and_then(|value| without_credentials(change.key, value)) {
+            Some(harmless) => {
+                Change { value: Some(&harmless), old_value: None, ..*change }.write(&mut buffer.records)
+            }
+            None => change.write(&mut buffer.records),
+        }
         buffer.count += 1;
         buffer.payload_bytes += change.key.len() + change.value.map_or(0, <[u8]>::len);
     }

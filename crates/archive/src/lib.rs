@@ -13,7 +13,8 @@
 //! * **Within a segment, all versions of a key are in one object**, so its objects can be applied in any order.
 //! * **No backdated write is missed.** They are declined while log backup runs, and an incremental backup copies new
 //!   tables and indexes completely.
-//! * **Credentials appear in no output and in no backup.**
+//! * **Storage credentials appear in no output and in no backup.**
+//! * **Nothing of an encrypted database is written in plain text**, unless the statement asks for that.
 
 mod archive;
 mod capture;
@@ -21,6 +22,7 @@ mod chain;
 mod error;
 #[doc(hidden)]
 pub mod internal;
+mod keys;
 mod location;
 mod log;
 mod plan;

@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
+use tidewater_disk::internal::encryption::{MasterKey, key_source};
 
 use crate::error::{Result, invalid};
+use crate::keys::ArchiveKey;
 
 const S3_PARAMETERS: [&str; 7] = [
     "access-key",
@@ -24,6 +26,12 @@ const S3_PARAMETERS: [&str; 7] = [
 pub struct Location {
     pub(crate) place: Place,
     pub(crate) key_file: Option<PathBuf>,
+    /// The user has asked for an unencrypted archive, even of an encrypted database.
+    #[serde(default)]
+    pub(crate) is_plaintext: bool,
+    /// Log backup keeps the archive's key, so that it continues after a rotation and on nodes with other master keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) archive_key: Option<ArchiveKey>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -46,12 +54,17 @@ impl Location {
                 ));
             }
         };
-        Ok(Self { place, key_file })
+        Ok(Self { place, key_file, is_plaintext: false, archive_key: None })
     }
 
     /// Returns the path, unless the location is remote.
     pub fn directory(&self) -> Option<&Path> {
         if let Place::Directory(path) = &self.place { Some(path) } else { None }
+    }
+
+    /// The source of the master key that opens an existing backup.
+    pub(crate) fn master_key(&self) -> Option<MasterKey> {
+        self.key_file.clone().map(MasterKey::File).or_else(key_source)
     }
 
     /// Whether it uses the files or the environment of the process.

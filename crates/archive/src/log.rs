@@ -95,7 +95,7 @@ impl LogTask {
 
     /// Brings the archive up to the present, from where the log continues. Returns that time.
     pub(crate) async fn start(&self, client: &TxnClient, transfer: &Transfer<'_>) -> Result<u64> {
-        let archive = &Archive::open_or_create(&self.location, &origin(client).await?).await?;
+        let archive = &Archive::open_or_create(client, &self.location, &origin(client).await?).await?;
         let latest = archive.chain().await?.restorable().pop();
         self.feed(client, 0).subscribe().await?;
         let until = client.current_timestamp().await?.into_inner();
@@ -109,7 +109,11 @@ impl LogTask {
             }
             result => result?,
         }
-        self.update(client, &|task| (task.start, task.checkpoint) = (Some(until), Some(until))).await?;
+        let begin = |task: &mut Self| {
+            (task.start, task.checkpoint) = (Some(until), Some(until));
+            task.location.archive_key = archive.key;
+        };
+        self.update(client, &begin).await?;
         Ok(until)
     }
 
@@ -175,8 +179,9 @@ impl LogTask {
     }
 
     async fn write(&self, client: &TxnClient, segment: Segment, patience: Patience) -> Result<()> {
-        let (archive, transfer) = (&Archive::open_with(&self.location, patience).await?, &Transfer::silent());
-        archive.check_origin(&origin(client).await?)?;
+        let archive = Archive::open_with(&self.location, patience).await?;
+        let (archive, transfer) =
+            (&archive.for_writing(client, &origin(client).await?).await?, &Transfer::silent());
         Capture { client, archive, transfer, segment }.log(&self.feed(client, segment.after)).await?;
         metrics::counter!("tidewater_backup_log_bytes_total").increment(transfer.progress().bytes);
         Ok(())

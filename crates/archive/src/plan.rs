@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use tidewater_backup::internal::BackupSource;
 use tidewater_backup::{Blocks, FileEntry, KeyspaceEntry, Progress, RestoreTarget, Space};
 use tidewater_codec::feed::Change;
 use tidewater_codec::{Key, TimeStamp, meta_key};
@@ -46,7 +46,7 @@ struct Layer {
 enum Part {
     Object(Arc<Archive>, DataObject),
     /// A file that `tidewater backup` wrote.
-    File(PathBuf, FileEntry),
+    File(Arc<BackupSource>, FileEntry),
 }
 
 /// A part whose checksum has been verified.
@@ -61,10 +61,13 @@ impl RestorePlan {
         let time = time.map(TimeStamp::into_inner);
         Box::pin(async move {
             match location.directory().filter(|path| tidewater_backup::is_backup(path)) {
-                Some(_) if location.key_file.is_some() => {
-                    Err(invalid(format!("{location} is not encrypted")))
+                Some(directory) => {
+                    let source = BackupSource::open(directory, location.master_key()).await?;
+                    if location.key_file.is_some() && !source.is_encrypted() {
+                        return Err(invalid(format!("{location} is not encrypted")));
+                    }
+                    Self::of_snapshot(&Arc::new(source), time)
                 }
-                Some(directory) => Self::of_snapshot(directory, time),
                 None => Self::of_archive(Arc::new(Archive::open(location).await?), time).await,
             }
         })
@@ -98,13 +101,12 @@ impl RestorePlan {
         Ok(Self { time, is_whole_cluster: archive.origin.scope.is_everything(), keyspaces, layers })
     }
 
-    fn of_snapshot(directory: &Path, time: Option<u64>) -> Result<Self> {
-        let tidewater_backup::Manifest { backup_ts, keyspaces, mut files, .. } =
-            tidewater_backup::Manifest::load(directory)?;
+    fn of_snapshot(source: &Arc<BackupSource>, time: Option<u64>) -> Result<Self> {
+        let tidewater_backup::Manifest { backup_ts, keyspaces, mut files, .. } = source.manifest().clone();
         Chain(vec![Segment::full(backup_ts)]).path_to(time.unwrap_or(backup_ts))?;
         let is_whole_cluster = files.iter().all(|file| file.space == Space::Transactions);
         files.retain(|file| file.space == Space::Transactions);
-        let parts = files.into_iter().map(|file| Part::File(directory.to_owned(), file)).collect();
+        let parts = files.into_iter().map(|file| Part::File(Arc::clone(source), file)).collect();
         let layers = vec![Layer { parts, commits: 0..=backup_ts, superseded: Arc::default() }];
         Ok(Self { time: backup_ts, is_whole_cluster, keyspaces, layers })
     }
@@ -247,7 +249,7 @@ impl Part {
             Self::Object(archive, object) => {
                 Content::Records(archive.read(object.name.clone()).await?.into())
             }
-            Self::File(directory, entry) => Content::Blocks(Blocks::open(directory, entry).await?),
+            Self::File(source, entry) => Content::Blocks(source.blocks(entry).await?),
         })
     }
 

@@ -9,6 +9,7 @@ use ring::digest::{Context, Digest, SHA256, SHA256_OUTPUT_LEN};
 use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::error::{Result, invalid};
+use crate::keys::ArchiveKey;
 
 pub(crate) const OBJECT_BYTES_MAX: usize = 2 << 30;
 
@@ -20,6 +21,15 @@ pub(crate) struct Seal {
 impl Seal {
     pub(crate) fn new(archive_id: &str, key_file: Option<&Path>) -> Result<Self> {
         Ok(Self { archive_id: archive_id.to_owned(), key: key_file.map(read_key).transpose()? })
+    }
+
+    pub(crate) fn with_key(archive_id: &str, key: &ArchiveKey) -> Self {
+        let key = UnboundKey::new(&AES_256_GCM, key).expect("the key has 256 bits");
+        Self { archive_id: archive_id.to_owned(), key: Some(LessSafeKey::new(key)) }
+    }
+
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.key.is_some()
     }
 
     pub(crate) fn close(&self, name: &str, content: &[u8]) -> Result<Vec<u8>> {

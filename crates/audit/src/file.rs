@@ -4,6 +4,9 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tidewater_disk::internal::encryption::{Keyring, SEALED_LINE_START, log_keyring, seal_line};
 
 use crate::record::LINE_START;
 
@@ -19,6 +22,7 @@ pub(crate) struct Rotation {
 pub(crate) struct LogFile {
     path: PathBuf,
     file: File,
+    keyring: Option<Arc<Keyring>>,
 }
 
 impl LogFile {
@@ -29,6 +33,7 @@ impl LogFile {
         if path.exists() && !path.is_file() {
             return Err(io::Error::other("it is not a regular file"));
         }
+        let keyring = log_keyring(path)?;
         let mut file = File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
         if matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)) {
             return Err(io::Error::other("another server is writing to it"));
@@ -36,9 +41,9 @@ impl LogFile {
         let mut start = Vec::new();
         (&file).take(LINE_START.len() as u64).read_to_end(&mut start)?;
         // After a crash, the first line can be torn or filled with zeros.
-        if !LINE_START.starts_with(start.split(|byte| *byte == b'\n').next().unwrap_or_default())
-            && start.iter().any(|byte| *byte != 0)
-        {
+        let first = start.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        let is_sealed = first.iter().zip(SEALED_LINE_START.as_bytes()).all(|(found, wanted)| found == wanted);
+        if !LINE_START.starts_with(first) && !is_sealed && start.iter().any(|byte| *byte != 0) {
             return Err(io::Error::other("it exists and is not an audit log"));
         }
         let mut last = *b"\n";
@@ -46,7 +51,7 @@ impl LogFile {
         if last != *b"\n" {
             file.write_all(b"\n")?;
         }
-        Ok(Self { path: path.to_owned(), file })
+        Ok(Self { path: path.to_owned(), file, keyring })
     }
 
     /// Writes whole lines and removes them from `lines`. After an error, the rest can be retried.
@@ -54,6 +59,9 @@ impl LogFile {
         // An operator may have moved or deleted the file.
         if fs::metadata(&self.path).ok().map(|named| named.ino()) != Some(self.file.metadata()?.ino()) {
             *self = Self::open(&self.path)?;
+        }
+        if let Some(keyring) = &self.keyring {
+            *lines = seal(keyring, lines)?;
         }
         while !lines.is_empty() {
             let length = self.file.metadata()?.len();
@@ -103,4 +111,16 @@ impl LogFile {
         }
         name.into()
     }
+}
+
+/// Encrypts each line, except those that an earlier attempt has left encrypted.
+fn seal(keyring: &Keyring, lines: &[u8]) -> io::Result<Vec<u8>> {
+    let mut sealed = Vec::with_capacity(2 * lines.len());
+    for line in lines.split_inclusive(|byte| *byte == b'\n') {
+        match line.starts_with(SEALED_LINE_START.as_bytes()) {
+            true => sealed.extend_from_slice(line),
+            false => sealed.extend_from_slice(seal_line(keyring, line)?.as_bytes()),
+        }
+    }
+    Ok(sealed)
 }

@@ -12,13 +12,16 @@ use std::{
 
 use futures::{StreamExt, TryStreamExt, stream};
 use tidewater_codec::{Key, StartTs};
+use tidewater_disk::internal::encryption::key_source;
 use tidewater_proto::{PdError, PdService};
 use tidewater_txn::TxnClient;
 use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
     BackupError, FileEntry, KeyspaceEntry, Manifest, Progress,
+    credentials::without_credentials,
     file::FileWriter,
+    key::{BackupEncryption, BackupKey, uses_encryption},
     protection::holding_gc,
     restore::unfinished,
     space::{Reader, Space},
@@ -51,6 +54,8 @@ impl BackupOptions {
 /// Writes everything that a cluster holds into a directory: transactional keys as of one timestamp, raw keys, which
 /// have no versions, as they are when they are read, and the names of the keyspaces.
 ///
+/// The backup is encrypted if this process has a master key. Without one, that of an encrypted cluster is refused.
+///
 /// # Errors
 /// See [`BackupError`]. What was written stays behind, and is no backup: it has no manifest.
 pub async fn backup(
@@ -59,8 +64,57 @@ pub async fn backup(
     options: &BackupOptions,
     progress: &(dyn Fn(Progress) + Sync),
 ) -> Result<Manifest, BackupError> {
-    make_folder(&options.folder)?;
+    backup_with(client, pd, options, BackupEncryption::Automatic, progress).await
+}
+
+/// How the pairs of a backup are stored.
+#[derive(Default)]
+struct Encoding {
+    key: Option<BackupKey>,
+    omits_credentials: bool,
+}
+
+impl Encoding {
+    async fn choose(
+        pd: &dyn PdService,
+        folder: &Path,
+        wanted: BackupEncryption,
+    ) -> Result<Self, BackupError> {
+        let key = match (wanted, key_source()) {
+            (BackupEncryption::Key(key), _) => key,
+            (BackupEncryption::Plaintext, _) => {
+                return Ok(Self { key: None, omits_credentials: uses_encryption(pd).await? });
+            }
+            (BackupEncryption::Automatic, Some(master)) => {
+                let generated = spawn_blocking(move || BackupKey::generate(&master)).await;
+                generated.map_err(|_| BackupError::Stopped)?.map_err(BackupError::io(folder))?
+            }
+            (BackupEncryption::Automatic, None) => {
+                let reason = "the database is encrypted; give the backup a key with --encryption-key-file or \
+                              --encryption-key-command, or use --plaintext";
+                let is_refused = uses_encryption(pd).await?;
+                return if is_refused {
+                    Err(BackupError::refused(folder, reason))
+                } else {
+                    Ok(Self::default())
+                };
+            }
+        };
+        Ok(Self { key: Some(key), omits_credentials: false })
+    }
+}
+
+/// Like [`backup`], with a choice of encryption.
+pub async fn backup_with(
+    client: &TxnClient,
+    pd: &dyn PdService,
+    options: &BackupOptions,
+    encryption: BackupEncryption,
+    progress: &(dyn Fn(Progress) + Sync),
+) -> Result<Manifest, BackupError> {
     let now = client.current_timestamp().await?;
+    let encoding = &Encoding::choose(pd, &options.folder, encryption).await?;
+    make_folder(&options.folder)?;
     let at = options.at.unwrap_or(StartTs(now));
     // What is read in the future is not complete, and everybody would commit above it.
     if at.0 > now || at.0.is_zero() {
@@ -69,13 +123,13 @@ pub async fn backup(
     let checked_copy = async {
         match unfinished(client, at).await? {
             Some(begun) => Err(BackupError::Unfinished { at: begun }),
-            None => copy(client, at, options, progress).await,
+            None => copy(client, at, options, encoding, progress).await,
         }
     };
     let files = holding_gc(pd, at, "", checked_copy).await??;
     // After the keys: whoever wrote one had its keyspace before.
-    let manifest = Manifest::new(at.into_inner(), keyspaces(pd).await?, files);
-    manifest.store(&options.folder)?;
+    let mut manifest = Manifest::new(at.into_inner(), keyspaces(pd).await?, files);
+    manifest.store(&options.folder, encoding.key.as_ref())?;
     Ok(manifest)
 }
 
@@ -106,6 +160,7 @@ async fn copy(
     client: &TxnClient,
     at: StartTs,
     options: &BackupOptions,
+    encoding: &Encoding,
     progress: &(dyn Fn(Progress) + Sync),
 ) -> Result<Vec<FileEntry>, BackupError> {
     let mut pieces = Vec::new();
@@ -129,7 +184,7 @@ async fn copy(
     let copied = stream::iter(pieces).map(|(space, reader, ranges)| {
         let (note, names) = (&note, names.clone());
         async move {
-            let mut piece = Piece { options, space, names, writer: None, files: Vec::new() };
+            let mut piece = Piece { options, encoding, space, names, writer: None, files: Vec::new() };
             for range in ranges {
                 piece.copy_range(&reader, range, note).await?;
             }
@@ -146,6 +201,7 @@ async fn copy(
 /// A part of a space on its way into files.
 struct Piece<'o> {
     options: &'o BackupOptions,
+    encoding: &'o Encoding,
     space: Space,
     names: Arc<AtomicUsize>,
     writer: Option<FileWriter>,
@@ -160,17 +216,24 @@ impl Piece<'_> {
         note: &(impl Fn(u64, u64, usize) + Sync),
     ) -> Result<(), BackupError> {
         let mut pages = reader.pages(range);
-        while let Some(pairs) = pages.next().await? {
+        while let Some(mut pairs) = pages.next().await? {
+            if self.encoding.omits_credentials && self.space == Space::Transactions {
+                for (key, value) in &mut pairs {
+                    if let Some(harmless) = without_credentials(key, value) {
+                        *value = harmless.into();
+                    }
+                }
+            }
             let bytes = pairs.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
             let count = pairs.len() as u64;
             let (folder, space, writer) = (self.options.folder.clone(), self.space, self.writer.take());
-            let names = self.names.clone();
+            let (names, key) = (self.names.clone(), self.encoding.key.clone());
             let write = move || {
                 let mut writer = match writer {
                     Some(writer) => writer,
                     None => {
                         let number = names.fetch_add(1, Ordering::Relaxed);
-                        FileWriter::create(&folder, format!("{number:06}.pairs"), space)?
+                        FileWriter::create(&folder, format!("{number:06}.pairs"), space, key)?
                     }
                 };
                 writer.add(&pairs)?;

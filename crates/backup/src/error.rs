@@ -114,6 +114,17 @@ impl BackupError {
         move |source| Self::Io { path, source }
     }
 
+    pub(crate) fn missing_key(folder: &std::path::Path) -> Self {
+        Self::refused(
+            folder,
+            "the backup is encrypted; use --encryption-key-file or --encryption-key-command",
+        )
+    }
+
+    pub(crate) fn refused(folder: &std::path::Path, reason: &str) -> Self {
+        Self::io(folder)(std::io::Error::new(std::io::ErrorKind::PermissionDenied, reason))
+    }
+
     pub(crate) fn damaged(path: impl Into<PathBuf>, reason: impl ToString) -> Self {
         Self::Damaged { path: path.into(), reason: reason.to_string() }
     }

@@ -2,7 +2,7 @@
 //!
 //! A magic number, then blocks: length and CRC-32 of what follows, then pairs compressed by LZ4; a pair is the two
 //! lengths, the key, the value. All numbers have four bytes, the least significant first. What a value is depends on
-//! the [`Space`].
+//! the [`Space`]. In an encrypted backup, the compressed pairs of each block are sealed with the backup's key.
 
 use std::{
     fs::File,
@@ -15,9 +15,10 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 use tokio::task::spawn_blocking;
 
-use crate::{BackupError, FileEntry, space::Space};
+use crate::{BackupError, FileEntry, key::BackupKey, space::Space};
 
 const MAGIC: &[u8; 16] = b"tidewater-backup";
+const ENCRYPTED_MAGIC: &[u8; 16] = b"tidewater-sealed";
 /// Bytes of pairs in a block before it is compressed.
 const BLOCK_BYTES: usize = 1 << 20;
 /// A block that claims to be larger is damaged: no pair is.
@@ -26,11 +27,16 @@ const BLOCK_BYTES_MAX: usize = 1 << 30;
 /// A pair of a key and its value.
 pub(crate) type Pair = (Bytes, Bytes);
 
+fn magic(key: Option<&BackupKey>) -> &'static [u8; 16] {
+    if key.is_some() { ENCRYPTED_MAGIC } else { MAGIC }
+}
+
 /// Writes a file; its calls wait for the device.
 pub(crate) struct FileWriter {
     path: PathBuf,
     name: String,
     space: Space,
+    key: Option<BackupKey>,
     file: BufWriter<File>,
     hash: Sha256,
     block: Vec<u8>,
@@ -42,7 +48,12 @@ pub(crate) struct FileWriter {
 }
 
 impl FileWriter {
-    pub(crate) fn create(folder: &Path, name: String, space: Space) -> Result<Self, BackupError> {
+    pub(crate) fn create(
+        folder: &Path,
+        name: String,
+        space: Space,
+        key: Option<BackupKey>,
+    ) -> Result<Self, BackupError> {
         let path = folder.join(&name);
         let file = File::options()
             .write(true)
@@ -54,6 +65,7 @@ impl FileWriter {
             path,
             name,
             space,
+            key,
             file: BufWriter::new(file),
             hash: Sha256::new(),
             block: Vec::with_capacity(BLOCK_BYTES + BLOCK_BYTES / 8),
@@ -63,7 +75,7 @@ impl FileWriter {
             bytes: 0,
             len: 0,
         };
-        writer.append(MAGIC)?;
+        writer.append(magic(writer.key.as_ref()))?;
         Ok(writer)
     }
 
@@ -116,7 +128,10 @@ impl FileWriter {
         if self.block.is_empty() {
             return Ok(());
         }
-        let packed = lz4_flex::compress_prepend_size(&self.block);
+        let mut packed = lz4_flex::compress_prepend_size(&self.block);
+        if let Some(key) = &self.key {
+            key.seal(&self.name, &mut packed);
+        }
         self.block.clear();
         self.append(&(packed.len() as u32).to_le_bytes())?;
         self.append(&crc32fast::hash(&packed).to_le_bytes())?;
@@ -134,6 +149,7 @@ impl FileWriter {
 pub(crate) struct FileReader {
     path: PathBuf,
     file: std::io::BufReader<File>,
+    key: Option<BackupKey>,
     /// The pairs and bytes that the manifest promises.
     expected: Option<(u64, u64)>,
     found: (u64, u64),
@@ -141,27 +157,32 @@ pub(crate) struct FileReader {
 
 impl FileReader {
     /// Opens a file after it was found to be what the manifest says.
-    pub(crate) fn open(folder: &Path, entry: &FileEntry) -> Result<Self, BackupError> {
+    pub(crate) fn open(
+        folder: &Path,
+        entry: &FileEntry,
+        key: Option<BackupKey>,
+    ) -> Result<Self, BackupError> {
         let path = folder.join(&entry.name);
         check(&path, entry)?;
-        let mut reader = Self { expected: Some((entry.pairs, entry.bytes)), ..Self::at(path, 0)? };
-        let mut magic = [0; MAGIC.len()];
-        reader.fill(&mut magic)?;
-        match magic == *MAGIC {
+        let mut reader = Self { expected: Some((entry.pairs, entry.bytes)), ..Self::at(path, 0, key)? };
+        let mut found = [0; MAGIC.len()];
+        reader.fill(&mut found)?;
+        match found == *magic(reader.key.as_ref()) {
             true => Ok(reader),
+            false if found == *ENCRYPTED_MAGIC => Err(BackupError::missing_key(folder)),
             false => Err(BackupError::damaged(&reader.path, "invalid backup file header")),
         }
     }
 
     /// Opens a file that may be damaged. After an error, [`Self::next_block`] continues with the next block.
-    pub(crate) fn open_unchecked(path: PathBuf) -> Result<Self, BackupError> {
-        Self::at(path, MAGIC.len() as u64)
+    pub(crate) fn open_unchecked(path: PathBuf, key: Option<BackupKey>) -> Result<Self, BackupError> {
+        Self::at(path, MAGIC.len() as u64, key)
     }
 
-    fn at(path: PathBuf, offset: u64) -> Result<Self, BackupError> {
+    fn at(path: PathBuf, offset: u64, key: Option<BackupKey>) -> Result<Self, BackupError> {
         let mut file = File::open(&path).map_err(BackupError::io(&path))?;
         file.seek(SeekFrom::Start(offset)).map_err(BackupError::io(&path))?;
-        Ok(Self { file: std::io::BufReader::new(file), path, expected: None, found: (0, 0) })
+        Ok(Self { file: std::io::BufReader::new(file), path, key, expected: None, found: (0, 0) })
     }
 
     /// The pairs of the next block; `None` at the end.
@@ -188,6 +209,12 @@ impl FileReader {
         if crc32fast::hash(&packed) != u32::from_le_bytes(crc) {
             return Err(BackupError::damaged(&self.path, "block checksum mismatch"));
         }
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        let packed = match &self.key {
+            Some(key) => key.open(&name, &mut packed),
+            None => Some(&packed[..]),
+        };
+        let packed = packed.ok_or_else(|| BackupError::damaged(&self.path, "a block has been modified"))?;
         let claimed = packed.first_chunk::<4>().map_or(0, |size| u32::from_le_bytes(*size) as usize);
         if claimed > BLOCK_BYTES_MAX {
             return Err(BackupError::damaged(
@@ -195,7 +222,7 @@ impl FileReader {
                 format!("invalid uncompressed block length of {claimed} bytes"),
             ));
         }
-        let block = lz4_flex::decompress_size_prepended(&packed)
+        let block = lz4_flex::decompress_size_prepended(packed)
             .map_err(|error| BackupError::damaged(&self.path, error))?;
         match cut(Bytes::from(block)) {
             Some(pairs) => {
@@ -217,10 +244,18 @@ impl FileReader {
 pub struct Blocks(Option<FileReader>);
 
 impl Blocks {
-    /// Verifies the file's length and checksum, and opens it.
+    /// Verifies the file's length and checksum, and opens it. The backup must not be encrypted.
     pub async fn open(folder: &Path, entry: &FileEntry) -> Result<Self, BackupError> {
+        Self::open_with(folder, entry, None).await
+    }
+
+    pub(crate) async fn open_with(
+        folder: &Path,
+        entry: &FileEntry,
+        key: Option<BackupKey>,
+    ) -> Result<Self, BackupError> {
         let (folder, entry) = (folder.to_owned(), entry.clone());
-        let opened = spawn_blocking(move || FileReader::open(&folder, &entry)).await;
+        let opened = spawn_blocking(move || FileReader::open(&folder, &entry, key)).await;
         Ok(Self(Some(opened.map_err(|_| BackupError::Stopped)??)))
     }
 

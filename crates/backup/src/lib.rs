@@ -11,6 +11,7 @@
 //!   length and its SHA-256.
 //! * **Nothing is restored that is not what was backed up**: a file is checked as a whole before its first pair is
 //!   written, and each block again.
+//! * **The backup of an encrypted database is encrypted**, unless the caller explicitly asks for plain text.
 //! * **A restore does not mix**: the cluster has to be empty, or left behind by a restore of the same backup that did
 //!   not end.
 //! * **No SQL node serves half a database**: until everything is written there is a mark in place of the version of the
@@ -21,12 +22,15 @@
 //! a cluster has.
 
 mod backup;
+mod credentials;
 mod error;
 mod file;
 mod jobs;
+mod key;
 mod manifest;
 mod protection;
 mod restore;
+mod source;
 mod space;
 mod survey;
 
@@ -39,6 +43,16 @@ pub use protection::holding_gc;
 pub use restore::{RestoreOptions, RestoreTarget, restore, verify};
 pub use space::Space;
 pub use survey::{BackupProblem, BackupSurvey, is_backup, survey};
+
+/// Items that only other Tidewater crates use. They are not part of the stable API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::backup::backup_with;
+    pub use crate::credentials::{REPLICA_CHANNELS, without_credentials};
+    pub use crate::key::{BackupEncryption, BackupKey, uses_encryption};
+    pub use crate::restore::restore_from;
+    pub use crate::source::BackupSource;
+}
 
 /// How far it is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

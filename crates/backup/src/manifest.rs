@@ -8,15 +8,28 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use tidewater_disk::internal::encryption::{MasterKey, key_source};
 use tidewater_proto::keyspacepb::KeyspaceMeta;
 
-use crate::{BackupError, Space};
+use crate::{BackupError, Space, key::BackupKey};
 
 /// Its name in the backup's directory.
 pub(crate) const NAME: &str = "backup.json";
 /// Raise it when an older release could not read what a newer one writes. Format 1 had transactional keys and no names
 /// of keyspaces.
 const FORMAT: u32 = 2;
+/// Format 2 with encrypted blocks, and an [`Envelope`] around the manifest. Plain backups keep their format.
+const ENCRYPTED_FORMAT: u32 = 3;
+
+/// The stored form of an encrypted manifest, which contains keys of rows. The strings are hexadecimal.
+#[derive(Serialize, Deserialize)]
+struct Envelope {
+    format: u32,
+    /// The fingerprint of the master key, for operators.
+    master_key: String,
+    backup_key: String,
+    manifest: String,
+}
 
 /// A backup's table of contents.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,27 +104,32 @@ impl Manifest {
     /// Reads the manifest of a backup.
     ///
     /// # Errors
-    /// There is none, it is damaged, or a later release made it.
+    /// There is none, it is damaged, a later release made it, or this process lacks its master key.
     pub fn load(folder: &Path) -> Result<Self, BackupError> {
-        let manifest = Self::parse(folder)?;
-        let sum = |of: fn(&FileEntry) -> u64| manifest.files.iter().map(of).fold(0, u64::saturating_add);
+        let (manifest, _) = Self::parse(folder, key_source().as_ref())?;
+        manifest.check(folder).map(|()| manifest)
+    }
+
+    /// Verifies that the list of files is complete.
+    pub(crate) fn check(&self, folder: &Path) -> Result<(), BackupError> {
+        let sum = |of: fn(&FileEntry) -> u64| self.files.iter().map(of).fold(0, u64::saturating_add);
         let (pairs, bytes) = (sum(|file| file.pairs), sum(|file| file.bytes));
-        let names: BTreeSet<_> = manifest.files.iter().map(|file| &file.name).collect();
-        let reason = if (pairs, bytes) != (manifest.pairs, manifest.bytes) {
-            format!(
-                "its files hold {pairs} of {} pairs and {bytes} of {} bytes",
-                manifest.pairs, manifest.bytes
-            )
-        } else if names.len() != manifest.files.len() {
+        let names: BTreeSet<_> = self.files.iter().map(|file| &file.name).collect();
+        let reason = if (pairs, bytes) != (self.pairs, self.bytes) {
+            format!("its files hold {pairs} of {} pairs and {bytes} of {} bytes", self.pairs, self.bytes)
+        } else if names.len() != self.files.len() {
             "it lists a file twice".to_owned()
         } else {
-            return Ok(manifest);
+            return Ok(());
         };
         Err(BackupError::Manifest { path: folder.join(NAME), reason })
     }
 
-    /// Reads a manifest whose list of files may be incomplete.
-    pub(crate) fn parse(folder: &Path) -> Result<Self, BackupError> {
+    /// Reads a manifest whose list of files may be incomplete, and the key of an encrypted backup.
+    pub(crate) fn parse(
+        folder: &Path,
+        master: Option<&MasterKey>,
+    ) -> Result<(Self, Option<BackupKey>), BackupError> {
         let path = folder.join(NAME);
         let text = match fs::read(&path) {
             Ok(text) => text,
@@ -122,14 +140,23 @@ impl Manifest {
         };
         let damaged = |reason: String| BackupError::Manifest { path: path.clone(), reason };
         // The format first: what comes with another one need not fit.
-        let value: serde_json::Value =
+        let mut value: serde_json::Value =
             serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
         let format = value.get("format").and_then(serde_json::Value::as_u64);
         let found = format.and_then(|format| u32::try_from(format).ok());
+        let mut key = None;
         match found {
             None | Some(0) => return Err(damaged("it has no format version".to_owned())),
-            Some(found) if found > FORMAT => {
-                return Err(BackupError::NewerFormat { found, supported: FORMAT });
+            Some(found) if found > ENCRYPTED_FORMAT => {
+                return Err(BackupError::NewerFormat { found, supported: ENCRYPTED_FORMAT });
+            }
+            Some(ENCRYPTED_FORMAT) => {
+                let master = master.ok_or_else(|| BackupError::missing_key(folder))?;
+                let (content, found) = Envelope::open(value, master).map_err(|error| match error.kind() {
+                    io::ErrorKind::PermissionDenied => BackupError::io(folder)(error),
+                    _ => damaged(error.to_string()),
+                })?;
+                (value, key) = (content, Some(found));
             }
             Some(_) => {}
         }
@@ -137,14 +164,19 @@ impl Manifest {
         let is_plain = |name: &str| !name.is_empty() && Path::new(name).file_name() == Some(name.as_ref());
         match manifest.files.iter().find(|file| !is_plain(&file.name)) {
             Some(file) => Err(damaged(format!("invalid file name {:?}", file.name))),
-            None => Ok(manifest),
+            None => Ok((manifest, key)),
         }
     }
 
     /// Makes the directory a backup: from here on it has a manifest, or has none.
-    pub(crate) fn store(&self, folder: &Path) -> Result<(), BackupError> {
+    pub(crate) fn store(&mut self, folder: &Path, key: Option<&BackupKey>) -> Result<(), BackupError> {
         let (path, draft) = (folder.join(NAME), folder.join(format!("{NAME}.draft")));
+        self.format = if key.is_some() { ENCRYPTED_FORMAT } else { FORMAT };
         let text = serde_json::to_vec_pretty(self)
+            .and_then(|text| match key {
+                Some(key) => serde_json::to_vec_pretty(&Envelope::seal(text, key)),
+                None => Ok(text),
+            })
             .map_err(|error| BackupError::Manifest { path: path.clone(), reason: error.to_string() })?;
         let write = || {
             let mut file = tidewater_disk::create_private_file(&draft)?;
@@ -154,5 +186,23 @@ impl Manifest {
             File::open(folder)?.sync_all()
         };
         write().map_err(BackupError::io(&path))
+    }
+}
+
+impl Envelope {
+    fn seal(mut manifest: Vec<u8>, key: &BackupKey) -> Self {
+        key.seal(NAME, &mut manifest);
+        let backup_key = hex::encode(&key.wrapped);
+        // A wrapped key begins with the fingerprint.
+        let master_key = backup_key.chars().take(16).collect();
+        Self { format: ENCRYPTED_FORMAT, master_key, backup_key, manifest: hex::encode(manifest) }
+    }
+
+    fn open(stored: serde_json::Value, master: &MasterKey) -> io::Result<(serde_json::Value, BackupKey)> {
+        let envelope: Self = serde_json::from_value(stored)?;
+        let key = BackupKey::recover(master, hex::decode(envelope.backup_key).map_err(io::Error::other)?)?;
+        let mut sealed = hex::decode(envelope.manifest).map_err(io::Error::other)?;
+        let manifest = key.open(NAME, &mut sealed).ok_or_else(|| io::Error::other("it has been modified"))?;
+        Ok((serde_json::from_slice(manifest)?, key))
     }
 }

@@ -11,12 +11,14 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use tidewater_codec::{Key, StartTs, TimeStamp, meta_key};
+use tidewater_disk::internal::encryption::key_source;
 use tidewater_proto::PdService;
 use tidewater_txn::{RawClient, Ttl, TxnClient, TxnError, TxnKind, TxnOptions};
 
 use crate::{
     BackupError, FileEntry, KeyspaceEntry, Manifest, Progress,
-    file::{Blocks, Pair},
+    file::Pair,
+    source::BackupSource,
     space::{Reader, Space, to_entry},
 };
 
@@ -48,7 +50,19 @@ pub async fn restore(
     options: &RestoreOptions,
     progress: &(dyn Fn(Progress) + Sync),
 ) -> Result<Manifest, BackupError> {
-    let manifest = Manifest::load(&options.folder)?;
+    let source = BackupSource::open(&options.folder, key_source()).await?;
+    restore_from(client, &source, options, progress).await?;
+    Ok(source.manifest)
+}
+
+/// Like [`restore`], from a backup that is already open.
+pub async fn restore_from(
+    client: &TxnClient,
+    source: &BackupSource,
+    options: &RestoreOptions,
+    progress: &(dyn Fn(Progress) + Sync),
+) -> Result<(), BackupError> {
+    let manifest = &source.manifest;
     let target =
         RestoreTarget::check(client, TimeStamp::new(manifest.backup_ts), &manifest.keyspaces, options.resume)
             .await?;
@@ -70,23 +84,20 @@ pub async fn restore(
     let written = stream::iter(&manifest.files).map(|file| {
         let note = &note;
         async move {
-            let version = write_file(client, &options.folder, file, note).await?;
+            let version = write_file(client, source, file, note).await?;
             note(0, 0, 1);
             Ok::<_, BackupError>(version)
         }
     });
     let versions: Vec<_> = written.buffer_unordered(options.parallelism.max(1)).try_collect().await?;
-    target.finish(versions.into_iter().flatten().next()).await?;
-    Ok(manifest)
+    target.finish(versions.into_iter().flatten().next()).await
 }
 
 /// Verifies the checksums of all files, so that damage is found before [`restore`] has written any of them.
 pub async fn verify(folder: &Path) -> Result<Manifest, BackupError> {
-    let manifest = Manifest::load(folder)?;
-    for file in &manifest.files {
-        Blocks::open(folder, file).await?;
-    }
-    Ok(manifest)
+    let source = BackupSource::open(folder, key_source()).await?;
+    source.verify().await?;
+    Ok(source.manifest)
 }
 
 /// A cluster that may receive a backup.
@@ -181,13 +192,13 @@ async fn make_keyspaces(pd: &dyn PdService, wanted: &[KeyspaceEntry]) -> Result<
 /// Writes all pairs of a file but the version of the system tables, which it returns if it finds it.
 async fn write_file(
     client: &TxnClient,
-    folder: &Path,
+    source: &BackupSource,
     entry: &FileEntry,
     note: &(impl Fn(u64, u64, usize) + Sync),
 ) -> Result<Option<Bytes>, BackupError> {
     let raw = entry.space.raw_client(client);
-    let path = folder.join(&entry.name);
-    let (mut blocks, mut version) = (Blocks::open(folder, entry).await?, None);
+    let path = source.folder.join(&entry.name);
+    let (mut blocks, mut version) = (source.blocks(entry).await?, None);
     loop {
         let Some(mut pairs) = blocks.next().await? else { return Ok(version) };
         let bytes = pairs.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();

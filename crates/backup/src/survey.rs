@@ -6,9 +6,11 @@ use std::path::Path;
 
 use tidewater_codec::Key;
 use tidewater_disk::files_with_extension;
+use tidewater_disk::internal::encryption::key_source;
 
 use crate::backup::make_folder;
 use crate::file::{FileReader, FileWriter};
+use crate::key::BackupKey;
 use crate::{BackupError, FileEntry, Manifest, Space, manifest};
 
 /// The result of reading a backup.
@@ -41,25 +43,27 @@ pub fn is_backup(folder: &Path) -> bool {
 
 /// Reads a whole backup, and writes what is intact as a new backup into `target` if there is one. Blocks the thread.
 ///
-/// The values of transactional keys that start with `prefix` are returned in memory.
+/// The values of transactional keys that start with `prefix` are returned in memory. The copy of an encrypted
+/// backup has the same key.
 ///
 /// # Errors
 /// The manifest cannot be parsed, or the target cannot be written.
 pub fn survey(folder: &Path, prefix: &[u8], target: Option<&Path>) -> Result<BackupSurvey, BackupError> {
-    let manifest = Manifest::parse(folder)?;
+    let (manifest, key) = Manifest::parse(folder, key_source().as_ref())?;
     let mut survey = BackupSurvey::default();
-    survey.problems.extend(Manifest::load(folder).err().map(|error| BackupProblem { error, lost: None }));
+    survey.problems.extend(manifest.check(folder).err().map(|error| BackupProblem { error, lost: None }));
     target.map(make_folder).transpose()?;
     let mut copies = Vec::new();
     let entries: BTreeMap<_, _> = manifest.files.iter().map(|entry| (&entry.name, entry)).collect();
     for (name, entry) in entries {
-        let mut copy =
-            target.map(|target| FileWriter::create(target, name.clone(), entry.space)).transpose()?;
-        survey.read_file(folder, entry, prefix, copy.as_mut())?;
+        let mut copy = target
+            .map(|target| FileWriter::create(target, name.clone(), entry.space, key.clone()))
+            .transpose()?;
+        survey.read_file(folder, entry, key.as_ref(), prefix, copy.as_mut())?;
         copies.extend(copy.map(FileWriter::finish).transpose()?.flatten());
     }
     if let Some(target) = target {
-        Manifest::new(manifest.backup_ts, manifest.keyspaces, copies).store(target)?;
+        Manifest::new(manifest.backup_ts, manifest.keyspaces, copies).store(target, key.as_ref())?;
     }
     Ok(survey)
 }
@@ -69,12 +73,13 @@ impl BackupSurvey {
         &mut self,
         folder: &Path,
         entry: &FileEntry,
+        key: Option<&BackupKey>,
         prefix: &[u8],
         mut copy: Option<&mut FileWriter>,
     ) -> Result<(), BackupError> {
         let path = folder.join(&entry.name);
-        let mut error = FileReader::open(folder, entry).err();
-        let mut reader = FileReader::open_unchecked(path.clone()).ok();
+        let mut error = FileReader::open(folder, entry, key.cloned()).err();
+        let mut reader = FileReader::open_unchecked(path.clone(), key.cloned()).ok();
         let after = |key: &[u8]| Key::new([key, &[0]].concat());
         let mut start = Key::new(hex::decode(&entry.first_key).unwrap_or_default());
         let (mut lost, mut has_gap, mut count, mut bytes) = (Vec::new(), false, 0, 0);
@@ -121,10 +126,10 @@ mod tests {
     fn intact_blocks_become_a_valid_backup_and_a_shortened_list_is_refused() {
         let (source, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let mut writer =
-            FileWriter::create(source.path(), "1.pairs".to_owned(), Space::Transactions).unwrap();
+            FileWriter::create(source.path(), "1.pairs".to_owned(), Space::Transactions, None).unwrap();
         writer.add(&["a", "b", "c"].map(|key| (Bytes::from(key), Bytes::from(vec![7; 1 << 20])))).unwrap();
         let mut manifest = Manifest::new(1, Vec::new(), Vec::from_iter(writer.finish().unwrap()));
-        manifest.store(source.path()).unwrap();
+        manifest.store(source.path(), None).unwrap();
         let mut bytes = std::fs::read(source.path().join("1.pairs")).unwrap();
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
@@ -136,7 +141,7 @@ mod tests {
         assert!(copy.problems.is_empty() && copy.values.keys().eq([b"a", b"c"]));
 
         manifest.files.clear();
-        manifest.store(source.path()).unwrap();
+        manifest.store(source.path(), None).unwrap();
         assert!(matches!(Manifest::load(source.path()), Err(BackupError::Manifest { .. })));
     }
 }

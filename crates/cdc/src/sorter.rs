@@ -2,13 +2,13 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Read, Seek, Write};
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tidewater_codec::{CommitTs, StartTs, feed::Change, meta_key::META_PREFIX};
+use tidewater_disk::internal::encryption::FileCursor;
 use tidewater_resource::internal::memory::budget;
 
 use crate::FeedError;
@@ -65,7 +65,7 @@ pub(crate) struct Sorter {
 }
 
 struct Run {
-    file: BufReader<File>,
+    file: BufReader<FileCursor>,
     /// The number of merges that led to it.
     level: u32,
 }
@@ -166,7 +166,8 @@ impl Run {
         level: u32,
         next: &mut dyn FnMut() -> Result<Option<Record>, FeedError>,
     ) -> Result<Self, FeedError> {
-        let mut file = BufWriter::with_capacity(BUFFER_BYTES, tempfile::tempfile_in(directory)?);
+        let mut file =
+            BufWriter::with_capacity(BUFFER_BYTES, FileCursor::temporary(tempfile::tempfile_in(directory)?)?);
         while let Some(record) = next()? {
             tidewater_types::checkpoint();
             file.write_all(&record.bytes.len().to_ne_bytes())?;

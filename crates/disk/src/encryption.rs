@@ -19,6 +19,8 @@ pub(crate) mod file;
 pub(crate) mod keyring;
 pub(crate) mod keyring_file;
 pub(crate) mod master_key;
+pub(crate) mod sealed_log;
+pub(crate) mod temporary;
 #[cfg(test)]
 mod tests;
 

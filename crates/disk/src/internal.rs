@@ -8,6 +8,8 @@ pub mod encryption {
     pub use crate::encryption::keyring::{HEADER_BYTES, Keyring, RECORD_OVERHEAD, is_encrypted};
     pub use crate::encryption::keyring_file::{KEYRING, Status, status};
     pub use crate::encryption::master_key::{Fingerprint, MasterKey};
+    pub use crate::encryption::sealed_log::{SEALED_LINE_START, log_keyring, seal_line, unseal_line};
+    pub use crate::encryption::temporary::{FileCursor, TemporaryFile};
     pub use crate::encryption::{
         Unlocked, activate, is_active, key_source, keyring, missing_keyring, process_keyring,
         rotate_master_key, unlock, unlock_existing,

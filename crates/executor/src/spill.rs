@@ -3,15 +3,14 @@
 //! A file holds blocks of LZ4-compressed Arrow IPC. It has no name in its folder, so the system takes it back when the
 //! run is dropped or the process ends in any way.
 
-use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use tidewater_chunk::{Chunk, from_ipc, to_ipc};
+use tidewater_disk::internal::encryption::TemporaryFile;
 use tidewater_types::FieldType;
 
 use crate::context::ExecContext;
@@ -192,7 +191,7 @@ pub fn spilling_writer(ctx: &ExecContext, schema: &[FieldType]) -> RunWriter {
 
 /// A file without a name, charged to the disk quota.
 pub(crate) struct TempFile {
-    file: File,
+    file: TemporaryFile,
     disk: MemoryReservation,
 }
 
@@ -206,7 +205,8 @@ impl TempFile {
     }
 
     pub(crate) fn create_in(store: &SpillStore) -> Result<TempFile, ExecError> {
-        let file = tempfile::tempfile_in(&store.folder).map_err(ExecError::Spill)?;
+        let file =
+            tempfile::tempfile_in(&store.folder).and_then(TemporaryFile::new).map_err(ExecError::Spill)?;
         metrics::counter!("tidewater_executor_spill_files_total").increment(1);
         tidewater_meter::record(|usage| usage.spill_files += 1);
         Ok(TempFile { file, disk: store.disk.reservation() })
@@ -216,17 +216,37 @@ impl TempFile {
         self.disk.bytes()
     }
 
+    /// Writes where nothing has been written.
     pub(crate) fn write_at(&mut self, offset: u64, bytes: &[u8]) -> Result<(), ExecError> {
+        self.write_generation(0, offset, bytes)
+    }
+
+    /// Writes where nothing has been written in this generation; see [`TemporaryFile`].
+    pub(crate) fn write_generation(
+        &mut self,
+        generation: u64,
+        offset: u64,
+        bytes: &[u8],
+    ) -> Result<(), ExecError> {
         if let Some(more) = (offset + bytes.len() as u64).checked_sub(self.len()) {
             self.disk.grow(more as usize).map_err(|_| ExecError::DiskQuotaExceeded)?;
         }
         metrics::counter!("tidewater_executor_spill_bytes_total").increment(bytes.len() as u64);
         tidewater_meter::record(|usage| usage.spill_bytes += bytes.len() as u64);
-        self.file.write_all_at(bytes, offset).map_err(ExecError::Spill)
+        self.file.write_all_at(bytes, offset, generation).map_err(ExecError::Spill)
     }
 
     pub(crate) fn read_at(&self, offset: u64, bytes: &mut [u8]) -> Result<(), ExecError> {
-        self.file.read_exact_at(bytes, offset).map_err(ExecError::Spill)
+        self.read_generation(0, offset, bytes)
+    }
+
+    pub(crate) fn read_generation(
+        &self,
+        generation: u64,
+        offset: u64,
+        bytes: &mut [u8],
+    ) -> Result<(), ExecError> {
+        self.file.read_exact_at(bytes, offset, generation).map_err(ExecError::Spill)
     }
 }
 

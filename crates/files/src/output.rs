@@ -50,7 +50,7 @@ impl Output {
             return Err(SqlError::with(ErrorCode::DupFieldname, &[name]));
         }
         let object = cx.interrupt.interruptible(storage::create(cx, location)).await.map_err(from_exec)??;
-        let file = object.file().try_clone().map_err(|error| cannot_write(object.name(), error))?;
+        let file = object.file().at(0);
         let (described, types) = columns
             .into_iter()
             .map(|(name, field_type)| {
@@ -138,7 +138,7 @@ impl FileSink for Output {
                 values.and_then(|values| self.writer.write(&values).map_err(|error| error.to_string()));
             written.map_err(|reason| cannot_write(self.object.name(), reason))?;
         }
-        if self.object.file().metadata().is_ok_and(|metadata| metadata.len() > self.object.quota()) {
+        if self.object.file().size().is_ok_and(|size| size > self.object.quota()) {
             return Err(cannot_write(self.object.name(), "it exceeds the quota for temporary files"));
         }
         Ok(())

@@ -4,12 +4,12 @@ mod local;
 #[cfg(feature = "s3")]
 mod s3;
 
-use std::fs::File;
 use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use tidewater_disk::internal::encryption::FileCursor;
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::unsupported;
 use tidewater_types::{ErrorCode, SqlError};
@@ -32,7 +32,7 @@ pub(crate) trait Object: Send + Sync {
     fn is_local(&self) -> bool;
 
     /// Opens the file, or a temporary copy of it, with a position of its own.
-    async fn open(&self) -> Result<File, SqlError>;
+    async fn open(&self) -> Result<FileCursor, SqlError>;
 
     async fn read(&self, range: Range<u64>) -> Result<Bytes, SqlError>;
 }
@@ -43,7 +43,7 @@ pub(crate) trait NewObject: Send {
     fn name(&self) -> &str;
 
     /// The temporary file that receives the contents.
-    fn file(&self) -> &File;
+    fn file(&self) -> &FileCursor;
 
     /// The most bytes that the temporary file may take.
     fn quota(&self) -> u64;

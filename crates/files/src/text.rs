@@ -44,8 +44,8 @@ pub(crate) async fn examine(
         });
         let columns = columns.collect::<Result<_, SqlError>>()?;
         let (options, warnings) = (reader.settled_options(), reader.layout().warnings.clone());
-        let first =
-            Reader::open(again, &options, Expected::Unknown).and_then(|mut reader| reader.next_batch());
+        let first = Reader::open_cancellable(again, &options, Expected::Unknown, &|| false)
+            .and_then(|mut reader| reader.next_batch());
         let rows = first.map_err(failed)?.map_or(0, |batch| estimate_rows(&batch, object.size()));
         let contents = Box::new(TextFile { object, options: Arc::new(options) });
         Ok(Examined { columns, rows, distinct: Vec::new(), warnings, contents })
@@ -87,7 +87,7 @@ impl Part for TextPart {
 
     async fn open(self: Box<Self>) -> Result<Box<dyn Chunks>, SqlError> {
         let Self { file: TextFile { object, options }, request, fields } = *self;
-        let reader = Reader::open(object.open().await?, &options, Expected::Unknown);
+        let reader = Reader::open_cancellable(object.open().await?, &options, Expected::Unknown, &|| false);
         let reader = reader.map_err(|error| invalid(object.name(), error))?;
         let output = |target: &Option<usize>| {
             let output = fields.iter().position(|field| field.is_some() && field == target)?;

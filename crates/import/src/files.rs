@@ -3,10 +3,10 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use tidewater_accounts::Rights;
 use tidewater_delimited::statement_file;
+use tidewater_disk::internal::encryption::FileCursor;
 use tidewater_statement::error::from_exec;
 use tidewater_statement::{Interrupt, StatementContext};
 use tidewater_tabular::{Expected, Options, Reader};
@@ -18,7 +18,7 @@ use crate::failure;
 #[derive(Clone)]
 pub(crate) struct Input {
     pub(crate) path: PathBuf,
-    pub(crate) upload: Option<Arc<File>>,
+    pub(crate) upload: Option<FileCursor>,
 }
 
 impl Input {
@@ -57,10 +57,10 @@ impl Input {
         interrupt: &Interrupt,
     ) -> Result<Reader, SqlError> {
         let file = match &self.upload {
-            Some(file) => file.try_clone(),
+            Some(file) => Ok(file.at(0)),
             // Opening a pipe could block forever.
             None if self.path.exists() && !self.path.is_file() => Err(io::Error::other("not a regular file")),
-            None => File::open(&self.path),
+            None => File::open(&self.path).map(FileCursor::plain),
         };
         let file = file.map_err(|error| not_found(&self.path, error))?;
         let reader = Reader::open_cancellable(file, options, expected, &|| interrupt.check().is_err());
@@ -72,8 +72,8 @@ impl Input {
     pub(crate) fn size(&self) -> u64 {
         self.upload
             .as_ref()
-            .map_or_else(|| self.path.metadata(), |file| file.metadata())
-            .map_or(0, |found| found.len())
+            .map_or_else(|| self.path.metadata().map(|found| found.len()), FileCursor::size)
+            .unwrap_or(0)
     }
 
     pub(crate) fn name(&self) -> impl std::fmt::Display {
@@ -99,7 +99,7 @@ fn not_found(path: &Path, reason: impl std::fmt::Display) -> SqlError {
 
 /// A temporary file that is subject to the quota for spilling.
 pub(crate) struct Scratch {
-    pub(crate) file: Arc<File>,
+    pub(crate) file: FileCursor,
     pub(crate) length: u64,
     pub(crate) quota: u64,
 }
@@ -109,7 +109,7 @@ impl Scratch {
         let (directory, quota) =
             cx.services.variables.spilling().unwrap_or((std::env::temp_dir().into(), u64::MAX));
         let file = std::fs::create_dir_all(&directory).and_then(|()| tempfile::tempfile_in(&directory));
-        Ok(Self { file: Arc::new(file.map_err(scratch_error)?), length: 0, quota })
+        Ok(Self { file: file.and_then(FileCursor::temporary).map_err(scratch_error)?, length: 0, quota })
     }
 
     pub(crate) fn append(&mut self, data: &[u8]) -> Result<(), SqlError> {
@@ -117,7 +117,7 @@ impl Scratch {
         if self.length > self.quota {
             return Err(scratch_error(io::ErrorKind::QuotaExceeded.into()));
         }
-        (&*self.file).write_all(data).map_err(scratch_error)
+        self.file.write_all(data).map_err(scratch_error)
     }
 }
 

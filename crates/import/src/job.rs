@@ -50,7 +50,7 @@ pub(crate) fn begin(
     job.upload = command.local.then(|| Scratch::new(cx)).transpose()?;
     job.inputs = match &job.upload {
         Some(upload) => {
-            vec![Input { path: command.path.clone().into(), upload: Some(Arc::clone(&upload.file)) }]
+            vec![Input { path: command.path.clone().into(), upload: Some(upload.file.at(0)) }]
         }
         None => Input::matching(cx, &command.path)?,
     };

@@ -6,14 +6,13 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
-use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::{self, AtomicU64};
 
 use tidewater_codec::Pairs;
+use tidewater_disk::internal::encryption::FileCursor;
 use tidewater_resource::internal::memory::{Budget, Class, Consumer, Pressure, budget};
 use tidewater_types::SqlError;
 
@@ -175,7 +174,7 @@ pub(crate) struct Runs {
 impl Runs {
     pub(crate) fn into_merges(self) -> Vec<Merge> {
         let merge = |unopened| Merge {
-            file: Arc::clone(&self.scratch.file),
+            file: self.scratch.file.at(0),
             unopened,
             heads: BinaryHeap::new(),
             last: None,
@@ -227,7 +226,7 @@ fn head_of(key: &[u8]) -> u128 {
 
 /// The entries of one stream in key order.
 pub(crate) struct Merge {
-    file: Arc<File>,
+    file: FileCursor,
     unopened: Vec<Range<u64>>,
     heads: BinaryHeap<Reverse<Box<Cursor>>>,
     /// The key and the origin of the previous entry.
@@ -298,7 +297,7 @@ impl Cursor {
     }
 
     /// Reads until the current entry is complete. Returns false at the end of the run.
-    fn load(&mut self, file: &File) -> Result<bool, MergeError> {
+    fn load(&mut self, file: &FileCursor) -> Result<bool, MergeError> {
         while Entry::first(&self.buffer[self.position..]).is_none() {
             if self.unread.is_empty() {
                 return Ok(false);
@@ -342,7 +341,8 @@ mod tests {
 
     #[tokio::test]
     async fn merged_runs_equal_a_sorted_map_and_reveal_distant_duplicates() {
-        let scratch = Scratch { file: Arc::new(tempfile::tempfile().unwrap()), length: 0, quota: u64::MAX };
+        let scratch =
+            Scratch { file: FileCursor::plain(tempfile::tempfile().unwrap()), length: 0, quota: u64::MAX };
         let budget = Box::leak(Box::new(Budget::new()));
         budget.set_limit(64 << 20);
         let (mut sorter, mut model) = (Sorter::new(scratch, 2, budget), BTreeMap::new());

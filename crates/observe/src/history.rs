@@ -5,12 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::{self, BufReader, BufWriter, Write};
+use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 use parking_lot::Mutex;
+use tidewater_disk::internal::encryption::{self, log_keyring};
 use tidewater_sysvars::GlobalRecording;
 
 use crate::Window;
@@ -90,8 +91,7 @@ impl History {
         match (stored, self.path(begin)) {
             (Some(Stored::Plain(window)), _) => Ok(Some(Window::clone(&window))),
             (Some(Stored::Compressed(bytes)), _) => decode(&bytes).map(Some),
-            (Some(Stored::File { .. }), Some(path)) => match fs::read(&path).and_then(|bytes| decode(&bytes))
-            {
+            (Some(Stored::File { .. }), Some(path)) => match read(&path).and_then(|bytes| decode(&bytes)) {
                 Ok(window) => Ok(Some(window)),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
                 Err(error) => Err(io::Error::new(error.kind(), format!("{}: {error}", path.display()))),
@@ -150,10 +150,21 @@ impl Stored {
 fn save(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_file_name("summary.tmp");
     // No fsync, which would compete with commits. The checksum detects what a power failure leaves.
-    let written = tidewater_disk::create_private_file(&temporary)?.write_all(bytes);
+    let written = encryption::File::create_with(&temporary, log_keyring(path)?.as_deref())?.write_all(bytes);
     written.and_then(|()| fs::rename(&temporary, path)).inspect_err(|_| {
         let _ = fs::remove_file(&temporary);
     })
+}
+
+/// A log directory can have files from before and after encryption was enabled.
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = fs::read(path)?;
+    if encryption::is_encrypted(&bytes) {
+        let keyring = log_keyring(path)?.ok_or_else(|| encryption::missing_keyring(path))?;
+        bytes.clear();
+        encryption::File::open_with(path, Some(&keyring))?.read_to_end(&mut bytes)?;
+    }
+    Ok(bytes)
 }
 
 fn encode(window: &Window) -> io::Result<Vec<u8>> {

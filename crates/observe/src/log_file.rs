@@ -7,6 +7,9 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tidewater_disk::internal::encryption::{Keyring, log_keyring, seal_line};
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 const ROTATED_FILES_MAX: usize = 3;
@@ -47,6 +50,7 @@ impl Log {
         if path.with_file_name("CURRENT").exists() {
             return Err(io::Error::other("the directory belongs to a storage engine"));
         }
+        log_keyring(path)?;
         (0..=ROTATED_FILES_MAX).try_for_each(|age| self.open_existing(&rotated(path, age)).map(drop))?;
         File::options().read(true).append(true).create(true).mode(0o600).open(path)
     }
@@ -78,6 +82,7 @@ pub(crate) struct LogFile {
     log: Log,
     path: PathBuf,
     file: File,
+    keyring: Option<Arc<Keyring>>,
 }
 
 impl LogFile {
@@ -93,7 +98,7 @@ impl LogFile {
             // A crash tore the last entry.
             file.write_all(b"\n")?;
         }
-        Ok(Self { log, path: path.to_owned(), file })
+        Ok(Self { log, path: path.to_owned(), file, keyring: log_keyring(path)? })
     }
 
     pub fn path(&self) -> &Path {
@@ -102,6 +107,9 @@ impl LogFile {
 
     /// Appends the whole entry or nothing.
     pub fn append(&mut self, entry: &str) -> io::Result<()> {
+        let keyring = self.keyring.as_deref().filter(|_| !entry.is_empty());
+        let sealed = keyring.map(|keyring| seal_line(keyring, entry.as_bytes())).transpose()?;
+        let entry = sealed.as_deref().unwrap_or(entry);
         // The length is not cached, because an operator may truncate the file.
         let mut length = self.file.metadata()?.len();
         if length + entry.len() as u64 > FILE_BYTES_MAX {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use tidewater_disk::internal::encryption::log_keyring;
 use tidewater_sysvars::{GlobalVariables, is_log_file_name};
 use tokio::sync::oneshot;
 
@@ -70,14 +71,15 @@ impl Logs {
     }
 
     pub async fn read_slow(&self, ends: RangeInclusive<i64>) -> SlowLogReader {
-        let mut files = Vec::new();
+        let (mut files, mut keyring) = (Vec::new(), None);
         if let Some(path) = self.path(Log::Slow) {
+            keyring = log_keyring(&path).ok().flatten();
             let (reply, opened) = oneshot::channel();
             self.send(Request::ReadSlowLog(path, reply));
             files = opened.await.unwrap_or_default();
         }
         let in_memory = if files.is_empty() { self.slow.lock().to_vec() } else { Vec::new() };
-        SlowLogReader::new(ends, in_memory, files)
+        SlowLogReader::new(ends, in_memory, files, keyring)
     }
 
     /// Returns the path for a file name, or `None` if that requires a directory and there is none.

@@ -14,6 +14,7 @@
 //! No text from a client can start a line that a tool would take for a header: names are percent-encoded, plan lines
 //! have a prefix, and the statement's continuation lines are indented by a tab.
 
+use std::borrow::Cow;
 use std::fmt::{self, Display};
 use std::fs::File;
 use std::io;
@@ -22,6 +23,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use tidewater_disk::internal::encryption::{Keyring, SEALED_LINE_START, unseal_line};
 use tidewater_sysvars::GlobalRecording;
 
 use crate::text::{self, single_line};
@@ -197,11 +199,17 @@ pub struct SlowLogReader {
     files: Vec<(File, u64)>,
     /// The end of an entry that starts in the unread part.
     partial: Vec<u8>,
+    keyring: Option<Arc<Keyring>>,
 }
 
 impl SlowLogReader {
-    pub(crate) fn new(ends: RangeInclusive<i64>, in_memory: Vec<Arc<str>>, files: Vec<(File, u64)>) -> Self {
-        Self { ends, in_memory, files, partial: Vec::new() }
+    pub(crate) fn new(
+        ends: RangeInclusive<i64>,
+        in_memory: Vec<Arc<str>>,
+        files: Vec<(File, u64)>,
+        keyring: Option<Arc<Keyring>>,
+    ) -> Self {
+        Self { ends, in_memory, files, partial: Vec::new(), keyring }
     }
 
     fn parse<'a>(&self, entries: impl Iterator<Item = &'a str>) -> Vec<SlowQuery> {
@@ -218,8 +226,15 @@ impl SlowLogReader {
         file.read_exact_at(&mut block, start)?;
         block.extend(partial);
         let (mut rest, mut entries) = (&block[..], Vec::new());
-        for position in memchr::memmem::rfind_iter(&block, ENTRY_START) {
-            entries.extend(std::str::from_utf8(&rest[position + 1..]));
+        for position in memchr::memmem::rfind_iter(&block, "\n# ") {
+            let entry = &rest[position + 1..];
+            if entry.starts_with(SEALED_LINE_START.as_bytes()) {
+                entries.extend(self.unseal(entry).map(Cow::Owned));
+            } else if rest[position..].starts_with(ENTRY_START.as_bytes()) {
+                entries.extend(std::str::from_utf8(entry).map(Cow::Borrowed));
+            } else {
+                continue;
+            }
             rest = &rest[..position];
         }
         // Entries are only roughly in order, so one that is too old does not end the search.
@@ -228,7 +243,13 @@ impl SlowLogReader {
             self.files.push((file, start));
             self.partial = rest.to_vec();
         }
-        Ok(self.parse(entries.into_iter()))
+        Ok(self.parse(entries.iter().map(|entry| &**entry)))
+    }
+
+    /// Skips an entry that is torn, or that was written with the keys of another directory.
+    fn unseal(&self, lines: &[u8]) -> Option<String> {
+        let line = lines.split(|byte| *byte == b'\n').next()?;
+        String::from_utf8(unseal_line(self.keyring.as_deref()?, line).ok()?).ok()
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{self, File},
+    fs,
     io::{self, BufReader, Read, Write},
     path::{Path, PathBuf},
     sync::{
@@ -16,6 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tidewater_disk::internal::encryption::File;
 
 use crate::machine::{MachineError, Pieces};
 
@@ -260,7 +261,7 @@ impl Spooling {
             end[..4].copy_from_slice(&END.to_le_bytes());
             end[4..].copy_from_slice(&count.to_le_bytes());
             file.write_all(&end).and_then(|()| file.sync_all()).map_err(failed("sync", &path))?;
-            let folder_file = File::open(folder).map_err(failed("open the directory of", folder))?;
+            let folder_file = fs::File::open(folder).map_err(failed("open the directory of", folder))?;
             folder_file.sync_all().map_err(failed("sync the directory of", folder))?;
         }
         Ok(Spooled { kept })

@@ -3,12 +3,11 @@
 //! The transaction is applied only once it has been read to its end. A conflict can therefore be retried, and a
 //! rollback to a savepoint only shortens the file.
 
-use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io;
 
-use parking_lot::Mutex;
 use tidewater_binlog_client::RowsEvent;
 use tidewater_binlog_client::internal::{pack_rows, unpack_rows};
+use tidewater_disk::internal::encryption::TemporaryFile;
 use tidewater_statement::Services;
 use tidewater_types::SqlError;
 
@@ -24,7 +23,9 @@ pub(crate) struct Step {
 
 #[derive(Debug)]
 pub(crate) struct Spool {
-    file: Mutex<File>,
+    file: TemporaryFile,
+    /// Each segment is written in a new generation, because a rollback reuses the end of the file.
+    generation: u64,
     bytes_max: u64,
     segments: Vec<Segment>,
 }
@@ -33,6 +34,7 @@ pub(crate) struct Spool {
 #[derive(Debug)]
 struct Segment {
     start: u64,
+    generation: u64,
     len: usize,
     step_count: usize,
     last_step: u64,
@@ -43,8 +45,8 @@ impl Spool {
     pub(crate) fn create(services: &Services) -> Result<Self, SqlError> {
         let (directory, bytes_max) =
             services.variables.spilling().unwrap_or_else(|| (std::env::temp_dir().into(), u64::MAX));
-        let file = tempfile::tempfile_in(directory).map_err(failure)?;
-        Ok(Self { file: Mutex::new(file), bytes_max, segments: Vec::new() })
+        let file = tempfile::tempfile_in(directory).and_then(TemporaryFile::new).map_err(failure)?;
+        Ok(Self { file, generation: 0, bytes_max, segments: Vec::new() })
     }
 
     pub(crate) fn segment_count(&self) -> usize {
@@ -71,9 +73,9 @@ impl Spool {
     }
 
     pub(crate) fn read(&self, segment: usize) -> Result<Vec<Step>, SqlError> {
-        let Segment { start, len, step_count, .. } = self.segments[segment];
-        let (mut bytes, mut file) = (vec![0; len], self.file.lock());
-        file.seek(SeekFrom::Start(start)).and_then(|_| file.read_exact(&mut bytes)).map_err(failure)?;
+        let Segment { start, generation, len, step_count, .. } = self.segments[segment];
+        let mut bytes = vec![0; len];
+        self.file.read_exact_at(&mut bytes, start, generation).map_err(failure)?;
         let (numbers, events) = bytes.split_at(3 * size_of::<u64>() * step_count);
         let events = unpack_rows(events).map_err(fatal)?;
         if events.len() != step_count {
@@ -107,10 +109,11 @@ impl Spool {
         if start + bytes.len() as u64 > self.bytes_max {
             return Err(fatal("the transaction's row events exceed tidewater_tmp_storage_quota"));
         }
-        let file = self.file.get_mut();
-        file.seek(SeekFrom::Start(start)).and_then(|_| file.write_all(&bytes)).map_err(failure)?;
+        self.generation += 1;
+        self.file.write_all_at(&bytes, start, self.generation).map_err(failure)?;
         self.segments.push(Segment {
             start,
+            generation: self.generation,
             len: bytes.len(),
             step_count: steps.len(),
             last_step: steps.last().map_or(0, |step| step.number),

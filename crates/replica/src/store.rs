@@ -2,6 +2,7 @@
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tidewater_backup::internal::REPLICA_CHANNELS as CHANNELS;
 use tidewater_codec::{Key, meta_key};
 use tidewater_statement::error::from_txn;
 use tidewater_txn::{Transaction, TxnClient, TxnKind, TxnOptions};
@@ -15,7 +16,6 @@ pub(crate) const CHANNELS_MAX: usize = 64;
 pub(crate) const WORKERS_MAX: u8 = 16;
 /// The first byte of every record.
 const FORMAT_VERSION: u8 = 1;
-const CHANNELS: &[u8] = b"ReplicaChannels";
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Channel {

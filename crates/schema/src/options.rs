@@ -36,7 +36,10 @@ pub(crate) fn warn_of_options(
                 warn_without_effect(cx, &name.to_uppercase())
             }
             TableOption::Other { name, value }
-                if matches!((name.as_str(), value.to_lowercase().as_str()), ("encryption", "n") | ("encrypted", "no")) =>
+                if matches!(
+                    (name.as_str(), value.to_lowercase().as_str()),
+                    ("encryption", "n") | ("encrypted", "no")
+                ) =>
             {
                 warn_if_encrypted(cx)
             }
@@ -63,7 +66,10 @@ pub(crate) fn warn_of_actions(cx: &StatementContext, host: &dyn SchemaHost, alte
 }
 
 pub(crate) fn warn_of_database_options(cx: &StatementContext, options: &[DatabaseOption]) {
-    if options.iter().any(|it| matches!(it, DatabaseOption::Encryption(value) if value.eq_ignore_ascii_case("n"))) {
+    if options
+        .iter()
+        .any(|it| matches!(it, DatabaseOption::Encryption(value) if value.eq_ignore_ascii_case("n")))
+    {
         warn_if_encrypted(cx);
     }
 }

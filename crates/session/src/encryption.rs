@@ -32,9 +32,13 @@ const NO_BINLOG_KEY: ErrorDefinition = ErrorDefinition::new(
     b"HY000",
     "Unable to recover binlog encryption master key; encryption at rest is not enabled on every node",
 );
-const BINLOG_NOT_ENCRYPTED: ErrorDefinition =
-    ErrorDefinition::new(3805, b"HY000", "Cannot rotate binary log master key when 'binlog-encryption' is off.");
-const ROTATION_FAILED: ErrorDefinition = ErrorDefinition::new(3185, b"HY000", "Cannot rotate the master key: %s");
+const BINLOG_NOT_ENCRYPTED: ErrorDefinition = ErrorDefinition::new(
+    3805,
+    b"HY000",
+    "Cannot rotate binary log master key when 'binlog-encryption' is off.",
+);
+const ROTATION_FAILED: ErrorDefinition =
+    ErrorDefinition::new(3185, b"HY000", "Cannot rotate the master key: %s");
 
 /// Updates the variables that report encryption.
 pub(crate) async fn refresh(db: &Database) -> Result<(), SqlError> {
@@ -77,14 +81,16 @@ impl CommandHandler for KeyRotation {
             _ => ("SUPER or ENCRYPTION_KEY_ADMIN", NO_MASTER_KEY),
         };
         cx.require_admin(privilege)?;
-        let key_id = || encryption::master_keys().map(|keys| keys.id());
-        let Some(old) = key_id() else { return Err(without_key.with(&[])) };
+        if !encryption::is_active() {
+            return Err(without_key.with(&[]));
+        }
         // The key's source can be a command.
         let rotated = tokio::task::spawn_blocking(encryption::rotate_master_key).await;
-        rotated.map_err(|error| ROTATION_FAILED.with(&[&error]))?.map_err(|error| ROTATION_FAILED.with(&[&error]))?;
+        let rotated = rotated.map_err(|error| ROTATION_FAILED.with(&[&error]))?;
         // MySQL generates the new key itself, so a script written for it would otherwise rotate nothing in silence.
-        if key_id().as_ref() == Some(&old) {
-            return Err(ROTATION_FAILED.with(&[&format!("its source still has key {old}; put a new key there first")]));
+        if !rotated.map_err(|error| ROTATION_FAILED.with(&[&error]))? {
+            return Err(ROTATION_FAILED
+                .with(&[&"its source still provides the current key; put a new key there first"]));
         }
         if db.ddl().is_one_of_several() {
             let message = "The master key was rotated on this node only; repeat this on the other nodes";

@@ -1,8 +1,8 @@
 //! Recognizes compressed and binary files by their first bytes.
 
-use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Seek};
 
+use tidewater_disk::internal::encryption::FileCursor;
 use zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer};
 
 use crate::Error;
@@ -15,25 +15,21 @@ const BUFFER_BYTES: usize = 128 << 10;
 
 pub(crate) type Stream = Box<dyn Read + Send>;
 
-pub(crate) fn is_parquet(mut file: &File) -> Result<bool, Error> {
-    file.rewind()?;
+pub(crate) fn is_parquet(file: &FileCursor) -> Result<bool, Error> {
+    let mut file = file.at(0);
     let start = signature(&mut file)?;
     // An encrypted file has other letters at both ends.
     let is_encrypted = start.starts_with(b"PARE") && start.len() > 8 && {
         file.seek(io::SeekFrom::End(-4))?;
         signature(&mut file)? == b"PARE"
     };
-    file.rewind()?;
     Ok(begins_parquet(&start) || is_encrypted)
 }
 
 /// Returns the decompressed content of a text file from its beginning, and the name of the compression.
-pub(crate) fn open(file: &File) -> Result<(Stream, Option<&'static str>), Error> {
-    let mut file = file.try_clone()?;
-    file.rewind()?;
-    let start = signature(&mut file)?;
-    file.rewind()?;
-    let file = BufReader::with_capacity(BUFFER_BYTES, file);
+pub(crate) fn open(file: &FileCursor) -> Result<(Stream, Option<&'static str>), Error> {
+    let start = signature(&mut file.at(0))?;
+    let file = BufReader::with_capacity(BUFFER_BYTES, file.at(0));
     let (mut stream, compression): (Stream, _) = match start[..] {
         [0x1f, 0x8b, ..] => Decompressed::boxed("gzip", flate2::bufread::MultiGzDecoder::new(file)),
         [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
@@ -125,13 +121,13 @@ impl<R: Read> Read for Decompressed<R> {
 }
 
 struct Zstandard {
-    input: BufReader<File>,
+    input: BufReader<FileCursor>,
     context: DCtx<'static>,
     is_within_frame: bool,
 }
 
 impl Zstandard {
-    fn new(input: BufReader<File>) -> io::Result<Self> {
+    fn new(input: BufReader<FileCursor>) -> io::Result<Self> {
         let mut context = DCtx::create();
         context.set_parameter(DParameter::WindowLogMax(WINDOW_BITS_MAX)).map_err(zstandard_error)?;
         Ok(Self { input, context, is_within_frame: false })

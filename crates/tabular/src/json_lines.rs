@@ -4,9 +4,10 @@ mod keys;
 mod scan;
 
 use std::collections::HashMap;
-use std::fs::File;
 
 pub(crate) use self::keys::Key;
+use tidewater_disk::internal::encryption::FileCursor;
+
 use self::scan::Shape;
 pub use self::scan::json_column_alters;
 use crate::columns::COLUMNS_MAX;
@@ -52,7 +53,7 @@ pub(crate) fn is_json(text: &[u8]) -> bool {
 
 impl JsonRows {
     pub(crate) fn open(
-        file: &File,
+        file: &FileCursor,
         text: Text,
         options: &Options,
         expected: Expected<'_>,

@@ -11,6 +11,7 @@ mod meaning;
 mod nested;
 mod pages;
 mod schema;
+mod source;
 mod values;
 pub(crate) mod write;
 
@@ -24,13 +25,14 @@ pub mod parts {
     pub use super::values::{Conversion, Losses, Nanoseconds, NonFinite};
 }
 
-use std::fs::File;
 use std::sync::Arc;
 
 use parquet::errors::ParquetError;
 use parquet::file::metadata::ParquetMetaData;
+use tidewater_disk::internal::encryption::FileCursor;
 
 use self::parts::{Conversion, Field, FieldReader, Losses, Meaning};
+use self::source::Source;
 use crate::reader::RowSource;
 use crate::{Batch, Error, Expected, Kind, Layout, Options};
 
@@ -38,10 +40,11 @@ use crate::{Batch, Error, Expected, Kind, Layout, Options};
 const READ_ROWS: usize = 64;
 
 pub(crate) fn open(
-    file: File,
+    file: FileCursor,
     options: &Options,
     expected: Expected<'_>,
 ) -> Result<(Layout, Box<dyn RowSource>), Error> {
+    let file = Source(file);
     let metadata = parts::read_metadata(&file)?;
     let fields = parts::fields(&metadata)?;
     let conversion = Conversion { time_zone: options.time_zone.clone(), ..options.parquet.clone() };
@@ -109,7 +112,7 @@ impl From<ParquetError> for Error {
 }
 
 struct ParquetRows {
-    file: Arc<File>,
+    file: Arc<Source>,
     metadata: ParquetMetaData,
     conversion: Conversion,
     columns: Vec<Column>,

@@ -3,6 +3,8 @@
 use std::fs::File;
 use std::sync::Arc;
 
+use tidewater_disk::internal::encryption::FileCursor;
+
 use crate::csv::CsvRows;
 use crate::infer::{Evidence, Inference, Override};
 use crate::json_lines::{self, JsonRows, Key};
@@ -68,13 +70,13 @@ pub struct Reader {
 impl Reader {
     /// Examines the beginning of a file, and the keys of JSON Lines. Text can be compressed.
     pub fn open(file: File, options: &Options, expected: Expected<'_>) -> Result<Self, Error> {
-        Self::open_cancellable(file, options, expected, &|| false)
+        Self::open_cancellable(FileCursor::plain(file), options, expected, &|| false)
     }
 
     /// Like [`Self::open`], which can take as long as reading the file if that is JSON Lines.
     #[doc(hidden)]
     pub fn open_cancellable(
-        file: File,
+        file: FileCursor,
         options: &Options,
         expected: Expected<'_>,
         is_cancelled: &dyn Fn() -> bool,
@@ -182,7 +184,7 @@ impl Reader {
 type Opened = (Layout, Box<dyn RowSource>);
 
 fn open_format(
-    file: File,
+    file: FileCursor,
     options: &Options,
     expected: Expected<'_>,
     is_cancelled: &dyn Fn() -> bool,

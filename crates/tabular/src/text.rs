@@ -2,12 +2,13 @@
 
 mod charset;
 
-use std::fs::File;
 use std::io::Read;
 
 use encoding_rs::{DecoderResult, Encoding, UTF_8};
 
 pub(crate) use self::charset::Charset;
+use tidewater_disk::internal::encryption::FileCursor;
+
 use crate::input::{self, Stream};
 use crate::{Error, Options};
 
@@ -43,7 +44,7 @@ enum Decoder {
 
 impl Text {
     /// Opens a file at its beginning.
-    pub(crate) fn open(file: &File, options: &Options) -> Result<Self, Error> {
+    pub(crate) fn open(file: &FileCursor, options: &Options) -> Result<Self, Error> {
         let (mut input, compression) = input::open(file)?;
         let raw = read(&mut input)?;
         let known =

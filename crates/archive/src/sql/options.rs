@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use tidewater_backup::Progress;
 use tidewater_codec::TimeStamp;
+use tidewater_disk::internal::encryption;
 use tidewater_parser::ast::ArchiveClause;
 use tidewater_statement::StatementContext;
 
@@ -25,19 +26,24 @@ impl<'a> Options<'a> {
         let mut values: BTreeMap<&str, &str> =
             clause.options.iter().map(|(name, value)| (&**name, &**value)).collect();
         let key_file = values.remove("ENCRYPTION_KEYFILE");
-        let method = if key_file.is_some() { "aes256-gcm" } else { "plaintext" };
-        if values.remove("ENCRYPTION_METHOD").is_some_and(|given| !given.eq_ignore_ascii_case(method)) {
-            return Err(invalid(
-                "the only ENCRYPTION_METHOD is 'aes256-gcm', which requires ENCRYPTION_KEYFILE",
-            ));
-        }
+        let is_plaintext = match values.remove("ENCRYPTION_METHOD").map(str::to_lowercase).as_deref() {
+            None => false,
+            Some("plaintext") if key_file.is_none() => true,
+            Some("aes256-gcm") if key_file.is_some() || encryption::is_active() => false,
+            Some(_) => {
+                return Err(invalid(
+                    "ENCRYPTION_METHOD is 'aes256-gcm', which requires ENCRYPTION_KEYFILE or a master key, or \
+                     'plaintext' without a key file",
+                ));
+            }
+        };
         if let Some(name) = values.keys().find(|name| !allowed.contains(name)) {
             return Err(invalid(format!(
                 "unknown option {name:.32}; use ENCRYPTION_KEYFILE, {}",
                 allowed.join(", ")
             )));
         }
-        let location = Location::parse(&clause.url, key_file.map(Into::into))?;
+        let location = Location { is_plaintext, ..Location::parse(&clause.url, key_file.map(Into::into))? };
         if location.uses_host() {
             cx.privileges.check_restricted("RESTRICTED_PRIV_ADMIN")?;
         }

@@ -122,7 +122,7 @@ async fn backup(options: &Options<'_>, scope: &Scope, transfer: &Transfer<'_>) -
     // A mistyped name must not become the scope of a new archive.
     scope.require(&SchemaImage::read(&client.snapshot(StartTs::new(until))).await?)?;
     let origin = Origin { cluster_id: client.cluster_id().await?, scope: scope.clone() };
-    let archive = &Archive::open_or_create(location, &origin).await?;
+    let archive = &Archive::open_or_create(client, location, &origin).await?;
     let segment = if is_incremental { increment(archive, base, until).await? } else { Segment::full(until) };
     Capture { client, archive, transfer, segment }.backup().await.map_err(|error| match error {
         ArchiveError::Backup(BackupError::Collected { .. }) if is_incremental => invalid(

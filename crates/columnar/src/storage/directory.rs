@@ -2,14 +2,15 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
-use tidewater_disk::{create_private_directory, create_private_file};
+use tidewater_disk::create_private_directory;
+use tidewater_disk::internal::encryption::{self, Keyring};
 
 use super::{PendingFile, Storage, StoredFile, check_name};
 
@@ -24,6 +25,7 @@ const DESCRIPTOR_LIMIT_DIVISOR: u64 = 16;
 /// read, which fails with [`io::ErrorKind::ResourceBusy`] if no descriptor is free.
 pub struct DirectoryStorage {
     path: PathBuf,
+    keyring: Option<Arc<Keyring>>,
     pending_ids: AtomicU64,
     /// Cloned for each descriptor that is held.
     descriptors: Arc<()>,
@@ -31,7 +33,7 @@ pub struct DirectoryStorage {
 }
 
 struct Pending {
-    file: BufWriter<File>,
+    file: BufWriter<encryption::File>,
     directory: PathBuf,
     temporary: PathBuf,
     target: PathBuf,
@@ -43,8 +45,8 @@ struct Stored {
 }
 
 enum Access {
-    Held { file: File, _counted: Arc<()> },
-    ByPath { path: PathBuf, inode: u64 },
+    Held { file: encryption::File, _counted: Arc<()> },
+    ByPath { path: PathBuf, inode: u64, keyring: Option<Arc<Keyring>> },
 }
 
 impl DirectoryStorage {
@@ -52,6 +54,7 @@ impl DirectoryStorage {
     pub fn new(path: &Path) -> io::Result<Self> {
         let storage = Self {
             path: std::path::absolute(path)?,
+            keyring: encryption::keyring(path)?,
             pending_ids: 0.into(),
             descriptors: Arc::default(),
             descriptors_max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
@@ -81,20 +84,21 @@ impl Storage for DirectoryStorage {
         create_private_directory(&self.path)?;
         let temporary =
             self.path.join(format!("{PENDING_PREFIX}{}", self.pending_ids.fetch_add(1, Ordering::Relaxed)));
-        let file = BufWriter::with_capacity(WRITE_BUFFER_BYTES, create_private_file(&temporary)?);
+        let file = encryption::File::create_with(&temporary, self.keyring.as_deref())?;
+        let file = BufWriter::with_capacity(WRITE_BUFFER_BYTES, file);
         Ok(Box::new(Pending { file, directory: self.path.clone(), temporary, target }))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn StoredFile>> {
         let path = self.path_of(name)?;
-        let file = File::open(&path)?;
-        let metadata = file.metadata()?;
+        let file = encryption::File::decrypt(File::open(&path)?, self.keyring.as_deref())?;
+        let size = file.len()?;
         let access = if Arc::strong_count(&self.descriptors) as u64 <= self.descriptors_max {
             Access::Held { file, _counted: Arc::clone(&self.descriptors) }
         } else {
-            Access::ByPath { path, inode: metadata.ino() }
+            Access::ByPath { path, inode: file.as_std().metadata()?.ino(), keyring: self.keyring.clone() }
         };
-        Ok(Box::new(Stored { access, size: metadata.len() }))
+        Ok(Box::new(Stored { access, size }))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -146,7 +150,10 @@ impl StoredFile for Stored {
     fn read_at(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
         match &self.access {
             Access::Held { file, .. } => file.read_exact_at(bytes, offset),
-            Access::ByPath { path, inode } => reopen(path, *inode)?.read_exact_at(bytes, offset),
+            Access::ByPath { path, inode, keyring } => {
+                encryption::File::decrypt(reopen(path, *inode)?, keyring.as_deref())?
+                    .read_exact_at(bytes, offset)
+            }
         }
     }
 }

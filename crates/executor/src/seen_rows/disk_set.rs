@@ -16,7 +16,7 @@ const PAGE_BYTES: usize = 2048;
 /// The hash is keyed at random, so that no input can fill a page with one value of it.
 pub(super) struct DiskSet<S = RandomState> {
     hasher: S,
-    /// The pages by the highest hash that each covers.
+    /// The pages by the highest hash that each covers, which is also their generation in the file.
     directory: BTreeMap<u64, Page>,
     pages: TempFile,
     log: Log,
@@ -41,9 +41,9 @@ impl<S: BuildHasher + Default> DiskSet<S> {
     /// Whether the string is new.
     pub(super) fn insert(&mut self, key: &[u8]) -> Result<bool, ExecError> {
         let hash = self.hasher.hash_one(key);
-        let (_, page) = self.directory.range_mut(hash..).next().expect("the last page has no end");
+        let (&highest, page) = self.directory.range_mut(hash..).next().expect("the last page has no end");
         let mut bytes = [0; PAGE_BYTES];
-        self.pages.read_at(page.offset, &mut bytes[..page.used])?;
+        self.pages.read_generation(highest, page.offset, &mut bytes[..page.used])?;
         for (known, offset) in bytes[..page.used].as_chunks().0.iter().map(parse) {
             if known == hash && self.log.has_at(offset, key)? {
                 return Ok(false);
@@ -51,16 +51,17 @@ impl<S: BuildHasher + Default> DiskSet<S> {
         }
         let entry = (u128::from(hash) << 64 | u128::from(self.log.append(key)?)).to_be_bytes();
         if page.used + ENTRY_BYTES < PAGE_BYTES {
-            self.pages.write_at(page.offset + page.used as u64, &entry)?;
+            self.pages.write_generation(highest, page.offset + page.used as u64, &entry)?;
             page.used += ENTRY_BYTES;
             return Ok(true);
         }
         bytes[page.used..].copy_from_slice(&entry);
         let (border, lower, upper) = halve(&mut bytes);
-        self.pages.write_at(page.offset, upper)?;
-        page.used = upper.len();
-        let offset = (self.directory.len() * PAGE_BYTES) as u64;
-        self.pages.write_at(offset, lower)?;
+        // The lower half stays, because its highest hash is a generation that this place has not had.
+        let (offset, end) = (page.offset, (self.directory.len() * PAGE_BYTES) as u64);
+        self.pages.write_generation(border, offset, lower)?;
+        self.pages.write_generation(highest, end, upper)?;
+        self.directory.insert(highest, Page { offset: end, used: upper.len() });
         self.directory.insert(border, Page { offset, used: lower.len() });
         Ok(true)
     }

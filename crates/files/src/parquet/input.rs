@@ -1,15 +1,13 @@
 //! The bytes of a Parquet file, for readers that cannot wait.
 
-use std::fs::File;
-use std::io::{self, BufReader, Cursor, Read};
+use std::io::{BufReader, Cursor, Read};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use parquet::errors::{ParquetError, Result};
 use parquet::file::reader::{ChunkReader, Length};
+use tidewater_disk::internal::encryption::FileCursor;
 use tidewater_types::SqlError;
 
 use crate::storage::Object;
@@ -28,7 +26,7 @@ pub(super) struct Input {
 
 enum Source {
     /// Is read by position, because the readers of several columns share it.
-    Local(Arc<File>),
+    Local(FileCursor),
     /// The fetched ranges of a remote file, with their offsets.
     Fetched(Vec<(u64, Bytes)>),
 }
@@ -37,7 +35,7 @@ impl Input {
     /// Makes these ranges readable.
     pub(super) async fn open(object: &dyn Object, ranges: Vec<Range<u64>>) -> Result<Self, SqlError> {
         let source = if object.is_local() {
-            Source::Local(Arc::new(object.open().await?))
+            Source::Local(object.open().await?)
         } else {
             let starts: Vec<_> = ranges.iter().map(|range| range.start).collect();
             let requests: Vec<_> = ranges.into_iter().map(|range| object.read(range)).collect();
@@ -85,9 +83,7 @@ impl ChunkReader for Input {
 
     fn get_read(&self, start: u64) -> Result<Self::T> {
         Ok(match &self.source {
-            Source::Local(file) => {
-                Box::new(BufReader::with_capacity(HEADER_BYTES, At(Arc::clone(file), start)))
-            }
+            Source::Local(file) => Box::new(BufReader::with_capacity(HEADER_BYTES, file.at(start))),
             Source::Fetched(pieces) => Box::new(Cursor::new(fetched(pieces, start)?)),
         })
     }
@@ -108,14 +104,5 @@ impl ChunkReader for Input {
                 (length <= bytes.len()).then(|| bytes.slice(..length)).ok_or_else(outside)
             }
         }
-    }
-}
-
-/// A file and a position.
-struct At(Arc<File>, u64);
-
-impl Read for At {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read_at(buffer, self.1).inspect(|count| self.1 += *count as u64)
     }
 }

@@ -3,7 +3,7 @@
 use std::fs::{File, Metadata, Permissions};
 use std::io::ErrorKind;
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tempfile::NamedTempFile;
 use tidewater_delimited::statement_file;
+use tidewater_disk::internal::encryption::FileCursor;
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::from_exec;
 use tidewater_types::SqlError;
@@ -105,10 +106,10 @@ impl Object for LocalFile {
         true
     }
 
-    async fn open(&self) -> Result<File, SqlError> {
+    async fn open(&self) -> Result<FileCursor, SqlError> {
         match self.path.metadata() {
             Ok(metadata) if Version::of(&metadata) != self.version => Err(changed(&self.name)),
-            _ => File::open(&self.path).map_err(|error| not_found(&self.name, error)),
+            _ => File::open(&self.path).map(FileCursor::plain).map_err(|error| not_found(&self.name, error)),
         }
     }
 
@@ -126,6 +127,7 @@ struct NewFile {
     name: String,
     path: PathBuf,
     file: NamedTempFile,
+    cursor: FileCursor,
 }
 
 pub(super) fn create(cx: &StatementContext, name: &str) -> Result<Box<dyn NewObject>, SqlError> {
@@ -136,7 +138,8 @@ pub(super) fn create(cx: &StatementContext, name: &str) -> Result<Box<dyn NewObj
     // MySQL gives its files this mode.
     let file = tempfile::Builder::new().permissions(Permissions::from_mode(0o640)).tempfile_in(directory);
     let file = file.map_err(|error| cannot_write(name, error.kind()))?;
-    Ok(Box::new(NewFile { name: name.to_owned(), path, file }))
+    let cursor = FileCursor::plain(file.as_file().try_clone().map_err(|error| cannot_write(name, error))?);
+    Ok(Box::new(NewFile { name: name.to_owned(), path, file, cursor }))
 }
 
 #[async_trait]
@@ -145,8 +148,8 @@ impl NewObject for NewFile {
         &self.name
     }
 
-    fn file(&self) -> &File {
-        self.file.as_file()
+    fn file(&self) -> &FileCursor {
+        &self.cursor
     }
 
     fn quota(&self) -> u64 {
@@ -154,7 +157,7 @@ impl NewObject for NewFile {
     }
 
     async fn publish(self: Box<Self>) -> Result<(), SqlError> {
-        let Self { name, path, file } = *self;
+        let Self { name, path, file, .. } = *self;
         blocking(move || {
             file.as_file().sync_all().map_err(|error| cannot_write(&name, error))?;
             file.persist_noclobber(&path).map_err(|failed| match failed.error.kind() {

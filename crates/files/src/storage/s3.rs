@@ -1,10 +1,7 @@
 //! Files in S3-compatible object storage.
 
-use std::fs::File;
 use std::io::Write;
 use std::ops::Range;
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -15,6 +12,7 @@ use tidewater_archive::internal::object_store::{
     self, GetOptions, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
 };
 use tidewater_archive::internal::{S3Object, open_s3, redact_url};
+use tidewater_disk::internal::encryption::FileCursor;
 use tidewater_resource::internal::memory::budget;
 use tidewater_statement::StatementContext;
 use tidewater_types::{ErrorCode, SqlError};
@@ -64,9 +62,10 @@ impl Scratch {
     }
 
     /// The file has no name, so a crash leaves nothing behind.
-    fn file(&self, name: &str) -> Result<File, SqlError> {
+    fn file(&self, name: &str) -> Result<FileCursor, SqlError> {
         let file = std::fs::create_dir_all(&self.0).and_then(|()| tempfile::tempfile_in(&self.0));
-        file.map_err(|error| invalid(name, format_args!("cannot create a temporary file: {error}")))
+        file.and_then(FileCursor::temporary)
+            .map_err(|error| invalid(name, format_args!("cannot create a temporary file: {error}")))
     }
 }
 
@@ -75,7 +74,7 @@ struct Remote {
     store: Arc<dyn ObjectStore>,
     meta: ObjectMeta,
     scratch: Scratch,
-    copy: OnceCell<File>,
+    copy: OnceCell<FileCursor>,
     /// Scans run on the compute runtime, which cannot wait for sockets.
     runtime: Handle,
 }
@@ -148,7 +147,7 @@ impl Remote {
         Ok(())
     }
 
-    async fn download(&self) -> Result<File, SqlError> {
+    async fn download(&self) -> Result<FileCursor, SqlError> {
         if self.meta.size > self.scratch.1 {
             return Err(invalid(&self.name, "the file exceeds the quota for temporary files"));
         }
@@ -173,10 +172,8 @@ impl Object for Remote {
         false
     }
 
-    async fn open(&self) -> Result<File, SqlError> {
-        let copy = self.copy.get_or_try_init(|| self.download()).await?;
-        // A duplicated descriptor would share its position with other scans of the file.
-        File::open(format!("/proc/self/fd/{}", copy.as_raw_fd())).map_err(|error| invalid(&self.name, error))
+    async fn open(&self) -> Result<FileCursor, SqlError> {
+        Ok(self.copy.get_or_try_init(|| self.download()).await?.at(0))
     }
 
     async fn read(&self, range: Range<u64>) -> Result<Bytes, SqlError> {
@@ -190,7 +187,7 @@ struct Upload {
     name: String,
     store: Arc<dyn ObjectStore>,
     key: Path,
-    file: File,
+    file: FileCursor,
     quota: u64,
 }
 
@@ -230,7 +227,7 @@ impl NewObject for Upload {
         &self.name
     }
 
-    fn file(&self) -> &File {
+    fn file(&self) -> &FileCursor {
         &self.file
     }
 
@@ -240,7 +237,7 @@ impl NewObject for Upload {
 
     async fn publish(self: Box<Self>) -> Result<(), SqlError> {
         let Self { name, store, key, file, .. } = *self;
-        let size = file.metadata().map_err(|error| cannot_write(&name, error))?.len();
+        let size = file.size().map_err(|error| cannot_write(&name, error))?;
         let part_bytes = PIECE_BYTES.max(size.div_ceil(PARTS_MAX));
         let part = |start: u64| {
             let mut bytes = vec![0; part_bytes.min(size - start) as usize];

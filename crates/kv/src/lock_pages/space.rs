@@ -1,9 +1,7 @@
 //! The memory and the temporary file that the locks of one store share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
@@ -11,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tidewater_codec::StartTs;
+use tidewater_disk::internal::encryption::TemporaryFile;
 use tidewater_resource::internal::memory::budget;
 use tidewater_types::internal::{Shortcut, Shortcuts};
 
@@ -35,8 +34,10 @@ pub(crate) struct LockSpace {
 /// The file, in blocks of the size of a page. It is closed when all are free.
 #[derive(Default)]
 struct Blocks {
-    file: Option<Arc<File>>,
+    file: Option<Arc<TemporaryFile>>,
     count: u32,
+    /// Each page is written in a new generation, because blocks are reused.
+    generation: u64,
     free: Vec<u32>,
 }
 
@@ -45,6 +46,7 @@ pub(super) struct Extent {
     blocks: SmallVec<[u32; 2]>,
     len: u32,
     checksum: u32,
+    generation: u64,
 }
 
 impl Default for LockSpace {
@@ -87,7 +89,7 @@ impl LockSpace {
     }
 
     #[cfg(test)]
-    pub(super) fn file(&self) -> Option<Arc<File>> {
+    pub(super) fn file(&self) -> Option<Arc<TemporaryFile>> {
         self.blocks.lock().file.clone()
     }
 
@@ -101,7 +103,9 @@ impl LockSpace {
     pub(super) fn write(&self, data: &[u8]) -> io::Result<Extent> {
         let result = self.allocate(data).and_then(|(file, extent)| {
             let mut parts = data.chunks(self.page_bytes).zip(&extent.blocks);
-            match parts.try_for_each(|(part, block)| file.write_all_at(part, self.offset(*block))) {
+            match parts
+                .try_for_each(|(part, block)| file.write_all_at(part, self.offset(*block), extent.generation))
+            {
                 Ok(()) => Ok(extent),
                 Err(error) => {
                     self.free(Some(extent));
@@ -121,7 +125,7 @@ impl LockSpace {
         let file = self.blocks.lock().file.clone().expect("the file is open while a block is in use");
         let mut data = vec![0; extent.len as usize];
         for (part, block) in data.chunks_mut(self.page_bytes).zip(&extent.blocks) {
-            file.read_exact_at(part, self.offset(*block))?;
+            file.read_exact_at(part, self.offset(*block), extent.generation)?;
         }
         match crc32fast::hash(&data) == extent.checksum {
             true => Ok(data),
@@ -138,20 +142,24 @@ impl LockSpace {
         }
     }
 
-    fn allocate(&self, data: &[u8]) -> io::Result<(Arc<File>, Extent)> {
+    fn allocate(&self, data: &[u8]) -> io::Result<(Arc<TemporaryFile>, Extent)> {
         let checksum = crc32fast::hash(data);
         let state = &mut *self.blocks.lock();
         let file = match &state.file {
             Some(file) => Arc::clone(file),
-            None => Arc::clone(state.file.insert(Arc::new(tempfile::tempfile_in(&self.directory)?))),
+            None => {
+                let file = TemporaryFile::new(tempfile::tempfile_in(&self.directory)?)?;
+                Arc::clone(state.file.insert(Arc::new(file)))
+            }
         };
+        state.generation += 1;
         let mut blocks = SmallVec::new();
         for _ in 0..data.len().div_ceil(self.page_bytes) {
             let block = state.free.pop().unwrap_or(state.count);
             state.count = state.count.max(block + 1);
             blocks.push(block);
         }
-        Ok((file, Extent { blocks, len: data.len() as u32, checksum }))
+        Ok((file, Extent { blocks, len: data.len() as u32, checksum, generation: state.generation }))
     }
 
     fn offset(&self, block: u32) -> u64 {

@@ -76,6 +76,6 @@ fn a_failed_read_is_noted_as_a_loss() {
     let space = small_space(&std::env::temp_dir());
     let map = filled(&space);
     assert!(!map.has_lost());
-    space.file().unwrap().set_len(0).unwrap();
+    space.file().unwrap().as_std().set_len(0).unwrap();
     assert!(entries(&map, &[]).len() < 2_000 && map.has_lost());
 }

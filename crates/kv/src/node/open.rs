@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use futures::future::BoxFuture;
 use tidewater_codec::{DecodeError, TimeStamp};
-use tidewater_proto::internal::VersionRange;
+use tidewater_proto::internal::own_store_version;
 use tidewater_proto::{
     PdError, PdService, StoreConnector, StoreRequest, StoreResponse, TransportError, kvrpcpb, metapb, pdpb,
 };
@@ -417,11 +417,13 @@ async fn join_cluster(
         None => pd.alloc_id(1).await?,
     };
     let labels = config.labels.clone().into_iter().map(|(key, value)| metapb::StoreLabel { key, value });
+    let keyring = |path| tidewater_disk::internal::encryption::keyring(path).ok().flatten();
+    let is_encrypted = engine.directory().and_then(keyring).is_some();
     let store = metapb::Store {
         id: store_id,
         address: config.address.clone(),
         status_address: config.status_address.clone(),
-        version: VersionRange::SUPPORTED.store_version(env!("CARGO_PKG_VERSION")),
+        version: own_store_version(env!("CARGO_PKG_VERSION"), is_encrypted),
         node_state: metapb::NodeState::Serving.into(),
         labels: labels.collect(),
         ..Default::default()

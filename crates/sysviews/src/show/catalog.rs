@@ -121,13 +121,11 @@ pub(super) async fn create_table(
     let options = ShowCreateOptions { next_auto_increment: next, ..options_of(cx) };
     let context = convert_context(&cx.eval);
     let table = printable_table(&cx.services.schema(), &database, &table);
-    let show = if cx.services.variables.is_encrypted() { show_create_encrypted_table } else { show_create_table_of };
+    let show =
+        if cx.services.variables.is_encrypted() { show_create_encrypted_table } else { show_create_table_of };
     Ok(Table::of_text(
         &["Table", "Create Table"],
-        vec![vec![
-            text(table.name.as_str()),
-            text(show(&database, &table, options, &context)),
-        ]],
+        vec![vec![text(table.name.as_str()), text(show(&database, &table, options, &context))]],
     ))
 }
 

@@ -1,5 +1,6 @@
 //! Reading and writing JSON Lines.
 
+use tidewater_disk::internal::encryption::FileCursor;
 use tidewater_tabular::{Expected, Format, Kind, Options, OutputType, Reader, Writer};
 
 use crate::new_table::NewTable;
@@ -31,10 +32,12 @@ fn a_key_can_first_appear_in_the_last_line() {
     assert!(NewTable::of(&file).text().ends_with("1|NULL / NULL|x"));
     let rows = read(temporary(file.as_bytes()), &[("late_key", Kind::Json), ("id", Kind::Integer)], &[]);
     assert!(rows.unwrap().ends_with("NULL|1\n\"x\"|NULL\n"));
-    let cancelled =
-        Reader::open_cancellable(temporary(file.as_bytes()), &Options::default(), Expected::Unknown, &|| {
-            true
-        });
+    let cancelled = Reader::open_cancellable(
+        FileCursor::plain(temporary(file.as_bytes())),
+        &Options::default(),
+        Expected::Unknown,
+        &|| true,
+    );
     assert!(cancelled.is_err());
 }
 

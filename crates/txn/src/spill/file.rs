@@ -1,12 +1,11 @@
 //! A temporary file of checksummed extents.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use tidewater_disk::internal::encryption::TemporaryFile;
 
 use super::{Spill, io_error, quota_error};
 use crate::TxnError;
@@ -19,7 +18,7 @@ const CHECKSUM_BYTES: usize = size_of::<u32>();
 #[derive(Debug)]
 pub(super) struct TempFile {
     spill: Arc<Spill>,
-    file: File,
+    file: TemporaryFile,
     /// The bytes that are reserved from the quota.
     len: u64,
     pending: Vec<u8>,
@@ -34,7 +33,9 @@ pub(super) struct Extent {
 
 impl TempFile {
     pub(super) fn create(spill: &Arc<Spill>) -> Result<Self, TxnError> {
-        let file = tempfile::tempfile_in(spill.space.directory()).map_err(|error| io_error(&error))?;
+        let file = tempfile::tempfile_in(spill.space.directory())
+            .and_then(TemporaryFile::new)
+            .map_err(|error| io_error(&error))?;
         tidewater_meter::record(|usage| usage.spill_files += 1);
         Ok(Self { spill: Arc::clone(spill), file, len: 0, pending: Vec::new() })
     }
@@ -67,7 +68,7 @@ impl TempFile {
 
     pub(super) fn read(&self, extent: Extent) -> Result<Bytes, TxnError> {
         let mut bytes = vec![0; extent.len + CHECKSUM_BYTES];
-        self.file.read_exact_at(&mut bytes, extent.offset).map_err(|error| io_error(&error))?;
+        self.file.read_exact_at(&mut bytes, extent.offset, 0).map_err(|error| io_error(&error))?;
         let (data, checksum) = bytes.split_at(extent.len);
         if crc32fast::hash(data).to_le_bytes() != checksum {
             return Err(io_error(&io::Error::other(format!(
@@ -95,12 +96,12 @@ impl TempFile {
         self.spill.disk_bytes.fetch_add(len, Relaxed);
         tidewater_meter::record(|usage| usage.spill_bytes += len);
         tidewater_types::checkpoint();
-        self.file.write_all_at(bytes, offset).map_err(|error| io_error(&error))
+        self.file.write_all_at(bytes, offset, 0).map_err(|error| io_error(&error))
     }
 
     #[cfg(test)]
-    pub(super) fn handle(&self) -> &File {
-        &self.file
+    pub(super) fn handle(&self) -> &std::fs::File {
+        self.file.as_std()
     }
 }
 

@@ -474,6 +474,10 @@ impl Replicas {
 
     /// A message between members.
     pub(crate) async fn raft(&self, request: raftpb::Request) -> raftpb::Response {
+        // First, because the sender takes this refusal as the sign that the address has changed hands.
+        if request.to_store != self.store_id {
+            return refusal(Reason::Malformed, format!("this is store {}", self.store_id));
+        }
         if let Some(reason) = self.lacks_room_for(&request) {
             return refusal(Reason::NotReady, reason);
         }
@@ -503,7 +507,7 @@ impl Replicas {
         // Members that got all of a region in a snapshot know nothing of parts that were split off before: without
         // their votes nobody might ever lead such a part.
         let may_create = starts_replication || matches!(request.body, Some(Body::Vote(_)));
-        if is_new && may_create && request.to_store == self.store_id && !self.awaits_part(&request).await {
+        if is_new && may_create && !self.awaits_part(&request).await {
             let tombstone = meta::load_tombstone(&*self.scheduler.engine, request.group_id);
             match tombstone {
                 Ok(tombstone) if tombstone.is_none_or(|gone| gone < request.to_peer) => {}

@@ -303,7 +303,7 @@ impl Cluster {
         Ok((cluster, counters))
     }
 
-    pub(crate) fn load_region(&mut self, record: RegionRecord) {
+    fn load_region(&mut self, record: RegionRecord) {
         let id = record.region.id;
         match self.regions.check(record) {
             Ok(Some(change)) => self.regions.apply(&change),

@@ -48,7 +48,7 @@ use state::State;
 use txn::Writer;
 use watch::Watching;
 
-pub(crate) use record::PREFIX;
+pub(crate) use record::{PREFIX, REVISION};
 pub(crate) use txn::writes;
 
 /// Versions that were replaced and are kept at least, and how many there may be before some are forgotten.

@@ -51,6 +51,8 @@ mod config;
 mod driver;
 mod error;
 mod id;
+#[doc(hidden)]
+pub mod internal;
 mod key_values;
 mod keyspaces;
 mod merge;

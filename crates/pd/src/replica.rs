@@ -46,6 +46,7 @@ mod leadership;
 mod link;
 mod member;
 mod neighbors;
+pub(crate) mod rebuild;
 mod roster;
 mod service;
 mod state;

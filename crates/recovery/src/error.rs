@@ -21,6 +21,9 @@ pub enum RecoveryError {
     /// The placement driver's log is in use or of a newer format, or its copy cannot be written.
     #[error(transparent)]
     Pd(#[from] tidewater_pd::StorageError),
+    /// PD cannot be recovered from the given member or stores.
+    #[error(transparent)]
+    Rebuild(#[from] tidewater_pd::internal::RebuildError),
     /// The backup has no readable manifest, or its copy cannot be written.
     #[error(transparent)]
     Backup(#[from] tidewater_backup::BackupError),

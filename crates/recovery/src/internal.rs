@@ -1,1 +1,3 @@
 //! Items that only the `tidewater` program uses. They are not part of the stable API.
+
+pub use crate::pd::{PdPlan, plan_pd, plan_pd_member};

@@ -23,6 +23,7 @@ mod check;
 mod error;
 #[doc(hidden)]
 pub mod internal;
+mod pd;
 mod repair;
 mod report;
 mod salvage;

@@ -15,7 +15,7 @@ use crate::storage::Batch;
 
 /// All records of the keys have names with this prefix.
 pub(crate) const PREFIX: &str = "kv/";
-const REVISION: &str = "kv/revision";
+pub(crate) const REVISION: &str = "kv/revision";
 const COMPACTED: &str = "kv/compacted";
 const LEASE_PREFIX: &str = "kv/lease/";
 const VERSION_PREFIX: &str = "kv/version/";

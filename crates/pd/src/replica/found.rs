@@ -242,7 +242,7 @@ async fn join(
 }
 
 /// FNV-1a of the parts and their lengths.
-fn hash(parts: &[&[u8]]) -> u64 {
+pub(super) fn hash(parts: &[&[u8]]) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     for part in parts {
         let length = (part.len() as u64).to_le_bytes();

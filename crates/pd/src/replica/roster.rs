@@ -33,6 +33,9 @@ pub(crate) struct Recovery {
     /// The peer URLs of the members that it left out.
     #[prost(string, repeated, tag = "2")]
     pub(crate) former_urls: Vec<String>,
+    /// Whether no member had survived.
+    #[prost(bool, tag = "3")]
+    pub(crate) is_from_stores: bool,
 }
 
 pub(crate) fn recovery(records: &Records) -> Recovery {

@@ -39,6 +39,12 @@ impl LogSummary {
         batch
     }
 
+    /// All records.
+    #[doc(hidden)]
+    pub fn into_records(self) -> BTreeMap<String, Vec<u8>> {
+        self.records
+    }
+
     fn number(&self, name: &str) -> Option<u64> {
         records::decode_u64(name, self.records.get(name)?).ok()
     }

@@ -86,6 +86,16 @@ impl FileDevice {
         Ok(read_log(directory.as_ref())?.is_some())
     }
 
+    /// Copies a closed log into memory without writing. A missing log is empty.
+    #[doc(hidden)]
+    pub fn read_into_memory(directory: impl AsRef<Path>) -> Result<super::MemoryDevice, DeviceError> {
+        let map = read_log(directory.as_ref())?.map(|stored| stored.0).unwrap_or_default();
+        let ops = map.into_iter().map(|(key, value)| LogOp::Put(key, value)).collect();
+        let copy = super::MemoryDevice::new();
+        copy.submit(ops, Urgency::Later, Box::new(|_| ()));
+        Ok(copy)
+    }
+
     fn open_with(directory: &Path, rewrite_bytes_min: u64) -> Result<Self, DeviceError> {
         create_private_directory(directory).map_err(failed("create its directory"))?;
         let directory_lock = DirectoryLock::acquire(directory).map_err(failed("open"))?;

@@ -1,0 +1,3 @@
+//! Items that only other Tidewater crates use. They are not part of the stable API.
+
+pub use crate::replica::rebuild::{Rebuild, RebuildError, StoreSummary};

@@ -11,14 +11,80 @@ tests:
         exp_samples: [{ labels: '{alertname="TidewaterProcessDown",instance="bad"}', value: 1 }]
   - interval: 1m
     input_series:
-      - { series: 'tidewater_pd_stores{state="down",instance="bad"}', values: '1x40' }
-      - { series: 'tidewater_pd_stores{state="down",instance="good"}', values: '1x40' }
-      - { series: 'tidewater_pd_heartbeat_timestamp_seconds{instance="bad"}', values: '0+60x40' }
-      - { series: 'tidewater_pd_heartbeat_timestamp_seconds{instance="good"}', values: '0x40' }
+      - { series: 'tidewater_pd_has_leader{instance="bad"}', values: '0x40' }
+      - { series: 'tidewater_pd_has_leader{instance="good"}', values: '1x40' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="TidewaterPdNoLeader",instance="bad"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tidewater_pd_unavailable_regions{instance="bad"}', values: '2x40' }
+      - { series: 'tidewater_pd_unavailable_regions{instance="good"}', values: '2x40' }
+      - { series: 'tidewater_pd_status_timestamp_seconds{instance="bad"}', values: '0+60x40' }
+      - { series: 'tidewater_pd_status_timestamp_seconds{instance="good"}', values: '0x40' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="TidewaterRegionsUnavailable",instance="bad"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tidewater_pd_down_stores{instance="bad"}', values: '2x40' }
+      - { series: 'tidewater_pd_down_stores{instance="good"}', values: '2x40' }
+      - { series: 'tidewater_pd_status_timestamp_seconds{instance="bad"}', values: '0+60x40' }
+      - { series: 'tidewater_pd_status_timestamp_seconds{instance="good"}', values: '0x40' }
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples: [{ labels: '{alertname="TidewaterStoreDown",instance="bad"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tidewater_pd_down_members{instance="bad"}', values: '2x40' }
+      - { series: 'tidewater_pd_down_members{instance="good"}', values: '2x40' }
+      - { series: 'tidewater_pd_status_timestamp_seconds{instance="bad"}', values: '0+60x40' }
+      - { series: 'tidewater_pd_status_timestamp_seconds{instance="good"}', values: '0x40' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="TidewaterPdMemberDown",instance="bad"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tidewater_pd_under_replicated_regions{instance="bad"}', values: '2x40' }
+      - { series: 'tidewater_pd_under_replicated_regions{instance="good"}', values: '2x40' }
+      - { series: 'tidewater_pd_status_timestamp_seconds{instance="bad"}', values: '0+60x40' }
+      - { series: 'tidewater_pd_status_timestamp_seconds{instance="good"}', values: '0x40' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="TidewaterRegionsUnderReplicated",instance="bad"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tidewater_pd_unknown_regions{instance="bad"}', values: '2x40' }
+      - { series: 'tidewater_pd_unknown_regions{instance="good"}', values: '2x40' }
+      - { series: 'tidewater_pd_status_timestamp_seconds{instance="bad"}', values: '0+60x40' }
+      - { series: 'tidewater_pd_status_timestamp_seconds{instance="good"}', values: '0x40' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="TidewaterRegionsUnknown",instance="bad"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tidewater_pd_store_releases{instance="bad"}', values: '2x400' }
+      - { series: 'tidewater_pd_store_releases{instance="good"}', values: '2x400' }
+      - { series: 'tidewater_pd_status_timestamp_seconds{instance="bad"}', values: '0+60x400' }
+      - { series: 'tidewater_pd_status_timestamp_seconds{instance="good"}', values: '0x400' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 400m
+        exp_samples: [{ labels: '{alertname="TidewaterMixedReleases",instance="bad"}', value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'tidewater_tls_certificate_expiry_timestamp_seconds{instance="bad"}', values: '1000000x40' }
+      - { series: 'tidewater_tls_certificate_expiry_timestamp_seconds{instance="good"}', values: '2000000x40' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="TidewaterCertificateExpiring",instance="bad"}', value: 1 }]
   - interval: 1m
     input_series:
       - { series: 'tidewater_kv_disk_full{instance="bad"}', values: '1x40' }

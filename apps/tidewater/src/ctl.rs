@@ -5,15 +5,16 @@
 mod check;
 mod config;
 mod hot;
-mod http;
+pub(crate) mod http;
 mod members;
 mod operators;
 mod page;
 mod regions;
 mod rules;
 mod schedulers;
+pub(crate) mod status;
 mod stores;
-mod table;
+pub(crate) mod table;
 
 use std::io::Write;
 
@@ -22,6 +23,7 @@ use hyper::Method;
 use serde_json::Value;
 
 use http::{Client, Login, Security};
+use status::Question;
 
 /// Options of `ctl`, and what it is to do.
 #[derive(Debug, Args)]
@@ -50,6 +52,17 @@ pub struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Show the state of the regions, stores and PD members. Fails unless the cluster is healthy.
+    Status(status::WaitOption),
+    /// Check that no region and not PD would lose its majority if these parts stopped now. Fails otherwise.
+    CanStop(status::StopOptions),
+    #[command(flatten)]
+    Request(Request),
+}
+
+/// The commands that make one request.
+#[derive(Debug, Subcommand)]
+enum Request {
     /// List the stores.
     Stores(stores::ListOptions),
     /// Show a store, or change what is to become of it.
@@ -78,38 +91,56 @@ enum Command {
 enum Answer {
     /// A page, and how people want to see it.
     Page(Value, String),
+    /// Likewise, and why the command fails nevertheless.
+    Failed(Value, String, String),
     /// Something was done.
     Done(Value),
 }
 
 /// Asks, and prints the answer.
 pub fn run(options: Options) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let client = Client::new(&options.pd, &options.security, &options.login)?;
-    let answer = runtime.block_on(ask(&client, options.command))?;
-    print(&answer, options.json)
+    match options.command {
+        Command::Status(wait) => {
+            status::show(&client, &Question::Healthy { members_min: 0 }, &wait, options.json)
+        }
+        Command::CanStop(stop) => {
+            status::show(&client, &Question::CanStop(&stop.parts), &stop.wait, options.json)
+        }
+        Command::Request(request) => {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let answer = runtime.block_on(ask(&client, request))?;
+            print(&answer, options.json)?;
+            match answer {
+                Answer::Failed(_, _, failure) => Err(anyhow::anyhow!(failure)),
+                Answer::Page(..) | Answer::Done(_) => Ok(()),
+            }
+        }
+    }
 }
 
-async fn ask(client: &Client, command: Command) -> anyhow::Result<Answer> {
-    match command {
-        Command::Stores(options) => stores::list(client, &options).await,
-        Command::Store(options) => stores::run(client, options).await,
-        Command::Regions(options) => regions::list(client, &options).await,
-        Command::Region(options) => regions::one(client, &options).await,
-        Command::Check(options) => check::run(client, &options).await,
-        Command::Operators(options) => operators::run(client, options).await,
-        Command::Schedulers(options) => schedulers::run(client, options).await,
-        Command::Hot(options) => hot::run(client, &options).await,
-        Command::Config(options) => config::run(client, options).await,
-        Command::Rules(options) => rules::run(client, options).await,
-        Command::Members(options) => members::run(client, options).await,
+async fn ask(client: &Client, request: Request) -> anyhow::Result<Answer> {
+    match request {
+        Request::Stores(options) => stores::list(client, &options).await,
+        Request::Store(options) => stores::run(client, options).await,
+        Request::Regions(options) => regions::list(client, &options).await,
+        Request::Region(options) => regions::one(client, &options).await,
+        Request::Check(options) => check::run(client, &options).await,
+        Request::Operators(options) => operators::run(client, options).await,
+        Request::Schedulers(options) => schedulers::run(client, options).await,
+        Request::Hot(options) => hot::run(client, &options).await,
+        Request::Config(options) => config::run(client, options).await,
+        Request::Rules(options) => rules::run(client, options).await,
+        Request::Members(options) => members::run(client, options).await,
     }
 }
 
 fn print(answer: &Answer, as_json: bool) -> anyhow::Result<()> {
     let text = match answer {
-        Answer::Page(page, _) | Answer::Done(page) if as_json => serde_json::to_string_pretty(page)?,
-        Answer::Page(_, shown) => shown.clone(),
+        Answer::Page(page, _) | Answer::Failed(page, ..) | Answer::Done(page) if as_json => {
+            serde_json::to_string_pretty(page)?
+        }
+        Answer::Page(_, shown) | Answer::Failed(_, shown, _) => shown.clone(),
         Answer::Done(Value::String(words)) => words.clone(),
         Answer::Done(other) => other.to_string(),
     };

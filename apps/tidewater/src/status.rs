@@ -23,7 +23,8 @@ pub fn placement_routes(database: &Database) -> Router {
             authenticate_administrator(&sql, &user, &password, client).await.map_err(|error| error.message)
         }
     };
-    authenticate_changes(tidewater_pd_http::pages(move || Some(driver.clone())), verify)
+    let status = tidewater_pd_http::internal::status_page(driver.clone());
+    authenticate_changes(tidewater_pd_http::pages(move || Some(driver.clone())), verify).merge(status)
 }
 
 /// Adds the embedded store and placement driver to `SHOW CONFIG`. `disk` is the data directory and its reserve.

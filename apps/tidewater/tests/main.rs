@@ -32,6 +32,7 @@ mod server_process;
 mod shell;
 mod shortcuts;
 mod sql_nodes;
+mod status;
 mod status_port;
 mod taken_away;
 mod telemetry;

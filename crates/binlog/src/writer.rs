@@ -12,6 +12,8 @@ pub(crate) struct Writer {
     /// As it is stored.
     pub head: Head,
     pub encoder: Encoder,
+    /// Whether `FLUSH BINARY LOGS` is waiting. It may use the disk reserve, because only closed files can be purged.
+    pub is_flushing: bool,
 }
 
 impl Writer {
@@ -24,7 +26,7 @@ impl Writer {
         let mut encoder = Encoder::new(head.uuid(), 0);
         (encoder.position, encoder.next_gtid, encoder.first_gtid) =
             (head.file.size, head.file.next_gtid, head.file.first_gtid);
-        let mut writer = Self { store, head, encoder };
+        let mut writer = Self { store, head, encoder, is_flushing: false };
         txn.commit_on_full_disk();
         writer.commit(txn).await?;
         Ok(writer)
@@ -76,6 +78,9 @@ impl Writer {
     }
 
     async fn commit(&mut self, mut txn: Transaction) -> Result<(), SqlError> {
+        if self.is_flushing {
+            txn.commit_on_full_disk();
+        }
         self.head.write(&mut txn)?;
         txn.commit().await.map(drop).map_err(sql)
     }

@@ -44,6 +44,7 @@ pub(crate) fn router(db: Arc<Database>, pd: Arc<dyn PdService>, stop: Cancellati
         .route("/editors/{id}/run", post(run_script))
         .route("/editors/{id}/cancel", post(cancel_script))
         .route("/editors/{id}/close", post(close_editor))
+        .route("/status", post(cluster_status))
         .route("/stores/{id}", post(change_store))
         .route("/profiles/cpu", post(cpu_profile))
         .route("/profiles/heap", post(heap_profile))
@@ -106,6 +107,12 @@ async fn cancel_script(User(login): User, Path(id): Path<u64>) -> Json<()> {
 async fn close_editor(User(login): User, Path(id): Path<u64>) -> Json<()> {
     login.editors.close(id);
     Json(())
+}
+
+async fn cluster_status(State(api): State<Api>, User(login): User) -> Result<Json<Value>, ApiError> {
+    login.require("PROCESS")?;
+    let response = api.pd.cluster_status(Default::default()).await.map_err(ApiError::Status)?;
+    serde_json::from_str(&response.json).map(Json).map_err(ApiError::internal)
 }
 
 #[derive(Deserialize)]

@@ -40,6 +40,8 @@ pub(crate) enum ApiError {
     Sql(#[from] SqlError),
     #[error("The store's state was not changed: {0}")]
     Placement(#[from] PdError),
+    #[error("The status of the cluster is unknown: {0}")]
+    Status(PdError),
     #[error("Profiling failed: {0}")]
     Profile(#[from] ProfileError),
     #[error("Internal error: {0}")]
@@ -62,6 +64,7 @@ impl ApiError {
             Self::EditorBusy => StatusCode::CONFLICT,
             Self::EditorClosed => StatusCode::GONE,
             Self::Sql(_) | Self::Placement(_) | Self::Profile(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::Status(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }

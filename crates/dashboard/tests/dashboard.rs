@@ -170,6 +170,8 @@ async fn requests_have_the_privileges_of_the_account() {
     let user = root.log_in("u", "").await;
     user.refused("stores/1", json!("drain"), 403, "SUPER").await;
     user.refused("profiles/cpu", json!(1), 403, "PROCESS").await;
+    user.refused("status", Value::Null, 403, "PROCESS").await;
+    assert_eq!(root.ok("status", Value::Null).await["problems"], json!([]));
     user.refused("queries/stores", json!([]), 422, "PROCESS").await;
     user.refused(&format!("editors/{}/run", root.editor().await), json!("SELECT 1"), 410, "ended").await;
     assert_eq!(user.ok("queries/tables", json!(["d"])).await["rows"], json!([]));

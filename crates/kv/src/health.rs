@@ -22,7 +22,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tidewater_proto::PdError;
+use tokio::{sync::Notify, time::Instant};
+
+use crate::ballast::ballast_bytes;
 
 /// Room on a disk, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,11 +85,31 @@ const SCORE_ALARMING: f64 = 60.0;
 /// How long it takes from the worst to the best if all is well again.
 const RECOVERY: Duration = Duration::from_secs(60);
 
-/// What is known of a store's disk.
+/// A store that has had no response from PD for longer is unhealthy. An election takes less.
+const PD_SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// What PD has said last.
+#[derive(Debug)]
+struct PdContact {
+    responded: Instant,
+    unavailable_regions: u64,
+    /// The last failure since `responded`.
+    error: Option<PdError>,
+}
+
+impl Default for PdContact {
+    fn default() -> Self {
+        Self { responded: Instant::now(), unavailable_regions: 0, error: None }
+    }
+}
+
+/// What is known of a store's disk, and of its standing with PD.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     is_full: AtomicBool,
     is_exhausted: AtomicBool,
+    is_critical: AtomicBool,
+    pd: Mutex<PdContact>,
     /// Other stores that have said they are full, and not the contrary since.
     full_peers: Mutex<BTreeSet<u64>>,
     has_full_peers: AtomicBool,
@@ -97,7 +120,7 @@ pub(crate) struct Health {
     /// How the Raft log or the engine failed.
     failure: OnceLock<String>,
     failed: Notify,
-    /// Told each time that an alarming score has become worse.
+    /// Told each time that an alarming score has become worse, and when the disk becomes full or has room again.
     slower: Arc<Notify>,
 }
 
@@ -110,6 +133,38 @@ impl Health {
     /// Whether nothing may be taken in at all.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.is_exhausted.load(Ordering::Relaxed)
+    }
+
+    /// Whether the remaining space must be kept for small writes, such as those of `DROP TABLE`.
+    pub(crate) fn is_critical(&self) -> bool {
+        self.is_critical.load(Ordering::Relaxed)
+    }
+
+    /// Records the outcome of a request to PD: the number of this store's regions that are unavailable.
+    pub(crate) fn note_pd(&self, outcome: Result<u64, &PdError>) {
+        let mut pd = self.pd.lock();
+        match outcome {
+            Ok(unavailable_regions) => *pd = PdContact { unavailable_regions, ..PdContact::default() },
+            Err(error) => pd.error = Some(error.clone()),
+        }
+    }
+
+    /// Returns why the store cannot do its work in the cluster.
+    pub(crate) fn check_cluster(&self) -> Result<(), String> {
+        let pd = self.pd.lock();
+        let silence = pd.responded.elapsed();
+        match (&pd.error, pd.unavailable_regions) {
+            (Some(PdError::StoreTombstone { .. }), _) => {
+                Err("this store was removed from the cluster".to_owned())
+            }
+            (Some(PdError::StoreNotFound { .. }), _) => Err("PD does not know this store".to_owned()),
+            (error, _) if silence > PD_SILENCE_MAX => {
+                let cause = error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+                Err(format!("no contact with the PD leader for {} seconds{cause}", silence.as_secs()))
+            }
+            (_, 0) => Ok(()),
+            (_, count) => Err(format!("regions of this store without a leader or a majority: {count}")),
+        }
     }
 
     /// Takes in whether another store is full.
@@ -156,7 +211,13 @@ impl Health {
             is_short != was_short
         };
         let has_changed = is_short(reserve_bytes / LAST_SHARE, &self.is_exhausted);
-        is_short(reserve_bytes, &self.is_full) || has_changed
+        is_short(ballast_bytes(reserve_bytes) / LAST_SHARE, &self.is_critical);
+        let concerns_pd = is_short(reserve_bytes, &self.is_full);
+        if concerns_pd {
+            // PD moves the leaders away from a full store.
+            self.slower.notify_one();
+        }
+        concerns_pd || has_changed
     }
 
     /// Takes in that the Raft log or the engine has failed.
@@ -236,6 +297,21 @@ mod tests {
         assert!(!health.note_space(space(30), 100) && health.is_exhausted());
         assert!(health.note_space(space(32), 100) && !health.is_exhausted() && health.is_full());
         assert!(health.note_space(space(125), 100) && !health.is_full());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_store_is_unhealthy_without_pd_or_a_quorum_and_after_its_removal() {
+        let health = Health::default();
+        health.note_pd(Err(&PdError::NotLeader));
+        assert_eq!(health.check_cluster(), Ok(()));
+        tokio::time::sleep(2 * PD_SILENCE_MAX).await;
+        assert!(health.check_cluster().unwrap_err().contains("10 seconds: not leader"));
+        health.note_pd(Ok(2));
+        assert!(health.check_cluster().unwrap_err().ends_with("majority: 2"));
+        health.note_pd(Ok(0));
+        assert_eq!(health.check_cluster(), Ok(()));
+        health.note_pd(Err(&PdError::StoreTombstone { store_id: 1 }));
+        assert!(health.check_cluster().unwrap_err().contains("removed"));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 use tidewater_proto::{PdService, StoreConnector};
 use tidewater_types::internal::Shortcuts;
 
+pub use crate::ballast::{release_ballast_if_needed, watch_with_ballast};
 pub use crate::cache_sizes::CacheSizes;
 pub use crate::engine::Simulated;
 pub use crate::engine::journal::{Database, JournalDevice, JournalWriter, Lap, Recovered, Salt, Synced};

@@ -36,6 +36,7 @@
 
 mod api;
 mod apply;
+mod ballast;
 mod cache_sizes;
 mod columnar;
 mod commands;

@@ -14,6 +14,7 @@ mod range_locks;
 mod raw;
 mod read;
 mod read_ahead;
+mod survey;
 mod version;
 mod watch_disk;
 mod write;

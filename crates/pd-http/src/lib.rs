@@ -30,10 +30,13 @@ mod asked;
 mod config;
 mod failure;
 mod hot;
+#[doc(hidden)]
+pub mod internal;
 mod operators;
 mod regions;
 mod rules;
 mod schedulers;
+mod status;
 mod stores;
 
 use std::sync::Arc;

@@ -113,6 +113,9 @@ fn state_name(store: &StoreInfo) -> &'static str {
 
 fn page(store: &StoreInfo, now_micros: i64) -> Value {
     let label = |(key, value): &(String, String)| json!({ "key": key, "value": value });
+    // PD remembers the last leader of a region until another one reports, but a silent store leads nothing.
+    let (leaders, leader_size) =
+        if store.is_alive { (store.leader_count, store.leader_mebibytes) } else { (0, 0) };
     json!({
         "store": {
             "id": store.id, "address": store.address, "status_address": store.status_address,
@@ -125,7 +128,7 @@ fn page(store: &StoreInfo, now_micros: i64) -> Value {
             "capacity": size_text(store.capacity), "available": size_text(store.available),
             "used_size": size_text(store.used),
             "leader_weight": store.leader_weight, "region_weight": store.region_weight,
-            "leader_count": store.leader_count, "leader_size": store.leader_mebibytes,
+            "leader_count": leaders, "leader_size": leader_size, "is_alive": store.is_alive,
             "leader_score": store.leader_score,
             "region_count": store.region_count, "region_size": store.region_mebibytes,
             "region_score": store.region_score,

@@ -13,6 +13,7 @@ mod regions;
 mod rules;
 mod safe_points;
 mod service;
+mod status;
 pub(crate) mod stores;
 mod version;
 
@@ -26,6 +27,7 @@ use crate::cluster::{Cluster, Update};
 use crate::error::storage_failed;
 use crate::id::IdAllocator;
 use crate::key_values::KeySpace;
+use crate::status::Surveys;
 use crate::storage::{Batch, Store};
 use crate::tso::Oracle;
 
@@ -46,6 +48,7 @@ pub struct PlacementDriver {
     writer: Arc<tokio::sync::Mutex<()>>,
     plans: Mutex<Plans>,
     keys: Arc<KeySpace>,
+    surveys: Surveys,
 }
 
 impl PlacementDriver {

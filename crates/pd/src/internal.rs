@@ -1,3 +1,6 @@
 //! Items that only other Tidewater crates use. They are not part of the stable API.
 
 pub use crate::replica::rebuild::{Rebuild, RebuildError, StoreSummary};
+pub use crate::status::{
+    ClusterStatus, Liveness, MemberStatus, RegionSet, RegionSummary, StopVerdict, StoreStatus,
+};

@@ -62,6 +62,7 @@ mod replica;
 mod safe_point;
 mod schedule;
 mod settings;
+mod status;
 mod storage;
 mod tso;
 mod weights;

@@ -50,6 +50,7 @@ pub(crate) mod rebuild;
 mod roster;
 mod service;
 mod state;
+mod status;
 mod version;
 
 use std::collections::BTreeMap;

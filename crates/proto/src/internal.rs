@@ -9,3 +9,6 @@ pub use crate::cluster_version::{
 };
 pub use crate::generation::{GenerationRequest, GenerationResponse, Greeting, MemberGeneration};
 pub use crate::packages::rangelockpb;
+pub use crate::survey::{
+    LeaderReport, StatusRequest, StatusResponse, StoreReport, SurveyRequest, SurveyResponse,
+};

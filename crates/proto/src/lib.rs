@@ -42,6 +42,7 @@ mod peer;
 mod range_locks;
 mod sql_peer;
 mod store;
+mod survey;
 
 #[allow(missing_docs, clippy::all, reason = "generated from proto/*.proto")]
 mod packages {

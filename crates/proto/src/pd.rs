@@ -2,7 +2,10 @@
 
 use async_trait::async_trait;
 
-use crate::internal::{GenerationRequest, GenerationResponse, VersionRequest, VersionResponse};
+use crate::internal::{
+    GenerationRequest, GenerationResponse, StatusRequest, StatusResponse, SurveyRequest, SurveyResponse,
+    VersionRequest, VersionResponse,
+};
 use crate::{KeyValues, TransportError, keyspacepb, metapb, pdpb};
 
 /// Why the placement driver did not do what was asked.
@@ -281,6 +284,19 @@ pub trait PdService: Send + Sync {
     #[doc(hidden)]
     async fn cluster_version(&self, _: VersionRequest) -> Result<VersionResponse, PdError> {
         Ok(VersionResponse::default())
+    }
+
+    /// Delivers a store's report and waits for the next survey. The default takes no surveys.
+    #[doc(hidden)]
+    async fn poll_survey(&self, _: SurveyRequest) -> Result<SurveyResponse, PdError> {
+        Ok(SurveyResponse::default())
+    }
+
+    /// Surveys the cluster and returns its status.
+    #[doc(hidden)]
+    async fn cluster_status(&self, _: StatusRequest) -> Result<StatusResponse, PdError> {
+        let reason = "this placement driver does not report the cluster status".to_owned();
+        Err(PdError::InvalidValue { reason })
     }
 
     /// The driver's keys with revisions, if it has any.

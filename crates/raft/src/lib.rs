@@ -20,6 +20,7 @@
 //! [`Spools`] until all of them is here.
 
 mod batching;
+mod contact;
 mod device;
 mod election;
 mod group;

@@ -27,7 +27,7 @@ headed! {
         SetGlobalGcBarrierResponse DeleteGlobalGcBarrierResponse GetMinTsResponse
         GetClusterConfigResponse SetRuleGroupResponse;
     keyspacepb: LoadKeyspaceResponse GetAllKeyspacesResponse CreateKeyspaceResponse;
-    internal: GenerationResponse VersionResponse;
+    internal: GenerationResponse StatusResponse SurveyResponse VersionResponse;
 }
 
 pub(crate) fn to_wire(error: &PdError) -> pdpb::Error {

@@ -10,6 +10,7 @@ mod pd_http;
 mod pd_members;
 mod services;
 mod store;
+mod survey;
 mod tls;
 mod versions;
 mod watching;

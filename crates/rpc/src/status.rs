@@ -1,4 +1,4 @@
-//! Status and metrics over HTTP: `/status` (JSON), `/metrics` (Prometheus text), `/health`.
+//! Status and metrics over HTTP: `/status` (JSON), `/metrics` (Prometheus text), `/health` and `/live`.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -78,12 +78,13 @@ impl StatusPages {
         self
     }
 
-    /// `/status`, `/metrics` and `/health`.
+    /// `/status`, `/metrics`, `/health`, and `/live`, which succeeds whenever the process responds.
     pub fn router(&self) -> Router {
         Router::new()
             .route("/status", get(status))
             .route("/metrics", get(metrics_text))
             .route("/health", get(health))
+            .route("/live", get(|| async { "ok\n" }))
             .with_state(self.clone())
     }
 

@@ -9,6 +9,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tidewater_codec::{Key, StartTs};
 use tidewater_meter::{Span, Timer};
+use tokio::time::Instant;
 
 use crate::{GaveUp, Place, ReplicaRead, TxnError};
 
@@ -71,6 +72,8 @@ impl Pause {
 pub(crate) struct Backoff {
     budget: Duration,
     waited: Duration,
+    /// When the last pause ended, if it was for PD.
+    pd_retried: Option<Instant>,
     attempts: [u32; KINDS],
     rng: SmallRng,
     pub(crate) region_id: Option<u64>,
@@ -97,6 +100,7 @@ impl Backoff {
         Self {
             budget,
             waited: Duration::ZERO,
+            pd_retried: None,
             attempts: [0; KINDS],
             rng: SmallRng::seed_from_u64(seed),
             region_id: None,
@@ -173,6 +177,10 @@ impl Backoff {
         if self.reports_pauses || (self.reports_full_disk && kind == Pause::DiskFull) {
             return Err(self.exhausted(kind, answer));
         }
+        // A call to a PD without a leader takes seconds to fail, so it counts as waiting too.
+        if let Some(retried) = self.pd_retried.take().filter(|_| kind == Pause::Pd) {
+            self.waited += retried.elapsed();
+        }
         let (first, cap) = kind.bounds();
         let attempt = self.attempts[kind.index()];
         self.attempts[kind.index()] = attempt.saturating_add(1);
@@ -196,6 +204,7 @@ impl Backoff {
         let _timer = Timer::start(|usage| &mut usage.backoff_ns);
         let is_lock_wait = matches!(kind, Pause::LockOfRead | Pause::LockOfWrite);
         let _lock_timer = is_lock_wait.then(|| Timer::start(|usage| &mut usage.lock_wait_ns));
+        self.pd_retried = (kind == Pause::Pd).then(|| Instant::now() + pause);
         self.sleep(kind, pause).await
     }
 
@@ -299,6 +308,17 @@ mod tests {
             let paused = begun.elapsed();
             assert!((least..=most).contains(&paused.as_millis()), "{told}: {paused:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_failures_of_pd_use_up_the_budget() {
+        let mut backoff = Backoff::new(Duration::from_secs(15), 1);
+        let mut retries = 0;
+        while backoff.pause(Pause::Pd, "PD has no leader").await.is_ok() {
+            tokio::time::sleep(Duration::from_secs(12)).await;
+            retries += 1;
+        }
+        assert_eq!(retries, 2);
     }
 
     #[tokio::test(start_paused = true)]

@@ -119,8 +119,8 @@ impl Cluster {
                     return Ok(timestamp);
                 }
                 Err(error) => {
-                    let backoff =
-                        backoff.get_or_insert_with(|| Box::new(self.backoff(self.config.patience.timestamp)));
+                    let left = self.config.patience.timestamp.saturating_sub(started.elapsed());
+                    let backoff = backoff.get_or_insert_with(|| Box::new(self.backoff(left)));
                     Box::pin(self.pause_for_pd(backoff, error)).await?;
                 }
             }

@@ -62,10 +62,15 @@ pub(super) async fn list(client: &Client, options: &ListOptions) -> anyhow::Resu
     for store in items(&page, "/stores") {
         let label = |label: &Value| format!("{}={}", field(label, "/key"), field(label, "/value"));
         let cell = |path| field(store, path);
+        let state = match cell("/store/state_name").as_str() {
+            "Offline" if store["store"]["physically_destroyed"] == true => "Destroyed".to_owned(),
+            "Offline" if store["status"]["is_alive"] == false => "Offline,Disconnected".to_owned(),
+            state => state.to_owned(),
+        };
         table.push([
             cell("/store/id"),
             cell("/store/address"),
-            cell("/store/state_name"),
+            state,
             cell("/status/leader_count"),
             cell("/status/region_count"),
             cell("/status/region_size"),
@@ -95,7 +100,17 @@ pub(super) async fn run(client: &Client, options: StoreOptions) -> anyhow::Resul
             Ok(Answer::Page(page, table.to_text()))
         }
         Some(Action::Offline) => change(client, Method::DELETE, &path, None).await,
-        Some(Action::Destroyed) => change(client, Method::DELETE, &format!("{path}?force=true"), None).await,
+        Some(Action::Destroyed) => {
+            let answer = change(client, Method::DELETE, &format!("{path}?force=true"), None).await?;
+            let status = client.get("cluster/health").await.unwrap_or_default();
+            if let Some(count @ 1..) = status["regions"]["unavailable"]["count"].as_u64() {
+                eprintln!(
+                    "warning: {count} regions are unavailable, and PD cannot replace their replicas. If a majority \
+                     of them is lost, see `tidewater recover --help` and docs/operations/disasters.md"
+                );
+            }
+            Ok(answer)
+        }
         Some(Action::Up) => change(client, Method::POST, &format!("{path}/state?state=Up"), None).await,
         Some(Action::Weight { leader, region }) => {
             let body = json!({ "leader": leader, "region": region });

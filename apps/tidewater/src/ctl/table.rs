@@ -3,11 +3,11 @@
 use comfy_table::{CellAlignment, ContentArrangement};
 
 /// Rows under headers.
-pub(super) struct Table(comfy_table::Table);
+pub(crate) struct Table(comfy_table::Table);
 
 impl Table {
     /// Columns whose name begins with `#` hold numbers; the sign is not shown.
-    pub(super) fn new(columns: &[&str]) -> Self {
+    pub(crate) fn new(columns: &[&str]) -> Self {
         let mut table = comfy_table::Table::new();
         // Lines are as long as they are: a terminal that is narrow breaks them, `grep` and `awk` do not want it.
         table.load_style(comfy_table::presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
@@ -24,7 +24,7 @@ impl Table {
     }
 
     /// Adds a row; an empty cell is shown as `-`, so that columns can be counted.
-    pub(super) fn push<T: Into<String>>(&mut self, cells: impl IntoIterator<Item = T>) {
+    pub(crate) fn push<T: Into<String>>(&mut self, cells: impl IntoIterator<Item = T>) {
         let shown = |cell: T| match cell.into() {
             empty if empty.is_empty() => "-".to_owned(),
             cell => cell,
@@ -32,7 +32,7 @@ impl Table {
         self.0.add_row(cells.into_iter().map(shown));
     }
 
-    pub(super) fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         self.0.trim_fmt()
     }
 }

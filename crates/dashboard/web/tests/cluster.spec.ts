@@ -54,7 +54,7 @@ test("drain a store, then stop a store and SQL nodes", async ({ page, processes 
   await expect(card(page, "By total time").getByRole("alert")).toContainText(String(otherClient.config.port));
   await expect(page.getByRole("link", { name: "on_this_node" })).toBeVisible();
   await open(page, "Overview");
-  await expect(page.getByText(`Store ${id} at ${address} does not respond.`)).toBeVisible();
+  await expect(page.getByText(`Store ${id} at ${address} is down.`)).toBeVisible();
   await expect(card(page, "Disk")).toContainText(/\d [MGT]iB/);
   await page.screenshot({ path: test.info().outputPath("overview.png") });
   await open(page, "Cluster");

@@ -45,6 +45,7 @@ impl Node {
         if commit.mutations.iter().any(|mutation| matches!(mutation.op, Op::Put | Op::Insert)) {
             self.check_room(context).map_err(CommandError::Region)?;
         }
+        self.check_room_for_bulk(&commit.mutations).map_err(CommandError::Region)?;
         let keys = commit.mutations.iter().map(|mutation| &mutation.key[..]);
         let claimed = commit.claims.iter().map(|claim| &claim.key[..]);
         api::check_keys(context, KeyMode::Txn, keys.clone().chain(claimed))?;

@@ -305,6 +305,8 @@ impl Node {
         if let Some(keeper) = &self.generation {
             tasks.spawn(generation::keep(Arc::downgrade(keeper), self.health.clone(), interval));
         }
+        let (pd, health) = (self.pd.clone(), self.health.clone());
+        tasks.spawn(super::survey::answer(Arc::downgrade(self), pd, health, self.store_id));
         let (node, columns) = (Arc::downgrade(self), Arc::downgrade(&self.columns));
         let held = move || Some(node.upgrade()?.held_regions());
         tasks.spawn(columnar::maintain(columns, self.compute.clone(), held));

@@ -2,6 +2,7 @@
 
 use std::sync::Weak;
 
+use tidewater_proto::internal::command::Mutation;
 use tidewater_proto::{errorpb, kvrpcpb};
 
 use super::Node;
@@ -10,6 +11,10 @@ use crate::{
     health::{DiskWatch, LOOK_INTERVAL},
     region::RegionError,
 };
+
+/// A write with more keys or bytes is large.
+const BULK_KEYS: usize = 1000;
+const BULK_BYTES: usize = 512 << 10;
 
 /// Watches free space and engine failures until the node is gone.
 pub(super) async fn watch_space(node: Weak<Node>, watched: DiskWatch) {
@@ -49,8 +54,18 @@ pub(super) async fn watch_space(node: Weak<Node>, watched: DiskWatch) {
 }
 
 impl Node {
-    /// Returns why the store cannot serve every request: a failed or stalled write, damaged data, or a full disk.
+    /// Returns why the store cannot serve every request: a failed or stalled write, damaged data, a full disk, or a
+    /// failed task. In a cluster, also the loss of PD or of a region's majority, and the removal of the store.
     pub async fn check_health(&self) -> Result<(), String> {
+        self.check_own_health().await?;
+        if self.replicas.is_some() { self.health.check_cluster() } else { Ok(()) }
+    }
+
+    /// The part of the health check that does not depend on other processes.
+    pub(super) async fn check_own_health(&self) -> Result<(), String> {
+        if self.tasks.has_panicked() {
+            return Err("a background task has panicked; restart the store".to_owned());
+        }
         if let Some(reason) = self.health.failure_reason() {
             return Err(format!("the store rejects writes until it is restarted: {reason}"));
         }
@@ -64,6 +79,11 @@ impl Node {
         if let Some(file) = damaged_files.first() {
             return Err(format!("{} is damaged; stop the server and run `tidewater check`", file.display()));
         }
+        for replica in self.replicas.iter().flat_map(|replicas| replicas.all()) {
+            if let Some(reason) = replica.group.failure() {
+                return Err(format!("the Raft group of region {} has failed: {reason}", replica.group.id()));
+            }
+        }
         match self.damaged_count() {
             0 if self.health.is_full() => Err("disk full: free space is below the reserve".to_owned()),
             0 => Ok(()),
@@ -75,6 +95,15 @@ impl Node {
     /// on, so the process should exit. A store without replicas reports this only if its disk is watched.
     pub async fn failed(&self) -> String {
         self.health.failure().await
+    }
+
+    /// Refuses even deletions and urgent writes if they are large and would use up the last free space.
+    pub(super) fn check_room_for_bulk(&self, mutations: &[Mutation]) -> Result<(), RegionError> {
+        let bytes = || mutations.iter().map(|write| write.key.len() + write.value.len()).sum::<usize>();
+        match self.health.is_critical() && (mutations.len() > BULK_KEYS || bytes() > BULK_BYTES) {
+            true => self.check_room(None),
+            false => Ok(()),
+        }
     }
 
     /// Refuses what would make the data larger while the disk is nearly full, here or on so many of the region's stores

@@ -109,6 +109,7 @@ impl Opening {
             writer: Arc::default(),
             plans: Mutex::new(plans),
             keys: self.keys,
+            surveys: crate::status::Surveys::new(opened_micros),
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use async_trait::async_trait;
 use tidewater_proto::internal::{
-    GenerationRequest, GenerationResponse, NodeVersions, VersionRange, VersionRequest, VersionResponse,
+    GenerationRequest, GenerationResponse, NodeVersions, StatusRequest, StatusResponse, SurveyRequest,
+    SurveyResponse, VersionRange, VersionRequest, VersionResponse,
 };
 use tidewater_proto::{KeyValues, PdError, PdService, keyspacepb::KeyspaceMeta, metapb, pdpb};
 
@@ -52,6 +53,15 @@ macro_rules! service {
             async fn cluster_version(&self, request: VersionRequest) -> Result<VersionResponse, PdError> {
                 let member = NodeVersions::new("PD member", "pd".to_owned(), VersionRange::SUPPORTED);
                 self.answer_version(request, vec![member]).await
+            }
+
+            async fn poll_survey(&self, request: SurveyRequest) -> Result<SurveyResponse, PdError> {
+                self.answer_survey_poll(request).await
+            }
+
+            async fn cluster_status(&self, request: StatusRequest) -> Result<StatusResponse, PdError> {
+                let status = self.status(async { vec![super::status::sole_member()] }, &request.stopping).await?;
+                Ok(self.status_response(&status))
             }
 
             fn key_values(&self) -> Option<&dyn KeyValues> {

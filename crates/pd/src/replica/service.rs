@@ -4,7 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tidewater_proto::internal::{GenerationRequest, GenerationResponse, VersionRequest, VersionResponse};
+use tidewater_proto::internal::{
+    GenerationRequest, GenerationResponse, StatusRequest, StatusResponse, SurveyRequest, SurveyResponse,
+    VersionRequest, VersionResponse,
+};
 use tidewater_proto::{KeyValues, PdError, PdService, keyspacepb, metapb, pdpb};
 use tidewater_raft::Role;
 use tokio::time::{Instant, sleep};
@@ -70,6 +73,14 @@ macro_rules! service {
 
             async fn cluster_version(&self, request: VersionRequest) -> Result<VersionResponse, PdError> {
                 self.answer_version(request).await
+            }
+
+            async fn poll_survey(&self, request: SurveyRequest) -> Result<SurveyResponse, PdError> {
+                read!(self, poll_survey(request))
+            }
+
+            async fn cluster_status(&self, request: StatusRequest) -> Result<StatusResponse, PdError> {
+                self.answer_status(request).await
             }
 
             fn key_values(&self) -> Option<&dyn KeyValues> {

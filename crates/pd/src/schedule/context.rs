@@ -114,10 +114,16 @@ impl<'a> Context<'a> {
         score >= self.config.slow_score_evict
     }
 
+    /// Whether the store has less free space than its reserve, so that it rejects writes to the regions that it leads.
+    pub(crate) fn is_full(&self, store_id: u64) -> bool {
+        self.store(store_id).and_then(|store| store.stats.as_ref()).is_some_and(|stats| stats.is_busy)
+    }
+
     /// Whether leaders may be put on the store.
     pub(crate) fn takes_leaders(&self, store_id: u64) -> bool {
         self.is_healthy(store_id)
             && self.slow_store != Some(store_id)
+            && !self.is_full(store_id)
             && !self.cluster.evicting.contains(&store_id)
     }
 

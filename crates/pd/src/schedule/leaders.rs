@@ -1,4 +1,5 @@
-//! Leaders that have to leave their store: an operator said so, the store is slow, or a rule wants them elsewhere.
+//! Leaders that have to leave their store: an operator said so, the store is slow or full, or a rule wants them
+//! elsewhere.
 
 use super::builder;
 use super::context::Context;
@@ -15,6 +16,8 @@ pub(crate) fn evict(ctx: &Context<'_>, view: &View<'_>, schedulers: &Schedulers)
         "evict leaders"
     } else if ctx.slow_store == Some(store_id) {
         "evict leaders from a slow store"
+    } else if ctx.is_full(store_id) {
+        "evict leaders from a full store"
     } else if !ctx.rules_let_lead(view, store_id) && is_active(SchedulerKind::Repair) {
         let heir = view.heir(ctx, |to| ctx.may_lead(view, to))?;
         let reason = "a rule wants its leader elsewhere";

@@ -281,6 +281,7 @@ impl Fake {
                 capacity: 1_000,
                 available: store.free * 10,
                 slow_score: store.slow_score,
+                is_busy: store.free == 0,
                 damaged_regions_id: store.damaged.keys().copied().collect(),
                 damaged_peers_id: store.damaged.values().copied().collect(),
                 region_count: self.peers_on(store_id) as u32,

@@ -325,6 +325,23 @@ fn a_slow_store_leads_nothing_until_it_is_well() {
 }
 
 #[test]
+fn a_full_store_leads_nothing_while_another_has_room() {
+    let mut fake = plain(3, 12);
+    fake.settle(200);
+    // When all are full, the leaders stay where they are.
+    for (free, leads) in [
+        ([0, 90, 90], [false, true, true]),
+        ([0, 0, 90], [false, false, true]),
+        ([0, 0, 0], [false, false, true]),
+        ([90, 90, 90], [true, true, true]),
+    ] {
+        fake.stores.values_mut().zip(free).for_each(|(store, free)| store.free = free);
+        fake.settle(200);
+        assert_eq!([1, 2, 3].map(|id| fake.led_by(id) > 0), leads, "{free:?}");
+    }
+}
+
+#[test]
 fn a_slow_store_that_died_does_not_excuse_the_next_one() {
     let mut fake = plain(4, 12);
     fake.stores.get_mut(&4).unwrap().slow_score = 90;

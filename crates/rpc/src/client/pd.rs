@@ -13,6 +13,7 @@ mod generation;
 mod key_values;
 mod members;
 mod store_state;
+mod survey;
 mod version;
 
 use std::collections::VecDeque;
@@ -24,7 +25,10 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use tidewater_proto::internal::{GenerationRequest, GenerationResponse, VersionRequest, VersionResponse};
+use tidewater_proto::internal::{
+    GenerationRequest, GenerationResponse, StatusRequest, StatusResponse, SurveyRequest, SurveyResponse,
+    VersionRequest, VersionResponse,
+};
 use tidewater_proto::keyspacepb;
 use tidewater_proto::pdpb::{self, pd_client::PdClient};
 use tidewater_proto::{KeyValues, PdError, PdService, TransportError, metapb};
@@ -678,6 +682,14 @@ impl PdService for GrpcPd {
 
     async fn cluster_version(&self, request: VersionRequest) -> Result<VersionResponse, PdError> {
         version::ask(self, &request).await
+    }
+
+    async fn poll_survey(&self, request: SurveyRequest) -> Result<SurveyResponse, PdError> {
+        survey::poll(self, request).await
+    }
+
+    async fn cluster_status(&self, request: StatusRequest) -> Result<StatusResponse, PdError> {
+        survey::status(self, request).await
     }
 
     async fn members(&self) -> Result<Vec<pdpb::Member>, PdError> {

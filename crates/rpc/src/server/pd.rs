@@ -72,6 +72,7 @@ fn routes(pd: Arc<dyn PdService>, membership: Membership, onward: Option<Onward>
     services::add_pd(&mut routes, &service);
     services::add_keys(&mut routes, &service);
     versions::add_pd(&mut routes, &service);
+    super::survey::add_pd(&mut routes, &service);
     let router = routes.axum_router_mut();
     *router = std::mem::take(router).merge(pd_http::router(server.0));
     routes

@@ -358,7 +358,7 @@ async fn hang(seed: u64) {
     assert!(begun.elapsed() < Duration::from_secs(2));
     b.plug(true);
     let error = late.await.expect("no panic").expect_err("the commit is too late");
-    assert!([8027, 8028, 8501, 9005, 8022].contains(&error.code), "{error}");
+    assert!([8027, 8028, 8501, 9001, 9005, 8022].contains(&error.code), "{error}");
     must(&mut on_a, "ADMIN CHECK TABLE t").await;
     // It finds back.
     let mut on_b = b.session();

@@ -71,6 +71,9 @@ fn for_client(error: &TxnError) -> SqlError {
                 gave_up.last_answer
             ),
         ),
+        TxnError::Unavailable { gave_up } if gave_up.last_pause == Pause::Pd => {
+            tidb_error(9001, format!("PD server timeout: {error}"))
+        }
         TxnError::Unavailable { .. } => tidb_error(9005, format!("Region is unavailable: {error}")),
         TxnError::Pd(_) => tidb_error(9001, format!("PD server timeout: {error}")),
         TxnError::Store { .. } | TxnError::Protocol { .. } => match crate::spill::file_failure(error) {

@@ -1,15 +1,16 @@
 import { SearchX, Server } from "lucide-react";
 import { useLiveRows } from "../../api/queries";
 import type { Rows } from "../../api/rows";
+import { useClusterStatus, type ClusterStatus } from "../../api/status";
 import { PauseButton, SearchBox, useSearch } from "../../components/controls";
 import { DataTable, numberColumn, type Column } from "../../components/DataTable";
 import { Card, Figures, Page } from "../../components/layout";
 import { StateBadge } from "../../components/StateBadge";
 import { Empty, Loaded, RequireProcess, Warnings } from "../../components/states";
-import { sum } from "../../lib/collections";
 import { bytes, count, dateTime, plural } from "../../lib/format";
-import { storeProblems } from "../overview/problems";
-import { isStoreDown } from "./stores";
+import { statusProblems } from "../overview/problems";
+import { canStopColumn } from "./CanStop";
+import { isStoreDown, surveyed } from "./stores";
 import { StoreTable } from "./StoreTable";
 
 const ROLES: Record<string, string> = { tidb: "SQL node", pd: "Placement driver", tikv: "Store" };
@@ -22,31 +23,51 @@ const NODE_COLUMNS: Column<Rows["nodes"]>[] = [
   numberColumn("Started", (node) => node.started, dateTime),
 ];
 
+type Member = ClusterStatus["members"][number];
+
+const MEMBER_COLUMNS: Column<Member>[] = [
+  { title: "Name", value: (member) => member.name },
+  { title: "URL", value: (member) => member.url },
+  { title: "State", value: (member) => member.state, render: ({ state }) => <StateBadge state={state} /> },
+  { title: "Leader", value: (member) => (member.leader ? "Yes" : "No") },
+  { title: "Cluster versions", value: (member) => member.cluster_versions },
+  canStopColumn((member) => member),
+];
+
 export function Cluster() {
+  const { data: status, error } = useClusterStatus();
   const stores = useLiveRows("stores", []);
   const nodes = useLiveRows("nodes", []);
   // This query asks every node, so it notices a failure before the node's lease or heartbeat expires.
   const unreachable = useLiveRows("load", [0]).data?.warnings ?? [];
-  const known = stores.data?.rows ?? [];
+  const known = stores.data?.rows.map((store) => surveyed(store, status)) ?? [];
+  const findings = error ? [error.message] : statusProblems(status).map((problem) => problem.text);
   return (
     <Page title="Cluster" description="Where the data is, and which processes serve it." actions={<PauseButton />}>
       <RequireProcess>
-        <Warnings messages={[...storeProblems(known).map((problem) => problem.text), ...unreachable]} />
+        <Warnings messages={[...findings, ...unreachable]} />
         {stores.data && (
           <Figures
             values={{
               "Stores up": `${known.filter((store) => store.state === "Up").length} of ${known.length}`,
               "SQL nodes": count(nodes.data?.rows.filter((node) => node.type === "tidb").length),
-              "Region leaders": count(sum(known, (store) => store.leaders)),
-              Replicas: count(sum(known, (store) => store.regions)),
+              Regions: count(status?.regions.total),
+              Unavailable: count(status?.regions.unavailable.count),
+              "Under-replicated": count(status?.regions.under_replicated.count),
+              "Cluster version": status?.cluster_version ?? "–",
             }}
           />
         )}
         <Card title="Stores">
           <Loaded query={stores} empty={<Empty icon={Server} title="No store has joined" />}>
-            {(rows) => <StoreTable stores={rows} />}
+            {() => <StoreTable stores={known} status={status} />}
           </Loaded>
         </Card>
+        {status?.members.some((member) => member.url) && (
+          <Card title="PD members">
+            <DataTable rows={status.members} columns={MEMBER_COLUMNS} />
+          </Card>
+        )}
         <Card title="Processes">
           <Loaded query={nodes} empty={<Empty icon={Server} title="No process is registered" />}>
             {(rows) => <DataTable rows={rows} columns={NODE_COLUMNS} pageSize={10} />}

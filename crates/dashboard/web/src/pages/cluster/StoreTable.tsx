@@ -1,14 +1,16 @@
 import { post } from "../../api/client";
 import { usePrivileges } from "../../api/queries";
+import type { ClusterStatus } from "../../api/status";
 import { ActionButton } from "../../components/Confirm";
 import { DataTable, numberColumn, type Column } from "../../components/DataTable";
 import { ShareBar } from "../../components/layout";
 import { StateBadge } from "../../components/StateBadge";
 import { sum } from "../../lib/collections";
 import { bytes, count, dateTime, parseBytes, percent } from "../../lib/format";
+import { canStopColumn } from "./CanStop";
 import { diskShare, storeLabels, type Store } from "./stores";
 
-export function StoreTable({ stores }: { stores: Store[] }) {
+export function StoreTable({ stores, status }: { stores: Store[]; status: ClusterStatus | undefined }) {
   const leaders = sum(stores, (store) => store.leaders);
   const columns: Column<Store>[] = [
     { title: "Store", value: (store) => store.id },
@@ -35,6 +37,7 @@ export function StoreTable({ stores }: { stores: Store[] }) {
     numberColumn("Free", (store) => (parseBytes(store.capacity) ? parseBytes(store.available) : null), bytes),
     numberColumn("Last heartbeat", (store) => store.heartbeat, dateTime),
   ];
+  if (stores.length > 1) columns.push(canStopColumn((store) => status?.stores.find(({ id }) => id === store.id)));
   if (usePrivileges()?.super && stores.length > 1) {
     columns.push({ title: "", numeric: true, render: (store) => <DrainButton store={store} /> });
   }

@@ -1,9 +1,9 @@
 // Turns the cluster's state into sentences about what is wrong.
 
 import type { Rows } from "../../api/rows";
+import type { ClusterStatus } from "../../api/status";
 import { groupBy, max, sum } from "../../lib/collections";
 import { bytes, duration, percent, plural } from "../../lib/format";
-import { diskShare, isStoreDown } from "../cluster/stores";
 
 export interface Problem {
   text: string;
@@ -18,12 +18,9 @@ const ERRORS_MIN = 5;
 const SLOW_P99_SECONDS = 1;
 const LONG_WAIT_SECONDS = 3;
 
-export function storeProblems(stores: Rows["stores"][]): Problem[] {
-  return stores.flatMap((store) => {
-    if (isStoreDown(store)) return { text: `Store ${store.id} at ${store.address} does not respond.`, page: "cluster" };
-    if (!(diskShare(store) > NEARLY_FULL)) return [];
-    return { text: `The disk of store ${store.id} is ${percent(diskShare(store))} full.`, page: "cluster" };
-  });
+export function statusProblems(status: ClusterStatus | undefined): Problem[] {
+  const findings = [...(status?.problems ?? []), ...(status?.warnings ?? [])];
+  return findings.map((text) => ({ text: `${text.charAt(0).toUpperCase()}${text.slice(1)}.`, page: "cluster" }));
 }
 
 export function lockProblems(waits: Rows["lockWaits"][]): Problem[] {

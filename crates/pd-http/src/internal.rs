@@ -1,0 +1,3 @@
+//! Items that only Tidewater's programs use. They are not part of the stable API.
+
+pub use crate::status::status_page;

@@ -345,15 +345,15 @@ fn a_cluster_with_tls_answers_who_shows_a_certificate() {
     let output = run(&with(&ours));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert!(String::from_utf8_lossy(&output.stdout).contains("leader"));
+    let without_tls = Ctl(ctl.0.replace("https://", "http://"));
+    assert!(without_tls.text(&[&files[..], &["members"]].concat()).contains("leader"));
     for (output, words) in [
+        (without_tls.run(&["members"]), "requires TLS"),
         (run(&with(&theirs)), "certificate"),
         (ctl.run(&["members"]), "--cacert"),
         (ctl.run(&["--cacert", &ours[0], "members"]), "--cert"),
         (run(&with(&[ours[0].clone(), ours[1].clone(), theirs[2].clone()])), "does not match"),
-        (
-            run(&with(&["none".to_owned(), ours[1].clone(), ours[2].clone()])),
-            "cannot read certificates from none",
-        ),
+        (run(&with(&["none".to_owned(), ours[1].clone(), ours[2].clone()])), "cannot read none"),
     ] {
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && error.contains(words), "{words}: {error}");

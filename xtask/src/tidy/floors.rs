@@ -39,6 +39,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("tidewater-txn", 7),
     ("tidewater-backup", 8),
     ("tidewater-pd-http", 8),
+    ("tidewater-cluster", 8),
     ("tidewater-table", 8),
     ("tidewater-distsql", 8),
     ("tidewater-sysvars", 8),

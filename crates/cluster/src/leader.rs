@@ -1,0 +1,114 @@
+//! The duties of the node whose member leads PD: restoring the registry, and advancing rotations, removals and changes
+//! of members. It keeps only timers in memory, so the next leader continues where it stopped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
+
+use tidewater_trust::internal::NodeId;
+use tidewater_types::clock::WallClock;
+
+use crate::directory::NodeDirectory;
+use crate::error::Result;
+use crate::link::{Link, Seat, Store};
+use crate::members::{self, Change, Situation};
+use crate::records;
+use crate::registry::{Registry, Report};
+
+/// A member that has been silent for this long is replaced if there is a spare node. A reboot takes less.
+const REPLACE_AFTER: Duration = Duration::from_secs(5 * 60);
+const INVITATION_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(crate) struct Leader {
+    silent_since: BTreeMap<String, Duration>,
+    invited_since: Option<(NodeId, Duration)>,
+    /// The latest invitations, oldest first, so that a node that cannot start a member does not block the others.
+    invitations: Vec<NodeId>,
+}
+
+impl Leader {
+    pub(crate) async fn govern(&mut self, link: &dyn Link, clock: &dyn WallClock) -> Result<()> {
+        let stored = records::load(link).await?;
+        let (roster, live, stores) = (link.roster().await?, link.live_nodes().await?, link.stores().await?);
+        let mut registry = stored.registry.clone();
+        finish_removals(&mut registry, &roster, &live, &stores);
+        registry.trust.advance(&registry.nodes);
+
+        let now = Duration::from_micros(clock.steady_micros().unsigned_abs());
+        self.update_timers(&registry, &roster, now);
+        let expired = self.silent_since.iter().filter(|(_, since)| now - **since >= REPLACE_AFTER);
+        let change = members::plan(&Situation {
+            registry: &registry,
+            roster: &roster,
+            live: &live,
+            stores: &stores,
+            long_silent: expired.map(|(name, _)| name.as_str()).collect(),
+            invitation_is_overdue: self.invited_since.is_some_and(|(_, since)| now - since >= INVITATION_TIMEOUT),
+            invitations: &self.invitations,
+        });
+        match &change {
+            Some(Change::Invite(node)) => registry.invited = Some(*node),
+            Some(Change::EndInvitation) => registry.invited = None,
+            Some(Change::Remove(_)) | None => {}
+        }
+        // After a conflict, the next heartbeat decides again.
+        if registry != stored.registry && !records::swap(link, Some(&stored), &registry, &[]).await? {
+            return Ok(());
+        }
+        if let Some(Change::Remove(name)) = change {
+            tracing::info!(member = %name, "removing a PD member");
+            link.remove_member(&name).await?;
+        }
+        Ok(())
+    }
+
+    fn update_timers(&mut self, registry: &Registry, roster: &[Seat], now: Duration) {
+        let since = |seat: &Seat| (seat.name.clone(), *self.silent_since.get(&seat.name).unwrap_or(&now));
+        self.silent_since = roster.iter().filter(|seat| seat.is_silent).map(since).collect();
+        if self.invited_since.map(|(node, _)| node) != registry.invited {
+            self.invited_since = registry.invited.map(|node| (node, now));
+            self.invitations.retain(|node| Some(*node) != registry.invited && registry.node(*node).is_some());
+            self.invitations.extend(registry.invited);
+        }
+    }
+}
+
+/// Denies each leaving node that has neither a member nor a store. A stopped node whose stores are gone for good, as
+/// after a forced recovery, leaves without being asked to.
+fn finish_removals(registry: &mut Registry, roster: &[Seat], live: &BTreeSet<NodeId>, stores: &[Store]) {
+    let mut finished = Vec::new();
+    for node in &mut registry.nodes {
+        let own: Vec<_> = stores.iter().filter(|store| store.node == Some(node.id)).collect();
+        if own.iter().any(|store| store.can_return()) {
+            continue;
+        }
+        node.is_leaving |= !own.is_empty() && !live.contains(&node.id);
+        let has_seat = registry.invited == Some(node.id) || roster.iter().any(|seat| seat.name == node.member);
+        if node.is_leaving && !has_seat {
+            finished.push((node.id, node.member.clone()));
+        }
+    }
+    for (id, member) in finished {
+        tracing::info!(node = %id, "denying a removed node");
+        registry.deny(id, member);
+    }
+}
+
+/// Gives a new or rebuilt PD this node's copy of the registry. If the node lacks a key that the copy needs, a rotation
+/// replaces the authority.
+pub(crate) async fn restore_registry(link: &dyn Link, directory: &NodeDirectory, now: SystemTime) -> Result<()> {
+    let mut registry = directory.registry();
+    for node in &mut registry.nodes {
+        node.report = Report::default();
+    }
+    let held = directory.authority().filter(|held| Some(held.certificate().fingerprint()) == registry.trust.signer);
+    registry.trust.signer.take_if(|_| held.is_none());
+    let mut replacement = None;
+    if held.is_none() || registry.trust.next.is_some() {
+        
+        registry.begin_rotation(replacement.insert(directory.new_authority(now)?));
+        tracing::warn!("the key of the cluster's authority was lost with PD; replacing the authority");
+    }
+    let added: Vec<_> = held.as_deref().into_iter().chain(&replacement).collect();
+    records::swap(link, None, &registry, &added).await.map(drop)
+}

@@ -1,0 +1,282 @@
+//! The commands of an operator, which run with the certificate of any node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use futures::future::BoxFuture;
+use tidewater_proto::{PdService, metapb, pdpb};
+use tidewater_trust::internal::{NodeId, Token};
+use tidewater_types::clock::SystemClock;
+use tokio::time::{Instant, sleep};
+
+use crate::directory::NodeDirectory;
+use crate::error::{ClusterError, Result};
+use crate::link::{GrpcLink, Link, Store, StoreState};
+use crate::records;
+use crate::registry::{Node, Profile, Registry, TokenRecord, now};
+use crate::removal::{Facts, RemovalStep};
+use crate::rotation::RotationStep;
+
+/// How long a token is valid by default.
+pub const TOKEN_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
+/// How many nodes a cluster's first token admits.
+pub const TOKEN_USES: u32 = 2;
+const TOKEN_LIFETIME_MAX: Duration = TOKEN_LIFETIME.saturating_mul(365);
+const TOKEN_ADDRESSES_MAX: usize = 5;
+/// The first token is requested while PD is still starting.
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(30);
+const TOKEN_PAUSE: Duration = Duration::from_millis(100);
+const NAME_PREFIX_MIN: usize = 4;
+const REGIONS_PER_PAGE: i32 = 1024;
+
+/// Inspects and changes the nodes of a cluster. Every method can be repeated after [`ClusterError::Unavailable`].
+#[derive(Clone)]
+pub struct Operator {
+    directory: Arc<NodeDirectory>,
+    link: Arc<GrpcLink>,
+}
+
+/// The state of one node.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct NodeInfo {
+    /// Its ID.
+    pub id: NodeId,
+    /// Its addresses and zone.
+    pub profile: Profile,
+    /// Whether it has sent a heartbeat in the last seconds.
+    pub is_live: bool,
+    /// Whether it is being removed.
+    pub is_leaving: bool,
+    /// `leader`, `follower` or `down`, if it has a PD member.
+    pub pd_role: Option<&'static str>,
+    /// The ID of its store.
+    pub store: Option<u64>,
+    /// When its certificate expires, once it has reported that.
+    pub certificate_expires_at: Option<SystemTime>,
+}
+
+impl Operator {
+    /// Connects on first use.
+    pub fn new(directory: Arc<NodeDirectory>) -> Self {
+        Self { link: Arc::new(GrpcLink::new(directory.clone())), directory }
+    }
+
+    /// Creates a token that admits `uses` nodes, and returns its text.
+    pub fn create_token(&self, lifetime: Duration, uses: u32) -> BoxFuture<'_, Result<String>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + TOKEN_TIMEOUT;
+            loop {
+                match create_token(&*self.link, now(&SystemClock), lifetime, uses).await {
+                    Err(ClusterError::Unavailable(_)) if Instant::now() < deadline => {}
+                    result => return Ok(result?.to_text()),
+                }
+                sleep(TOKEN_PAUSE).await;
+            }
+        })
+    }
+
+    /// All nodes, in the order of their admission.
+    pub fn nodes(&self) -> BoxFuture<'_, Result<Vec<NodeInfo>>> {
+        Box::pin(async move {
+            let (link, registry) = (&self.link, self.registry().await?);
+            let (roster, live, stores) = (link.roster().await?, link.live_nodes().await?, link.stores().await?);
+            let describe = |node: Node| {
+                let seat = roster.iter().find(|seat| seat.name == node.member);
+                let store = stores.iter().find(|store| store.node == Some(node.id) && store.can_return());
+                NodeInfo {
+                    id: node.id,
+                    profile: node.profile,
+                    is_live: live.contains(&node.id),
+                    is_leaving: node.is_leaving,
+                    pd_role: seat.map(|seat| match (seat.is_leader, seat.is_silent) {
+                        (true, _) => "leader",
+                        (false, true) => "down",
+                        (false, false) => "follower",
+                    }),
+                    store: store.map(|store| store.id),
+                    certificate_expires_at: node.report.expires_at,
+                }
+            };
+            Ok(registry.nodes.into_iter().map(describe).collect())
+        })
+    }
+
+    /// The number of nodes that are not leaving, according to this node's directory.
+    pub fn known_node_count(&self) -> usize {
+        self.directory.registry().nodes.iter().filter(|node| !node.is_leaving).count()
+    }
+
+    /// Finds a node by a prefix of its ID, its host, or one of its addresses. A removed node has no profile.
+    pub fn find<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(NodeId, Option<Profile>)>> {
+        Box::pin(async move {
+            let registry = self.registry().await?;
+            let id = find(&registry, name)?;
+            Ok((id, registry.node(id).map(|node| node.profile.clone())))
+        })
+    }
+
+    /// Begins or continues the removal of a node. Call it until it returns [`RemovalStep::Done`].
+    pub fn remove(&self, id: NodeId) -> BoxFuture<'_, Result<RemovalStep>> {
+        Box::pin(async move {
+            if id == self.directory.id() {
+                return Err(ClusterError::Rejected(format!(
+                    "node {id} cannot remove itself; run the command with the directory of another node"
+                )));
+            }
+            let facts = self.facts(id).await?;
+            let begin = |registry: &mut Registry| -> Result<()> {
+                if registry.node(id).is_some_and(|node| !node.is_leaving) {
+                    facts.check(registry, id)?;
+                }
+                if let Some(node) = registry.node_mut(id) {
+                    node.is_leaving = true;
+                }
+                Ok(())
+            };
+            let step = facts.step(&records::update(&*self.link, &[], &begin).await?, id)?;
+            // Only after the member has moved, because the node stops when its store is empty.
+            if let (RemovalStep::MoveReplicas(_), Some(store)) = (&step, facts.store_of(id))
+                && store.state == StoreState::Up
+            {
+                self.set_state(store, metapb::StoreState::Offline).await?;
+            }
+            Ok(step)
+        })
+    }
+
+    /// Keeps a leaving node in the cluster, unless its store is already gone.
+    pub fn cancel_removal(&self, id: NodeId) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let too_late = || ClusterError::Rejected(format!("the removal of node {id} can no longer be canceled"));
+            let mut stores = self.link.stores().await?;
+            stores.retain(|store| store.node == Some(id));
+            match stores.iter().find(|store| store.can_return()) {
+                Some(store) => self.set_state(store, metapb::StoreState::Up).await?,
+                None if stores.is_empty() => {}
+                None => return Err(too_late()),
+            }
+            let cancel = |registry: &mut Registry| -> Result<()> {
+                registry.node_mut(id).ok_or_else(too_late)?.is_leaving = false;
+                Ok(())
+            };
+            records::update(&*self.link, &[], &cancel).await.map(drop)
+        })
+    }
+
+    /// Begins to replace the authority, unless that is already in progress. The nodes finish by themselves.
+    pub fn begin_rotation(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(begin_rotation(&*self.link, &self.directory, now(&SystemClock)))
+    }
+
+    /// The current step of the rotation; `None` once it has finished.
+    pub fn rotation_step(&self) -> BoxFuture<'_, Result<Option<RotationStep>>> {
+        Box::pin(async move {
+            let registry = self.registry().await?;
+            Ok(registry.trust.step(&registry.nodes))
+        })
+    }
+
+    async fn registry(&self) -> Result<Registry> {
+        Ok(records::load(&*self.link).await?.registry)
+    }
+
+    async fn set_state(&self, store: &Store, state: metapb::StoreState) -> Result<()> {
+        self.link.call(self.link.pd().await?.change_store_state(store.id, state)).await
+    }
+
+    async fn facts(&self, id: NodeId) -> Result<Facts> {
+        let link = &*self.link;
+        let (pd, stores) = (link.pd().await?, link.stores().await?);
+        let mut heard = BTreeSet::new();
+        for store in &stores {
+            let request = pdpb::GetStoreRequest { store_id: store.id, ..Default::default() };
+            if store.can_return() && link.call(pd.get_store(request)).await?.statistics.is_some_and(|it| it.is_alive) {
+                heard.insert(store.id);
+            }
+        }
+        let config = link.call(pd.get_cluster_config(pdpb::GetClusterConfigRequest::default())).await?;
+        let own: Vec<_> = stores.iter().filter(|store| store.node == Some(id)).map(|store| store.id).collect();
+        Ok(Facts {
+            regions: self.regions_on(&own).await?,
+            roster: link.roster().await?,
+            live: link.live_nodes().await?,
+            replicas_wanted: config.cluster.map_or(1, |cluster| cluster.max_peer_count as usize),
+            stores,
+            heard,
+        })
+    }
+
+    async fn regions_on(&self, stores: &[u64]) -> Result<BTreeMap<u64, Vec<u64>>> {
+        let (pd, mut found) = (self.link.pd().await?, BTreeMap::new());
+        let mut request = pdpb::ScanRegionsRequest { limit: REGIONS_PER_PAGE, ..Default::default() };
+        loop {
+            let page = self.link.call(pd.scan_regions(request.clone())).await?.region_metas;
+            for region in &page {
+                if region.peers.iter().any(|peer| stores.contains(&peer.store_id)) {
+                    let voters = region.peers.iter().filter(|peer| peer.role() != metapb::PeerRole::Learner);
+                    found.insert(region.id, voters.map(|peer| peer.store_id).collect());
+                }
+            }
+            match page.last() {
+                Some(last) if !last.end_key.is_empty() => request.start_key = last.end_key.clone(),
+                _ => return Ok(found),
+            }
+        }
+    }
+}
+
+pub(crate) async fn create_token(link: &dyn Link, now: SystemTime, lifetime: Duration, uses: u32) -> Result<Token> {
+    if uses == 0 || lifetime.is_zero() || lifetime > TOKEN_LIFETIME_MAX {
+        let range = "a token needs at least one use, and a positive lifetime of at most 365 days";
+        return Err(ClusterError::Rejected(range.to_owned()));
+    }
+    let rotating = || {
+        let advice = "the authority is being replaced; run `tidewater cluster rotate-authority` to wait for that";
+        ClusterError::Rejected(advice.to_owned())
+    };
+    let current = records::load(link).await?.registry;
+    let mut addresses = current.pd_addresses();
+    addresses.truncate(TOKEN_ADDRESSES_MAX);
+    let token = Token::generate(addresses, current.trust.settled().ok_or_else(rotating)?)?;
+    let add = |registry: &mut Registry| -> Result<()> {
+        if registry.trust.settled() != Some(token.authority()) {
+            return Err(rotating());
+        }
+        registry.add_token(TokenRecord { hash: token.secret_hash(), expires_at: now + lifetime, uses_left: uses }, now)
+    };
+    records::update(link, &[], &add).await?;
+    Ok(token)
+}
+
+pub(crate) async fn begin_rotation(link: &dyn Link, directory: &NodeDirectory, now: SystemTime) -> Result<()> {
+    let authority = directory.new_authority(now)?;
+    let begin = |registry: &mut Registry| -> Result<()> {
+        if registry.trust.step(&registry.nodes).is_none() {
+            registry.begin_rotation(&authority);
+        }
+        Ok(())
+    };
+    records::update(link, &[&authority], &begin).await.map(drop)
+}
+
+pub(crate) fn find(registry: &Registry, name: &str) -> Result<NodeId> {
+    let prefix = name.strip_prefix("node-").unwrap_or(name);
+    let has_prefix = |id: &NodeId| prefix.len() >= NAME_PREFIX_MIN && id.to_string().starts_with(prefix);
+    let is_address = |address: &&String| {
+        *address == name || address.rsplit_once(':').is_some_and(|(host, _)| host.trim_matches(['[', ']']) == name)
+    };
+    let is_named = |node: &&Node| {
+        let Profile { pd, store, sql, status, .. } = &node.profile;
+        has_prefix(&node.id) || [pd, store, sql, status].iter().any(is_address)
+    };
+    let nodes = registry.nodes.iter().filter(is_named).map(|node| node.id);
+    let found: Vec<_> = nodes.chain(registry.denied.keys().copied().filter(has_prefix)).collect();
+    let problem = match found[..] {
+        [id] => return Ok(id),
+        [] => "no node",
+        _ => "more than one node",
+    };
+    Err(ClusterError::Rejected(format!("{problem} matches {name:?}; use an ID from `tidewater cluster nodes`")))
+}

@@ -1,0 +1,114 @@
+//! Decides whether a node can be removed, and what its removal needs next.
+//!
+//! The node is marked as leaving, the leader replaces its PD member, and its store is emptied or, if the node is dead,
+//! written off. The leader then denies its ID. Each step follows from the cluster's state, so it can be resumed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidewater_trust::internal::NodeId;
+
+use crate::error::{ClusterError, Result};
+use crate::link::{Seat, Store, StoreState};
+use crate::registry::Registry;
+
+/// What the removal of a node is waiting for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RemovalStep {
+    /// The PD leader is moving the node's member.
+    MoveMember,
+    /// The store has this many replicas left.
+    MoveReplicas(usize),
+    /// The node is dead, and the caller must ask PD to mark this store as destroyed. PD refuses that until the store
+    /// has been silent for some time.
+    WriteOff(u64),
+    /// The PD leader is about to deny the node.
+    Deny,
+    /// The node is denied.
+    Done {
+        /// Regions that lack a replica until another node joins.
+        regions_short: usize,
+    },
+}
+
+/// The state of a cluster, apart from its registry.
+pub(crate) struct Facts {
+    pub(crate) roster: Vec<Seat>,
+    pub(crate) live: BTreeSet<NodeId>,
+    pub(crate) stores: Vec<Store>,
+    /// The stores that PD has heard from recently.
+    pub(crate) heard: BTreeSet<u64>,
+    pub(crate) replicas_wanted: usize,
+    /// The regions with a replica on the node that is to be removed, and the stores of their voters.
+    pub(crate) regions: BTreeMap<u64, Vec<u64>>,
+}
+
+impl Facts {
+    pub(crate) fn store_of(&self, id: NodeId) -> Option<&Store> {
+        let own = self.stores.iter().filter(|store| store.node == Some(id));
+        own.filter(|store| store.state != StoreState::Tombstone).max_by_key(|store| store.can_return())
+    }
+
+    /// A node's lease expires sooner than PD gives up on its store.
+    fn is_running(&self, store: &Store) -> bool {
+        store.can_return() && self.heard.contains(&store.id) && store.node.is_none_or(|id| self.live.contains(&id))
+    }
+
+    /// The number of stores that can take replicas once the node has left.
+    fn stores_left(&self, registry: &Registry, id: NodeId) -> usize {
+        let leaves = |node: NodeId| node == id || registry.node(node).is_some_and(|node| node.is_leaving);
+        let stays = |store: &&Store| {
+            store.state == StoreState::Up && !store.is_columnar && !store.node.is_some_and(leaves)
+        };
+        self.stores.iter().filter(stays).filter(|store| self.is_running(store)).count()
+    }
+
+    /// Refuses a removal that could not finish, or would lose data.
+    pub(crate) fn check(&self, registry: &Registry, id: NodeId) -> Result<()> {
+        let Some(store) = self.store_of(id).filter(|store| store.can_return()) else { return Ok(()) };
+        if self.live.contains(&id) {
+            let (left, wanted) = (self.stores_left(registry, id), self.replicas_wanted);
+            if left < wanted && !store.is_columnar && !self.regions.is_empty() {
+                return Err(ClusterError::Rejected(format!(
+                    "cannot remove node {id}: each region needs {wanted} replicas, but only {left} running stores \
+                     would remain; add a node first"
+                )));
+            }
+            return Ok(());
+        }
+        let survives = |voter: &&u64| {
+            self.stores.iter().any(|other| other.id == **voter && other.id != store.id && self.is_running(other))
+        };
+        let has_majority = |voters: &Vec<u64>| voters.iter().filter(survives).count() * 2 > voters.len();
+        match self.regions.values().filter(|voters| !has_majority(voters)).count() {
+            0 => Ok(()),
+            count => Err(ClusterError::Rejected(format!(
+                "cannot remove node {id}: it is down, and {count} of its regions have no majority without it; \
+                 start the stopped nodes or, if they are lost, see `tidewater recover --help`"
+            ))),
+        }
+    }
+
+    /// The next step for a node that is leaving or denied.
+    pub(crate) fn step(&self, registry: &Registry, id: NodeId) -> Result<RemovalStep> {
+        let node = registry.node(id);
+        let has_seat = node.is_some_and(|node| self.roster.iter().any(|seat| seat.name == node.member));
+        if has_seat {
+            return Ok(RemovalStep::MoveMember);
+        }
+        let regions = self.regions.len();
+        Ok(match self.store_of(id) {
+            Some(store) if store.can_return() && self.live.contains(&id) => RemovalStep::MoveReplicas(regions),
+            Some(store) if store.can_return() => {
+                // The node may have died since its removal began, and this step cannot be undone.
+                self.check(registry, id)?;
+                RemovalStep::WriteOff(store.id)
+            }
+            _ if node.is_some() => RemovalStep::Deny,
+            Some(_) if regions > 0 && self.stores_left(registry, id) >= self.replicas_wanted => {
+                RemovalStep::MoveReplicas(regions)
+            }
+            _ => RemovalStep::Done { regions_short: regions },
+        })
+    }
+}

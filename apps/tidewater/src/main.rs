@@ -7,6 +7,7 @@ mod cluster;
 mod control;
 mod ctl;
 mod demo;
+mod nodes;
 mod playground;
 mod recovery;
 mod serve;
@@ -42,6 +43,8 @@ enum Command {
     Demo(demo::Options),
     /// Start a cluster of processes on this machine, and stop it with Ctrl-C.
     Playground(playground::Options),
+    /// Inspect a cluster that was formed with `serve --new-cluster`, and add or remove its nodes.
+    Cluster(nodes::Options),
     /// Add a store to a cluster, or to a server that was started with --cluster.
     Join(Box<cluster::Join>),
     /// Move a running MySQL or MariaDB database to a Tidewater server.
@@ -84,6 +87,7 @@ fn run(arguments: Arguments) -> anyhow::Result<()> {
         Command::Export(options) => Ok(tidewater_shell::export(&options)?),
         Command::Demo(options) => demo::run(&options),
         Command::Playground(options) => playground::run(&options),
+        Command::Cluster(options) => nodes::run(options),
         Command::Join(options) => cluster::run_join(*options),
         Command::Migrate(options) => Ok(tidewater_migrate::run(&options)?),
         Command::Backup(options) => backup::run_backup(options),

@@ -217,7 +217,8 @@ impl Agent {
     }
 
     async fn report(&self, registry: &Registry, own: Node) -> Result<()> {
-        if registry.node(own.id).is_some_and(|node| node.profile == own.profile && node.report == own.report) {
+        if registry.node(own.id).is_some_and(|node| node.profile == own.profile && node.report == own.report)
+        {
             return Ok(());
         }
         let report = |registry: &mut Registry| -> Result<()> {

@@ -85,7 +85,11 @@ impl NodeDirectory {
     }
 
     /// Creates a cluster's authority and first node, or opens the directory if it already is a node.
-    pub fn create(path: &Path, profile: &Profile, certificate_lifetime: Option<Duration>) -> Result<Arc<Self>> {
+    pub fn create(
+        path: &Path,
+        profile: &Profile,
+        certificate_lifetime: Option<Duration>,
+    ) -> Result<Arc<Self>> {
         let lifetime = certificate_lifetime.unwrap_or(NODE_LIFETIME);
         if !(CERTIFICATE_LIFETIME_MIN..=NODE_LIFETIME).contains(&lifetime) {
             let range = "the certificate lifetime must be between 10 seconds and 365 days";
@@ -96,7 +100,11 @@ impl NodeDirectory {
     }
 
     /// Joins the token's cluster, or opens the directory if it already is a node of that cluster.
-    pub fn join<'a>(path: &'a Path, token: &'a str, profile: &'a Profile) -> BoxFuture<'a, Result<Arc<Self>>> {
+    pub fn join<'a>(
+        path: &'a Path,
+        token: &'a str,
+        profile: &'a Profile,
+    ) -> BoxFuture<'a, Result<Arc<Self>>> {
         Box::pin(async move {
             let (token, deadline) = (token.parse::<Token>()?, Instant::now() + JOIN_TIMEOUT);
             check_no_data(&DiskFiles(path.to_owned()))?;
@@ -174,7 +182,11 @@ impl NodeDirectory {
             false => None,
         };
         let authorities = Bundle::from_pem(&files.read(AUTHORITIES)?)?;
-        Ok(Arc::new(Self { files, id, state: Mutex::new(State { file, authorities, certificate, authority }) }))
+        Ok(Arc::new(Self {
+            files,
+            id,
+            state: Mutex::new(State { file, authorities, certificate, authority }),
+        }))
     }
 
     pub(crate) fn create_files(
@@ -231,7 +243,9 @@ impl NodeDirectory {
         let (mut reasons, mut foreign) = (Vec::new(), None);
         while let Some(answer) = asked.next().await {
             match answer {
-                Ok((certificate, Some(registry))) => return Self::initialize(files, node, &certificate, registry),
+                Ok((certificate, Some(registry))) => {
+                    return Self::initialize(files, node, &certificate, registry);
+                }
                 Ok((_, None)) => reasons.push("the response is incomplete".to_owned()),
                 Err(ClusterError::Unavailable(reason)) => reasons.push(reason),
                 Err(error @ ClusterError::ForeignToken(_)) => foreign = Some(error),
@@ -312,7 +326,11 @@ impl NodeDirectory {
             expires_at: Some(certificate.expires_at()),
             has_member,
         };
-        Node { member: file.member.clone(), report, ..Node::new(certificate.public_key(), file.profile.clone()) }
+        Node {
+            member: file.member.clone(),
+            report,
+            ..Node::new(certificate.public_key(), file.profile.clone())
+        }
     }
 
     pub(crate) fn save_profile(&self, profile: Profile) -> Result<()> {

@@ -108,7 +108,8 @@ impl Enrollment {
             return Err(later("this member does not know the node"));
         }
         let authority = self.directory.authority().ok_or_else(|| later("this member has no authority"))?;
-        let certificate = authority.issue_for(id, public_key, now(&*self.clock), registry.certificate_lifetime)?;
+        let certificate =
+            authority.issue_for(id, public_key, now(&*self.clock), registry.certificate_lifetime)?;
         Ok(Grant { certificate: certificate.to_pem(), registry: None })
     }
 }

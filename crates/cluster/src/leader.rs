@@ -43,7 +43,9 @@ impl Leader {
             live: &live,
             stores: &stores,
             long_silent: expired.map(|(name, _)| name.as_str()).collect(),
-            invitation_is_overdue: self.invited_since.is_some_and(|(_, since)| now - since >= INVITATION_TIMEOUT),
+            invitation_is_overdue: self
+                .invited_since
+                .is_some_and(|(_, since)| now - since >= INVITATION_TIMEOUT),
             invitations: &self.invitations,
         });
         match &change {
@@ -83,7 +85,8 @@ fn finish_removals(registry: &mut Registry, roster: &[Seat], live: &BTreeSet<Nod
             continue;
         }
         node.is_leaving |= !own.is_empty() && !live.contains(&node.id);
-        let has_seat = registry.invited == Some(node.id) || roster.iter().any(|seat| seat.name == node.member);
+        let has_seat =
+            registry.invited == Some(node.id) || roster.iter().any(|seat| seat.name == node.member);
         if node.is_leaving && !has_seat {
             finished.push((node.id, node.member.clone()));
         }
@@ -96,16 +99,20 @@ fn finish_removals(registry: &mut Registry, roster: &[Seat], live: &BTreeSet<Nod
 
 /// Gives a new or rebuilt PD this node's copy of the registry. If the node lacks a key that the copy needs, a rotation
 /// replaces the authority.
-pub(crate) async fn restore_registry(link: &dyn Link, directory: &NodeDirectory, now: SystemTime) -> Result<()> {
+pub(crate) async fn restore_registry(
+    link: &dyn Link,
+    directory: &NodeDirectory,
+    now: SystemTime,
+) -> Result<()> {
     let mut registry = directory.registry();
     for node in &mut registry.nodes {
         node.report = Report::default();
     }
-    let held = directory.authority().filter(|held| Some(held.certificate().fingerprint()) == registry.trust.signer);
+    let held =
+        directory.authority().filter(|held| Some(held.certificate().fingerprint()) == registry.trust.signer);
     registry.trust.signer.take_if(|_| held.is_none());
     let mut replacement = None;
     if held.is_none() || registry.trust.next.is_some() {
-        
         registry.begin_rotation(replacement.insert(directory.new_authority(now)?));
         tracing::warn!("the key of the cluster's authority was lost with PD; replacing the authority");
     }

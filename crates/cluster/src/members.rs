@@ -42,8 +42,9 @@ pub(crate) fn plan(situation: &Situation<'_>) -> Option<Change> {
     if let Some(abandoned) = roster.iter().find(|seat| situation.is_abandoned(seat)) {
         return Some(remove(abandoned));
     }
-    let (going, staying): (Vec<&Seat>, Vec<&Seat>) =
-        roster.iter().partition(|seat| situation.is_leaving(seat) || situation.long_silent.contains(&&*seat.name));
+    let (going, staying): (Vec<&Seat>, Vec<&Seat>) = roster
+        .iter()
+        .partition(|seat| situation.is_leaving(seat) || situation.long_silent.contains(&&*seat.name));
     let zones = situation.zones(&staying);
     let candidate = situation.candidate(&zones);
     if staying.len() < MEMBERS
@@ -68,9 +69,13 @@ pub(crate) fn plan(situation: &Situation<'_>) -> Option<Change> {
             let others: Vec<_> = roster.iter().filter(|other| other.name != seat.name).collect();
             situation.zones(&others).len()
         };
-        return roster.iter().max_by_key(|seat| (seat.is_silent, zones_without(seat), !seat.is_leader)).map(remove);
+        return roster
+            .iter()
+            .max_by_key(|seat| (seat.is_silent, zones_without(seat), !seat.is_leader))
+            .map(remove);
     }
-    let adds_zone = |node: &&Node| all_answer && zones.len() < MEMBERS && !zones.contains(&*node.profile.zone);
+    let adds_zone =
+        |node: &&Node| all_answer && zones.len() < MEMBERS && !zones.contains(&*node.profile.zone);
     candidate.filter(adds_zone).map(|node| Change::Invite(node.id))
 }
 

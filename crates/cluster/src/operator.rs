@@ -81,7 +81,8 @@ impl Operator {
     pub fn nodes(&self) -> BoxFuture<'_, Result<Vec<NodeInfo>>> {
         Box::pin(async move {
             let (link, registry) = (&self.link, self.registry().await?);
-            let (roster, live, stores) = (link.roster().await?, link.live_nodes().await?, link.stores().await?);
+            let (roster, live, stores) =
+                (link.roster().await?, link.live_nodes().await?, link.stores().await?);
             let describe = |node: Node| {
                 let seat = roster.iter().find(|seat| seat.name == node.member);
                 let store = stores.iter().find(|store| store.node == Some(node.id) && store.can_return());
@@ -109,9 +110,13 @@ impl Operator {
     }
 
     /// Finds a node by a prefix of its ID, its host, or one of its addresses. A removed node has no profile.
+    /// Without a PD leader, this node's copy of the registry is searched.
     pub fn find<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(NodeId, Option<Profile>)>> {
         Box::pin(async move {
-            let registry = self.registry().await?;
+            let registry = match self.registry().await {
+                Err(ClusterError::Unavailable(_)) => self.directory.registry(),
+                other => other?,
+            };
             let id = find(&registry, name)?;
             Ok((id, registry.node(id).map(|node| node.profile.clone())))
         })
@@ -149,7 +154,8 @@ impl Operator {
     /// Keeps a leaving node in the cluster, unless its store is already gone.
     pub fn cancel_removal(&self, id: NodeId) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let too_late = || ClusterError::Rejected(format!("the removal of node {id} can no longer be canceled"));
+            let too_late =
+                || ClusterError::Rejected(format!("the removal of node {id} can no longer be canceled"));
             let mut stores = self.link.stores().await?;
             stores.retain(|store| store.node == Some(id));
             match stores.iter().find(|store| store.can_return()) {
@@ -190,14 +196,15 @@ impl Operator {
         let link = &*self.link;
         let (pd, stores) = (link.pd().await?, link.stores().await?);
         let mut heard = BTreeSet::new();
-        for store in &stores {
+        for store in stores.iter().filter(|store| store.node.is_none() && store.can_return()) {
             let request = pdpb::GetStoreRequest { store_id: store.id, ..Default::default() };
-            if store.can_return() && link.call(pd.get_store(request)).await?.statistics.is_some_and(|it| it.is_alive) {
+            if link.call(pd.get_store(request)).await?.statistics.is_some_and(|it| it.is_alive) {
                 heard.insert(store.id);
             }
         }
         let config = link.call(pd.get_cluster_config(pdpb::GetClusterConfigRequest::default())).await?;
-        let own: Vec<_> = stores.iter().filter(|store| store.node == Some(id)).map(|store| store.id).collect();
+        let own: Vec<_> =
+            stores.iter().filter(|store| store.node == Some(id)).map(|store| store.id).collect();
         Ok(Facts {
             regions: self.regions_on(&own).await?,
             roster: link.roster().await?,
@@ -227,13 +234,19 @@ impl Operator {
     }
 }
 
-pub(crate) async fn create_token(link: &dyn Link, now: SystemTime, lifetime: Duration, uses: u32) -> Result<Token> {
+pub(crate) async fn create_token(
+    link: &dyn Link,
+    now: SystemTime,
+    lifetime: Duration,
+    uses: u32,
+) -> Result<Token> {
     if uses == 0 || lifetime.is_zero() || lifetime > TOKEN_LIFETIME_MAX {
         let range = "a token needs at least one use, and a positive lifetime of at most 365 days";
         return Err(ClusterError::Rejected(range.to_owned()));
     }
     let rotating = || {
-        let advice = "the authority is being replaced; run `tidewater cluster rotate-authority` to wait for that";
+        let advice =
+            "the authority is being replaced; run `tidewater cluster rotate-authority` to wait for that";
         ClusterError::Rejected(advice.to_owned())
     };
     let current = records::load(link).await?.registry;
@@ -244,13 +257,20 @@ pub(crate) async fn create_token(link: &dyn Link, now: SystemTime, lifetime: Dur
         if registry.trust.settled() != Some(token.authority()) {
             return Err(rotating());
         }
-        registry.add_token(TokenRecord { hash: token.secret_hash(), expires_at: now + lifetime, uses_left: uses }, now)
+        registry.add_token(
+            TokenRecord { hash: token.secret_hash(), expires_at: now + lifetime, uses_left: uses },
+            now,
+        )
     };
     records::update(link, &[], &add).await?;
     Ok(token)
 }
 
-pub(crate) async fn begin_rotation(link: &dyn Link, directory: &NodeDirectory, now: SystemTime) -> Result<()> {
+pub(crate) async fn begin_rotation(
+    link: &dyn Link,
+    directory: &NodeDirectory,
+    now: SystemTime,
+) -> Result<()> {
     let authority = directory.new_authority(now)?;
     let begin = |registry: &mut Registry| -> Result<()> {
         if registry.trust.step(&registry.nodes).is_none() {
@@ -265,7 +285,8 @@ pub(crate) fn find(registry: &Registry, name: &str) -> Result<NodeId> {
     let prefix = name.strip_prefix("node-").unwrap_or(name);
     let has_prefix = |id: &NodeId| prefix.len() >= NAME_PREFIX_MIN && id.to_string().starts_with(prefix);
     let is_address = |address: &&String| {
-        *address == name || address.rsplit_once(':').is_some_and(|(host, _)| host.trim_matches(['[', ']']) == name)
+        *address == name
+            || address.rsplit_once(':').is_some_and(|(host, _)| host.trim_matches(['[', ']']) == name)
     };
     let is_named = |node: &&Node| {
         let Profile { pd, store, sql, status, .. } = &node.profile;
@@ -278,5 +299,7 @@ pub(crate) fn find(registry: &Registry, name: &str) -> Result<NodeId> {
         [] => "no node",
         _ => "more than one node",
     };
-    Err(ClusterError::Rejected(format!("{problem} matches {name:?}; use an ID from `tidewater cluster nodes`")))
+    Err(ClusterError::Rejected(format!(
+        "{problem} matches {name:?}; use an ID from `tidewater cluster nodes`"
+    )))
 }

@@ -120,7 +120,8 @@ impl Registry {
     pub(crate) fn add_token(&mut self, token: TokenRecord, now: SystemTime) -> Result<()> {
         if self.tokens.len() >= TOKENS_MAX {
             let spent = self.tokens.iter().position(|old| old.uses_left == 0 || old.expires_at <= now);
-            let full = || ClusterError::Rejected(format!("the cluster already has {TOKENS_MAX} valid tokens"));
+            let full =
+                || ClusterError::Rejected(format!("the cluster already has {TOKENS_MAX} valid tokens"));
             self.tokens.remove(spent.ok_or_else(full)?);
         }
         self.tokens.push(token);
@@ -204,7 +205,9 @@ pub(crate) fn decode<T: DeserializeOwned>(what: &str, bytes: &[u8]) -> Result<T>
     let unreadable = |reason: String| ClusterError::Unreadable { what: what.to_owned(), reason };
     let Header { format } = serde_json::from_slice(bytes).map_err(|error| unreadable(error.to_string()))?;
     if format != FORMAT {
-        return Err(unreadable(format!("it has format {format}, but this release reads only format {FORMAT}")));
+        return Err(unreadable(format!(
+            "it has format {format}, but this release reads only format {FORMAT}"
+        )));
     }
     serde_json::from_slice(bytes).map_err(|error| unreadable(error.to_string()))
 }

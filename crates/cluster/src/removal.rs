@@ -13,7 +13,6 @@ use crate::registry::Registry;
 
 /// What the removal of a node is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RemovalStep {
     /// The PD leader is moving the node's member.
     MoveMember,
@@ -36,7 +35,7 @@ pub(crate) struct Facts {
     pub(crate) roster: Vec<Seat>,
     pub(crate) live: BTreeSet<NodeId>,
     pub(crate) stores: Vec<Store>,
-    /// The stores that PD has heard from recently.
+    /// The stores without a node that PD has heard from recently.
     pub(crate) heard: BTreeSet<u64>,
     pub(crate) replicas_wanted: usize,
     /// The regions with a replica on the node that is to be removed, and the stores of their voters.
@@ -49,9 +48,9 @@ impl Facts {
         own.filter(|store| store.state != StoreState::Tombstone).max_by_key(|store| store.can_return())
     }
 
-    /// A node's lease expires sooner than PD gives up on its store.
+    /// A node's lease is more precise: it ends sooner, and survives a change of the PD leader.
     fn is_running(&self, store: &Store) -> bool {
-        store.can_return() && self.heard.contains(&store.id) && store.node.is_none_or(|id| self.live.contains(&id))
+        store.can_return() && store.node.map_or(self.heard.contains(&store.id), |id| self.live.contains(&id))
     }
 
     /// The number of stores that can take replicas once the node has left.
@@ -70,14 +69,16 @@ impl Facts {
             let (left, wanted) = (self.stores_left(registry, id), self.replicas_wanted);
             if left < wanted && !store.is_columnar && !self.regions.is_empty() {
                 return Err(ClusterError::Rejected(format!(
-                    "cannot remove node {id}: each region needs {wanted} replicas, but only {left} running stores \
-                     would remain; add a node first"
+                    "cannot remove the running node {id}: each region needs {wanted} replicas, but only {left} \
+                     running stores would remain; add a node first"
                 )));
             }
             return Ok(());
         }
         let survives = |voter: &&u64| {
-            self.stores.iter().any(|other| other.id == **voter && other.id != store.id && self.is_running(other))
+            self.stores
+                .iter()
+                .any(|other| other.id == **voter && other.id != store.id && self.is_running(other))
         };
         let has_majority = |voters: &Vec<u64>| voters.iter().filter(survives).count() * 2 > voters.len();
         match self.regions.values().filter(|voters| !has_majority(voters)).count() {
@@ -98,7 +99,9 @@ impl Facts {
         }
         let regions = self.regions.len();
         Ok(match self.store_of(id) {
-            Some(store) if store.can_return() && self.live.contains(&id) => RemovalStep::MoveReplicas(regions),
+            Some(store) if store.can_return() && self.live.contains(&id) => {
+                RemovalStep::MoveReplicas(regions)
+            }
             Some(store) if store.can_return() => {
                 // The node may have died since its removal began, and this step cannot be undone.
                 self.check(registry, id)?;

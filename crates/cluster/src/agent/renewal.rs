@@ -32,8 +32,14 @@ impl Renewal {
     /// A PD member issues its own certificate, so a cluster can start after all of them have expired.
     pub(super) fn renew_locally(&self) -> Result<()> {
         let Some(authority) = self.directory.authority().filter(|_| self.is_needed()) else { return Ok(()) };
-        let (current, lifetime) = (self.directory.certificate(), self.directory.registry().certificate_lifetime);
-        self.consider(authority.issue_for(self.directory.id(), current.public_key(), now(&*self.clock), lifetime)?)
+        let (current, lifetime) =
+            (self.directory.certificate(), self.directory.registry().certificate_lifetime);
+        self.consider(authority.issue_for(
+            self.directory.id(),
+            current.public_key(),
+            now(&*self.clock),
+            lifetime,
+        )?)
     }
 
     /// Requests a certificate from all other nodes at once, until one has answered and none is needed any longer.
@@ -70,7 +76,8 @@ impl Renewal {
     fn consider(&self, offered: Certificate) -> Result<()> {
         let (current, now) = (self.directory.certificate(), now(&*self.clock));
         let (old, new) = (self.issuer_position(&current), self.issuer_position(&offered));
-        let is_valid = new.is_some() && offered.public_key() == current.public_key() && !offered.needs_renewal(now);
+        let is_valid =
+            new.is_some() && offered.public_key() == current.public_key() && !offered.needs_renewal(now);
         if is_valid && (new > old || (new == old && current.needs_renewal(now))) {
             self.directory.save_certificate(offered)?;
             tracing::info!("renewed the node's certificate");

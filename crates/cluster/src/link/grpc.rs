@@ -67,7 +67,9 @@ impl GrpcLink {
     ) -> Result<T> {
         let result = match timeout(CALL_TIMEOUT, call).await {
             Ok(result) => result.map_err(Into::into),
-            Err(_) => Err(ClusterError::Unavailable(format!("no PD leader answered within {CALL_TIMEOUT:?}"))),
+            Err(_) => {
+                Err(ClusterError::Unavailable(format!("no PD leader answered within {CALL_TIMEOUT:?}")))
+            }
         };
         if matches!(result, Err(ClusterError::Unavailable(_))) {
             *self.pd.lock() = None;
@@ -190,7 +192,8 @@ impl Link for GrpcLink {
     }
 
     async fn stores(&self) -> Result<Vec<Store>> {
-        let response = self.call(self.pd().await?.get_all_stores(pdpb::GetAllStoresRequest::default())).await?;
+        let response =
+            self.call(self.pd().await?.get_all_stores(pdpb::GetAllStoresRequest::default())).await?;
         Ok(response.stores.iter().map(describe_store).collect())
     }
 

@@ -1,0 +1,139 @@
+//! `tidewater cluster`: administers a cluster with the certificate and the addresses in a node's directory.
+
+mod list;
+mod progress;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+use tidewater_cluster::internal::{MEMBERS, NodeDirectory, Operator};
+use tidewater_daemon::announce;
+use tidewater_daemon::internal::{EncryptionOptions, Unlocked, parse_duration};
+
+use crate::ctl::status::{ReportOptions, show_can_stop, show_status};
+
+/// Options of `tidewater cluster`.
+#[derive(Args)]
+pub struct Options {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Show the state of the cluster. The exit status is 0 only if it is healthy.
+    Status {
+        #[command(flatten)]
+        report: ReportOptions,
+        #[command(flatten)]
+        via: Via,
+    },
+    /// Check whether a node can be stopped now. The exit status is 0 only if it can.
+    CanStop {
+        /// The node's ID or a prefix of it, its host, or one of its addresses. The default is the node of --data.
+        node: Option<String>,
+        #[command(flatten)]
+        report: ReportOptions,
+        #[command(flatten)]
+        via: Via,
+    },
+    /// Print a new token for `tidewater serve --join`.
+    Token {
+        /// How long the token is valid.
+        #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration)]
+        ttl: Duration,
+        /// How many nodes can join with it.
+        #[arg(long, value_name = "COUNT", default_value_t = 1)]
+        uses: u32,
+        #[command(flatten)]
+        via: Via,
+    },
+    /// List the nodes.
+    Nodes {
+        /// Print the list as JSON.
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        via: Via,
+    },
+    /// Remove a running or dead node for good. Repeat the command to resume an interrupted removal.
+    Remove {
+        /// The node's ID or a prefix of it, its host, or one of its addresses.
+        node: String,
+        /// Keep a node whose removal has begun.
+        #[arg(long)]
+        cancel: bool,
+        #[command(flatten)]
+        via: Via,
+    },
+    /// Replace the certificate authority and all certificates, and revoke all tokens. All nodes must be running.
+    RotateAuthority(Via),
+}
+
+/// The node on whose behalf a command runs.
+#[derive(Args)]
+struct Via {
+    /// The data directory of any node of the cluster. It is only read, and the node may be running.
+    #[arg(long, default_value = "./tidewater-data")]
+    data: PathBuf,
+    #[command(flatten)]
+    encryption: EncryptionOptions,
+}
+
+impl Via {
+    fn open(&self) -> anyhow::Result<(Unlocked, Arc<NodeDirectory>)> {
+        let unlocked = self.encryption.unlock_existing(&self.data)?;
+        Ok((unlocked, NodeDirectory::open(&self.data)?))
+    }
+}
+
+/// Runs one command.
+pub fn run(options: Options) -> anyhow::Result<()> {
+    let (Command::Status { via, .. }
+    | Command::CanStop { via, .. }
+    | Command::Token { via, .. }
+    | Command::Nodes { via, .. }
+    | Command::Remove { via, .. }
+    | Command::RotateAuthority(via)) = &options.command;
+    let (_unlocked, directory) = via.open()?;
+    let (pd, security) = (directory.pd_endpoints(), directory.security());
+    let operator = Operator::new(directory.clone());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    match options.command {
+        Command::Status { report, .. } => {
+            show_status(&pd, &security, MEMBERS.min(operator.known_node_count()), &report)
+        }
+        Command::CanStop { node, report, .. } => {
+            let profile = match node {
+                Some(name) => {
+                    let (id, profile) = runtime.block_on(operator.find(&name))?;
+                    profile.with_context(|| format!("node {id} has been removed"))?
+                }
+                None => directory.profile(),
+            };
+            show_can_stop(&pd, &security, &[profile.store, format!("?{}", profile.pd)], &report)
+        }
+        Command::Token { ttl, uses, .. } => {
+            announce(runtime.block_on(operator.create_token(ttl, uses))?);
+            Ok(())
+        }
+        Command::Nodes { json, .. } => {
+            let nodes = runtime.block_on(operator.nodes())?;
+            announce(if json { list::to_json(&nodes) } else { list::to_table(&nodes) });
+            Ok(())
+        }
+        Command::Remove { node, cancel, .. } => {
+            let (id, _) = runtime.block_on(operator.find(&node))?;
+            if !cancel {
+                return runtime.block_on(progress::remove(&operator, &directory, id));
+            }
+            runtime.block_on(operator.cancel_removal(id))?;
+            announce(format!("Node {id} stays in the cluster."));
+            Ok(())
+        }
+        Command::RotateAuthority(_) => runtime.block_on(progress::rotate_authority(&operator)),
+    }
+}

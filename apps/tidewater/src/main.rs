@@ -7,6 +7,7 @@ mod cluster;
 mod control;
 mod ctl;
 mod demo;
+mod encryption;
 mod nodes;
 mod playground;
 mod recovery;
@@ -59,6 +60,8 @@ enum Command {
     Check(recovery::Source),
     /// Copy what is readable in a damaged data directory or backup into a new one, and list what is not.
     Salvage(recovery::Salvage),
+    /// Inspect an encrypted data directory, rotate its master key, or make an encrypted copy of a directory.
+    Encryption(encryption::Options),
     /// Look at a cluster and change it, through its placement driver.
     Ctl(ctl::Options),
     /// Run a placement driver, as the program tidewater-pd does.
@@ -95,6 +98,7 @@ fn run(arguments: Arguments) -> anyhow::Result<()> {
         Command::Changes(options) => changes::run(options),
         Command::Check(source) => recovery::run_check(source),
         Command::Salvage(options) => recovery::run_salvage(options),
+        Command::Encryption(options) => encryption::run(options),
         Command::Ctl(options) => ctl::run(options),
         Command::Pd(options) => tidewater_pd_server::run(options),
         Command::Store(options) => tidewater_store_server::run(options),

@@ -13,6 +13,7 @@ mod connections;
 mod ctl;
 mod drain;
 mod drivers;
+mod encrypted_directory;
 mod grow;
 mod import;
 mod interrupt;

@@ -15,9 +15,11 @@
 //! * Keys are authenticated (AES-256-GCM). Data is not (AES-256-CTR); its own checksums detect accidental damage.
 
 pub(crate) mod cipher;
+pub(crate) mod convert;
 pub(crate) mod file;
 pub(crate) mod keyring;
 pub(crate) mod keyring_file;
+pub(crate) mod log_cipher;
 pub(crate) mod master_key;
 pub(crate) mod sealed_log;
 pub(crate) mod temporary;
@@ -32,8 +34,10 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+use self::convert::INCOMPLETE;
 use self::keyring::{Keyring, is_encrypted};
 use self::keyring_file::{KEYRING, has_keyring};
+use self::log_cipher::LogCipher;
 use self::master_key::MasterKey;
 use crate::directory::{at, create_private_directory};
 
@@ -129,6 +133,12 @@ pub fn missing_keyring(file: &Path) -> io::Error {
 
 fn unlock_or_create(directory: &Path, key: Option<&MasterKey>, may_create: bool) -> io::Result<Unlocked> {
     let directory = &resolve(directory)?;
+    if directory.join(INCOMPLETE).exists() {
+        let name = directory.display();
+        return Err(io::Error::other(format!(
+            "{name} is an unfinished conversion; remove it and convert again"
+        )));
+    }
     let is_keyed = match fs::symlink_metadata(directory.join(KEYRING)) {
         Ok(_) => true,
         // Without a key, the caller reports an inaccessible directory in its own terms.
@@ -167,6 +177,12 @@ fn check_not_encrypted(directory: &Path) -> io::Result<()> {
         {
             return Err(missing_keyring(&path));
         }
+    }
+    // A placement driver has neither file. The format number of its log follows four bytes of magic.
+    let (path, mut header) = (directory.join("pd.log"), [0; 8]);
+    if fs::File::open(&path).and_then(|mut file| file.read_exact(&mut header)).is_ok() {
+        let [_, _, _, _, format @ ..] = header;
+        LogCipher::default().decode_format(&path, u32::from_le_bytes(format))?;
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ use crate::encryption::file::File;
 use crate::encryption::keyring::{Keyring, is_encrypted};
 use crate::encryption::{keyring, missing_keyring};
 
-const FILE_NAME: &str = "WATERMARK";
+pub(crate) const FILE_NAME: &str = "WATERMARK";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How far the writes to a database are durable. Its owner defines the three numbers.

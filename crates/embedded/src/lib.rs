@@ -32,6 +32,7 @@ pub mod changes;
 mod connection;
 mod direct;
 mod directory;
+mod encryption;
 mod error;
 #[doc(hidden)]
 pub mod internal;
@@ -45,6 +46,7 @@ mod values;
 pub use arrow::record_batch::RecordBatch;
 pub use connection::Connection;
 pub use directory::DataDirectory;
+pub use encryption::EncryptedDirectory;
 pub use error::Error;
 pub use memory::{MemoryLimitError, set_memory_limit};
 pub use open::{Database, KeyValueStore, OpenError, OpenOptions};

@@ -48,3 +48,12 @@ pub fn open_engine(
 ) -> Result<crate::RocksEngine, crate::EngineError> {
     engine.open_with(config, shortcuts)
 }
+
+/// Copies a closed database into a new directory. Each of the two is encrypted if its directory is.
+#[cfg(feature = "rocksdb")]
+pub fn copy_engine(
+    engine: &crate::VerifiedEngine,
+    target: &std::path::Path,
+) -> Result<(), crate::EngineError> {
+    engine.copy_to(target)
+}

@@ -4,3 +4,4 @@ pub use crate::replica::rebuild::{Rebuild, RebuildError, StoreSummary};
 pub use crate::status::{
     ClusterStatus, Liveness, MemberStatus, RegionSet, RegionSummary, StopVerdict, StoreStatus,
 };
+pub use crate::storage::copy_log;

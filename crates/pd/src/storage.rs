@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tidewater_proto::PdError;
 
-pub use file::FileStorage;
+pub use file::{FileStorage, copy_log};
 pub use memory::MemoryStorage;
 pub use summary::LogSummary;
 

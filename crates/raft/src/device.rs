@@ -5,7 +5,7 @@ mod memory;
 #[cfg(feature = "rocksdb")]
 mod rocks;
 
-pub use file::FileDevice;
+pub use file::{FileDevice, copy_file_log};
 pub use memory::MemoryDevice;
 #[cfg(feature = "rocksdb")]
 pub use rocks::{RocksDevice, read_only::ReadOnlyLog};

@@ -2,4 +2,5 @@
 
 #[cfg(feature = "rocksdb")]
 pub use crate::device::ReadOnlyLog;
+pub use crate::device::copy_file_log;
 pub use crate::log::stored::{StoredLog, read_entries, remove_ops};

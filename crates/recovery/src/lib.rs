@@ -20,6 +20,7 @@
 //! ```
 
 mod check;
+mod convert;
 mod error;
 #[doc(hidden)]
 pub mod internal;

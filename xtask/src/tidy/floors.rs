@@ -15,6 +15,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("tidewater-meter", 0),
     ("tidewater-arrow", 0),
     ("tidewater-resource", 1),
+    ("tidewater-rocks-env", 1),
     ("tidewater-trust", 1),
     ("tidewater-rpc", 2),
     ("tidewater-telemetry", 1),

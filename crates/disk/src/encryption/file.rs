@@ -10,6 +10,7 @@ use super::keyring::{HEADER_BYTES, Keyring, is_encrypted};
 use super::{is_active, keyring, missing_keyring};
 use crate::directory::{at, if_exists, sync_parent};
 
+const CONTENT_START: u64 = HEADER_BYTES as u64;
 /// The most that one call of `write` encrypts.
 const WRITE_BYTES_MAX: usize = 256 << 10;
 
@@ -26,7 +27,6 @@ pub struct File {
 struct Encrypted {
     /// `None` if the header is torn. The file is then empty.
     cipher: Option<Cipher>,
-    header_bytes: u64,
     position: u64,
     /// The end of the used key stream; `None` if the file is open only for reading.
     end: Option<u64>,
@@ -45,7 +45,7 @@ impl File {
         let Some(keyring) = keyring else { return Ok(Self::plain(file)) };
         let (header, cipher) = keyring.new_header()?;
         file.write_all_at(&header, 0)?;
-        Ok(Self::encrypted(file, Some(cipher), HEADER_BYTES, Some(0)))
+        Ok(Self::encrypted(file, Some(cipher), Some(0)))
     }
 
     /// Opens a file for reading. A process without any key does not look for a `KEYRING`.
@@ -65,16 +65,7 @@ impl File {
         let mut header = Vec::with_capacity(HEADER_BYTES);
         (&file).take(HEADER_BYTES as u64).read_to_end(&mut header)?;
         let cipher = keyring.open_header(&header)?;
-        Ok(Self::encrypted(file, cipher, HEADER_BYTES, None))
-    }
-
-    /// Takes an empty file. If the process has a master key, the content is encrypted with a key that is never stored.
-    pub fn temporary(file: fs::File) -> io::Result<Self> {
-        Ok(if is_active() {
-            Self::encrypted(file, Some(Cipher::random()?), 0, Some(0))
-        } else {
-            Self::plain(file)
-        })
+        Ok(Self::encrypted(file, cipher, None))
     }
 
     /// Takes a file that is never encrypted.
@@ -82,11 +73,8 @@ impl File {
         Self { file, encrypted: None }
     }
 
-    fn encrypted(file: fs::File, cipher: Option<Cipher>, header_bytes: usize, end: Option<u64>) -> Self {
-        Self {
-            file,
-            encrypted: Some(Encrypted { cipher, header_bytes: header_bytes as u64, position: 0, end }),
-        }
+    fn encrypted(file: fs::File, cipher: Option<Cipher>, end: Option<u64>) -> Self {
+        Self { file, encrypted: Some(Encrypted { cipher, position: 0, end }) }
     }
 
     /// Whether the content is encrypted.
@@ -105,7 +93,7 @@ impl File {
         Ok(match &self.encrypted {
             None => stored,
             Some(Encrypted { cipher: None, .. }) => 0,
-            Some(encrypted) => stored.saturating_sub(encrypted.header_bytes),
+            Some(_) => stored.saturating_sub(CONTENT_START),
         })
     }
 
@@ -118,7 +106,7 @@ impl File {
     pub fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let Some(encrypted) = &self.encrypted else { return self.file.read_at(buffer, offset) };
         let Some(cipher) = &encrypted.cipher else { return Ok(0) };
-        let count = self.file.read_at(buffer, offset.saturating_add(encrypted.header_bytes))?;
+        let count = self.file.read_at(buffer, offset.saturating_add(CONTENT_START))?;
         cipher.apply(0, offset, &mut buffer[..count]);
         Ok(count)
     }
@@ -129,7 +117,7 @@ impl File {
         let Some(cipher) = &encrypted.cipher else {
             return if buffer.is_empty() { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) };
         };
-        self.file.read_exact_at(buffer, offset.saturating_add(encrypted.header_bytes))?;
+        self.file.read_exact_at(buffer, offset.saturating_add(CONTENT_START))?;
         cipher.apply(0, offset, buffer);
         Ok(())
     }
@@ -174,7 +162,7 @@ impl Write for File {
         };
         let mut bytes = bytes[..bytes.len().min(WRITE_BYTES_MAX)].to_vec();
         cipher.apply(0, position, &mut bytes);
-        let count = self.file.write_at(&bytes, position + encrypted.header_bytes)?;
+        let count = self.file.write_at(&bytes, position + CONTENT_START)?;
         encrypted.position += count as u64;
         encrypted.end = Some(encrypted.position);
         Ok(count)

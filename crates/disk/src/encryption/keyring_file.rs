@@ -109,9 +109,7 @@ impl Draft {
         wrap(master, &secrets, &mut bytes)?;
         add_checksum(&mut bytes);
         if bytes.len() > FILE_BYTES_MAX {
-            return Err(io::Error::other(
-                "the KEYRING is full; copy the data with `tidewater encryption convert`",
-            ));
+            return Err(io::Error::other("the KEYRING has no room for another store key"));
         }
         let target = self.path.with_file_name(KEYRING);
         self.write(&bytes, &target).map_err(at(&self.path))?;

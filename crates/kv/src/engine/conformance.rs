@@ -258,12 +258,17 @@ fn old_versions_do_not_pile_up_in_memory() {
 #[cfg(feature = "rocksdb")]
 #[test]
 fn the_rocksdb_engine_conforms() {
-    let dir = tempfile::tempdir().unwrap();
-    let count = std::cell::Cell::new(0);
-    conforms(|| {
-        count.set(count.get() + 1);
-        Arc::new(RocksEngine::open(dir.path().join(count.get().to_string())).unwrap())
-    });
+    use tidewater_disk::internal::encryption::{MasterKey, unlock};
+
+    for key in [None, Some(MasterKey::Command(format!("echo {}", "5e".repeat(32))))] {
+        let dir = tempfile::tempdir().unwrap();
+        let _unlocked = unlock(dir.path(), key.as_ref()).unwrap();
+        let count = std::cell::Cell::new(0);
+        conforms(|| {
+            count.set(count.get() + 1);
+            Arc::new(RocksEngine::open(dir.path().join(count.get().to_string())).unwrap())
+        });
+    }
 }
 
 #[cfg(feature = "rocksdb")]

@@ -8,10 +8,14 @@
 //! The records of a lap have the same salt. It is random, so that neither a record of an earlier lap nor a value in
 //! one is taken for a record of this lap. Each record is synced before the next one is written: a damaged one is *torn*
 //! if no whole record follows it, and is *corruption* otherwise. The watermark detects a lost end.
+//!
+//! In an encrypted directory each payload is encrypted with its own nonce, because laps overwrite each other.
 
 mod writer;
 
 use std::sync::Arc;
+
+use tidewater_disk::internal::encryption::LogCipher;
 
 #[cfg(all(test, feature = "rocksdb"))]
 pub(crate) use self::writer::JOURNALED_BYTES_MAX;
@@ -40,10 +44,15 @@ pub trait JournalDevice: Send + Sync {
     fn record_watermark(&self, synced: Synced);
     /// Writes the recorded watermark, without waiting for the device.
     fn publish_watermark(&self);
+    /// How payloads are encrypted.
+    fn cipher(&self) -> LogCipher {
+        LogCipher::default()
+    }
 }
 
 struct Journal {
     device: Arc<dyn JournalDevice>,
+    cipher: LogCipher,
     salt: Salt,
     /// Where the next record goes.
     end: usize,
@@ -56,13 +65,17 @@ impl Journal {
     }
 
     fn has_room_for(&self, payload: &[u8]) -> bool {
-        self.end + HEADER + payload.len() <= self.device.capacity()
+        self.end + HEADER + self.cipher.overhead() + payload.len() <= self.device.capacity()
     }
 
     /// Sends a record to the device, whose sync must follow. After a failure of either the lap must not go on.
     fn append(&mut self, payload: &[u8]) -> Result<Position, EngineError> {
         assert!(self.has_room_for(payload), "the file never grows");
-        let at = self.end;
+        let sealed = self.cipher.seal(payload).map_err(|error| EngineError::Failed {
+            operation: "encrypt a journal record",
+            reason: error.to_string(),
+        })?;
+        let (at, payload) = (self.end, &sealed[..]);
         let (length, crc) = ((payload.len() as u32).to_le_bytes(), checksum(at, payload));
         let record = [&self.salt[..], &length, &crc, payload].concat();
         self.end += record.len();
@@ -82,12 +95,33 @@ impl Journal {
 pub struct Lap {
     bytes: Vec<u8>,
     salt: Salt,
+    /// The payloads of an encrypted lap.
+    decrypted: Option<Vec<Vec<u8>>>,
 }
 
 impl Lap {
     /// Without a salt, it is the lap that was written last.
     pub fn new(bytes: Vec<u8>, salt: Option<Salt>) -> Self {
-        Self { salt: salt.or(bytes.first_chunk().copied()).unwrap_or_default(), bytes }
+        Self { salt: salt.or(bytes.first_chunk().copied()).unwrap_or_default(), bytes, decrypted: None }
+    }
+
+    /// Decrypts the intact records.
+    pub fn decrypt(mut self, cipher: &LogCipher) -> std::io::Result<Self> {
+        if cipher.overhead() > 0 {
+            let payloads =
+                self.records().map(|(_, stored)| cipher.unseal(stored).map(|payload| payload.into_owned()));
+            let payloads = payloads.collect::<std::io::Result<Vec<_>>>()?;
+            self.decrypted = Some(payloads);
+        }
+        Ok(self)
+    }
+
+    /// The payload of every intact record.
+    pub fn payloads(&self) -> Vec<&[u8]> {
+        match &self.decrypted {
+            Some(payloads) => payloads.iter().map(Vec::as_slice).collect(),
+            None => self.records().map(|(_, payload)| payload).collect(),
+        }
     }
 
     /// The offset of the first damaged record that an intact one follows.
@@ -99,7 +133,7 @@ impl Lap {
         })
     }
 
-    /// The offset and payload of every intact record.
+    /// The offset and stored payload of every intact record.
     pub fn records(&self) -> impl Iterator<Item = (u64, &[u8])> {
         let mut end = 0;
         std::iter::from_fn(move || {
@@ -121,7 +155,7 @@ impl Lap {
     pub fn payloads_to_replay(&self, applied: Option<u64>) -> Vec<&[u8]> {
         match applied > self.last_offset() {
             true => Vec::new(),
-            false => self.records().map(|(_, payload)| payload).collect(),
+            false => self.payloads(),
         }
     }
 

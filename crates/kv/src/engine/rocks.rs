@@ -111,8 +111,10 @@ impl RocksEngine {
         VerifiedEngine::new(path)?.open(config)
     }
 
+    /// `journal` is the directory whose journal is replayed.
     fn open_verified(
         path: &Path,
+        journal: &Path,
         config: &RocksConfig,
         state: RocksState,
         lock: DirectoryLock,
@@ -127,7 +129,7 @@ impl RocksEngine {
             options.set_disable_auto_compactions(state != RocksState::Empty);
             ColumnFamilyDescriptor::new(name, options)
         });
-        let mut options = database_options(config, state);
+        let mut options = database_options(path, config, state)?;
         options.create_if_missing(state == RocksState::Empty);
         options.create_missing_column_families(true);
         options.set_write_buffer_manager(&memtables.0);
@@ -135,8 +137,10 @@ impl RocksEngine {
         let progress = if let RocksState::Marked(progress) = state { progress } else { [0; 3] };
         let watermark = RocksWatermark::start(path, progress).map_err(io_failed("write the watermark"))?;
         let db = OpenDb::new(db, quarantine, watermark, lock, shortcuts)?;
-        let writer = Arc::new(journaled::recover(db.clone(), path, shortcuts.has(Shortcut::Journal))?);
-        let ingester = Ingester::new(path, Cf::ALL.map(|cf| family_options(cf, config, cache)));
+        let writer = Arc::new(journaled::recover(db.clone(), journal, shortcuts.has(Shortcut::Journal))?);
+        let mut run_options = Cf::ALL.map(|cf| family_options(cf, config, cache));
+        run_options.iter_mut().try_for_each(|options| set_encryption(options, path))?;
+        let ingester = Ingester::new(path, run_options);
         let settler =
             Settler::start(db.clone(), writer.clone(), config.memtable_bytes, settler::LOOK_INTERVAL)?;
         Ok(Self { db, writer, block_cache, ingester, settler, _memtables: memtables })
@@ -174,8 +178,9 @@ impl Drop for RocksEngine {
     }
 }
 
-fn database_options(config: &RocksConfig, state: RocksState) -> Options {
+fn database_options(path: &Path, config: &RocksConfig, state: RocksState) -> Result<Options, EngineError> {
     let mut options = Options::default();
+    set_encryption(&mut options, path)?;
     options.set_max_background_jobs(config.background_jobs);
     options.set_max_open_files(config.open_files_max);
     options.set_max_total_wal_size(config.wal_bytes_max);
@@ -191,7 +196,11 @@ fn database_options(config: &RocksConfig, state: RocksState) -> Options {
     options.set_keep_log_file_num(5);
     options.set_stats_dump_period_sec(0);
     options.set_bytes_per_sync(1 << 20);
-    options
+    Ok(options)
+}
+
+fn set_encryption(options: &mut Options, path: &Path) -> Result<(), EngineError> {
+    tidewater_rocks_env::internal::configure(options, path).map_err(io_failed("open the database"))
 }
 
 fn data_family(name: &str) -> Option<Cf> {

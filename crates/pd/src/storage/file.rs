@@ -12,6 +12,8 @@
 //! last one. `pd.mark` records the synced length, so that the loss of acknowledged records is not mistaken for a tear.
 //!
 //! Rewriting goes to a second file that replaces the first by a rename, with the directory fsynced after it.
+//!
+//! In an encrypted directory each payload is encrypted with its own nonce, and the version is higher by 256.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -19,6 +21,7 @@ use std::io::{self, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
+use tidewater_disk::internal::encryption::LogCipher;
 use tidewater_disk::{DirectoryLock, Watermark, create_private_directory, create_private_file};
 
 use super::{Batch, LogSummary, Residence, Storage, apply};
@@ -48,6 +51,7 @@ type Records = BTreeMap<String, Vec<u8>>;
 #[derive(Debug)]
 pub struct FileStorage {
     path: PathBuf,
+    cipher: LogCipher,
     state: Mutex<State>,
     watermark: Watermark<1>,
     /// Held for the life of the storage, so that no second process writes to the same log.
@@ -72,6 +76,7 @@ impl FileStorage {
         create_private_directory(directory).map_err(failed("create", directory))?;
         let directory_lock = DirectoryLock::acquire(directory).map_err(lock_failed(directory))?;
         let stored = read_log(directory)?;
+        let cipher = LogCipher::of(directory).map_err(failed("open", directory))?;
         let lock = (directory_lock, lock(directory)?);
         let path = directory.join(FILE_NAME);
         let rewrite = directory.join(REWRITE_NAME);
@@ -80,7 +85,7 @@ impl FileStorage {
             fs::remove_file(&rewrite).map_err(failed("remove", &rewrite))?;
         }
         if stored.is_none() {
-            write_whole(directory, &BTreeMap::new()).map_err(|failure| failure.error)?;
+            write_whole(directory, &cipher, &BTreeMap::new()).map_err(|failure| failure.error)?;
         }
         let (records, length) = stored.unwrap_or((BTreeMap::new(), FILE_HEADER as u64));
         let file = OpenOptions::new().write(true).open(&path).map_err(failed("open", &path))?;
@@ -94,7 +99,7 @@ impl FileStorage {
         let watermark =
             Watermark::create(&watermark_path, [length]).map_err(failed("write", &watermark_path))?;
         let state = State { file, length, records, rewrite_from: REWRITE_BYTES_MIN, poisoned: false };
-        Ok(Self { path, state: Mutex::new(state), watermark, _lock: lock })
+        Ok(Self { path, cipher, state: Mutex::new(state), watermark, _lock: lock })
     }
 
     /// Verifies a closed log without writing. A directory that never had a log has an empty summary.
@@ -112,12 +117,14 @@ impl FileStorage {
     pub fn salvage(directory: impl AsRef<Path>) -> LogSummary {
         let bytes = fs::read(directory.as_ref().join(FILE_NAME)).unwrap_or_default();
         let (mut records, mut offset) = (BTreeMap::new(), FILE_HEADER);
+        let Ok(cipher) = LogCipher::of(directory.as_ref()) else { return LogSummary::new(records) };
         // Trailing zeros hold no record, and would be rescanned from every offset.
         let end = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
         while offset < end {
             offset += match read_record(&bytes[offset..]) {
                 Record::Good { payload, length } => {
-                    apply(&mut records, decode(payload).unwrap_or_default());
+                    let batch = cipher.unseal(payload).ok().and_then(|payload| decode(&payload));
+                    apply(&mut records, batch.unwrap_or_default());
                     length
                 }
                 Record::Torn | Record::Corrupt => 1,
@@ -131,7 +138,7 @@ impl FileStorage {
     }
 
     fn append(&self, state: &mut State, payload: &[u8]) -> Result<(), StorageError> {
-        let record = frame(payload);
+        let record = frame(&self.cipher.seal(payload).map_err(failed("encrypt", &self.path))?);
         let appended = (|| {
             state.file.seek(SeekFrom::Start(state.length))?;
             state.file.write_all(&record)
@@ -154,7 +161,8 @@ impl FileStorage {
     /// Overwrites the version in the header. Only one byte changes, so the write cannot be torn.
     fn raise_format(&self, state: &mut State) -> Result<(), StorageError> {
         state.file.seek(SeekFrom::Start(MAGIC.len() as u64)).map_err(failed("write", &self.path))?;
-        state.file.write_all(&FINALIZED_VERSION.to_le_bytes()).map_err(failed("write", &self.path))?;
+        let version = self.cipher.encode_format(FINALIZED_VERSION);
+        state.file.write_all(&version.to_le_bytes()).map_err(failed("write", &self.path))?;
         let synced = state.file.sync_data();
         state.poisoned = synced.is_err();
         synced.map_err(failed("sync", &self.path))
@@ -162,7 +170,7 @@ impl FileStorage {
 
     fn rewrite(&self, state: &mut State) -> Result<(), StorageError> {
         self.watermark.reset([0]).map_err(failed("reset the watermark of", &self.path))?;
-        match write_whole(self.directory(), &state.records) {
+        match write_whole(self.directory(), &self.cipher, &state.records) {
             Ok((file, length)) => {
                 self.watermark.advance([length]);
                 (state.file, state.length, state.rewrite_from) = (file, length, REWRITE_BYTES_MIN);
@@ -206,6 +214,16 @@ impl Storage for FileStorage {
     fn residence(&self) -> Residence {
         Residence::Disk
     }
+}
+
+/// Copies a closed log into a new directory. Each of the two is encrypted if its directory is.
+pub fn copy_log(source: &Path, target: &Path) -> Result<(), StorageError> {
+    let _lock = DirectoryLock::acquire(source).map_err(lock_failed(source))?;
+    let Some((records, _)) = read_log(source)? else { return Ok(()) };
+    create_private_directory(target).map_err(failed("create", target))?;
+    let cipher = LogCipher::of(target).map_err(failed("open", target))?;
+    let (_, length) = write_whole(target, &cipher, &records).map_err(|failure| failure.error)?;
+    Watermark::create(&target.join(WATERMARK_NAME), [length]).map(drop).map_err(failed("write", target))
 }
 
 fn failed<'a>(action: &'static str, path: &'a Path) -> impl Fn(io::Error) -> StorageError + 'a {
@@ -258,9 +276,13 @@ struct RewriteFailure {
 }
 
 /// Writes a fresh log with these records and puts it in place; returns it with its length.
-fn write_whole(directory: &Path, records: &BTreeMap<String, Vec<u8>>) -> Result<(File, u64), RewriteFailure> {
+fn write_whole(
+    directory: &Path,
+    cipher: &LogCipher,
+    records: &Records,
+) -> Result<(File, u64), RewriteFailure> {
     let (path, target) = (directory.join(REWRITE_NAME), directory.join(FILE_NAME));
-    let fresh = write_beside(&path, records).map_err(|error| {
+    let fresh = write_beside(&path, cipher, records).map_err(|error| {
         // What is there of it may be all that the disk had room for.
         let _ = fs::remove_file(&path);
         RewriteFailure { error, may_have_replaced: false }
@@ -272,14 +294,14 @@ fn write_whole(directory: &Path, records: &BTreeMap<String, Vec<u8>>) -> Result<
     Ok(fresh)
 }
 
-fn write_beside(path: &Path, records: &BTreeMap<String, Vec<u8>>) -> Result<(File, u64), StorageError> {
+fn write_beside(path: &Path, cipher: &LogCipher, records: &Records) -> Result<(File, u64), StorageError> {
     let mut bytes = Vec::new();
     bytes.extend_from_slice(MAGIC);
     let version = if records.contains_key(CLUSTER_VERSION) { FINALIZED_VERSION } else { VERSION };
-    bytes.extend_from_slice(&version.to_le_bytes());
+    bytes.extend_from_slice(&cipher.encode_format(version).to_le_bytes());
     if !records.is_empty() {
         let batch: Batch = records.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
-        bytes.extend_from_slice(&frame(&encode(&batch)));
+        bytes.extend_from_slice(&frame(&cipher.seal(&encode(&batch)).map_err(failed("encrypt", path))?));
     }
     let mut file = create_private_file(path).map_err(failed("create", path))?;
     file.write_all(&bytes).map_err(failed("write", path))?;
@@ -321,7 +343,8 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<(BTreeMap<String, Vec<u8>>, usize)
     else {
         return Err(StorageError::NotOurs { path: path.to_owned() });
     };
-    let found = u32_at(header, 4);
+    let cipher = LogCipher::of(path).map_err(failed("open", path))?;
+    let found = cipher.decode_format(path, u32_at(header, 4)).map_err(failed("open", path))?;
     if found > FINALIZED_VERSION {
         return Err(StorageError::Newer { path: path.to_owned(), found, supported: FINALIZED_VERSION });
     }
@@ -331,7 +354,8 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<(BTreeMap<String, Vec<u8>>, usize)
         let corrupt = || StorageError::Corrupt { path: path.to_owned(), offset: offset as u64 };
         match read_record(&bytes[offset..]) {
             Record::Good { payload, length } => {
-                apply(&mut records, decode(payload).ok_or_else(corrupt)?);
+                let payload = cipher.unseal(payload).map_err(failed("decrypt", path))?;
+                apply(&mut records, decode(&payload).ok_or_else(corrupt)?);
                 offset += length;
             }
             Record::Torn => break,

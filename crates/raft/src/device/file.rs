@@ -14,6 +14,8 @@
 //! of another's payload is not taken for a record.
 //!
 //! `raft.mark` records the synced length, so that a missing or truncated file is not mistaken for a new or torn one.
+//!
+//! In an encrypted directory each payload is encrypted with its own nonce, and the version is 257.
 
 use std::{
     collections::BTreeMap,
@@ -26,6 +28,7 @@ use std::{
 
 use crossbeam_channel::{Receiver, Sender};
 use parking_lot::RwLock;
+use tidewater_disk::internal::encryption::LogCipher;
 use tidewater_disk::{DirectoryLock, Watermark, create_private_directory, create_private_file};
 
 use super::{
@@ -100,6 +103,7 @@ impl FileDevice {
         create_private_directory(directory).map_err(failed("create its directory"))?;
         let directory_lock = DirectoryLock::acquire(directory).map_err(failed("open"))?;
         let stored = read_log(directory)?;
+        let cipher = LogCipher::of(directory).map_err(failed("open"))?;
         let lock = (directory_lock, lock(directory)?);
         let path = directory.join(FILE_NAME);
         match fs::remove_file(directory.join(REWRITE_NAME)) {
@@ -110,7 +114,9 @@ impl FileDevice {
         }
         let (map, length) = match stored {
             Some(stored) => stored,
-            None => (Map::new(), write_whole(directory, &Map::new()).map_err(failed("create its file"))?),
+            None => {
+                (Map::new(), write_whole(directory, &cipher, &Map::new()).map_err(failed("create its file"))?)
+            }
         };
         let file = OpenOptions::new().append(true).open(&path).map_err(failed("open its file"))?;
         let torn_bytes = file.metadata().map_err(failed("read its file"))?.len().saturating_sub(length);
@@ -128,6 +134,7 @@ impl FileDevice {
         let mut writer = Writer {
             directory: directory.to_owned(),
             file,
+            cipher,
             length,
             watermark: Watermark::create(&directory.join(WATERMARK_NAME), [length])
                 .map_err(failed("write its watermark"))?,
@@ -185,6 +192,7 @@ struct Writer {
     directory: PathBuf,
     /// Open for appending: a record always goes to the end.
     file: File,
+    cipher: LogCipher,
     length: u64,
     watermark: Watermark<1>,
     /// The length at which the file is written anew.
@@ -232,7 +240,13 @@ impl Writer {
         if self.failure.is_some() || payload.is_empty() {
             return;
         }
-        let record = frame(self.length, &payload);
+        let record = match self.cipher.seal(&payload) {
+            Ok(sealed) => frame(self.length, &sealed),
+            Err(error) => {
+                self.failure = Some(failed("encrypt a record")(error));
+                return;
+            }
+        };
         let end = self.length + record.len() as u64;
         let seal = frame(end, &[]);
         let file = &mut self.file;
@@ -253,7 +267,7 @@ impl Writer {
     /// Puts a file in place that holds what is live, with what is waiting.
     fn rewrite(&mut self) {
         let written = self.watermark.reset([0]).and_then(|()| {
-            let length = write_whole(&self.directory, &self.map.read())?;
+            let length = write_whole(&self.directory, &self.cipher, &self.map.read())?;
             self.watermark.advance([length]);
             let path = self.directory.join(FILE_NAME);
             Ok((OpenOptions::new().read(true).append(true).open(path)?, length))
@@ -277,6 +291,17 @@ impl Writer {
     }
 }
 
+/// Copies a closed log into a new directory. Each of the two is encrypted if its directory is.
+pub fn copy_file_log(source: &Path, target: &Path) -> Result<(), DeviceError> {
+    let _lock = DirectoryLock::acquire(source).map_err(failed("open"))?;
+    let Some((map, _)) = read_log(source)? else { return Ok(()) };
+    let copied = create_private_directory(target).and_then(|()| {
+        let length = write_whole(target, &LogCipher::of(target)?, &map)?;
+        Watermark::create(&target.join(WATERMARK_NAME), [length])
+    });
+    copied.map(drop).map_err(failed("write a copy"))
+}
+
 fn failed(operation: &'static str) -> impl Fn(io::Error) -> DeviceError {
     move |error| DeviceError::Failed { operation, reason: error.to_string() }
 }
@@ -293,7 +318,7 @@ fn read_log(directory: &Path) -> Result<Option<(Map, u64)>, DeviceError> {
         ),
     };
     let (map, length) = match fs::read(&path) {
-        Ok(bytes) => parse(&bytes)?,
+        Ok(bytes) => parse(&path, &bytes)?,
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed("read its file")(error)),
         Err(_) if synced.is_some() => return Err(lost("is missing")),
         Err(_) => return Ok(None),
@@ -319,18 +344,18 @@ fn lock(directory: &Path) -> Result<File, DeviceError> {
 }
 
 /// Writes a file with this content and puts it in place; returns its length.
-fn write_whole(directory: &Path, map: &Map) -> io::Result<u64> {
+fn write_whole(directory: &Path, cipher: &LogCipher, map: &Map) -> io::Result<u64> {
     let mut bytes = MAGIC.to_vec();
-    bytes.extend(FORMAT.to_le_bytes());
+    bytes.extend(cipher.encode_format(FORMAT).to_le_bytes());
     let mut payload = Vec::new();
     for (key, value) in map {
         encode_pair(PUT, key, value, &mut payload);
         if payload.len() > BYTES_MAX {
-            bytes.extend(frame(bytes.len() as u64, &std::mem::take(&mut payload)));
+            bytes.extend(frame(bytes.len() as u64, &cipher.seal(&std::mem::take(&mut payload))?));
         }
     }
     if !payload.is_empty() {
-        bytes.extend(frame(bytes.len() as u64, &payload));
+        bytes.extend(frame(bytes.len() as u64, &cipher.seal(&payload)?));
     }
     bytes.extend(frame(bytes.len() as u64, &[]));
     let path = directory.join(REWRITE_NAME);
@@ -379,14 +404,15 @@ fn checksum(offset: u64, payload: &[u8]) -> u32 {
 }
 
 /// The content of a file, and how many of its bytes are good.
-fn parse(bytes: &[u8]) -> Result<(Map, usize), DeviceError> {
+fn parse(path: &Path, bytes: &[u8]) -> Result<(Map, usize), DeviceError> {
     let corrupt = |reason: String| DeviceError::Corrupt { what: "file", reason };
     let Some((header, _)) =
         bytes.split_at_checked(FILE_HEADER).filter(|(header, _)| header.starts_with(MAGIC))
     else {
         return Err(corrupt("it is not a Raft log".to_owned()));
     };
-    let found = u32_at(header, 4);
+    let cipher = LogCipher::of(path).map_err(failed("open"))?;
+    let found = cipher.decode_format(path, u32_at(header, 4)).map_err(failed("open"))?;
     if found > FORMAT {
         return Err(DeviceError::NewerFormat { found, supported: FORMAT });
     }
@@ -405,7 +431,8 @@ fn parse(bytes: &[u8]) -> Result<(Map, usize), DeviceError> {
                 false => Ok((map, offset)),
             };
         };
-        take_steps(&mut map, decode(payload).ok_or_else(damage)?);
+        let ops = cipher.unseal(payload).map_err(failed("decrypt its file"))?;
+        take_steps(&mut map, decode(&ops).ok_or_else(damage)?);
         offset += RECORD_HEADER + payload.len();
     }
     Ok((map, offset))

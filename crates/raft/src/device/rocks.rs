@@ -58,7 +58,7 @@ impl RocksDevice {
             open_read_only(path, state)?;
         }
         restrict_directory(path);
-        let (memtables, mut options) = (Memtables::new(), database_options(state));
+        let (memtables, mut options) = (Memtables::new(), database_options(path, state)?);
         options.set_write_buffer_manager(&memtables.0);
         let db = DB::open_cf_descriptors(&options, path, [family()]).map_err(failed("open"))?;
         // Written at every start, so that the watermark begins at the sequence number of a stored record.
@@ -104,7 +104,7 @@ impl RocksDevice {
 
 /// Recovers the log in memory, and checks that every synced write is there.
 fn open_read_only(path: &Path, state: RocksState) -> Result<DB, DeviceError> {
-    let mut options = database_options(state);
+    let mut options = database_options(path, state)?;
     options.create_if_missing(false);
     let db = DB::open_cf_descriptors_read_only(&options, path, [family()], false).map_err(failed("open"))?;
     check_format(&db)?;
@@ -120,8 +120,9 @@ fn open_read_only(path: &Path, state: RocksState) -> Result<DB, DeviceError> {
     }
 }
 
-fn database_options(state: RocksState) -> Options {
+fn database_options(path: &Path, state: RocksState) -> Result<Options, DeviceError> {
     let mut options = Options::default();
+    tidewater_rocks_env::internal::configure(&mut options, path).map_err(DeviceError::from_io("open"))?;
     options.create_if_missing(state == RocksState::Empty);
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(3);
@@ -133,7 +134,7 @@ fn database_options(state: RocksState) -> Options {
         RocksState::Marked(_) => DBRecoveryMode::PointInTime,
         _ => DBRecoveryMode::TolerateCorruptedTailRecords,
     });
-    options
+    Ok(options)
 }
 
 const MEMTABLES_MAX: usize = 3;

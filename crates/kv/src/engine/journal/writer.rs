@@ -149,7 +149,8 @@ impl<D: Database> JournalWriter<D> {
         }
         let salt = device.new_salt()?;
         let progress = Synced { log_syncs: recovered.log_syncs, ..Synced::default() };
-        let mut state = State { journal: Journal { device, salt, end: 0 }, is_durable: false, progress };
+        let journal = Journal { cipher: device.cipher(), device, salt, end: 0 };
+        let mut state = State { journal, is_durable: false, progress };
         state.log(&db, D::Batch::default(), Some(salt), Durability::Sync)?;
         Ok(Self { db, uses_journal, state: RwLock::new(state), synced: RwLock::default() })
     }

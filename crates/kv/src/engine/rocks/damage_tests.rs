@@ -8,7 +8,9 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tidewater_codec::mvcc::{Lock, LockType, Write, WriteType};
 use tidewater_codec::{Key, Pairs, StartTs, TimeStamp};
+use tidewater_disk::internal::encryption::{MasterKey, unlock};
 
+use crate::engine::journal::Lap;
 use crate::mvcc::DataKey;
 use crate::{
     Cf, Durability, Engine, EngineError, IteratorOptions, Loss, MemoryEngine, OfflineStore, RocksEngine,
@@ -16,6 +18,15 @@ use crate::{
 };
 
 type Files = BTreeMap<String, Vec<u8>>;
+
+/// Runs a test below an unencrypted directory, and below an encrypted one.
+fn plain_and_encrypted(test: impl Fn(&Path)) {
+    for key in [None, Some(MasterKey::Command(format!("echo {}", "5e".repeat(32))))] {
+        let root = TempDir::new().unwrap();
+        let _unlocked = unlock(root.path(), key.as_ref()).unwrap();
+        test(root.path());
+    }
+}
 
 fn key(number: u32) -> DataKey {
     DataKey::from_raw(&number.to_be_bytes())
@@ -59,8 +70,8 @@ fn set_option(engine: &RocksEngine, name: &str, value: &str) {
 }
 
 /// What a killed process leaves: 200 rows in table files, 100 in the write-ahead log and 10 in the journal.
-fn killed() -> Files {
-    let directory = TempDir::new().unwrap();
+fn killed(root: &Path) -> Files {
+    let directory = TempDir::new_in(root).unwrap();
     let engine = without_compaction(directory.path());
     commit(&engine, 0..200);
     engine.flush().unwrap();
@@ -71,8 +82,8 @@ fn killed() -> Files {
 }
 
 /// Writes the files, after changing the largest one whose name contains `part`. An emptied file is left out.
-fn damaged(files: &Files, part: &str, damage: impl FnOnce(&mut Vec<u8>)) -> (TempDir, PathBuf) {
-    let (directory, mut files) = (TempDir::new().unwrap(), files.clone());
+fn damaged(root: &Path, files: &Files, part: &str, damage: impl FnOnce(&mut Vec<u8>)) -> (TempDir, PathBuf) {
+    let (directory, mut files) = (TempDir::new_in(root).unwrap(), files.clone());
     let candidates = files.iter_mut().filter(|(name, _)| name.contains(part));
     let (name, bytes) = candidates
         .max_by_key(|(name, bytes)| (name.ends_with(".sst").then_some(bytes.len()), *name))
@@ -101,6 +112,10 @@ fn salvage(directory: &TempDir) -> (StoreSurvey, MemoryEngine) {
 
 #[test]
 fn damage_is_refused_without_a_change_and_the_rest_is_salvaged() {
+    plain_and_encrypted(refuse_and_salvage);
+}
+
+fn refuse_and_salvage(root: &Path) {
     type Damage = fn(&mut Vec<u8>);
     let (remove, shorten): (Damage, Damage) = (Vec::clear, |bytes| bytes.truncate(bytes.len() - 1));
     let cases: [(&str, Damage, usize); 12] = [
@@ -117,9 +132,9 @@ fn damage_is_refused_without_a_change_and_the_rest_is_salvaged() {
         (".sst", remove, 110),
         (".sst", shorten, 310),
     ];
-    let intact = killed();
+    let intact = killed(root);
     for (case, (part, damage, rows)) in cases.into_iter().enumerate() {
-        let (directory, _) = damaged(&intact, part, damage);
+        let (directory, _) = damaged(root, &intact, part, damage);
         let before = files(directory.path());
         let error = RocksEngine::open(directory.path()).err();
         assert!(matches!(error, Some(EngineError::Corrupt { .. })), "{case} {part}: {error:?}");
@@ -135,16 +150,63 @@ fn damage_is_refused_without_a_change_and_the_rest_is_salvaged() {
 
 #[test]
 fn garbage_in_the_unsynced_tail_of_the_log_is_ignored() {
-    let (directory, _) = damaged(&killed(), ".log", |bytes| bytes.extend(noise(0, 70_000)));
-    assert!(salvage(&directory).0.problems.is_empty());
+    plain_and_encrypted(|root| {
+        let (directory, _) = damaged(root, &killed(root), ".log", |bytes| bytes.extend(noise(0, 70_000)));
+        assert!(salvage(&directory).0.problems.is_empty());
+        for _ in 0..2 {
+            assert_eq!(entries(&RocksEngine::open(directory.path()).unwrap(), Cf::Write).len(), 310);
+        }
+    });
+}
+
+#[test]
+fn an_encrypted_journal_recovers_a_prefix_from_a_cut_at_any_byte() {
+    let root = TempDir::new().unwrap();
+    let master_key = MasterKey::Command(format!("echo {}", "5e".repeat(32)));
+    let unlocked = unlock(root.path(), Some(&master_key)).unwrap();
+    let engine = RocksEngine::open(root.path().join("kv")).unwrap();
+    let (path, mut ends) = (root.path().join("kv/JOURNAL"), Vec::<usize>::new());
+    let values = [1, 2, 3].map(|count| b"marker".repeat(count));
+    for value in &values {
+        let mut batch = WriteBatch::new();
+        batch.put(Cf::Default, b"r-key".to_vec(), value.clone());
+        engine.write(batch, Durability::Sync).unwrap();
+        // The framing, the nonce, and RocksDB's encoding of the batch.
+        ends.push(ends.last().unwrap_or(&0) + 16 + 20 + 20 + value.len());
+    }
+    let whole = fs::read(&path).unwrap();
+    for cut in 0..=ends[2] {
+        let lap = Lap::new(whole[..cut].to_vec(), whole.first_chunk().copied());
+        let lap = super::journaled::decrypt(root.path(), lap).unwrap();
+        let payloads = lap.payloads();
+        assert_eq!(payloads.len(), ends.iter().filter(|end| **end <= cut).count(), "cut at {cut}");
+        assert!(payloads.iter().zip(&values).all(|(payload, value)| payload.ends_with(value)));
+    }
+    engine.flush().unwrap();
+    drop((engine, unlocked));
+    for (name, bytes) in files(&root.path().join("kv")) {
+        assert!(!bytes.windows(6).any(|window| window == b"marker"), "{name}");
+    }
+
+    // Without its keys, the store is refused, but not reported as damaged.
     for _ in 0..2 {
-        assert_eq!(entries(&RocksEngine::open(directory.path()).unwrap(), Cf::Write).len(), 310);
+        let path = root.path().join("kv");
+        for error in [RocksEngine::open(&path).err(), OfflineStore::open(&path).err()] {
+            assert!(
+                matches!(&error, Some(EngineError::Failed { reason, .. }) if reason.contains("is encrypted"))
+            );
+        }
+        let _ = fs::remove_file(root.path().join("KEYRING"));
     }
 }
 
 #[test]
 fn a_damaged_block_costs_only_its_keys_and_does_not_stop_writes() {
-    let (directory, file) = damaged(&killed(), ".sst", |bytes| bytes[80_000] ^= 1);
+    plain_and_encrypted(lose_one_block);
+}
+
+fn lose_one_block(root: &Path) {
+    let (directory, file) = damaged(root, &killed(root), ".sst", |bytes| bytes[80_000] ^= 1);
     let (survey, _) = salvage(&directory);
     let Loss::Keys(span) = &survey.problems[0].loss else { panic!("{:?}", survey.problems) };
     let lost: Vec<_> =
@@ -200,7 +262,11 @@ fn a_compaction_that_finds_damage_stops_writes_only_until_the_next_start() {
 
 #[test]
 fn offline_reading_agrees_with_rocksdb_with_and_without_a_manifest() {
-    let directory = TempDir::new().unwrap();
+    plain_and_encrypted(compare_offline_reading);
+}
+
+fn compare_offline_reading(root: &Path) {
+    let directory = TempDir::new_in(root).unwrap();
     let engine = without_compaction(directory.path());
     for round in 0..3 {
         engine.flush().unwrap();

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rocksdb::{WriteBatch, WriteOptions};
+use tidewater_disk::internal::encryption::LogCipher;
 
 use super::snapshot::{HeldSnapshot, LatestSnapshot};
 use super::{Db, OpenDb, failed, io_failed, read_failed};
@@ -30,15 +31,17 @@ pub(super) struct Logged {
 
 struct JournalFile {
     file: File,
+    cipher: LogCipher,
     db: Arc<OpenDb>,
 }
 
-/// Replays the journal of a directory, which is created if it is missing.
-pub(super) fn recover(db: Arc<OpenDb>, directory: &Path, uses_journal: bool) -> Result<Writer, EngineError> {
-    let recovered = read_marks(&db.db)?;
-    let lap = recovered.salt.map(|salt| read_lap(directory, salt)).transpose()?;
+/// Replays the journal of `source`, and opens or creates that of the database. They differ only for a copy.
+pub(super) fn recover(db: Arc<OpenDb>, source: &Path, uses_journal: bool) -> Result<Writer, EngineError> {
+    let (directory, recovered) = (db.db.path(), read_marks(&db.db)?);
+    let lap = recovered.salt.map(|salt| read_lap(source, salt)).transpose()?;
+    let cipher = LogCipher::of(directory).map_err(io_failed("create the journal"))?;
     let file = open_file(directory).map_err(io_failed("create the journal"))?;
-    let device = Arc::new(JournalFile { file, db: db.clone() });
+    let device = Arc::new(JournalFile { file, cipher, db: db.clone() });
     Writer::recover(Logged { db, latest: LatestSnapshot::default() }, device, &recovered, lap, uses_journal)
 }
 
@@ -56,8 +59,12 @@ pub(super) fn read_lap(directory: &Path, salt: Salt) -> Result<Lap, EngineError>
     let lap = Lap::new(bytes, Some(salt));
     match lap.first_damage() {
         Some(offset) => Err(corrupt(directory, &format!("has a damaged record at offset {offset}"))),
-        None => Ok(lap),
+        None => decrypt(directory, lap),
     }
+}
+
+pub(super) fn decrypt(directory: &Path, lap: Lap) -> Result<Lap, EngineError> {
+    LogCipher::of(directory).and_then(|cipher| lap.decrypt(&cipher)).map_err(io_failed("decrypt the journal"))
 }
 
 pub(super) fn read_file(directory: &Path) -> Result<Vec<u8>, EngineError> {
@@ -126,6 +133,10 @@ impl JournalDevice for JournalFile {
 
     fn publish_watermark(&self) {
         self.db.watermark.publish();
+    }
+
+    fn cipher(&self) -> LogCipher {
+        self.cipher.clone()
     }
 }
 

@@ -19,6 +19,7 @@ use std::path::Path;
 
 use rocksdb::{DBRecoveryMode, IteratorMode};
 use tidewater_codec::{Key, TimeStamp};
+use tidewater_disk::internal::encryption;
 use tidewater_disk::{DirectoryLock, RocksState, RocksWatermark};
 
 use self::{logs::Logs, records::Records, tables::Table};
@@ -118,6 +119,13 @@ impl OfflineStore {
     pub fn open(path: impl AsRef<Path>) -> Result<Self, EngineError> {
         let path = path.as_ref();
         let lock = DirectoryLock::acquire(path).map_err(io_failed("lock its directory"))?;
+        // Without its keys an intact store would be reported as lost. Errors of the system are problems of one file.
+        if let Err(error) = encryption::read(&path.join("CURRENT"))
+            && error.kind() == std::io::ErrorKind::PermissionDenied
+            && error.raw_os_error().is_none()
+        {
+            return Err(io_failed("open the database")(error));
+        }
         let mut problems = Vec::new();
         let db = match verify::verify(path) {
             Ok((_, db)) => db,
@@ -185,7 +193,7 @@ impl OfflineStore {
 /// Opens a database that failed verification with `error`, if its manifest can be trusted.
 fn open_leniently(path: &Path, error: &EngineError, problems: &mut Vec<StoreProblem>) -> Option<Db> {
     let state = RocksWatermark::verify(path).ok().filter(|state| *state != RocksState::Empty)?;
-    let mut options = database_options(&RocksConfig::default(), state);
+    let mut options = database_options(path, &RocksConfig::default(), state).ok()?;
     options.set_paranoid_checks(false);
     options.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
     let db = verify::open_read_only(path, &options);

@@ -11,12 +11,11 @@
 //! footer:  checksum-type:u8  meta-index-handle  index-handle  padding  version:u32le  magic:u64le
 //! ```
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use tidewater_codec::number::read_var_u64;
+use tidewater_disk::internal::encryption::File;
 
 use super::Db;
 
@@ -150,15 +149,16 @@ impl TableFile {
     }
 
     fn length(&self) -> io::Result<u64> {
-        Ok(self.path.metadata()?.len())
+        File::open(&self.path)?.len()
     }
 
     fn read(&self, offset: u64, length: u64) -> io::Result<Vec<u8>> {
-        if offset.saturating_add(length) > self.length()? {
+        let file = File::open(&self.path)?;
+        if offset.saturating_add(length) > file.len()? {
             return Err(damaged("the file is truncated"));
         }
         let mut bytes = vec![0; length as usize];
-        File::open(&self.path)?.read_exact_at(&mut bytes, offset)?;
+        file.read_exact_at(&mut bytes, offset)?;
         Ok(bytes)
     }
 }

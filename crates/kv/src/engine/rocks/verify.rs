@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use rocksdb::{Cache, ColumnFamilyDescriptor, IteratorMode, Options, ReadOptions};
+use tidewater_disk::internal::encryption::copy_rocks_directory;
 use tidewater_disk::{
     DirectoryLock, RocksState, RocksWatermark, create_private_directory, restrict_directory,
 };
@@ -94,7 +95,16 @@ impl VerifiedEngine {
             return Self::new(self.path)?.open_with(config, shortcuts);
         };
         restrict_directory(&self.path);
-        RocksEngine::open_verified(&self.path, config, self.state, lock, shortcuts)
+        RocksEngine::open_verified(&self.path, &self.path, config, self.state, lock, shortcuts)
+    }
+
+    /// Copies the database into a new directory, whose encryption may differ.
+    pub(crate) fn copy_to(&self, target: &Path) -> Result<(), EngineError> {
+        copy_rocks_directory(&self.path, target).map_err(io_failed("copy its files"))?;
+        let lock = DirectoryLock::acquire(target).map_err(io_failed("lock its directory"))?;
+        // Encryption changes the offsets of journal records, so the journal is replayed instead of copied.
+        let (config, shortcuts) = (RocksConfig::default(), Shortcuts::default());
+        RocksEngine::open_verified(target, &self.path, &config, self.state, lock, shortcuts)?.flush()
     }
 
     pub(crate) fn metadata(&self) -> Result<&MemoryEngine, EngineError> {
@@ -111,7 +121,7 @@ pub(super) fn verify(path: &Path) -> Result<(RocksState, Option<Db>), EngineErro
             false => Ok((state, None)),
         };
     }
-    let db = open_read_only(path, &database_options(&RocksConfig::default(), state))?;
+    let db = open_read_only(path, &database_options(path, &RocksConfig::default(), state)?)?;
     check_logs(&db, state)?;
     Ok((state, Some(db)))
 }
@@ -165,7 +175,7 @@ fn copy_metadata(db: &Db) -> Result<MemoryEngine, EngineError> {
         batch.put(Cf::Default, key.into_vec(), value.into_vec());
     }
     if let Some(salt) = read_marks(db)?.salt {
-        for (_, payload) in read_lap(db.path(), salt)?.records() {
+        for payload in read_lap(db.path(), salt)?.payloads() {
             rocksdb::WriteBatch::from_data(payload).iterate_cf(&mut MetadataChanges(&mut batch));
         }
     }

@@ -158,3 +158,55 @@ fn a_rewrite_that_fails_is_made_later_and_harms_nothing() {
     drop(storage);
     assert_eq!(FileStorage::open(directory.path()).unwrap().load().unwrap().len(), 1);
 }
+
+#[test]
+fn an_encrypted_log_recovers_a_prefix_from_any_cut_and_detects_any_damage() {
+    use tidewater_disk::internal::encryption::{MasterKey, unlock};
+
+    let directory = TempDir::new().unwrap();
+    let key = MasterKey::Command(format!("echo {}", "5e".repeat(32)));
+    let unlocked = unlock(directory.path(), Some(&key)).unwrap();
+    let path = written(&directory, &[]);
+    let mut states = vec![(FILE_HEADER, Records::new())];
+    for (name, value) in [("a", "marker"), (CLUSTER_VERSION, "0.2"), ("a", "another marker"), ("marker", "")]
+    {
+        written(&directory, &[vec![put(name, value)]]);
+        let mut model = states.last().unwrap().1.clone();
+        model.insert(name.to_owned(), value.into());
+        states.push((fs::read(&path).unwrap().len(), model));
+    }
+    let whole = fs::read(&path).unwrap();
+    assert_eq!(u32_at(&whole, 4), 258);
+    assert!(!whole.windows(6).any(|window| window == b"marker"));
+    for position in FILE_HEADER..whole.len() {
+        let mut damaged = whole.clone();
+        damaged[position] ^= 0x10;
+        for bytes in [&damaged[..], &whole[..position]] {
+            fs::write(&path, bytes).unwrap();
+            assert!(matches!(read_log(directory.path()), Err(StorageError::Corrupt { .. })), "{position}");
+        }
+    }
+    fs::remove_file(directory.path().join(WATERMARK_NAME)).unwrap();
+    for cut in FILE_HEADER..=whole.len() {
+        fs::write(&path, &whole[..cut]).unwrap();
+        let (end, expected) = states.iter().rfind(|(end, _)| *end <= cut).unwrap();
+        assert_eq!(
+            read_log(directory.path()).unwrap(),
+            Some((expected.clone(), *end as u64)),
+            "cut at {cut}"
+        );
+    }
+
+    // The same record at the same offset is encrypted differently.
+    fs::write(&path, &whole[..whole.len() - 1]).unwrap();
+    let again = fs::read(written(&directory, &[vec![put("marker", "")]])).unwrap();
+    assert!(again.len() == whole.len() && again != whole);
+
+    let storage = FileStorage::open(directory.path()).unwrap();
+    storage.rewrite(&mut storage.state.lock()).unwrap();
+    drop(storage);
+    assert!(!fs::read(&path).unwrap().windows(6).any(|window| window == b"marker"));
+    assert_eq!(read_log(directory.path()).unwrap().unwrap().0, states[4].1);
+    drop(unlocked);
+    assert!(matches!(FileStorage::open(directory.path()), Err(StorageError::Io { action: "open", .. })));
+}

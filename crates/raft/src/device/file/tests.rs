@@ -151,3 +151,55 @@ fn the_file_is_written_anew_when_most_of_it_is_dead() {
 fn last_digit(number: u32) -> Vec<u8> {
     (number % 10).to_string().into_bytes()
 }
+
+#[test]
+fn an_encrypted_log_recovers_a_prefix_from_any_cut_and_detects_any_damage() {
+    use rand::{RngExt, SeedableRng, rngs::SmallRng};
+    use tidewater_disk::internal::encryption::{MasterKey, unlock};
+
+    let root = tempfile::tempdir().unwrap();
+    let (folder, path) = (root.path(), root.path().join(FILE_NAME));
+    let unlocked = unlock(folder, Some(&MasterKey::Command(format!("echo {}", "5e".repeat(32))))).unwrap();
+    let (device, mut random) = (FileDevice::open(folder).unwrap(), SmallRng::seed_from_u64(1));
+    let (mut states, mut ops) = (vec![(FILE_HEADER, Map::new())], Vec::new());
+    for _ in 0..6 {
+        let (key, value) =
+            (format!("k{}", random.random_range(0..4)), "marker".repeat(random.random_range(1..4)));
+        write(&device, vec![put(&key, &value)], Urgency::Now);
+        ops.push(put(&key, &value));
+        let mut model = states.last().unwrap().1.clone();
+        model.insert(key.into(), value.into());
+        states.push((read(folder).len() - RECORD_HEADER, model));
+    }
+    drop(device);
+    let (whole, (end, last)) = (read(folder), states.last().unwrap());
+    assert!(!whole.windows(6).any(|window| window == b"marker"));
+    for position in FILE_HEADER..*end {
+        let mut damaged = whole.clone();
+        damaged[position] ^= 0x40;
+        fs::write(&path, damaged).unwrap();
+        assert!(matches!(FileDevice::verify(folder), Err(DeviceError::Corrupt { .. })), "{position}");
+    }
+    set_synced_length(folder, FILE_HEADER);
+    for cut in FILE_HEADER..=whole.len() {
+        fs::write(&path, &whole[..cut]).unwrap();
+        let (_, expected) = states.iter().rfind(|(end, _)| *end <= cut).unwrap();
+        assert_eq!(read_log(folder).unwrap().unwrap().0, *expected, "cut at {cut}");
+    }
+
+    // The same record at the same offset is encrypted differently.
+    fs::write(&path, &whole[..end - 1]).unwrap();
+    write(&FileDevice::open(folder).unwrap(), ops[5..].to_vec(), Urgency::Now);
+    assert!(read(folder).len() == whole.len() && read(folder) != whole);
+    // This write triggers a rewrite.
+    write(&FileDevice::open_with(folder, 0).unwrap(), ops[5..].to_vec(), Urgency::Now);
+    assert!(read(folder).len() < whole.len() && !read(folder).windows(6).any(|window| window == b"marker"));
+    assert_eq!(read_log(folder).unwrap().unwrap().0, *last);
+
+    drop(unlocked);
+    assert!(matches!(FileDevice::open(folder), Err(DeviceError::Failed { .. })));
+    fs::remove_file(folder.join("KEYRING")).unwrap();
+    assert!(
+        matches!(FileDevice::open(folder), Err(DeviceError::Failed { reason, .. }) if reason.contains("KEYRING"))
+    );
+}

@@ -9,9 +9,10 @@
 use std::cmp::Reverse;
 use std::path::Path;
 
+use tidewater_disk::internal::encryption;
 use tidewater_disk::{RocksWatermark, files_with_extension};
 
-use super::super::journaled::{read_file, read_marks};
+use super::super::journaled::{decrypt, read_file, read_marks};
 use super::super::table_file::{read_length, read_slice};
 use super::super::{Db, FAMILIES, io_failed};
 use super::operation::{DELETE, DELETE_RANGE, FAMILY_DELETE, FAMILY_DELETE_RANGE, FAMILY_PUT, PUT};
@@ -45,7 +46,7 @@ impl Logs {
             let mut report =
                 |problem: String| problems.push(StoreProblem::in_file(&path, problem, Loss::Unknown));
             let bytes =
-                std::fs::read(&path).inspect_err(|error| report(error.to_string())).unwrap_or_default();
+                encryption::read(&path).inspect_err(|error| report(error.to_string())).unwrap_or_default();
             let mut end = logs.add_fragments(&bytes, 0);
             // In a verified database, whatever follows a damaged fragment was never acknowledged.
             while !is_verified
@@ -96,7 +97,9 @@ impl Logs {
             Some(recovered) => (recovered.salt, recovered.last_record),
             None => (synced.map(|synced| synced.salt), None),
         };
-        let Ok(lap) = read_file(directory).map(|bytes| Lap::new(bytes, salt)) else { return };
+        let Ok(lap) = read_file(directory).and_then(|bytes| decrypt(directory, Lap::new(bytes, salt))) else {
+            return;
+        };
         let mut sequence = JOURNAL_SEQUENCE;
         for payload in lap.payloads_to_replay(applied) {
             self.add_batch(payload, &mut sequence);

@@ -1,0 +1,17 @@
+//! A RocksDB environment that encrypts every file with the keys of a Tidewater data directory.
+//!
+//! Sits above `disk`, which owns the keys and the file format, and below `raft` and `kv`. It has no stable API.
+//!
+//! # Invariants
+//! * **An unencrypted directory uses RocksDB's default environment**, at no cost.
+//! * **Every file that RocksDB writes is encrypted**, including `LOG`, in the format that `disk` also reads.
+//! * A file whose header was torn by a crash reads as one that was never written.
+
+mod env;
+
+#[doc(hidden)]
+pub mod internal {
+    //! Items that only Tidewater's crates use.
+
+    pub use crate::env::configure;
+}

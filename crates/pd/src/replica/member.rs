@@ -223,6 +223,12 @@ impl Member {
             return Err(failure.to_string());
         }
         let known = self.description();
+        // A follower still knows a leader that has lost its majority.
+        let voters = self.group.status().membership.voters;
+        let responds = |id: &&u64| !known.silent_ids.contains(*id);
+        if voters.iter().any(|voters| voters.iter().filter(responds).count() * 2 <= voters.len()) {
+            return Err("a majority of the PD members is unreachable".to_owned());
+        }
         match known.leader_id == 0 || known.silent_ids.contains(&known.leader_id) {
             true => Err("the placement driver has no reachable leader".to_owned()),
             false => Ok(()),

@@ -1,5 +1,7 @@
 //! The placement driver through its service, over both storages, with restarts in between.
 
+#[path = "it/disasters.rs"]
+mod disasters;
 #[path = "it/fake.rs"]
 mod fake;
 #[path = "it/gc.rs"]

@@ -59,3 +59,43 @@ impl fmt::Display for PdPlan {
         fmt::Display::fmt(&self.rebuild, f)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tidewater_proto::metapb;
+
+    use super::*;
+
+    const NOW_MICROS: i64 = 1_700_000_000_000_000;
+
+    #[test]
+    fn a_plan_changes_nothing_until_it_is_applied_and_can_be_repeated() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path().join("pd");
+        let mut store = StoreSummary::default();
+        (store.store_id, store.cluster_id) = (1, 42);
+        store.regions.push(metapb::Region {
+            id: 2,
+            region_epoch: Some(metapb::RegionEpoch { conf_ver: 1, version: 1 }),
+            peers: vec![metapb::Peer { id: 3, store_id: 1, ..Default::default() }],
+            ..Default::default()
+        });
+        let plan = |now_micros| plan_pd(&directory, "pd", std::slice::from_ref(&store), &[], now_micros);
+        let no_member = plan_pd_member(&directory, &[], NOW_MICROS).unwrap_err();
+        assert!(matches!(no_member, RecoveryError::Rebuild(RebuildError::NoMember)));
+        let (first, outdated) = (plan(NOW_MICROS).unwrap(), plan(NOW_MICROS + 1).unwrap());
+        assert!(!directory.exists());
+
+        first.apply().unwrap();
+        let records = || FileStorage::verify(&directory).unwrap().into_records();
+        let applied = records();
+        first.apply().unwrap();
+        plan(NOW_MICROS).unwrap().apply().unwrap();
+        assert!(matches!(outdated.apply(), Err(RecoveryError::Rebuild(RebuildError::Changed))));
+        assert_eq!(records(), applied);
+        assert_eq!(FileStorage::verify(&directory).unwrap().cluster_id(), Some(42));
+
+        let _running = FileStorage::open(&directory).unwrap();
+        assert!(plan(NOW_MICROS).unwrap_err().to_string().contains("in use"));
+    }
+}

@@ -10,6 +10,8 @@ mod cluster;
 mod connections;
 #[path = "it/diagnostics.rs"]
 mod diagnostics;
+#[path = "it/generations.rs"]
+mod generations;
 #[path = "it/key_values.rs"]
 mod key_values;
 #[path = "it/merging.rs"]

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tidewater_pd::{Member, MemberConfig, MemberError, MemoryStorage};
+use tidewater_proto::internal::Greeting;
 use tidewater_proto::{PdPeer, PdPeerConnector, TransportError, pdpeerpb, raftpb};
 use tidewater_raft::MemoryDevice;
 use tidewater_types::clock::WallClock;
@@ -41,6 +42,8 @@ impl WallClock for Clock {
 #[derive(Default)]
 pub struct Network {
     pub running: Mutex<BTreeMap<String, Arc<Member>>>,
+    /// The name of the member that listens at each peer URL.
+    listening: Mutex<BTreeMap<String, String>>,
     pub cut: Mutex<BTreeSet<(String, String)>>,
 }
 
@@ -56,15 +59,14 @@ struct Wires {
 
 impl PdPeerConnector for Wires {
     fn connect(&self, url: &str) -> Result<Arc<dyn PdPeer>, TransportError> {
-        let to = url.trim_start_matches("http://").to_owned();
-        Ok(Arc::new(Wire { network: self.network.clone(), from: self.from.clone(), to }))
+        Ok(Arc::new(Wire { network: self.network.clone(), from: self.from.clone(), url: url.to_owned() }))
     }
 }
 
 struct Wire {
     network: Arc<Network>,
     from: String,
-    to: String,
+    url: String,
 }
 
 impl Wire {
@@ -75,10 +77,11 @@ impl Wire {
         let is_cut =
             |from: &str, to: &str| self.network.cut.lock().contains(&(from.to_owned(), to.to_owned()));
         sleep(Duration::from_millis(1)).await;
-        let there = self.network.running.lock().get(&self.to).cloned();
-        let there = there.filter(|_| !is_cut(&self.from, &self.to)).ok_or(TransportError::Closed)?;
+        let to = self.network.listening.lock().get(&self.url).cloned().ok_or(TransportError::Closed)?;
+        let there = self.network.running.lock().get(&to).cloned();
+        let there = there.filter(|_| !is_cut(&self.from, &to)).ok_or(TransportError::Closed)?;
         let answer = ask(there).await;
-        match is_cut(&self.to, &self.from) {
+        match is_cut(&to, &self.from) {
             true => Err(TransportError::Closed),
             false => answer,
         }
@@ -93,6 +96,10 @@ impl PdPeer for Wire {
 
     async fn describe(&self) -> Result<pdpeerpb::Description, TransportError> {
         self.carry(async |member| member.describe().await).await
+    }
+
+    async fn greet(&self, greeting: Greeting) -> Result<Option<Greeting>, TransportError> {
+        self.carry(async |member| member.greet(greeting).await).await
     }
 
     async fn change(
@@ -155,11 +162,13 @@ impl Members {
             machine.clock.clone(),
         )
         .await?;
+        self.network.listening.lock().insert(machine.config.peer_urls[0].clone(), name.to_owned());
         self.network.running.lock().insert(name.to_owned(), member.clone());
         Ok(member)
     }
 
     pub async fn kill(&self, name: &str) {
+        self.network.listening.lock().retain(|_, listener| listener != name);
         let member = self.network.running.lock().remove(name);
         if let Some(member) = member {
             member.stop().await;

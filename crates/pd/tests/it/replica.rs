@@ -20,7 +20,7 @@ use super::fake::Dice;
 use super::members::Members;
 
 /// Calls whoever leads until somebody answers.
-async fn insist<T, F>(members: &Members, call: impl Fn(Arc<Member>) -> F) -> T
+pub async fn insist<T, F>(members: &Members, call: impl Fn(Arc<Member>) -> F) -> T
 where
     F: Future<Output = Result<T, PdError>>,
 {
@@ -38,12 +38,12 @@ where
     panic!("nobody answers");
 }
 
-async fn timestamp(members: &Members) -> (i64, i64) {
+pub async fn timestamp(members: &Members) -> (i64, i64) {
     let last = insist(members, |member| async move { member.timestamps(3).await }).await;
     (last.physical, last.logical)
 }
 
-async fn put_store(members: &Members, id: u64) {
+pub async fn put_store(members: &Members, id: u64) {
     let store = metapb::Store { id, address: format!("store-{id}"), ..Default::default() };
     let request = pdpb::PutStoreRequest { store: Some(store), ..Default::default() };
     insist(members, |member| {
@@ -53,7 +53,7 @@ async fn put_store(members: &Members, id: u64) {
     .await;
 }
 
-async fn stores(members: &Members) -> BTreeSet<u64> {
+pub async fn stores(members: &Members) -> BTreeSet<u64> {
     let all = insist(members, |member| async move { member.get_all_stores(Default::default()).await }).await;
     all.stores.iter().map(|store| store.id).collect()
 }

@@ -11,6 +11,7 @@ use tidewater_proto::internal::VersionRequest;
 use tidewater_proto::pdpb::pd_client::PdClient;
 use tidewater_proto::{PdService, metapb, pdpb};
 use tidewater_raft::MemoryDevice;
+use tidewater_rpc::internal::{recall_pd_endpoints, remember_pd_members};
 use tidewater_rpc::{
     ChannelOptions, GrpcPd, GrpcPeerConnector, RpcServer, Security, pd_leader_pages, pd_member_routes,
 };
@@ -307,4 +308,44 @@ async fn the_cluster_version_rises_only_while_every_member_responds() {
     }
     let refusal = pd.put_store(put_store(1)).await.unwrap_err().to_string();
     assert!(refusal.contains("but not 0.2"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_follows_a_member_that_moves_and_remembers_it() {
+    let mut hosts = Hosts::start(3).await;
+    let (directory, options) = (tempfile::tempdir().unwrap(), ChannelOptions::default());
+    hosts.leader().await;
+    let pd =
+        GrpcPd::wait_for(&hosts.urls(), options.clone(), &CancellationToken::new()).await.unwrap().unwrap();
+    remember_pd_members(&pd, directory.path());
+    let old_url = hosts.urls()[..1].to_vec();
+    let host = &mut hosts.0[0];
+    host.kill();
+    host.address = reserved_address();
+    host.config.peer_urls = vec![format!("http://{}", host.address)];
+    host.config.client_urls.clone_from(&host.config.peer_urls);
+    host.boot().await;
+    let mut recalled = Vec::new();
+    for _ in attempts() {
+        recalled = recall_pd_endpoints(directory.path(), &old_url, &options).await;
+        if recalled[1..] == hosts.urls() {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert_eq!(recalled, [old_url.clone(), hosts.urls()].concat());
+    GrpcPd::connect(&recalled, options.clone()).await.unwrap().alloc_id(1).await.unwrap();
+
+    // Addresses that now belong to another cluster are left out, and a damaged file is ignored.
+    let other = tempfile::tempdir().unwrap();
+    for content in [format!("format 1 cluster 1\n{}\n", hosts.urls()[1]), "\0".repeat(100)] {
+        std::fs::write(other.path().join("pd-members"), content).unwrap();
+        for _ in attempts() {
+            recalled = recall_pd_endpoints(other.path(), &old_url, &options).await;
+            if recalled == old_url {
+                break;
+            }
+        }
+        assert_eq!(recalled, old_url);
+    }
 }

@@ -110,7 +110,9 @@ pub fn keyring(path: &Path) -> io::Result<Option<Arc<Keyring>>> {
     let path = resolve(path)?;
     let Some(directory) = path.ancestors().find(|directory| has_keyring(directory)) else { return Ok(None) };
     let identity = identity(directory)?;
-    find(&KEYRINGS.lock(), identity).map(Some).ok_or_else(|| missing_key(directory))
+    let found =
+        KEYRINGS.lock().iter().filter(|(other, _)| *other == identity).find_map(|(_, known)| known.upgrade());
+    found.map(Some).ok_or_else(|| missing_key(directory))
 }
 
 /// Reads the key sources again, and wraps every keyring of the process with the first key of its source. Returns
@@ -161,12 +163,11 @@ fn unlock_or_create(directory: &Path, key: Option<&MasterKey>, may_create: bool)
     let identity = identity(directory)?;
     let mut keyrings = KEYRINGS.lock();
     // The inode number may also be that of a removed directory.
-    let known = find(&keyrings, identity).filter(|known| known.is_same_as(&opened));
-    if known.is_none() {
-        keyrings.retain(|(other, keyring)| *other != identity && keyring.strong_count() > 0);
-        keyrings.push((identity, Arc::downgrade(&opened)));
-    }
-    Ok(Unlocked { keyring: Some(known.unwrap_or(opened)), _source: None })
+    keyrings.retain(|(other, known)| {
+        known.upgrade().is_some_and(|known| *other != identity || known.first_id() == opened.first_id())
+    });
+    keyrings.push((identity, Arc::downgrade(&opened)));
+    Ok(Unlocked { keyring: Some(opened), _source: None })
 }
 
 fn check_not_encrypted(directory: &Path) -> io::Result<()> {
@@ -209,10 +210,6 @@ fn register_source(key: &MasterKey) -> Arc<MasterKey> {
     sources.retain(|source| source.strong_count() > 0);
     sources.push(Arc::downgrade(&source));
     source
-}
-
-fn find(keyrings: &[(Identity, Weak<Keyring>)], identity: Identity) -> Option<Arc<Keyring>> {
-    keyrings.iter().find(|(other, _)| *other == identity)?.1.upgrade()
 }
 
 fn identity(directory: &Path) -> io::Result<Identity> {

@@ -129,6 +129,16 @@ class Files : public FileSystemWrapper {
     return status;
   }
 
+  // Recovery reopens the last log to truncate it, which would pad a torn header into a damaged one.
+  IOStatus ReopenWritableFile(const std::string& name, const FileOptions& options,
+                              std::unique_ptr<FSWritableFile>* result, IODebugContext* debug) override {
+    uint64_t size = 0;
+    if (FileSystem::Default()->GetFileSize(name, options.io_options, &size, debug).ok() && size < header_bytes_) {
+      return NewWritableFile(name, options, result, debug);
+    }
+    return FileSystemWrapper::ReopenWritableFile(name, options, result, debug);
+  }
+
   // The base class implements these two with the other methods of this one.
   IOStatus GetChildrenFileAttributes(const std::string& directory, const IOOptions& options,
                                      std::vector<FileAttributes>* result, IODebugContext* debug) override {

@@ -134,10 +134,9 @@ impl Keyring {
         Ok(payload)
     }
 
-    /// Whether both were read from the same place, with the same source, and have the same first store key.
-    pub(super) fn is_same_as(&self, other: &Self) -> bool {
-        let first = |keyring: &Self| keyring.loaded.read().keys[0].id;
-        self.directory == other.directory && self.source == other.source && first(self) == first(other)
+    /// Identifies the `KEYRING` across rotations.
+    pub(super) fn first_id(&self) -> [u8; 4] {
+        self.loaded.read().keys[0].id
     }
 
     fn current(&self) -> Arc<StoreKey> {

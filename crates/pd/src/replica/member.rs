@@ -227,7 +227,7 @@ impl Member {
         let voters = self.group.status().membership.voters;
         let responds = |id: &&u64| !known.silent_ids.contains(*id);
         if voters.iter().any(|voters| voters.iter().filter(responds).count() * 2 <= voters.len()) {
-            return Err("a majority of the PD members is unreachable".to_owned());
+            return Err("PD cannot have a leader: a majority of its members is unreachable".to_owned());
         }
         match known.leader_id == 0 || known.silent_ids.contains(&known.leader_id) {
             true => Err("the placement driver has no reachable leader".to_owned()),

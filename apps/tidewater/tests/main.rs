@@ -14,6 +14,7 @@ mod ctl;
 mod drain;
 mod drivers;
 mod encrypted_directory;
+mod encrypted;
 mod grow;
 mod import;
 mod interrupt;

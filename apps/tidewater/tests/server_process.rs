@@ -69,6 +69,11 @@ impl ServerProcess {
         Command::new("kill").args(["-TERM", &self.child.id().to_string()]).status().expect("kill runs");
     }
 
+    /// The process ID.
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// The most memory that the process has used.
     #[cfg(target_os = "linux")]
     pub fn peak_resident_bytes(&self) -> usize {

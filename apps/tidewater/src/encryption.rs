@@ -1,5 +1,7 @@
 //! `tidewater encryption`: inspect an encrypted data directory, rotate its master key, or convert it.
 
+mod print;
+
 use std::io::Write;
 use std::path::PathBuf;
 
@@ -23,6 +25,8 @@ enum Command {
     Rotate(Directory),
     /// Copy the data directory of a stopped server, store or placement driver into a new, encrypted directory.
     Convert(Convert),
+    /// Print an encrypted slow, general or audit log, or RocksDB's LOG.
+    Print(print::Print),
 }
 
 #[derive(Args)]
@@ -52,6 +56,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         Command::Status(directory) => status(&directory),
         Command::Rotate(directory) => rotate(&directory),
         Command::Convert(options) => convert(&options),
+        Command::Print(options) => print::run(&options),
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use clap::Args;
 use tidewater_daemon::internal::EncryptionOptions;
-use tidewater_disk::internal::encryption::{Keyring, SEALED_LINE_START, unseal_line};
+use tidewater_disk::internal::encryption::{self, Keyring, SEALED_LINE_START, unseal_line};
 
 /// Far more than the longest entry. It bounds the memory for a file that is not a log.
 const LINE_BYTES_MAX: u64 = 64 << 20;
@@ -32,17 +32,25 @@ pub fn run(options: &Print) -> anyhow::Result<()> {
         unlocked.keyring().with_context(|| format!("{} is not encrypted", options.data.display()))?;
     let (mut output, mut skipped) = (BufWriter::new(io::stdout().lock()), 0);
     for path in &options.files {
-        let input: io::Result<Box<dyn Read>> = match path.to_str() {
-            Some("-") => Ok(Box::new(io::stdin())),
-            _ => File::open(path).map(|file| Box::new(file) as _),
-        };
-        match input.and_then(|input| copy(keyring, &mut BufReader::new(input), &mut output)) {
+        match open(path, keyring).and_then(|mut input| copy(keyring, &mut input, &mut output)) {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
             copied => skipped += copied.with_context(|| format!("cannot print {}", path.display()))?,
         }
     }
     ensure!(skipped == 0, "entries that are incomplete or damaged were skipped: {skipped}");
     Ok(())
+}
+
+fn open(path: &Path, keyring: &Keyring) -> io::Result<BufReader<Box<dyn Read>>> {
+    if path == Path::new("-") {
+        return Ok(BufReader::new(Box::new(io::stdin())));
+    }
+    let mut input = BufReader::<Box<dyn Read>>::new(Box::new(File::open(path)?));
+    // RocksDB's log is encrypted as a whole.
+    if encryption::is_encrypted(input.fill_buf()?) {
+        input = BufReader::new(Box::new(encryption::File::open_with(path, Some(keyring))?));
+    }
+    Ok(input)
 }
 
 /// Returns the number of damaged entries. Lines that are not encrypted are copied.

@@ -188,6 +188,9 @@ impl Keyring {
     }
 }
 
+/// Its state is only ever replaced as a whole. Released types that hold a keyring must keep their auto traits.
+impl std::panic::RefUnwindSafe for Keyring {}
+
 impl fmt::Debug for Keyring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Keyring").field("directory", &self.directory).finish_non_exhaustive()

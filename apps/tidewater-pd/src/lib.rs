@@ -1,7 +1,10 @@
 //! The placement driver's process: settings, wiring, start and stop. No logic.
 
+#[doc(hidden)]
+pub mod internal;
 mod live_config;
 mod settings;
+mod survey;
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -11,10 +14,11 @@ use anyhow::Context;
 use clap::Args;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use tidewater_daemon::internal::{MemoryOptions, PD_MEMORY_MIN, run_server};
+use tidewater_daemon::internal::{EncryptionOptions, MemoryOptions, PD_MEMORY_MIN, run_server};
 use tidewater_daemon::{CommonOptions, TelemetryOptions, announce, reachable, set};
 use tidewater_pd::{FileStorage, Member, MemberError};
 use tidewater_raft::FileDevice;
+use tidewater_rpc::internal::{ClusterTlsOptions, Door, ReservedPort};
 use tidewater_rpc::{
     ChannelOptions, GrpcPeerConnector, RpcServer, StatusPages, install_metrics, pd_leader_pages,
     pd_member_routes, pd_peer_routes, sql_peer_routes,
@@ -69,6 +73,10 @@ pub struct Options {
     /// Peer URLs of a running cluster that a member without data is to join, separated by commas.
     #[arg(long, value_name = "URLS")]
     join: Option<String>,
+    #[command(flatten)]
+    tls: ClusterTlsOptions,
+    #[command(flatten)]
+    encryption: EncryptionOptions,
 }
 
 /// Runs the placement driver until Ctrl-C or SIGTERM.
@@ -86,25 +94,47 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         set(&mut settings.initial_cluster_token, options.initial_cluster_token);
         set(&mut settings.join, options.join);
     };
+    // Outlives the runtimes, whose last tasks may still close files.
+    let mut unlocked = None;
+    let (tls, encryption, guard) = (options.tls, options.encryption, &mut unlocked);
+    let serve = |mut settings: Settings, _, stop| async move {
+        *guard = Some(encryption.unlock(&settings.data_dir)?);
+        tls.apply(&mut settings.security)?;
+        serve(settings, stop).await
+    };
     run_server(
         &common,
         &options.telemetry,
         (options.memory, PD_MEMORY_MIN),
         |settings| &mut settings.log,
         change,
-        |settings, _, stop| serve(settings, stop),
+        serve,
     )
 }
 
 /// Runs the placement driver within a runtime until it is told to stop.
 pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, anyhow::Result<()>> {
+    serve_member(settings, None, None, stop)
+}
+
+/// Like [`serve`], on a client port that may be reserved. Nodes without a certificate can reach `door` there.
+#[doc(hidden)]
+pub fn serve_member(
+    settings: Settings,
+    port: Option<ReservedPort>,
+    door: Option<Arc<dyn Door>>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, anyhow::Result<()>> {
     Box::pin(async move {
         let metrics = install_metrics();
         watch_disk(&settings.data_dir);
         if let Some(metrics) = metrics.clone() {
             start_sampling(&["pd", "raft"], move || metrics.render());
         }
-        let ports = Ports::bind(&settings).await?;
+        let mut ports = Ports::bind(&settings, port).await?;
+        if let Some(door) = door {
+            ports.clients = ports.clients.with_door(door);
+        }
         let folder = settings.data_dir.clone();
         let left = || format!("cannot open the data in {}; it was not modified", folder.display());
         // Before the other log is opened, so that a refused start changes no file.
@@ -114,8 +144,9 @@ pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, 
         let channels = ChannelOptions { security: settings.security.clone(), ..ChannelOptions::default() };
         let connector = Arc::new(GrpcPeerConnector::new(channels.clone()));
         let config = settings.member(&ports.url, &ports.peer_url)?;
-        let member = Member::open(config, storage, device, connector, Arc::new(SystemClock))
-            .await
+        let opening = Member::open(config, storage, device, connector, Arc::new(SystemClock));
+        let Some(member) = stop.run_until_cancelled(opening).await else { return Ok(()) };
+        let member = member
             .with_context(|| format!("cannot start the member {} on {}", settings.name, folder.display()))?;
         let pages = StatusPages::new(report(&settings, &member), metrics)
             .with_health_check(member.clone(), |member| async move { member.check_health() });
@@ -126,7 +157,8 @@ pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, 
         // Stored values override those of the file, and only the leader knows them.
         items.fixed.retain(|name, _| live_config::cluster_item(name).is_none());
         let leading = member.clone();
-        let placement = tidewater_pd_http::pages(move || leading.driver());
+        let placement = tidewater_pd_http::pages(move || leading.driver())
+            .merge(tidewater_pd_http::internal::status_page(member.clone()));
         *router = std::mem::take(router)
             .merge(pages.router())
             .merge(profile_routes())
@@ -141,9 +173,11 @@ pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, 
             member.resign().await;
             Ok(std::future::pending::<Infallible>().await)
         };
+        let clients = ports.clients.run(routes, stop.clone());
+        let peers = ports.peers.map(|server| server.run(pd_peer_routes(member.clone()), stop.clone()));
         let peers = async {
-            match ports.peers {
-                Some(server) => server.run(pd_peer_routes(member.clone()), stop.clone()).await,
+            match peers {
+                Some(serving) => serving.await,
                 None => {
                     stop.cancelled().await;
                     Ok(())
@@ -151,12 +185,13 @@ pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, 
             }
         };
         let outcome = tokio::select! {
-            served = async { tokio::try_join!(ports.clients.run(routes, stop.clone()), peers) } => {
+            served = async { tokio::try_join!(clients, peers) } => {
                 served.map(drop).map_err(anyhow::Error::from)
             }
             failure = member.failed() => Err(anyhow::Error::new(failure)),
             told = told => told.map(|never: Infallible| match never {}).map_err(|error: Arc<MemberError>| error.into()),
             never = pages.upkeep() => match never {},
+            never = member.watch_status() => match never {},
         };
         if outcome.is_ok() {
             member.resign().await;
@@ -178,13 +213,16 @@ struct Ports {
 }
 
 impl Ports {
-    async fn bind(settings: &Settings) -> anyhow::Result<Self> {
+    async fn bind(settings: &Settings, reserved: Option<ReservedPort>) -> anyhow::Result<Self> {
         let scheme = if settings.security.is_enabled() { "https" } else { "http" };
-        let clients = RpcServer::bind(host(&settings.client_urls), settings.security.clone()).await?;
+        let clients = match reserved {
+            Some(port) => RpcServer::on(port, settings.security.clone()),
+            None => RpcServer::reserve(host(&settings.client_urls), settings.security.clone()).await?,
+        };
         let peers = match host(&settings.peer_urls) {
             "" => None,
             same if same == host(&settings.client_urls) => None,
-            other => Some(RpcServer::bind(other, settings.security.clone()).await?),
+            other => Some(RpcServer::reserve(other, settings.security.clone()).await?),
         };
         let named = |advertised: &str, server: &RpcServer| match advertised.is_empty() {
             true => anyhow::Ok(format!("{scheme}://{}", reachable(server.local_addr()?, ADVERTISED)?)),

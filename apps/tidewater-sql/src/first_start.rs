@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use tidewater_daemon::announce;
 use tidewater_session::{Database, NewDatabase};
 
-/// Length of a password that the server makes: 20 characters out of 64 are 120 random bits.
+/// Length of a password that the server makes: 20 characters out of 64 are almost 120 random bits.
 const PASSWORD_CHARS: usize = 20;
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+-";
 
@@ -51,7 +51,22 @@ impl FirstStart {
     }
 }
 
-fn random_password() -> anyhow::Result<String> {
-    let seed = tidewater_daemon::secret_seed()?;
-    Ok(seed.iter().take(PASSWORD_CHARS).map(|byte| char::from(ALPHABET[usize::from(byte % 64)])).collect())
+/// The password has every class of characters that `validate_password` can require, and cannot be taken for an option.
+pub(crate) fn random_password() -> anyhow::Result<String> {
+    let classes: [fn(&char) -> bool; 4] = [
+        char::is_ascii_uppercase,
+        char::is_ascii_lowercase,
+        char::is_ascii_digit,
+        char::is_ascii_punctuation,
+    ];
+    loop {
+        let seed = tidewater_daemon::secret_seed()?;
+        let characters =
+            seed.iter().take(PASSWORD_CHARS).map(|byte| char::from(ALPHABET[usize::from(byte % 64)]));
+        let password: String = characters.collect();
+        if !password.starts_with('-') && classes.iter().all(|class| password.chars().any(|each| class(&each)))
+        {
+            return Ok(password);
+        }
+    }
 }

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use anyhow::{Context, ensure};
 use axum::Router;
 use clap::Args;
+use futures::future::BoxFuture;
 use tidewater_dashboard::Dashboard;
+use tidewater_rpc::internal::ReservedPort;
 use tidewater_rpc::{Security, StatusPages, StatusServer};
 use tidewater_server::{ProxyNetworks, Server, ServerOptions, SocketFile, require_privilege, schema_routes};
 use tidewater_session::extensions::TlsListeners;
 use tidewater_session::{Database, Extensions};
 use tidewater_txn::TxnClient;
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::drain::{Drain, DrainOptions};
@@ -61,14 +62,15 @@ impl FrontendOptions {
 
     /// Checks certificates, ports and paths, so that a start is refused before recovery changes any file.
     pub async fn check(&self, settings: &Settings) -> anyhow::Result<()> {
+        self.check_files(settings).await?;
+        SqlPorts::reserve(settings).await.map(drop)
+    }
+
+    /// [`Self::check`] for a caller that reserves the ports.
+    #[doc(hidden)]
+    pub async fn check_files(&self, settings: &Settings) -> anyhow::Result<()> {
         settings.security.tls().verify(settings.security.client_ca()).context("invalid TLS files")?;
         settings.security.https().context("invalid TLS files")?;
-        let mut held = Vec::new();
-        for address in [settings.sql_address(), settings.status_address()] {
-            held.push(
-                TcpListener::bind(&address).await.with_context(|| format!("cannot listen on {address}"))?,
-            );
-        }
         // The socket may be in the data directory that this start creates.
         if let Some(path) = self.socket.as_ref().filter(|_| self.data.as_deref().is_none_or(Path::exists)) {
             SocketFile::bind(path).await?;
@@ -125,6 +127,27 @@ impl FrontendOptions {
     }
 }
 
+/// The MySQL port and the status port, reserved while the database opens.
+pub struct SqlPorts {
+    sql: ReservedPort,
+    status: ReservedPort,
+}
+
+impl SqlPorts {
+    /// Takes ports that are already reserved.
+    pub fn new(sql: ReservedPort, status: ReservedPort) -> Self {
+        Self { sql, status }
+    }
+
+    /// Reserves the ports of `settings`.
+    pub async fn reserve(settings: &Settings) -> anyhow::Result<Self> {
+        let reserve = |address: String| async move {
+            ReservedPort::reserve(&address).await.with_context(|| format!("cannot listen on {address}"))
+        };
+        Ok(Self::new(reserve(settings.sql_address()).await?, reserve(settings.status_address()).await?))
+    }
+}
+
 /// The MySQL port, the Unix socket and the status port.
 pub struct Frontend {
     /// The address for MySQL clients.
@@ -147,6 +170,20 @@ impl Frontend {
         pages: StatusPages,
         stop: CancellationToken,
     ) -> anyhow::Result<Self> {
+        Self::bind_on(SqlPorts::reserve(settings).await?, settings, options, database, txn, pages, stop).await
+    }
+
+    /// Like [`Self::bind`], on reserved ports.
+    #[doc(hidden)]
+    pub async fn bind_on(
+        ports: SqlPorts,
+        settings: &Settings,
+        options: &FrontendOptions,
+        database: &Arc<Database>,
+        txn: &TxnClient,
+        pages: StatusPages,
+        stop: CancellationToken,
+    ) -> anyhow::Result<Self> {
         options.start_recording(database);
         options.publish_config(settings, database);
         database.set_variable_default("secure_file_priv", &settings.secure_file_priv);
@@ -155,12 +192,9 @@ impl Frontend {
             max_connections: settings.max_server_connections,
             ..ServerOptions::new(database.clone(), tidewater_daemon::secret_seed()?)
         };
-        let mut server = Server::bind_with_client_ca(
-            &settings.sql_address(),
-            server_options,
-            settings.security.client_ca(),
-        )
-        .await?;
+        let listener =
+            ports.sql.listen().with_context(|| format!("cannot listen on {}", settings.sql_address()))?;
+        let mut server = Server::on(listener, server_options, settings.security.client_ca())?;
         server = server.with_proxy_networks(options.proxy_protocol_networks.clone().unwrap_or_default());
         if let Some(path) = &options.socket {
             server = server.with_socket(SocketFile::bind(path).await?);
@@ -168,7 +202,7 @@ impl Frontend {
         let drain = Drain::new(options.drain, stop);
         let pages = drain.report_in(pages);
         let pages = pages.with_health_check(txn.clone(), |txn| async move { txn.check_health().await });
-        let mut status = StatusServer::bind(&settings.status_address(), Security::default(), pages).await?;
+        let mut status = StatusServer::on(ports.status, Security::default(), pages);
         let mut scheme = "http";
         if let Some(certificate) = settings.security.https()? {
             let reloaded = certificate.clone();
@@ -200,12 +234,21 @@ impl Frontend {
 
     /// Serves until the process is told to stop, and then drains.
     pub async fn run(self) {
+        self.start().await;
+    }
+
+    /// Like [`Self::run`], but both ports accept connections when this returns, so their addresses can be printed.
+    #[doc(hidden)]
+    pub fn start(self) -> BoxFuture<'static, ()> {
         // The status port outlasts the connections, so that a load balancer never mistakes the node for a dead one.
         let drained = CancellationToken::new();
         let status = tokio::spawn(self.status.run(drained.clone()));
         let drained = drained.drop_guard();
-        self.drain.serve(self.server).await;
-        drop(drained);
-        let _ = status.await;
+        let serving = self.drain.serve(self.server);
+        Box::pin(async move {
+            serving.await;
+            drop(drained);
+            let _ = status.await;
+        })
     }
 }

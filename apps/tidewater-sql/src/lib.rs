@@ -4,7 +4,10 @@ mod address;
 mod drain;
 mod extensions;
 mod first_start;
+mod founding;
 mod frontend;
+#[doc(hidden)]
+pub mod internal;
 mod settings;
 mod version;
 
@@ -12,8 +15,9 @@ use std::sync::Arc;
 
 use clap::Args;
 use futures::future::BoxFuture;
-use tidewater_daemon::internal::{MemoryOptions, SERVER_MEMORY_MIN, run_server};
+use tidewater_daemon::internal::{EncryptionOptions, MemoryOptions, SERVER_MEMORY_MIN, run_server};
 use tidewater_daemon::{CommonOptions, TelemetryOptions, announce, set};
+use tidewater_rpc::internal::{ClusterTlsOptions, check_client_authority};
 use tidewater_rpc::{
     ChannelOptions, GrpcConnector, GrpcPd, GrpcSqlPeerConnector, StatusPages, install_metrics,
     sql_peer_routes,
@@ -31,6 +35,8 @@ pub use first_start::FirstStart;
 pub use frontend::{Frontend, FrontendOptions};
 pub use settings::Settings;
 pub use version::parse_server_version;
+
+use crate::internal::{SqlPorts, Startup};
 
 /// Options of the SQL node; the names are TiDB's.
 #[derive(Debug, Clone, Args)]
@@ -59,6 +65,13 @@ pub struct Options {
     /// Give a cluster that is used for the first time MySQL's defaults, and `root` a password.
     #[arg(long)]
     mysql_defaults: bool,
+    /// The folder that statements may read files from and write them to. Without it that is any folder, with NULL none.
+    #[arg(long, value_name = "FOLDER")]
+    secure_file_priv: Option<String>,
+    #[command(flatten)]
+    tls: ClusterTlsOptions,
+    #[command(flatten)]
+    encryption: EncryptionOptions,
     #[command(flatten)]
     frontend: FrontendOptions,
 }
@@ -72,9 +85,19 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         set(&mut settings.status.status_port, options.status_port);
         set(&mut settings.status.status_host, options.status_host);
         set(&mut settings.path, options.path);
+        set(&mut settings.secure_file_priv, options.secure_file_priv);
         settings.mysql_defaults |= options.mysql_defaults;
     };
-    let serve = |settings, compute, stop| serve_with(settings, options.frontend, compute, stop);
+    let _unlocked = options.encryption.activate()?;
+    let (tls, frontend) = (options.tls, options.frontend);
+    let serve = |mut settings: Settings, compute, stop| async move {
+        let mut cluster = settings.security.cluster();
+        tls.apply(&mut cluster)?;
+        let files = &mut settings.security;
+        (files.cluster_ssl_ca, files.cluster_ssl_cert) = (cluster.ca_path, cluster.cert_path);
+        files.cluster_ssl_key = cluster.key_path;
+        serve_with(settings, frontend, compute, stop).await
+    };
     run_server(
         &common,
         &options.telemetry,
@@ -101,8 +124,28 @@ pub fn serve_with(
     compute: Handle,
     stop: CancellationToken,
 ) -> BoxFuture<'static, anyhow::Result<()>> {
+    serve_node(settings, options, None, Startup::default(), compute, stop)
+}
+
+/// Like [`serve_with`], as a part of a process that follows its start, and may have reserved its ports.
+#[doc(hidden)]
+pub fn serve_node(
+    settings: Settings,
+    options: FrontendOptions,
+    ports: Option<SqlPorts>,
+    startup: Startup,
+    compute: Handle,
+    stop: CancellationToken,
+) -> BoxFuture<'static, anyhow::Result<()>> {
     Box::pin(async move {
-        options.check(&settings).await?;
+        options.check_files(&settings).await?;
+        let ports = match ports {
+            Some(ports) => ports,
+            None => SqlPorts::reserve(&settings).await?,
+        };
+        if let Some(client_ca) = settings.security.client_ca() {
+            check_client_authority(&settings.security.cluster(), client_ca)?;
+        }
         let server_version = match settings.server_version.as_str() {
             "" => String::new(),
             own => parse_server_version(own).map_err(anyhow::Error::msg)?,
@@ -119,7 +162,11 @@ pub fn serve_with(
         let seed = clock.now_micros().unsigned_abs();
         let connector = Arc::new(GrpcConnector::new(channels.clone()));
         let txn = TxnClient::new(pd, connector, TxnConfig { seed, ..TxnConfig::default() });
-        let first_start = FirstStart::new(settings.mysql_defaults)?;
+        let first_start = FirstStart::new(settings.mysql_defaults && startup.founding.is_none())?;
+        let new_database = match &startup.founding {
+            Some(founding) => founding.database()?,
+            None => first_start.database().clone(),
+        };
         let database_options = DatabaseOptions {
             txn: Arc::new(txn.clone()),
             clock,
@@ -135,14 +182,18 @@ pub fn serve_with(
         };
         let extensions = options.extensions()?;
         let database = tokio::select! {
-         opened = Database::open_with_extensions(database_options, first_start.database(), extensions) => opened?,
+         opened = Database::open_with_extensions(database_options, &new_database, extensions) => opened?,
          // A store of the same process may have refused to start, and its reason is shown when all parts have ended.
          () = stop.cancelled() => return Ok(()),
         };
         let bind = async {
+            if let Some(founding) = &startup.founding {
+                founding.secure(&database).await?;
+            }
             let peer_routes = connect_peers(&database, &txn, channels).await?;
             let pages = StatusPages::new(status_report(database.clone()), metrics);
-            let frontend = Frontend::bind(&settings, &options, &database, &txn, pages, stop.clone()).await?;
+            let frontend =
+                Frontend::bind_on(ports, &settings, &options, &database, &txn, pages, stop.clone()).await?;
             anyhow::Ok(frontend.beside(peer_routes))
         };
         let frontend = match stop.run_until_cancelled(bind).await {
@@ -153,15 +204,17 @@ pub fn serve_with(
             }
             None => return Ok(()),
         };
-        let Frontend { sql, http, .. } = frontend;
+        let (sql, http, dashboard) = (frontend.sql, frontend.http, frontend.dashboard_url());
+        let serving = frontend.start();
         announce(format!(
             "The SQL node is ready: mariadb -h {} -P {} -u root (status: http://{http}/status)",
             sql.ip(),
             sql.port()
         ));
-        announce(format!("  dashboard: {}", frontend.dashboard_url()));
+        announce(format!("  dashboard: {dashboard}"));
         first_start.report(&database, sql.ip());
-        frontend.run().await;
+        startup.ready.cancel();
+        serving.await;
         database.close().await;
         announce("The SQL node has stopped.");
         Ok(())

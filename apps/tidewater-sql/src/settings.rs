@@ -116,11 +116,11 @@ impl SqlSecurity {
 
     /// The certificate of the status port. The cluster's comes first, because other SQL nodes verify it.
     pub(crate) fn https(&self) -> Result<Option<HttpsCertificate>, SecurityError> {
-        [(&self.cluster_ssl_cert, &self.cluster_ssl_key), (&self.ssl_cert, &self.ssl_key)]
-            .into_iter()
-            .find(|(chain, key)| !chain.as_os_str().is_empty() && !key.as_os_str().is_empty())
-            .map(|(chain, key)| HttpsCertificate::load(chain, key))
-            .transpose()
+        if self.cluster().is_enabled() {
+            return HttpsCertificate::of_cluster(&self.cluster()).map(Some);
+        }
+        let is_given = !self.ssl_cert.as_os_str().is_empty() && !self.ssl_key.as_os_str().is_empty();
+        is_given.then(|| HttpsCertificate::load(&self.ssl_cert, &self.ssl_key)).transpose()
     }
 
     pub(crate) fn client_ca(&self) -> Option<&Path> {

@@ -1,5 +1,8 @@
 //! The store's process: settings, wiring, start and stop. No logic.
 
+mod growth;
+#[doc(hidden)]
+pub mod internal;
 mod labels;
 mod live_config;
 mod pages;
@@ -14,13 +17,14 @@ use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use futures::future::BoxFuture;
 use serde_json::json;
-use tidewater_daemon::internal::{MemoryOptions, SERVER_MEMORY_MIN, run_server};
+use tidewater_daemon::internal::{EncryptionOptions, MemoryOptions, SERVER_MEMORY_MIN, run_server};
 use tidewater_daemon::{CommonOptions, Size, TelemetryOptions, announce, reachable, set};
-use tidewater_kv::internal::CacheSizes;
+use tidewater_kv::internal::{CacheSizes, release_ballast_if_needed};
 use tidewater_kv::{EngineError, Node, NodeError, RocksEngine, VerifiedEngine};
 use tidewater_mpp::{MppConfig, MppStore};
 use tidewater_proto::{PdError, PdService};
 use tidewater_raft::{DeviceError, RocksDevice, Spools};
+use tidewater_rpc::internal::{ClusterTlsOptions, recall_pd_endpoints, remember_pd_members};
 use tidewater_rpc::{
     ChannelOptions, GrpcConnector, GrpcPd, RpcServer, StatusPages, StatusServer, install_metrics,
     sql_peer_routes, store_routes,
@@ -32,6 +36,8 @@ use tokio_util::sync::CancellationToken;
 pub use labels::parse_label;
 pub use live_config::live_config;
 pub use settings::Settings;
+
+use crate::internal::StorePorts;
 
 /// How long a store that stops waits for others to lead its regions.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(5);
@@ -72,6 +78,10 @@ pub struct Options {
     /// Memory for all MPP tasks together; a quarter of --memory if absent.
     #[arg(long, value_name = "SIZE")]
     mpp_memory: Option<Size>,
+    #[command(flatten)]
+    tls: ClusterTlsOptions,
+    #[command(flatten)]
+    encryption: EncryptionOptions,
 }
 
 /// Runs the store until Ctrl-C or SIGTERM.
@@ -90,7 +100,16 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         set(&mut settings.pd.endpoints, options.pd_endpoints);
         settings.server.labels.extend(options.labels.unwrap_or_default());
     };
-    let serve = |settings, compute, stop| serve_with(settings, options.mpp_memory, compute, stop);
+    // Outlives the runtimes, whose last tasks may still close files.
+    let mut unlocked = None;
+    let (tls, encryption, guard) = (options.tls, options.encryption, &mut unlocked);
+    let mpp_memory = options.mpp_memory;
+    let serve = |mut settings: Settings, compute, stop| async move {
+        release_ballast_if_needed(&settings.storage.data_dir);
+        *guard = Some(encryption.unlock(&settings.storage.data_dir)?);
+        tls.apply(&mut settings.security)?;
+        serve_with(settings, None, mpp_memory, compute, stop).await
+    };
     run_server(
         &common,
         &options.telemetry,
@@ -136,11 +155,12 @@ pub fn serve(
     compute: Handle,
     stop: CancellationToken,
 ) -> BoxFuture<'static, anyhow::Result<()>> {
-    serve_with(settings, None, compute, stop)
+    serve_with(settings, None, None, compute, stop)
 }
 
 fn serve_with(
     settings: Settings,
+    ports: Option<StorePorts>,
     mpp_memory: Option<Size>,
     compute: Handle,
     stop: CancellationToken,
@@ -155,13 +175,18 @@ fn serve_with(
         if let Some(metrics) = metrics.clone() {
             start_sampling(&["kv", "raft"], move || metrics.render());
         }
-        let server = RpcServer::bind(&settings.server.addr, settings.security.clone()).await?;
+        let ports = match ports {
+            Some(ports) => ports,
+            None => StorePorts::reserve(&settings).await?,
+        };
+        let server = RpcServer::on(ports.requests, settings.security.clone());
         let address = match settings.server.advertise_addr.is_empty() {
             true => reachable(server.local_addr()?, "--advertise-addr")?.to_string(),
             false => settings.server.advertise_addr.clone(),
         };
         let channels = ChannelOptions { security: settings.security.clone(), ..ChannelOptions::default() };
-        let Some(pd) = GrpcPd::wait_for(&settings.pd.endpoints, channels.clone(), &stop).await? else {
+        let endpoints = recall_pd_endpoints(&storage.data_dir, &settings.pd.endpoints, &channels).await;
+        let Some(pd) = GrpcPd::wait_for(&endpoints, channels.clone(), &stop).await? else {
             return Ok(());
         };
         check_copies(&*pd, settings.raftstore.replicated).await?;
@@ -201,8 +226,7 @@ fn serve_with(
                 .check_health()
                 .await
         });
-        let status =
-            StatusServer::bind(&settings.server.status_addr(), settings.security.clone(), pages).await?;
+        let status = StatusServer::on(ports.status, settings.security.clone(), pages);
         let http = status.local_addr()?;
         let (engine, log) = open_files(engine, &settings).with_context(left)?;
         let spools = Spools::in_folder(folder.join("snap")).with_context(left)?;
@@ -216,21 +240,28 @@ fn serve_with(
         let is_gone = |error: &NodeError| matches!(error, NodeError::Pd(PdError::StoreTombstone { .. }));
         let node = Node::open_in_cluster(config, Arc::new(engine), pd.clone(), connector.clone()).await;
         let node = node.map_err(advise(TAKEN_AWAY, is_gone)).with_context(left)?;
+        remember_pd_members(&pd, &folder);
         let _ = opened.set(Arc::downgrade(&node));
         let status = status.beside(pages::pages(Arc::downgrade(&node))).beside(profile_routes());
-        announce(format!("Store {} is ready: {address} (status: http://{http}/status)", node.store_id()));
-        tracing::info!(data = %folder.display(), "serving");
         let status = tokio::spawn(status.run(stop.clone()));
         let serving = CancellationToken::new();
         let leaving = tokio::spawn(leave(node.clone(), stop.clone(), serving.clone()));
+        if settings.raftstore.replicated {
+            let hasten = growth::hasten_replication(node.clone(), pd.clone());
+            tokio::spawn(stop.clone().run_until_cancelled_owned(hasten));
+        }
         let mut routes = store_routes(MppStore::new(node.clone(), pd, Some(connector), mpp));
         let items = tidewater_daemon::config_of(&settings).with(live_config(&node));
         let router = routes.axum_router_mut();
         *router = std::mem::take(router).merge(sql_peer_routes(Arc::new(items), TelemetryService::NO_SECRET));
+        let server = server.run(routes, serving);
+        let scheme = if settings.security.is_enabled() { "https" } else { "http" };
+        announce(format!("Store {} is ready: {address} (status: {scheme}://{http}/status)", node.store_id()));
+        tracing::info!(data = %folder.display(), "serving");
         let served = tokio::select! {
-            served = server.run(routes, serving) => served.map_err(anyhow::Error::from),
+            served = server => served.map_err(anyhow::Error::from),
             // Others lead its regions as soon as it is gone.
-            reason = node.failed() => Err(anyhow!("the store in {} can no longer write: {reason}", folder.display())),
+            reason = node.failed() => Err(anyhow!("the store in {} has stopped: {reason}", folder.display())),
         };
         stop.cancel();
         let _ = leaving.await;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tidewater_codec::Key;
 use tidewater_daemon::{LogSettings, Size, Span};
-use tidewater_kv::internal::CacheSizes;
-use tidewater_kv::{DiskWatch, FolderDisk, NodeConfig, RaftSettings, RocksConfig};
+use tidewater_kv::internal::{CacheSizes, watch_with_ballast};
+use tidewater_kv::{NodeConfig, RaftSettings, RocksConfig};
 use tidewater_raft::{LogDevice, RaftConfig, SnapshotLimits, Spools};
 use tidewater_rpc::Security;
 
@@ -259,10 +259,10 @@ impl Settings {
     ) -> NodeConfig {
         NodeConfig {
             address,
-            disk: Some(DiskWatch {
-                disk: Arc::new(FolderDisk(self.storage.data_dir.clone())),
-                reserve_bytes: self.storage.reserve_space.as_u64(),
-            }),
+            disk: Some(watch_with_ballast(
+                self.storage.data_dir.clone(),
+                self.storage.reserve_space.as_u64(),
+            )),
             raft,
             labels: self.server.labels.clone(),
             region_bytes_max: self.coprocessor.region_max_size.as_u64(),

@@ -5,39 +5,50 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
-use futures::future::{BoxFuture, FutureExt};
+use tidewater::DataDirectory;
+use tidewater_daemon::internal::EncryptionOptions;
 use tidewater_daemon::{TelemetryOptions, announce};
 use tidewater_pd_server::Settings as PdSettings;
+use tidewater_pd_server::internal::serve_member;
 use tidewater_raft::{FileDevice, RocksDevice};
-use tidewater_rpc::{RpcServer, Security};
+use tidewater_rpc::internal::{ClusterTlsOptions, ReservedPort, recall_pd_endpoints};
+use tidewater_rpc::{ChannelOptions, Security};
+use tidewater_sql_server::internal::{SqlPorts, Startup, serve_node};
 use tidewater_sql_server::{FrontendOptions, Settings as SqlSettings, own_address, parse_server_version};
+use tidewater_store_server::internal::{StorePorts, serve_on};
 use tidewater_store_server::parse_label;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use crate::caches::CacheOptions;
-use crate::tls::{ClusterTls, SqlTls};
+use crate::parts::Parts;
+use crate::tls::SqlTls;
+
+/// The default ports, which are those of PD and TiKV.
+pub const PD_PORT: u16 = 2379;
+pub const STORE_PORT: u16 = 20160;
 
 /// Where the parts of the first process of a cluster listen for others.
 #[derive(Args)]
 pub struct ClusterOptions {
-    /// Let other processes join, and replicate the data to them. Needed from then on whenever this server is started.
+    /// Let stores join with `tidewater join`, and replicate the data to them. Needed at every later start. Unlike
+    /// --new-cluster, it adds no PD members and issues no certificates.
     #[arg(long, conflicts_with = "in_memory")]
     pub cluster: bool,
-    /// Port for the placement driver.
-    #[arg(long, default_value_t = 2379, requires = "cluster")]
-    pub pd_port: u16,
-    /// Port for the store.
-    #[arg(long, default_value_t = 20160, requires = "cluster")]
-    pub store_port: u16,
+    /// Port for the placement driver in a cluster. The default is 2379.
+    #[arg(long)]
+    pub pd_port: Option<u16>,
+    /// Port for the store in a cluster. The default is 20160.
+    #[arg(long)]
+    pub store_port: Option<u16>,
     /// Copies of each region, as soon as there are enough stores; 2 at least.
     #[arg(long, default_value_t = 3, requires = "cluster")]
     pub replicas: usize,
     /// Where this server's store is, as `zone=a,host=b`; see `tidewater join --help`.
-    #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',', value_parser = parse_label, requires = "cluster")]
+    #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',', value_parser = parse_label)]
     pub labels: Vec<(String, String)>,
     #[command(flatten)]
-    pub tls: ClusterTls,
+    pub tls: ClusterTlsOptions,
 }
 
 /// Options of `tidewater join`.
@@ -71,13 +82,21 @@ pub struct Join {
     /// Serve MySQL clients, too, on this port of the same address; 0 takes a free one.
     #[arg(long)]
     sql_port: Option<u16>,
+    /// Port for the status and metrics of that SQL node. The default is a free one.
+    #[arg(long, requires = "sql_port")]
+    sql_status_port: Option<u16>,
+    /// The folder that its statements may read files from and write them to; see `tidewater serve --help`.
+    #[arg(long, value_name = "FOLDER", requires = "sql_port")]
+    secure_file_priv: Option<String>,
     /// The version that these clients are told; see `tidewater serve --help`.
     #[arg(long, value_name = "VERSION", value_parser = parse_server_version, requires = "sql_port")]
     server_version: Option<String>,
     #[command(flatten)]
     sql_tls: SqlTls,
     #[command(flatten)]
-    tls: ClusterTls,
+    tls: ClusterTlsOptions,
+    #[command(flatten)]
+    encryption: EncryptionOptions,
     /// What to log, such as `info` or `tidewater_kv=debug,info`.
     #[arg(long, default_value = "warn", env = "TIDEWATER_LOG")]
     log: String,
@@ -88,6 +107,7 @@ pub struct Join {
 }
 
 /// Settings of a server's SQL node.
+#[derive(Clone)]
 pub struct SqlPlace {
     /// Address to listen on.
     pub host: String,
@@ -123,17 +143,21 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
     );
     options.caches.apply_limit()?;
     let (log, telemetry) = (options.log.clone(), options.telemetry.clone());
+    tidewater_kv::internal::release_ballast_if_needed(&options.data);
+    let _unlocked = options.encryption.unlock(&options.data)?;
     tidewater_daemon::serve_with(&log, &telemetry, |compute, stop| async move {
+        let mut security = Security::default();
+        options.tls.apply(&mut security)?;
+        let channels = ChannelOptions { security: security.clone(), ..ChannelOptions::default() };
+        let pd = recall_pd_endpoints(&options.data, &options.pd, &channels).await;
         let address = match options.addr {
             Some(address) => address,
-            None => SocketAddr::new(
-                own_address(&options.pd).await.context("cannot choose an address; set --addr")?,
-                0,
-            )
-            .to_string(),
+            None => {
+                SocketAddr::new(own_address(&pd).await.context("cannot choose an address; set --addr")?, 0)
+                    .to_string()
+            }
         };
         let (host, _) = address.rsplit_once(':').with_context(|| format!("{address} has no port"))?;
-        let security = Security::from(options.tls);
         let mut store = options.caches.store_settings();
         store.server.status_addr = options.status_addr.unwrap_or_else(|| format!("{host}:0"));
         store.server.addr.clone_from(&address);
@@ -147,26 +171,26 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
             let place = SqlPlace {
                 host: host.to_owned(),
                 port,
-                status_port: 0,
+                status_port: options.sql_status_port.unwrap_or(0),
                 status_host: None,
                 max_connections: 4096,
                 tls: options.sql_tls,
                 mysql_defaults: false,
-                secure_file_priv: String::new(),
+                secure_file_priv: options.secure_file_priv.unwrap_or_default(),
                 server_version: options.server_version,
                 frontend: options.frontend.with_data_directory(Some(options.data)),
             };
-            sql_settings(place, &options.pd, &security)
+            sql_settings(place, &pd, &security)
         });
+        let mut ports = None;
         if let Some((sql, frontend)) = &sql {
-            frontend.check(sql).await?;
+            frontend.check_files(sql).await?;
+            ports = Some(SqlPorts::reserve(sql).await?);
         }
         let mut parts = Parts::new(stop);
-        parts.add("store", |stop| tidewater_store_server::serve(store, compute.clone(), stop).boxed());
+        parts.add("store", |stop| tidewater_store_server::serve(store, compute.clone(), stop));
         if let Some((sql, frontend)) = sql {
-            parts.add("SQL node", |stop| {
-                tidewater_sql_server::serve_with(sql, frontend, compute, stop).boxed()
-            });
+            parts.add("SQL node", |stop| serve_node(sql, frontend, ports, Startup::default(), compute, stop));
         }
         parts.run().await
     })
@@ -193,8 +217,9 @@ pub async fn serve(
          an unreplicated cluster, use `tidewater playground --replicas 1`, or tidewater-pd and \
          tidewater-store"
     );
-    let security = Security::from(options.tls);
-    let pd_address = format!("{host}:{}", options.pd_port);
+    let mut security = Security::default();
+    options.tls.apply(&mut security)?;
+    let pd_address = format!("{host}:{}", options.pd_port.unwrap_or(PD_PORT));
     let mut pd = PdSettings {
         data_dir: data.join("pd"),
         client_urls: format!("http://{pd_address}"),
@@ -203,7 +228,7 @@ pub async fn serve(
     };
     pd.replication.max_replicas = options.replicas;
     let mut store = caches.store_settings();
-    store.server.addr = format!("{host}:{}", options.store_port);
+    store.server.addr = format!("{host}:{}", options.store_port.unwrap_or(STORE_PORT));
     store.server.status_addr = format!("{host}:0");
     store.server.labels.extend(options.labels);
     store.storage.reserve_space = reserve_space;
@@ -214,10 +239,10 @@ pub async fn serve(
     // The parts start concurrently, and none may write before it is known that the others can start.
     verify_files(data)?;
     security.acceptor_config()?;
-    for address in [&pd_address, &store.server.addr] {
-        RpcServer::bind(address, security.clone()).await?;
-    }
-    frontend.check(&sql).await?;
+    frontend.check_files(&sql).await?;
+    let pd_port =
+        ReservedPort::reserve(&pd_address).await.with_context(|| format!("cannot listen on {pd_address}"))?;
+    let (store_ports, sql_ports) = (StorePorts::reserve(&store).await?, SqlPorts::reserve(&sql).await?);
     announce(format!("Others join with:  tidewater join --pd {pd_address}"));
     if ip.is_some_and(|address| address.is_loopback()) || host == "localhost" {
         announce(
@@ -225,23 +250,32 @@ pub async fn serve(
              that they can reach",
         );
     }
+    if !security.is_enabled() {
+        announce(format!(
+            "  WARNING:  anyone who can reach {pd_address} or {} can read and change all data without a login. Use \
+             --cacert, --cert and --cert-key, or --new-cluster instead of --cluster.",
+            store.server.addr
+        ));
+    }
     // In the order in which they are stopped, from the last to the first.
     let mut parts = Parts::new(stop);
-    parts.add("placement driver", |stop| tidewater_pd_server::serve(pd, stop).boxed());
-    parts.add("store", |stop| tidewater_store_server::serve(store, compute.clone(), stop).boxed());
-    parts.add("SQL node", |stop| tidewater_sql_server::serve_with(sql, frontend, compute, stop).boxed());
+    parts.add("placement driver", |stop| serve_member(pd, Some(pd_port), None, stop));
+    parts.add("store", |stop| serve_on(store, store_ports, compute.clone(), stop));
+    parts.add("SQL node", |stop| {
+        serve_node(sql, frontend, Some(sql_ports), Startup::default(), compute, stop)
+    });
     parts.run().await
 }
 
-fn verify_files(data: &Path) -> anyhow::Result<()> {
-    let _locked =
-        tidewater::DataDirectory::verify(data).map_err(|error| crate::recovery::refusal(&error, data))?;
+/// Checks the files of a server that has both a store and a placement driver, without changing them.
+pub fn verify_files(data: &Path) -> anyhow::Result<DataDirectory> {
+    let locked = DataDirectory::verify(data).map_err(|error| crate::recovery::refusal(&error, data))?;
     let refusal = || format!("cannot open the Raft logs in {}; the data was not modified", data.display());
     if RocksDevice::exists(data.join("raft")) {
         RocksDevice::verify(data.join("raft")).with_context(refusal)?;
     }
     FileDevice::verify(data.join("pd/raft")).with_context(refusal)?;
-    Ok(())
+    Ok(locked)
 }
 
 /// Converts the options into a SQL node's settings.
@@ -267,61 +301,9 @@ pub fn sql_settings(place: SqlPlace, pd: &[String], security: &Security) -> (Sql
     (settings, place.frontend)
 }
 
-/// Parts of a cluster in this process. If one of them ends, all do.
-struct Parts {
-    stop: CancellationToken,
-    running: Vec<(&'static str, CancellationToken, tokio::task::JoinHandle<anyhow::Result<()>>)>,
-}
-
-impl Parts {
-    fn new(stop: CancellationToken) -> Self {
-        Self { stop, running: Vec::new() }
-    }
-
-    fn add(
-        &mut self,
-        name: &'static str,
-        start: impl FnOnce(CancellationToken) -> BoxFuture<'static, anyhow::Result<()>>,
-    ) {
-        let own = CancellationToken::new();
-        let (part, all) = (start(own.clone()), self.stop.clone());
-        let task = tokio::spawn(async move {
-            // However it ends: a part that panics must not leave the others behind.
-            let _all = all.drop_guard();
-            part.await
-        });
-        self.running.push((name, own, task));
-    }
-
-    /// Runs until all are to stop; the last one that was added stops first.
-    async fn run(self) -> anyhow::Result<()> {
-        self.stop.cancelled().await;
-        let mut outcome = Ok(());
-        for (name, stop, task) in self.running.into_iter().rev() {
-            stop.cancel();
-            let ended = task.await.context("a server component panicked").and_then(|ended| ended);
-            outcome = outcome.and(ended.with_context(|| format!("the {name}")));
-        }
-        outcome
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test]
-    async fn a_part_that_panics_takes_the_others_along() {
-        async fn steady(stop: CancellationToken) -> anyhow::Result<()> {
-            stop.cancelled().await;
-            Ok(())
-        }
-        let mut parts = Parts::new(CancellationToken::new());
-        parts.add("steady part", |stop| steady(stop).boxed());
-        parts.add("other", |_| async { panic!("on purpose") }.boxed());
-        let error = format!("{:#}", parts.run().await.unwrap_err());
-        assert!(error.starts_with("the other: a server component panicked"), "{error}");
-    }
 
     #[tokio::test]
     async fn the_own_address_is_that_of_the_way_to_the_placement_driver() {

@@ -8,7 +8,9 @@ mod control;
 mod ctl;
 mod demo;
 mod encryption;
+mod node;
 mod nodes;
+mod parts;
 mod playground;
 mod recovery;
 mod serve;
@@ -32,7 +34,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Serve MySQL clients from one process: SQL layer, store and placement driver.
+    /// Run a standalone server, or a node of a cluster: SQL layer, store and placement driver in one process.
     Serve(Box<serve::Options>),
     /// Run SQL interactively or from a script.
     Shell(tidewater_shell::Options),

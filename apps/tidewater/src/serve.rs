@@ -2,16 +2,17 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use anyhow::{bail, ensure};
 use clap::Args;
 use tidewater::internal::{Setup, open_database};
 use tidewater::{OpenError, OpenOptions};
+use tidewater_daemon::internal::EncryptionOptions;
 use tidewater_daemon::{TelemetryOptions, announce};
-use tidewater_kv::internal::CacheSizes;
-use tidewater_kv::{DiskWatch, FolderDisk, NodeConfig, NodeError};
+use tidewater_kv::internal::{CacheSizes, release_ballast_if_needed, watch_with_ballast};
+use tidewater_kv::{NodeConfig, NodeError};
 use tidewater_rpc::{Security, install_metrics};
+use tidewater_sql_server::internal::SqlPorts;
 use tidewater_sql_server::{FirstStart, Frontend, FrontendOptions, parse_server_version};
 use tidewater_telemetry::{SQL_LAYERS, start_sampling, watch_disk};
 use tidewater_types::internal::Shortcuts;
@@ -22,7 +23,11 @@ use tokio_util::sync::CancellationToken;
 use crate::caches::CacheOptions;
 use crate::cluster::{self, ClusterOptions, SqlPlace};
 use crate::control::ControlSocket;
+use crate::node::{self, NodeOptions};
 use crate::status;
+
+/// The default of --host.
+pub const LOCAL_HOST: &str = "127.0.0.1";
 
 /// Options of the server.
 #[derive(Args)]
@@ -32,49 +37,53 @@ pub struct Options {
     config: Option<PathBuf>,
     /// Folder of the data; made when missing.
     #[arg(long, default_value = "./tidewater-data")]
-    data: PathBuf,
+    pub data: PathBuf,
     /// Keep the data in memory; it is gone when the server stops.
     #[arg(long, conflicts_with_all = ["data", "cache_size"])]
-    in_memory: bool,
-    /// Address to listen on.
-    #[arg(long, default_value = "127.0.0.1")]
-    host: String,
+    pub in_memory: bool,
+    /// Address to listen on. The default is 127.0.0.1, or with --join the address from which the cluster is reached.
+    #[arg(long)]
+    pub host: Option<String>,
     /// Port for MySQL clients; 0 takes a free one.
     #[arg(long, default_value_t = 4000)]
-    port: u16,
+    pub port: u16,
     /// Port for status and metrics over HTTP; 0 takes a free one.
     #[arg(long, default_value_t = 10080)]
-    status_port: u16,
-    /// Address for status and metrics over HTTP. The default is 127.0.0.1, or that of --host with --cluster.
+    pub status_port: u16,
+    /// Address for status and metrics over HTTP. The default is 127.0.0.1, or that of --host in a cluster.
     #[arg(long, value_name = "HOST")]
-    status_host: Option<String>,
+    pub status_host: Option<String>,
     /// Disk space to keep free. With less, statements that add data fail with "Disk full"; 0 disables the reserve.
     #[arg(long, value_name = "SIZE", default_value = "1GiB", conflicts_with = "in_memory")]
-    reserve_space: tidewater_daemon::Size,
+    pub reserve_space: tidewater_daemon::Size,
     /// Most clients at the same time.
     #[arg(long, default_value_t = 4096)]
     max_connections: usize,
     #[command(flatten)]
-    caches: CacheOptions,
+    pub caches: CacheOptions,
     #[command(flatten)]
     tls: crate::tls::SqlTls,
     /// Make a new server as MySQL would: text is compared by utf8mb4_0900_ai_ci, passwords are kept for
     /// caching_sha2_password, and root gets a random one, which is printed once. EXPLAIN has MySQL's columns.
     #[arg(long, env = "TIDEWATER_MYSQL_DEFAULTS")]
     pub mysql_defaults: bool,
-    /// The folder that statements may read files from and write them to (LOAD DATA, SELECT .. INTO OUTFILE). Without it
-    /// that is any folder, with NULL none.
-    #[arg(long, value_name = "FOLDER", default_value = "", hide_default_value = true)]
-    secure_file_priv: String,
+    /// The folder that statements may read files from and write them to (LOAD DATA, SELECT .. INTO OUTFILE). NULL means
+    /// none. The default is any folder, or `files` in the data directory after --new-cluster or --join.
+    #[arg(long, value_name = "FOLDER")]
+    pub secure_file_priv: Option<String>,
     /// The version reported to clients, such as `8.4.0`, instead of the database's `tidewater_mysql_version`.
     #[arg(long, value_name = "VERSION", value_parser = parse_server_version, env = "TIDEWATER_SERVER_VERSION")]
     server_version: Option<String>,
     /// For tests: the caches and fast paths to disable, as a comma-separated list of names or `all`.
     #[arg(long = "disable-shortcuts", hide = true, value_name = "NAMES", conflicts_with = "cluster")]
     #[arg(value_parser = Shortcuts::all_except)]
-    shortcuts: Option<Shortcuts>,
+    pub shortcuts: Option<Shortcuts>,
     #[command(flatten)]
-    cluster: ClusterOptions,
+    pub node: NodeOptions,
+    #[command(flatten)]
+    pub cluster: ClusterOptions,
+    #[command(flatten)]
+    encryption: EncryptionOptions,
     /// What to log, such as `info` or `tidewater_kv=debug,info`.
     #[arg(long, default_value = "info", env = "TIDEWATER_LOG")]
     log: String,
@@ -84,11 +93,45 @@ pub struct Options {
     telemetry: TelemetryOptions,
 }
 
+impl Options {
+    /// The settings of the server's SQL node.
+    pub fn sql_place(&self) -> SqlPlace {
+        SqlPlace {
+            host: self.host.clone().unwrap_or_else(|| LOCAL_HOST.to_owned()),
+            port: self.port,
+            status_port: self.status_port,
+            status_host: self.status_host.clone(),
+            max_connections: self.max_connections,
+            tls: self.tls.clone(),
+            mysql_defaults: self.mysql_defaults,
+            secure_file_priv: self.secure_file_priv.clone().unwrap_or_default(),
+            server_version: self.server_version.clone(),
+            frontend: self.frontend.clone().with_data_directory((!self.in_memory).then(|| self.data.clone())),
+        }
+    }
+}
+
 /// Runs the server until Ctrl-C or SIGTERM.
 pub fn run(options: Options) -> anyhow::Result<()> {
+    let (options, remembered) = match node::is_node(&options) {
+        true => node::recall(&options.data).map(|(options, remembered)| (options, Some(remembered)))?,
+        false => (options, None),
+    };
     options.caches.apply_limit()?;
+    let _unlocked = match options.in_memory {
+        true => options.encryption.activate()?,
+        false => {
+            release_ballast_if_needed(&options.data);
+            options.encryption.unlock(&options.data)?
+        }
+    };
     let (log, telemetry) = (options.log.clone(), options.telemetry.clone());
-    tidewater_daemon::serve_with(&log, &telemetry, |compute, stop| serve(options, compute, stop, None))
+    tidewater_daemon::serve_with(&log, &telemetry, |compute, stop| async move {
+        match remembered {
+            Some(remembered) => node::serve(options, remembered, compute, stop).await,
+            None => serve(options, compute, stop, None).await,
+        }
+    })
 }
 
 /// Runs the server within a runtime. A standalone server sends its MySQL and HTTP addresses to `ready`.
@@ -103,29 +146,28 @@ pub async fn serve(
     }
     let caches = options.caches;
     let path = (!options.in_memory).then(|| options.data.clone());
-    let mut sql = SqlPlace {
-        host: options.host,
-        port: options.port,
-        status_port: options.status_port,
-        status_host: options.status_host,
-        max_connections: options.max_connections,
-        tls: options.tls,
-        mysql_defaults: options.mysql_defaults,
-        secure_file_priv: options.secure_file_priv,
-        server_version: options.server_version.clone(),
-        frontend: options.frontend.with_data_directory(path.clone()),
-    };
+    let mut sql = options.sql_place();
+    ensure!(
+        options.node.pd.is_empty() && options.node.store_status_port.is_none(),
+        "--pd and --store-status-port apply only after --new-cluster or --join"
+    );
     if options.cluster.cluster {
         let reserve = options.reserve_space;
         return cluster::serve(options.cluster, &options.data, reserve, caches, sql, compute, stop).await;
     }
+    let ClusterOptions { pd_port, store_port, labels, .. } = &options.cluster;
     ensure!(
-        !Security::from(options.cluster.tls).is_enabled(),
+        pd_port.is_none() && store_port.is_none() && labels.is_empty(),
+        "--pd-port, --store-port and --labels require --new-cluster, --join or --cluster"
+    );
+    ensure!(
+        !options.cluster.tls.is_given(),
         "--cacert applies to cluster components (--cluster); use --tls-cert for MySQL clients"
     );
-    sql.status_host.get_or_insert_with(|| "127.0.0.1".to_owned());
+    sql.status_host.get_or_insert_with(|| LOCAL_HOST.to_owned());
     let (settings, frontend) = cluster::sql_settings(sql, &[], &Security::default());
-    frontend.check(&settings).await?;
+    frontend.check_files(&settings).await?;
+    let ports = SqlPorts::reserve(&settings).await?;
     if let Some(path) = &path {
         watch_disk(path);
     }
@@ -133,7 +175,7 @@ pub async fn serve(
         start_sampling(&[SQL_LAYERS, &["kv", "pd"]].concat(), move || metrics.render());
     }
     let reserve_bytes = options.reserve_space.as_u64();
-    let disk = path.clone().map(|path| DiskWatch { disk: Arc::new(FolderDisk(path)), reserve_bytes });
+    let disk = path.clone().map(|path| watch_with_ballast(path, reserve_bytes));
     let CacheSizes { block, column, row, .. } = caches.sizes();
     CacheSizes::warn_unless_fitting(block, column, row);
     let store =
@@ -167,8 +209,16 @@ pub async fn serve(
     };
     status::publish_config(&database, (!options.in_memory).then_some((&options.data, options.reserve_space)));
     let pages = status::pages(&database);
-    let frontend =
-        Frontend::bind(&settings, &frontend, database.sql(), database.client(), pages, stop.clone()).await?;
+    let frontend = Frontend::bind_on(
+        ports,
+        &settings,
+        &frontend,
+        database.sql(),
+        database.client(),
+        pages,
+        stop.clone(),
+    )
+    .await?;
     let frontend = frontend.beside(status::placement_routes(&database));
     let control = match (!options.in_memory).then(|| ControlSocket::bind(&options.data)).transpose() {
         Ok(control) => control,
@@ -177,10 +227,12 @@ pub async fn serve(
             None
         }
     };
-    print_addresses(&frontend, (!options.in_memory).then_some(&options.data));
-    first_start.report(database.sql(), frontend.sql.ip());
+    let (sql, http, dashboard) = (frontend.sql, frontend.http, frontend.dashboard_url());
+    let serving = frontend.start();
+    print_addresses(sql, http, &dashboard, (!options.in_memory).then_some(&options.data));
+    first_start.report(database.sql(), sql.ip());
     if let Some(ready) = ready {
-        let _ = ready.send((frontend.sql, frontend.http));
+        let _ = ready.send((sql, http));
     }
     let controlled = async {
         if let Some(control) = control {
@@ -188,7 +240,7 @@ pub async fn serve(
         }
     };
     tokio::select! {
-        _ = async { tokio::join!(frontend.run(), controlled) } => {}
+        _ = async { tokio::join!(serving, controlled) } => {}
         // Only recovery can settle the failed write, and an orderly shutdown would need to write.
         reason = database.store().failed() => bail!("stopping after a storage failure: {reason}"),
     }
@@ -197,13 +249,12 @@ pub async fn serve(
     Ok(())
 }
 
-fn print_addresses(frontend: &Frontend, data: Option<&PathBuf>) {
-    let Frontend { sql, http, .. } = frontend;
+fn print_addresses(sql: SocketAddr, http: SocketAddr, dashboard: &str, data: Option<&PathBuf>) {
     announce(format!("Tidewater {} is ready.", env!("CARGO_PKG_VERSION")));
     announce(format!("  connect:  mariadb -h {} -P {} -u root", sql.ip(), sql.port()));
     announce(format!("  shell:    tidewater shell --host {} --port {}", sql.ip(), sql.port()));
     announce(format!("  status:   http://{http}/status and http://{http}/metrics"));
-    announce(format!("  dashboard: {}", frontend.dashboard_url()));
+    announce(format!("  dashboard: {dashboard}"));
     if let Some(folder) = data {
         announce(format!("  data:     {}", folder.display()));
     }

@@ -6,7 +6,7 @@ use clap::Args;
 pub use tidewater_rpc::internal::ClusterTls;
 
 /// TLS for MySQL clients.
-#[derive(Debug, Default, PartialEq, Eq, Args)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct SqlTls {
     /// PEM file with the certificate chain shown to MySQL clients; without it the server creates a self-signed one.
     #[arg(long, value_name = "FILE", requires = "tls_key")]

@@ -23,6 +23,7 @@ mod kill;
 mod labels;
 mod login;
 mod memory;
+mod nodes;
 mod pd_kill;
 mod plugins;
 mod reference;

@@ -147,11 +147,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let config = directory.path().join("config.toml");
         std::fs::write(&config, "port = 9").unwrap();
+        let with_config = format!("--config {}", config.display());
         for (flags, expected) in [
             ("--port 2 --labels a,007 --strict --token secret --socket s", "2 a,007 true secret"),
             ("", "2 a,007 true "),
             ("--labels c", "2 c true "),
-            (&format!("--config {}", config.display()), "9 c true "),
+            (with_config.as_str(), "9 c true "),
             ("", "2 c true "),
         ] {
             let Options { port, labels, strict, token, .. } = start(directory.path(), flags).unwrap();

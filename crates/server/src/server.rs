@@ -144,6 +144,16 @@ impl Server {
         let listener = TcpListener::bind(address)
             .await
             .map_err(|source| ServerError::Bind { address: address.to_owned(), source })?;
+        Self::on(listener, options, client_ca)
+    }
+
+    /// Like [`Server::bind_with_client_ca`], on a port that the caller has opened.
+    #[doc(hidden)]
+    pub fn on(
+        listener: TcpListener,
+        options: ServerOptions,
+        client_ca: Option<&Path>,
+    ) -> Result<Self, ServerError> {
         if let Ok(bound) = listener.local_addr() {
             options.database.set_variable_default("port", &bound.port().to_string());
         }

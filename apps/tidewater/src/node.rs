@@ -1,0 +1,242 @@
+//! A node of a self-managed cluster: `tidewater serve --new-cluster`, `--join`, and every later start.
+//!
+//! A node runs a store, a SQL node, an agent that keeps its certificate and records current, and a member of PD while
+//! the agent asks for one. `node.json` makes a directory a node's. A first start writes it last, and changes no data
+//! before that, so after a crash the directory is either what it was or a node that needs only `--data`.
+
+mod addresses;
+mod conversion;
+mod member;
+mod options;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use futures::FutureExt;
+use tidewater_cluster::internal::{Agent, NodeDirectory, Operator, Profile, TOKEN_LIFETIME, TOKEN_USES};
+use tidewater_daemon::announce;
+use tidewater_daemon::internal::RememberedOptions;
+use tidewater_disk::{DirectoryLock, create_private_directory};
+use tidewater_pd_server::Settings as PdSettings;
+use tidewater_rpc::Security;
+use tidewater_sql_server::internal::{Founding, SqlPorts, Startup, serve_node};
+use tidewater_sql_server::{FrontendOptions, Settings as SqlSettings};
+use tidewater_store_server::internal::serve_on;
+use tidewater_types::{ErrorCode, SqlError};
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+use self::addresses::Addresses;
+use self::member::MemberHost;
+pub use self::options::{NodeOptions, is_node, recall};
+use crate::cluster::sql_settings;
+use crate::parts::Parts;
+use crate::serve::Options;
+
+/// The default of `secure_file_priv`, within the data directory.
+const FILES_DIRECTORY: &str = "files";
+/// The label that spreads replicas and PD members.
+const ZONE: &str = "zone";
+
+/// Runs the node until `stop` is cancelled or one of its parts fails.
+pub async fn serve(
+    options: Options,
+    mut remembered: RememberedOptions,
+    compute: Handle,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
+    let data = &options.data;
+    let token = options.node.token()?;
+    let root_password = options.node.root_password()?;
+    // Before the ports, so that a second start of a running node is told what is wrong.
+    let existing_lock = DirectoryLock::acquire_if_exists(data)?;
+    let (addresses, ports) = Addresses::reserve(&options, token.as_deref()).await?;
+    create_private_directory(data)?;
+    let _lock = existing_lock.map_or_else(|| DirectoryLock::acquire(data), Ok)?;
+    tidewater_telemetry::watch_disk(data);
+
+    let files = std::path::absolute(data.join(FILES_DIRECTORY))?;
+    let mut place = options.sql_place();
+    (place.host, place.port, place.status_port) = (addresses.host.clone(), addresses.sql, addresses.status);
+    if options.secure_file_priv.is_none() {
+        place.secure_file_priv = files.to_str().context("--data is not valid UTF-8")?.to_owned();
+    }
+    let (sql, frontend) = sql_settings(place.clone(), &[], &Security::default());
+    frontend.check_files(&sql).await?;
+    let mut pd = pd_settings(data, &addresses);
+    if !is_enrolled(data) {
+        prepare_first_start(&options, &pd, root_password.clone()).await?;
+    }
+    addresses.remember(&mut remembered);
+    remembered.save()?;
+
+    let zone = options.cluster.labels.iter().rev().find(|(key, _)| key == ZONE);
+    let profile = addresses.profile(zone.map(|(_, zone)| zone.clone()).unwrap_or_default());
+    let opening = open_directory(&options, token.as_deref(), &profile);
+    let Some(directory) = stop.run_until_cancelled(opening).await.transpose()? else { return Ok(()) };
+    if options.secure_file_priv.is_none() {
+        create_private_directory(&files)?;
+    }
+    let agent = Agent::new(directory.clone(), profile)?;
+    let security = directory.security();
+    let endpoints = directory.pd_endpoints();
+    (pd.name, pd.security) = (directory.member_name(), security.clone());
+    let mut store = options.caches.store_settings();
+    store.server.addr = addresses.at(addresses.store);
+    store.server.advertise_addr.clone_from(&store.server.addr);
+    store.server.status_addr = addresses.at(addresses.store_status);
+    store.server.labels.extend(options.cluster.labels.iter().cloned().chain([directory.store_label()]));
+    (store.storage.data_dir, store.storage.reserve_space) = (data.clone(), options.reserve_space);
+    (store.pd.endpoints, store.security) = (endpoints.clone(), security.clone());
+    let (sql, frontend) = sql_settings(place, &endpoints, &security);
+    let mut startup = Startup::default();
+    startup.founding = Founding::pending(data, root_password)?;
+
+    let greeting = Greeting {
+        name: directory.name(),
+        is_local: addresses.is_loopback,
+        startup: startup.clone(),
+        operator: agent.token_issuer(),
+    };
+    let member = MemberHost::new(pd, directory, &agent);
+    // They stop in the reverse order: clients drain, the store hands over its leaders, and PD resigns.
+    let mut parts = Parts::new(stop);
+    parts.add("placement driver", |stop| member.run(ports.pd, stop).boxed());
+    parts.add("node", |stop| async move { Ok(agent.run(stop).await?) }.boxed());
+    parts.add("store", |stop| serve_on(store, ports.store, compute.clone(), stop));
+    parts.add("SQL node", |stop| serve_sql(sql, frontend, ports.sql, startup, compute, stop).boxed());
+    parts.add("first start", |stop| greeting.run(stop).boxed());
+    parts.run().await
+}
+
+/// Unlike [`NodeDirectory::exists`], this is false after a first start that was interrupted.
+fn is_enrolled(data: &Path) -> bool {
+    data.join("node.json").exists()
+}
+
+fn pd_settings(data: &Path, addresses: &Addresses) -> PdSettings {
+    let url = format!("https://{}", addresses.at(addresses.pd));
+    let mut pd = PdSettings {
+        data_dir: data.join("pd"),
+        client_urls: url.clone(),
+        advertise_client_urls: url,
+        ..PdSettings::default()
+    };
+    pd.replication.location_labels = vec![ZONE.to_owned()];
+    pd
+}
+
+/// Checks a directory that is not yet a node's, and records what a new cluster must still tell its operator.
+async fn prepare_first_start(
+    options: &Options,
+    pd: &PdSettings,
+    password: Option<String>,
+) -> anyhow::Result<()> {
+    let data = &options.data;
+    if options.node.new_cluster {
+        let has_database = conversion::check(data, pd).await?;
+        return Founding::begin(data, password, !has_database, options.mysql_defaults);
+    }
+    ensure!(
+        ["kv", "raft", "pd"].iter().all(|part| !data.join(part).exists()),
+        "{} already holds a database, which cannot be merged into another cluster: join with an empty directory, or \
+         make this server the first node with --new-cluster",
+        data.display()
+    );
+    // Left by a --new-cluster that was interrupted before it created anything.
+    Founding::pending(data, None)?.map_or(Ok(()), Founding::finish)
+}
+
+async fn open_directory(
+    options: &Options,
+    token: Option<&str>,
+    profile: &Profile,
+) -> anyhow::Result<Arc<NodeDirectory>> {
+    let (data, node) = (&options.data, &options.node);
+    let directory = match token {
+        Some(token) => NodeDirectory::join(data, token, profile).await?,
+        None if node.new_cluster => NodeDirectory::create(data, profile, node.certificate_lifetime)?,
+        None => NodeDirectory::open(data)?,
+    };
+    if !node.pd.is_empty() {
+        directory.add_pd_endpoints(&node.pd)?;
+    }
+    Ok(directory)
+}
+
+/// Runs the SQL node. After a restart of the whole cluster, its start waits for a majority of the stores, and this
+/// node's store must stay up to be one of them.
+async fn serve_sql(
+    settings: SqlSettings,
+    frontend: FrontendOptions,
+    ports: SqlPorts,
+    startup: Startup,
+    compute: Handle,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
+    const UNAVAILABLE: [ErrorCode; 6] = [
+        ErrorCode::InfoSchemaExpired,
+        ErrorCode::PdServerTimeout,
+        ErrorCode::TikvServerTimeout,
+        ErrorCode::TikvServerBusy,
+        ErrorCode::ResolveLockTimeout,
+        ErrorCode::RegionUnavailable,
+    ];
+    let is_unavailable = |error: &anyhow::Error| {
+        error.downcast_ref::<SqlError>().is_some_and(|error| UNAVAILABLE.iter().any(|code| error.is(*code)))
+    };
+    let mut ports = Some(ports);
+    loop {
+        let (settings, frontend) = (settings.clone(), frontend.clone());
+        match serve_node(settings, frontend, ports.take(), startup.clone(), compute.clone(), stop.clone())
+            .await
+        {
+            Err(error) if is_unavailable(&error) => {
+                tracing::warn!(%error, "the SQL node is waiting for other nodes")
+            }
+            ended => return ended,
+        }
+        if stop.run_until_cancelled(tokio::time::sleep(Duration::from_secs(1))).await.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// What the node prints once it serves clients.
+struct Greeting {
+    name: String,
+    is_local: bool,
+    startup: Startup,
+    operator: Operator,
+}
+
+impl Greeting {
+    async fn run(self, stop: CancellationToken) -> anyhow::Result<()> {
+        stop.run_until_cancelled(self.print()).await.transpose()?;
+        stop.cancelled().await;
+        Ok(())
+    }
+
+    async fn print(self) -> anyhow::Result<()> {
+        self.startup.ready.cancelled().await;
+        if let Some(founding) = self.startup.founding {
+            founding.report()?;
+            match self.operator.create_token(TOKEN_LIFETIME, TOKEN_USES).await {
+                Ok(token) => announce(format!("  join:     tidewater serve --data DIR --join {token}")),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot create a join token; run `tidewater cluster token`")
+                }
+            }
+            if self.is_local {
+                announce(
+                    "  Only nodes on this machine can join. For others, restart with --host and a network address.",
+                );
+            }
+            founding.finish()?;
+        }
+        announce(format!("Node {} is ready.", self.name));
+        Ok(())
+    }
+}

@@ -1,0 +1,124 @@
+//! The options that only a node has, and how a node remembers all others.
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use clap::{Args, Command, FromArgMatches};
+use tidewater_cluster::internal::NodeDirectory;
+use tidewater_daemon::internal::{RememberedOptions, parse_duration};
+
+use crate::serve::Options;
+
+const OPTIONS_FILE: &str = "options.toml";
+const PASSWORD_VARIABLE: &str = "TIDEWATER_ROOT_PASSWORD";
+const SECRET_BYTES_MAX: u64 = 64 << 10;
+
+/// Options that are secret, that locate the directory, or that ask for one action whose result the cluster stores.
+const TRANSIENT: [&str; 12] = [
+    "data",
+    "new-cluster",
+    "join",
+    "join-file",
+    "root-password-file",
+    "certificate-lifetime",
+    "pd",
+    "mysql-defaults",
+    "log-bin",
+    "skip-log-bin",
+    "server-id",
+    "skip-replica-start",
+];
+
+/// How a node founds, joins or finds its cluster.
+#[derive(Args)]
+pub struct NodeOptions {
+    /// Make this server, new or existing, the first node of a cluster, and print a token for the others. A node
+    /// remembers its options, so later starts need only --data.
+    #[arg(long, conflicts_with_all = ["in_memory", "cluster", "join", "join_file"])]
+    pub new_cluster: bool,
+    /// Join the cluster that issued this token. Other users can see arguments; prefer --join-file on a shared machine.
+    #[arg(long, value_name = "TOKEN", env = "TIDEWATER_JOIN", hide_env_values = true)]
+    #[arg(conflicts_with_all = ["in_memory", "cluster", "join_file"])]
+    join: Option<String>,
+    /// Like --join, with the token in a file.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["in_memory", "cluster"])]
+    join_file: Option<PathBuf>,
+    /// File with the first password of root. The default is $TIDEWATER_ROOT_PASSWORD, or a random one.
+    #[arg(long, value_name = "FILE", requires = "new_cluster")]
+    root_password_file: Option<PathBuf>,
+    /// Lifetime of the certificates of a new cluster's nodes, such as `30d`. Nodes renew them at half that time.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "new_cluster")]
+    pub certificate_lifetime: Option<Duration>,
+    /// PD ports of other nodes, for a node that no longer finds any at the addresses that it remembers.
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
+    pub pd: Vec<String>,
+    /// Port for the status of a node's store. The default is 20180, or a free one if --store-port is changed.
+    #[arg(long, value_name = "PORT")]
+    pub store_status_port: Option<u16>,
+}
+
+impl NodeOptions {
+    pub(super) fn token(&self) -> anyhow::Result<Option<String>> {
+        let token = self.join_file.as_deref().map(read_secret).transpose()?.or_else(|| self.join.clone());
+        Ok(token.map(|token| token.trim().to_owned()))
+    }
+
+    pub(super) fn root_password(&self) -> anyhow::Result<Option<String>> {
+        let password = match (&self.root_password_file, std::env::var_os(PASSWORD_VARIABLE)) {
+            (Some(file), _) => read_secret(file)?.trim_end_matches(['\r', '\n']).to_owned(),
+            (None, Some(value)) => {
+                value.into_string().ok().with_context(|| format!("{PASSWORD_VARIABLE} is not valid UTF-8"))?
+            }
+            (None, None) => return Ok(None),
+        };
+        ensure!(!password.is_empty(), "the password of root must not be empty");
+        Ok(Some(password))
+    }
+}
+
+fn read_secret(path: &Path) -> anyhow::Result<String> {
+    let mut text = String::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(SECRET_BYTES_MAX).read_to_string(&mut text))
+        .with_context(|| format!("cannot read {}", path.display()))?;
+    ensure!(
+        (text.len() as u64) < SECRET_BYTES_MAX,
+        "{} is too large for a token or password",
+        path.display()
+    );
+    Ok(text)
+}
+
+/// Whether the options make a node, or name the directory of one.
+pub fn is_node(options: &Options) -> bool {
+    let NodeOptions { new_cluster, join, join_file, .. } = &options.node;
+    let has_directory = !options.in_memory && NodeDirectory::exists(&options.data);
+    *new_cluster || join.is_some() || join_file.is_some() || has_directory
+}
+
+/// Parses the command line of the process again, together with the options that the node in `data` remembers.
+pub fn recall(data: &Path) -> anyhow::Result<(Options, RememberedOptions)> {
+    let (matches, remembered) = RememberedOptions::parse(
+        Options::augment_args(Command::new("serve")),
+        std::env::args_os().skip(1).collect(),
+        data.join(OPTIONS_FILE),
+        NodeDirectory::exists(data),
+        // The data directory must not say where its own key is, nor name a command to run.
+        |name| TRANSIENT.contains(&name) || name.starts_with("encryption-"),
+    )?;
+    let options = Options::from_arg_matches(&matches)?;
+    ensure!(
+        !options.cluster.cluster,
+        "{} is a node of a cluster that was made with --new-cluster: start it without --cluster",
+        data.display()
+    );
+    ensure!(
+        !options.cluster.tls.is_given(),
+        "a node uses the certificates that its cluster issues; to bring your own, use --cluster and `tidewater join`, \
+         or the separate programs"
+    );
+    ensure!(options.shortcuts.is_none(), "--disable-shortcuts applies only to a standalone server");
+    Ok((options, remembered))
+}

@@ -8,10 +8,10 @@ mod addresses;
 mod conversion;
 mod member;
 mod options;
+mod waiting;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use futures::FutureExt;
@@ -21,16 +21,14 @@ use tidewater_daemon::internal::RememberedOptions;
 use tidewater_disk::{DirectoryLock, create_private_directory};
 use tidewater_pd_server::Settings as PdSettings;
 use tidewater_rpc::Security;
-use tidewater_sql_server::internal::{Founding, SqlPorts, Startup, serve_node};
-use tidewater_sql_server::{FrontendOptions, Settings as SqlSettings};
-use tidewater_store_server::internal::serve_on;
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_sql_server::internal::{Founding, Startup};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use self::addresses::Addresses;
 use self::member::MemberHost;
 pub use self::options::{NodeOptions, is_node, recall};
+use self::waiting::{serve_sql, serve_store};
 use crate::cluster::sql_settings;
 use crate::parts::Parts;
 use crate::serve::Options;
@@ -79,6 +77,7 @@ pub async fn serve(
     if options.secure_file_priv.is_none() {
         create_private_directory(&files)?;
     }
+    let has_moved = directory.profile().store != profile.store;
     let agent = Agent::new(directory.clone(), profile)?;
     let security = directory.security();
     let endpoints = directory.pd_endpoints();
@@ -105,7 +104,7 @@ pub async fn serve(
     let mut parts = Parts::new(stop);
     parts.add("placement driver", |stop| member.run(ports.pd, stop).boxed());
     parts.add("node", |stop| async move { Ok(agent.run(stop).await?) }.boxed());
-    parts.add("store", |stop| serve_on(store, ports.store, compute.clone(), stop));
+    parts.add("store", |stop| serve_store(store, ports.store, has_moved, compute.clone(), stop).boxed());
     parts.add("SQL node", |stop| serve_sql(sql, frontend, ports.sql, startup, compute, stop).boxed());
     parts.add("first start", |stop| greeting.run(stop).boxed());
     parts.run().await
@@ -164,44 +163,6 @@ async fn open_directory(
         directory.add_pd_endpoints(&node.pd)?;
     }
     Ok(directory)
-}
-
-/// Runs the SQL node. After a restart of the whole cluster, its start waits for a majority of the stores, and this
-/// node's store must stay up to be one of them.
-async fn serve_sql(
-    settings: SqlSettings,
-    frontend: FrontendOptions,
-    ports: SqlPorts,
-    startup: Startup,
-    compute: Handle,
-    stop: CancellationToken,
-) -> anyhow::Result<()> {
-    const UNAVAILABLE: [ErrorCode; 6] = [
-        ErrorCode::InfoSchemaExpired,
-        ErrorCode::PdServerTimeout,
-        ErrorCode::TikvServerTimeout,
-        ErrorCode::TikvServerBusy,
-        ErrorCode::ResolveLockTimeout,
-        ErrorCode::RegionUnavailable,
-    ];
-    let is_unavailable = |error: &anyhow::Error| {
-        error.downcast_ref::<SqlError>().is_some_and(|error| UNAVAILABLE.iter().any(|code| error.is(*code)))
-    };
-    let mut ports = Some(ports);
-    loop {
-        let (settings, frontend) = (settings.clone(), frontend.clone());
-        match serve_node(settings, frontend, ports.take(), startup.clone(), compute.clone(), stop.clone())
-            .await
-        {
-            Err(error) if is_unavailable(&error) => {
-                tracing::warn!(%error, "the SQL node is waiting for other nodes")
-            }
-            ended => return ended,
-        }
-        if stop.run_until_cancelled(tokio::time::sleep(Duration::from_secs(1))).await.is_none() {
-            return Ok(());
-        }
-    }
 }
 
 /// What the node prints once it serves clients.

@@ -36,6 +36,8 @@ mod records;
 mod registry;
 mod removal;
 mod rotation;
+#[cfg(test)]
+mod tests;
 
 /// Used by other Tidewater crates. Not covered by the API promise.
 #[doc(hidden)]

@@ -1,16 +1,17 @@
 """A workload whose results can be checked: transfers with a ledger, and bookings at SERIALIZABLE."""
 
 import itertools
+import math
 import random
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import pymysql
 from pymysql.cursors import Cursor
 
-from .nodes import Node, wait_until
+from .nodes import Endpoint, wait_until
 
 ACCOUNTS = 20
 BALANCE = 1000
@@ -32,13 +33,14 @@ WRONG_BALANCES = f"""
 
 
 class Load:
-    """Runs each kind of transaction on every SQL node, and reconnects after errors."""
+    """Runs each kind of transaction on every SQL node, and reconnects after errors and after `lifetime` seconds."""
 
-    def __init__(self, nodes: list[Node]) -> None:
-        self.nodes = nodes
+    def __init__(self, nodes: Sequence[Endpoint], lifetime: float = math.inf) -> None:
+        self.nodes, self.lifetime = list(nodes), lifetime
         self.ids = itertools.count(1)
         self.slot = 0
-        self.acknowledged: dict[str, list[int]] = {"ledger": [], "bookings": []}
+        # The time of each commit, by table and row.
+        self.acknowledged: dict[str, dict[int, float]] = {"ledger": {}, "bookings": {}}
         self.lock = threading.Lock()
         self.successes: Counter[str] = Counter()
         self.errors: Counter[int] = Counter()
@@ -46,7 +48,7 @@ class Load:
         self.stopped = threading.Event()
         self.kinds = (self.transfer, self.book, self.audit)
         # Two of each, so that they also conflict on a standalone server.
-        clients = itertools.product(nodes * (2 // len(nodes)), self.kinds)
+        clients = itertools.product(self.nodes * max(1, 2 // len(nodes)), self.kinds)
         self.threads = [threading.Thread(target=self._repeat, args=client, daemon=True) for client in clients]
 
     def __enter__(self) -> "Load":
@@ -85,7 +87,7 @@ class Load:
             cursor.execute("UPDATE test.accounts SET balance = %s WHERE id = %s", (balances[account] + change, account))
         cursor.execute("INSERT INTO test.ledger VALUES (%s, %s, %s, %s)", (entry, payer, payee, amount))
         cursor.execute("COMMIT")
-        self.acknowledged["ledger"].append(entry)
+        self.acknowledged["ledger"][entry] = time.time()
 
     def book(self, cursor: Cursor) -> None:
         """All clients compete for one slot, which only the isolation level keeps from being booked twice."""
@@ -98,7 +100,7 @@ class Load:
             cursor.execute("INSERT INTO test.bookings VALUES (%s, %s)", (booking, slot))
         cursor.execute("COMMIT")
         if is_free:
-            self.acknowledged["bookings"].append(booking)
+            self.acknowledged["bookings"][booking] = time.time()
         self.slot = max(self.slot, slot + 1)
 
     def audit(self, cursor: Cursor) -> None:
@@ -106,11 +108,12 @@ class Load:
         totals = cursor.fetchone()
         assert totals == (ACCOUNTS, ACCOUNTS * BALANCE), f"a snapshot has the totals {totals}"
 
-    def _repeat(self, node: Node, transaction: Callable[[Cursor], None]) -> None:
+    def _repeat(self, node: Endpoint, transaction: Callable[[Cursor], None]) -> None:
         while not self.stopped.wait(0.1):
             try:
                 with node.connect() as connection, connection.cursor() as cursor:
-                    while not self.stopped.wait(0.02):
+                    expiry = time.monotonic() + self.lifetime
+                    while not self.stopped.wait(0.02) and time.monotonic() < expiry:
                         transaction(cursor)
                         with self.lock:
                             self.successes[transaction.__name__] += 1
@@ -122,7 +125,7 @@ class Load:
                 with self.lock:
                     self.errors[code] += 1
 
-    def _verify(self, node: Node) -> None:
+    def _verify(self, node: Endpoint) -> None:
         for table, acknowledged in self.acknowledged.items():
             lost = set(acknowledged) - {row[0] for row in node.sql(f"SELECT id FROM test.{table}")}
             assert not lost, f"committed rows of {table} are missing: {lost}"

@@ -18,25 +18,51 @@ TIMEOUT_SECONDS = 120
 Rows = tuple[tuple[Any, ...], ...]
 
 
-def wait_until(what: str, condition: Callable[[], bool]) -> None:
+def wait_until(what: str, condition: Callable[[], bool], pause: float = 0.2) -> None:
     deadline = time.monotonic() + TIMEOUT_SECONDS
     while not condition():
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.2)
+        time.sleep(pause)
 
 
-class Node:
+class Endpoint:
+    """An address at which `root` can log in."""
+
+    def __init__(self, name: str, host: str, sql_port: int, password: str = "") -> None:
+        self.name, self.host, self.sql_port, self.password = name, host, sql_port, password
+
+    def connect(self) -> pymysql.Connection:
+        return pymysql.connect(
+            host=self.host,
+            port=self.sql_port,
+            user="root",
+            password=self.password,
+            autocommit=True,
+            ssl_disabled=True,
+            read_timeout=TIMEOUT_SECONDS,
+        )
+
+    def sql(self, *statements: str) -> Rows:
+        """Returns the rows of the last statement."""
+        with self.connect() as connection, connection.cursor() as cursor:
+            for statement in statements:
+                cursor.execute(statement)
+            return tuple(cursor.fetchall())
+
+
+class Node(Endpoint):
     """One process. `kind` is its subcommand, and `sql_port` is 0 unless it serves MySQL clients."""
 
     def __init__(self, kind: str, log: Path, options: list[str], status_port: int, sql_port: int = 0) -> None:
-        self.kind, self.log, self.options = kind, log, options
-        self.status_port, self.sql_port = status_port, sql_port
-        self.name = log.stem
+        super().__init__(log.stem, HOST, sql_port)
+        self.kind, self.log, self.options, self.status_port = kind, log, options, status_port
+        self.prefix: tuple[str, ...] = ()
         self.process: subprocess.Popen[bytes] | None = None
 
     def spawn(self, program: Path) -> None:
         with self.log.open("ab") as log:
-            self.process = subprocess.Popen([str(program), self.kind, *self.options], stdout=log, stderr=log)
+            command = [*self.prefix, str(program), self.kind, *self.options]
+            self.process = subprocess.Popen(command, stdout=log, stderr=log)
 
     def await_ready(self) -> None:
         wait_until(self.name, self._is_ready)
@@ -64,23 +90,11 @@ class Node:
         output = self.log.read_bytes()[offset:].decode(errors="replace")
         assert any(reason in output for reason in reasons), f"{self.name} failed for another reason: {output}"
 
-    def connect(self) -> pymysql.Connection:
-        return pymysql.connect(
-            host=HOST, port=self.sql_port, user="root", autocommit=True, ssl_disabled=True, read_timeout=TIMEOUT_SECONDS
-        )
-
-    def sql(self, *statements: str) -> Rows:
-        """Returns the rows of the last statement."""
-        with self.connect() as connection, connection.cursor() as cursor:
-            for statement in statements:
-                cursor.execute(statement)
-            return tuple(cursor.fetchall())
-
     def _is_ready(self) -> bool:
         assert self.process and self.process.poll() is None, f"{self.name} has exited"
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         try:
-            direct.open(f"http://{HOST}:{self.status_port}/health", timeout=5).close()
+            direct.open(f"http://{self.host}:{self.status_port}/health", timeout=5).close()
             return not self.sql_port or bool(self.sql("SELECT 1"))
         except (OSError, pymysql.OperationalError):
             return False

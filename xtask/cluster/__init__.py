@@ -1,0 +1,1 @@
+"""Forms, breaks and repairs a cluster of real processes in network namespaces."""

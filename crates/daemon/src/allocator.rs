@@ -1,6 +1,7 @@
 //! The allocator of the server programs, and how memory goes back to the system.
 
 mod free_lists;
+mod heaps;
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use tidewater_meter::count_allocation;
 use tidewater_telemetry::SamplingAllocator;
 
 use free_lists::SizeClass;
+pub(crate) use heaps::release_all;
 
 /// The allocator of the server programs: mimalloc with a per-thread cache, and sampling for heap profiles.
 ///
@@ -56,8 +58,11 @@ unsafe impl GlobalAlloc for Cached {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         match SizeClass::of(layout) {
             Some(class) => free_lists::allocate(class),
-            // SAFETY: the caller's guarantees are passed on.
-            None => unsafe { MiMalloc.alloc(layout) },
+            None => {
+                heaps::release_if_requested();
+                // SAFETY: the caller's guarantees are passed on.
+                unsafe { MiMalloc.alloc(layout) }
+            }
         }
     }
 
@@ -126,13 +131,6 @@ pub fn give_memory_back() {
     if let Err(error) = std::thread::Builder::new().name("allocator".to_owned()).spawn(collect) {
         eprintln!("tidewater: freed memory will not be returned to the operating system: {error}");
     }
-}
-
-/// Returns the calling thread's free pages, and those that no thread owns, without the usual delay.
-pub(crate) fn release_now() {
-    free_lists::empty();
-    // SAFETY: it may be called at any time, by any thread.
-    unsafe { mi_collect(true) };
 }
 
 #[cfg(test)]

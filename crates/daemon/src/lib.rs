@@ -52,6 +52,9 @@ const COMPUTE_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Threads of a runtime, of which most exist only while statements compute.
 const THREADS_MAX: usize = 16 * 1024;
 
+/// An idle thread cannot release the memory that it owns, but one that exits does.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(500);
+
 /// The priority of threads that compute, in `nice`'s numbers.
 const COMPUTE_NICENESS: i32 = 5;
 
@@ -247,7 +250,7 @@ fn runtime(name: &str, with_io: bool) -> anyhow::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();
     // A statement that computes for long keeps its thread, and the runtime goes on with another one
     // (`tidewater_executor::TimeSliced`): there may be as many as clients.
-    builder.max_blocking_threads(THREADS_MAX);
+    builder.max_blocking_threads(THREADS_MAX).thread_keep_alive(THREAD_KEEP_ALIVE);
     if with_io {
         builder.enable_all();
     } else {

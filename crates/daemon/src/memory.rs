@@ -121,7 +121,7 @@ impl Server {
         for runtime in &self.runtimes {
             for _ in 0..runtime.metrics().num_workers() {
                 runtime.spawn(async {
-                    release_own_pages();
+                    release_free_pages();
                     std::thread::park_timeout(SWEEP_HOLD);
                 });
             }
@@ -145,7 +145,7 @@ impl Process for Server {
     fn release(&mut self) {
         self.stop_huge_pages();
         self.has_released = true;
-        release_own_pages();
+        release_free_pages();
     }
 
     fn maintain(&mut self) {
@@ -158,9 +158,9 @@ impl Process for Server {
     }
 }
 
-fn release_own_pages() {
+fn release_free_pages() {
     #[cfg(feature = "allocator")]
-    crate::allocator::release_now();
+    crate::allocator::release_all();
 }
 
 #[cfg(test)]

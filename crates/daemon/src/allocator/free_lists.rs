@@ -80,6 +80,7 @@ fn allocate_new(class: SizeClass) -> *mut u8 {
     if !IS_STARTED.replace(true) && OWNER.try_with(|_| ()).is_ok() {
         LISTS.with(|lists| (0..CLASSES).for_each(|index| lists[index].room.set(SizeClass(index).capacity())));
     }
+    super::heaps::release_if_requested();
     // SAFETY: it accepts any size.
     unsafe { mi_malloc(class.bytes()) }
 }

@@ -12,7 +12,7 @@ use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, CommonState, ServerConfig};
-use tidewater_trust::internal::{Certificate, NodeId};
+use tidewater_trust::internal::{Certificate, ClusterId, NodeId, NodeIdentity};
 use tokio_util::sync::CancellationToken;
 
 use super::files::{self, Watched};
@@ -34,7 +34,8 @@ pub(crate) struct Identity {
 struct Loaded {
     key: Arc<CertifiedKey>,
     authorities: Arc<Authorities>,
-    is_node: bool,
+    /// `None` with a certificate of the site.
+    cluster: Option<ClusterId>,
     /// Unix times, by the value of the metric's label.
     expiries: Vec<(&'static str, f64)>,
 }
@@ -46,8 +47,8 @@ fn load([authorities, chain, key]: &[PathBuf; 3]) -> Result<Loaded, SecurityErro
         all.iter().filter_map(|der| Certificate::from_der(der).ok()).collect()
     };
     let (own, roots) = (parse(&key.cert), parse(&trusted));
-    let node = own.first().and_then(Certificate::node);
-    let usable = Authorities::new(&trusted, node.map(|node| node.cluster));
+    let cluster = own.first().and_then(Certificate::node).map(|node| node.cluster);
+    let usable = Authorities::new(&trusted, cluster);
     if usable.is_empty() {
         return Err(files::unusable(authorities, &"it contains no valid authority of this cluster"));
     }
@@ -61,7 +62,7 @@ fn load([authorities, chain, key]: &[PathBuf; 3]) -> Result<Loaded, SecurityErro
         .into_iter()
         .filter_map(|(label, time)| Some((label, time?.duration_since(UNIX_EPOCH).ok()?.as_secs_f64())))
         .collect();
-    Ok(Loaded { key, authorities: Arc::new(usable), is_node: node.is_some(), expiries })
+    Ok(Loaded { key, authorities: Arc::new(usable), cluster, expiries })
 }
 
 impl Identity {
@@ -91,7 +92,7 @@ impl Identity {
 
     /// Whether the certificate is from a cluster's own authority, and not from the site's.
     pub fn is_node(&self) -> bool {
-        self.files.current().is_node
+        self.files.current().cluster.is_some()
     }
 
     pub fn deny(&self, node: NodeId) {
@@ -121,7 +122,7 @@ impl Identity {
     pub fn server_config(&self, peer: Peer) -> ServerConfig {
         let loaded = self.files.current();
         // A status port has no use for a certificate of the site, and asking for one could fail the handshake.
-        let is_verified = peer != Peer::Visitor || loaded.is_node;
+        let is_verified = peer != Peer::Visitor || loaded.cluster.is_some();
         let verifier = is_verified.then(|| self.verifier(&loaded, peer) as Arc<dyn ClientCertVerifier>);
         server_config(Arc::clone(&loaded.key), verifier)
     }
@@ -142,6 +143,13 @@ impl Identity {
         config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(Arc::clone(&loaded.key)));
         config
     }
+}
+
+/// Whether this process has denied a node, for clients that have no certificate of their own.
+pub(super) fn is_denied(claim: NodeIdentity) -> bool {
+    IDENTITIES.lock().iter().any(|(_, identity)| {
+        identity.restrictions.is_denied(claim.node) && identity.files.current().cluster == Some(claim.cluster)
+    })
 }
 
 /// Sessions are never resumed, because that would skip the verification of certificates.

@@ -20,6 +20,7 @@ use rustls::{
 use tidewater_trust::internal::{Certificate, ClusterId, Fingerprint, NodeId, NodeIdentity};
 use tokio_util::sync::CancellationToken;
 
+use super::identity::is_denied;
 use super::provider;
 
 /// The contents of a `ca-path` file.
@@ -94,6 +95,10 @@ pub(super) struct Restrictions {
 impl Restrictions {
     pub fn denial(&self, node: NodeId) -> CancellationToken {
         self.denials.lock().entry(node).or_default().clone()
+    }
+
+    pub fn is_denied(&self, node: NodeId) -> bool {
+        self.denials.lock().get(&node).is_some_and(CancellationToken::is_cancelled)
     }
 
     fn check_name(&self, der: &CertificateDer<'_>) -> Result<(), Error> {
@@ -174,7 +179,7 @@ impl ClientCertVerifier for Verifier {
     ) -> Result<ClientCertVerified, Error> {
         if let Some(claim) = claimed_node(der) {
             self.authorities.verify_node(der, claim, now)?;
-            if self.restrictions.denial(claim.node).is_cancelled() {
+            if self.restrictions.is_denied(claim.node) {
                 return Err(CertificateError::Revoked.into());
             }
         } else {
@@ -226,6 +231,9 @@ impl ServerCertVerifier for PinnedVerifier {
             intermediates.iter().filter(|sent| self.0.contains(&Fingerprint::of(sent))).cloned().collect();
         let claim = claimed_node(der).ok_or(CertificateError::UnknownIssuer)?;
         Authorities::new(&pinned, None).verify_node(der, claim, now)?;
+        if is_denied(claim) {
+            return Err(CertificateError::Revoked.into());
+        }
         Ok(ServerCertVerified::assertion())
     }
 

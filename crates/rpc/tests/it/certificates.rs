@@ -315,6 +315,8 @@ async fn a_request_reaches_only_the_door_of_the_expected_cluster() {
     assert!(matches!(refused, Err(DoorError::OtherCluster { .. })), "{refused:?}");
     assert!(matches!(knock(&server.address, &[ours], &[0; 70_000]).await, Err(DoorError::TooLarge)));
     assert_eq!(knock(&server.address, &[theirs, ours], b"ab").await.unwrap(), b"abab");
+    deny_nodes(&Files::node(&authority, 2, now()).security, &[NodeId(1)]).unwrap();
+    assert!(knock(&server.address, &[ours], b"secret").await.unwrap_err().to_string().contains("removed"));
     assert_eq!(*server.service.0.lock(), [b"ab"]);
 }
 

@@ -3,6 +3,7 @@
 mod list;
 mod progress;
 
+use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -116,14 +117,10 @@ pub fn run(options: Options) -> anyhow::Result<()> {
             };
             show_can_stop(&pd, &security, &[profile.store, format!("?{}", profile.pd)], &report)
         }
-        Command::Token { ttl, uses, .. } => {
-            announce(runtime.block_on(operator.create_token(ttl, uses))?);
-            Ok(())
-        }
+        Command::Token { ttl, uses, .. } => print(&runtime.block_on(operator.create_token(ttl, uses))?),
         Command::Nodes { json, .. } => {
             let nodes = runtime.block_on(operator.nodes())?;
-            announce(if json { list::to_json(&nodes) } else { list::to_table(&nodes) });
-            Ok(())
+            print(&if json { list::to_json(&nodes) } else { list::to_table(&nodes) })
         }
         Command::Remove { node, cancel, .. } => {
             let (id, _) = runtime.block_on(operator.find(&node))?;
@@ -135,5 +132,13 @@ pub fn run(options: Options) -> anyhow::Result<()> {
             Ok(())
         }
         Command::RotateAuthority(_) => runtime.block_on(progress::rotate_authority(&operator)),
+    }
+}
+
+/// Results go to standard output, and progress to standard error.
+fn print(text: &str) -> anyhow::Result<()> {
+    match writeln!(std::io::stdout(), "{text}") {
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
+        written => Ok(written?),
     }
 }

@@ -23,6 +23,7 @@ mod kill;
 mod labels;
 mod login;
 mod memory;
+mod node_admin;
 mod nodes;
 mod pd_kill;
 mod plugins;

@@ -70,7 +70,8 @@ impl Facts {
             if left < wanted && !store.is_columnar && !self.regions.is_empty() {
                 return Err(ClusterError::Rejected(format!(
                     "cannot remove the running node {id}: each region needs {wanted} replicas, but only {left} \
-                     running stores would remain; add a node first"
+                     running stores would remain; add a node first (a stopped node counts as running for about \
+                     10 seconds)"
                 )));
             }
             return Ok(());

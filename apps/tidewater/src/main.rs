@@ -59,11 +59,14 @@ enum Command {
     /// Print the changes in the binary log of a server as JSON lines.
     Changes(changes::Options),
     /// Verify the data directory of a stopped server, or a backup, without changing it.
-    Check(recovery::Source),
+    Check(recovery::Check),
     /// Copy what is readable in a damaged data directory or backup into a new one, and list what is not.
     Salvage(recovery::Salvage),
     /// Inspect an encrypted data directory, rotate its master key, or make an encrypted copy of a directory.
     Encryption(encryption::Options),
+    /// Continue after the permanent loss of a majority of nodes, stores or PD members.
+    #[command(subcommand)]
+    Recover(recovery::Recover),
     /// Look at a cluster and change it, through its placement driver.
     Ctl(ctl::Options),
     /// Run a placement driver, as the program tidewater-pd does.
@@ -98,9 +101,10 @@ fn run(arguments: Arguments) -> anyhow::Result<()> {
         Command::Backup(options) => backup::run_backup(options),
         Command::Restore(options) => backup::run_restore(options),
         Command::Changes(options) => changes::run(options),
-        Command::Check(source) => recovery::run_check(source),
+        Command::Check(options) => recovery::run_check(options),
         Command::Salvage(options) => recovery::run_salvage(options),
         Command::Encryption(options) => encryption::run(options),
+        Command::Recover(command) => recovery::run_recover(command),
         Command::Ctl(options) => ctl::run(options),
         Command::Pd(options) => tidewater_pd_server::run(options),
         Command::Store(options) => tidewater_store_server::run(options),

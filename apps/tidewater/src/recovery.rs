@@ -1,4 +1,6 @@
-//! `tidewater check` and `tidewater salvage`.
+//! `tidewater check`, `tidewater salvage` and `tidewater recover`.
+
+mod recover;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -6,11 +8,14 @@ use std::path::{Path, PathBuf};
 use anyhow::{anyhow, ensure};
 use clap::Args;
 use tidewater::OpenError;
+use tidewater_daemon::internal::{EncryptionOptions, Unlocked};
+
+pub use recover::{Recover, run_recover};
 
 /// The directory to read.
 #[derive(Args)]
 #[group(required = true, multiple = false)]
-pub struct Source {
+struct Source {
     /// The data directory of a stopped server, store or placement driver, or a backup.
     #[arg(value_name = "DIR")]
     directory: Option<PathBuf>,
@@ -25,6 +30,15 @@ impl Source {
     }
 }
 
+/// Options of `tidewater check`.
+#[derive(Args)]
+pub struct Check {
+    #[command(flatten)]
+    source: Source,
+    #[command(flatten)]
+    encryption: EncryptionOptions,
+}
+
 /// Options of `tidewater salvage`.
 #[derive(Args)]
 pub struct Salvage {
@@ -33,11 +47,22 @@ pub struct Salvage {
     /// A new or empty directory for the copy.
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
+    #[command(flatten)]
+    encryption: EncryptionOptions,
+}
+
+/// A backup has no keyring: its reader uses the master key itself.
+fn unlock_source(encryption: &EncryptionOptions, path: &Path) -> std::io::Result<Unlocked> {
+    match tidewater_backup::is_backup(path) {
+        true => encryption.activate(),
+        false => encryption.unlock_existing(path),
+    }
 }
 
 /// Runs `tidewater check`. Fails if anything is damaged.
-pub fn run_check(source: Source) -> anyhow::Result<()> {
-    let path = source.into_path();
+pub fn run_check(options: Check) -> anyhow::Result<()> {
+    let path = options.source.into_path();
+    let _unlocked = unlock_source(&options.encryption, &path)?;
     let report = tidewater_recovery::check(&path)?;
     write!(std::io::stdout(), "{report}")?;
     ensure!(report.is_intact(), "{} is damaged; see `tidewater salvage --help`", path.display());
@@ -46,7 +71,14 @@ pub fn run_check(source: Source) -> anyhow::Result<()> {
 
 /// Runs `tidewater salvage`. Succeeds if a copy was made, even an incomplete one.
 pub fn run_salvage(options: Salvage) -> anyhow::Result<()> {
-    let report = tidewater_recovery::salvage(&options.source.into_path(), &options.to)?;
+    let source = options.source.into_path();
+    let _source = unlock_source(&options.encryption, &source)?;
+    let mut _target = None;
+    if options.encryption.key().is_some() && !tidewater_backup::is_backup(&source) {
+        tidewater_recovery::internal::check_target(&source, &options.to)?;
+        _target = Some(options.encryption.unlock(&options.to)?);
+    }
+    let report = tidewater_recovery::salvage(&source, &options.to)?;
     Ok(writeln!(std::io::stdout(), "{report}The readable data is in {}.", options.to.display())?)
 }
 

@@ -36,6 +36,21 @@ pub enum RecoveryError {
     /// A definition cannot be encoded.
     #[error(transparent)]
     Json(#[from] serde_json::Error),
+    /// A Raft log cannot be read or written.
+    #[error(transparent)]
+    Log(#[from] tidewater_raft::DeviceError),
+    /// Stores, reports and a plan do not belong together.
+    #[doc(hidden)]
+    #[error(transparent)]
+    Forced(#[from] tidewater_kv::internal::forced::ForcedError),
+    /// A report, a plan or a store's directory cannot be used.
+    #[error("{path}: {reason}")]
+    File {
+        /// The file or directory.
+        path: PathBuf,
+        /// What is wrong with it.
+        reason: String,
+    },
     /// The copy does not accept a connection.
     #[error(transparent)]
     Sql(#[from] tidewater_embedded::Error),

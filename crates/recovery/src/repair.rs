@@ -18,6 +18,25 @@ use crate::{RecoveryError, Report};
 /// whatever is missing and keeps the accounts.
 const SYSTEM_TABLES_BASE_VERSION: &str = "3";
 
+/// Whether repairs are made or only listed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mode {
+    /// They are listed.
+    Plan,
+    /// They are made.
+    Repair,
+}
+
+impl Mode {
+    pub(crate) fn describe(self, planned: &str, done: &str, object: &str) -> String {
+        match self {
+            Self::Plan => format!("would {planned} {object}"),
+            Self::Repair => format!("{done} {object}"),
+        }
+    }
+}
+
 /// Restores what the SQL layer needs in order to start, to reach every table and to allocate unused ids.
 pub(crate) async fn metadata(
     path: &Path,
@@ -58,7 +77,7 @@ pub(crate) async fn tables(
     let mut connection = database.connect()?;
     for table in schema.tables.values().filter(|table| table.info.is_base_table()) {
         if table.info.all_physical_tables().into_iter().any(|part| is_lost(&physical_key::table_range(part)))
-            && let Err(error) = repair_table(&mut connection, schema, table, report).await
+            && let Err(error) = repair_table(&mut connection, schema, table, Mode::Repair, report).await
         {
             report.add(
                 format!("cannot repair {}; dump and reload it: {error}", schema.name_of(table)),
@@ -128,8 +147,10 @@ async fn report_undefined_tables(
     Ok(())
 }
 
-/// A counter that has fallen back would give new tables and rows the keys of existing ones.
-async fn raise_counters(txn: &mut Transaction, schema: &Schema) -> Result<(), TxnError> {
+/// A counter that has fallen back would give new tables and rows the keys of existing ones. Returns how many
+/// were raised.
+pub(crate) async fn raise_counters(txn: &mut Transaction, schema: &Schema) -> Result<usize, TxnError> {
+    let mut raised = BTreeSet::new();
     let last = last_key(txn, with_prefix(&[physical_key::TABLE_PREFIX])).await?;
     let mut ids = Vec::from_iter(last.and_then(|key| physical_key::table_of(key.as_bytes())).map(|id| id.0));
     ids.extend(schema.databases.keys().map(|id| id.0));
@@ -142,20 +163,23 @@ async fn raise_counters(txn: &mut Transaction, schema: &Schema) -> Result<(), Tx
             while let Some(key) = last_key(txn, rows.clone()).await?
                 && let Ok((_, Handle::Int(row_id))) = physical_key::decode_row_key(key.as_bytes())
             {
-                raise(txn, meta_key::row_id(*database, info.id), row_id.max(0) & mask).await?;
+                raised.extend(raise(txn, meta_key::row_id(*database, info.id), row_id.max(0) & mask).await?);
                 rows.end = physical_key::row_key(part, &Handle::Int(row_id & !mask));
             }
         }
     }
-    raise(txn, meta_key::schema_version(), 1).await?;
-    raise(txn, meta_key::next_global_id(), ids.into_iter().max().unwrap_or(0)).await
+    raised.extend(raise(txn, meta_key::schema_version(), 1).await?);
+    raised.extend(raise(txn, meta_key::next_global_id(), ids.into_iter().max().unwrap_or(0)).await?);
+    Ok(raised.len())
 }
 
-async fn raise(txn: &mut Transaction, counter: Key, minimum: i64) -> Result<(), TxnError> {
-    if number(txn, &counter).await?.is_none_or(|stored| stored < i128::from(minimum)) {
-        txn.put(counter, minimum.to_string().into_bytes())?;
+/// Returns the counter if it was lower.
+async fn raise(txn: &mut Transaction, counter: Key, minimum: i64) -> Result<Option<Key>, TxnError> {
+    if number(txn, &counter).await?.is_some_and(|stored| stored >= i128::from(minimum)) {
+        return Ok(None);
     }
-    Ok(())
+    txn.put(counter.clone(), minimum.to_string().into_bytes())?;
+    Ok(Some(counter))
 }
 
 async fn number(txn: &mut Transaction, key: &Key) -> Result<Option<i128>, TxnError> {
@@ -166,10 +190,11 @@ async fn last_key(txn: &mut Transaction, range: Range<Key>) -> Result<Option<Key
     Ok(txn.scan_reverse(range).collect(1).await?.pop().map(|(key, _)| key))
 }
 
-async fn repair_table(
+pub(crate) async fn repair_table(
     connection: &mut Connection,
     schema: &Schema,
     table: &Table,
+    mode: Mode,
     report: &mut Report,
 ) -> Result<(), Error> {
     let quote = |name: &CiName| quote_identifier(&name.to_string(), '`');
@@ -177,15 +202,15 @@ async fn repair_table(
     let name = format!("{}.{}", quote_identifier(&database, '`'), quote(&info.name));
     let check = format!("ADMIN CHECK TABLE {name}");
     if connection.execute(&check, ()).await.is_err() {
-        for index in info.public_indices().filter(|index| !(index.primary && info.is_clustered())) {
-            for action in ["CLEANUP", "RECOVER"] {
-                connection
-                    .execute(&format!("ADMIN {action} INDEX {name} {}", quote(&index.name)), ())
-                    .await?;
+        if mode == Mode::Repair {
+            for index in info.public_indices().filter(|index| !(index.primary && info.is_clustered())) {
+                for action in ["CLEANUP", "RECOVER"] {
+                    connection.execute(&format!("ADMIN {action} INDEX {name} {}", quote(&index.name)), ()).await?;
+                }
             }
+            connection.execute(&check, ()).await?;
         }
-        connection.execute(&check, ()).await?;
-        report.repairs.push(format!("rebuilt the indexes of {}", schema.name_of(table)));
+        report.repairs.push(mode.describe("rebuild", "rebuilt", &format!("the indexes of {}", schema.name_of(table))));
     }
     let Some(column) = info.auto_increment_column().filter(|column| column.auto_random.is_none()) else {
         return Ok(());
@@ -196,10 +221,11 @@ async fn repair_table(
         "SELECT auto_increment FROM information_schema.tables WHERE table_schema = ? AND table_name = ?";
     let next: Option<u64> = connection.query_one(next, (database, info.name.to_string())).await?;
     if let Some(largest) = largest.filter(|largest| Some(*largest) >= next) {
-        connection
-            .execute(&format!("ALTER TABLE {name} AUTO_INCREMENT = {}", largest.saturating_add(1)), ())
-            .await?;
-        report.repairs.push(format!("raised AUTO_INCREMENT of {}", schema.name_of(table)));
+        if mode == Mode::Repair {
+            let raise = format!("ALTER TABLE {name} AUTO_INCREMENT = {}", largest.saturating_add(1));
+            connection.execute(&raise, ()).await?;
+        }
+        report.repairs.push(mode.describe("raise", "raised", &format!("AUTO_INCREMENT of {}", schema.name_of(table))));
     }
     Ok(())
 }

@@ -35,10 +35,14 @@ impl Report {
     }
 }
 
+/// Table names are chosen by users, and must not control the operator's terminal.
+pub(crate) fn printable(text: &str) -> String {
+    text.replace(char::is_control, "?")
+}
+
+/// The alternate form, `{:#}`, omits the closing summary.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Table names are chosen by users, and must not control the operator's terminal.
-        let printable = |text: &str| text.replace(char::is_control, "?");
         for problem in &self.problems {
             writeln!(f, "problem: {}", printable(&problem.description))?;
             for affected in &problem.affected {
@@ -49,6 +53,7 @@ impl fmt::Display for Report {
             writeln!(f, "repair: {}", printable(repair))?;
         }
         match self.problems.len() {
+            _ if f.alternate() => Ok(()),
             0 => writeln!(f, "OK: read {} records and found no problems.", self.records),
             1 => writeln!(f, "Read {} records and found 1 problem.", self.records),
             count => writeln!(f, "Read {} records and found {count} problems.", self.records),

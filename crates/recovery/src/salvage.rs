@@ -1,15 +1,21 @@
 //! Builds a new standalone data directory from the readable records of a store.
 
+use std::fs::ReadDir;
 use std::path::Path;
 use std::sync::Arc;
 
+use tidewater_codec::TimeStamp;
 use tidewater_disk::create_private_directory;
+use tidewater_disk::internal::encryption::KEYRING;
 use tidewater_embedded::OpenError;
+use tidewater_kv::internal::{forced, stored_metadata};
 use tidewater_kv::{
     Cf, Durability, Engine, IteratorOptions, Loss, MemoryEngine, Node, NodeConfig, OfflineStore, RocksEngine,
-    WriteBatch,
+    VerifiedEngine, WriteBatch,
 };
 use tidewater_pd::{Batch, FileStorage, MemoryStorage, PdConfig, PlacementDriver, Storage};
+use tidewater_raft::internal::ReadOnlyLog;
+use tidewater_raft::{LogDevice, RocksDevice};
 use tidewater_types::clock::SystemClock;
 
 use crate::check::{check_logs, has_engine, is_cluster_store, report_store, survey_backup};
@@ -36,13 +42,24 @@ pub fn salvage(source: &Path, target: &Path) -> Result<Report, RecoveryError> {
     create_private_directory(target)?;
     let engine = RocksEngine::open(target.join("kv"))?;
     let mut pd_records = run(bootstrap(&engine))?;
-    let survey = store.survey(KEY_PREFIX, Some(&engine))?;
+    let mut survey = store.survey(KEY_PREFIX, Some(&engine))?;
+    let logged = copy_logged_writes(source, &engine);
     engine.flush()?;
     drop(engine);
+    if let Ok((1.., newest_ts)) = logged {
+        // The entries may have changed the schema.
+        survey.values = OfflineStore::open(target.join("kv"))?.survey(KEY_PREFIX, None)?.values;
+        survey.newest_ts = survey.newest_ts.max(TimeStamp::new(newest_ts));
+    }
 
     let (mut report, mut schema) = (Report::default(), Schema::of_store(&survey));
     report_store(&survey, &schema, &mut report);
     check_logs(source, &mut report)?;
+    match logged {
+        Ok((0, _)) => {}
+        Ok((count, _)) => report.repairs.push(format!("applied {count} entries of the Raft log")),
+        Err(error) => report.add(format!("cannot apply the Raft log: {error}"), schema.describe_loss(&Loss::Unknown)),
+    }
     let is_partial = is_cluster_store(source);
     if is_partial {
         report.add(
@@ -72,15 +89,28 @@ pub fn salvage(source: &Path, target: &Path) -> Result<Report, RecoveryError> {
     Ok(report)
 }
 
+/// Copies the changes that the store has logged but not applied. Returns their number and the newest timestamp.
+fn copy_logged_writes(source: &Path, copy: &dyn Engine) -> Result<(u64, u64), RecoveryError> {
+    if !RocksDevice::exists(source.join("raft")) {
+        return Ok((0, 0));
+    }
+    let engine = VerifiedEngine::new(source.join("kv"))?;
+    let log: Arc<dyn LogDevice> = Arc::new(ReadOnlyLog::open(&source.join("raft"))?);
+    Ok(forced::copy_logged_writes(stored_metadata(&engine)?, &log, copy)?)
+}
+
 /// Each step has its own runtime, whose shutdown ends the background tasks that keep files open.
-fn run<T>(step: impl Future<Output = Result<T, RecoveryError>>) -> Result<T, RecoveryError> {
+pub(crate) fn run<T>(step: impl Future<Output = Result<T, RecoveryError>>) -> Result<T, RecoveryError> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(Box::pin(step))
 }
 
-fn check_target(source: &Path, target: &Path) -> Result<(), RecoveryError> {
+/// Checks that `target` can receive a copy of `source`.
+pub fn check_target(source: &Path, target: &Path) -> Result<(), RecoveryError> {
     let source = source.canonicalize()?;
     let existing = std::path::absolute(target)?.ancestors().find_map(|ancestor| ancestor.canonicalize().ok());
-    let is_usable = !target.exists() || target.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+    // An encrypted copy gets its keys first.
+    let is_empty = |mut entries: ReadDir| entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == KEYRING));
+    let is_usable = !target.exists() || target.read_dir().is_ok_and(is_empty);
     match is_usable && !existing.is_some_and(|existing| existing.starts_with(source)) {
         true => Ok(()),
         false => Err(RecoveryError::BadTarget(target.to_owned())),

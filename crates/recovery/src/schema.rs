@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use tidewater_catalog::{DbInfo, SchemaState, TableInfo};
 use tidewater_codec::{DbId, Key, TableId, bytes, meta_key, physical_key};
+use tidewater_kv::internal::forced::KeyRange;
 use tidewater_kv::{Loss, StoreSurvey};
 
 /// What the keys of database and table definitions start with.
@@ -87,23 +88,26 @@ impl Schema {
         }
     }
 
+    /// The name and the key ranges of the schema itself, and of the rows and indexes of each table.
+    pub(crate) fn objects(&self) -> Vec<(String, Vec<Range<Key>>)> {
+        let metadata = "schema metadata (definitions, counters, global variables)";
+        let mut objects = vec![(metadata.to_owned(), vec![metadata_range()])];
+        for table in self.tables.values().filter(|table| !table.info.is_view()) {
+            let (name, parts) = (self.name_of(table), table.info.all_physical_tables());
+            let rows = parts.iter().map(|part| physical_key::row_range(*part));
+            objects.push((format!("rows of {name}"), rows.collect()));
+            for index in &table.info.indices {
+                let entries = parts.iter().map(|part| physical_key::index_range(*part, index.id));
+                objects.push((format!("index {} of {name}", index.name), entries.collect()));
+            }
+        }
+        objects
+    }
+
     /// Names everything whose key range `is_lost`.
     pub(crate) fn describe(&self, is_lost: impl Fn(&Range<Key>) -> bool) -> Vec<String> {
-        let mut affected = Vec::new();
-        if is_lost(&metadata_range()) {
-            affected.push("schema metadata (definitions, counters, global variables)".to_owned());
-        }
-        for table in self.tables.values().filter(|table| !table.info.is_view()) {
-            let parts = table.info.all_physical_tables();
-            if parts.iter().any(|part| is_lost(&physical_key::row_range(*part))) {
-                affected.push(format!("rows of {}", self.name_of(table)));
-            }
-            for index in &table.info.indices {
-                if parts.iter().any(|part| is_lost(&physical_key::index_range(*part, index.id))) {
-                    affected.push(format!("index {} of {}", index.name, self.name_of(table)));
-                }
-            }
-        }
+        let lost = self.objects().into_iter().filter(|(_, ranges)| ranges.iter().any(&is_lost));
+        let mut affected: Vec<_> = lost.map(|(name, _)| name).collect();
         if affected.is_empty() && is_lost(&(Key::default()..Key::default())) {
             affected.push("keys of no known table (dropped tables, or the key-value API)".to_owned());
         }
@@ -118,6 +122,11 @@ pub(crate) fn may_be_lost(survey: &StoreSurvey, range: &Range<Key>) -> bool {
         Loss::Keys(span) => span.overlaps(range),
         _ => true,
     })
+}
+
+/// A bounded range in the form of region bounds.
+pub(crate) fn encode_range(range: &Range<Key>) -> KeyRange {
+    KeyRange::new(range.start.encode().as_bytes(), range.end.encode().as_bytes())
 }
 
 pub(crate) fn metadata_range() -> Range<Key> {

@@ -1,12 +1,14 @@
 //! Tells PD of an applied plan, before the store starts its replicas. Every survivor does this, at its next start.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tidewater_proto::{PdError, PdService, metapb, pdpb};
 use tokio::time::{Instant, sleep};
 
-use super::Plan;
 use super::apply::{PROGRESS_KEY, Stage, load_progress};
+use super::{KeyRange, Plan};
 use crate::{Cf, Durability, Engine, EngineError, NodeError, WriteBatch};
 
 /// Twice the time for which PD considers a silent store alive by default.
@@ -14,6 +16,7 @@ const SILENCE_WAIT: Duration = Duration::from_secs(60);
 const SILENCE_POLL: Duration = Duration::from_secs(2);
 /// PD's limit.
 const IDS_PER_CALL: u64 = 1 << 20;
+const REGIONS_PER_CALL: i32 = 1024;
 
 /// Denies the lost stores and reserves the IDs of the new regions. Refuses a store whose recovery is incomplete.
 pub(crate) async fn announce(engine: &dyn Engine, pd: &dyn PdService) -> Result<(), NodeError> {
@@ -24,12 +27,8 @@ pub(crate) async fn announce(engine: &dyn Engine, pd: &dyn PdService) -> Result<
         return Err(EngineError::Failed { operation: "open the store", reason }.into());
     }
     let plan = progress.plan;
-    let mut last_id = pd.alloc_id(1).await?;
-    let mut lost = plan.lost_stores.clone();
-    // Once one survivor has started, a store that was empty may hold replicas of the new regions.
-    if last_id < plan.last_id {
-        lost.extend(other_stores_with_peers(&plan, pd).await?);
-    }
+    let mut lost = former_holders(&plan, pd).await?;
+    lost.extend(&plan.lost_stores);
     let deadline = Instant::now() + SILENCE_WAIT;
     for store_id in &lost {
         await_silence(*store_id, pd, deadline).await?;
@@ -37,6 +36,7 @@ pub(crate) async fn announce(engine: &dyn Engine, pd: &dyn PdService) -> Result<
     for store_id in lost {
         deny(store_id, pd).await?;
     }
+    let mut last_id = pd.alloc_id(1).await?;
     while last_id < plan.last_id {
         last_id = pd.alloc_id((plan.last_id - last_id).min(IDS_PER_CALL) as u32).await?;
     }
@@ -53,19 +53,24 @@ async fn describe(store_id: u64, pd: &dyn PdService) -> Result<pdpb::GetStoreRes
     }
 }
 
-/// The lost stores that shared no region with a survivor.
-async fn other_stores_with_peers(plan: &Plan, pd: &dyn PdService) -> Result<Vec<u64>, PdError> {
-    let mut found = Vec::new();
-    for store in pd.get_all_stores(pdpb::GetAllStoresRequest::default()).await?.stores {
-        let is_planned = plan.lost_stores.contains(&store.id)
-            || plan.survivors.iter().any(|survivor| survivor.store_id == store.id);
-        if !is_planned
-            && describe(store.id, pd).await?.statistics.is_some_and(|counts| counts.region_count > 0)
-        {
-            found.push(store.id);
+/// The other stores on which PD has the old regions of rebuilt ranges. Some may have shared no region with a survivor.
+async fn former_holders(plan: &Plan, pd: &dyn PdService) -> Result<BTreeSet<u64>, PdError> {
+    let (mut stores, mut start_key) = (BTreeSet::new(), Bytes::new());
+    loop {
+        let request = pdpb::ScanRegionsRequest { start_key, limit: REGIONS_PER_CALL, ..Default::default() };
+        let regions = pd.scan_regions(request).await?.region_metas;
+        for region in &regions {
+            let is_old = region.region_epoch.is_some_and(|epoch| epoch.version < plan.version);
+            if is_old && plan.overlapping(&KeyRange::of(region)).next().is_some() {
+                stores.extend(region.peers.iter().map(|peer| peer.store_id));
+            }
+        }
+        start_key = regions.last().map(|region| region.end_key.clone()).unwrap_or_default();
+        if start_key.is_empty() {
+            stores.retain(|store_id| plan.survivors.iter().all(|survivor| survivor.store_id != *store_id));
+            return Ok(stores);
         }
     }
-    Ok(found)
 }
 
 /// A store that still runs could serve the same keys as the new regions.

@@ -53,9 +53,9 @@ fn advance(engine: &dyn Engine, mut batch: WriteBatch, plan: &Plan, stage: Stage
     engine.write(batch, Durability::Sync)
 }
 
-/// The ID of a store, and the plan that has been applied to it, completely or not, since it last ran.
-pub fn pending_plan(engine: &dyn Engine) -> Result<Option<(u64, Plan)>, EngineError> {
-    Ok(meta::load_store_id(engine)?.zip(load_progress(engine)?.map(|progress| progress.plan)))
+/// The plan that has been applied to a store, completely or not, since it last ran.
+pub fn pending_plan(engine: &dyn Engine) -> Result<Option<Plan>, EngineError> {
+    Ok(load_progress(engine)?.map(|progress| progress.plan))
 }
 
 /// Checks that [`apply`] would accept a store, and returns its part of the plan. Needs only the node's own records.

@@ -95,6 +95,12 @@ impl Plan {
         }
     }
 
+    /// The new regions that have keys of `range`.
+    pub fn overlapping<'p>(&'p self, range: &'p KeyRange) -> impl Iterator<Item = &'p NewRegion> {
+        let is_before = |new: &NewRegion| !new.range.end.is_empty() && new.range.end <= range.start;
+        self.regions[self.regions.partition_point(is_before)..].iter().take_while(|new| new.range.overlaps(range))
+    }
+
     /// Refuses a plan that the planner cannot have made.
     pub fn validate(&self) -> Result<(), ForcedError> {
         let is_key = |key: &[u8]| key.is_empty() || EncodedKey::from_encoded(key.to_vec()).decode().is_ok();

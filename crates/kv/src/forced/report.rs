@@ -140,6 +140,27 @@ pub struct StoreReport {
     pub replicas: Vec<ReplicaReport>,
 }
 
+impl StoreReport {
+    /// The regions that certainly exist or existed, each with its committed epoch and its latest members.
+    pub fn regions(&self) -> Vec<metapb::Region> {
+        let region = |replica: &ReplicaReport| {
+            let peer = |(&id, &store_id): (&u64, &u64)| {
+                let is_voter = replica.voters.iter().any(|voters| voters.contains(&id));
+                let role = if is_voter { metapb::PeerRole::Voter } else { metapb::PeerRole::Learner };
+                metapb::Peer { id, store_id, role: role.into(), ..Default::default() }
+            };
+            metapb::Region {
+                id: replica.region_id,
+                start_key: replica.range.start.clone().into(),
+                end_key: replica.range.end.clone().into(),
+                region_epoch: Some(metapb::RegionEpoch { conf_ver: replica.conf_ver, version: replica.version }),
+                peers: replica.members.iter().map(peer).collect(),
+            }
+        };
+        self.replicas.iter().filter(|replica| !replica.is_tentative).map(region).collect()
+    }
+}
+
 /// Describes a store. `engine` needs only the node's own records.
 pub fn survey(
     engine: &dyn Engine,

@@ -395,12 +395,16 @@ impl RaftLogStorage<Types> for GroupLog {
         let next = last.map_or(0, |id| id.index + 1);
         {
             let mut state = self.state.lock();
-            assert!(
-                state.committed <= last,
-                "group {}: the log is cut behind {last:?}, though a majority has {:?}",
-                self.group_id,
-                state.committed
-            );
+            if state.committed > last {
+                // The member stops, and keeps what may be the only copy of these commits.
+                let reason = format!(
+                    "group {}: the leader lacks committed entries after {last:?} up to {:?}, so a majority has lost \
+                     data, for example by starting on older copies of their directories; see `tidewater recover`",
+                    self.group_id, state.committed
+                );
+                debug_assert!(state.committed <= last, "{reason}");
+                return Err(io::Error::other(reason));
+            }
             while let Some(back) = state.tail.back()
                 && back.log_id.index >= next
             {

@@ -134,6 +134,8 @@ impl RaftNode {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(config.log_entries_max),
             max_in_snapshot_log_to_keep: config.log_entries_kept,
             replication_lag_threshold: config.log_entries_max * 4,
+            // A follower that has lost the end of its log gets it again, as it would from the next leader.
+            allow_log_reversion: Some(true),
             enable_pre_vote: Some(true),
             // A restarted leader has forgotten whom it promised what: it stands for election as everybody else.
             enable_leader_restore: Some(false),

@@ -205,12 +205,18 @@ pub(crate) async fn repair_table(
         if mode == Mode::Repair {
             for index in info.public_indices().filter(|index| !(index.primary && info.is_clustered())) {
                 for action in ["CLEANUP", "RECOVER"] {
-                    connection.execute(&format!("ADMIN {action} INDEX {name} {}", quote(&index.name)), ()).await?;
+                    connection
+                        .execute(&format!("ADMIN {action} INDEX {name} {}", quote(&index.name)), ())
+                        .await?;
                 }
             }
             connection.execute(&check, ()).await?;
         }
-        report.repairs.push(mode.describe("rebuild", "rebuilt", &format!("the indexes of {}", schema.name_of(table))));
+        report.repairs.push(mode.describe(
+            "rebuild",
+            "rebuilt",
+            &format!("the indexes of {}", schema.name_of(table)),
+        ));
     }
     let Some(column) = info.auto_increment_column().filter(|column| column.auto_random.is_none()) else {
         return Ok(());
@@ -225,7 +231,11 @@ pub(crate) async fn repair_table(
             let raise = format!("ALTER TABLE {name} AUTO_INCREMENT = {}", largest.saturating_add(1));
             connection.execute(&raise, ()).await?;
         }
-        report.repairs.push(mode.describe("raise", "raised", &format!("AUTO_INCREMENT of {}", schema.name_of(table))));
+        report.repairs.push(mode.describe(
+            "raise",
+            "raised",
+            &format!("AUTO_INCREMENT of {}", schema.name_of(table)),
+        ));
     }
     Ok(())
 }

@@ -58,7 +58,9 @@ pub fn salvage(source: &Path, target: &Path) -> Result<Report, RecoveryError> {
     match logged {
         Ok((0, _)) => {}
         Ok((count, _)) => report.repairs.push(format!("applied {count} entries of the Raft log")),
-        Err(error) => report.add(format!("cannot apply the Raft log: {error}"), schema.describe_loss(&Loss::Unknown)),
+        Err(error) => {
+            report.add(format!("cannot apply the Raft log: {error}"), schema.describe_loss(&Loss::Unknown))
+        }
     }
     let is_partial = is_cluster_store(source);
     if is_partial {
@@ -109,7 +111,8 @@ pub fn check_target(source: &Path, target: &Path) -> Result<(), RecoveryError> {
     let source = source.canonicalize()?;
     let existing = std::path::absolute(target)?.ancestors().find_map(|ancestor| ancestor.canonicalize().ok());
     // An encrypted copy gets its keys first.
-    let is_empty = |mut entries: ReadDir| entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == KEYRING));
+    let is_empty =
+        |mut entries: ReadDir| entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == KEYRING));
     let is_usable = !target.exists() || target.read_dir().is_ok_and(is_empty);
     match is_usable && !existing.is_some_and(|existing| existing.starts_with(source)) {
         true => Ok(()),

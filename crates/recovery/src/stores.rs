@@ -5,6 +5,8 @@
 mod directory;
 mod display;
 mod file;
+#[cfg(test)]
+mod model;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -99,13 +101,15 @@ impl StoresPlan {
 
     /// Like [`Self::new`], for the directories of all survivors. Returns the earlier plan if applying it has begun.
     pub fn for_directories(paths: &[PathBuf]) -> Result<Self, RecoveryError> {
-        let directories = paths.iter().map(|path| StoreDirectory::new(path)).collect::<Result<Vec<_>, _>>()?;
+        let directories =
+            paths.iter().map(|path| StoreDirectory::new(path)).collect::<Result<Vec<_>, _>>()?;
         for directory in &directories {
             if let Some(plan) = directory.pending_plan()?
                 && plan.survivors.len() == directories.len()
                 && directories.iter().all(|directory| directory.check(&plan).is_ok())
             {
-                let contents = directories.iter().map(|directory| directory.scan().map(|(contents, _)| contents));
+                let contents =
+                    directories.iter().map(|directory| directory.scan().map(|(contents, _)| contents));
                 return Ok(Self::with_contents(plan, contents.collect::<Result<_, _>>()?));
             }
         }

@@ -36,7 +36,8 @@ async fn run(client: TxnClient, plan: Option<&StoresPlan>, mode: Mode) -> Result
         return Ok(report);
     }
     let definitions = txn.scan(with_prefix(KEY_PREFIX)).collect(usize::MAX).await?;
-    let definitions = definitions.into_iter().map(|(key, value)| (key.into_bytes(), value.to_vec())).collect();
+    let definitions =
+        definitions.into_iter().map(|(key, value)| (key.into_bytes(), value.to_vec())).collect();
     let schema = Schema::new(&definitions, &BTreeMap::new());
     let raised = raise_counters(&mut txn, &schema).await?;
     if raised > 0 {
@@ -58,7 +59,10 @@ async fn run(client: TxnClient, plan: Option<&StoresPlan>, mode: Mode) -> Result
     for table in tables().filter(|table| is_affected(table)) {
         report.records += 1;
         if let Err(error) = repair_table(&mut connection, &schema, table, mode, &mut report).await {
-            report.add(format!("cannot repair {}; dump and reload it: {error}", schema.name_of(table)), Vec::new());
+            report.add(
+                format!("cannot repair {}; dump and reload it: {error}", schema.name_of(table)),
+                Vec::new(),
+            );
         }
     }
     // After the indexes, which these queries use.
@@ -102,9 +106,11 @@ async fn check_foreign_key(
 ) {
     let quote = |name: &dyn ToString| quote_identifier(&name.to_string(), '`');
     let database = schema.database_name(table.database);
-    let parent_database = if key.ref_schema.lower().is_empty() { quote(&database) } else { quote(&key.ref_schema) };
+    let parent_database =
+        if key.ref_schema.lower().is_empty() { quote(&database) } else { quote(&key.ref_schema) };
     let pairs = key.ref_columns.iter().zip(&key.columns);
-    let matches: Vec<_> = pairs.map(|(parent, own)| format!("p.{} = c.{}", quote(parent), quote(own))).collect();
+    let matches: Vec<_> =
+        pairs.map(|(parent, own)| format!("p.{} = c.{}", quote(parent), quote(own))).collect();
     let present: Vec<_> = key.columns.iter().map(|own| format!("c.{} IS NOT NULL", quote(own))).collect();
     let orphans = format!(
         "FROM {}.{} c WHERE {} AND NOT EXISTS (SELECT 1 FROM {parent_database}.{} p WHERE {})",
@@ -118,7 +124,9 @@ async fn check_foreign_key(
     let count: Result<u64, _> = connection.query_one(&format!("SELECT COUNT(*) {orphans}"), ()).await;
     match count {
         Ok(0) => {}
-        Ok(count) => report.add(format!("{count} rows violate {name}; list them with: SELECT * {orphans}"), Vec::new()),
+        Ok(count) => {
+            report.add(format!("{count} rows violate {name}; list them with: SELECT * {orphans}"), Vec::new())
+        }
         Err(error) => report.add(format!("cannot check {name}: {error}"), Vec::new()),
     }
 }

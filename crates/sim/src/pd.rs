@@ -6,6 +6,7 @@ mod watch;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -39,6 +40,8 @@ pub(crate) struct Pds {
     hosts: Vec<PdHost>,
     pub(crate) network: Arc<Network>,
     pub(crate) sabotage: Option<Sabotage>,
+    /// Whether the generations of the stores go unrecorded. Recording them would hide other planted bugs.
+    pub(crate) ignores_generations: AtomicBool,
     replicated: bool,
     seed: u64,
     lost_probability: f64,
@@ -123,6 +126,7 @@ impl Pds {
             hosts: (0..count).map(&mut host).collect(),
             network,
             sabotage,
+            ignores_generations: AtomicBool::new(sabotage.is_some()),
             replicated,
             seed,
             lost_probability: if lost { LOST_PROBABILITY } else { 0.0 },

@@ -1,5 +1,8 @@
 //! Stores that crash, and the wires between them and their callers.
 
+#[cfg(test)]
+pub(crate) mod offline;
+
 use std::sync::Arc;
 use std::time::Duration;
 

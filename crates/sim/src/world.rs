@@ -45,6 +45,8 @@ const REPLICATED_CALM: Duration = Duration::from_secs(3);
 const START_LOOK: Duration = Duration::from_millis(20);
 const SETTLE_MAX: Duration = Duration::from_secs(120);
 
+#[cfg(test)]
+mod disasters;
 mod replicas;
 mod sql;
 #[cfg(test)]

@@ -10,7 +10,9 @@ use tidewater_cluster::internal::NodeDirectory;
 use tidewater_daemon::internal::{EncryptionOptions, Unlocked};
 use tidewater_pd::internal::{RebuildError, StoreSummary};
 use tidewater_recovery::RecoveryError;
-use tidewater_recovery::internal::{Mode, PdPlan, StoresPlan, SurvivorReport, plan_pd, plan_pd_member, repair_tables};
+use tidewater_recovery::internal::{
+    Mode, PdPlan, StoresPlan, SurvivorReport, plan_pd, plan_pd_member, repair_tables,
+};
 use tidewater_rpc::{ChannelOptions, GrpcConnector, GrpcPd};
 use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::clock::{SystemClock, WallClock};
@@ -175,7 +177,9 @@ fn node(options: &Node) -> anyhow::Result<()> {
     };
     match &member {
         Some(member) => say(member)?,
-        None => say("This node has no PD member. PD will be rebuilt from its store, with default settings.\n")?,
+        None => {
+            say("This node has no PD member. PD will be rebuilt from its store, with default settings.\n")?
+        }
     }
     say(&plan)?;
     if !options.common.apply {
@@ -187,7 +191,8 @@ fn node(options: &Node) -> anyhow::Result<()> {
     }
     plan.apply(data)?;
     if member.is_none() {
-        let (name, store) = (NodeDirectory::open(data)?.member_name(), SurvivorReport::of_directory(data)?.summary());
+        let (name, store) =
+            (NodeDirectory::open(data)?.member_name(), SurvivorReport::of_directory(data)?.summary());
         let rebuilt = plan_pd(&pd_directory, &name, &[store], plan.lost_stores(), SystemClock.now_micros())?;
         say(&rebuilt)?;
         rebuilt.apply()?;
@@ -222,7 +227,9 @@ fn stores(options: &Stores) -> anyhow::Result<()> {
     }
     if options.data.is_empty() {
         ensure!(!options.common.apply, "--apply needs the directory of a survivor in --data");
-        return say("Nothing was changed. Apply the saved plan to each survivor with --plan, --data and --apply.");
+        return say(
+            "Nothing was changed. Apply the saved plan to each survivor with --plan, --data and --apply.",
+        );
     }
     if !options.common.apply {
         return say(NOT_APPLIED);
@@ -276,7 +283,11 @@ impl PdMember {
 
 fn pd_member(options: &PdMember) -> anyhow::Result<()> {
     let _unlocked = options.common.encryption.unlock_existing(&options.data)?;
-    options.carry_out(&plan_pd_member(&options.pd_directory(), &options.summaries()?, SystemClock.now_micros())?)
+    options.carry_out(&plan_pd_member(
+        &options.pd_directory(),
+        &options.summaries()?,
+        SystemClock.now_micros(),
+    )?)
 }
 
 fn pd(options: &Pd) -> anyhow::Result<()> {
@@ -299,7 +310,10 @@ fn pd(options: &Pd) -> anyhow::Result<()> {
 
 fn tables(options: Tables) -> anyhow::Result<()> {
     let encryption = &options.common.encryption;
-    let _unlocked = options.data.as_ref().map_or_else(|| encryption.activate(), |data| encryption.unlock_existing(data))?;
+    let _unlocked = options
+        .data
+        .as_ref()
+        .map_or_else(|| encryption.activate(), |data| encryption.unlock_existing(data))?;
     let (endpoints, security) = match &options.data {
         Some(data) => NodeDirectory::open(data).map(|node| (node.pd_endpoints(), node.security()))?,
         None => (options.pd, options.tls.into()),

@@ -98,7 +98,9 @@ impl Plan {
     /// The new regions that have keys of `range`.
     pub fn overlapping<'p>(&'p self, range: &'p KeyRange) -> impl Iterator<Item = &'p NewRegion> {
         let is_before = |new: &NewRegion| !new.range.end.is_empty() && new.range.end <= range.start;
-        self.regions[self.regions.partition_point(is_before)..].iter().take_while(|new| new.range.overlaps(range))
+        self.regions[self.regions.partition_point(is_before)..]
+            .iter()
+            .take_while(|new| new.range.overlaps(range))
     }
 
     /// Refuses a plan that the planner cannot have made.
@@ -135,8 +137,8 @@ struct Group<'r> {
     replicas: Vec<Located<'r>>,
     /// Has the most up-to-date log, in the sense of Raft, and so every committed entry that has survived.
     best: Located<'r>,
-    /// Has the newest committed version.
-    newest: &'r ReplicaReport,
+    /// The newest committed version.
+    version: u64,
 }
 
 /// A claim that a store has the data of a range.
@@ -156,17 +158,16 @@ fn is_voter(replica: &ReplicaReport) -> bool {
 
 impl<'r> Group<'r> {
     fn new(replica: Located<'r>) -> Self {
-        Self { replicas: Vec::new(), best: replica, newest: replica.1 }
+        Self { replicas: Vec::new(), best: replica, version: 0 }
     }
 
     fn add(&mut self, replica: Located<'r>) {
         let log = |each: &ReplicaReport| (!each.is_damaged, each.last, !each.is_tentative, is_voter(each));
-        let shape = |each: &ReplicaReport| (!each.is_damaged, !each.is_tentative, each.version);
         if log(replica.1) > log(self.best.1) {
             self.best = replica;
         }
-        if shape(replica.1) > shape(self.newest) {
-            self.newest = replica.1;
+        if !replica.1.is_tentative {
+            self.version = self.version.max(replica.1.version);
         }
         self.replicas.push(replica);
     }
@@ -204,15 +205,22 @@ impl<'r> Groups<'r> {
     fn candidates(&self) -> Vec<Candidate<'r>> {
         let mut candidates = Vec::new();
         for group in self.0.values() {
-            candidates.push(Candidate { holder: group.best, shape: group.newest });
-            candidates.extend(group.replicas.iter().map(|&holder| Candidate { holder, shape: holder.1 }));
+            for &holder in &group.replicas {
+                // A log has every committed entry of a log that is less up to date.
+                let reaches = |shape: &&ReplicaReport| {
+                    !shape.is_tentative && shape.last <= holder.1.last && shape.version >= holder.1.version
+                };
+                let shapes = group.replicas.iter().map(|(_, shape)| *shape).filter(reaches);
+                candidates.extend(shapes.map(|shape| Candidate { holder, shape }));
+            }
         }
-        candidates.retain(|candidate| !candidate.shape.is_tentative);
         candidates.sort_by_key(|&Candidate { holder: (store_id, replica), shape }| {
             // The log of the target has the later writes to the keys of a merged region.
             let target = replica.absorbed_by.and_then(|target| self.0.get(&target));
-            let has_later_writes = target.is_some_and(|target| target.best.0 == store_id);
-            Reverse((!replica.is_damaged, shape.version, has_later_writes, replica.last))
+            let is_best_target = target.is_some_and(|target| target.best.0 == store_id);
+            let own_target = target.and_then(|target| target.replicas.iter().find(|each| each.0 == store_id));
+            let logs = (is_best_target, replica.last, own_target.map(|(_, target)| target.last));
+            Reverse((!replica.is_damaged, shape.version, logs))
         });
         candidates
     }
@@ -220,7 +228,7 @@ impl<'r> Groups<'r> {
     fn loss(&self, candidate: Option<Candidate<'_>>) -> Loss {
         let Some(Candidate { holder: (_, replica), shape }) = candidate else { return Loss::Everything };
         let has_majority = |region_id: u64| self.0.get(&region_id).is_some_and(Group::has_majority);
-        let is_complete = shape.version == self.0[&replica.region_id].newest.version
+        let is_complete = shape.version >= self.0[&replica.region_id].version
             && has_majority(replica.region_id)
             && shape.merging_into.is_none_or(has_majority);
         match (replica.is_damaged, is_complete) {

@@ -153,7 +153,10 @@ impl StoreReport {
                 id: replica.region_id,
                 start_key: replica.range.start.clone().into(),
                 end_key: replica.range.end.clone().into(),
-                region_epoch: Some(metapb::RegionEpoch { conf_ver: replica.conf_ver, version: replica.version }),
+                region_epoch: Some(metapb::RegionEpoch {
+                    conf_ver: replica.conf_ver,
+                    version: replica.version,
+                }),
                 peers: replica.members.iter().map(peer).collect(),
             }
         };

@@ -23,7 +23,8 @@ impl<'p> StoreDirectory<'p> {
             return Err(RecoveryError::NoData(path.to_owned()));
         }
         if !RocksDevice::exists(path.join("raft")) {
-            let reason = "there is no Raft log; for a standalone server or a lost log, use `tidewater salvage`";
+            let reason =
+                "there is no Raft log; for a standalone server or a lost log, use `tidewater salvage`";
             return Err(RecoveryError::File { path: path.to_owned(), reason: reason.to_owned() });
         }
         Ok(Self(path))
@@ -56,9 +57,13 @@ impl<'p> StoreDirectory<'p> {
     pub(super) fn scan(&self) -> Result<(Contents, u64), RecoveryError> {
         let survey = OfflineStore::open(self.0.join("kv"))?.survey(KEY_PREFIX, None)?;
         let objects = Schema::of_store(&survey).objects().into_iter();
-        let objects = objects.map(|(name, ranges)| Object { name, ranges: ranges.iter().map(encode_range).collect() });
+        let objects =
+            objects.map(|(name, ranges)| Object { name, ranges: ranges.iter().map(encode_range).collect() });
         let problems = survey.problems.into_iter().map(|problem| problem.description);
-        Ok((Contents { objects: objects.collect(), problems: problems.collect() }, survey.newest_ts.into_inner()))
+        Ok((
+            Contents { objects: objects.collect(), problems: problems.collect() },
+            survey.newest_ts.into_inner(),
+        ))
     }
 
     pub(super) fn pending_plan(&self) -> Result<Option<Plan>, RecoveryError> {

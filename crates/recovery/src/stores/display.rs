@@ -73,7 +73,8 @@ impl fmt::Display for StoresPlan {
         }
         let worst = |ranges| self.losses(ranges).map(|region| region.loss).max_by_key(|loss| severity(*loss));
         let objects = self.contents.objects.iter();
-        let mut affected: Vec<_> = objects.filter_map(|object| Some((&object.name, worst(&object.ranges)?))).collect();
+        let mut affected: Vec<_> =
+            objects.filter_map(|object| Some((&object.name, worst(&object.ranges)?))).collect();
         // Certain losses first, and then the tables that were in use last.
         affected.sort_by_key(|(_, loss)| (Reverse(severity(*loss).0), severity(*loss).1));
         if !affected.is_empty() {
@@ -83,7 +84,10 @@ impl fmt::Display for StoresPlan {
             writeln!(f, "  {}: {}", printable(name), describe(loss))?;
         }
         if self.loses_schema() {
-            writeln!(f, "\nThe schema is lost, so tables cannot be named or read. Restore a backup instead.")?;
+            writeln!(
+                f,
+                "\nThe schema is lost, so tables cannot be named or read. Restore a backup instead."
+            )?;
         }
         write!(f, "\n{CONSEQUENCES}")
     }

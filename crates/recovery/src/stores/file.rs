@@ -38,7 +38,8 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path, kind: &str) -> Result<T, Re
     let read = File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_string(&mut text));
     read.map_err(|error| failed(path, error))?;
     let (head, body) = text.split_once('\n').unwrap_or_default();
-    let fields = head.strip_prefix(&format!("tidewater-recovery-{kind} ")).and_then(|rest| rest.split_once(' '));
+    let fields =
+        head.strip_prefix(&format!("tidewater-recovery-{kind} ")).and_then(|rest| rest.split_once(' '));
     match fields {
         None => Err(failed(path, format!("not a {kind} of `tidewater recover`"))),
         Some((FORMAT, sum)) if sum == checksum(body.as_bytes()) => {

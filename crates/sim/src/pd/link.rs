@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tidewater_proto::internal::{VersionRequest, VersionResponse};
+use tidewater_proto::internal::{GenerationRequest, GenerationResponse, VersionRequest, VersionResponse};
 use tidewater_proto::{PdError, PdService, TransportError, pdpb};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -145,6 +145,16 @@ macro_rules! forward {
                 let message = ("timestamps", &*content);
                 self.insist(Repeat::Always, message, async |driver: Arc<dyn PdService>| {
                     Ok(self.give_out(known, driver.timestamps(count).await?, count))
+                }).await
+            }
+
+            async fn note_generation(&self, request: GenerationRequest) -> Result<GenerationResponse, PdError> {
+                if self.pds.ignores_generations.load(Ordering::Relaxed) {
+                    return Ok(GenerationResponse::default());
+                }
+                let content = format!("{request:?}");
+                self.insist(Repeat::Always, ("note_generation", &content), async |driver: Arc<dyn PdService>| {
+                    driver.note_generation(request.clone()).await
                 }).await
             }
 

@@ -127,7 +127,7 @@ pub fn show_create_encrypted_table(
 ) -> String {
     // MySQL refuses the clause on temporary tables.
     let is_stored = table.virtual_kind.is_none() && !table.id.is_temporary();
-    let encryption = if is_stored { " /*!80016 ENCRYPTION='Y' */" } else { "" };
+    let encryption = if is_stored { " ENCRYPTION='Y'" } else { "" };
     Printer { database: Some(database), table, options, context, encryption }.print()
 }
 

@@ -20,7 +20,7 @@ async fn an_encrypted_server_accepts_and_shows_the_clauses_of_mysql() {
     for (sql, expected) in [
         ("SHOW CREATE DATABASE d", "*/ /*!80016 DEFAULT ENCRYPTION='Y' */"),
         ("ALTER TABLE t ENCRYPTION='N'; SHOW WARNINGS", "all data is encrypted"),
-        ("SHOW CREATE TABLE t", " /*!80016 ENCRYPTION='Y' */ COMMENT='c'"),
+        ("SHOW CREATE TABLE t", " ENCRYPTION='Y' COMMENT='c'"),
         ("SELECT create_options FROM information_schema.tables WHERE table_schema = 'd'", "ENCRYPTION='Y'"),
         ("SELECT default_encryption FROM information_schema.schemata WHERE schema_name = 'd'", "YES"),
         ("SHOW BINARY LOGS", " Yes"),

@@ -40,7 +40,7 @@ pub(crate) struct Pds {
     hosts: Vec<PdHost>,
     pub(crate) network: Arc<Network>,
     pub(crate) sabotage: Option<Sabotage>,
-    /// Whether the generations of the stores go unrecorded. Recording them would hide other planted bugs.
+    /// Whether the generations of stores and members go unrecorded. Recording them would hide other planted bugs.
     pub(crate) ignores_generations: AtomicBool,
     replicated: bool,
     seed: u64,

@@ -1,6 +1,7 @@
 //! The wires between the members of the placement driver.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -8,6 +9,7 @@ use prost::Message;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tidewater_pd::Member;
+use tidewater_proto::internal::Greeting;
 use tidewater_proto::{PdPeer, PdPeerConnector, TransportError, pdpeerpb, raftpb};
 use tokio::time::{Duration, sleep};
 
@@ -101,6 +103,13 @@ impl PdPeer for PeerWire {
 
     async fn describe(&self) -> Result<pdpeerpb::Description, TransportError> {
         self.carry("describe", Vec::new(), async |member| member.describe().await).await
+    }
+
+    async fn greet(&self, greeting: Greeting) -> Result<Option<Greeting>, TransportError> {
+        if self.pds.ignores_generations.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        self.carry("greet", greeting.encode_to_vec(), async |member| member.greet(greeting).await).await
     }
 
     async fn change(

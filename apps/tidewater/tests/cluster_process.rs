@@ -92,8 +92,12 @@ impl ClusterProcess {
 
     /// Takes away all that a store has on its disk; its process must not run.
     pub fn wipe_store(&self, index: usize) {
-        let data = self.folder.path().join(&self.stores[index].name);
-        std::fs::remove_dir_all(data).expect("the store has a folder");
+        std::fs::remove_dir_all(self.store_directory(index)).expect("the store has a folder");
+    }
+
+    /// The data directory of a store.
+    pub fn store_directory(&self, index: usize) -> std::path::PathBuf {
+        self.folder.path().join(&self.stores[index].name)
     }
 
     /// Where the first member of the placement driver answers over HTTP.

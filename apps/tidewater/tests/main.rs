@@ -22,6 +22,7 @@ mod join;
 mod kill;
 mod labels;
 mod login;
+mod lost_stores;
 mod memory;
 mod node_admin;
 mod nodes;

@@ -1,5 +1,7 @@
 //! Clusters formed with the commands of the README: `serve --new-cluster`, `serve --join`, and then only `--data`.
 
+mod recovery;
+
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

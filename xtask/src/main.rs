@@ -5,6 +5,7 @@
 
 mod api;
 mod ci;
+mod cluster;
 mod dashboard;
 mod isolation;
 mod measure;
@@ -64,6 +65,8 @@ enum Task {
     Isolation(isolation::Options),
     /// Commit, kill and time transactions that are larger than memory, or run mixed work under a memory limit.
     Memory(memory::Options),
+    /// Form a cluster in network namespaces; partition, restart, replace and recover its nodes under a checked load.
+    Cluster(cluster::Options),
     /// Play seeds of the simulated cluster, and check what its clients saw.
     Sim(sim::Options),
     /// Install real applications, and run each against a fresh server.
@@ -103,6 +106,7 @@ fn main() -> anyhow::Result<()> {
         Task::Suites(options) => suites::run(&options),
         Task::Isolation(options) => isolation::run(&options),
         Task::Memory(options) => memory::run(&options),
+        Task::Cluster(options) => cluster::run(&options),
         Task::Sim(options) => sim::run(&options),
         Task::Applications(options) => measure::run("applications", &options),
         Task::Clients(options) => measure::run("clients", &options),

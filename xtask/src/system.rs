@@ -44,6 +44,14 @@ pub fn ensure_mariadb() -> anyhow::Result<()> {
     ])
 }
 
+/// Makes sure that HAProxy and `ip` are installed.
+pub fn ensure_network_packages() -> anyhow::Result<()> {
+    ensure(&[
+        Package { name: "haproxy", present: || Path::new("/usr/sbin/haproxy").exists() },
+        Package { name: "iproute2", present: || command::exists("ip") },
+    ])
+}
+
 /// Makes sure that PostgreSQL's programs are installed.
 pub fn ensure_postgresql() -> anyhow::Result<()> {
     ensure(&[Package { name: "postgresql", present: || Path::new("/usr/lib/postgresql").exists() }])

@@ -65,7 +65,7 @@ class Node(Endpoint):
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
 
     def await_ready(self) -> None:
-        wait_until(self.name, self._is_ready)
+        wait_until(self.name, self.is_ready)
 
     def restart(self, program: Path) -> None:
         self.stop()
@@ -90,7 +90,7 @@ class Node(Endpoint):
         output = self.log.read_bytes()[offset:].decode(errors="replace")
         assert any(reason in output for reason in reasons), f"{self.name} failed for another reason: {output}"
 
-    def _is_ready(self) -> bool:
+    def is_ready(self) -> bool:
         assert self.process and self.process.poll() is None, f"{self.name} has exited"
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         try:

@@ -1,0 +1,72 @@
+"""Scenarios that lose a majority, and follow the manual's procedures."""
+
+import re
+import shutil
+from datetime import datetime
+
+from upgrade.load import Load
+
+from .nodes import Cluster, Member
+
+
+def recover(node: Member, *arguments: str) -> str:
+    """Checks that showing the plan changes no file, applies it, and returns it."""
+
+    def files() -> dict[str, int]:
+        return {str(path): hash(path.read_bytes()) for path in node.data.rglob("*") if path.is_file()}
+
+    before = files()
+    plan = node.run("recover", *arguments)
+    assert files() == before, "showing the plan changed the directory"
+    node.run("recover", *arguments, "--apply")
+    return plan
+
+
+def lose_nodes(cluster: Cluster) -> None:
+    """Two of three nodes are lost, after they have committed without the third."""
+    first, second, survivor = cluster.form()
+    with Load([first]) as load:
+        load.await_progress()
+        survivor.machine.cut_off([first.machine, second.machine])
+        load.await_progress()
+        first.lose()
+        second.lose()
+        load.stopped.set()
+        survivor.stop()
+        survivor.machine.reconnect()
+        times = re.findall(r"commits after (\S+) may be missing", recover(survivor, "node"))
+        horizon = min(datetime.fromisoformat(time).timestamp() for time in times)
+        for table, commits in load.acknowledged.items():
+            load.acknowledged[table] = {row: time for row, time in commits.items() if time <= horizon}
+            print(f"  {len(commits) - len(load.acknowledged[table])} of {len(commits)} rows of {table} may be missing")
+        survivor.start()
+        survivor.await_ready()
+        survivor.run("recover", "tables", "--apply")
+        load.nodes = [cluster.join(survivor), cluster.join(survivor)]
+        survivor.await_healthy_cluster()
+        survivor.lose()
+
+
+def lose_members(cluster: Cluster, count: int) -> None:
+    nodes = cluster.form()
+    with Load(nodes) as load:
+        load.await_progress()
+        for node in nodes:
+            node.kill()
+        for node in nodes[:count]:
+            shutil.rmtree(node.data / "pd")
+        recover(nodes[-1], "pd-member")
+        for node in nodes:
+            node.start()
+        for node in nodes:
+            node.await_ready()
+        nodes[0].await_healthy_cluster()
+        load.await_progress()
+
+
+def lose_pd_majority(cluster: Cluster) -> None:
+    lose_members(cluster, 2)
+
+
+def lose_pd(cluster: Cluster) -> None:
+    lose_members(cluster, 3)

@@ -2,6 +2,7 @@
 
 import re
 import shutil
+from collections.abc import Callable
 from datetime import datetime
 
 from upgrade.load import Load
@@ -47,7 +48,7 @@ def lose_nodes(cluster: Cluster) -> None:
         survivor.lose()
 
 
-def lose_members(cluster: Cluster, count: int) -> None:
+def lose_members(cluster: Cluster, count: int, repair: Callable[[list[Member]], object]) -> None:
     nodes = cluster.form()
     with Load(nodes) as load:
         load.await_progress()
@@ -55,7 +56,7 @@ def lose_members(cluster: Cluster, count: int) -> None:
             node.kill()
         for node in nodes[:count]:
             shutil.rmtree(node.data / "pd")
-        recover(nodes[-1], "pd-member")
+        repair(nodes)
         for node in nodes:
             node.start()
         for node in nodes:
@@ -65,8 +66,13 @@ def lose_members(cluster: Cluster, count: int) -> None:
 
 
 def lose_pd_majority(cluster: Cluster) -> None:
-    lose_members(cluster, 2)
+    lose_members(cluster, 2, lambda nodes: recover(nodes[-1], "pd-member"))
 
 
 def lose_pd(cluster: Cluster) -> None:
-    lose_members(cluster, 3)
+    def rebuild(nodes: list[Member]) -> None:
+        for node in nodes:
+            node.run("recover", "report", f"--to={node.data}.report")
+        recover(nodes[0], "pd", *(f"--report={node.data}.report" for node in nodes))
+
+    lose_members(cluster, 3, rebuild)

@@ -20,20 +20,20 @@ use crate::server_process::ServerProcess;
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// `tidewater serve` on one directory.
-struct Node {
-    data: PathBuf,
+pub struct Node {
+    pub data: PathBuf,
     /// For MySQL clients, status, PD and the store.
     ports: [u16; 4],
     process: Option<(Child, mpsc::Receiver<String>)>,
 }
 
 impl Node {
-    fn new(data: PathBuf) -> Self {
+    pub fn new(data: PathBuf) -> Self {
         Self { data, ports: [0; 4], process: None }
     }
 
     /// Starts the node on ports that it has not had before, since all nodes share one address here.
-    fn spawn_on_new_ports(&mut self, options: &[&str]) {
+    pub fn spawn_on_new_ports(&mut self, options: &[&str]) {
         self.ports = [(); 4].map(|()| free_port());
         let names = ["--port", "--status-port", "--pd-port", "--store-port"];
         let ports: Vec<_> =
@@ -42,7 +42,7 @@ impl Node {
         self.spawn(&[options, &ports, &["--log=warn", "--reserve-space=0"]].concat());
     }
 
-    fn spawn(&mut self, options: &[&str]) {
+    pub fn spawn(&mut self, options: &[&str]) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tidewater"));
         command.args(["serve", "--data"]).arg(&self.data).args(options);
         let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
@@ -59,7 +59,7 @@ impl Node {
     }
 
     /// The output up to the point where the node is ready, or, as an error, all that it printed before it exited.
-    fn started(&mut self) -> Result<String, String> {
+    pub fn started(&mut self) -> Result<String, String> {
         let (child, output) = self.process.as_mut().unwrap();
         let mut text = String::new();
         loop {
@@ -80,19 +80,19 @@ impl Node {
         assert!(child.wait().unwrap().success());
     }
 
-    fn kill(&mut self) {
+    pub fn kill(&mut self) {
         if let Some((mut child, _)) = self.process.take() {
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 
-    async fn login(&self, user: &str, password: &str) -> mysql_async::Result<Conn> {
+    pub async fn login(&self, user: &str, password: &str) -> mysql_async::Result<Conn> {
         Conn::new(OptsBuilder::from_opts(root_at(self.ports[0])).user(Some(user)).pass(Some(password))).await
     }
 
     /// Runs `tidewater ctl` with the node's certificate.
-    fn ctl(&self, arguments: &[&str]) -> Option<Value> {
+    pub fn ctl(&self, arguments: &[&str]) -> Option<Value> {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tidewater"));
         command.args(["ctl", "--json", "--pd", &format!("127.0.0.1:{}", self.ports[2])]);
         for (option, file) in [("--cacert", "ca.pem"), ("--cert", "node.pem"), ("--cert-key", "node.key")] {
@@ -102,7 +102,7 @@ impl Node {
     }
 
     /// Waits until `tidewater cluster can-stop` permits stopping this node.
-    async fn await_redundancy(&self) {
+    pub async fn await_redundancy(&self) {
         let begun = Instant::now();
         loop {
             let mut command = Command::new(env!("CARGO_BIN_EXE_tidewater"));
@@ -116,7 +116,7 @@ impl Node {
     }
 
     /// Inserts a row, and returns all rows.
-    async fn insert(&self, password: &str, id: u32) -> Vec<u32> {
+    pub async fn insert(&self, password: &str, id: u32) -> Vec<u32> {
         let mut conn = self.login("root", password).await.unwrap();
         let begun = Instant::now();
         // The node's schema lease can run out during an election.
@@ -134,7 +134,7 @@ impl Drop for Node {
     }
 }
 
-fn word_after<'a>(text: &'a str, marker: &str) -> &'a str {
+pub fn word_after<'a>(text: &'a str, marker: &str) -> &'a str {
     text.split_once(marker).and_then(|(_, rest)| rest.split_whitespace().next()).expect(marker)
 }
 

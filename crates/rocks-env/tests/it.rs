@@ -100,11 +100,14 @@ fn a_damaged_header_is_corruption_but_a_foreign_keyring_is_not() {
     let ((root, _unlocked), (other, _other_unlocked)) = (encrypted(), encrypted());
     let directory = root.path().join("db");
     drop(DB::open(&options(&directory), &directory).unwrap());
-    let error = DB::open(&options(other.path()), &directory).unwrap_err();
+    let error = DB::open_for_read_only(&options(other.path()), &directory, false).unwrap_err();
     assert!(error.kind() == ErrorKind::IOError && error.as_ref().contains("KEYRING"), "{error}");
 
     let mut current = fs::read(directory.join("CURRENT")).unwrap();
     current[30] ^= 1;
     fs::write(directory.join("CURRENT"), current).unwrap();
-    assert_eq!(DB::open(&options(&directory), &directory).unwrap_err().kind(), ErrorKind::Corruption);
+    assert_eq!(
+        DB::open_for_read_only(&options(&directory), &directory, false).unwrap_err().kind(),
+        ErrorKind::Corruption
+    );
 }

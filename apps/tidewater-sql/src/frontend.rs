@@ -8,6 +8,7 @@ use anyhow::{Context, ensure};
 use axum::Router;
 use clap::Args;
 use futures::future::BoxFuture;
+use tidewater_daemon::internal::{EncryptionOptions, Unlocked};
 use tidewater_dashboard::Dashboard;
 use tidewater_rpc::internal::ReservedPort;
 use tidewater_rpc::{Security, StatusPages, StatusServer};
@@ -53,6 +54,15 @@ impl FrontendOptions {
     /// Sets the data directory of the process.
     pub fn with_data_directory(self, data: Option<PathBuf>) -> Self {
         Self { data, ..self }
+    }
+
+    /// Loads the master key of a process without a data directory. The log directory then holds the keys of its logs.
+    #[doc(hidden)]
+    pub fn unlock_logs(&self, encryption: &EncryptionOptions) -> std::io::Result<Unlocked> {
+        match self.log_dir.as_ref().filter(|_| encryption.key().is_some()) {
+            Some(directory) => encryption.unlock(directory),
+            None => encryption.activate(),
+        }
     }
 
     /// Returns the extensions that the options ask for.

@@ -88,7 +88,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         set(&mut settings.secure_file_priv, options.secure_file_priv);
         settings.mysql_defaults |= options.mysql_defaults;
     };
-    let _unlocked = options.encryption.activate()?;
+    let _unlocked = options.frontend.unlock_logs(&options.encryption)?;
     let (tls, frontend) = (options.tls, options.frontend);
     let serve = |mut settings: Settings, compute, stop| async move {
         let mut cluster = settings.security.cluster();

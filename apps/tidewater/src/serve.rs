@@ -119,7 +119,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     };
     options.caches.apply_limit()?;
     let _unlocked = match options.in_memory {
-        true => options.encryption.activate()?,
+        true => options.frontend.unlock_logs(&options.encryption)?,
         false => {
             release_ballast_if_needed(&options.data);
             options.encryption.unlock(&options.data)?

@@ -20,6 +20,8 @@ use crate::server_process::ServerProcess;
 /// Also four valid floats.
 const MARKER: &str = "Zq7BxK2Cw9fAjT4D";
 const PASSWORD: &str = "Hu3nTe8rPa55Wd0x";
+/// More than the transactions of other statements spill.
+const TEMPORARY_BYTES_MIN: u64 = 50_000;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The kinds of files in which a run without a key has the marker.
@@ -78,18 +80,19 @@ impl Search<'_> {
         }
     }
 
-    /// Waits until the server has written to a file without a name in the directory, and searches all of those.
+    /// Waits until the server has written enough to files without a name in the directory, and searches all of those.
     async fn unlinked_files(&mut self, server: &ServerProcess, directory: &str, kind: &str) {
         let (deadline, directory) =
             (Instant::now() + TIMEOUT, self.site.path(directory).canonicalize().unwrap());
         let is_wanted = |link: &PathBuf| {
             let is_unlinked = |path: PathBuf| path.starts_with(&directory) && !path.exists();
-            link.read_link().is_ok_and(is_unlinked) && link.metadata().is_ok_and(|file| file.len() > 4096)
+            link.read_link().is_ok_and(is_unlinked)
         };
         loop {
             let links = fs::read_dir(format!("/proc/{}/fd", server.id())).unwrap();
             let links: Vec<_> = links.filter_map(|link| Some(link.ok()?.path())).filter(is_wanted).collect();
-            if !links.is_empty() {
+            let bytes: u64 = links.iter().filter_map(|link| Some(link.metadata().ok()?.len())).sum();
+            if bytes > TEMPORARY_BYTES_MIN {
                 return links.iter().for_each(|link| self.examine(kind, link));
             }
             assert!(Instant::now() < deadline, "there is no temporary file for: {kind}");
@@ -165,7 +168,8 @@ async fn leaks(site: &Site, key: &str) -> BTreeSet<String> {
     run(root, &format!("BACKUP LOGS TO {}", site.archive("continuous"))).await;
     load(root).await;
     let id = run(root, "SELECT tidb_table_id FROM information_schema.tables WHERE table_name = 'v'").await;
-    let pattern = Regex::new(&format!("{MARKER}|{PASSWORD}")).unwrap();
+    // Keys and column files divide strings into groups of eight bytes.
+    let pattern = Regex::new(&format!("{}|{PASSWORD}", &MARKER[..8])).unwrap();
     let search = &mut Search {
         site,
         pattern,

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use mysql_async::prelude::Queryable;
 
+use crate::nodes::{Node, word_after};
 use crate::server_process::ServerProcess;
 
 const MARKER: &str = "plaintext-marker";
@@ -136,4 +137,34 @@ async fn a_killed_server_is_converted_in_every_direction() {
     succeeds(root, &(convert("renewed", "decrypted") + " --decrypt"), "complete");
     succeeds(root, "encryption status --data decrypted", "off");
     check_and_insert(&ServerProcess::start(&root.join("decrypted")), 30).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_converted_node_keeps_its_identity_options_and_data() {
+    let root = tempfile::tempdir().unwrap();
+    let root = root.path();
+    set_keys(root, &["01"]);
+    let mut node = Node::new(root.join("plain"));
+    node.spawn_on_new_ports(&["--host", "127.0.0.1", "--new-cluster"]);
+    let greeting = node.started().unwrap();
+    let password = word_after(&greeting, "password: ");
+    let setup =
+        format!("CREATE TABLE test.t (id INT PRIMARY KEY) COMMENT '{MARKER}'; INSERT INTO test.t VALUES (1)");
+    node.login("root", password).await.unwrap().query_drop(setup).await.unwrap();
+    node.kill();
+
+    succeeds(
+        root,
+        "encryption convert --data plain --to encrypted --encryption-key-file master.key",
+        "complete",
+    );
+    node.data = root.join("encrypted");
+    for id in [2, 3] {
+        node.spawn(&["--encryption-key-file", root.join("master.key").to_str().unwrap()]);
+        node.started().unwrap();
+        assert_eq!(node.insert(password, id).await, Vec::from_iter(1..=id));
+        node.kill();
+    }
+    assert_eq!(with_marker(&node.data), [] as [PathBuf; 0]);
+    assert!(fs::read(node.data.join("tls/node.key")).unwrap().starts_with(b"TWE1"));
 }

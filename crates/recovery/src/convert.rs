@@ -9,11 +9,12 @@ use tidewater_disk::{DirectoryLock, create_private_directory, create_private_fil
 use tidewater_kv::VerifiedEngine;
 use tidewater_raft::RocksDevice;
 
+use crate::salvage::check_target;
 use crate::{RecoveryError, check};
 
-/// Entries that a server recreates, or that are copied as a part of a log.
-const REDUNDANT: [&str; 8] =
-    [KEYRING, "KEYRING.new", "BALLAST", "control.sock", "pd-members.tmp", "pd.mark", "pd.lock", "pd.log.tmp"];
+/// Entries that the target has, or that a server recreates.
+const REDUNDANT: [&str; 7] =
+    [KEYRING, "KEYRING.new", "BALLAST", "control.sock", "pd-members.tmp", "pd.lock", "pd.log.tmp"];
 
 /// Copies `source` to `target`, a new or empty directory, and verifies the copy. The source is not modified.
 ///
@@ -60,14 +61,6 @@ pub fn convert(
     Ok(omitted)
 }
 
-fn check_target(source: &Path, target: &Path) -> Result<(), RecoveryError> {
-    let existing = std::path::absolute(target)?.ancestors().find_map(|ancestor| ancestor.canonicalize().ok());
-    let is_inside =
-        existing.zip(source.canonicalize().ok()).is_some_and(|(outer, source)| outer.starts_with(source));
-    let is_empty = !target.exists() || target.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-    if is_empty && !is_inside { Ok(()) } else { Err(RecoveryError::BadTarget(target.to_owned())) }
-}
-
 /// Copies a data directory, or the `pd` directory in one.
 fn copy_directory(
     source: &Path,
@@ -83,11 +76,13 @@ fn copy_directory(
             ("kv", Some(engine)) => copy_store(engine, &from, &to)?,
             ("pd", _) => copy_directory(&from, &to, None, omitted)?,
             ("pd.log", _) => tidewater_pd::internal::copy_log(source, target)?,
+            // Fails if the log was lost.
+            ("pd.mark", _) => drop(tidewater_pd::FileStorage::verify(source)?),
             ("raft", _) => copy_raft_log(&from, &to)?,
             ("snap", _) => copy_files(&from, &to, |_| true)?,
             ("tls", _) => copy_files(&from, &to, |file| file.extension().is_some_and(|end| end == "key"))?,
             ("node.json", _) => encryption::copy_file(&from, &to)?,
-            ("pd-members", _) => encryption::copy_plain_file(&from, &to)?,
+            ("options.toml" | "pd-members", _) => encryption::copy_plain_file(&from, &to)?,
             (name, _) if REDUNDANT.contains(&name) => {}
             _ => omitted.push(from),
         }

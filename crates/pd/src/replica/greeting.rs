@@ -168,6 +168,8 @@ impl Member {
         }
         let mut more = roster::recovery(&self.state.read().records).former_urls;
         if is_searching {
+            // After an exchange of addresses, another member is where this one was.
+            more.extend(self.links.urls(self.id()));
             more.extend(self.config.join.iter().chain(self.config.initial_cluster.values()).cloned());
         }
         for url in more {

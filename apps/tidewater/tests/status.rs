@@ -44,6 +44,11 @@ async fn the_status_follows_the_loss_of_stores_and_members() {
     assert!(reason.contains(&format!("store {} is down", ids[2])), "{reason}");
     let status = failure(&ctl, &["status"]);
     assert_eq!((&status["stores"][2]["state"], &status["stores"][2]["leaders"]), (&"down".into(), &0.into()));
+    let listed = &ctl.json(&["stores"])["stores"][2];
+    assert!(
+        listed["store"]["state_name"] == "Disconnected" && listed["status"]["leader_count"] == 0,
+        "{listed}"
+    );
     until("every region is available but under-replicated", || {
         let regions = &failure(&ctl, &["status"])["regions"];
         regions["under_replicated"]["count"] == regions["total"]

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout};
 use crate::dump::Consumer;
 use crate::format::{Encoder, gtids_before};
 use crate::sequencer::{self, CONSUMER, GC_HOLD, POLL_INTERVAL, Progress, open_stream, setting};
-use crate::store::{File, Head, Store, VERSION, delete_log, disabled, failure, sql, try_commit};
+use crate::store::{File, Head, Requests, Store, VERSION, delete_log, disabled, failure, sql, try_commit};
 use crate::writer::start_file;
 
 /// How long a statement waits for a log that does not advance.
@@ -144,7 +144,14 @@ impl Binlog {
 
     /// Closes the current file and starts the next.
     pub fn rotate(&self) -> BoxFuture<'_, Result<(), SqlError>> {
-        Box::pin(async move { self.catch_up(self.catch_up(0).await?.file.number).await.map(drop) })
+        Box::pin(async move {
+            if !self.is_enabled() {
+                return Err(disabled());
+            }
+            let flush = self.services.current_ts().await?.into_inner();
+            self.store.request(Requests { flush, ..Requests::default() }).await?;
+            self.catch_up(self.catch_up(0).await?.file.number).await.map(drop)
+        })
     }
 
     /// Creates an empty log in place of the one named `replaced`.
@@ -179,7 +186,7 @@ impl Binlog {
             return Err(disabled());
         }
         let (now, mut published) = (self.services.current_ts().await?, self.progress.published.subscribe());
-        self.store.request(now, close_file).await?;
+        self.store.request(Requests { resolve: now.into_inner(), close_file, flush: 0 }).await?;
         self.progress.wake.notify_one();
         let (mut resolved, mut advanced) = (0, Instant::now());
         loop {

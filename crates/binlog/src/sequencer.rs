@@ -102,7 +102,8 @@ impl Sequencer<'_> {
     async fn round(&mut self, store: &Store) -> Result<(), SqlError> {
         let (requests, file_bytes_max) = (store.requests().await?, setting(self.services, "max_binlog_size"));
         self.writer.encoder.server_id = setting(self.services, "server_id") as u32;
-        self.writer.is_flushing = requests.close_file == self.writer.head.file.number;
+        self.writer.is_flushing =
+            requests.flush > self.writer.head.resolved || requests.close_file == self.writer.head.file.number;
         let resolved = loop {
             let event = self.stream.next_now().await.map_err(failure)?;
             let (encoder, unpublished) = (&self.writer.encoder, self.writer.unpublished_bytes());

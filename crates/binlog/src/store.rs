@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tidewater_codec::{Key, StartTs, TimeStamp, feed::binlog_range};
+use tidewater_codec::{Key, StartTs, feed::binlog_range};
 use tidewater_statement::error::from_txn;
 use tidewater_txn::{Snapshot, Transaction, TxnClient, TxnError, TxnKind, TxnOptions};
 use tidewater_types::{ErrorCode, ErrorDefinition, SqlError};
@@ -53,6 +53,9 @@ pub(crate) struct Requests {
     pub resolve: u64,
     /// The file with this number should be closed.
     pub close_file: u64,
+    /// The head should reach this timestamp even if that uses the disk reserve.
+    #[serde(default)]
+    pub flush: u64,
 }
 
 /// A position between transactions, and the GTID that follows.
@@ -170,16 +173,20 @@ impl Store {
         Ok(get(&self.0.snapshot(Snapshot::LATEST), b'r').await?.unwrap_or_default())
     }
 
-    pub(crate) async fn request(&self, resolve: TimeStamp, close_file: u64) -> Result<(), SqlError> {
+    pub(crate) async fn request(&self, wanted: Requests) -> Result<(), SqlError> {
         loop {
             let mut txn = self.begin().await?;
             let known: Requests = get(txn.snapshot(), b'r').await?.unwrap_or_default();
-            if known.resolve >= resolve.into_inner() && known.close_file >= close_file {
+            if known.resolve >= wanted.resolve
+                && known.close_file >= wanted.close_file
+                && known.flush >= wanted.flush
+            {
                 return Ok(());
             }
             let requests = Requests {
                 resolve: txn.start_ts().into_inner(),
-                close_file: close_file.max(known.close_file),
+                close_file: wanted.close_file.max(known.close_file),
+                flush: wanted.flush.max(known.flush),
             };
             put(&mut txn, key(b'r', &[]), &requests)?;
             if try_commit(txn).await? {

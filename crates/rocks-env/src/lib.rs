@@ -8,10 +8,12 @@
 //! * A file whose header was torn by a crash reads as one that was never written.
 
 mod env;
+mod options;
 
 #[doc(hidden)]
 pub mod internal {
     //! Items that only Tidewater's crates use.
 
     pub use crate::env::configure;
+    pub use crate::options::options_for;
 }

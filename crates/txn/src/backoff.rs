@@ -137,6 +137,11 @@ impl Backoff {
         self.attempts[kind.index()]
     }
 
+    /// Counts the time of an attempt that failed before this patience was created.
+    pub(crate) fn having_waited(self, waited: Duration) -> Self {
+        Self { waited, ..self }
+    }
+
     /// Counts an attempt that needs no pause.
     pub(crate) fn note(&mut self, kind: Pause) {
         self.attempts[kind.index()] += 1;

@@ -119,8 +119,11 @@ impl Cluster {
                     return Ok(timestamp);
                 }
                 Err(error) => {
-                    let left = self.config.patience.timestamp.saturating_sub(started.elapsed());
-                    let backoff = backoff.get_or_insert_with(|| Box::new(self.backoff(left)));
+                    let backoff = backoff.get_or_insert_with(|| {
+                        Box::new(
+                            self.backoff(self.config.patience.timestamp).having_waited(started.elapsed()),
+                        )
+                    });
                     Box::pin(self.pause_for_pd(backoff, error)).await?;
                 }
             }

@@ -44,7 +44,12 @@ enum Action {
 
 pub(super) async fn list(client: &Client, options: &ListOptions) -> anyhow::Result<Answer> {
     let path = if options.all { "stores?state=Up,Offline,Tombstone" } else { "stores" };
-    let page = client.get(path).await?;
+    let mut page = client.get(path).await?;
+    // Release 0.1.1 has no status.
+    if let Ok(status) = client.get("cluster/health").await {
+        let stores = page.get_mut("stores").and_then(Value::as_array_mut).into_iter().flatten();
+        stores.for_each(|store| correct(store, &status));
+    }
     let mut table = Table::new(&[
         "#id",
         "address",
@@ -83,6 +88,29 @@ pub(super) async fn list(client: &Client, options: &ListOptions) -> anyhow::Resu
         ]);
     }
     Ok(Answer::Page(page, table.to_text()))
+}
+
+/// Replaces what PD concludes from the heartbeats of a store with the result of its survey, which is more recent.
+fn correct(store: &mut Value, status: &Value) {
+    let Some(surveyed) = items(status, "/stores").find(|surveyed| surveyed["id"] == store["store"]["id"])
+    else {
+        return;
+    };
+    let is_up = surveyed["state"] == "up";
+    let state = match field(store, "/store/state_name").as_str() {
+        "Up" if !is_up => "Disconnected".to_owned(),
+        "Disconnected" | "Down" if is_up => "Up".to_owned(),
+        state => state.to_owned(),
+    };
+    for (path, value) in [
+        ("/store/state_name", state.into()),
+        ("/status/is_alive", is_up.into()),
+        ("/status/leader_count", surveyed["leaders"].clone()),
+    ] {
+        if let Some(known) = store.pointer_mut(path) {
+            *known = value;
+        }
+    }
 }
 
 pub(super) async fn run(client: &Client, options: StoreOptions) -> anyhow::Result<Answer> {

@@ -179,8 +179,8 @@ impl Drop for RocksEngine {
 }
 
 fn database_options(path: &Path, config: &RocksConfig, state: RocksState) -> Result<Options, EngineError> {
-    let mut options = Options::default();
-    set_encryption(&mut options, path)?;
+    let mut options =
+        tidewater_rocks_env::internal::options_for(path).map_err(io_failed("open the database"))?;
     options.set_max_background_jobs(config.background_jobs);
     options.set_max_open_files(config.open_files_max);
     options.set_max_total_wal_size(config.wal_bytes_max);

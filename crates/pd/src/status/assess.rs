@@ -313,7 +313,7 @@ impl Condition {
         match self {
             Self::Down => "is down or disconnected",
             Self::Unknown => "has not reported yet",
-            Self::Behind => "has not caught up",
+            Self::Behind => "is not known to be up to date",
             Self::Full => "has a full disk",
             Self::Current => "is up to date",
         }

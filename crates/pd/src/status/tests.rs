@@ -296,7 +296,7 @@ fn parts_are_selected_by_id_name_address_or_host_and_the_verdict_names_the_obsta
     assert_eq!(
         verdict.reason,
         "3 regions (0, 1, 2) would have no majority: store 4 is down or disconnected; \
-         PD would have no majority: member pd-2 has not caught up"
+         PD would have no majority: member pd-2 is not known to be up to date"
     );
 }
 

@@ -121,8 +121,8 @@ fn open_read_only(path: &Path, state: RocksState) -> Result<DB, DeviceError> {
 }
 
 fn database_options(path: &Path, state: RocksState) -> Result<Options, DeviceError> {
-    let mut options = Options::default();
-    tidewater_rocks_env::internal::configure(&mut options, path).map_err(DeviceError::from_io("open"))?;
+    let mut options =
+        tidewater_rocks_env::internal::options_for(path).map_err(DeviceError::from_io("open"))?;
     options.create_if_missing(state == RocksState::Empty);
     options.set_log_level(LogLevel::Warn);
     options.set_keep_log_file_num(3);

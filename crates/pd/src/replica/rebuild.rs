@@ -32,6 +32,8 @@ use report::Report;
 
 /// The same as in PD's `pd-recover`.
 const ID_MARGIN: u64 = 100_000_000;
+/// Without a member, the margins of earlier recoveries are unknown unless the stores have used IDs above them.
+const REBUILT_ID_MARGIN: u64 = 10 * ID_MARGIN;
 /// Covers the lost leader's timestamp window and the difference of its clock.
 const TIMESTAMP_MARGIN: Duration = Duration::from_secs(30);
 /// Watchers of the key store continue after the last revision that they saw.
@@ -349,7 +351,8 @@ fn add_stores(
     report.version = cluster.version;
 
     let highest = stores.iter().map(highest_id).chain(lost.iter().copied()).max().unwrap_or(0);
-    report.id_bound = raise(after, records::ID_BOUND, |_| highest.saturating_add(ID_MARGIN))?;
+    let margin = if report.is_from_stores { REBUILT_ID_MARGIN } else { ID_MARGIN };
+    report.id_bound = raise(after, records::ID_BOUND, |_| highest.saturating_add(margin))?;
     let now_ms = now_micros.unsigned_abs() / 1000;
     let newest_ms =
         stores.iter().map(|store| TimeStamp::new(store.newest_ts).physical_ms()).fold(now_ms, u64::max);

@@ -129,7 +129,7 @@ fn describe(status: &Status) -> String {
     while let Some(error) = source {
         // Several layers repeat the words of their source.
         let words = error.to_string();
-        if !text.ends_with(&words) {
+        if !text.contains(&words) {
             text = format!("{text}: {words}");
         }
         source = error.source();

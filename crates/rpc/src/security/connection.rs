@@ -32,14 +32,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
         if self.denial.as_mut().is_some_and(|denial| denial.as_mut().poll(cx).is_ready()) {
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, PEER_REMOVED)));
         }
-        // With TLS 1.3, a client learns only from its first read that its certificate was refused.
+        // With TLS 1.3, a client learns only after the handshake that its certificate was refused.
         Pin::new(&mut self.stream).poll_read(cx, buf).map_err(explain)
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, buf)
+        Pin::new(&mut self.stream).poll_write(cx, buf).map_err(explain)
     }
 
     fn poll_write_vectored(
@@ -47,7 +47,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
+        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs).map_err(explain)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -55,7 +55,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        Pin::new(&mut self.stream).poll_flush(cx).map_err(explain)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -35,8 +35,7 @@ const LINGER: Duration = Duration::from_secs(1);
 const DISCARDED_BYTES_MAX: u64 = 1 << 20;
 /// The first byte of a TLS connection. No HTTP request starts with it.
 const HANDSHAKE_RECORD: u8 = 0x16;
-const TLS_REQUIRED: &[u8] = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 64\r\n\r\n\
-    this port requires TLS and a client certificate of the cluster.\n";
+const TLS_REQUIRED: &str = "this port requires TLS and a client certificate of the cluster";
 
 type Accepted = Connection<TlsStream<TcpStream>>;
 
@@ -144,8 +143,20 @@ impl Policy {
     }
 }
 
+/// Tells a client without TLS why it is refused, in its version of HTTP.
 async fn require_tls(mut stream: TcpStream) -> io::Result<()> {
-    stream.write_all(TLS_REQUIRED).await?;
+    let mut method = [0; 3];
+    stream.read_exact(&mut method).await?;
+    let length = TLS_REQUIRED.len();
+    let header = if &method == b"PRI" {
+        // An empty SETTINGS frame, and a GOAWAY frame for no stream with INADEQUATE_SECURITY (RFC 9113, section 6.8).
+        let settings: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
+        [settings, &[0, 0, 8 + length as u8, 7, 0, 0, 0, 0, 0], &[0, 0, 0, 0, 0, 0, 0, 12]].concat()
+    } else {
+        format!("HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n")
+            .into_bytes()
+    };
+    stream.write_all(&[&header[..], TLS_REQUIRED.as_bytes()].concat()).await?;
     close(stream).await
 }
 

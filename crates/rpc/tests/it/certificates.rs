@@ -210,6 +210,9 @@ async fn refused_clients_learn_the_reason() {
     server.expect(&Files::node(&authority, 2, now() - DAY * 400), "our certificate has expired").await;
     deny_nodes(&files.security, &[NodeId(2)]).unwrap();
     server.expect(&Files::node(&authority, 2, now()), "this node was removed").await;
+    let error =
+        peer(&server.address, &Security::default()).call("wait", Default::default()).await.err().unwrap();
+    assert!(error.to_string().contains("requires TLS"), "{error}");
     let plain = request(server.connect().await).await.unwrap();
     let (head, body) = plain.split_once("\r\n\r\n").unwrap();
     assert!(

@@ -211,9 +211,10 @@ fn status_text(status: &ClusterStatus) -> String {
         );
     }
     lines.push(format!(
-        "\nCluster version {}; {} regions: {} unavailable, {} under-replicated, {} unknown\n",
+        "\nCluster version {}; {} {}: {} unavailable, {} under-replicated, {} unknown\n",
         status.cluster_version,
         regions.total,
+        if regions.total == 1 { "region" } else { "regions" },
         regions.unavailable.count,
         regions.under_replicated.count,
         regions.unknown.count

@@ -133,7 +133,7 @@ pub(super) async fn run(client: &Client, options: StoreOptions) -> anyhow::Resul
             let status = client.get("cluster/health").await.unwrap_or_default();
             if let Some(count @ 1..) = status["regions"]["unavailable"]["count"].as_u64() {
                 eprintln!(
-                    "warning: {count} regions are unavailable, and PD cannot replace their replicas. If a majority \
+                    "warning: PD cannot replace the replicas of unavailable regions (there are {count}). If a majority \
                      of them is lost, see `tidewater recover --help` and docs/operations/disasters.md"
                 );
             }

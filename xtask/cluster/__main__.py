@@ -1,6 +1,7 @@
 """Runs scenarios on clusters of real processes, each machine in a network namespace, under a checked load."""
 
 import argparse
+import signal
 import time
 from pathlib import Path
 
@@ -27,6 +28,8 @@ def main() -> None:
     parser.add_argument("--only", nargs="+", choices=SCENARIOS, default=list(SCENARIOS), help="the scenarios to run")
     options = parser.parse_args()
     network.isolate()
+    # Ends the nodes too.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     for name in options.only:
         print(name, flush=True)
         started = time.monotonic()

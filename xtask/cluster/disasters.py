@@ -5,8 +5,7 @@ import shutil
 from collections.abc import Callable
 from datetime import datetime
 
-from upgrade.load import Load
-
+from .bank import Bank
 from .nodes import Cluster, Member
 
 
@@ -26,8 +25,9 @@ def recover(node: Member, *arguments: str) -> str:
 def lose_nodes(cluster: Cluster) -> None:
     """Two of three nodes are lost, after they have committed without the third."""
     first, second, survivor = cluster.form()
-    with Load([first]) as load:
-        load.await_progress()
+    with Bank([first]) as load:
+        for _ in range(5):
+            load.await_progress()
         survivor.machine.cut_off([first.machine, second.machine])
         load.await_progress()
         first.lose()
@@ -35,9 +35,10 @@ def lose_nodes(cluster: Cluster) -> None:
         load.stopped.set()
         survivor.stop()
         survivor.machine.reconnect()
-        times = re.findall(r"commits after (\S+) may be missing", recover(survivor, "node"))
-        horizon = min(datetime.fromisoformat(time).timestamp() for time in times)
+        plan = recover(survivor, "node")
         for table, commits in load.acknowledged.items():
+            times = re.findall(rf"test\.{table}\b.*commits after (\S+) may be missing", plan)
+            horizon = min(datetime.fromisoformat(time).timestamp() for time in times)
             load.acknowledged[table] = {row: time for row, time in commits.items() if time <= horizon}
             print(f"  {len(commits) - len(load.acknowledged[table])} of {len(commits)} rows of {table} may be missing")
         survivor.start()
@@ -50,7 +51,7 @@ def lose_nodes(cluster: Cluster) -> None:
 
 def lose_members(cluster: Cluster, count: int, repair: Callable[[list[Member]], object]) -> None:
     nodes = cluster.form()
-    with Load(nodes) as load:
+    with Bank(nodes) as load:
         load.await_progress()
         for node in nodes:
             node.kill()

@@ -4,9 +4,9 @@ import shutil
 import time
 
 import pymysql
-from upgrade.load import Load
 from upgrade.nodes import Endpoint
 
+from .bank import Bank
 from .nodes import Cluster
 
 ACCESS_DENIED, DEADLOCK = 1045, 1213
@@ -34,7 +34,7 @@ def form(cluster: Cluster) -> None:
 
 def partition(cluster: Cluster) -> None:
     nodes = cluster.form()
-    with Load(nodes) as load:
+    with Bank(nodes) as load:
         for node in nodes:
             others = [other for other in nodes if other is not node]
             load.await_progress()
@@ -49,7 +49,7 @@ def partition(cluster: Cluster) -> None:
 
 def kill(cluster: Cluster) -> None:
     nodes = cluster.form()
-    with Load(nodes) as load:
+    with Bank(nodes) as load:
         for victims in [*([node] for node in nodes), nodes]:
             load.await_progress()
             for node in victims:
@@ -66,7 +66,7 @@ def kill(cluster: Cluster) -> None:
 def replace(cluster: Cluster) -> None:
     """The first machine is lost, the second changes its address, and the third is removed while it runs."""
     first, second, third = cluster.form()
-    with Load([second]) as load:
+    with Bank([second]) as load:
         load.await_progress()
         first.lose()
         fourth = cluster.join(second)
@@ -90,7 +90,7 @@ def stale(cluster: Cluster) -> None:
     """A node returns on an earlier copy of its directory while the only other node with all commits is down."""
     first, second, third = cluster.form()
     copy = cluster.root / "snapshot"
-    with Load([first]) as load:
+    with Bank([first]) as load:
         load.await_progress()
         third.stop()
         shutil.copytree(third.data, copy)
@@ -116,7 +116,7 @@ def stale(cluster: Cluster) -> None:
 
 def rolling(cluster: Cluster) -> None:
     nodes = cluster.form("--drain-wait=4s")
-    with Load([cluster.balance()], lifetime=1) as load:
+    with Bank([cluster.balance()], lifetime=1) as load:
         for node in nodes:
             load.await_progress()
             node.run("cluster", "can-stop", "--wait=5m")

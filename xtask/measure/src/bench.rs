@@ -122,6 +122,8 @@ enum What {
     Vectors,
     /// TPC-H queries 6 and 1 on a Parquet file beside DuckDB, and peak memory, at the scale and at ten times the scale.
     Files,
+    /// sysbench read/write and TPC-H with encryption at rest, relative to a server without it.
+    Encryption,
     /// TPC-H without columnar replicas beside MariaDB. Results are compared.
     TpchRows,
     /// Microseconds that statements of many shapes take to be planned.
@@ -166,6 +168,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         What::Groups => analytics::run("groups", &options, &program()?),
         What::Vectors => analytics::run("vectors", &options, &program()?),
         What::Files => analytics::run("files", &options, &program()?),
+        What::Encryption => analytics::run("encryption", &options, &program()?),
         What::Recorded => recorded::run(&options, &program()?),
         _ if !options.script_options.is_empty() => {
             anyhow::bail!("this benchmark takes no options after `--`")

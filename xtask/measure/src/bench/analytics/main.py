@@ -5,6 +5,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+import encryption
 import files
 import groups
 import htap
@@ -29,6 +30,9 @@ def run(options: Options, folder: Path) -> list[str]:
             import vector_search
 
             vector_search.run(options.program, folder, options.rows, options.runs)
+            return []
+        case "encryption":
+            encryption.run(tpch, options, folder)
             return []
         case "files":
             return files.run(tpch, options, folder)

@@ -4,6 +4,7 @@ import argparse
 from dataclasses import dataclass
 from pathlib import Path
 
+BENCHMARKS = ("tpch", "tpcds", "clicks", "growth", "mpp", "htap", "groups", "vectors", "files", "encryption")
 PHASES = ("rest", "size", "writes", "restart", "plans")
 
 
@@ -45,7 +46,7 @@ def numbers(text: str) -> list[int]:
 def parse() -> Options:
     parser = argparse.ArgumentParser(description="Benchmarks of columnar replicas and MPP.")
     add = parser.add_argument
-    add("benchmark", choices=["tpch", "tpcds", "clicks", "growth", "mpp", "htap", "groups", "vectors", "files"])
+    add("benchmark", choices=BENCHMARKS)
     add("--program", type=Path, required=True, help="the tidewater binary")
     add("--generator", type=Path, help="the xtask-measure binary, which generates TPC-H")
     add("--scale", type=float, default=0.1, help="scale factor of newly generated data")
@@ -63,7 +64,7 @@ def parse() -> Options:
     add("--memory-mib", type=positive, help="memory limit of both systems (growth: 4096)")
     add("--no-replicas", action="store_true", help="do not request columnar replicas")
     parser.add_argument_group("mpp").add_argument("--stores", type=numbers, default=[1, 2, 4], help="default: 1,2,4")
-    add = parser.add_argument_group("htap, groups").add_argument
+    add = parser.add_argument_group("htap, groups, encryption").add_argument
     add("--seconds", type=positive, default=10, help="of each sysbench run")
     add("--turns", type=positive, default=1, help="how often the compared runs alternate")
     add("--tables", type=positive, default=4)
@@ -78,6 +79,6 @@ def parse() -> Options:
         parser.error("mpp does not take --phases")
     if options.benchmark == "files" and (options.phases or options.queries or options.explain or options.memory_mib):
         parser.error("files takes only --runs, --timeout, --set and --data")
-    if options.benchmark in ("htap", "groups", "vectors") and (options.data or options.phases):
+    if options.benchmark in ("htap", "groups", "vectors", "encryption") and (options.data or options.phases):
         parser.error(f"{options.benchmark} takes neither --data nor --phases")
     return options

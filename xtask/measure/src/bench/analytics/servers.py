@@ -95,7 +95,7 @@ class Process:
         with self.log.open("a") as log:
             self.child = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         try:
-            # A server binds its port briefly to test it, before it opens its data.
+            # Release 0.1.1 binds its port briefly to test it, before it opens its data.
             for _ in range(2):
                 time.sleep(0.1)
                 wait_until("the server to start", self._listens, 120)

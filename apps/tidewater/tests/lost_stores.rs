@@ -58,7 +58,7 @@ async fn one_store_of_three_continues_after_a_recovery() {
 
     tidewater(&make_report).unwrap();
     let shown = tidewater(&make_plan).unwrap();
-    assert!(shown.contains("index n of test.t: commits "), "{shown}");
+    assert!(shown.contains("test.t (rows, index n): commits "), "{shown}");
     assert!(tidewater(&apply[..6]).unwrap().contains("Nothing was changed"));
     for _ in 0..2 {
         tidewater(&apply).unwrap();

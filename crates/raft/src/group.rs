@@ -600,7 +600,9 @@ impl Group {
         let status = self.status();
         let is_known =
             status.membership.members.is_empty() || status.membership.members.contains_key(&from_peer);
-        if !is_known && status.leader.is_some() {
+        // A candidate with a newer log may have joined in entries that this member has missed, and may need its vote.
+        let is_ahead = request.last_log_id > self.raft.data_metrics().borrow_watched().last_log;
+        if !is_known && !is_ahead && status.leader.is_some() {
             return refusal(
                 Reason::SenderRemoved,
                 format!("peer {from_peer} is not a member of group {}", self.id),

@@ -11,6 +11,7 @@ use tidewater_kv::{Loss, StoreSurvey};
 /// What the keys of database and table definitions start with.
 pub(crate) const KEY_PREFIX: &[u8] = b"mDB";
 pub(crate) const ANY_TABLE: &str = "changes to any table";
+pub(crate) const METADATA: &str = "schema metadata (definitions, counters, global variables)";
 pub(crate) const RAW_KEYS: &str = "keys of the raw key-value API";
 
 type Values = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -88,26 +89,26 @@ impl Schema {
         }
     }
 
-    /// The name and the key ranges of the schema itself, and of the rows and indexes of each table.
-    pub(crate) fn objects(&self) -> Vec<(String, Vec<Range<Key>>)> {
-        let metadata = "schema metadata (definitions, counters, global variables)";
-        let mut objects = vec![(metadata.to_owned(), vec![metadata_range()])];
+    /// The rows and each index of every table: the table's name, that of the part, and its key ranges.
+    pub(crate) fn parts(&self) -> Vec<(String, String, Vec<Range<Key>>)> {
+        let mut parts = Vec::new();
         for table in self.tables.values().filter(|table| !table.info.is_view()) {
-            let (name, parts) = (self.name_of(table), table.info.all_physical_tables());
-            let rows = parts.iter().map(|part| physical_key::row_range(*part));
-            objects.push((format!("rows of {name}"), rows.collect()));
+            let (name, physical) = (self.name_of(table), table.info.all_physical_tables());
+            let rows = physical.iter().map(|id| physical_key::row_range(*id));
+            parts.push((name.clone(), "rows".to_owned(), rows.collect()));
             for index in &table.info.indices {
-                let entries = parts.iter().map(|part| physical_key::index_range(*part, index.id));
-                objects.push((format!("index {} of {name}", index.name), entries.collect()));
+                let entries = physical.iter().map(|id| physical_key::index_range(*id, index.id));
+                parts.push((name.clone(), format!("index {}", index.name), entries.collect()));
             }
         }
-        objects
+        parts
     }
 
     /// Names everything whose key range `is_lost`.
     pub(crate) fn describe(&self, is_lost: impl Fn(&Range<Key>) -> bool) -> Vec<String> {
-        let lost = self.objects().into_iter().filter(|(_, ranges)| ranges.iter().any(&is_lost));
-        let mut affected: Vec<_> = lost.map(|(name, _)| name).collect();
+        let mut affected = Vec::from_iter(is_lost(&metadata_range()).then(|| METADATA.to_owned()));
+        let lost = self.parts().into_iter().filter(|(.., ranges)| ranges.iter().any(&is_lost));
+        affected.extend(lost.map(|(table, part, _)| format!("{part} of {table}")));
         if affected.is_empty() && is_lost(&(Key::default()..Key::default())) {
             affected.push("keys of no known table (dropped tables, or the key-value API)".to_owned());
         }

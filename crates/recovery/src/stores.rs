@@ -36,10 +36,11 @@ struct Contents {
     problems: Vec<String>,
 }
 
-/// The rows of a table, an index, or the schema.
+/// The rows of a table, or one of its indexes.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Object {
-    name: String,
+    table: String,
+    part: String,
     ranges: Vec<KeyRange>,
 }
 
@@ -121,7 +122,9 @@ impl StoresPlan {
         let (mut contents, mut seen) = (Contents::default(), BTreeSet::new());
         for Contents { objects, problems } in all {
             let affected = objects.into_iter().filter(|object| this.losses(&object.ranges).next().is_some());
-            contents.objects.extend(affected.filter(|object| seen.insert(object.name.clone())));
+            contents
+                .objects
+                .extend(affected.filter(|object| seen.insert((object.table.clone(), object.part.clone()))));
             contents.problems.extend(problems);
         }
         this.contents = contents;

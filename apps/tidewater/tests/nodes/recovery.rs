@@ -27,10 +27,7 @@ async fn the_last_node_continues_after_one_command_and_others_join_it() {
 
     let data = survivor.data.to_str().unwrap().to_owned();
     let plan = tidewater(&["recover", "node", "--data", &data]).unwrap();
-    assert!(
-        plan.contains("rows of test.t: commits after ") && plan.contains("Nothing was changed"),
-        "{plan}"
-    );
+    assert!(plan.contains("test.t (rows") && plan.contains("Nothing was changed"), "{plan}");
     for _ in 0..2 {
         tidewater(&["recover", "node", "--data", &data, "--apply"]).unwrap();
     }

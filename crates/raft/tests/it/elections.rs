@@ -8,7 +8,7 @@ use tidewater_proto::raftpb::{self, request::Body};
 use tidewater_raft::Transport;
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{Cluster, Fate, GROUP, Wire, restless};
+use super::cluster::{Cluster, Fate, GROUP, Wire, peer, restless};
 
 /// Has a store say something that is for no group, now and for as long as the cluster lives.
 fn keep_talking(cluster: &Cluster, from_store: u64) {
@@ -65,4 +65,23 @@ async fn a_member_that_has_stopped_is_replaced_though_its_store_lives() {
     let new = || others.iter().any(|store| cluster.group(*store).has_lease()).then_some(());
     cluster.wait("nobody leads", new).await;
     assert!(since.elapsed() < Duration::from_secs(2), "{:?}", since.elapsed());
+}
+
+/// The laggard still follows the dead leader, and does not know the only other voter.
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_voter_that_has_missed_a_change_elects_the_new_member() {
+    let mut cluster = Cluster::start(3, restless()).await;
+    cluster.put("a").await;
+    let leader = cluster.leader().await;
+    let others: Vec<_> = (1..=3).filter(|store| *store != leader).collect();
+    let (laggard, leaver) = (others[0], others[1]);
+    cluster.add_store(4);
+    cluster.open(4).await;
+    cluster.isolate(laggard, true);
+    cluster.group(leader).add_learner(peer(4), 4).await.unwrap();
+    cluster.group(leader).change_voters([peer(4)], [peer(leaver)]).await.unwrap();
+    cluster.kill(leader).await;
+    cluster.kill(leaver).await;
+    cluster.isolate(laggard, false);
+    assert_eq!(cluster.leader().await, 4);
 }

@@ -56,9 +56,11 @@ impl<'p> StoreDirectory<'p> {
     /// Reads all data. Also returns its newest timestamp.
     pub(super) fn scan(&self) -> Result<(Contents, u64), RecoveryError> {
         let survey = OfflineStore::open(self.0.join("kv"))?.survey(KEY_PREFIX, None)?;
-        let objects = Schema::of_store(&survey).objects().into_iter();
-        let objects =
-            objects.map(|(name, ranges)| Object { name, ranges: ranges.iter().map(encode_range).collect() });
+        let objects = Schema::of_store(&survey).parts().into_iter().map(|(table, part, ranges)| Object {
+            table,
+            part,
+            ranges: ranges.iter().map(encode_range).collect(),
+        });
         let problems = survey.problems.into_iter().map(|problem| problem.description);
         Ok((
             Contents { objects: objects.collect(), problems: problems.collect() },

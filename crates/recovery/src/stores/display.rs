@@ -1,16 +1,18 @@
 //! The text of a plan.
 
-use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fmt;
 
 use tidewater_codec::TimeStamp;
-use tidewater_kv::internal::forced::Loss;
+use tidewater_kv::internal::forced::{KeyRange, Loss, NewRegion};
 
-use super::StoresPlan;
+use super::{Object, StoresPlan};
 use crate::report::printable;
+use crate::schema::{METADATA, encode_range, metadata_range};
 
 const CONSEQUENCES: &str = "\
-Each time is that of the last write that has survived in a range. A range that was not written later has lost nothing.
+Each time is that of the last write that has survived in a range. An idle range has no write in its surviving log.
+A range that was not written later has lost nothing.
 
 After applying the plan to every survivor:
   1. Start PD and the survivors, and restart all SQL nodes. Keep applications disconnected.
@@ -22,31 +24,77 @@ After applying the plan to every survivor:
      commits that the cluster has lost.
 ";
 
-/// Higher is worse.
-fn severity(loss: Loss) -> (u8, Reverse<u64>) {
-    match loss {
-        Loss::Nothing => (0, Reverse(0)),
-        Loss::After(ts) => (1, Reverse(ts)),
-        Loss::Damaged => (2, Reverse(0)),
-        _ => (3, Reverse(0)),
-    }
-}
+const SYSTEM_TABLES: &str = "system tables (accounts, grants, statistics)";
 
-fn describe(loss: Loss) -> String {
-    match loss {
-        Loss::Nothing => "no commit is missing".to_owned(),
-        Loss::After(ts) => match jiff::Timestamp::from_millisecond(TimeStamp::new(ts).physical_ms() as i64) {
-            Ok(time) if ts != 0 => format!("commits after {time:.3} may be missing"),
-            _ => "commits may be missing; the surviving log has none".to_owned(),
-        },
-        Loss::Damaged => "ONLY A DAMAGED REPLICA HAS SURVIVED; any data may be wrong or missing".to_owned(),
-        _ => "NO REPLICA HAS SURVIVED; the data is lost".to_owned(),
+/// Summarizes what some regions may lack.
+fn describe<'p>(regions: impl Iterator<Item = &'p NewRegion>) -> String {
+    let losses: Vec<_> = regions.map(|region| region.loss).filter(|loss| *loss != Loss::Nothing).collect();
+    let times = losses.iter().filter_map(|loss| match loss {
+        Loss::After(ts @ 1..) => {
+            jiff::Timestamp::from_millisecond(TimeStamp::new(*ts).physical_ms() as i64).ok()
+        }
+        _ => None,
+    });
+    let mut clauses = Vec::new();
+    if losses.contains(&Loss::Everything) {
+        clauses.push("DATA IS LOST in a range without a surviving replica".to_owned());
     }
+    if losses.contains(&Loss::Damaged) {
+        clauses.push("DATA MAY BE WRONG in a range that has only a damaged replica".to_owned());
+    }
+    clauses.extend(times.min().map(|time| format!("commits after {time:.3} may be missing")));
+    if losses.contains(&Loss::After(0)) {
+        clauses.push("commits to an idle range may be missing".to_owned());
+    }
+    if clauses.is_empty() { "no commit is missing".to_owned() } else { clauses.join("; ") }
 }
 
 fn list(ids: impl Iterator<Item = u64>) -> String {
     let ids: Vec<_> = ids.map(|id| id.to_string()).collect();
     if ids.is_empty() { "none".to_owned() } else { ids.join(", ") }
+}
+
+impl StoresPlan {
+    fn write_ranges(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_alike = |one: &NewRegion, next: &NewRegion| {
+            one.range.end == next.range.start && (one.store_id, one.loss) == (next.store_id, next.loss)
+        };
+        writeln!(f, "Key ranges that get new regions with one replica:")?;
+        for regions in self.plan.regions.chunk_by(is_alike) {
+            let (first, last) = (&regions[0], &regions[regions.len() - 1]);
+            writeln!(
+                f,
+                "  {} on store {}",
+                KeyRange::new(&first.range.start, &last.range.end),
+                first.store_id
+            )?;
+            writeln!(f, "    {}", describe(regions.iter()))?;
+        }
+        Ok(())
+    }
+
+    /// Parts of a table that have the same loss share a line.
+    fn write_tables(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (mut lines, mut system) = (BTreeMap::<_, Vec<&str>>::new(), Vec::new());
+        for Object { table, part, ranges } in &self.contents.objects {
+            match table.starts_with("mysql.") {
+                true => system.extend_from_slice(ranges),
+                false => lines.entry((table, describe(self.losses(ranges)))).or_default().push(part),
+            }
+        }
+        let lines =
+            lines.into_iter().map(|((table, loss), parts)| format!("{table} ({}): {loss}", parts.join(", ")));
+        let mut lines: Vec<_> = lines.collect();
+        for (name, ranges) in [(METADATA, vec![encode_range(&metadata_range())]), (SYSTEM_TABLES, system)] {
+            if self.losses(&ranges).next().is_some() {
+                lines.push(format!("{name}: {}", describe(self.losses(&ranges))));
+            }
+        }
+        if !lines.is_empty() {
+            writeln!(f, "\nAffected data:")?;
+        }
+        lines.iter().try_for_each(|line| writeln!(f, "  {}", printable(line)))
+    }
 }
 
 impl fmt::Display for StoresPlan {
@@ -66,23 +114,8 @@ impl fmt::Display for StoresPlan {
             );
         }
         writeln!(f, "Every other store that holds replicas will be denied for good.\n")?;
-        for region in &plan.regions {
-            let source = region.source_id.map_or("empty".to_owned(), |id| format!("from region {id}"));
-            writeln!(f, "New region {} on store {}, {source}: {}", region.id, region.store_id, region.range)?;
-            writeln!(f, "  {}", describe(region.loss))?;
-        }
-        let worst = |ranges| self.losses(ranges).map(|region| region.loss).max_by_key(|loss| severity(*loss));
-        let objects = self.contents.objects.iter();
-        let mut affected: Vec<_> =
-            objects.filter_map(|object| Some((&object.name, worst(&object.ranges)?))).collect();
-        // Certain losses first, and then the tables that were in use last.
-        affected.sort_by_key(|(_, loss)| (Reverse(severity(*loss).0), severity(*loss).1));
-        if !affected.is_empty() {
-            writeln!(f, "\nAffected data:")?;
-        }
-        for (name, loss) in affected {
-            writeln!(f, "  {}: {}", printable(name), describe(loss))?;
-        }
+        self.write_ranges(f)?;
+        self.write_tables(f)?;
         if self.loses_schema() {
             writeln!(
                 f,

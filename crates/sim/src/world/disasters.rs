@@ -217,7 +217,7 @@ async fn lose_majority(world: &mut World, seed: u64, bug: Option<Bug>) -> Result
         reports.iter_mut().flat_map(|report| &mut report.replicas).for_each(|replica| replica.version = 1);
     }
     let plan = forced::plan(&reports).map_err(|error| finding(error.to_string()))?;
-    world.network.journal.note(format_args!("{reports:?}\n{plan:?}"));
+    world.network.journal.note(format_args!("{plan:?}"));
     for &index in survivors {
         let mut writes = rng.random_range(1..4);
         while !world.stores.apply_plan(index, &plan, writes, bug == Some(Bug::SkipLog)).await {

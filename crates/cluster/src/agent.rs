@@ -217,14 +217,14 @@ impl Agent {
     }
 
     async fn report(&self, registry: &Registry, own: Node) -> Result<()> {
-        if registry.node(own.id).is_some_and(|node| node.profile == own.profile && node.report == own.report)
-        {
+        let updated = |node: &Node| Node { token: node.token, is_leaving: node.is_leaving, ..own.clone() };
+        if registry.node(own.id).is_some_and(|node| *node == updated(node)) {
             return Ok(());
         }
         let report = |registry: &mut Registry| -> Result<()> {
             let is_denied = registry.denied.contains_key(&own.id);
             match registry.node_mut(own.id) {
-                Some(node) => (node.profile, node.report) = (own.profile.clone(), own.report.clone()),
+                Some(node) => *node = updated(node),
                 None if is_denied => {}
                 // The registry was restored from a copy that predates this node.
                 None => registry.nodes.push(own.clone()),

@@ -42,6 +42,7 @@ const JOIN_PAUSE: Duration = Duration::from_millis(250);
 pub struct NodeDirectory {
     files: Box<dyn Files>,
     id: NodeId,
+    is_encrypted: bool,
     /// Changes only after the corresponding file has been written.
     state: Mutex<State>,
 }
@@ -183,6 +184,7 @@ impl NodeDirectory {
         };
         let authorities = Bundle::from_pem(&files.read(AUTHORITIES)?)?;
         Ok(Arc::new(Self {
+            is_encrypted: files.is_encrypted()?,
             files,
             id,
             state: Mutex::new(State { file, authorities, certificate, authority }),
@@ -199,7 +201,11 @@ impl NodeDirectory {
             return Self::open_files(files);
         }
         let (key, authority) = (load_or_generate_key(&*files)?, Authority::create(now)?);
-        let node = Node { member: FIRST_MEMBER.to_owned(), ..Node::new(key.public_key(), profile.clone()) };
+        let node = Node {
+            member: FIRST_MEMBER.to_owned(),
+            is_encrypted: files.is_encrypted()?,
+            ..Node::new(key.public_key(), profile.clone())
+        };
         let certificate = authority.issue_for(node.id, key.public_key(), now, certificate_lifetime)?;
         let registry = Registry {
             format: FORMAT,
@@ -234,7 +240,11 @@ impl NodeDirectory {
         }
         let node_key = load_or_generate_key(&*files)?;
         let node = Node::new(node_key.public_key(), profile.clone());
-        let join = Join { secret: token.secret().to_vec(), profile: profile.clone() };
+        let join = Join {
+            secret: token.secret().to_vec(),
+            profile: profile.clone(),
+            is_encrypted: files.is_encrypted()?,
+        };
         let (request, authority) = (Request::new(node_key.public_key(), Some(join)), [token.authority()]);
         let mut asked = FuturesUnordered::new();
         for address in token.addresses() {
@@ -249,6 +259,11 @@ impl NodeDirectory {
                 Ok((_, None)) => reasons.push("the response is incomplete".to_owned()),
                 Err(ClusterError::Unavailable(reason)) => reasons.push(reason),
                 Err(error @ ClusterError::ForeignToken(_)) => foreign = Some(error),
+                Err(error @ ClusterError::Refused(Refusal::NotEncrypted)) => {
+                    // The cluster does not know this key, and a directory that has files cannot become encrypted.
+                    files.remove(NODE_KEY)?;
+                    return Err(error);
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -328,6 +343,7 @@ impl NodeDirectory {
         };
         Node {
             member: file.member.clone(),
+            is_encrypted: self.is_encrypted,
             report,
             ..Node::new(certificate.public_key(), file.profile.clone())
         }

@@ -39,6 +39,7 @@ pub(crate) struct Request {
 pub(crate) struct Join {
     pub(crate) secret: Vec<u8>,
     pub(crate) profile: Profile,
+    pub(crate) is_encrypted: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -82,7 +83,8 @@ impl Enrollment {
     }
 
     async fn join(&self, public_key: &[u8], join: Join) -> Result<Grant> {
-        let (node, token) = (Node::new(public_key, join.profile), Fingerprint::of(&join.secret));
+        let node = Node { is_encrypted: join.is_encrypted, ..Node::new(public_key, join.profile) };
+        let token = Fingerprint::of(&join.secret);
         let (link, now) = (&*self.link, now(&*self.clock));
         // Signing comes first, so that an invalid key consumes no use of the token.
         let mut current = records::load(link).await?.registry;

@@ -100,6 +100,11 @@ pub enum Refusal {
         /// The other node.
         node: NodeId,
     },
+    /// The node would store the data of an encrypted cluster in plain text.
+    #[error(
+        "every node of the cluster is encrypted; join with --encryption-key-file or --encryption-key-command"
+    )]
+    NotEncrypted,
     /// The request is malformed or exceeds a limit.
     #[error("the cluster rejected the request: {0}")]
     Invalid(String),

@@ -18,6 +18,7 @@ pub(crate) const PD_DIRECTORY: &str = "pd";
 /// A directory whose files are replaced atomically and durably. Names are relative to [`Self::root`].
 pub(crate) trait Files: Send + Sync {
     fn root(&self) -> &Path;
+    fn is_encrypted(&self) -> io::Result<bool>;
     fn exists(&self, name: &str) -> io::Result<bool>;
     fn read(&self, name: &str) -> io::Result<Vec<u8>>;
     fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
@@ -34,6 +35,10 @@ fn is_public(name: &str) -> bool {
 impl Files for DiskFiles {
     fn root(&self) -> &Path {
         &self.0
+    }
+
+    fn is_encrypted(&self) -> io::Result<bool> {
+        Ok(encryption::keyring(&self.0)?.is_some())
     }
 
     fn exists(&self, name: &str) -> io::Result<bool> {

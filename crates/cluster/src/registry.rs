@@ -42,6 +42,7 @@ pub(crate) struct Node {
     /// The token that admitted it. The node may repeat its request with it, even after the token has expired.
     pub(crate) token: Option<Fingerprint>,
     pub(crate) profile: Profile,
+    pub(crate) is_encrypted: bool,
     pub(crate) report: Report,
     pub(crate) is_leaving: bool,
 }
@@ -92,7 +93,16 @@ impl Node {
     pub(crate) fn new(public_key: &[u8], profile: Profile) -> Self {
         let id = NodeId::of(public_key);
         let (key, member) = (Fingerprint::of(public_key), format!("node-{id}"));
-        Self { id, key, member, token: None, profile, report: Report::default(), is_leaving: false }
+        Self {
+            id,
+            key,
+            member,
+            token: None,
+            profile,
+            is_encrypted: false,
+            report: Report::default(),
+            is_leaving: false,
+        }
     }
 }
 
@@ -145,6 +155,9 @@ impl Registry {
         match known {
             Some(known) if known.key == node.key => Ok(()),
             Some(_) => Err(Refusal::Invalid("another key has the same node ID".to_owned())),
+            None if !node.is_encrypted && self.nodes.iter().all(|other| other.is_encrypted) => {
+                Err(Refusal::NotEncrypted)
+            }
             None if self.nodes.len() >= NODES_MAX => {
                 Err(Refusal::Invalid(format!("a cluster can have at most {NODES_MAX} nodes")))
             }

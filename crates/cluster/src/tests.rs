@@ -118,6 +118,19 @@ fn a_refused_node_consumes_no_use_of_its_token() {
 }
 
 #[test]
+fn a_node_needs_encryption_once_all_others_have_it() {
+    let (mut registry, hash) = (registry(2), Fingerprint::of(b"secret"));
+    let expires_at = UNIX_EPOCH + Duration::from_secs(1);
+    registry.add_token(TokenRecord { hash, expires_at, uses_left: 1 }, UNIX_EPOCH).unwrap();
+    let plain = Node::new(b"new", profile("h3"));
+    registry.nodes[0].is_encrypted = true;
+    assert_eq!(registry.clone().admit(&plain, hash, UNIX_EPOCH), Ok(()));
+    registry.nodes[1].is_encrypted = true;
+    assert_eq!(registry.admit(&plain, hash, UNIX_EPOCH), Err(Refusal::NotEncrypted));
+    assert_eq!(registry.admit(&Node { is_encrypted: true, ..plain }, hash, UNIX_EPOCH), Ok(()));
+}
+
+#[test]
 fn a_dead_member_is_replaced_only_after_a_long_time_and_by_a_spare_node() {
     let plan = |nodes: u64, members: u64, long_silent: Vec<&'static str>| {
         let (registry, facts) = (registry(nodes), facts(nodes, &[3]));

@@ -359,6 +359,10 @@ impl Files for Host {
         Path::new("model")
     }
 
+    fn is_encrypted(&self) -> io::Result<bool> {
+        Ok(false)
+    }
+
     fn exists(&self, name: &str) -> io::Result<bool> {
         let world = self.lock();
         let machine = &world.machines[self.machine];

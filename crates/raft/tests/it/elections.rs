@@ -76,6 +76,7 @@ async fn a_voter_that_has_missed_a_change_elects_the_new_member() {
     let others: Vec<_> = (1..=3).filter(|store| *store != leader).collect();
     let (laggard, leaver) = (others[0], others[1]);
     cluster.add_store(4);
+    cluster.boot(4);
     cluster.open(4).await;
     cluster.isolate(laggard, true);
     cluster.group(leader).add_learner(peer(4), 4).await.unwrap();

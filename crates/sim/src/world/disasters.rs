@@ -13,7 +13,7 @@ use tidewater_kv::{Cf, IteratorOptions};
 use super::*;
 use crate::{Failure, simulate, supervise};
 
-const SEEDS: Range<u64> = 0..6;
+const SEEDS: Range<u64> = 0..9;
 /// A planted bug must show in one of so many seeds.
 const BUG_SEEDS: u64 = 40;
 
@@ -349,7 +349,7 @@ fn a_forced_recovery_loses_only_what_its_plan_reports() {
         println!("seed {seed}: {more:?}");
         covered.extend(more);
     }
-    assert!(covered.contains("a lost commit"), "{covered:?}");
+    assert!(covered.len() == 3, "{covered:?}");
 }
 
 #[test]

@@ -57,6 +57,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(30);
 
 /// Between two attempts to reach a driver that is not there yet.
 const WAIT_PAUSE: Duration = Duration::from_millis(200);
+/// A shorter wait is normal when PD starts at the same time.
+const WAIT_BEFORE_WARNING: Duration = Duration::from_secs(2);
 
 /// A client of the placement driver.
 pub struct GrpcPd {
@@ -125,7 +127,7 @@ impl GrpcPd {
         options: ChannelOptions,
         stop: &CancellationToken,
     ) -> Result<Option<Arc<Self>>, PdError> {
-        let mut is_told = false;
+        let (started, mut is_told) = (Instant::now(), false);
         loop {
             let connected = tokio::select! {
                 () = stop.cancelled() => return Ok(None),
@@ -136,7 +138,7 @@ impl GrpcPd {
                 Err(error @ PdError::Transport(_)) => error,
                 Err(error) => return Err(error),
             };
-            if !is_told {
+            if !is_told && started.elapsed() >= WAIT_BEFORE_WARNING {
                 tracing::warn!(%error, "waiting for the placement driver");
                 is_told = true;
             }

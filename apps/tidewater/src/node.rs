@@ -8,7 +8,7 @@ mod addresses;
 mod conversion;
 mod member;
 mod options;
-mod waiting;
+mod sql;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,13 +22,14 @@ use tidewater_disk::{DirectoryLock, create_private_directory};
 use tidewater_pd_server::Settings as PdSettings;
 use tidewater_rpc::Security;
 use tidewater_sql_server::internal::{Founding, Startup};
+use tidewater_store_server::internal::serve_on;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use self::addresses::Addresses;
 use self::member::MemberHost;
 pub use self::options::{NodeOptions, is_node, recall};
-use self::waiting::{serve_sql, serve_store};
+use self::sql::serve_sql;
 use crate::cluster::sql_settings;
 use crate::parts::Parts;
 use crate::serve::Options;
@@ -77,7 +78,6 @@ pub async fn serve(
     if options.secure_file_priv.is_none() {
         create_private_directory(&files)?;
     }
-    let has_moved = directory.profile().store != profile.store;
     let agent = Agent::new(directory.clone(), profile)?;
     let security = directory.security();
     let endpoints = directory.pd_endpoints();
@@ -104,7 +104,7 @@ pub async fn serve(
     let mut parts = Parts::new(stop);
     parts.add("placement driver", |stop| member.run(ports.pd, stop).boxed());
     parts.add("node", |stop| async move { Ok(agent.run(stop).await?) }.boxed());
-    parts.add("store", |stop| serve_store(store, ports.store, has_moved, compute.clone(), stop).boxed());
+    parts.add("store", |stop| serve_on(store, ports.store, compute.clone(), stop));
     parts.add("SQL node", |stop| serve_sql(sql, frontend, ports.sql, startup, compute, stop).boxed());
     parts.add("first start", |stop| greeting.run(stop).boxed());
     parts.run().await

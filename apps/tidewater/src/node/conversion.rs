@@ -18,7 +18,7 @@ pub async fn check(data: &Path, pd: &PdSettings) -> anyhow::Result<bool> {
     // The other processes have no certificate of the new authority, and may hold the majority of some data.
     let survey = survey.filter(|survey| survey.store_count <= 1).context(
         "other stores or PD members have joined this server, and --new-cluster would cut them off: keep starting it \
-         with --cluster, or restore a backup into a new cluster",
+         with --cluster, or restore a backup into a new directory and convert that",
     )?;
     ensure!(
         survey.version >= ClusterVersion::V0_2,

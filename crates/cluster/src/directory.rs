@@ -260,7 +260,7 @@ impl NodeDirectory {
                 Err(ClusterError::Unavailable(reason)) => reasons.push(reason),
                 Err(error @ ClusterError::ForeignToken(_)) => foreign = Some(error),
                 Err(error @ ClusterError::Refused(Refusal::NotEncrypted)) => {
-                    // The cluster does not know this key, and a directory that has files cannot become encrypted.
+                    // The cluster does not know this key, and a retry with encryption could not read it.
                     files.remove(NODE_KEY)?;
                     return Err(error);
                 }

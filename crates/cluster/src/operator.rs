@@ -86,10 +86,12 @@ impl Operator {
             let describe = |node: Node| {
                 let seat = roster.iter().find(|seat| seat.name == node.member);
                 let store = stores.iter().find(|store| store.node == Some(node.id) && store.can_return());
+                // A recovered PD renews all leases, also those of the nodes that were lost.
+                let is_lost = store.is_none() && stores.iter().any(|store| store.node == Some(node.id));
                 NodeInfo {
                     id: node.id,
                     profile: node.profile,
-                    is_live: live.contains(&node.id),
+                    is_live: live.contains(&node.id) && !is_lost,
                     is_leaving: node.is_leaving,
                     pd_role: seat.map(|seat| match (seat.is_leader, seat.is_silent) {
                         (true, _) => "leader",

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use tidewater_trust::internal::Certificate;
 
 use super::{Identity, Security, SecurityError, files};
@@ -38,7 +39,7 @@ pub struct ClusterTlsOptions {
     files: ClusterTls,
     /// Accept only certificates with these common names from other parts of the cluster and from tools. Without it,
     /// every certificate of the authority has full access to the data.
-    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
     cert_allowed_cn: Vec<String>,
 }
 

@@ -1,7 +1,7 @@
 //! TLS for incoming connections.
 //!
-//! The handshake is made here instead of by tonic, to use the current certificates, to offer HTTP/1.1 beside HTTP/2, and
-//! to keep the clients of the [`Door`] away from both.
+//! The handshake is made here instead of by tonic, to use the current certificates, to offer HTTP/1.1 beside HTTP/2,
+//! and to keep the clients of the [`Door`] away from both.
 
 use std::io;
 use std::net::SocketAddr;

@@ -74,5 +74,8 @@ async fn one_store_of_three_continues_after_a_recovery() {
     let mut conn = accepted(&cluster.options()).await;
     conn.query_drop("INSERT INTO test.t VALUES (3); ADMIN CHECK TABLE test.t").await.unwrap();
     assert_eq!(conn.query::<u32, _>("SELECT n FROM test.t ORDER BY n").await.unwrap(), [1, 2, 3]);
+    conn.query_drop("DELETE FROM mysql.user").await.unwrap();
+    let repairs = tidewater(&["recover", "tables", "--pd", &cluster.pd_address(), "--apply"]).unwrap();
+    assert!(repairs.contains("created root"), "{repairs}");
     until("the new stores have replicas", || has_three_voters_everywhere(&ctl)).await;
 }

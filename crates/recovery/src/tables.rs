@@ -16,7 +16,7 @@ use crate::schema::{KEY_PREFIX, Schema, Table, encode_range, metadata_range, wit
 use crate::stores::StoresPlan;
 use crate::{RecoveryError, Report};
 
-/// Checks ID counters, indexes and foreign keys, through a temporary SQL node. Only `Mode::Repair` changes data.
+/// Checks ID counters, accounts, indexes and foreign keys, through a temporary SQL node. Only `Mode::Repair` changes data.
 ///
 /// With a plan, only the tables that it may have affected are checked. [`Report::records`] counts the tables.
 pub fn repair_tables(
@@ -55,6 +55,9 @@ async fn run(client: TxnClient, plan: Option<&StoresPlan>, mode: Mode) -> Result
     let database = open_sql(client).await?;
     let session = database.session(SessionOptions { user: "root".to_owned(), ..SessionOptions::default() });
     let mut connection = tidewater_embedded::internal::connection(session.map_err(Error::from)?);
+    if let Err(error) = restore_root(&mut connection, mode, &mut report).await {
+        report.add(format!("cannot check the accounts: {error}"), Vec::new());
+    }
     let tables = || schema.tables.values().filter(|table| table.info.is_base_table());
     for table in tables().filter(|table| is_affected(table)) {
         report.records += 1;
@@ -96,6 +99,22 @@ async fn open_sql(client: TxnClient) -> Result<Arc<Database>, OpenError> {
     Ok(Database::open_with_extensions(options, &NewDatabase::default(), Extensions::default()).await?)
 }
 
+/// Without any account, nobody could log in to create one.
+async fn restore_root(connection: &mut Connection, mode: Mode, report: &mut Report) -> Result<(), Error> {
+    if connection.query_one::<u64>("SELECT COUNT(*) FROM mysql.user", ()).await? > 0 {
+        return Ok(());
+    }
+    let mut account = "root, because all accounts are lost".to_owned();
+    if mode == Mode::Repair {
+        let (_, _, password, _): (String, String, String, u64) =
+            connection.query_one("CREATE USER root IDENTIFIED BY RANDOM PASSWORD", ()).await?;
+        connection.execute("GRANT ALL ON *.* TO root WITH GRANT OPTION", ()).await?;
+        account += &format!("; its password is {password}");
+    }
+    report.repairs.push(mode.describe("create", "created", &account));
+    Ok(())
+}
+
 /// Only the application knows whether a row without a parent should be deleted or given one.
 async fn check_foreign_key(
     connection: &mut Connection,
@@ -124,9 +143,10 @@ async fn check_foreign_key(
     let count: Result<u64, _> = connection.query_one(&format!("SELECT COUNT(*) {orphans}"), ()).await;
     match count {
         Ok(0) => {}
-        Ok(count) => {
-            report.add(format!("{count} rows violate {name}; list them with: SELECT * {orphans}"), Vec::new())
-        }
+        Ok(count) => report.add(
+            format!("{name} has rows without a parent ({count}); list them with: SELECT * {orphans}"),
+            Vec::new(),
+        ),
         Err(error) => report.add(format!("cannot check {name}: {error}"), Vec::new()),
     }
 }

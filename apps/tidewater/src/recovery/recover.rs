@@ -173,7 +173,10 @@ fn node(options: &Node) -> anyhow::Result<()> {
     let member = match plan_pd_member(&pd_directory, plan.summaries(), SystemClock.now_micros()) {
         Ok(member) => Some(member),
         Err(RecoveryError::Rebuild(RebuildError::NoMember)) if NodeDirectory::exists(data) => None,
-        Err(error) => return Err(error).context("if PD runs elsewhere, use `tidewater recover stores`"),
+        Err(RecoveryError::Rebuild(RebuildError::NoMember)) => {
+            bail!("{} holds only a store; use `tidewater recover stores`", data.display())
+        }
+        Err(error) => return Err(error.into()),
     };
     match &member {
         Some(member) => say(member)?,
@@ -326,7 +329,7 @@ fn tables(options: Tables) -> anyhow::Result<()> {
         let client = TxnClient::new(pd, Arc::new(GrpcConnector::new(channels)), TxnConfig::default());
         let repaired = stop.run_until_cancelled(repair_tables(client, plan.as_ref(), mode)).await;
         let report = repaired.context("interrupted; the command can be repeated")??;
-        say(format_args!("{report:#}Checked {} tables.", report.records))?;
+        say(format_args!("{report:#}Tables checked: {}", report.records))?;
         if mode == Mode::Plan && !report.repairs.is_empty() {
             say(NOT_APPLIED)?;
         }

@@ -51,7 +51,7 @@ fn describe<'p>(regions: impl Iterator<Item = &'p NewRegion>) -> String {
 
 fn list(ids: impl Iterator<Item = u64>) -> String {
     let ids: Vec<_> = ids.map(|id| id.to_string()).collect();
-    if ids.is_empty() { "none".to_owned() } else { ids.join(", ") }
+    if ids.is_empty() { "none that the survivors know of".to_owned() } else { ids.join(", ") }
 }
 
 impl StoresPlan {

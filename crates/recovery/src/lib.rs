@@ -1,7 +1,7 @@
 //! Verifies and salvages the files of a stopped server, and backups, and recovers a cluster that has lost a majority.
 //!
-//! Sits above `embedded`. `kv`, `pd`, `raft` and `backup` each read their own files; this crate combines their findings,
-//! translates lost keys into table names, and turns what is left into a database that starts.
+//! Sits above `embedded`. `kv`, `pd`, `raft` and `backup` each read their own files; this crate combines their
+//! findings, translates lost keys into table names, and turns what is left into a database that starts.
 //!
 //! # Invariants
 //! * **Only applying a plan modifies an existing directory.** A data directory that is in use is refused.

@@ -16,7 +16,7 @@ use crate::schema::{KEY_PREFIX, Schema, Table, encode_range, metadata_range, wit
 use crate::stores::StoresPlan;
 use crate::{RecoveryError, Report};
 
-/// Checks ID counters, accounts, indexes and foreign keys, through a temporary SQL node. Only `Mode::Repair` changes data.
+/// Checks ID counters, accounts, indexes and foreign keys in a temporary SQL node. Only `Mode::Repair` changes data.
 ///
 /// With a plan, only the tables that it may have affected are checked. [`Report::records`] counts the tables.
 pub fn repair_tables(
@@ -143,10 +143,9 @@ async fn check_foreign_key(
     let count: Result<u64, _> = connection.query_one(&format!("SELECT COUNT(*) {orphans}"), ()).await;
     match count {
         Ok(0) => {}
-        Ok(count) => report.add(
-            format!("{name} has rows without a parent ({count}); list them with: SELECT * {orphans}"),
-            Vec::new(),
-        ),
+        Ok(count) => {
+            report.add(format!("{name} has rows without a parent ({count}): SELECT * {orphans}"), Vec::new())
+        }
         Err(error) => report.add(format!("cannot check {name}: {error}"), Vec::new()),
     }
 }

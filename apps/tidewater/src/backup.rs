@@ -109,11 +109,7 @@ impl Place {
             return Ok(Opened { client: opened.client, pd: opened.pd, _unlocked });
         }
         let security: Security = self.tls.into();
-        // The private key of a node is encrypted with its data directory.
-        let key_path = std::path::absolute(&security.key_path).unwrap_or_default();
-        let node = key_path.ancestors().find(|directory| directory.join(KEYRING).is_file());
-        let _unlocked =
-            node.map(|node| self.encryption.unlock_existing(node)).transpose()?.unwrap_or_default();
+        let _unlocked = crate::encryption::unlock_private_key(&self.encryption, &security.key_path)?;
         let channels = ChannelOptions { security, ..ChannelOptions::default() };
         let Some(pd) = GrpcPd::wait_for(&self.pd, channels.clone(), stop).await? else {
             bail!("interrupted before the placement driver responded")

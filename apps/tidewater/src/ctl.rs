@@ -21,6 +21,7 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 use hyper::Method;
 use serde_json::Value;
+use tidewater_daemon::internal::EncryptionOptions;
 
 use http::{Client, Login, Security};
 use status::Question;
@@ -46,6 +47,8 @@ pub struct Options {
     security: Security,
     #[command(flatten)]
     login: Login,
+    #[command(flatten)]
+    encryption: EncryptionOptions,
     #[command(subcommand)]
     command: Command,
 }
@@ -99,6 +102,8 @@ enum Answer {
 
 /// Asks, and prints the answer.
 pub fn run(options: Options) -> anyhow::Result<()> {
+    let _unlocked =
+        crate::encryption::unlock_private_key(&options.encryption, &options.security.files()?.key_path)?;
     let client = Client::new(&options.pd, &options.security, &options.login)?;
     match options.command {
         Command::Status(wait) => {

@@ -3,12 +3,12 @@
 mod print;
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use tidewater_daemon::internal::EncryptionOptions;
-use tidewater_disk::internal::encryption::{self, MasterKey};
+use tidewater_disk::internal::encryption::{self, KEYRING, MasterKey, Unlocked};
 
 /// Options of `tidewater encryption`.
 #[derive(Args)]
@@ -111,4 +111,11 @@ fn convert(options: &Convert) -> anyhow::Result<()> {
     let kind = if options.decrypt { "unencrypted" } else { "encrypted" };
     writeln!(out, "The {kind} copy in {} is complete and verified.", target.display())?;
     Ok(writeln!(out, "After you start the copy, do not start {} again; erase it.", source.display())?)
+}
+
+/// Unlocks the data directory that holds a node's private key, if it is encrypted.
+pub fn unlock_private_key(options: &EncryptionOptions, key_path: &Path) -> std::io::Result<Unlocked> {
+    let key_path = std::path::absolute(key_path).unwrap_or_default();
+    let node = key_path.ancestors().find(|directory| directory.join(KEYRING).is_file());
+    node.map(|node| options.unlock_existing(node)).transpose().map(Option::unwrap_or_default)
 }

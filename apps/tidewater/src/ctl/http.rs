@@ -278,7 +278,7 @@ fn words(page: &[u8]) -> String {
 }
 
 impl Security {
-    fn files(&self) -> anyhow::Result<tidewater_rpc::Security> {
+    pub(super) fn files(&self) -> anyhow::Result<tidewater_rpc::Security> {
         match (self.cacert.clone(), self.cert.clone(), self.cert_key.clone()) {
             (None, None, None) => Ok(tidewater_rpc::Security::default()),
             (Some(ca_path), Some(cert_path), Some(key_path)) => {

@@ -3,7 +3,7 @@
 //! * **A new address.** A member that has moved greets every URL that it knows, and so is found again.
 //! * **An older copy of a directory.** Each greeting lists the generations that its sender has seen. A member that
 //!   restarts takes no part in Raft until the others have had the chance to show it a later one.
-//! * **A forced recovery.** A member of the group that was replaced retires for good.
+//! * **A forced recovery.** A member of the group that was replaced retires for good, unless its group still works.
 //!
 //! A member cannot wait for all others, or one failure would stop the cluster. An older copy therefore passes if every
 //! member that has seen a later generation stays down for [`WITNESS_WAIT`].
@@ -97,7 +97,7 @@ impl Member {
             return None;
         }
         if greeting.group_id != self.group.id() {
-            self.retire_if_replaced(greeting);
+            self.meet_other_group(greeting);
             return None;
         }
         let own = self.generations.own();
@@ -126,12 +126,23 @@ impl Member {
         Some(sender.member_id)
     }
 
-    fn retire_if_replaced(&self, theirs: Greeting) {
+    /// Of two groups of one cluster, the later one continues, unless the earlier one still has a working majority. Its
+    /// members were then not lost, and may have changes that the recovered group lacks.
+    fn meet_other_group(&self, theirs: Greeting) {
         let own = self.greeting();
-        if own.cluster_id == 0
-            || own.cluster_id != theirs.cluster_id
-            || theirs.recovered_micros <= own.recovered_micros
-        {
+        if own.cluster_id == 0 || own.cluster_id != theirs.cluster_id {
+            return;
+        }
+        if theirs.recovered_micros < own.recovered_micros && theirs.is_leader {
+            let reason = format!(
+                "this PD was recovered by force, but a majority of its former members is running, led from {}. If \
+                 they are to continue, delete this member's directory; otherwise stop them and start it again",
+                theirs.peer_urls.join(",")
+            );
+            return self.fail(MemberError::Stopped { reason });
+        }
+        let is_in_majority = !self.links.is_held() && self.check_health().is_ok();
+        if theirs.recovered_micros <= own.recovered_micros || is_in_majority {
             return;
         }
         let url = theirs.peer_urls.into_iter().next().unwrap_or_default();

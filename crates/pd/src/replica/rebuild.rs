@@ -1,8 +1,8 @@
 //! Forced recovery: makes a stopped directory the only member of PD, from its own data or from the stores'.
 //!
-//! The result is one atomic batch of records, so a crash leaves either the old state or the new one. It names a new Raft
-//! group, whose log begins at the next start. Lost members that return belong to the old group: they cannot vote in the
-//! new one, and retire when they meet it (`greeting`).
+//! The result is one atomic batch of records, so a crash leaves either the old state or the new one. It names a new
+//! Raft group, whose log begins at the next start. Lost members that return belong to the old group: they cannot vote
+//! in the new one, and retire when they meet it (`greeting`).
 //!
 //! The lost members may have issued IDs and timestamps that nobody recorded here, so both continue after a margin.
 
@@ -133,8 +133,8 @@ pub struct Rebuild {
 }
 
 impl Rebuild {
-    /// Plans to make a surviving member the only one. `stored` and `log` are its data. `stores` may be empty; those that
-    /// are given add what the member has missed.
+    /// Plans to make a surviving member the only one. `stored` and `log` are its data. `stores` may be empty; those
+    /// that are given add what the member has missed.
     pub fn from_member(
         stored: Records,
         log: Arc<dyn LogDevice>,

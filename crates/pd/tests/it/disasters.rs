@@ -320,6 +320,21 @@ async fn a_survivor_repeats_no_id_or_timestamp_and_keeps_lost_members_out() {
     seed_randomness(None);
 }
 
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_recovery_does_not_displace_a_majority_that_still_runs() {
+    let members = three().await;
+    bootstrap(&members).await;
+    sleep(Duration::from_secs(1)).await;
+    members.kill("pd-3").await;
+    put_store(&members, 7).await;
+    sleep(A_WHILE).await;
+    recover_member(&members, "pd-3");
+    let error = refusal(&members, "pd-3").await;
+    assert!(error.contains("a majority of its former members is running"), "{error}");
+    sleep(A_WHILE).await;
+    assert_eq!(stores(&members).await, BTreeSet::from([1, 7]));
+}
+
 fn summary(store_id: u64, regions: &[metapb::Region]) -> StoreSummary {
     let mut summary = StoreSummary::default();
     (summary.store_id, summary.cluster_id, summary.regions) = (store_id, 42, regions.to_vec());

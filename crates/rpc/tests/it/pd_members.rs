@@ -317,6 +317,7 @@ async fn a_client_follows_a_member_that_moves_and_remembers_it() {
     hosts.leader().await;
     let pd =
         GrpcPd::wait_for(&hosts.urls(), options.clone(), &CancellationToken::new()).await.unwrap().unwrap();
+    std::fs::create_dir(directory.path().join("kv")).unwrap();
     remember_pd_members(&pd, directory.path());
     let old_url = hosts.urls()[..1].to_vec();
     let host = &mut hosts.0[0];
@@ -336,8 +337,15 @@ async fn a_client_follows_a_member_that_moves_and_remembers_it() {
     assert_eq!(recalled, [old_url.clone(), hosts.urls()].concat());
     GrpcPd::connect(&recalled, options.clone()).await.unwrap().alloc_id(1).await.unwrap();
 
+    // The memory counts only for a store with data whose configured members do not respond.
+    let live_url = hosts.urls()[1..2].to_vec();
+    assert_eq!(recall_pd_endpoints(directory.path(), &live_url, &options).await, live_url);
+    std::fs::remove_dir(directory.path().join("kv")).unwrap();
+    assert_eq!(recall_pd_endpoints(directory.path(), &old_url, &options).await, old_url);
+
     // Addresses that now belong to another cluster are left out, and a damaged file is ignored.
     let other = tempfile::tempdir().unwrap();
+    std::fs::create_dir(other.path().join("kv")).unwrap();
     for content in [format!("format 1 cluster 1\n{}\n", hosts.urls()[1]), "\0".repeat(100)] {
         std::fs::write(other.path().join("pd-members"), content).unwrap();
         for _ in attempts() {

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use tidewater_proto::pdpb;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -89,13 +91,18 @@ pub(super) async fn refresh(pd: Weak<GrpcPd>) {
     }
 }
 
-/// Returns `configured`, followed by the PD members that [`remember_pd_members`] has recorded in `directory`.
+/// Returns `configured`. If none of them responds, adds the PD members that [`remember_pd_members`] has recorded in the
+/// directory of a store.
 pub async fn recall_pd_endpoints(
     directory: &Path,
     configured: &[String],
     options: &ChannelOptions,
 ) -> Vec<String> {
     let mut endpoints = configured.to_vec();
+    // A store whose data was deleted belongs to no cluster.
+    if !directory.join("kv").is_dir() {
+        return endpoints;
+    }
     let path = directory.join(FILE_NAME);
     let (cluster_id, remembered) = match read(&path) {
         Ok(content) => content,
@@ -106,6 +113,13 @@ pub async fn recall_pd_endpoints(
             return endpoints;
         }
     };
+    let mut attempts: FuturesUnordered<_> =
+        configured.iter().map(|address| members_by(options, address)).collect();
+    while let Some(response) = attempts.next().await {
+        if response.is_ok() {
+            return endpoints;
+        }
+    }
     let probes = remembered.into_iter().map(|address| async move {
         let response = timeout(PROBE_TIMEOUT, members_by(options, &address)).await;
         let header = response.ok().and_then(Result::ok).and_then(|response| response.header);

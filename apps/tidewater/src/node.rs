@@ -67,6 +67,8 @@ pub async fn serve(
     let mut pd = pd_settings(data, &addresses);
     if !is_enrolled(data) {
         prepare_first_start(&options, &pd, root_password.clone()).await?;
+    } else if options.node.certificate_lifetime.is_some() {
+        tracing::warn!("--certificate-lifetime has no effect, because the cluster already exists");
     }
     addresses.remember(&mut remembered);
     remembered.save()?;
@@ -136,6 +138,7 @@ async fn prepare_first_start(
     let data = &options.data;
     if options.node.new_cluster {
         let has_database = conversion::check(data, pd).await?;
+        conversion::check_tls_files(data, has_database)?;
         return Founding::begin(data, password, !has_database, options.mysql_defaults);
     }
     ensure!(

@@ -222,6 +222,10 @@ async fn a_standalone_server_becomes_the_first_node_without_open_accounts() {
     assert!(ServerProcess::start(&other.data).stop());
     other.spawn_on_new_ports(&["--join", word_after(&greeting, "--join ")]);
     assert!(other.started().unwrap_err().contains("already holds a database"));
+    std::fs::create_dir(other.data.join("tls")).unwrap();
+    std::fs::write(other.data.join("tls/node.key"), "the operator's own key").unwrap();
+    other.spawn_on_new_ports(&["--new-cluster"]);
+    assert!(other.started().unwrap_err().contains("would replace"));
     ServerProcess::start(&other.data).connect().await;
 
     let mut twin = Node::new(node.data.clone());

@@ -6,6 +6,7 @@ use anyhow::{Context, ensure};
 use tidewater_pd_server::Settings as PdSettings;
 use tidewater_pd_server::internal::survey;
 use tidewater_proto::internal::ClusterVersion;
+use tidewater_sql_server::internal::Founding;
 
 use crate::cluster::verify_files;
 
@@ -29,4 +30,17 @@ pub async fn check(data: &Path, pd: &PdSettings) -> anyhow::Result<bool> {
         survey.version
     );
     Ok(true)
+}
+
+/// Refuses to replace TLS files that the operator keeps under the names that a node uses.
+pub fn check_tls_files(data: &Path, has_database: bool) -> anyhow::Result<()> {
+    if Founding::pending(data, None)?.is_some() {
+        return Ok(());
+    }
+    // A failed join leaves a key, but only in a directory without a database.
+    for name in ["ca.pem", "node.pem"].into_iter().chain(has_database.then_some("node.key")) {
+        let path = data.join("tls").join(name);
+        ensure!(!path.exists(), "--new-cluster would replace {}; move the file elsewhere", path.display());
+    }
+    Ok(())
 }

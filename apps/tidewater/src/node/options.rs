@@ -94,7 +94,9 @@ fn read_secret(path: &Path) -> anyhow::Result<String> {
 /// Whether the options make a node, or name the directory of one.
 pub fn is_node(options: &Options) -> bool {
     let NodeOptions { new_cluster, join, join_file, .. } = &options.node;
-    let has_directory = !options.in_memory && NodeDirectory::exists(&options.data);
+    // A server with data is not a node merely because it has a key under the same name.
+    let is_joining = NodeDirectory::exists(&options.data) && !options.data.join("kv").exists();
+    let has_directory = !options.in_memory && (super::is_enrolled(&options.data) || is_joining);
     *new_cluster || join.is_some() || join_file.is_some() || has_directory
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tidewater_sql_server::internal::{SqlPorts, Startup, serve_node};
 use tidewater_sql_server::{FrontendOptions, Settings as SqlSettings};
+use tidewater_txn::TxnError;
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -30,7 +31,9 @@ pub async fn serve_sql(
         ErrorCode::RegionUnavailable,
     ];
     let is_unavailable = |error: &anyhow::Error| {
-        error.downcast_ref::<SqlError>().is_some_and(|error| UNAVAILABLE.iter().any(|code| error.is(*code)))
+        let converted = error.downcast_ref::<TxnError>().map(TxnError::to_sql_error);
+        let error = converted.as_ref().or_else(|| error.downcast_ref::<SqlError>());
+        error.is_some_and(|error| UNAVAILABLE.iter().any(|code| error.is(*code)))
     };
     let mut ports = Some(ports);
     loop {

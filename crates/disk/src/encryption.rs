@@ -105,14 +105,26 @@ pub fn process_keyring() -> Option<Arc<Keyring>> {
 /// The keys of the nearest encrypted directory at or above `path`, which need not exist.
 ///
 /// # Errors
-/// That directory is not unlocked.
+/// That directory is not unlocked, or its `KEYRING` has disappeared since it was.
 pub fn keyring(path: &Path) -> io::Result<Option<Arc<Keyring>>> {
     let path = resolve(path)?;
-    let Some(directory) = path.ancestors().find(|directory| has_keyring(directory)) else { return Ok(None) };
-    let identity = identity(directory)?;
-    let found =
-        KEYRINGS.lock().iter().filter(|(other, _)| *other == identity).find_map(|(_, known)| known.upgrade());
-    found.map(Some).ok_or_else(|| missing_key(directory))
+    let unlocked: Vec<_> =
+        KEYRINGS.lock().iter().filter_map(|(identity, known)| Some((*identity, known.upgrade()?))).collect();
+    for directory in path.ancestors() {
+        if !has_keyring(directory) {
+            // Opening the file can fail, for example for lack of descriptors. That must not disable encryption.
+            if unlocked.iter().all(|(_, known)| known.directory() != directory) {
+                continue;
+            }
+            if !directory.join(KEYRING).is_file() {
+                return Err(missing_keyring(directory));
+            }
+        }
+        let identity = identity(directory)?;
+        let found = unlocked.into_iter().find(|(other, _)| *other == identity);
+        return found.map(|(_, known)| Some(known)).ok_or_else(|| missing_key(directory));
+    }
+    Ok(None)
 }
 
 /// Reads the key sources again, and wraps every keyring of the process with the first key of its source. Returns

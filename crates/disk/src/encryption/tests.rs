@@ -183,6 +183,16 @@ fn a_missing_or_wrong_key_is_not_damage() {
 }
 
 #[test]
+fn an_unlocked_directory_gets_no_plain_text_while_its_keyring_is_unreadable() {
+    let site = Site::new();
+    let _unlocked = site.unlock(&[1]).unwrap();
+    fs::write(site.data.join(KEYRING), b"").unwrap();
+    assert!(File::create(&site.file()).unwrap().is_encrypted());
+    fs::remove_file(site.data.join(KEYRING)).unwrap();
+    assert_refused(File::create(&site.file()), "KEYRING file of its data directory is missing");
+}
+
+#[test]
 fn unencrypted_data_is_refused_with_a_key_and_unchanged_without() {
     let site = Site::new();
     fs::create_dir_all(site.data.join("kv")).unwrap();

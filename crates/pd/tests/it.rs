@@ -18,6 +18,8 @@ mod replica;
 mod rules;
 #[path = "it/schedule.rs"]
 mod schedule;
+#[path = "it/status.rs"]
+mod status;
 #[path = "it/version.rs"]
 mod version;
 

@@ -264,12 +264,15 @@ async fn replace_lost_stores(
 ) -> Result<(), Finding> {
     for &index in lost {
         let store_id = world.stores.survey(index).store_id;
-        world.stores.switch_on(index);
-        sleep(Duration::from_millis(300)).await;
-        if plan.lost_stores.contains(&store_id) && world.stores.node(index).is_some() {
-            return Err(finding(format!("lost store {store_id} is back")));
+        // A store without replicas may return, and would become a voter just before it loses its disk.
+        if plan.lost_stores.contains(&store_id) {
+            world.stores.switch_on(index);
+            sleep(Duration::from_millis(300)).await;
+            if world.stores.node(index).is_some() {
+                return Err(finding(format!("lost store {store_id} is back")));
+            }
+            world.stores.switch_off(index);
         }
-        world.stores.switch_off(index);
         world.stores.replace_disk(index);
         world.stores.switch_on(index);
     }
@@ -349,7 +352,7 @@ fn a_forced_recovery_loses_only_what_its_plan_reports() {
         println!("seed {seed}: {more:?}");
         covered.extend(more);
     }
-    assert!(covered.len() == 3, "{covered:?}");
+    assert!(covered.contains("a merge") && covered.contains("a lost commit"), "{covered:?}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidewater_sql_server::internal::{SqlPorts, Startup, serve_node};
 use tidewater_sql_server::{FrontendOptions, Settings as SqlSettings};
 use tidewater_txn::TxnError;
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{ErrorCode, Failure, SqlError};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

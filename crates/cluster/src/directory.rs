@@ -97,6 +97,7 @@ impl NodeDirectory {
             return Err(ClusterError::Rejected(range.to_owned()));
         }
         let _lock = lock(path)?;
+        DiskFiles(path.to_owned()).encrypt_leftover_key()?;
         Self::create_files(disk(path)?, profile, lifetime, now(&SystemClock))
     }
 
@@ -110,6 +111,7 @@ impl NodeDirectory {
             let (token, deadline) = (token.parse::<Token>()?, Instant::now() + JOIN_TIMEOUT);
             check_no_data(&DiskFiles(path.to_owned()))?;
             let _lock = lock(path)?;
+            DiskFiles(path.to_owned()).encrypt_leftover_key()?;
             loop {
                 match Self::join_files(disk(path)?, &TlsDoors, &token, profile).await {
                     Err(ClusterError::Unavailable(_)) if Instant::now() < deadline => {}
@@ -260,7 +262,7 @@ impl NodeDirectory {
                 Err(ClusterError::Unavailable(reason)) => reasons.push(reason),
                 Err(error @ ClusterError::ForeignToken(_)) => foreign = Some(error),
                 Err(error @ ClusterError::Refused(Refusal::NotEncrypted)) => {
-                    // The cluster does not know this key, and a retry with encryption could not read it.
+                    // The cluster does not know this key, and a retry should not use one that was stored in plain text.
                     files.remove(NODE_KEY)?;
                     return Err(error);
                 }

@@ -27,6 +27,18 @@ pub(crate) trait Files: Send + Sync {
 
 pub(crate) struct DiskFiles(pub(crate) PathBuf);
 
+impl DiskFiles {
+    /// An unfinished first start may have left its key before the operator added an encryption key.
+    pub(crate) fn encrypt_leftover_key(&self) -> io::Result<()> {
+        if self.exists(NODE_FILE)? || !self.exists(NODE_KEY)? || !self.is_encrypted()? {
+            return Ok(());
+        }
+        let path = self.0.join(NODE_KEY);
+        let bytes = std::fs::read(&path).map_err(|error| at(&path, &error))?;
+        if encryption::is_encrypted(&bytes) { Ok(()) } else { self.write(NODE_KEY, &bytes) }
+    }
+}
+
 /// Certificates are public, and other programs read them, so they are never encrypted.
 fn is_public(name: &str) -> bool {
     name.ends_with(".pem")

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use tidewater_disk::internal::encryption;
 use tidewater_rpc::internal::Door;
-use tidewater_trust::internal::{Authority, Fingerprint, NodeId, Token};
+use tidewater_trust::internal::{Authority, Fingerprint, NodeId, NodeKey, Token};
 
 use crate::internal::{Agent, ClusterError, NodeDirectory, Profile, Refusal, RemovalStep};
 use crate::link::{Seat, Store, StoreState};
@@ -100,6 +101,22 @@ async fn a_directory_has_one_agent_and_its_door_refuses_malformed_requests() {
     ] {
         let response = agent.enrollment().answer(([127, 0, 0, 1], 0).into(), request.into()).await;
         assert!(String::from_utf8(response).unwrap().contains(answer), "{request}");
+    }
+}
+
+#[test]
+fn a_first_start_can_be_repeated_with_encryption() {
+    let (root, key) = (tempfile::tempdir().unwrap(), NodeKey::generate().unwrap());
+    let (data, master) = (root.path().join("data"), root.path().join("master"));
+    std::fs::create_dir_all(data.join("tls")).unwrap();
+    std::fs::write(data.join("tls/node.key"), key.to_pem()).unwrap();
+    encryption::write_atomically(&master, "ab".repeat(32).as_bytes()).unwrap();
+    let _unlocked = encryption::unlock(&data, Some(&encryption::MasterKey::File(master))).unwrap();
+    let directory = NodeDirectory::create(&data, &profile("127.0.0.1"), None).unwrap();
+    assert_eq!(directory.id(), NodeId::of(key.public_key()));
+    assert!(directory.describe(false).is_encrypted);
+    for name in ["tls/node.key", "tls/authority.key", "node.json"] {
+        assert!(encryption::is_encrypted(&std::fs::read(data.join(name)).unwrap()), "{name}");
     }
 }
 

@@ -14,6 +14,7 @@ SCENARIOS = {
     "kill": operation.kill,
     "replace": operation.replace,
     "stale": operation.stale,
+    "full-disk": operation.full_disk,
     "rolling": operation.rolling,
     "lose-nodes": disasters.lose_nodes,
     "lose-pd-majority": disasters.lose_pd_majority,

@@ -4,7 +4,7 @@ import shutil
 import time
 
 import pymysql
-from upgrade.nodes import Endpoint
+from upgrade.nodes import Endpoint, wait_until
 
 from .bank import Bank
 from .nodes import Cluster
@@ -111,6 +111,21 @@ def stale(cluster: Cluster) -> None:
         third.lose()
         cluster.join(first)
         first.run("cluster", "remove", third.host)
+        first.await_healthy_cluster()
+
+
+def full_disk(cluster: Cluster) -> None:
+    """A reserve above the size of the disk makes one node full. It must say so, and the others must go on writing."""
+    first, second, third = cluster.form()
+    with Bank([first, second]) as load:
+        third.stop()
+        third.start("--reserve-space=1PiB")
+        wait_until("the report", lambda: "disk full" in third.health())
+        first.run("cluster", "status", succeeds=False)
+        load.await_progress()
+        third.stop()
+        third.start("--reserve-space=1GiB")
+        third.await_ready()
         first.await_healthy_cluster()
 
 

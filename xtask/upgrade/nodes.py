@@ -5,6 +5,7 @@ import socket
 import subprocess
 import tempfile
 import time
+import urllib.error
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
@@ -90,13 +91,22 @@ class Node(Endpoint):
         output = self.log.read_bytes()[offset:].decode(errors="replace")
         assert any(reason in output for reason in reasons), f"{self.name} failed for another reason: {output}"
 
-    def is_ready(self) -> bool:
-        assert self.process and self.process.poll() is None, f"{self.name} has exited"
+    def health(self) -> str:
+        """Returns the text of `/health`, or why there is none."""
         direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         try:
-            direct.open(f"http://{self.host}:{self.status_port}/health", timeout=5).close()
-            return not self.sql_port or bool(self.sql("SELECT 1"))
-        except (OSError, pymysql.OperationalError):
+            with direct.open(f"http://{self.host}:{self.status_port}/health", timeout=5) as page:
+                return str(page.read().decode().strip())
+        except urllib.error.HTTPError as error:
+            return error.read().decode()
+        except OSError as error:
+            return str(error)
+
+    def is_ready(self) -> bool:
+        assert self.process and self.process.poll() is None, f"{self.name} has exited"
+        try:
+            return self.health() == "ok" and (not self.sql_port or bool(self.sql("SELECT 1")))
+        except pymysql.OperationalError:
             return False
 
 

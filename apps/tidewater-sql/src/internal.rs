@@ -1,10 +1,16 @@
 //! Items that only Tidewater's programs use. They are not part of the stable API.
 
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 pub use crate::founding::Founding;
 pub use crate::frontend::SqlPorts;
 pub use crate::serve_node;
+
+/// Returns why another part of the process cannot do its work.
+pub type HealthCheck = Arc<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 /// How the start of a SQL node is coordinated with the rest of its process.
 #[derive(Clone, Default)]
@@ -14,4 +20,6 @@ pub struct Startup {
     pub founding: Option<Founding>,
     /// Cancelled once the node accepts clients.
     pub ready: CancellationToken,
+    /// Further conditions of `/health`.
+    pub health_checks: Vec<HealthCheck>,
 }

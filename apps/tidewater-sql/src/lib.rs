@@ -192,6 +192,8 @@ pub fn serve_node(
             }
             let peer_routes = connect_peers(&database, &txn, channels).await?;
             let pages = StatusPages::new(status_report(database.clone()), metrics);
+            let checks = startup.health_checks.iter().cloned();
+            let pages = checks.fold(pages, |pages, check| pages.with_health_check(check, |check| check()));
             let frontend =
                 Frontend::bind_on(ports, &settings, &options, &database, &txn, pages, stop.clone()).await?;
             anyhow::Ok(frontend.beside(peer_routes))

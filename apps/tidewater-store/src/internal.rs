@@ -1,7 +1,10 @@
 //! Items that only Tidewater's programs use. They are not part of the stable API.
 
+use std::sync::{Arc, OnceLock, Weak};
+
 use anyhow::Context;
 use futures::future::BoxFuture;
+use tidewater_kv::Node;
 use tidewater_rpc::internal::ReservedPort;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -32,12 +35,30 @@ impl StorePorts {
     }
 }
 
+/// Lets the rest of a process see its store once that is open.
+#[derive(Clone, Default)]
+pub struct LocalStore(pub(crate) Arc<OnceLock<Weak<Node>>>);
+
+impl LocalStore {
+    /// Returns the store's own fault, if it has one. Those of other processes do not count: they would make a load
+    /// balancer give up all nodes at once.
+    pub async fn check_health(self) -> Result<(), String> {
+        self.0
+            .get()
+            .and_then(Weak::upgrade)
+            .ok_or("the store is starting or stopping")?
+            .check_own_health()
+            .await
+    }
+}
+
 /// Like [`serve`](crate::serve), on reserved ports.
 pub fn serve_on(
     settings: Settings,
     ports: StorePorts,
+    local: LocalStore,
     compute: Handle,
     stop: CancellationToken,
 ) -> BoxFuture<'static, anyhow::Result<()>> {
-    crate::serve_with(settings, Some(ports), None, compute, stop)
+    crate::serve_with(settings, Some(ports), local, None, compute, stop)
 }

@@ -10,7 +10,7 @@ mod settings;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
@@ -37,7 +37,7 @@ pub use labels::parse_label;
 pub use live_config::live_config;
 pub use settings::Settings;
 
-use crate::internal::StorePorts;
+use crate::internal::{LocalStore, StorePorts};
 
 /// How long a store that stops waits for others to lead its regions.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(5);
@@ -108,7 +108,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         release_ballast_if_needed(&settings.storage.data_dir);
         *guard = Some(encryption.unlock(&settings.storage.data_dir)?);
         tls.apply(&mut settings.security)?;
-        serve_with(settings, None, mpp_memory, compute, stop).await
+        serve_with(settings, None, LocalStore::default(), mpp_memory, compute, stop).await
     };
     run_server(
         &common,
@@ -155,12 +155,13 @@ pub fn serve(
     compute: Handle,
     stop: CancellationToken,
 ) -> BoxFuture<'static, anyhow::Result<()>> {
-    serve_with(settings, None, None, compute, stop)
+    serve_with(settings, None, LocalStore::default(), None, compute, stop)
 }
 
 fn serve_with(
     settings: Settings,
     ports: Option<StorePorts>,
+    LocalStore(opened): LocalStore,
     mpp_memory: Option<Size>,
     compute: Handle,
     stop: CancellationToken,
@@ -199,7 +200,6 @@ fn serve_with(
         engine.check_raft_log(&folder.join("raft")).with_context(left)?;
         spare_memory();
         // The pages are there before what they tell of: the placement driver is told where they are.
-        let opened = Arc::new(OnceLock::<Weak<Node>>::new());
         let pages = {
             let opened = opened.clone();
             let report = move || {

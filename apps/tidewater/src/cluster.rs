@@ -15,7 +15,7 @@ use tidewater_rpc::internal::{ClusterTlsOptions, ReservedPort, recall_pd_endpoin
 use tidewater_rpc::{ChannelOptions, Security};
 use tidewater_sql_server::internal::{SqlPorts, Startup, serve_node};
 use tidewater_sql_server::{FrontendOptions, Settings as SqlSettings, own_address, parse_server_version};
-use tidewater_store_server::internal::{StorePorts, serve_on};
+use tidewater_store_server::internal::{LocalStore, StorePorts, serve_on};
 use tidewater_store_server::parse_label;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -260,7 +260,7 @@ pub async fn serve(
     // In the order in which they are stopped, from the last to the first.
     let mut parts = Parts::new(stop);
     parts.add("placement driver", |stop| serve_member(pd, Some(pd_port), None, stop));
-    parts.add("store", |stop| serve_on(store, store_ports, compute.clone(), stop));
+    parts.add("store", |stop| serve_on(store, store_ports, LocalStore::default(), compute.clone(), stop));
     parts.add("SQL node", |stop| {
         serve_node(sql, frontend, Some(sql_ports), Startup::default(), compute, stop)
     });

@@ -22,7 +22,7 @@ use tidewater_disk::{DirectoryLock, create_private_directory};
 use tidewater_pd_server::Settings as PdSettings;
 use tidewater_rpc::Security;
 use tidewater_sql_server::internal::{Founding, Startup};
-use tidewater_store_server::internal::serve_on;
+use tidewater_store_server::internal::{LocalStore, serve_on};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -94,6 +94,9 @@ pub async fn serve(
     let (sql, frontend) = sql_settings(place, &endpoints, &security);
     let mut startup = Startup::default();
     startup.founding = Founding::pending(data, root_password)?;
+    let local_store = LocalStore::default();
+    let checked_store = local_store.clone();
+    startup.health_checks.push(Arc::new(move || checked_store.clone().check_health().boxed()));
 
     let greeting = Greeting {
         name: directory.name(),
@@ -106,7 +109,7 @@ pub async fn serve(
     let mut parts = Parts::new(stop);
     parts.add("placement driver", |stop| member.run(ports.pd, stop).boxed());
     parts.add("node", |stop| async move { Ok(agent.run(stop).await?) }.boxed());
-    parts.add("store", |stop| serve_on(store, ports.store, compute.clone(), stop));
+    parts.add("store", |stop| serve_on(store, ports.store, local_store, compute.clone(), stop));
     parts.add("SQL node", |stop| serve_sql(sql, frontend, ports.sql, startup, compute, stop).boxed());
     parts.add("first start", |stop| greeting.run(stop).boxed());
     parts.run().await

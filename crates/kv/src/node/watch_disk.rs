@@ -62,7 +62,8 @@ impl Node {
     }
 
     /// The part of the health check that does not depend on other processes.
-    pub(super) async fn check_own_health(&self) -> Result<(), String> {
+    #[doc(hidden)]
+    pub async fn check_own_health(&self) -> Result<(), String> {
         if self.tasks.has_panicked() {
             return Err("a background task has panicked; restart the store".to_owned());
         }

@@ -62,8 +62,12 @@ async fn the_status_follows_the_loss_of_stores_and_members() {
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
     assert!(request(&survivor, "GET /live", "").starts_with("HTTP/1.1 200"));
-    let metrics: String = members.iter().map(|member| request(member, "GET /metrics", "")).collect();
-    assert!(metrics.contains("\ntidewater_pd_down_stores 2\n"), "{metrics}");
+    until("the metrics count both stores", || {
+        members
+            .iter()
+            .any(|member| request(member, "GET /metrics", "").contains("\ntidewater_pd_down_stores 2\n"))
+    })
+    .await;
     cluster.stores[1..].iter_mut().for_each(|store| store.restart());
     ctl.text(&["status", "--wait", "2m"]);
     wait_for_health(&survivor, 200).await;

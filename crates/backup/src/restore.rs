@@ -7,6 +7,7 @@
 //! serve as long as it is there, and by it a restore that goes on knows what it finds.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -21,6 +22,11 @@ use crate::{
     source::BackupSource,
     space::{Reader, Space, to_entry},
 };
+
+/// A PD that has just restarted issues timestamps a few seconds ahead, so a backup can be newer than the clock.
+const CLOCK_WAIT_MAX: Duration = Duration::from_secs(10);
+/// PD's timestamps follow its clock in smaller steps.
+const CLOCK_STEP: Duration = Duration::from_millis(200);
 
 /// What to restore.
 #[derive(Debug, Clone)]
@@ -142,7 +148,12 @@ pub(crate) async fn unfinished(client: &TxnClient, now: StartTs) -> Result<Optio
 
 async fn check_cluster(target: &RestoreTarget<'_>, resume: bool) -> Result<(), BackupError> {
     let RestoreTarget { client, at, keyspaces } = *target;
-    let now = client.current_timestamp().await?;
+    let mut now = client.current_timestamp().await?;
+    let lead = Duration::from_millis(at.physical_ms().saturating_sub(now.physical_ms()) + 1);
+    if now <= at && lead <= CLOCK_WAIT_MAX {
+        tokio::time::sleep(lead + CLOCK_STEP).await;
+        now = client.current_timestamp().await?;
+    }
     if now <= at {
         return Err(BackupError::ClockBehind { now, at });
     }

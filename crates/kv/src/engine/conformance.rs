@@ -260,7 +260,9 @@ fn old_versions_do_not_pile_up_in_memory() {
 fn the_rocksdb_engine_conforms() {
     use tidewater_disk::internal::encryption::{MasterKey, unlock};
 
-    for key in [None, Some(MasterKey::Command(format!("echo {}", "5e".repeat(32))))] {
+    let key_file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&key_file, "5e".repeat(32)).unwrap();
+    for key in [None, Some(MasterKey::File(key_file.path().to_owned()))] {
         let dir = tempfile::tempdir().unwrap();
         let _unlocked = unlock(dir.path(), key.as_ref()).unwrap();
         let count = std::cell::Cell::new(0);

@@ -21,7 +21,9 @@ type Files = BTreeMap<String, Vec<u8>>;
 
 /// Runs a test below an unencrypted directory, and below an encrypted one.
 fn plain_and_encrypted(test: impl Fn(&Path)) {
-    for key in [None, Some(MasterKey::Command(format!("echo {}", "5e".repeat(32))))] {
+    let key_file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&key_file, "5e".repeat(32)).unwrap();
+    for key in [None, Some(MasterKey::File(key_file.path().to_owned()))] {
         let root = TempDir::new().unwrap();
         let _unlocked = unlock(root.path(), key.as_ref()).unwrap();
         test(root.path());
@@ -162,7 +164,9 @@ fn garbage_in_the_unsynced_tail_of_the_log_is_ignored() {
 #[test]
 fn an_encrypted_journal_recovers_a_prefix_from_a_cut_at_any_byte() {
     let root = TempDir::new().unwrap();
-    let master_key = MasterKey::Command(format!("echo {}", "5e".repeat(32)));
+    let key_file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&key_file, "5e".repeat(32)).unwrap();
+    let master_key = MasterKey::File(key_file.path().to_owned());
     let unlocked = unlock(root.path(), Some(&master_key)).unwrap();
     let engine = RocksEngine::open(root.path().join("kv")).unwrap();
     let (path, mut ends) = (root.path().join("kv/JOURNAL"), Vec::<usize>::new());

@@ -164,7 +164,9 @@ fn an_encrypted_log_recovers_a_prefix_from_any_cut_and_detects_any_damage() {
     use tidewater_disk::internal::encryption::{MasterKey, unlock};
 
     let directory = TempDir::new().unwrap();
-    let key = MasterKey::Command(format!("echo {}", "5e".repeat(32)));
+    let key_file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&key_file, "5e".repeat(32)).unwrap();
+    let key = MasterKey::File(key_file.path().to_owned());
     let unlocked = unlock(directory.path(), Some(&key)).unwrap();
     let path = written(&directory, &[]);
     let mut states = vec![(FILE_HEADER, Records::new())];

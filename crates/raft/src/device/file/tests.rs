@@ -159,7 +159,9 @@ fn an_encrypted_log_recovers_a_prefix_from_any_cut_and_detects_any_damage() {
 
     let root = tempfile::tempdir().unwrap();
     let (folder, path) = (root.path(), root.path().join(FILE_NAME));
-    let unlocked = unlock(folder, Some(&MasterKey::Command(format!("echo {}", "5e".repeat(32))))).unwrap();
+    let key_file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&key_file, "5e".repeat(32)).unwrap();
+    let unlocked = unlock(folder, Some(&MasterKey::File(key_file.path().to_owned()))).unwrap();
     let (device, mut random) = (FileDevice::open(folder).unwrap(), SmallRng::seed_from_u64(1));
     let (mut states, mut ops) = (vec![(FILE_HEADER, Map::new())], Vec::new());
     for _ in 0..6 {

@@ -109,9 +109,17 @@ impl Stores {
     }
 
     async fn crash(&mut self, name: &'static str) {
-        self.engines.insert(name, Arc::new(self.engines[name].crash()));
+        const GENERATION: &[u8] = b"\x01generation";
+        let crashed = self.engines[name].crash();
         let node = self.network.nodes.lock().remove(name).unwrap();
         node.close().await;
+        // Closing reports a new generation to PD, which would then refuse the crashed engine as an older copy.
+        if let Some(generation) = self.engines[name].get(Cf::Default, GENERATION).unwrap() {
+            let mut batch = WriteBatch::new();
+            batch.put(Cf::Default, GENERATION.to_vec(), generation.to_vec());
+            crashed.write(batch, Durability::Sync).unwrap();
+        }
+        self.engines.insert(name, Arc::new(crashed));
     }
 
     fn node(&self, name: &str) -> Arc<Node> {

@@ -1,5 +1,6 @@
 """Scenarios in which no commit may be lost."""
 
+import json
 import shutil
 import time
 
@@ -15,6 +16,8 @@ ACCESS_DENIED, DEADLOCK = 1045, 1213
 def form(cluster: Cluster) -> None:
     started = time.monotonic()
     nodes = cluster.form()
+    members = json.loads(nodes[0].run("cluster", "status", "--json"))["members"]
+    assert [member["can_stop"]["safe"] for member in members] == [True] * 3, members
     nodes[2].sql("CREATE TABLE test.first (id INT PRIMARY KEY)", "INSERT INTO test.first VALUES (1)")
     print(f"  first replicated commit after {time.monotonic() - started:.1f} s")
     try:

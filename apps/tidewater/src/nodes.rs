@@ -104,9 +104,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     let operator = Operator::new(directory.clone());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     match options.command {
-        Command::Status { report, .. } => {
-            show_status(&pd, &security, MEMBERS.min(operator.known_node_count()), &report)
-        }
+        Command::Status { report, .. } => show_status(&pd, &security, MEMBERS, &report),
         Command::CanStop { node, report, .. } => {
             let profile = match node {
                 Some(name) => {

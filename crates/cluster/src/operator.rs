@@ -106,11 +106,6 @@ impl Operator {
         })
     }
 
-    /// The number of nodes that are not leaving, according to this node's directory.
-    pub fn known_node_count(&self) -> usize {
-        self.directory.registry().nodes.iter().filter(|node| !node.is_leaving).count()
-    }
-
     /// Finds a node by a prefix of its ID, its host, or one of its addresses. A removed node has no profile.
     /// Without a PD leader, this node's copy of the registry is searched.
     pub fn find<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(NodeId, Option<Profile>)>> {

@@ -50,7 +50,7 @@ pub(super) struct StopOptions {
 
 /// What the exit status tells.
 pub(super) enum Question<'a> {
-    /// Whether the cluster is healthy, and has at least this many PD members.
+    /// Whether the cluster is healthy, and has at least this many PD members, or one for each store.
     Healthy { members_min: usize },
     /// Whether these parts can be stopped together.
     CanStop(&'a [String]),
@@ -62,7 +62,7 @@ struct Report {
     failure: Option<&'static str>,
 }
 
-/// Prints the status. Fails unless the cluster is healthy and PD has at least `members_min` members.
+/// Prints the status. Fails unless the cluster is healthy and PD has `members_min` members, or one per store.
 pub(crate) fn show_status(
     pd: &[String],
     security: &Security,
@@ -122,10 +122,7 @@ async fn check(client: &Client, question: &Question<'_>) -> anyhow::Result<Repor
     };
     match question {
         Question::Healthy { members_min } => {
-            if status.members.len() < *members_min {
-                status.problems.push(format!("PD has {} of {members_min} members", status.members.len()));
-                status.healthy = false;
-            }
+            require_members(&mut status, *members_min);
             let failure = (!status.healthy).then_some("the cluster is not healthy");
             Ok(Report { answer: Answer::Page(serde_json::to_value(&status)?, status_text(&status)), failure })
         }
@@ -143,6 +140,15 @@ async fn check(client: &Client, question: &Question<'_>) -> anyhow::Result<Repor
 async fn get(client: &Client, address: &str, path: &str, limit: Duration) -> anyhow::Result<Value> {
     let response = timeout(limit, client.ask_store(address, Method::GET, &format!("pd/api/v1/{path}"))).await;
     response.unwrap_or_else(|_| Err(anyhow!("{address} did not respond within {limit:?}")))
+}
+
+/// The stores count the nodes, because the list in a node's directory lags behind joins.
+fn require_members(status: &mut ClusterStatus, members_min: usize) {
+    let required = members_min.min(status.stores.len());
+    if status.members.len() < required {
+        status.problems.push(format!("PD has {} of {required} members", status.members.len()));
+        status.healthy = false;
+    }
 }
 
 /// Returns the members as the member at `address` knows them.
@@ -254,4 +260,27 @@ fn status_text(status: &ClusterStatus) -> String {
         ]);
     }
     format!("{}\n{}\n\n{}", lines.join("\n"), stores.to_text(), members.to_text())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_of_nodes_is_not_healthy_until_pd_has_grown_with_it() {
+        for (stores, members, is_healthy) in
+            [(1, 1, true), (3, 1, false), (3, 2, false), (3, 3, true), (5, 3, true)]
+        {
+            let mut status = ClusterStatus::default();
+            status.healthy = true;
+            status.stores.resize_with(stores, Default::default);
+            status.members.resize_with(members, Default::default);
+            require_members(&mut status, 3);
+            assert_eq!(
+                (status.healthy, status.problems.is_empty()),
+                (is_healthy, is_healthy),
+                "{stores}, {members}"
+            );
+        }
+    }
 }

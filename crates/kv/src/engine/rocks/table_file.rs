@@ -60,7 +60,9 @@ impl TableFile {
 
     pub(super) fn verify_checksums(&self) -> io::Result<()> {
         let mut blocks = self.index()?.into_iter().chain(self.meta_blocks()?);
-        blocks.try_for_each(|(_, handle)| self.stored_block(handle).map(drop))
+        // Opening an encrypted file costs more than reading a block of it.
+        let file = File::open(&self.path)?;
+        blocks.try_for_each(|(_, handle)| stored_block(&file, handle).map(drop))
     }
 
     /// Whether the file has a later format, as only those of the journal's family do.
@@ -113,7 +115,7 @@ impl TableFile {
     }
 
     pub(super) fn block(&self, handle: Handle) -> io::Result<Vec<u8>> {
-        let (bytes, compression) = self.stored_block(handle)?;
+        let (bytes, compression) = stored_block(&File::open(&self.path)?, handle)?;
         if compression == UNCOMPRESSED {
             return Ok(bytes);
         }
@@ -121,15 +123,6 @@ impl TableFile {
         // LZ4 expands by a factor of 255 at most.
         let length = read_length(&mut input).filter(|length| length / 255 <= bytes.len());
         length.and_then(|length| lz4_flex::decompress(input, length).ok()).ok_or_else(|| handle.damaged())
-    }
-
-    fn stored_block(&self, handle: Handle) -> io::Result<(Vec<u8>, u8)> {
-        let mut bytes = self.read(handle.offset, handle.size.saturating_add(TRAILER_BYTES as u64))?;
-        if !has_valid_trailer(&bytes) {
-            return Err(handle.damaged());
-        }
-        let trailer = bytes.split_off(bytes.len() - TRAILER_BYTES);
-        Ok((bytes, trailer[0]))
     }
 
     /// The meta index and the index.
@@ -153,14 +146,26 @@ impl TableFile {
     }
 
     fn read(&self, offset: u64, length: u64) -> io::Result<Vec<u8>> {
-        let file = File::open(&self.path)?;
-        if offset.saturating_add(length) > file.len()? {
-            return Err(damaged("the file is truncated"));
-        }
-        let mut bytes = vec![0; length as usize];
-        file.read_exact_at(&mut bytes, offset)?;
-        Ok(bytes)
+        read(&File::open(&self.path)?, offset, length)
     }
+}
+
+fn stored_block(file: &File, handle: Handle) -> io::Result<(Vec<u8>, u8)> {
+    let mut bytes = read(file, handle.offset, handle.size.saturating_add(TRAILER_BYTES as u64))?;
+    if !has_valid_trailer(&bytes) {
+        return Err(handle.damaged());
+    }
+    let trailer = bytes.split_off(bytes.len() - TRAILER_BYTES);
+    Ok((bytes, trailer[0]))
+}
+
+fn read(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+    if offset.saturating_add(length) > file.len()? {
+        return Err(damaged("the file is truncated"));
+    }
+    let mut bytes = vec![0; length as usize];
+    file.read_exact_at(&mut bytes, offset)?;
+    Ok(bytes)
 }
 
 /// Removes the sequence number and the operation from the end of a stored key, and returns them.

@@ -141,6 +141,7 @@ impl GenerationKeeper {
         let engine = self.engine.clone();
         let work = move || -> Result<_, EngineError> {
             let next = Generation { current: generation.current.saturating_add(1), ..*generation };
+            debug_assert!(next.confirmed < next.current, "PD has confirmed a generation that is not durable");
             write(&*engine, next)?;
             *generation = next;
             Ok(generation)

@@ -1,8 +1,8 @@
 //! The messages that detect a data directory that was replaced by an older copy of itself.
 //!
 //! Raft assumes that a member never forgets a vote or an entry, which a restored disk snapshot does. Every store and PD
-//! member therefore keeps a *generation*: a number that rises at each start and every few seconds, and is durable before
-//! anybody hears of it. A crash can leave the directory ahead of what others have seen, but never behind.
+//! member therefore keeps a *generation*: a number that rises at each start and every few seconds, and is durable
+//! before it is reported. A crash can leave the directory ahead of the reported generation, but never behind.
 
 use crate::pdpb;
 

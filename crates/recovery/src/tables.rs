@@ -99,7 +99,7 @@ async fn open_sql(client: TxnClient) -> Result<Arc<Database>, OpenError> {
     Ok(Database::open_with_extensions(options, &NewDatabase::default(), Extensions::default()).await?)
 }
 
-/// Without any account, nobody could log in to create one.
+/// Recreates `root` if no account has survived, because creating an account requires a login.
 async fn restore_root(connection: &mut Connection, mode: Mode, report: &mut Report) -> Result<(), Error> {
     if connection.query_one::<u64>("SELECT COUNT(*) FROM mysql.user", ()).await? > 0 {
         return Ok(());

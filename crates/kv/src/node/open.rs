@@ -465,16 +465,16 @@ async fn has_moved(pd: &dyn PdService, peers: &dyn StoreConnector, store: &metap
     let has_left = known.address.is_empty()
         || matches!(
             occupant(peers, &known.address, store.id, TWIN_PATIENCE).await,
-            Occupant::Nobody | Occupant::Other
+            Occupant::Vacant | Occupant::Other
         );
     // This store may have bound its port, but does not respond yet.
     has_left
         && !matches!(occupant(peers, &store.address, store.id, OWN_ADDRESS_PATIENCE).await, Occupant::Other)
 }
 
-/// Who responds at an address.
+/// The result of probing an address.
 enum Occupant {
-    Nobody,
+    Vacant,
     Other,
     /// A store with the same ID, or one that does not respond in time.
     MaybeTwin,
@@ -497,7 +497,7 @@ async fn occupant(
         {
             Occupant::Other
         }
-        Ok(Err(TransportError::Unreachable { .. })) => Occupant::Nobody,
+        Ok(Err(TransportError::Unreachable { .. })) => Occupant::Vacant,
         _ => Occupant::MaybeTwin,
     }
 }

@@ -532,7 +532,7 @@ impl Member {
         pdpeerpb::ChangeResponse { member_id, cluster: Some(self.description()), ..Default::default() }
     }
 
-    /// Gives a removal the time to complete, so that whoever asked for it does not find the member listed.
+    /// Waits for a removal to complete, so that the member is no longer listed when the request returns.
     async fn await_departure(&self, member_id: u64) {
         let asked = Instant::now();
         while self.group.status().membership.is_voter(member_id) && asked.elapsed() < DEPARTURE_PATIENCE {

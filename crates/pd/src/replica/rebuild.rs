@@ -4,7 +4,7 @@
 //! Raft group, whose log begins at the next start. Lost members that return belong to the old group: they cannot vote
 //! in the new one, and retire when they meet it (`greeting`).
 //!
-//! The lost members may have issued IDs and timestamps that nobody recorded here, so both continue after a margin.
+//! The lost members may have issued IDs and timestamps that are not recorded here, so both continue after a margin.
 
 mod report;
 

@@ -117,7 +117,7 @@ pub(crate) enum Peer {
     /// A client or server of the cluster.
     Member,
     /// The status port of a SQL node. It may show a client certificate that names no host, so it is verified as a
-    /// client. Whoever passes that check can already read all data from the stores.
+    /// client. A peer that passes this check can already read all data from the stores.
     SqlNode,
     /// A client of a status port, which need not show a certificate.
     Visitor,

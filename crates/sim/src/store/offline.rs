@@ -72,7 +72,7 @@ impl Stores {
         forced::survey(&*state.engine, &log, &state.spools).expect("a stopped store can be surveyed")
     }
 
-    /// Applies a plan, but loses power after so many writes. Returns whether it finished before that.
+    /// Applies a plan, with a power failure after the given number of writes. Returns whether it finished first.
     pub(crate) async fn apply_plan(
         self: &Arc<Self>,
         index: usize,

@@ -81,6 +81,8 @@ shortcuts! {
     ValuesWithLocks "values-with-locks",
     /// A transaction keeps its writes and locks in memory until they are large, instead of spilling after a few keys.
     WritesInMemory "writes-in-memory",
+    /// A cluster node calls its own store, and its own PD member while that leads, instead of sending gRPC requests.
+    LocalCalls "local-calls",
 }
 
 /// The shortcuts that a node uses. The default is all of them.

@@ -30,6 +30,7 @@ use crate::metering::{TxnMetrics, record_request};
 use crate::open_snapshots::OpenSnapshots;
 use crate::oracle::Oracle;
 use crate::resolver::Outcomes;
+use crate::store_kind::StoreKind;
 use crate::stores::{ConnectError, Stores};
 use crate::transaction::PendingHeartBeats;
 use crate::wire_keys::Incoming;
@@ -39,6 +40,7 @@ pub(crate) struct Cluster {
     pub(crate) pd: Arc<dyn PdService>,
     pub(crate) config: TxnConfig,
     pub(crate) shortcuts: Shortcuts,
+    pub(crate) store_kind: StoreKind,
     pub(crate) regions: RegionCache,
     pub(crate) stores: Stores,
     pub(crate) outcomes: Mutex<Outcomes>,
@@ -89,9 +91,14 @@ impl Cluster {
             reports_full_disk: AtomicBool::new(false),
             has_reported_missing_range_locks: AtomicBool::new(false),
             shortcuts: Shortcuts::ALL,
+            store_kind: StoreKind::Tidewater,
             pd,
             config,
         }
+    }
+
+    pub(crate) fn is_tikv(&self) -> bool {
+        self.store_kind == StoreKind::Tikv
     }
 
     pub(crate) fn backoff(&self, budget: Duration) -> Backoff {

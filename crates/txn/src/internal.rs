@@ -16,6 +16,7 @@ use crate::cluster::Cluster;
 use crate::keyspace::Mode;
 use crate::scan::Direction;
 pub use crate::spill::{MapCursor, Spill, SpillMap, TempSpace};
+pub use crate::store_kind::StoreKind;
 use crate::transaction::RangeLocks;
 use crate::{
     BufferView, LockOptions, LockWait, Locked, Presumption, Stage, StoreReport, Transaction, TxnClient,
@@ -29,9 +30,26 @@ pub fn new_client(
     config: TxnConfig,
     shortcuts: Shortcuts,
 ) -> TxnClient {
+    new_client_for(StoreKind::Tidewater, pd, connector, config, shortcuts)
+}
+
+/// Like [`new_client`], for stores of a known kind.
+pub fn new_client_for(
+    kind: StoreKind,
+    pd: Arc<dyn PdService>,
+    connector: Arc<dyn StoreConnector>,
+    config: TxnConfig,
+    shortcuts: Shortcuts,
+) -> TxnClient {
     let mut cluster = Cluster::new(pd, connector, config, Mode::Transactions);
-    cluster.shortcuts = shortcuts;
+    (cluster.store_kind, cluster.shortcuts) = (kind, shortcuts);
     TxnClient { cluster: Arc::new(cluster) }
+}
+
+/// Whether the stores of a client are TiKV. Every layer above asks here.
+#[inline]
+pub fn is_tikv(client: &TxnClient) -> bool {
+    client.cluster.is_tikv()
 }
 
 /// Returns the shortcuts of the node that a client belongs to.

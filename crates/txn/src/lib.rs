@@ -100,6 +100,7 @@ mod resolver;
 mod scan;
 mod snapshot;
 mod spill;
+mod store_kind;
 mod stores;
 mod transaction;
 mod wire_keys;

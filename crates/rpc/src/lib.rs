@@ -27,6 +27,7 @@ mod door;
 mod encoded;
 #[doc(hidden)]
 pub mod internal;
+mod local;
 mod metering;
 mod pd_error;
 mod port;

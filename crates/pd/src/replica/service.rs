@@ -20,6 +20,12 @@ const LEASE_PATIENCE: Duration = Duration::from_secs(1);
 const LEASE_LOOK: Duration = Duration::from_millis(2);
 
 impl Member {
+    /// Whether this member leads the given cluster. It may have lost its lease: each request checks that.
+    #[doc(hidden)]
+    pub fn leads_cluster(&self, cluster_id: u64) -> bool {
+        self.current().is_some_and(|session| session.driver.cluster_id() == cluster_id)
+    }
+
     /// The session that may answer.
     pub(super) async fn session(&self) -> Result<Arc<Session>, PdError> {
         let asked = Instant::now();
@@ -69,6 +75,12 @@ macro_rules! service {
             /// Timestamps taken without the lease are thrown away: a new leader may have given out later ones.
             async fn timestamps(&self, count: u32) -> Result<pdpb::Timestamp, PdError> {
                 read!(self, timestamps(count))
+            }
+
+            fn try_timestamp(&self) -> Option<pdpb::Timestamp> {
+                let session = self.current()?;
+                let timestamp = session.driver.try_timestamp()?;
+                session.leadership.has_lease().then_some(timestamp)
             }
 
             async fn cluster_version(&self, request: VersionRequest) -> Result<VersionResponse, PdError> {

@@ -23,8 +23,9 @@ use crate::harness::{SimulatedClock, root};
 use crate::nodes::{must, values};
 
 /// `kv` tests the switches of engines. Key lookups differ only in their allocations, which the server's tests count.
-/// Values come with locks only while another shortcut is off.
-const TESTED_ELSEWHERE: [Shortcut; 7] = [
+/// Values come with locks only while another shortcut is off. Local calls need a cluster node.
+const TESTED_ELSEWHERE: [Shortcut; 8] = [
+    Shortcut::LocalCalls,
     Shortcut::DeadSpans,
     Shortcut::EmptyLocks,
     Shortcut::SharedSnapshots,

@@ -8,6 +8,7 @@ pub use crate::cluster_version::{
     own_store_version,
 };
 pub use crate::generation::{GenerationRequest, GenerationResponse, Greeting, MemberGeneration};
+pub use crate::load::{CpuLoad, LoadReport, LoadResponse, RegionReads, RegionRequests};
 pub use crate::packages::rangelockpb;
 pub use crate::survey::{
     LeaderReport, StatusRequest, StatusResponse, StoreReport, SurveyRequest, SurveyResponse,

@@ -36,6 +36,7 @@ mod generation;
 #[doc(hidden)]
 pub mod internal;
 mod key_values;
+mod load;
 mod lock_hint;
 mod pd;
 mod peer;

@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 
 use crate::internal::{
-    GenerationRequest, GenerationResponse, StatusRequest, StatusResponse, SurveyRequest, SurveyResponse,
-    VersionRequest, VersionResponse,
+    GenerationRequest, GenerationResponse, LoadReport, LoadResponse, StatusRequest, StatusResponse,
+    SurveyRequest, SurveyResponse, VersionRequest, VersionResponse,
 };
 use crate::{KeyValues, TransportError, keyspacepb, metapb, pdpb};
 
@@ -117,6 +117,12 @@ pub trait PdService: Send + Sync {
     #[doc(hidden)]
     async fn note_generation(&self, _: GenerationRequest) -> Result<GenerationResponse, PdError> {
         Ok(GenerationResponse::default())
+    }
+
+    /// Reports which regions a node uses and how busy it is. The default ignores the report.
+    #[doc(hidden)]
+    async fn report_load(&self, _: LoadReport) -> Result<LoadResponse, PdError> {
+        Ok(LoadResponse::default())
     }
 
     /// Whether the first region exists.

@@ -27,7 +27,7 @@ headed! {
         SetGlobalGcBarrierResponse DeleteGlobalGcBarrierResponse GetMinTsResponse
         GetClusterConfigResponse SetRuleGroupResponse;
     keyspacepb: LoadKeyspaceResponse GetAllKeyspacesResponse CreateKeyspaceResponse;
-    internal: GenerationResponse StatusResponse SurveyResponse VersionResponse;
+    internal: GenerationResponse LoadResponse StatusResponse SurveyResponse VersionResponse;
 }
 
 pub(crate) fn to_wire(error: &PdError) -> pdpb::Error {

@@ -11,6 +11,7 @@
 
 mod generation;
 mod key_values;
+mod load;
 mod members;
 mod store_state;
 mod survey;
@@ -26,8 +27,8 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tidewater_proto::internal::{
-    GenerationRequest, GenerationResponse, StatusRequest, StatusResponse, SurveyRequest, SurveyResponse,
-    VersionRequest, VersionResponse,
+    GenerationRequest, GenerationResponse, LoadReport, LoadResponse, StatusRequest, StatusResponse,
+    SurveyRequest, SurveyResponse, VersionRequest, VersionResponse,
 };
 use tidewater_proto::keyspacepb;
 use tidewater_proto::pdpb::{self, pd_client::PdClient};
@@ -516,6 +517,10 @@ impl PdService for GrpcPd {
 
     async fn note_generation(&self, request: GenerationRequest) -> Result<GenerationResponse, PdError> {
         generation::note(self, &request).await
+    }
+
+    async fn report_load(&self, report: LoadReport) -> Result<LoadResponse, PdError> {
+        load::report(self, &report).await
     }
 
     async fn is_bootstrapped(&self) -> Result<bool, PdError> {

@@ -1,9 +1,11 @@
-//! PD's methods for the status of the cluster.
+//! PD's methods for the status and the load of the cluster.
 
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use tidewater_proto::internal::{StatusRequest, StatusResponse, SurveyRequest, SurveyResponse};
+use tidewater_proto::internal::{
+    LoadReport, LoadResponse, StatusRequest, StatusResponse, SurveyRequest, SurveyResponse,
+};
 use tonic::Request;
 use tonic::service::Routes;
 
@@ -18,6 +20,7 @@ pub(super) fn add_pd(routes: &mut Routes, service: &Arc<PdEndpoint>) {
     let mut methods = Methods { routes, name: "tidewater.Pd", service, request_bytes_max: REQUEST_BYTES_MAX };
     methods.unary::<SurveyRequest, SurveyResponse>("PollSurvey", poll_survey);
     methods.unary::<StatusRequest, StatusResponse>("ClusterStatus", cluster_status);
+    methods.unary::<LoadReport, LoadResponse>("ReportLoad", report_load);
 }
 
 fn poll_survey(
@@ -39,5 +42,13 @@ fn cluster_status(
         let request = request.into_inner();
         let header = request.header.clone();
         endpoint.serve(header.as_ref(), endpoint.0.pd.cluster_status(request)).await
+    })
+}
+
+fn report_load(endpoint: &PdEndpoint, request: Request<LoadReport>) -> BoxFuture<'_, Answered<LoadResponse>> {
+    Box::pin(async move {
+        let request = request.into_inner();
+        let header = request.header.clone();
+        endpoint.serve(header.as_ref(), endpoint.0.pd.report_load(request)).await
     })
 }

@@ -18,7 +18,7 @@ use tidewater_daemon::internal::{EncryptionOptions, MemoryOptions, PD_MEMORY_MIN
 use tidewater_daemon::{CommonOptions, TelemetryOptions, announce, reachable, set};
 use tidewater_pd::{FileStorage, Member, MemberError};
 use tidewater_raft::FileDevice;
-use tidewater_rpc::internal::{ClusterTlsOptions, Door, ReservedPort};
+use tidewater_rpc::internal::{ClusterTlsOptions, Colocated, Door, ReservedPort};
 use tidewater_rpc::{
     ChannelOptions, GrpcPeerConnector, RpcServer, StatusPages, install_metrics, pd_leader_pages,
     pd_member_routes, pd_peer_routes, sql_peer_routes,
@@ -114,15 +114,17 @@ pub fn run(options: Options) -> anyhow::Result<()> {
 
 /// Runs the placement driver within a runtime until it is told to stop.
 pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, anyhow::Result<()>> {
-    serve_member(settings, None, None, stop)
+    serve_member(settings, None, None, Colocated::default(), stop)
 }
 
-/// Like [`serve`], on a client port that may be reserved. Nodes without a certificate can reach `door` there.
+/// Like [`serve`], on a client port that may be reserved. Nodes without a certificate can reach `door` there. The
+/// rest of the process finds the member in `colocated`.
 #[doc(hidden)]
 pub fn serve_member(
     settings: Settings,
     port: Option<ReservedPort>,
     door: Option<Arc<dyn Door>>,
+    colocated: Colocated,
     stop: CancellationToken,
 ) -> BoxFuture<'static, anyhow::Result<()>> {
     Box::pin(async move {
@@ -148,6 +150,8 @@ pub fn serve_member(
         let Some(member) = stop.run_until_cancelled(opening).await else { return Ok(()) };
         let member = member
             .with_context(|| format!("cannot start the member {} on {}", settings.name, folder.display()))?;
+        let leading = member.clone();
+        let _registration = colocated.register_member(member.clone(), move |id| leading.leads_cluster(id));
         let pages = StatusPages::new(report(&settings, &member), metrics)
             .with_health_check(member.clone(), |member| async move { member.check_health() });
         let mut routes = pd_member_routes(member.clone(), member.clone(), channels);

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use tidewater_rpc::internal::Colocated;
+use tidewater_types::internal::Shortcuts;
 use tokio_util::sync::CancellationToken;
 
 pub use crate::founding::Founding;
@@ -22,4 +24,10 @@ pub struct Startup {
     pub ready: CancellationToken,
     /// Further conditions of `/health`.
     pub health_checks: Vec<HealthCheck>,
+    /// The store and the PD member that the node calls directly.
+    pub colocated: Colocated,
+    /// The shortcuts of the node.
+    pub shortcuts: Shortcuts,
+    /// The size of the column cache of the store in this process, for the planner.
+    pub column_cache_bytes: Option<u64>,
 }

@@ -17,7 +17,7 @@ use clap::Args;
 use futures::future::BoxFuture;
 use tidewater_daemon::internal::{EncryptionOptions, MemoryOptions, SERVER_MEMORY_MIN, run_server};
 use tidewater_daemon::{CommonOptions, TelemetryOptions, announce, set};
-use tidewater_rpc::internal::{ClusterTlsOptions, check_client_authority};
+use tidewater_rpc::internal::{ClusterTlsOptions, LocalConnector, LocalPd, check_client_authority};
 use tidewater_rpc::{
     ChannelOptions, GrpcConnector, GrpcPd, GrpcSqlPeerConnector, StatusPages, install_metrics,
     sql_peer_routes,
@@ -160,8 +160,12 @@ pub fn serve_node(
         };
         let clock: Arc<dyn WallClock> = Arc::new(SystemClock);
         let seed = clock.now_micros().unsigned_abs();
-        let connector = Arc::new(GrpcConnector::new(channels.clone()));
-        let txn = TxnClient::new(pd, connector, TxnConfig { seed, ..TxnConfig::default() });
+        let pd = Arc::new(LocalPd::new(pd.clone(), pd.cluster_id().await?, startup.colocated.clone()));
+        let remote = Arc::new(GrpcConnector::new(channels.clone()));
+        let connector =
+            Arc::new(LocalConnector::new(remote, startup.colocated.clone(), channels.request_timeout));
+        let config = TxnConfig { seed, ..TxnConfig::default() };
+        let txn = tidewater_txn::internal::new_client(pd, connector, config, startup.shortcuts);
         let first_start = FirstStart::new(settings.mysql_defaults && startup.founding.is_none())?;
         let new_database = match &startup.founding {
             Some(founding) => founding.database()?,
@@ -186,6 +190,9 @@ pub fn serve_node(
          // A store of the same process may have refused to start, and its reason is shown when all parts have ended.
          () = stop.cancelled() => return Ok(()),
         };
+        if let Some(bytes) = startup.column_cache_bytes {
+            database.set_column_cache_size(bytes);
+        }
         let bind = async {
             if let Some(founding) = &startup.founding {
                 founding.secure(&database).await?;

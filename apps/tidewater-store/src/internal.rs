@@ -5,7 +5,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use anyhow::Context;
 use futures::future::BoxFuture;
 use tidewater_kv::Node;
-use tidewater_rpc::internal::ReservedPort;
+use tidewater_rpc::internal::{Colocated, ReservedPort};
+use tidewater_types::internal::Shortcuts;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -35,15 +36,24 @@ impl StorePorts {
     }
 }
 
-/// Lets the rest of a process see its store once that is open.
+/// Connects a store to the rest of its process.
 #[derive(Clone, Default)]
-pub struct LocalStore(pub(crate) Arc<OnceLock<Weak<Node>>>);
+pub struct LocalStore {
+    pub(crate) opened: Arc<OnceLock<Weak<Node>>>,
+    pub(crate) colocated: Colocated,
+    pub(crate) shortcuts: Shortcuts,
+}
 
 impl LocalStore {
+    /// The store registers in `colocated` while it serves, and looks there for the PD leader.
+    pub fn new(colocated: Colocated, shortcuts: Shortcuts) -> Self {
+        Self { opened: Arc::default(), colocated, shortcuts }
+    }
+
     /// Returns the store's own fault, if it has one. Those of other processes do not count: they would make a load
     /// balancer give up all nodes at once.
     pub async fn check_health(self) -> Result<(), String> {
-        self.0
+        self.opened
             .get()
             .and_then(Weak::upgrade)
             .ok_or("the store is starting or stopping")?

@@ -19,17 +19,18 @@ use futures::future::BoxFuture;
 use serde_json::json;
 use tidewater_daemon::internal::{EncryptionOptions, MemoryOptions, SERVER_MEMORY_MIN, run_server};
 use tidewater_daemon::{CommonOptions, Size, TelemetryOptions, announce, reachable, set};
-use tidewater_kv::internal::{CacheSizes, release_ballast_if_needed};
+use tidewater_kv::internal::{CacheSizes, open_engine, open_node, release_ballast_if_needed};
 use tidewater_kv::{EngineError, Node, NodeError, RocksEngine, VerifiedEngine};
 use tidewater_mpp::{MppConfig, MppStore};
 use tidewater_proto::{PdError, PdService};
 use tidewater_raft::{DeviceError, RocksDevice, Spools};
-use tidewater_rpc::internal::{ClusterTlsOptions, recall_pd_endpoints, remember_pd_members};
+use tidewater_rpc::internal::{ClusterTlsOptions, LocalPd, recall_pd_endpoints, remember_pd_members};
 use tidewater_rpc::{
     ChannelOptions, GrpcConnector, GrpcPd, RpcServer, StatusPages, StatusServer, install_metrics,
     sql_peer_routes, store_routes,
 };
 use tidewater_telemetry::{TelemetryService, profile_routes, start_sampling, watch_disk};
+use tidewater_types::internal::Shortcuts;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -161,7 +162,7 @@ pub fn serve(
 fn serve_with(
     settings: Settings,
     ports: Option<StorePorts>,
-    LocalStore(opened): LocalStore,
+    LocalStore { opened, colocated, shortcuts }: LocalStore,
     mpp_memory: Option<Size>,
     compute: Handle,
     stop: CancellationToken,
@@ -187,9 +188,10 @@ fn serve_with(
         };
         let channels = ChannelOptions { security: settings.security.clone(), ..ChannelOptions::default() };
         let endpoints = recall_pd_endpoints(&storage.data_dir, &settings.pd.endpoints, &channels).await;
-        let Some(pd) = GrpcPd::wait_for(&endpoints, channels.clone(), &stop).await? else {
+        let Some(remote_pd) = GrpcPd::wait_for(&endpoints, channels.clone(), &stop).await? else {
             return Ok(());
         };
+        let pd = Arc::new(LocalPd::new(remote_pd.clone(), remote_pd.cluster_id().await?, colocated.clone()));
         check_copies(&*pd, settings.raftstore.replicated).await?;
         let folder = settings.storage.data_dir.clone();
         let left = || format!("cannot open the data in {}; it was not modified", folder.display());
@@ -228,19 +230,20 @@ fn serve_with(
         });
         let status = StatusServer::on(ports.status, settings.security.clone(), pages);
         let http = status.local_addr()?;
-        let (engine, log) = open_files(engine, &settings).with_context(left)?;
+        let (engine, log) = open_files(engine, &settings, shortcuts).with_context(left)?;
         let spools = Spools::in_folder(folder.join("snap")).with_context(left)?;
         let mut mpp = MppConfig::for_machine(&address);
         set(&mut mpp.memory_bytes_max, mpp_memory.map(|size| size.as_u64()));
         (mpp.spill_directory, mpp.compute) = (Some(folder.clone()), Some(compute.clone()));
+        mpp.shortcuts = shortcuts;
         let raft = Some(settings.raft(Arc::new(log), spools));
         let mut config = settings.node(address.clone(), raft, compute);
         config.status_address = advertised(http, &address);
         let connector = Arc::new(GrpcConnector::new(channels));
         let is_gone = |error: &NodeError| matches!(error, NodeError::Pd(PdError::StoreTombstone { .. }));
-        let node = Node::open_in_cluster(config, Arc::new(engine), pd.clone(), connector.clone()).await;
+        let node = open_node(config, Arc::new(engine), pd.clone(), Some(connector.clone()), shortcuts).await;
         let node = node.map_err(advise(TAKEN_AWAY, is_gone)).with_context(left)?;
-        remember_pd_members(&pd, &folder);
+        remember_pd_members(&remote_pd, &folder);
         let _ = opened.set(Arc::downgrade(&node));
         let status = status.beside(pages::pages(Arc::downgrade(&node))).beside(profile_routes());
         let status = tokio::spawn(status.run(stop.clone()));
@@ -250,7 +253,9 @@ fn serve_with(
             let hasten = growth::hasten_replication(node.clone(), pd.clone());
             tokio::spawn(stop.clone().run_until_cancelled_owned(hasten));
         }
-        let mut routes = store_routes(MppStore::new(node.clone(), pd, Some(connector), mpp));
+        let service = MppStore::new(node.clone(), pd, Some(connector), mpp);
+        let registration = colocated.register_store(&address, service.clone());
+        let mut routes = store_routes(service);
         let items = tidewater_daemon::config_of(&settings).with(live_config(&node));
         let router = routes.axum_router_mut();
         *router = std::mem::take(router).merge(sql_peer_routes(Arc::new(items), TelemetryService::NO_SECRET));
@@ -263,6 +268,7 @@ fn serve_with(
             // Others lead its regions as soon as it is gone.
             reason = node.failed() => Err(anyhow!("the store in {} has stopped: {reason}", folder.display())),
         };
+        drop(registration);
         stop.cancel();
         let _ = leaving.await;
         if served.is_ok() {
@@ -278,16 +284,20 @@ fn serve_with(
 
 /// Opens the engine and the Raft log. An existing log comes first, because it can still refuse the
 /// start. A new log comes last, because a log without an engine counts as damage.
-fn open_files(engine: VerifiedEngine, settings: &Settings) -> anyhow::Result<(RocksEngine, RocksDevice)> {
+fn open_files(
+    engine: VerifiedEngine,
+    settings: &Settings,
+    shortcuts: Shortcuts,
+) -> anyhow::Result<(RocksEngine, RocksDevice)> {
     let open_log = || {
         RocksDevice::open(settings.storage.data_dir.join("raft"))
             .map_err(advise(DAMAGED, |error: &DeviceError| matches!(error, DeviceError::Corrupt { .. })))
     };
     if engine.is_empty() {
-        return Ok((engine.open(&settings.engine())?, open_log()?));
+        return Ok((open_engine(engine, &settings.engine(), shortcuts)?, open_log()?));
     }
     let log = open_log()?;
-    Ok((engine.open(&settings.engine())?, log))
+    Ok((open_engine(engine, &settings.engine(), shortcuts)?, log))
 }
 
 /// Refuses a cluster with more or less redundancy than the operator of this store expects.

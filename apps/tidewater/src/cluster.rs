@@ -13,15 +13,18 @@ use tidewater_pd_server::internal::serve_member;
 use tidewater_raft::{FileDevice, RocksDevice};
 use tidewater_rpc::internal::{ClusterTlsOptions, ReservedPort, recall_pd_endpoints};
 use tidewater_rpc::{ChannelOptions, Security};
-use tidewater_sql_server::internal::{SqlPorts, Startup, serve_node};
+use tidewater_sql_server::internal::{SqlPorts, serve_node};
 use tidewater_sql_server::{FrontendOptions, Settings as SqlSettings, own_address, parse_server_version};
-use tidewater_store_server::internal::{LocalStore, StorePorts, serve_on};
+use tidewater_store_server::internal::{StorePorts, serve_on};
 use tidewater_store_server::parse_label;
+use tidewater_types::internal::Shortcuts;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use crate::caches::CacheOptions;
 use crate::parts::Parts;
+use crate::process::Process;
+use crate::serve::Options;
 use crate::tls::SqlTls;
 
 /// The default ports, which are those of PD and TiKV.
@@ -188,24 +191,20 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
             ports = Some(SqlPorts::reserve(sql).await?);
         }
         let mut parts = Parts::new(stop);
-        parts.add("store", |stop| tidewater_store_server::serve(store, compute.clone(), stop));
+        let process = Process::new(Shortcuts::ALL);
+        let (startup, store_ports) = (process.sql(&store), StorePorts::reserve(&store).await?);
+        parts.add("store", |stop| serve_on(store, store_ports, process.store(), compute.clone(), stop));
         if let Some((sql, frontend)) = sql {
-            parts.add("SQL node", |stop| serve_node(sql, frontend, ports, Startup::default(), compute, stop));
+            parts.add("SQL node", |stop| serve_node(sql, frontend, ports, startup, compute, stop));
         }
         parts.run().await
     })
 }
 
 /// Runs a server that others can join, on the folder of a one-binary server or a new one.
-pub async fn serve(
-    options: ClusterOptions,
-    data: &Path,
-    reserve_space: tidewater_daemon::Size,
-    caches: CacheOptions,
-    sql: SqlPlace,
-    compute: Handle,
-    stop: CancellationToken,
-) -> anyhow::Result<()> {
+pub async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> anyhow::Result<()> {
+    let (sql, process) = (options.sql_place(), Process::new(options.shortcuts()));
+    let Options { cluster: options, data, reserve_space, caches, .. } = options;
     let host = sql.host.clone();
     let ip = host.parse::<IpAddr>().ok();
     if ip.is_some_and(|address| address.is_unspecified()) {
@@ -232,12 +231,12 @@ pub async fn serve(
     store.server.status_addr = format!("{host}:0");
     store.server.labels.extend(options.labels);
     store.storage.reserve_space = reserve_space;
-    data.clone_into(&mut store.storage.data_dir);
+    store.storage.data_dir.clone_from(&data);
     store.pd.endpoints = vec![pd_address.clone()];
     store.security = security.clone();
     let (sql, frontend) = sql_settings(sql, &store.pd.endpoints, &security);
     // The parts start concurrently, and none may write before it is known that the others can start.
-    verify_files(data)?;
+    verify_files(&data)?;
     security.acceptor_config()?;
     frontend.check_files(&sql).await?;
     let pd_port =
@@ -259,11 +258,10 @@ pub async fn serve(
     }
     // In the order in which they are stopped, from the last to the first.
     let mut parts = Parts::new(stop);
-    parts.add("placement driver", |stop| serve_member(pd, Some(pd_port), None, stop));
-    parts.add("store", |stop| serve_on(store, store_ports, LocalStore::default(), compute.clone(), stop));
-    parts.add("SQL node", |stop| {
-        serve_node(sql, frontend, Some(sql_ports), Startup::default(), compute, stop)
-    });
+    let startup = process.sql(&store);
+    parts.add("placement driver", |stop| serve_member(pd, Some(pd_port), None, process.colocated(), stop));
+    parts.add("store", |stop| serve_on(store, store_ports, process.store(), compute.clone(), stop));
+    parts.add("SQL node", |stop| serve_node(sql, frontend, Some(sql_ports), startup, compute, stop));
     parts.run().await
 }
 
@@ -285,6 +283,8 @@ pub fn sql_settings(place: SqlPlace, pd: &[String], security: &Security) -> (Sql
         port: place.port,
         path: pd.join(","),
         max_server_connections: place.max_connections,
+        // Tables that share a region commit in one phase. Regions still split by size and load.
+        split_table: false,
         mysql_defaults: place.mysql_defaults,
         secure_file_priv: place.secure_file_priv,
         server_version: place.server_version.unwrap_or_default(),

@@ -12,6 +12,7 @@ mod node;
 mod nodes;
 mod parts;
 mod playground;
+mod process;
 mod recovery;
 mod serve;
 mod status;

@@ -22,7 +22,7 @@ use tidewater_disk::{DirectoryLock, create_private_directory};
 use tidewater_pd_server::Settings as PdSettings;
 use tidewater_rpc::Security;
 use tidewater_sql_server::internal::{Founding, Startup};
-use tidewater_store_server::internal::{LocalStore, serve_on};
+use tidewater_store_server::internal::serve_on;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -32,6 +32,7 @@ pub use self::options::{NodeOptions, is_node, recall};
 use self::sql::serve_sql;
 use crate::cluster::sql_settings;
 use crate::parts::Parts;
+use crate::process::Process;
 use crate::serve::Options;
 
 /// The default of `secure_file_priv`, within the data directory.
@@ -92,9 +93,10 @@ pub async fn serve(
     (store.storage.data_dir, store.storage.reserve_space) = (data.clone(), options.reserve_space);
     (store.pd.endpoints, store.security) = (endpoints.clone(), security.clone());
     let (sql, frontend) = sql_settings(place, &endpoints, &security);
-    let mut startup = Startup::default();
+    let process = Process::new(options.shortcuts());
+    let mut startup = process.sql(&store);
     startup.founding = Founding::pending(data, root_password)?;
-    let local_store = LocalStore::default();
+    let local_store = process.store();
     let checked_store = local_store.clone();
     startup.health_checks.push(Arc::new(move || checked_store.clone().check_health().boxed()));
 
@@ -104,7 +106,7 @@ pub async fn serve(
         startup: startup.clone(),
         operator: agent.token_issuer(),
     };
-    let member = MemberHost::new(pd, directory, &agent);
+    let member = MemberHost::new(pd, directory, &agent, process.colocated());
     // They stop in the reverse order: clients drain, the store hands over its leaders, and PD resigns.
     let mut parts = Parts::new(stop);
     parts.add("placement driver", |stop| member.run(ports.pd, stop).boxed());

@@ -75,9 +75,9 @@ pub struct Options {
     #[arg(long, value_name = "VERSION", value_parser = parse_server_version, env = "TIDEWATER_SERVER_VERSION")]
     server_version: Option<String>,
     /// For tests: the caches and fast paths to disable, as a comma-separated list of names or `all`.
-    #[arg(long = "disable-shortcuts", hide = true, value_name = "NAMES", conflicts_with = "cluster")]
+    #[arg(long = "disable-shortcuts", hide = true, value_name = "NAMES")]
     #[arg(value_parser = Shortcuts::all_except)]
-    pub shortcuts: Option<Shortcuts>,
+    shortcuts: Option<Shortcuts>,
     #[command(flatten)]
     pub node: NodeOptions,
     #[command(flatten)]
@@ -94,6 +94,14 @@ pub struct Options {
 }
 
 impl Options {
+    /// The shortcuts of the server. Logs a warning if any is disabled.
+    pub fn shortcuts(&self) -> Shortcuts {
+        if let Some(shortcuts) = self.shortcuts {
+            tracing::warn!(enabled = ?shortcuts, "--disable-shortcuts is for tests and slows the server down");
+        }
+        self.shortcuts.unwrap_or_default()
+    }
+
     /// The settings of the server's SQL node.
     pub fn sql_place(&self) -> SqlPlace {
         SqlPlace {
@@ -146,15 +154,14 @@ pub async fn serve(
     }
     let caches = options.caches;
     let path = (!options.in_memory).then(|| options.data.clone());
-    let mut sql = options.sql_place();
     ensure!(
         options.node.pd.is_empty() && options.node.store_status_port.is_none(),
         "--pd and --store-status-port apply only after --new-cluster or --join"
     );
     if options.cluster.cluster {
-        let reserve = options.reserve_space;
-        return cluster::serve(options.cluster, &options.data, reserve, caches, sql, compute, stop).await;
+        return cluster::serve(options, compute, stop).await;
     }
+    let (mut sql, shortcuts) = (options.sql_place(), options.shortcuts());
     let ClusterOptions { pd_port, store_port, labels, .. } = &options.cluster;
     ensure!(
         pd_port.is_none() && store_port.is_none() && labels.is_empty(),
@@ -193,10 +200,7 @@ pub async fn serve(
     let first_start = FirstStart::new(options.mysql_defaults)?;
     let extensions = frontend.extensions()?;
     let mut setup = Setup::default();
-    if let Some(shortcuts) = options.shortcuts {
-        tracing::warn!(enabled = ?shortcuts, "--disable-shortcuts is for tests and slows the server down");
-        setup.shortcuts = shortcuts;
-    }
+    setup.shortcuts = shortcuts;
     let database = match open_database(open, first_start.database(), extensions, setup).await {
         Ok(database) => database,
         Err(error) if options.in_memory => bail!(error),

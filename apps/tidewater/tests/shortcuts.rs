@@ -43,15 +43,11 @@ async fn without_key_lookups_each_kind_of_statement_builds_operators() {
 }
 
 #[test]
-fn unknown_names_and_clusters_are_refused() {
+fn unknown_names_are_refused() {
     let folder = tempfile::tempdir().unwrap();
-    for (options, expected) in
-        [(&["row_cache"][..], "row-cache"), (&["all", "--cluster"], "cannot be used with")]
-    {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tidewater"));
-        command.args(["serve", "--port", "0", "--status-port", "0", "--data"]).arg(folder.path());
-        let output = command.arg("--disable-shortcuts").args(options).output().unwrap();
-        let message = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && message.contains(expected), "{message}");
-    }
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tidewater"));
+    command.args(["serve", "--port", "0", "--status-port", "0", "--data"]).arg(folder.path());
+    let output = command.args(["--disable-shortcuts", "row_cache"]).output().unwrap();
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && message.contains("row-cache"), "{message}");
 }

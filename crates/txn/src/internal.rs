@@ -127,10 +127,15 @@ pub fn view_values_reverse<'a>(view: &'a BufferView, range: &Range<Key>) -> View
     Box::new(view.scan(range, Direction::Backward))
 }
 
-/// Whether a read followed by a lock costs a transaction two messages, so that the lock should return the value.
+/// Whether a read followed by a lock can cost a transaction two messages, so that the lock should return the value.
 #[inline]
 pub fn prefers_values_with_locks(txn: &Transaction) -> bool {
     txn.prefers_values_with_locks()
+}
+
+/// Whether the last known leader of a key is in this process, so that a read needs no message.
+pub fn is_read_directly(txn: &Transaction, key: &Key) -> bool {
+    txn.is_read_directly(key)
 }
 
 /// Whether the value of a key has to come from a store, which has not locked it for the transaction yet.

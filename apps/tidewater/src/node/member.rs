@@ -10,7 +10,7 @@ use tidewater_cluster::internal::{Agent, NodeDirectory, Role};
 use tidewater_pd::MemberError;
 use tidewater_pd_server::Settings;
 use tidewater_pd_server::internal::serve_member;
-use tidewater_rpc::internal::{Door, ReservedPort};
+use tidewater_rpc::internal::{Colocated, Door, ReservedPort};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -23,11 +23,17 @@ pub struct MemberHost {
     directory: Arc<NodeDirectory>,
     door: Arc<dyn Door>,
     role: watch::Receiver<Role>,
+    colocated: Colocated,
 }
 
 impl MemberHost {
-    pub fn new(settings: Settings, directory: Arc<NodeDirectory>, agent: &Agent) -> Self {
-        Self { settings, directory, door: agent.enrollment(), role: agent.role() }
+    pub fn new(
+        settings: Settings,
+        directory: Arc<NodeDirectory>,
+        agent: &Agent,
+        colocated: Colocated,
+    ) -> Self {
+        Self { settings, directory, door: agent.enrollment(), role: agent.role(), colocated }
     }
 
     /// Runs until `stop` is cancelled, or a member fails in a way that needs the operator.
@@ -43,7 +49,8 @@ impl MemberHost {
                 }
             }
             let (settings, own_stop) = (self.member_settings(), stop.child_token());
-            let mut member = serve_member(settings, port.take(), Some(self.door.clone()), own_stop.clone());
+            let (door, colocated) = (Some(self.door.clone()), self.colocated.clone());
+            let mut member = serve_member(settings, port.take(), door, colocated, own_stop.clone());
             let ended = tokio::select! {
                 ended = &mut member => ended,
                 () = wait_for(&mut self.role, |role| matches!(role, Role::NotMember)) => {

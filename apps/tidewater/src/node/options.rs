@@ -15,8 +15,9 @@ const OPTIONS_FILE: &str = "options.toml";
 const PASSWORD_VARIABLE: &str = "TIDEWATER_ROOT_PASSWORD";
 const SECRET_BYTES_MAX: u64 = 64 << 10;
 
-/// Options that are secret, that locate the directory, or that ask for one action whose result the cluster stores.
-const TRANSIENT: [&str; 12] = [
+/// Options that are secret or for tests, that locate the directory, or that ask for one action whose result the cluster
+/// stores.
+const TRANSIENT: [&str; 13] = [
     "data",
     "new-cluster",
     "join",
@@ -29,6 +30,7 @@ const TRANSIENT: [&str; 12] = [
     "skip-log-bin",
     "server-id",
     "skip-replica-start",
+    "disable-shortcuts",
 ];
 
 /// How a node founds, joins or finds its cluster.
@@ -121,6 +123,5 @@ pub fn recall(data: &Path) -> anyhow::Result<(Options, RememberedOptions)> {
         "a node uses the certificates that its cluster issues; to bring your own, use --cluster and `tidewater join`, \
          or the separate programs"
     );
-    ensure!(options.shortcuts.is_none(), "--disable-shortcuts applies only to a standalone server");
     Ok((options, remembered))
 }

@@ -10,7 +10,7 @@ use tidewater_expr::Expr;
 use tidewater_planner::{Assignment, PhysicalPlan, PointGet, ScanColumn, WriteTable};
 use tidewater_statement::Planned;
 use tidewater_txn::LockOptions;
-use tidewater_txn::internal::{is_unseen, prefers_values_with_locks};
+use tidewater_txn::internal::{is_read_directly, is_unseen, prefers_values_with_locks};
 use tidewater_types::{Datum, FieldType, on_heap};
 
 use super::{FoundRow, OldRow, Target, is_changing, read_columns};
@@ -112,8 +112,8 @@ impl<'p> KeyLookup<'p> {
         open: &mut WriteTransaction,
         context: &WriteContext<'_>,
     ) -> Result<Option<PointRow>, DmlError> {
-        let Some((place, key)) =
-            row_of(self.point, context.eval)?.filter(|(_, key)| is_unseen(&open.txn, key))
+        let needs_message = |key: &_| !is_read_directly(&open.txn, key) && is_unseen(&open.txn, key);
+        let Some((place, key)) = row_of(self.point, context.eval)?.filter(|(_, key)| needs_message(key))
         else {
             return Ok(None);
         };

@@ -6,8 +6,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use tidewater_proto::internal::{
-    GenerationRequest, GenerationResponse, StatusRequest, StatusResponse, SurveyRequest, SurveyResponse,
-    VersionRequest, VersionResponse,
+    GenerationRequest, GenerationResponse, LoadReport, LoadResponse, StatusRequest, StatusResponse,
+    SurveyRequest, SurveyResponse, VersionRequest, VersionResponse,
 };
 use tidewater_proto::keyspacepb::KeyspaceMeta;
 use tidewater_proto::{KeyValues, PdError, PdService, metapb, pdpb};
@@ -91,6 +91,7 @@ service! {
     note_generation(request: GenerationRequest) -> GenerationResponse;
     cluster_version(request: VersionRequest) -> VersionResponse;
     poll_survey(request: SurveyRequest) -> SurveyResponse;
+    report_load(report: LoadReport) -> LoadResponse;
     cluster_status(request: StatusRequest) -> StatusResponse;
     get_region(request: pdpb::GetRegionRequest) -> pdpb::GetRegionResponse;
     get_prev_region(request: pdpb::GetRegionRequest) -> pdpb::GetRegionResponse;

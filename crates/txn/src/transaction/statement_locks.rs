@@ -86,6 +86,10 @@ impl Transaction {
         !is_local && self.is_pessimistic() && shortcuts.has(Shortcut::ValuesWithLocks)
     }
 
+    pub(crate) fn is_read_directly(&self, key: &Key) -> bool {
+        self.cluster.local_leader(Shortcut::DirectReads, &mut Default::default(), key.as_bytes()).is_some()
+    }
+
     pub(crate) fn is_unseen(&self, key: &Key) -> bool {
         !self.holds_lock(key) && !self.is_own(key.as_bytes()) && self.is_unwritten(key.as_bytes())
     }

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::drain::{Drain, DrainOptions};
 use crate::extensions::ExtensionOptions;
+use crate::settings_file::KEYSPACE_NAME;
 use crate::{Settings, own_address};
 
 /// Options of every process that serves MySQL clients.
@@ -48,6 +49,8 @@ pub struct FrontendOptions {
     extensions: ExtensionOptions,
     #[arg(skip)]
     data: Option<PathBuf>,
+    #[arg(skip)]
+    pub(crate) keyspace_name: Option<String>,
 }
 
 impl FrontendOptions {
@@ -116,6 +119,8 @@ impl FrontendOptions {
         if settings.path.is_empty() {
             // A standalone server does not read these.
             config.fixed.retain(|name, _| !matches!(name.as_str(), "path" | "split-table"));
+        } else {
+            config.fixed.insert(KEYSPACE_NAME.to_owned(), self.keyspace_name.clone().unwrap_or_default());
         }
         for (name, path) in [("socket", self.socket.clone()), ("log-dir", self.log_directory())] {
             config.fixed.insert(name.to_owned(), path.unwrap_or_default().display().to_string());

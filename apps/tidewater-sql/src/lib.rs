@@ -9,6 +9,7 @@ mod frontend;
 #[doc(hidden)]
 pub mod internal;
 mod settings;
+mod settings_file;
 mod version;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use tidewater_rpc::{
 use tidewater_server::status_report;
 use tidewater_session::{Database, DatabaseOptions, TableSplit};
 use tidewater_telemetry::{SQL_LAYERS, TelemetryService, start_sampling};
+use tidewater_txn::internal::open_cluster;
 use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::clock::{SystemClock, WallClock};
 use tokio::runtime::Handle;
@@ -37,6 +39,7 @@ pub use settings::Settings;
 pub use version::parse_server_version;
 
 use crate::internal::{SqlPorts, Startup};
+use crate::settings_file::SettingsFile;
 
 /// Options of the SQL node; the names are TiDB's.
 #[derive(Debug, Clone, Args)]
@@ -62,6 +65,9 @@ pub struct Options {
     /// Addresses of the placement driver's members, separated by commas.
     #[arg(long)]
     path: Option<String>,
+    /// The keyspace of a TiKV cluster that holds the database. It must exist, and TiKV must use API V2.
+    #[arg(long, value_name = "NAME")]
+    keyspace_name: Option<String>,
     /// Give a cluster that is used for the first time MySQL's defaults, and `root` a password.
     #[arg(long)]
     mysql_defaults: bool,
@@ -79,7 +85,8 @@ pub struct Options {
 /// Runs the SQL node until Ctrl-C or SIGTERM.
 pub fn run(options: Options) -> anyhow::Result<()> {
     let common = options.common.clone();
-    let change = |settings: &mut Settings| {
+    let change = |SettingsFile { keyspace_name, settings }: &mut SettingsFile| {
+        set(keyspace_name, options.keyspace_name);
         set(&mut settings.host, options.host);
         set(&mut settings.port, options.port);
         set(&mut settings.status.status_port, options.status_port);
@@ -89,8 +96,9 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         settings.mysql_defaults |= options.mysql_defaults;
     };
     let _unlocked = options.frontend.unlock_logs(&options.encryption)?;
-    let (tls, frontend) = (options.tls, options.frontend);
-    let serve = |mut settings: Settings, compute, stop| async move {
+    let (tls, mut frontend) = (options.tls, options.frontend);
+    let serve = |SettingsFile { keyspace_name, mut settings }: SettingsFile, compute, stop| async move {
+        frontend.keyspace_name = Some(keyspace_name).filter(|name| !name.is_empty());
         let mut cluster = settings.security.cluster();
         tls.apply(&mut cluster)?;
         let files = &mut settings.security;
@@ -102,7 +110,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         &common,
         &options.telemetry,
         (options.memory, SERVER_MEMORY_MIN),
-        |settings| &mut settings.log,
+        |file| &mut file.settings.log,
         change,
         serve,
     )
@@ -165,7 +173,11 @@ pub fn serve_node(
         let connector =
             Arc::new(LocalConnector::new(remote, startup.colocated.clone(), channels.request_timeout));
         let config = TxnConfig { seed, ..TxnConfig::default() };
-        let txn = tidewater_txn::internal::new_client(pd, connector, config, startup.shortcuts);
+        let opening =
+            open_cluster(pd, connector, config, startup.shortcuts, options.keyspace_name.as_deref());
+        let Some(txn) = stop.run_until_cancelled(opening).await.transpose()? else {
+            return Ok(());
+        };
         let first_start = FirstStart::new(settings.mysql_defaults && startup.founding.is_none())?;
         let new_database = match &startup.founding {
             Some(founding) => founding.database()?,

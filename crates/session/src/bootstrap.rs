@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tidewater_accounts::{ADDED_USER_COLUMNS, password};
 use tidewater_codec::meta_key;
+use tidewater_txn::internal::{ClusterError, take_ownership};
 use tidewater_txn::{Snapshot, TxnClient};
 use tidewater_types::{ErrorCode, SqlError};
 
@@ -42,7 +43,11 @@ const UPGRADE_TRIES: u32 = 50;
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Refuses data that this release must not touch, before the node writes anything or runs a DDL job.
-pub(crate) async fn check_stored_version(client: &TxnClient) -> Result<(), SqlError> {
+pub(crate) async fn take_data(client: &TxnClient) -> Result<(), SqlError> {
+    take_ownership(client).await.map_err(|error| match error {
+        ClusterError::Txn(error) => from_txn(&error),
+        error => sql_error(ErrorCode::UnknownError, error.to_string()),
+    })?;
     let stored = client.snapshot(Snapshot::LATEST).get(&meta_key::bootstrap()).await;
     stored
         .map_err(|error| from_txn(&error))?

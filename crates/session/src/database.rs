@@ -14,6 +14,7 @@ use tidewater_executor::{MemoryTracker, SpillStore};
 use tidewater_expr::Sleeper;
 use tidewater_locks::NodeLocks;
 use tidewater_observe::Recorders;
+use tidewater_planner::PushdownTarget;
 use tidewater_proto::{SqlPeerConnector, SqlPeerService};
 use tidewater_resource::internal::memory::{Budget, budget};
 use tidewater_statement::{Services, StatementContext};
@@ -21,6 +22,7 @@ use tidewater_sysviews as sysviews;
 use tidewater_table::AutoIds;
 use tidewater_tuning::NodePlans;
 use tidewater_txn::TxnClient;
+use tidewater_txn::internal::is_tikv;
 use tidewater_types::clock::WallClock;
 use tidewater_types::internal::{Shortcuts, reported_name};
 use tidewater_types::{SqlError, TimeZone};
@@ -161,13 +163,16 @@ impl Database {
 
     /// Like [`Self::open_or_make`], with additional functions, tables, hooks and services.
     pub async fn open_with_extensions(
-        options: DatabaseOptions,
+        mut options: DatabaseOptions,
         new: &NewDatabase,
         extensions: Extensions,
     ) -> Result<Arc<Self>, SqlError> {
         extensions.check()?;
         let client = options.txn.clone();
-        crate::bootstrap::check_stored_version(&client).await?;
+        if is_tikv(&client) {
+            options.protocol.target = PushdownTarget::Tikv;
+        }
+        crate::bootstrap::take_data(&client).await?;
         let auto_ids = Arc::new(AutoIds::new(Arc::clone(&client)));
         let membership = if options.several_nodes { Membership::OneOfSeveral } else { Membership::Alone };
         let tables = Arc::clone(&extensions.tables);
@@ -258,7 +263,7 @@ impl Database {
             self.choose_version();
             crate::upgrade::resume(self).await?;
             crate::encryption::refresh(self).await?;
-            if self.options.protocol.target == tidewater_planner::PushdownTarget::Tikv {
+            if self.options.protocol.target == PushdownTarget::Tikv {
                 tracing::warn!(
                     "TiKV has no range locks: locking reads at REPEATABLE READ do not prevent phantoms"
                 );

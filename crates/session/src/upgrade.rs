@@ -3,6 +3,8 @@
 //! Finalization has two durable steps. PD raises its record, which excludes older stores and PD members. Then the
 //! version of the system tables rises, which excludes older SQL nodes and travels with backups. SQL uses the new
 //! version only after the second step. A node that starts and finds only one of them done completes the other.
+//!
+//! On TiKV, the stores and PD hold no format of Tidewater's, so only the second step exists.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,9 +14,12 @@ use async_trait::async_trait;
 use tidewater_ddl::internal::node_versions;
 use tidewater_parser::ast::{Admin, Command, Statement};
 use tidewater_proto::PdError;
-use tidewater_proto::internal::{ClusterVersion, NodeVersions, VersionRange, VersionRequest};
+use tidewater_proto::internal::{
+    ClusterVersion, NodeVersions, VersionRange, VersionRequest, VersionResponse,
+};
 use tidewater_statement::{ResultTable, StatementContext, text};
 use tidewater_txn::TxnError;
+use tidewater_txn::internal::is_tikv;
 use tidewater_types::{Datum, ErrorDefinition, SqlError};
 
 use crate::bootstrap::{FINALIZED_VERSION, raise_version};
@@ -104,7 +109,7 @@ pub(crate) async fn resume(db: &Database) -> Result<(), SqlError> {
             None => Ok(()),
         };
     }
-    let in_pd = db.client().pd().cluster_version(VersionRequest::default()).await.map_err(from_pd)?;
+    let in_pd = ask_pd(db, VersionRequest::default()).await.map_err(from_pd)?;
     if in_pd.active_version() >= TARGET && versions.objection().is_none() {
         return raise_in_system_tables(db).await;
     }
@@ -136,11 +141,18 @@ async fn raise_in_pd(db: &Database, down_nodes: DownNodes) -> Result<Option<Stri
         ignores_down_nodes: down_nodes == DownNodes::Ignore,
         ..Default::default()
     };
-    match db.client().pd().cluster_version(request).await {
+    match ask_pd(db, request).await {
         Ok(_) => Ok(None),
         Err(PdError::InvalidValue { reason }) => Ok(Some(reason)),
         Err(error) => Err(from_pd(error)),
     }
+}
+
+async fn ask_pd(db: &Database, request: VersionRequest) -> Result<VersionResponse, PdError> {
+    if is_tikv(db.client()) {
+        return Ok(VersionResponse::default());
+    }
+    db.client().pd().cluster_version(request).await
 }
 
 async fn raise_in_system_tables(db: &Database) -> Result<(), SqlError> {
@@ -152,7 +164,7 @@ async fn raise_in_system_tables(db: &Database) -> Result<(), SqlError> {
 async fn show(db: &Database) -> Result<ResultTable, SqlError> {
     let SqlVersions { active, nodes } = refresh(db).await?;
     let request = VersionRequest { lists_nodes: true, ..Default::default() };
-    let in_pd = db.client().pd().cluster_version(request).await.map_err(from_pd)?;
+    let in_pd = ask_pd(db, request).await.map_err(from_pd)?;
     let row = |node: &NodeVersions| {
         vec![
             text(active.to_string()),

@@ -17,6 +17,9 @@ use crate::keyspace::Mode;
 use crate::scan::Direction;
 pub use crate::spill::{MapCursor, Spill, SpillMap, TempSpace};
 pub use crate::store_kind::StoreKind;
+pub use crate::tikv::{
+    ClusterError, Feature, Unsupported, check_owner, open_cluster, recognize_stores, take_ownership,
+};
 use crate::transaction::RangeLocks;
 use crate::{
     BufferView, LockOptions, LockWait, Locked, Presumption, Stage, StoreReport, Transaction, TxnClient,

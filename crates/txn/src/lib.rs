@@ -102,6 +102,7 @@ mod snapshot;
 mod spill;
 mod store_kind;
 mod stores;
+mod tikv;
 mod transaction;
 mod wire_keys;
 

@@ -2,6 +2,7 @@
 
 mod admin;
 mod backdate;
+mod claims;
 mod commit;
 mod convert;
 mod debug;

@@ -527,6 +527,14 @@ impl RegionTable {
         self.regions.read().by_id.get(&id).cloned()
     }
 
+    /// The region of a user key, if this store serves it.
+    pub(crate) fn containing(&self, key: &[u8]) -> Option<Arc<Region>> {
+        let regions = self.regions.read();
+        let (_, id) =
+            regions.by_start.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()?;
+        regions.by_id.get(id).filter(|region| region.contains(key)).cloned()
+    }
+
     pub(crate) fn all(&self) -> Vec<Arc<Region>> {
         self.find_all(|region| Some(region.clone()))
     }

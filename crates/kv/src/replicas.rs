@@ -25,7 +25,9 @@ use tidewater_proto::{
     PdService, metapb,
     raftpb::{self, refusal::Reason, request::Body},
 };
+use tidewater_raft::internal::Pacing;
 use tidewater_raft::{Applied, DeviceError, Position, RaftNode, Role, SnapshotCounts, StartError};
+use tidewater_types::internal::{Shortcut, Shortcuts};
 use tokio::sync::mpsc;
 
 use self::{
@@ -152,11 +154,16 @@ impl Replicas {
         unfinished: Vec<Unfinished>,
         reports: mpsc::UnboundedSender<Report>,
         tasks: &Tasks,
+        shortcuts: Shortcuts,
     ) -> Result<Arc<Self>, NodeError> {
         let Parts { config, store_id, pd, scheduler, regions, compute, health, links, .. } = parts.clone();
         let transport = Arc::new(StoreTransport { links: Arc::downgrade(&links), health: health.clone() });
         let RaftSettings { device, config: raft_config, spools, install_bytes_max } = settings.clone();
-        let raft = RaftNode::new(store_id, raft_config, device, spools, transport)?;
+        let pacing = Pacing {
+            pipelines: shortcuts.has(Shortcut::PipelinedAppends),
+            delays_spares: shortcuts.has(Shortcut::DelayedAppends),
+        };
+        let raft = RaftNode::new(store_id, raft_config, device, spools, transport)?.with_pacing(pacing);
         let (events, received) = mpsc::unbounded_channel();
         let opened = Arc::new_cyclic(|this| Self {
             config,

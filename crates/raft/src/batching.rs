@@ -5,29 +5,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::stream::{BoxStream, StreamExt};
-use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::types::Types;
+use crate::pipeline::Pacing;
 
 /// Proposals wait at most this long for the previous round.
 const ROUND_WAIT_MAX: Duration = Duration::from_millis(4);
-/// A new commit index waits this long for entries to travel with.
-const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(2);
+/// If no round is faster than this, the network or the disks limit the group rather than its processors.
+const SLOW_ROUND: Duration = Duration::from_millis(1);
+/// The fastest round is remembered for one to two such periods.
+const MEMORY: Duration = Duration::from_secs(10);
 
 /// With fewer concurrent proposals, a round does not wait for more.
 const GATHERED_MIN: usize = 8;
 
-/// Collects the proposals that arrive during a round, and submits them together when it ends. A follower takes one
-/// request at a time, so they could not be replicated earlier anyway.
+/// Collects the proposals that arrive during a round, and submits them together when it ends. If all rounds are slow,
+/// proposals do not wait, and their rounds overlap.
 ///
 /// The writers that a round has answered tend to return together. The first of them would get a round of its own and
 /// delay all others, so after a busy round the next one waits for them, at most twice as long as that round took.
-#[derive(Default)]
 pub(crate) struct Rounds {
+    may_overlap: bool,
     state: Mutex<State>,
     ended: Notify,
     gathered: Notify,
@@ -44,12 +44,33 @@ struct State {
     round: Option<(Instant, usize)>,
     /// The number of proposals that the next round waits for, and until when.
     expected: Option<(usize, Instant)>,
+    fastest: Option<Fastest>,
+}
+
+/// The shortest time to a response, in the current and the previous period. Unlike a mean, it excludes queueing.
+struct Fastest {
+    since: Instant,
+    current: Duration,
+    previous: Duration,
 }
 
 /// Held until a proposal has its response.
-pub(crate) struct InFlight(Arc<Rounds>);
+pub(crate) struct InFlight(Arc<Rounds>, Instant);
 
 impl State {
+    fn note_response(&mut self, submitted: Instant) {
+        let took = submitted.elapsed();
+        let fastest = self.fastest.get_or_insert(Fastest { since: submitted, current: took, previous: took });
+        if submitted.saturating_duration_since(fastest.since) >= MEMORY {
+            *fastest = Fastest { since: submitted, current: took, previous: fastest.current };
+        }
+        fastest.current = fastest.current.min(took);
+    }
+
+    fn is_slow(&self) -> bool {
+        self.fastest.as_ref().is_some_and(|fastest| fastest.current.min(fastest.previous) >= SLOW_ROUND)
+    }
+
     fn begin(&mut self, proposals: usize) {
         self.in_flight += proposals;
         self.round.get_or_insert_with(|| (Instant::now(), 0)).1 += proposals;
@@ -72,6 +93,19 @@ impl State {
 }
 
 impl Rounds {
+    pub(crate) fn new(pacing: Pacing) -> Self {
+        Self {
+            may_overlap: pacing.pipelines,
+            state: Mutex::default(),
+            ended: Notify::new(),
+            gathered: Notify::new(),
+        }
+    }
+
+    fn overlaps(&self, state: &State) -> bool {
+        self.may_overlap && state.is_slow()
+    }
+
     /// Runs `proposal` now if no round is in progress or being gathered, and otherwise in the background.
     pub(crate) async fn submit(self: &Arc<Self>, proposal: Proposal) {
         {
@@ -84,7 +118,7 @@ impl Rounds {
                 }
                 return;
             }
-            if state.in_flight > 0 || state.gathers_until(1).is_some() {
+            if !self.overlaps(&state) && (state.in_flight > 0 || state.gathers_until(1).is_some()) {
                 state.waiting = Some(vec![proposal]);
                 drop(state);
                 tokio::spawn(self.clone().submit_waiting());
@@ -92,13 +126,13 @@ impl Rounds {
             }
             state.begin(1);
         }
-        proposal(InFlight(self.clone())).await;
+        proposal(InFlight(self.clone(), Instant::now())).await;
     }
 
     async fn submit_waiting(self: Arc<Self>) {
         loop {
             let ended = self.ended.notified();
-            if self.state.lock().in_flight > 0 {
+            if self.awaits_round() {
                 let _ = timeout(ROUND_WAIT_MAX, ended).await;
             }
             let gathered = self.gathered.notified();
@@ -107,14 +141,19 @@ impl Rounds {
             }
             let Some(proposals) = self.take_waiting() else { return };
             for proposal in proposals {
-                proposal(InFlight(self.clone())).await;
+                proposal(InFlight(self.clone(), Instant::now())).await;
             }
         }
     }
 
+    fn awaits_round(&self) -> bool {
+        let state = self.state.lock();
+        state.in_flight > 0 && !self.overlaps(&state)
+    }
+
     fn gathers_until(&self) -> Option<Instant> {
         let state = self.state.lock();
-        state.gathers_until(state.waiting.as_ref()?.len())
+        state.gathers_until(state.waiting.as_ref()?.len()).filter(|_| !self.overlaps(&state))
     }
 
     fn take_waiting(&self) -> Option<Vec<Proposal>> {
@@ -129,6 +168,7 @@ impl Rounds {
 impl Drop for InFlight {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
+        state.note_response(self.1);
         state.in_flight -= 1;
         if state.in_flight == 0 {
             state.end();
@@ -137,31 +177,13 @@ impl Drop for InFlight {
     }
 }
 
-type Requests = BoxStream<'static, AppendEntriesRequest<Types>>;
-
-/// Drops a request without entries if another follows soon. That one begins at the same position and has the same or a
-/// later commit index. The first request of a stream may be a probe, and is never held.
-pub(crate) fn merge_commit_notices(requests: Requests) -> Requests {
-    let merged = futures::stream::unfold((requests.fuse(), true), |(mut requests, is_first)| async move {
-        let mut request = requests.next().await?;
-        while !is_first
-            && request.entries.is_empty()
-            && let Ok(Some(next)) = timeout(COMMIT_NOTICE_DELAY, requests.next()).await
-        {
-            request = next;
-        }
-        Some((request, (requests, false)))
-    });
-    merged.boxed()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn proposals_wait_in_order_for_the_round_but_not_forever() {
-        let rounds = Arc::new(Rounds::default());
+        let rounds = Arc::new(Rounds::new(Pacing { pipelines: false, ..Pacing::default() }));
         let (sender, mut submitted) = tokio::sync::mpsc::unbounded_channel();
         let proposal = |number: u32| -> Proposal {
             let sender = sender.clone();
@@ -184,7 +206,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_round_waits_for_the_writers_of_a_busy_one_but_not_forever() {
-        let rounds = Arc::new(Rounds::default());
+        let rounds = Arc::new(Rounds::new(Pacing { pipelines: false, ..Pacing::default() }));
         let (sender, mut submitted) = tokio::sync::mpsc::unbounded_channel();
         let submit = async |count: usize| {
             for sender in std::iter::repeat_n(sender.clone(), count) {
@@ -211,5 +233,33 @@ mod tests {
         assert_eq!(round().await, 2);
         submit(2).await;
         assert_eq!((round().await, round().await), (1, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rounds_overlap_only_while_none_has_been_fast() {
+        let rounds = Arc::new(Rounds::new(Pacing::default()));
+        // Returns how many of two proposals were submitted at once.
+        let round = async |took: Duration| {
+            let (sender, mut submitted) = tokio::sync::mpsc::unbounded_channel();
+            for sender in [sender.clone(), sender] {
+                rounds
+                    .submit(Box::new(move |flight| Box::pin(async move { drop(sender.send(flight)) })))
+                    .await;
+            }
+            let at_once = submitted.len();
+            for _ in 0..2 {
+                let _flight = submitted.recv().await;
+                if !took.is_zero() {
+                    tokio::time::sleep(took).await;
+                }
+            }
+            tokio::time::sleep(MEMORY * 3 / 4).await;
+            at_once
+        };
+        let mut seen = Vec::new();
+        for millis in [2, 2, 0, 2, 2, 2, 2, 2] {
+            seen.push(round(Duration::from_millis(millis)).await);
+        }
+        assert_eq!(seen, [1, 2, 2, 1, 1, 1, 1, 2]);
     }
 }

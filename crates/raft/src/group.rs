@@ -24,6 +24,7 @@ use crate::{
     batching::{InFlight, Rounds},
     log::GroupLog,
     machine::{Adapter, AppliedMark, Data},
+    pipeline::Pacing,
     receive::{Receiver, Taken},
     spool::Spooling,
     traffic::Traffic,
@@ -195,6 +196,7 @@ impl Group {
         log: GroupLog,
         timing: Timing,
         traffic: Arc<Traffic>,
+        pacing: Pacing,
     ) -> Self {
         let opened = Instant::now();
         Self {
@@ -213,7 +215,7 @@ impl Group {
             is_asking: AtomicBool::new(false),
             receiver: Receiver::new(traffic.clone(), id, peer_id),
             traffic,
-            rounds: Arc::default(),
+            rounds: Arc::new(Rounds::new(pacing)),
             activity: AtomicU64::new(0),
             seen_activity: AtomicU64::new(u64::MAX),
             asleep: AtomicBool::new(false),

@@ -4,3 +4,4 @@
 pub use crate::device::ReadOnlyLog;
 pub use crate::device::copy_file_log;
 pub use crate::log::stored::{StoredLog, read_entries, remove_ops};
+pub use crate::pipeline::Pacing;

@@ -32,6 +32,7 @@ mod machine;
 mod membership;
 mod network;
 mod node;
+mod pipeline;
 mod receive;
 mod runtime;
 mod send;

@@ -14,7 +14,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use prost::Message;
 use tidewater_proto::raftpb;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, futures::Notified, oneshot};
 
 use crate::{
     device::{DeviceError, LogDevice, LogOp, Urgency},
@@ -75,6 +75,7 @@ pub(crate) struct GroupLog {
     group_id: u64,
     device: Arc<dyn LogDevice>,
     state: Arc<Mutex<State>>,
+    appended: Arc<Notify>,
 }
 
 struct State {
@@ -118,7 +119,7 @@ impl Length {
     }
 }
 
-fn size_of(entry: &Entry) -> usize {
+pub(crate) fn size_of(entry: &Entry) -> usize {
     64 + match &entry.payload {
         Payload::Normal(command) => command.0.len(),
         _ => 0,
@@ -179,12 +180,17 @@ impl GroupLog {
             flushed: end.map_or(0, |id| id.index),
             length: Length::default(),
         };
-        Ok(Self { group_id, device, state: Arc::new(Mutex::new(state)) })
+        Ok(Self { group_id, device, state: Arc::new(Mutex::new(state)), appended: Arc::default() })
     }
 
     /// The last entry; `None` if there never was one, nor a beginning. There may have been a vote.
     pub(crate) fn end(&self) -> Option<u64> {
         self.state.lock().last.map(|last| last.index)
+    }
+
+    /// Completes at the next append after this call.
+    pub(crate) fn appended(&self) -> Notified<'_> {
+        self.appended.notified()
     }
 
     /// Entries up to here survive a power failure.
@@ -388,6 +394,7 @@ impl RaftLogStorage<Types> for GroupLog {
             callback.io_completed(result.map_err(io_error));
         };
         self.device.submit(ops, Urgency::Now, Box::new(written));
+        self.appended.notify_waiters();
         Ok(())
     }
 

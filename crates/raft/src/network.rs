@@ -24,10 +24,11 @@ use prost::Message;
 use tidewater_proto::raftpb::{self, refusal::Reason, request::Body, response::Body as Answer};
 
 use crate::{
-    batching::merge_commit_notices,
     election::Heard,
     group::Group,
+    log::GroupLog,
     machine::{Data, Snapshot0},
+    pipeline::{self, Acknowledged, Pacing},
     traffic::Traffic,
     types::{Types, Vote},
     wire,
@@ -74,6 +75,9 @@ pub(crate) struct Sender {
     pub(crate) removed: Arc<dyn Fn() + Send + Sync>,
     pub(crate) traffic: Arc<Traffic>,
     pub(crate) heard: Arc<Heard>,
+    pub(crate) log: GroupLog,
+    pub(crate) pacing: Pacing,
+    pub(crate) acknowledged: Arc<Acknowledged>,
     /// The member itself, once it runs.
     pub(crate) group: Arc<OnceLock<Weak<Group>>>,
 }
@@ -184,6 +188,42 @@ impl Link {
         }
     }
 
+    pub(crate) async fn append(
+        &self,
+        rpc: AppendEntriesRequest<Types>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        append_response(self.ask_append(rpc, &option).await?)
+    }
+
+    async fn ask_append(
+        &self,
+        rpc: AppendEntriesRequest<Types>,
+        option: &RPCOption,
+    ) -> Result<Answer, RPCError<Types>> {
+        let append = wire::append(&rpc);
+        let bytes = append.encoded_len();
+        // Entries that nobody takes are not kept in memory: they are read again after a pause.
+        let room = match append.entries.is_empty() {
+            true => None,
+            false => {
+                let room = self.sender.traffic.begin_append(self.to_store, bytes);
+                Some(room.ok_or_else(|| unreachable("too many append requests are in flight to the store"))?)
+            }
+        };
+        let body = Body::Append(append);
+        // A loaded follower is slow; to ask it again does not make it faster.
+        let is_heartbeat = self.purpose == Purpose::Heartbeats;
+        let limit = option.hard_ttl().max(if is_heartbeat { HEARTBEAT_TIMEOUT } else { APPEND_TIMEOUT })
+            + Duration::from_secs((bytes / APPEND_BYTES_PER_SECOND_MIN) as u64);
+        let answer = self.ask(RPCTypes::AppendEntries, body, limit).await;
+        drop(room);
+        if answer.is_err() {
+            metrics::counter!("tidewater_raft_append_failures_total").increment(1);
+        }
+        answer
+    }
+
     /// A member that answers heart beats again is sent at once what it lacks.
     async fn note_heard(&mut self, is_heard: bool) {
         if std::mem::replace(&mut self.is_lost, !is_heard)
@@ -211,6 +251,13 @@ impl Link {
     }
 }
 
+fn append_response(answer: Answer) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    match answer {
+        Answer::Append(response) => wire::to_append_response(&response).map_err(nonsense),
+        _ => Err(nonsense("unexpected response to an append request")),
+    }
+}
+
 impl RaftNetworkV2<Types> for Link {
     type SnapshotData = Data;
 
@@ -219,42 +266,16 @@ impl RaftNetworkV2<Types> for Link {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let append = wire::append(&rpc);
-        let bytes = append.encoded_len();
-        // Entries that nobody takes are not kept in memory: they are read again after a pause.
-        let room = match append.entries.is_empty() {
-            true => None,
-            false => {
-                let room = self.sender.traffic.begin_append(self.to_store, bytes);
-                Some(room.ok_or_else(|| unreachable("too many append requests are in flight to the store"))?)
-            }
-        };
-        let body = Body::Append(append);
-        // A loaded follower is slow; to ask it again does not make it faster.
-        let is_heartbeat = self.purpose == Purpose::Heartbeats;
-        let limit = option.hard_ttl().max(if is_heartbeat { HEARTBEAT_TIMEOUT } else { APPEND_TIMEOUT })
-            + Duration::from_secs((bytes / APPEND_BYTES_PER_SECOND_MIN) as u64);
-        let answer = self.ask(RPCTypes::AppendEntries, body, limit).await;
-        drop(room);
-        if answer.is_err() {
-            metrics::counter!("tidewater_raft_append_failures_total").increment(1);
-        }
-        if is_heartbeat {
+        let answer = self.ask_append(rpc, &option).await;
+        if self.purpose == Purpose::Heartbeats {
             self.note_heard(answer.is_ok()).await;
         }
-        match answer? {
-            Answer::Append(response) => {
-                let response = wire::to_append_response(&response).map_err(nonsense)?;
-                // Heart beats overtake entries: by the time this is read, what the follower lacked may be there, and
-                // the leader would believe that it was lost. What a follower lacks is found out on the other way.
-                match response {
-                    AppendEntriesResponse::Conflict if is_heartbeat => {
-                        Err(unreachable("the follower is behind"))
-                    }
-                    response => Ok(response),
-                }
+        match append_response(answer?)? {
+            // Heartbeats overtake entries, and `openraft` would conclude that the follower has lost these.
+            AppendEntriesResponse::Conflict if self.purpose == Purpose::Heartbeats => {
+                Err(unreachable("the follower is behind"))
             }
-            _ => Err(nonsense("unexpected response to an append request")),
+            response => Ok(response),
         }
     }
 
@@ -269,7 +290,10 @@ impl RaftNetworkV2<Types> for Link {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + openraft::OptionalSend + Unpin + 'static,
     {
-        stream_append_sequential(self, merge_commit_notices(input.boxed()), option)
+        match self.purpose {
+            Purpose::Entries => Box::pin(std::future::ready(Ok(pipeline::run(self, input.boxed(), option)))),
+            Purpose::Heartbeats | Purpose::Snapshots => stream_append_sequential(self, input.boxed(), option),
+        }
     }
 
     async fn vote(

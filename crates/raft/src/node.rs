@@ -22,6 +22,7 @@ use crate::{
     machine::{Adapter, AppliedMark, StateMachine},
     membership::complete_change,
     network::{Sender, Transport},
+    pipeline::Pacing,
     spool::Spools,
     traffic::{SnapshotCounts, SnapshotLimits, Traffic},
 };
@@ -51,8 +52,8 @@ pub struct RaftConfig {
     /// A group in which nothing happens for this long stops its clocks; `None` keeps them running.
     pub sleep_after: Option<Duration>,
     /// Bytes of entries that one store has been sent without an answer, by all groups together, above which no more are
-    /// sent: they stay in the log. A group has at most 2 MiB under way to each of its members, or one entry that is
-    /// larger.
+    /// sent: they stay in the log. A group has about 4 MiB at most in flight to each of its members, or one entry
+    /// that is larger.
     pub unanswered_bytes_max: usize,
     /// How many snapshots are sent and received, and how fast.
     pub snapshots: SnapshotLimits,
@@ -101,6 +102,7 @@ pub struct RaftNode {
     pub(crate) groups: RwLock<BTreeMap<u64, Arc<Group>>>,
     traffic: Arc<Traffic>,
     pub(crate) heard: Arc<Heard>,
+    pacing: Pacing,
 }
 
 fn millis(span: Duration) -> u64 {
@@ -152,7 +154,15 @@ impl RaftNode {
             groups: RwLock::default(),
             traffic,
             heard: Arc::default(),
+            pacing: Pacing::default(),
         })
+    }
+
+    /// Replaces the default pacing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_pacing(self, pacing: Pacing) -> Self {
+        Self { pacing, ..self }
     }
 
     /// This store.
@@ -242,6 +252,9 @@ impl RaftNode {
                 removed: Arc::new(move || removed.maybe_removed()),
                 traffic: self.traffic.clone(),
                 heard: self.heard.clone(),
+                log: log.clone(),
+                pacing: self.pacing,
+                acknowledged: Arc::default(),
                 group: own.clone(),
             };
             let kept = log.clone();
@@ -262,8 +275,15 @@ impl RaftNode {
                 missed: self.config.election_timeout_max,
                 late: self.config.election_timeout_max * LATE_FACTOR,
             };
-            let group =
-                Arc::new(Group::new((group_id, peer_id), raft, mark, kept, timing, self.traffic.clone()));
+            let group = Arc::new(Group::new(
+                (group_id, peer_id),
+                raft,
+                mark,
+                kept,
+                timing,
+                self.traffic.clone(),
+                self.pacing,
+            ));
             let _ = own.set(Arc::downgrade(&group));
             if self.groups.write().insert(group_id, group.clone()).is_some() {
                 return Err(StartError::Running(group_id));

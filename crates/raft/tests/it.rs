@@ -6,6 +6,7 @@ mod it {
     mod elections;
     mod groups;
     mod leases;
+    mod pipelining;
     mod sleeping;
     mod slow;
     mod snapshots;

@@ -124,6 +124,7 @@ pub static METRICS: &[Metric] = &[
     gauge("tidewater_process_resident_memory_bytes", &[], "Resident memory."),
     gauge("tidewater_process_start_time_seconds", &[], "Start time of the process since the Unix epoch."),
     gauge("tidewater_process_threads", &[], "Operating system threads."),
+    counter("tidewater_raft_appends_reordered_total", &[], "Appends that overtook their predecessor and were resent."),
     counter("tidewater_raft_append_failures_total", &[], "Failed attempts to send log entries to a replica."),
     counter("tidewater_raft_entries_appended_total", &[], "Entries appended to the Raft log."),
     counter("tidewater_raft_leader_changes_total", &[], "Leader changes seen by the replicas of this process."),

@@ -14,6 +14,8 @@
 
 mod sorted;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use tidewater_codec::{
     CommitTs, Key, StartTs, TimeStamp,
@@ -28,6 +30,7 @@ use crate::{
     error::{Assertion, CommandError, ConflictReason},
     mvcc::{CommitRecord, DataKey, MvccReader, MvccTxn, large_values::Separation},
     range_locks::Access,
+    region::Region,
     shared_locks::{Claim, SharedLocks},
 };
 
@@ -49,10 +52,12 @@ pub(crate) struct Prewrite {
     pub skip_constraint_check: bool,
     pub is_retry: bool,
     pub assertions: AssertionLevel,
-    /// Shared locks that a one-phase commit confirms and releases. Their keys are not latched.
+    /// Shared locks to confirm; a one-phase commit also releases them. Their keys are not latched.
     pub claims: Vec<Claim>,
-    /// The lease of the range locks that a one-phase commit relies on.
+    /// The lease of the range locks to confirm.
     pub range_lease: Option<u64>,
+    /// The other regions in which these locks lie. This store must still lead them when it has chosen the timestamp.
+    pub claimed_regions: Vec<Arc<Region>>,
     /// Commits of holders of shared locks that this store cannot rule out count as conflicts.
     pub is_strict: bool,
     /// Readers wait for the locks instead of pushing the commit timestamp, which would have to be confirmed again.
@@ -638,6 +643,7 @@ impl Prewrite {
             self.range_lease.is_none_or(|lease| context.ranges.is_held(self.start_ts, lease))
                 && (self.claims.is_empty()
                     || context.shared.confirm_held(&self.claims, self.start_ts, min_commit_ts))
+                && self.claimed_regions.iter().all(|region| region.check_service().is_ok())
         };
         if is_late || !confirms() {
             // The client has to bring a commit timestamp, and check its schema lease and its shared locks for that.

@@ -6,10 +6,11 @@ use smallvec::SmallVec;
 use tidewater_codec::{ColumnId, CommitTs, Key, StartTs, TimeStamp};
 use tidewater_proto::internal::command::{self, Commit, Outcome, Output, Prewritten, Refusal};
 use tidewater_proto::kvrpcpb::Op;
+use tidewater_types::internal::Shortcut;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::range_locks::RangeHandler;
-use super::{Node, convert};
+use super::{Node, claims, convert};
 use crate::api::{self, KeyMode};
 use crate::commands::amend_locks::AmendLocks;
 use crate::commands::prewrite::{CommitPath, Mutation, Prewrite, PrewriteAnswer};
@@ -62,8 +63,15 @@ impl Node {
         };
         let (start_ts, floor) = (StartTs::new(commit.start_ts), TimeStamp::new(commit.min_commit_ts));
         let mutations = self.take_mutations(&mut commit, &regions)?;
-        let range_lease = RangeHandler::of(self).covering_lease(&region, &commit);
-        let Some(path) = path_of(&commit, &region, range_lease) else {
+        let range_lease = RangeHandler::of(self).common_lease(&commit);
+        let claimed_regions = match region.lead {
+            None if commit.across_regions => Some(Vec::new()),
+            _ => claims::other_regions(&self.regions, &region, &commit)
+                .filter(|others| others.is_empty() || self.shortcuts.has(Shortcut::ConfirmingPrewrites)),
+        };
+        let claims_ranges = commit.ranges.as_ref().is_some_and(|claims| !claims.is_empty());
+        let may_confirm = claimed_regions.is_some() && (!claims_ranges || range_lease.is_some());
+        let Some(path) = path_of(&commit, may_confirm) else {
             let amend =
                 AmendLocks { mutations, start_ts, ttl_ms: commit.ttl_ms, refuses_pushes: floor.is_zero() };
             Box::pin(self.run(&region, &amend)).await?;
@@ -74,6 +82,12 @@ impl Node {
             });
         };
         let refuses_pushes = commit.path == command::CommitPath::TwoPhase { refuses_pushes: true };
+        let claimed_regions = claimed_regions.unwrap_or_default();
+        let confirms_ranges = claims_ranges && path != CommitPath::TwoPhase;
+        if confirms_ranges && (matches!(path, CommitPath::Async { .. }) || !claimed_regions.is_empty()) {
+            // The client may be the one to release the ranges, and their next writers must not commit below it.
+            self.scheduler.concurrency.note_read(floor);
+        }
         let prewrite = Prewrite {
             mutations,
             primary: Key::new(&commit.primary[..]),
@@ -89,6 +103,7 @@ impl Node {
             assertions: commit.assertions,
             claims: commit.claims.iter().map(convert::claim).collect(),
             range_lease,
+            claimed_regions,
             is_strict: commit.is_strict,
             refuses_pushes,
             separation: commit.large_values.map(|values| Separation {
@@ -145,18 +160,14 @@ impl Node {
 
 /// The client's path, or two phases if the store cannot confirm its claims while it commits.
 /// `None` stands for amending.
-fn path_of(commit: &Commit, region: &Region, range_lease: Option<u64>) -> Option<CommitPath> {
+fn path_of(commit: &Commit, may_confirm: bool) -> Option<CommitPath> {
     let keys = |keys: &Vec<bytes::Bytes>| keys.iter().map(|key| Key::new(&key[..])).collect();
-    let claims_ranges = commit.ranges.as_ref().is_some_and(|claims| !claims.is_empty());
-    // Only a store without replicas can vouch for keys outside the regions that it writes.
-    let may_confirm = (commit.claims.is_empty() || (commit.across_regions && region.lead.is_none()))
-        && (!claims_ranges || range_lease.is_some());
     Some(match &commit.path {
         command::CommitPath::Amend => return None,
         command::CommitPath::OnePhase { or_async } if may_confirm => {
-            CommitPath::OnePhase { or_async: or_async.as_ref().filter(|_| !claims_ranges).map(keys) }
+            CommitPath::OnePhase { or_async: or_async.as_ref().map(keys) }
         }
-        command::CommitPath::Async { secondaries } if may_confirm && !claims_ranges => {
+        command::CommitPath::Async { secondaries } if may_confirm => {
             CommitPath::Async { secondaries: keys(secondaries) }
         }
         _ => CommitPath::TwoPhase,

@@ -251,7 +251,7 @@ impl Node {
     ) -> Result<Arc<Self>, NodeError> {
         let (tasks, (report, reports)) = (Tasks::default(), mpsc::unbounded_channel());
         let replicas = match &parts.config.raft {
-            Some(raft) => Some(Replicas::open(&parts, raft, unfinished, report, &tasks).await?),
+            Some(raft) => Some(Replicas::open(&parts, raft, unfinished, report, &tasks, shortcuts).await?),
             None => None,
         };
         let deadlocks = DeadlockService::new(&parts);

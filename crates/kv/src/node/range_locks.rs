@@ -178,14 +178,10 @@ impl<'n> RangeHandler<'n> {
     }
 
     /// The lease under which the store holds all ranges that a commit claims.
-    pub(super) fn covering_lease(&self, region: &Region, commit: &Commit) -> Option<u64> {
-        // A replica vouches only for the region whose log receives the commit.
-        let is_covered = |claim: &Claim| {
-            region.lead.is_none() || span_in(region, Some(&commit.context), &claim.start, &claim.end).is_ok()
-        };
+    pub(super) fn common_lease(&self, commit: &Commit) -> Option<u64> {
         let claims = commit.ranges.as_ref()?;
         let lease = self.lease_of(claims.first()?);
-        lease.filter(|_| claims.iter().all(|claim| self.lease_of(claim) == lease && is_covered(claim)))
+        lease.filter(|_| claims.iter().all(|claim| self.lease_of(claim) == lease))
     }
 
     /// Runs a command for the whole store, which returns a lease. If the request names a region, the store must lead it

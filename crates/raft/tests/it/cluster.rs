@@ -130,6 +130,7 @@ pub enum Fate {
     /// It is neither answered nor lost, for as long as the sender waits.
     Hangs,
     ArrivesAfter(Duration),
+    IsAnsweredAfter(Duration),
 }
 
 pub struct Wire(pub Arc<Network>);
@@ -153,6 +154,9 @@ impl Transport for Wire {
         let node =
             node.filter(|_| reachable(way) && fate != Fate::IsLost).ok_or(SendError("no way".to_owned()))?;
         let response = node.handle(request).await;
+        if let Fate::IsAnsweredAfter(delay) = fate {
+            tokio::time::sleep(delay).await;
+        }
         match reachable((way.1, way.0)) && fate != Fate::AnswerIsLost {
             true => Ok(response),
             false => Err(SendError("no way back".to_owned())),

@@ -297,10 +297,14 @@ impl GrpcStore {
             return Err(self.silent());
         }
         let links = self.links();
-        let turn = links.next.fetch_add(1, Ordering::Relaxed) / COMMANDS_PER_TURN;
         let lane = match &command {
             StoreRequest::Raft(message) if message.encoded_len() >= BULK_BYTES_MIN => &links.bulk,
-            _ => &links.lanes[turn % links.lanes.len()],
+            // One connection keeps pipelined appends in order, and joins those of different groups.
+            StoreRequest::Raft(_) => &links.lanes[0],
+            _ => {
+                let turn = links.next.fetch_add(1, Ordering::Relaxed) / COMMANDS_PER_TURN;
+                &links.lanes[turn % links.lanes.len()]
+            }
         };
         let (caller, answer) = oneshot::channel();
         lane.enqueue(self, command, caller);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt, stream::BoxStream};
+use tidewater_proto::raftpb::request::Body as RaftBody;
 use tidewater_proto::tikvpb::batch_commands_request::Request as BatchedRequest;
 use tidewater_proto::tikvpb::batch_commands_response::Response as BatchedResponse;
 use tidewater_proto::tikvpb::tikv_server::Tikv;
@@ -136,8 +137,11 @@ fn execute(
         let _ = answers.send((id, StoreResponse::Empty(BatchCommandsEmptyResponse::default())));
         return;
     };
-    // A point read is over before a task for it would be made.
-    let is_short = matches!(command, StoreRequest::Get(_) | StoreRequest::RawGet(_));
+    // A point read is over before a task for it would be made. Appends must reach their group in the order of arrival.
+    let starts_here = match &command {
+        StoreRequest::Raft(message) => matches!(message.body, Some(RaftBody::Append(_))),
+        other => matches!(other, StoreRequest::Get(_) | StoreRequest::RawGet(_)),
+    };
     let store = store.clone();
     let mut execution = async move {
         let answer = store.call(command).await;
@@ -148,7 +152,7 @@ fn execute(
         })
     }
     .boxed();
-    if is_short && let Some(answer) = (&mut execution).now_or_never() {
+    if starts_here && let Some(answer) = (&mut execution).now_or_never() {
         // Who left needs no answer.
         let _ = answers.send((id, answer));
         return;

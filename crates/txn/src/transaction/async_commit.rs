@@ -24,6 +24,10 @@
 //! the commit was given up) the client does what everybody else does: it asks the primary, then the other keys, which
 //! settles the question. If they cannot be asked either, the outcome is [`TxnError::Undetermined`].
 //!
+//! # Shared and range locks
+//! These must be held up to the commit timestamp, which any prewrite may raise. So every prewrite claims all of them,
+//! and a store that cannot confirm them all asks for two phases.
+//!
 //! # Schema changes
 //! Any request may be the one that locks the last key, so each goes through the [`CommitGate`](super::CommitGate): at
 //! the moment of commit the gate is held, as with one phase. Requests that get lost and arrive long after are turned
@@ -93,6 +97,8 @@ impl TwoPhase {
         }
         Commit {
             path: CommitPath::Async { secondaries },
+            claims: self.claims.clone(),
+            ranges: (!self.range_claims.is_empty()).then(|| self.range_claims.clone()),
             min_commit_ts: floor.at_least.into_inner().max(command.min_commit_ts),
             max_commit_ts,
             ..command

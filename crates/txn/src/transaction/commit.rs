@@ -27,6 +27,7 @@ use tidewater_proto::internal::command::{Claim, Commit, CommitPath, Mutation, Re
 use tidewater_proto::internal::rangelockpb;
 use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use tidewater_proto::kvrpcpb::{self, Op};
+use tidewater_types::internal::Shortcut;
 use tidewater_types::on_heap;
 use tokio::time::Instant;
 
@@ -216,8 +217,7 @@ impl Transaction {
             && two_phase.range_claims.len() <= self.cluster.config.request_keys_max
             && match self.cluster.config.one_phase_commit {
                 OnePhaseCommit::Never => false,
-                OnePhaseCommit::WhenPossible => two_phase.claims.is_empty(),
-                OnePhaseCommit::AcrossRegions => {
+                OnePhaseCommit::WhenPossible | OnePhaseCommit::AcrossRegions => {
                     two_phase.claims.len() <= self.cluster.config.request_keys_max
                 }
             };
@@ -226,7 +226,11 @@ impl Transaction {
             false => two_phase.cluster.batches(two_phase.mutations.clone(), &mut backoff).await?,
         };
         let mut floor = None;
-        if one_phase && batches.len() == 1 {
+        let is_lone = self.cluster.config.one_phase_commit == OnePhaseCommit::AcrossRegions;
+        if one_phase
+            && batches.len() == 1
+            && (is_lone || two_phase.claims.is_empty() || two_phase.is_confirmed_by(&batches))
+        {
             let floor = *floor.insert(two_phase.floor().await?);
             // A lost answer may be a commit: we must not roll back on our own.
             self.state = State::Undecided(two_phase.clone());
@@ -238,9 +242,10 @@ impl Transaction {
             };
             match two_phase.one_phase(batches, &ranges, &floor, &mut backoff).await {
                 Ok(OnePhase::Committed(commit)) => {
-                    self.shared.forget_claims();
-                    if ranges.is_some() && backoff.lost_answers == 0 {
-                        self.ranges.forget_store(backoff.store_id);
+                    // After a lost response, the commit may have been completed by another leader.
+                    if backoff.lost_answers == 0 {
+                        self.shared.forget_claims();
+                        self.ranges.forget_store(backoff.store_id.filter(|_| ranges.is_some()));
                     }
                     return Ok(commit);
                 }
@@ -272,7 +277,7 @@ impl Transaction {
         if !batches.is_empty()
             && !self.two_phases
             && self.allows_async
-            && !two_phase.has_claims()
+            && (!two_phase.has_claims() || two_phase.is_confirmed_by(&batches))
             && two_phase.may_commit_async()
         {
             let floor = match floor {
@@ -368,6 +373,21 @@ impl TwoPhase {
     /// Whether the commit relies on locks that have to be confirmed at its timestamp.
     pub(super) fn has_claims(&self) -> bool {
         !self.claims.is_empty() || !self.range_claims.is_empty()
+    }
+
+    /// Whether one store leads all batches and holds all claimed locks, so that its prewrites can confirm these.
+    /// This is only a forecast: a store that cannot do so asks for two phases.
+    fn is_confirmed_by(&self, batches: &[Batch<Mutation>]) -> bool {
+        let Cluster { regions, shortcuts, config, .. } = &*self.cluster;
+        let store = batches.first().map(|batch| batch.region.leader_store());
+        shortcuts.has(Shortcut::ConfirmingPrewrites)
+            && self.claims.len() + self.range_claims.len() <= config.async_commit_keys_max
+            && batches.iter().all(|batch| Some(batch.region.leader_store()) == store)
+            && self.range_claims.iter().all(|claim| claim.lease.map(|lease| lease.store_id) == store)
+            && self
+                .claims
+                .iter()
+                .all(|claim| regions.find(&claim.key).map(|region| region.leader_store()) == store)
     }
 
     /// Whether a refused one-phase commit has left nothing behind, and a duplicate of its request would be refused

@@ -2,8 +2,8 @@
 //!
 //! They exist only in the stores' memory, have no primary key and are never prewritten. Instead they are renewed region
 //! by region, and *confirmed* once the commit timestamp is known, which fails if a lock was lost and another
-//! transaction has taken the key. Async commit has no such moment, so it is not used. A lone store confirms the locks
-//! as part of a one-phase commit.
+//! transaction has taken the key. If one store holds all of them and leads all written regions, it confirms them during
+//! the prewrites of a one-phase or asynchronous commit.
 
 use std::sync::Arc;
 

@@ -83,6 +83,12 @@ shortcuts! {
     WritesInMemory "writes-in-memory",
     /// A cluster node calls its own store, and its own PD member while that leads, instead of sending gRPC requests.
     LocalCalls "local-calls",
+    /// A Raft leader sends entries without waiting for the acknowledgment of earlier ones.
+    PipelinedAppends "pipelined-appends",
+    /// A follower that is not needed for a majority receives its entries in batches.
+    DelayedAppends "delayed-appends",
+    /// A replicated store confirms the shared and range locks of all regions that it leads during a prewrite.
+    ConfirmingPrewrites "confirming-prewrites",
 }
 
 /// The shortcuts that a node uses. The default is all of them.

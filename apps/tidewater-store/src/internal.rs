@@ -42,12 +42,13 @@ pub struct LocalStore {
     pub(crate) opened: Arc<OnceLock<Weak<Node>>>,
     pub(crate) colocated: Colocated,
     pub(crate) shortcuts: Shortcuts,
+    pub(crate) has_sql_node: bool,
 }
 
 impl LocalStore {
-    /// The store registers in `colocated` while it serves, and looks there for the PD leader.
+    /// A store beside a SQL node. It registers in `colocated` while it serves, and looks there for the PD leader.
     pub fn new(colocated: Colocated, shortcuts: Shortcuts) -> Self {
-        Self { opened: Arc::default(), colocated, shortcuts }
+        Self { opened: Arc::default(), colocated, shortcuts, has_sql_node: true }
     }
 
     /// Returns the store's own fault, if it has one. Those of other processes do not count: they would make a load

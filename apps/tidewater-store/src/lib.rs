@@ -1,6 +1,7 @@
 //! The store's process: settings, wiring, start and stop. No logic.
 
 mod growth;
+mod huge_pages;
 #[doc(hidden)]
 pub mod internal;
 mod labels;
@@ -17,7 +18,9 @@ use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use futures::future::BoxFuture;
 use serde_json::json;
-use tidewater_daemon::internal::{EncryptionOptions, MemoryOptions, SERVER_MEMORY_MIN, run_server};
+use tidewater_daemon::internal::{
+    EncryptionOptions, HugePageSuspension, MemoryOptions, SERVER_MEMORY_MIN, run_server,
+};
 use tidewater_daemon::{CommonOptions, Size, TelemetryOptions, announce, reachable, set};
 use tidewater_kv::internal::{CacheSizes, open_engine, open_node, release_ballast_if_needed};
 use tidewater_kv::{EngineError, Node, NodeError, RocksEngine, VerifiedEngine};
@@ -121,15 +124,6 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     )
 }
 
-/// `openraft` makes room for a million bytes of messages per group and uses some thousand of them at a time. With huge
-/// pages, which the allocator asks for, all that room would be real: five times the memory per region, and a fourth of
-/// the CPU time spent on clearing it.
-fn spare_memory() {
-    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!(%error, "failed to disable transparent huge pages");
-    }
-}
-
 /// What can be done about data that no store can begin with. Damage that is met later costs single replicas, which are
 /// replaced.
 const DAMAGED: &str = "the data is damaged: if other stores have replicas of it, find this store's ID with \
@@ -162,7 +156,7 @@ pub fn serve(
 fn serve_with(
     settings: Settings,
     ports: Option<StorePorts>,
-    LocalStore { opened, colocated, shortcuts }: LocalStore,
+    LocalStore { opened, colocated, shortcuts, has_sql_node }: LocalStore,
     mpp_memory: Option<Size>,
     compute: Handle,
     stop: CancellationToken,
@@ -200,7 +194,8 @@ fn serve_with(
         let engine = engine.map_err(advise(DAMAGED, is_damaged)).with_context(left)?;
         engine.check_cluster(&*pd).await.with_context(left)?;
         engine.check_raft_log(&folder.join("raft")).with_context(left)?;
-        spare_memory();
+        // The number of replicas is not known until they have their memory.
+        let suspension = HugePageSuspension::begin();
         // The pages are there before what they tell of: the placement driver is told where they are.
         let pages = {
             let opened = opened.clone();
@@ -244,6 +239,10 @@ fn serve_with(
         let node = open_node(config, Arc::new(engine), pd.clone(), Some(connector.clone()), shortcuts).await;
         let node = node.map_err(advise(TAKEN_AWAY, is_gone)).with_context(left)?;
         remember_pd_members(&remote_pd, &folder);
+        match has_sql_node {
+            true => drop(tokio::spawn(huge_pages::allow_while_small(Arc::downgrade(&node), suspension))),
+            false => suspension.make_permanent(),
+        }
         let _ = opened.set(Arc::downgrade(&node));
         let status = status.beside(pages::pages(Arc::downgrade(&node))).beside(profile_routes());
         let status = tokio::spawn(status.run(stop.clone()));

@@ -193,7 +193,8 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
         let mut parts = Parts::new(stop);
         let process = Process::new(Shortcuts::ALL);
         let (startup, store_ports) = (process.sql(&store), StorePorts::reserve(&store).await?);
-        parts.add("store", |stop| serve_on(store, store_ports, process.store(), compute.clone(), stop));
+        let local_store = if sql.is_some() { process.store() } else { Default::default() };
+        parts.add("store", |stop| serve_on(store, store_ports, local_store, compute.clone(), stop));
         if let Some((sql, frontend)) = sql {
             parts.add("SQL node", |stop| serve_node(sql, frontend, ports, startup, compute, stop));
         }

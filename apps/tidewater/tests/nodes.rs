@@ -1,5 +1,6 @@
 //! Clusters formed with the commands of the README: `serve --new-cluster`, `serve --join`, and then only `--data`.
 
+mod local_calls;
 mod recovery;
 
 use std::io::{BufRead, BufReader};

@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 pub use crate::encryption::EncryptionOptions;
+pub use crate::huge_pages::HugePageSuspension;
 pub use crate::memory::{MemoryOptions, PD_MEMORY_MIN, SERVER_MEMORY_MIN, limit_in_file};
 pub use crate::remembered::RememberedOptions;
 use crate::{CommonOptions, LogSettings, Size, TelemetryOptions, memory, parse_settings};

@@ -12,6 +12,7 @@ mod allocator;
 #[cfg(target_os = "linux")]
 mod code_pages;
 mod encryption;
+mod huge_pages;
 #[doc(hidden)]
 pub mod internal;
 mod live_config;

@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 use toml::{Spanned, Value};
 
 use crate::Size;
+use crate::huge_pages::HugePageSuspension;
 
 /// The lowest limit of a process with a store or a SQL node.
 pub const SERVER_MEMORY_MIN: Size = Size::b(LIMIT_MIN);
@@ -132,11 +133,7 @@ impl Server {
     /// and the allocator does not know that it would have to return them a second time.
     fn stop_huge_pages(&mut self) {
         if std::mem::take(&mut self.has_huge_pages) {
-            #[cfg(target_os = "linux")]
-            // SAFETY: the call takes no memory, and leaves existing pages as they are.
-            unsafe {
-                libc::prctl(libc::PR_SET_THP_DISABLE, 1_u64, 0_u64, 0_u64, 0_u64);
-            }
+            HugePageSuspension::begin().make_permanent();
         }
     }
 }

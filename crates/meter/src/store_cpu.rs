@@ -47,6 +47,12 @@ impl CpuByStore {
         self.0.iter().copied()
     }
 
+    /// Whether the time of further stores may have been left out.
+    #[doc(hidden)]
+    pub fn is_full(&self) -> bool {
+        self.0.len() == STORES_MAX
+    }
+
     /// Returns the sum over the listed stores.
     pub fn total_nanos(&self) -> u64 {
         self.iter().map(|(_, nanos)| nanos).sum()

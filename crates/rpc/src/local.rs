@@ -6,6 +6,8 @@
 
 mod pd;
 mod store;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 

@@ -29,8 +29,9 @@ pub(crate) async fn split_new_table(
     let Some(info) = schema.table_by_id(table) else { return Ok(()) };
     let mut keys: Vec<Key> = info.physical_tables().map(physical_key::table_prefix).collect();
     keys.extend(shard_borders(info));
+    let is_spread = info.pre_split_regions > 0 || !matches!(cx.vars.hot.scatter_new, ScatterNew::No);
     match host.table_regions() {
-        TableRegions::Shared if info.pre_split_regions == 0 => return Ok(()),
+        TableRegions::Shared if !is_spread => return Ok(()),
         TableRegions::Shared | TableRegions::Separate => {
             match cx.services.client.split_regions(keys).await {
                 Ok(new) => scatter_new_table(cx, table, &new).await,

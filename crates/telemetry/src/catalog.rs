@@ -146,6 +146,7 @@ pub static METRICS: &[Metric] = &[
     counter("tidewater_resource_group_runaways_total", &["group"], "Statements over a query limit or on a watch."),
     counter("tidewater_resource_group_statements_total", &["group"], "Statements received."),
     histogram("tidewater_rpc_request_duration_seconds", &["command"], "Latency of gRPC requests to stores."),
+    counter("tidewater_rpc_timestamp_requests_total", &[], "Requests for timestamps that were sent to PD over gRPC."),
     counter("tidewater_rpc_request_failures_total", &["command"], "Requests to stores that got no response."),
     counter("tidewater_server_audit_records_lost_total", &[], "Audit records that could not be written."),
     histogram("tidewater_server_command_seconds", &["command"], "Time to execute a MySQL protocol command."),

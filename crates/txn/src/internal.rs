@@ -55,6 +55,11 @@ pub fn is_tikv(client: &TxnClient) -> bool {
     client.cluster.is_tikv()
 }
 
+/// Whether a client has used a store, and calls it directly.
+pub fn is_local_store(client: &TxnClient, store_id: u64) -> bool {
+    client.cluster.stores.opened(store_id).is_some_and(|store| store.is_local())
+}
+
 /// Returns the shortcuts of the node that a client belongs to.
 #[inline]
 pub fn shortcuts(client: &TxnClient) -> Shortcuts {

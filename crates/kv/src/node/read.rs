@@ -1,7 +1,8 @@
 //! The handler of [`Read`]. Local calls, the messages of [`messages`] and the plan fragments of [`fragment`] all pass
 //! [`Reader::admit`], and read ranges through one cursor.
 //!
-//! The order matters: note the read, check the locks in memory, then take the snapshot (see `concurrency`).
+//! The order matters: note the read, check the locks in memory, then take the snapshot (see `concurrency`). The lease
+//! is checked before all of them, and again after each snapshot.
 //!
 //! HOT for reads of single keys: a cached row needs no snapshot.
 
@@ -70,8 +71,8 @@ pub(super) fn read(
         let mut visit = |key: &[u8], entry: Entry<'_>| visit(position, key, entry);
         reached += 1;
         let continues = match *part {
-            Keys::One(key) => reader.key(key)?.is_none_or(|entry| visit(key, entry)),
-            range => reader.range(range, read.keys_only, &mut visit)?,
+            Keys::One(key) => reader.key(at, key)?.is_none_or(|entry| visit(key, entry)),
+            range => reader.range(at, range, read.keys_only, &mut visit)?,
         };
         if !continues {
             break;
@@ -115,7 +116,11 @@ impl<'n> Reader<'n> {
     }
 
     /// The state that a cursor reads. `snapshot` is called once the row cache has issued its ticket.
-    fn view(&self, snapshot: impl FnOnce() -> Arc<dyn Snapshot>) -> ReadView {
+    fn view(
+        &self,
+        at: &ReadAt,
+        snapshot: impl FnOnce() -> Arc<dyn Snapshot>,
+    ) -> Result<ReadView, CommandError> {
         let (options, rows) = (&self.options, &self.scheduler.rows);
         assert!(
             !options.isolation.minds_locks()
@@ -124,8 +129,8 @@ impl<'n> Reader<'n> {
             "a read is announced before it takes its snapshot"
         );
         let hot_rows = (!options.is_follower).then(|| (Arc::clone(rows), rows.ticket()));
-        ReadView {
-            snapshot: snapshot(),
+        Ok(ReadView {
+            snapshot: leased(at, snapshot())?,
             hot_rows,
             read_ts: options.read_ts,
             isolation: options.isolation,
@@ -136,14 +141,17 @@ impl<'n> Reader<'n> {
             parts: Default::default(),
             traffic: None,
             omitted: options.omitted.clone(),
-        }
+        })
     }
 
-    fn key(&mut self, raw_key: &[u8]) -> Result<Option<Entry<'static>>, CommandError> {
+    fn key(&mut self, at: &ReadAt, raw_key: &[u8]) -> Result<Option<Entry<'static>>, CommandError> {
         let (options, scheduler) = (&self.options, self.scheduler);
         let ticket = self.snapshot.as_ref().map_or_else(|| scheduler.rows.ticket(), |(ticket, _)| *ticket);
         let mut read = |key: &DataKey| {
-            let (_, snapshot) = self.snapshot.get_or_insert_with(|| (ticket, scheduler.engine.snapshot()));
+            let (_, snapshot) = match &mut self.snapshot {
+                Some(taken) => taken,
+                none => none.insert((ticket, leased(at, scheduler.engine.snapshot())?)),
+            };
             options.point_getter(snapshot).read(key, raw_key).map(|found| (found.value, found.newest))
         };
         let key = DataKey::from_raw(raw_key);
@@ -168,6 +176,7 @@ impl<'n> Reader<'n> {
     /// Returns whether the read is to continue.
     fn range(
         &self,
+        at: &ReadAt,
         range: Keys<'_>,
         keys_only: bool,
         visit: &mut dyn FnMut(&[u8], Entry<'_>) -> bool,
@@ -176,7 +185,7 @@ impl<'n> Reader<'n> {
         let bounds = KeyRange { start: Bytes::copy_from_slice(start), end: Bytes::copy_from_slice(end) };
         let direction =
             if matches!(range, Keys::Descending(..)) { Direction::Backward } else { Direction::Forward };
-        let view = self.view(|| self.scheduler.engine.snapshot());
+        let view = self.view(at, || self.scheduler.engine.snapshot())?;
         let mut cursor = RangeSource::new(view, vec![bounds], direction, matches!(range, Keys::Handles(..)));
         cursor.without_values = keys_only;
         let (mut first, mut last, mut rows, mut bytes) = (Vec::new(), Vec::new(), 0, 0);
@@ -202,6 +211,17 @@ impl<'n> Reader<'n> {
         }
         Ok(continues)
     }
+}
+
+/// Passes a snapshot only if the leader still has its lease. A thread can stall after the read was admitted, and a
+/// replica that was removed meanwhile has lost its data. A follower makes its own check after the read.
+fn leased(at: &ReadAt, snapshot: Arc<dyn Snapshot>) -> Result<Arc<dyn Snapshot>, CommandError> {
+    if let ReadAt::Leader(region) = at
+        && region.lead.is_some()
+    {
+        region.check_service().map_err(CommandError::Region)?;
+    }
+    Ok(snapshot)
 }
 
 /// The exclusive end of a range, which is empty if it has none; `None` for a single key.

@@ -8,9 +8,12 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt;
 use tidewater_kv::{Cf, Disk, DiskSpace, DiskWatch, Durability, Engine, WriteBatch};
 use tidewater_proto::{
-    StoreRequest, StoreResponse, StoreService, kvrpcpb,
+    Keys, StoreRequest, StoreResponse, StoreService,
+    internal::command::Read,
+    kvrpcpb,
     raftpb::{self, refusal::Reason, request::Body, response::Body as Answer},
 };
 use tidewater_raft::{LogDevice, LogOp, MemoryDevice, RaftConfig, RaftNode, Spools, Transport, Urgency};
@@ -312,4 +315,27 @@ async fn regions_report_themselves_as_often_as_there_is_need() {
     // What was written, and that no more was.
     sleep(Duration::from_millis(250)).await;
     assert!(pd.heartbeats.load(Ordering::SeqCst) >= before + 2);
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_read_that_stalls_beyond_the_lease_takes_no_snapshot() {
+    let stores = Stores::start(3).await;
+    stores.write("a", "1").await;
+    stores.write("b", "2").await;
+    for later in [Keys::One(b"b"), Keys::Ascending(b"b", b"c")] {
+        // A read wakes the group, which renews the lease.
+        assert_eq!(stores.value("a").await.as_deref(), Some("1"));
+        let leader = stores.leader("a").await;
+        let (context, ts) = (stores.context(leader, "a").unwrap(), stores.ts().await);
+        let parts = [Keys::Ascending(b"a", b"b"), later];
+        let read = Read { context: &context, ts, parts: &parts, omitted: &[], keys_only: false };
+        let mut visited = Vec::new();
+        let elapsed = stores.machines[leader].node().read_now(read, &mut |_, key, _| {
+            // The first poll moves the clock.
+            let _ = tokio::time::advance(Duration::from_secs(10)).now_or_never();
+            visited.push(key.to_vec());
+            true
+        });
+        assert_eq!((elapsed, visited), (None, vec![b"a".to_vec()]));
+    }
 }

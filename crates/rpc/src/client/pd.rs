@@ -464,6 +464,7 @@ impl PdService for GrpcPd {
     }
 
     async fn timestamps(&self, count: u32) -> Result<pdpb::Timestamp, PdError> {
+        metrics::counter!("tidewater_rpc_timestamp_requests_total").increment(1);
         let ask = |connection: Arc<Connection>| async move { Ok(connection.timestamps.ask(count).await?) };
         self.insist(Repeat::Always, ask).await
     }

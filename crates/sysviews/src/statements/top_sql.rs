@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::stream;
 use tidewater_observe::{RunningStatement, TopStatement};
+use tidewater_txn::internal::is_local_store;
 use tidewater_types::SqlError;
 
 use super::layout::Layout;
@@ -53,14 +54,14 @@ fn statements(source: &Source) -> Vec<TopStatement> {
 }
 
 async fn on_stores(source: Source) -> Result<Vec<OnStore>, SqlError> {
-    // The store of a standalone server records into the statement's meter without naming itself.
-    let only_store = match &cluster::stores(&source.node.services).await?[..] {
-        [only] => only.store.as_ref().map(|store| store.id),
-        _ => None,
-    };
+    // A store in this process records into the statement's meter without naming itself.
+    let services = &source.node.services;
+    let stores = cluster::stores(services).await?;
+    let mut ids = stores.iter().filter_map(|listed| Some(listed.store.as_ref()?.id));
+    let own_store = ids.find(|id| stores.len() == 1 || is_local_store(&services.client, *id));
     let mut rows = Vec::new();
     for mut top in statements(&source) {
-        if let Some(id) = only_store {
+        if let Some(id) = own_store.filter(|_| !top.usage.stores.is_full()) {
             top.usage.stores.add(id, top.usage.unlisted_store_nanos());
         }
         let top = Arc::new(top);

@@ -73,11 +73,15 @@ impl Node {
                 && region.version.is_quiet()
         });
         let mut parts = Parts::default();
-        let view = reader.view(|| {
+        let view = reader.view(&region, || {
             let snapshot;
             (snapshot, parts) = self.columns.snapshot();
             snapshot
         });
+        let view = match view {
+            Ok(view) => view,
+            Err(error) => return refusal(error),
+        };
         let cached =
             (has_versions && !options.read_ts.is_max()).then(|| self.cached_region(&region)).flatten();
         let version = version.filter(|_| request.is_cache_enabled);

@@ -1,6 +1,9 @@
 //! Where logs are kept: an ordered map of bytes, written in order, durable when it says so.
 
+mod encoding;
 mod file;
+#[cfg(feature = "rocksdb")]
+mod journal;
 mod memory;
 #[cfg(feature = "rocksdb")]
 mod rocks;
@@ -8,7 +11,7 @@ mod rocks;
 pub use file::{FileDevice, copy_file_log};
 pub use memory::MemoryDevice;
 #[cfg(feature = "rocksdb")]
-pub use rocks::{RocksDevice, read_only::ReadOnlyLog};
+pub use rocks::{RocksDevice, copy_rocks_log, read_only::ReadOnlyLog};
 
 /// Called when what was submitted, and everything before it, is durable, or never will be.
 pub type Written = Box<dyn FnOnce(Result<(), DeviceError>) + Send>;
@@ -89,6 +92,11 @@ pub trait LogDevice: Send + Sync + 'static {
 
     /// The last key, and its value, before `end` that is not before `start`.
     fn last(&self, start: &[u8], end: &[u8]) -> Result<Option<KeyAndValue>, DeviceError>;
+
+    /// Allows a device that has a journal to use it until it is closed. Release 0.1.1 refuses a log that needs its
+    /// journal. This is not part of the stable API.
+    #[doc(hidden)]
+    fn enable_journal(&self) {}
 }
 
 /// A key and its value.

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use tidewater_disk::internal::encryption::{self, INCOMPLETE, KEYRING, MasterKey};
-use tidewater_disk::{DirectoryLock, create_private_directory, create_private_file};
+use tidewater_disk::{create_private_directory, create_private_file};
 use tidewater_kv::VerifiedEngine;
 use tidewater_raft::RocksDevice;
 
@@ -108,9 +108,7 @@ fn copy_store(engine: &VerifiedEngine, source: &Path, target: &Path) -> Result<(
 fn copy_raft_log(source: &Path, target: &Path) -> Result<(), RecoveryError> {
     tidewater_raft::internal::copy_file_log(source, target).map_err(io::Error::other)?;
     if !target.exists() && RocksDevice::exists(source) {
-        RocksDevice::verify(source).map_err(io::Error::other)?;
-        let _lock = DirectoryLock::acquire(source)?;
-        encryption::copy_rocks_directory(source, target)?;
+        tidewater_raft::internal::copy_rocks_log(source, target).map_err(io::Error::other)?;
     }
     Ok(())
 }

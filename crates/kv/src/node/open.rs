@@ -197,7 +197,8 @@ impl Node {
             let holders = LockHolders::new();
             stream.subscribe(holders.clone());
             let stream = Arc::new(stream);
-            super::version::adopt(&*engine, &stream, &*pd).await?;
+            let log = super::version::log_to_journal(&config, shortcuts);
+            super::version::adopt(&*engine, &stream, &*pd, log).await?;
             let regions = RegionTable::new(store_id, cluster_id);
             let mut unfinished = Vec::new();
             match &config.raft {

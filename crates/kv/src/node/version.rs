@@ -1,5 +1,7 @@
 //! Raises the store's format once the cluster version is 0.2, so that release 0.1.1 refuses the data.
 //!
+//! The Raft log starts to use its journal at the same time.
+//!
 //! PD refuses such a release from the moment of the change, so the format may follow a heartbeat interval later.
 
 use std::sync::{Arc, Weak};
@@ -7,19 +9,22 @@ use std::time::Duration;
 
 use tidewater_proto::PdService;
 use tidewater_proto::internal::{ClusterVersion, VersionRequest};
+use tidewater_raft::LogDevice;
+use tidewater_types::internal::{Shortcut, Shortcuts};
 
 use super::{Node, NodeError};
 use crate::apply::ApplyStream;
-use crate::{Durability, Engine, EngineError, WriteBatch, meta};
+use crate::{Durability, Engine, EngineError, NodeConfig, WriteBatch, meta};
 
 /// Brings the format of a store that is being opened in line with the cluster version.
 pub(super) async fn adopt(
     engine: &dyn Engine,
     stream: &ApplyStream,
     pd: &dyn PdService,
+    log: Option<&dyn LogDevice>,
 ) -> Result<(), NodeError> {
     if meta::is_finalized(engine)? || is_finalized(pd).await? {
-        raise_format(engine, stream)?;
+        raise_format(engine, stream, log)?;
     }
     Ok(())
 }
@@ -36,10 +41,16 @@ pub(super) async fn follow(node: Weak<Node>, pd: Arc<dyn PdService>, interval: D
             continue;
         }
         let Some(node) = node.upgrade() else { return };
-        if let Err(error) = raise_format(&*node.scheduler.engine, &node.scheduler.stream) {
+        let log = log_to_journal(&node.config, node.shortcuts);
+        if let Err(error) = raise_format(&*node.scheduler.engine, &node.scheduler.stream, log) {
             tracing::warn!(%error, "failed to raise the store format");
         }
     }
+}
+
+/// The Raft log, unless its journal is switched off.
+pub(super) fn log_to_journal(config: &NodeConfig, shortcuts: Shortcuts) -> Option<&dyn LogDevice> {
+    config.raft.as_ref().filter(|_| shortcuts.has(Shortcut::Journal)).map(|raft| &*raft.device)
 }
 
 async fn is_finalized(pd: &dyn PdService) -> Result<bool, NodeError> {
@@ -47,13 +58,20 @@ async fn is_finalized(pd: &dyn PdService) -> Result<bool, NodeError> {
     Ok(response.active_version() >= ClusterVersion::V0_2)
 }
 
-fn raise_format(engine: &dyn Engine, stream: &ApplyStream) -> Result<(), EngineError> {
+fn raise_format(
+    engine: &dyn Engine,
+    stream: &ApplyStream,
+    log: Option<&dyn LogDevice>,
+) -> Result<(), EngineError> {
     if !meta::is_finalized(engine)? {
         let mut batch = WriteBatch::new();
         meta::put_format(&mut batch, meta::FINALIZED_FORMAT_VERSION);
         engine.write(batch, Durability::Sync)?;
     }
     stream.keep_format();
+    if let Some(log) = log {
+        log.enable_journal();
+    }
     Ok(())
 }
 
@@ -75,7 +93,7 @@ mod tests {
             engine.get(Cf::Default, b"\x01format").unwrap().unwrap().last().copied()
         };
         assert_eq!(write(), Some(4));
-        raise_format(&engine, &stream).unwrap();
+        raise_format(&engine, &stream, None).unwrap();
         assert_eq!(write(), Some(5));
         meta::check_format(&engine).unwrap();
     }

@@ -31,6 +31,7 @@ use parking_lot::RwLock;
 use tidewater_disk::internal::encryption::LogCipher;
 use tidewater_disk::{DirectoryLock, Watermark, create_private_directory, create_private_file};
 
+use super::encoding::{PUT, decode, encode, encode_pair};
 use super::{
     DeviceError, KeyAndValue, KeysAndValues, LogDevice, LogOp, Urgency, Written, memory::take_steps,
 };
@@ -367,25 +368,6 @@ fn write_whole(directory: &Path, cipher: &LogCipher, map: &Map) -> io::Result<u6
     Ok(bytes.len() as u64)
 }
 
-const PUT: u8 = 1;
-const DELETE_RANGE: u8 = 2;
-
-fn encode(op: &LogOp, payload: &mut Vec<u8>) {
-    match op {
-        LogOp::Put(key, value) => encode_pair(PUT, key, value, payload),
-        LogOp::DeleteRange(start, end) => encode_pair(DELETE_RANGE, start, end, payload),
-    }
-}
-
-fn encode_pair(kind: u8, first: &[u8], second: &[u8], payload: &mut Vec<u8>) {
-    payload.push(kind);
-    for bytes in [first, second] {
-        let length = u32::try_from(bytes.len()).expect("entries stay far below 4 GiB");
-        payload.extend(length.to_le_bytes());
-        payload.extend(bytes);
-    }
-}
-
 fn frame(offset: u64, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).expect("records stay far below 4 GiB").to_le_bytes();
     let mut record = Vec::with_capacity(RECORD_HEADER + payload.len());
@@ -447,26 +429,6 @@ fn record_at(bytes: &[u8], offset: usize) -> Option<&[u8]> {
     }
     let payload = &rest[..length];
     (checksum(offset as u64, payload) == u32_at(header, 8)).then_some(payload)
-}
-
-fn decode(mut payload: &[u8]) -> Option<Vec<LogOp>> {
-    let mut ops = Vec::new();
-    while let Some((&kind, rest)) = payload.split_first() {
-        let (first, rest) = take(rest)?;
-        let (second, rest) = take(rest)?;
-        ops.push(match kind {
-            PUT => LogOp::Put(first.to_vec(), second.to_vec()),
-            DELETE_RANGE => LogOp::DeleteRange(first.to_vec(), second.to_vec()),
-            _ => return None,
-        });
-        payload = rest;
-    }
-    Some(ops)
-}
-
-fn take(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (length, rest) = bytes.split_at_checked(4)?;
-    rest.split_at_checked(u32_at(length, 0) as usize)
 }
 
 fn u32_at(bytes: &[u8], offset: usize) -> u32 {

@@ -1,91 +1,69 @@
-//! A device on disk: a RocksDB database of its own, and one thread that writes for all groups.
+//! A device on disk: a RocksDB database of its own behind a journal, and one thread that writes for all groups.
 
 pub(super) mod read_only;
+mod storage;
+mod writer;
 
-use std::{path::Path, sync::Arc, thread::JoinHandle, time::Duration};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crossbeam_channel::{Receiver, Sender};
 use rocksdb::{
     BlockBasedOptions, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, IteratorMode, LogLevel,
-    Options, ReadOptions, WriteBatch, WriteOptions,
+    Options, ReadOptions, Snapshot,
 };
+use tidewater_disk::internal::encryption::{self, LogCipher};
 use tidewater_disk::{
     DirectoryLock, RocksState, RocksWatermark, create_private_directory, restrict_directory,
 };
 use tidewater_resource::internal::memory::{Class, Consumer, budget};
 
+use self::storage::{JOURNAL_BYTES, RocksStorage};
+use self::writer::Writer;
+use super::journal::changes::{Changes, Order};
+use super::journal::ring::Position;
+use super::journal::{CHECKPOINT_KEY, FORMAT_KEY, JOURNALED_FORMAT, JournaledLog, PLAIN_FORMAT, opening_ops};
 use super::{DeviceError, KeyAndValue, KeysAndValues, LogDevice, LogOp, Urgency, Written};
 
 const FAMILY: &str = "default";
-/// Sorts before every group's keys, which have at least nine bytes: the group's id and a kind.
-const FORMAT_KEY: &[u8] = b"";
-/// Raised when older releases could not read what is written.
-const FORMAT: u32 = 1;
-/// Writes joined into one, at most.
-const JOBS_MAX: usize = 4096;
-/// Bytes joined into one write, at most (one job may be larger).
-const BYTES_MAX: usize = 8 << 20;
-/// The longest wait of a write that is not urgent.
-const LAZY_WRITE_DELAY: Duration = Duration::from_millis(10);
+
+type Log = JournaledLog<RocksStorage>;
 
 /// Keeps logs on disk.
 ///
 /// Whatever all groups of a store have submitted while the last write was on its way becomes one write with one fsync.
 pub struct RocksDevice {
-    db: Arc<DB>,
-    queue: Option<Sender<Job>>,
-    thread: Option<JoinHandle<()>>,
-    // Dropped in this order, after the database is closed.
-    _memtables: Arc<Memtables>,
-    _watermark: Arc<RocksWatermark>,
+    // Dropped in this order.
+    writer: Writer,
+    log: Arc<Log>,
+    _memory: Arc<Memory>,
     _lock: DirectoryLock,
-}
-
-struct Job {
-    ops: Vec<LogOp>,
-    urgency: Urgency,
-    written: Written,
 }
 
 impl RocksDevice {
     /// Opens or creates the log in a directory. A log that has lost synced writes is refused and left unchanged.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, DeviceError> {
-        let path = path.as_ref();
+        Self::open_with_journal_of(path.as_ref(), path.as_ref())
+    }
+
+    /// The two directories differ only for a copy.
+    fn open_with_journal_of(path: &Path, journal: &Path) -> Result<Self, DeviceError> {
         create_private_directory(path).map_err(DeviceError::from_io("create its directory"))?;
         let lock = DirectoryLock::acquire(path).map_err(DeviceError::from_io("open"))?;
         let state = RocksWatermark::verify(path).map_err(DeviceError::from_io("open"))?;
-        if state != RocksState::Empty {
-            open_read_only(path, state)?;
-        }
+        let replayed = match state {
+            RocksState::Empty => None,
+            _ => open_read_only(path, journal, state)?.1,
+        };
+        let cipher = LogCipher::of(path).map_err(DeviceError::from_io("open"))?;
         restrict_directory(path);
-        let (memtables, mut options) = (Memtables::new(), database_options(path, state)?);
-        options.set_write_buffer_manager(&memtables.0);
+        let (memory, mut options) = (Memory::new(), database_options(path, state)?);
+        options.set_write_buffer_manager(&memory.memtables);
         let db = DB::open_cf_descriptors(&options, path, [family()]).map_err(failed("open"))?;
         // Written at every start, so that the watermark begins at the sequence number of a stored record.
-        let mut options = WriteOptions::default();
-        options.set_sync(true);
-        db.put_opt(FORMAT_KEY, FORMAT.to_be_bytes(), &options).map_err(failed("write its format"))?;
-        let watermark = RocksWatermark::start(path, [db.latest_sequence_number(), 0, 0]);
-        let watermark = Arc::new(watermark.map_err(DeviceError::from_io("write its watermark"))?);
-        let db = Arc::new(db);
-        let (queue, jobs) = crossbeam_channel::unbounded();
-        let (writer, synced) = (db.clone(), watermark.clone());
-        // A thread of its own: an fsync in the middle of an async runtime would stop its other tasks.
-        let thread = std::thread::Builder::new()
-            .name("raft-log".into())
-            .spawn(move || write_jobs(&writer, &synced, &jobs))
-            .map_err(|error| DeviceError::Failed {
-                operation: "start its thread",
-                reason: error.to_string(),
-            })?;
-        Ok(Self {
-            db,
-            queue: Some(queue),
-            thread: Some(thread),
-            _memtables: memtables,
-            _watermark: watermark,
-            _lock: lock,
-        })
+        storage::write(&db, &opening_ops(replayed.as_ref()), Urgency::Now)?;
+        let log = Arc::new(Log::new(RocksStorage::new(db)?, cipher));
+        Ok(Self { writer: Writer::start(&log, &memory)?, log, _memory: memory, _lock: lock })
     }
 
     /// Whether the directory holds a log, or the remains of one.
@@ -97,27 +75,72 @@ impl RocksDevice {
     pub fn verify(path: impl AsRef<Path>) -> Result<(), DeviceError> {
         let path = path.as_ref();
         let _lock = DirectoryLock::acquire(path).map_err(DeviceError::from_io("open"))?;
-        let db = open_read_only(path, RocksWatermark::verify(path).map_err(DeviceError::from_io("open"))?)?;
+        let state = RocksWatermark::verify(path).map_err(DeviceError::from_io("open"))?;
+        let (db, _) = open_read_only(path, path, state)?;
         db.iterator(IteratorMode::Start).try_for_each(|entry| entry.map(drop).map_err(failed("read")))
+    }
+
+    fn view(&self, start: &[u8], end: &[u8]) -> View<'_> {
+        let db = &self.log.storage.db;
+        let (changes, snapshot) = self.log.view(start, end, || db.snapshot());
+        View { db, snapshot: Some(snapshot), changes }
     }
 }
 
-/// Recovers the log in memory, and checks that every synced write is there.
-fn open_read_only(path: &Path, state: RocksState) -> Result<DB, DeviceError> {
+impl LogDevice for RocksDevice {
+    fn submit(&self, ops: Vec<LogOp>, urgency: Urgency, written: Written) {
+        self.writer.submit(ops, urgency, written);
+    }
+
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, DeviceError> {
+        let (changes, ()) = self.log.view(key, &[key, &[0]].concat(), || ());
+        get_in(&self.log.storage.db, &changes, key)
+    }
+
+    fn scan(&self, start: &[u8], end: &[u8], bytes_max: usize) -> Result<KeysAndValues, DeviceError> {
+        self.view(start, end).scan(start, end, bytes_max)
+    }
+
+    fn last(&self, start: &[u8], end: &[u8]) -> Result<Option<KeyAndValue>, DeviceError> {
+        self.view(start, end).last(start, end)
+    }
+
+    fn enable_journal(&self) {
+        self.writer.start_journal();
+    }
+}
+
+/// Verifies and copies the closed log of a [`RocksDevice`]. Each of the two is encrypted if its directory is.
+pub fn copy_rocks_log(source: &Path, target: &Path) -> Result<(), DeviceError> {
+    RocksDevice::verify(source)?;
+    let _lock = DirectoryLock::acquire(source).map_err(DeviceError::from_io("open"))?;
+    encryption::copy_rocks_directory(source, target).map_err(DeviceError::from_io("copy its files"))?;
+    // The records of the journal have the keys of the source, so they are replayed instead of copied.
+    RocksDevice::open_with_journal_of(target, source).map(drop)
+}
+
+/// Recovers the log in memory, and checks that every synced write is there. Also returns the changes in the journal,
+/// if the database has a checkpoint.
+fn open_read_only(
+    path: &Path,
+    journal: &Path,
+    state: RocksState,
+) -> Result<(DB, Option<Changes>), DeviceError> {
     let mut options = database_options(path, state)?;
     options.create_if_missing(false);
     let db = DB::open_cf_descriptors_read_only(&options, path, [family()], false).map_err(failed("open"))?;
-    check_format(&db)?;
-    match (state, db.latest_sequence_number()) {
-        (RocksState::Marked([synced, ..]), found) if found < synced => Err(DeviceError::Corrupt {
-            what: "file",
-            reason: format!(
-                "{}/*.log is missing, truncated or damaged: {found} of {synced} synced writes were recovered",
-                path.display()
-            ),
-        }),
-        _ => Ok(db),
+    let checkpoint = read_checkpoint(&db)?;
+    let [synced, block, _] = if let RocksState::Marked(progress) = state { progress } else { [0; 3] };
+    let found = db.latest_sequence_number();
+    if found < synced {
+        let reason = format!(
+            "{}/*.log is missing, truncated or damaged: {found} of {synced} synced writes were recovered",
+            path.display()
+        );
+        return Err(DeviceError::Corrupt { what: "file", reason });
     }
+    let replayed = checkpoint.map(|checkpoint| storage::replay(journal, checkpoint, block)).transpose()?;
+    Ok((db, replayed))
 }
 
 fn database_options(path: &Path, state: RocksState) -> Result<Options, DeviceError> {
@@ -143,24 +166,31 @@ fn memtable_bytes() -> usize {
     budget().share(64, 4 << 20, 64 << 20) as usize
 }
 
-/// Counts the memtables for the memory budget. It never stalls a write.
-struct Memtables(rocksdb::WriteBufferManager);
+/// Counts the memtables and the journal's changes for the memory budget. It never stalls a write.
+struct Memory {
+    memtables: rocksdb::WriteBufferManager,
+    pending_bytes: AtomicUsize,
+}
 
-impl Memtables {
+impl Memory {
     fn new() -> Arc<Self> {
-        let manager =
+        let memtables =
             rocksdb::WriteBufferManager::new_write_buffer_manager(MEMTABLES_MAX * memtable_bytes(), false);
-        budget().track("raft log", Class::Reserved, Self(manager))
+        budget().track("raft log", Class::Reserved, Self { memtables, pending_bytes: AtomicUsize::new(0) })
+    }
+
+    fn set_pending(&self, bytes: usize) {
+        self.pending_bytes.store(bytes, Ordering::Relaxed);
     }
 }
 
-impl Consumer for Memtables {
+impl Consumer for Memory {
     fn bytes(&self) -> u64 {
-        self.0.get_usage() as u64
+        (self.memtables.get_usage() + self.pending_bytes.load(Ordering::Relaxed)) as u64
     }
 
     fn capacity(&self) -> Option<u64> {
-        Some(self.0.get_buffer_size() as u64)
+        Some((self.memtables.get_buffer_size() + JOURNAL_BYTES) as u64)
     }
 }
 
@@ -186,134 +216,77 @@ fn failed(operation: &'static str) -> impl Fn(rocksdb::Error) -> DeviceError {
     }
 }
 
-fn check_format(db: &DB) -> Result<(), DeviceError> {
-    let Some(stored) = db.get(FORMAT_KEY).map_err(failed("read its format"))? else { return Ok(()) };
+/// Checks the format, and returns the checkpoint if the format has one.
+fn read_checkpoint(db: &DB) -> Result<Option<Position>, DeviceError> {
+    let Some(stored) = db.get(FORMAT_KEY).map_err(failed("read its format"))? else { return Ok(None) };
     let found = stored.try_into().map(u32::from_be_bytes).map_err(|stored: Vec<u8>| {
         DeviceError::Corrupt { what: "format version", reason: format!("{} bytes", stored.len()) }
     })?;
-    match found <= FORMAT {
-        true => Ok(()),
-        false => Err(DeviceError::NewerFormat { found, supported: FORMAT }),
+    match found {
+        ..=PLAIN_FORMAT => Ok(None),
+        JOURNALED_FORMAT => {
+            let stored = db.get(CHECKPOINT_KEY).map_err(failed("read its checkpoint"))?.unwrap_or_default();
+            let damaged =
+                || DeviceError::Corrupt { what: "checkpoint", reason: format!("{} bytes", stored.len()) };
+            Position::decode(&stored).map(Some).ok_or_else(damaged)
+        }
+        _ => Err(DeviceError::NewerFormat { found, supported: JOURNALED_FORMAT }),
     }
 }
 
-/// Ends when the device is dropped. After a failure everything fails: nobody knows what is on disk.
-fn write_jobs(db: &DB, watermark: &RocksWatermark, jobs: &Receiver<Job>) {
-    let mut failure: Option<DeviceError> = None;
-    while let Some(first) = next_job(jobs) {
-        let mut batch = WriteBatch::default();
-        let mut waiting = Vec::new();
-        let mut urgency = Urgency::Later;
-        let mut next = Some(first);
-        while let Some(job) = next.take() {
-            urgency = urgency.max(job.urgency);
-            job.ops.iter().for_each(|op| add(db, &mut batch, op));
-            waiting.push(job.written);
-            if waiting.len() < JOBS_MAX && batch.size_in_bytes() < BYTES_MAX {
-                next = jobs.try_recv().ok();
+fn get_in(db: &DB, changes: &Changes, key: &[u8]) -> Result<Option<Vec<u8>>, DeviceError> {
+    changes.get(key).map_or_else(|| db.get(key).map_err(failed("read")), Ok)
+}
+
+/// One range of the log at one moment.
+struct View<'a> {
+    db: &'a DB,
+    /// `None` if the database is read-only.
+    snapshot: Option<Snapshot<'a>>,
+    changes: Changes,
+}
+
+impl View<'_> {
+    fn scan(&mut self, start: &[u8], end: &[u8], bytes_max: usize) -> Result<KeysAndValues, DeviceError> {
+        let mut found = Vec::new();
+        let mut bytes = 0;
+        for entry in self.entries(start, end, Order::Ascending) {
+            let (key, value) = entry?;
+            bytes += value.len();
+            if bytes > bytes_max && !found.is_empty() {
+                break;
             }
+            found.push((key, value));
         }
-        if failure.is_none() {
-            let mut options = WriteOptions::default();
-            options.set_sync(urgency == Urgency::Now);
-            let started = tokio::time::Instant::now();
-            failure = db.write_opt(batch, &options).map_err(failed("write")).err();
-            if urgency == Urgency::Now {
-                metrics::histogram!("tidewater_raft_log_sync_duration_seconds").record(started.elapsed());
+        Ok(found)
+    }
+
+    fn last(&mut self, start: &[u8], end: &[u8]) -> Result<Option<KeyAndValue>, DeviceError> {
+        self.entries(start, end, Order::Descending).next().transpose()
+    }
+
+    /// Consumes the changes.
+    fn entries(
+        &mut self,
+        start: &[u8],
+        end: &[u8],
+        order: Order,
+    ) -> impl Iterator<Item = Result<KeyAndValue, DeviceError>> {
+        let (db, snapshot) = (self.db, self.snapshot.as_ref());
+        let stored = move |start: Vec<u8>, end: Vec<u8>| {
+            let mut options = ReadOptions::default();
+            options.set_iterate_lower_bound(start);
+            options.set_iterate_upper_bound(end);
+            if let Some(snapshot) = snapshot {
+                options.set_snapshot(snapshot);
             }
-            metrics::counter!("tidewater_raft_log_writes_total").increment(1);
-            metrics::counter!("tidewater_raft_log_syncs_total").increment(u64::from(urgency == Urgency::Now));
-            metrics::histogram!("tidewater_raft_log_jobs_per_write").record(waiting.len() as f64);
-        }
-        let result = failure.clone().map_or(Ok(()), Err);
-        waiting.into_iter().for_each(|written| written(result.clone()));
-        // After the callbacks, so that no commit waits for it.
-        if result.is_ok() && urgency == Urgency::Now {
-            watermark.record([db.latest_sequence_number(), 0, 0]);
-            watermark.publish();
-        }
-    }
-}
-
-/// Only urgent writes interrupt the first wait. The others, which follow every commit, then join the next urgent one.
-fn next_job(jobs: &Receiver<Job>) -> Option<Job> {
-    // Consumes a wake-up for a job that has been written already.
-    std::thread::park_timeout(Duration::ZERO);
-    if jobs.is_empty() {
-        std::thread::park_timeout(LAZY_WRITE_DELAY);
-    }
-    jobs.recv().ok()
-}
-
-fn add(db: &DB, batch: &mut WriteBatch, op: &LogOp) {
-    match op {
-        LogOp::Put(key, value) => batch.put(key, value),
-        // RocksDB gives an empty range a sequence number when writing but not when recovering, which would look like
-        // a lost write.
-        LogOp::DeleteRange(start, end) if start == end => {}
-        LogOp::DeleteRange(start, end) => match db.cf_handle(FAMILY) {
-            Some(family) => batch.delete_range_cf(family, start, end),
-            // It was opened with the database.
-            None => unreachable!("the default family is gone"),
-        },
-    }
-}
-
-impl LogDevice for RocksDevice {
-    fn submit(&self, ops: Vec<LogOp>, urgency: Urgency, written: Written) {
-        let job = Job { ops, urgency, written };
-        let Some(queue) = &self.queue else { return };
-        if let Err(refused) = queue.send(job) {
-            let reason = "its thread has ended".to_owned();
-            (refused.into_inner().written)(Err(DeviceError::Failed { operation: "write", reason }));
-        } else if let (Urgency::Now, Some(writer)) = (urgency, &self.thread) {
-            writer.thread().unpark();
-        }
-    }
-
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, DeviceError> {
-        self.db.get(key).map_err(failed("read"))
-    }
-
-    fn scan(&self, start: &[u8], end: &[u8], bytes_max: usize) -> Result<KeysAndValues, DeviceError> {
-        scan_in(&self.db, start, end, bytes_max)
-    }
-
-    fn last(&self, start: &[u8], end: &[u8]) -> Result<Option<KeyAndValue>, DeviceError> {
-        last_in(&self.db, start, end)
-    }
-}
-
-fn scan_in(db: &DB, start: &[u8], end: &[u8], bytes_max: usize) -> Result<KeysAndValues, DeviceError> {
-    let mut options = ReadOptions::default();
-    options.set_iterate_upper_bound(end);
-    let mut found = Vec::new();
-    let mut bytes = 0;
-    for entry in db.iterator_opt(IteratorMode::From(start, rocksdb::Direction::Forward), options) {
-        let (key, value) = entry.map_err(failed("read"))?;
-        bytes += value.len();
-        if bytes > bytes_max && !found.is_empty() {
-            break;
-        }
-        found.push((key.into_vec(), value.into_vec()));
-    }
-    Ok(found)
-}
-
-fn last_in(db: &DB, start: &[u8], end: &[u8]) -> Result<Option<KeyAndValue>, DeviceError> {
-    let mut options = ReadOptions::default();
-    options.set_iterate_lower_bound(start);
-    options.set_iterate_upper_bound(end);
-    let last = db.iterator_opt(IteratorMode::End, options).next().transpose();
-    Ok(last.map_err(failed("read"))?.map(|(key, value)| (key.into_vec(), value.into_vec())))
-}
-
-impl Drop for RocksDevice {
-    fn drop(&mut self) {
-        drop(self.queue.take());
-        // What was submitted is written before the directory may be opened again.
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
+            let mode = if order == Order::Ascending { IteratorMode::Start } else { IteratorMode::End };
+            db.iterator_opt(mode, options)
+                .map(|entry| {
+                    entry.map(|(key, value)| (key.into_vec(), value.into_vec())).map_err(failed("read"))
+                })
+                .filter(|entry| !matches!(entry, Ok((key, _)) if key[..] == *CHECKPOINT_KEY))
+        };
+        std::mem::take(&mut self.changes).read((start, end), order, stored)
     }
 }

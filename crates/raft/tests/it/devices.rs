@@ -1,7 +1,10 @@
 //! All devices do the same, and those on disk keep what they have said they keep.
 
+use std::path::Path;
 use std::sync::Arc;
 
+use tidewater_disk::internal::encryption::{self, MasterKey};
+use tidewater_raft::internal::{ReadOnlyLog, copy_rocks_log};
 use tidewater_raft::{DeviceError, FileDevice, LogDevice, LogOp, MemoryDevice, RocksDevice, Urgency};
 use tokio::sync::oneshot;
 
@@ -41,6 +44,8 @@ async fn all_devices_do_the_same() {
     let reopened = RocksDevice::open(folder.path()).unwrap();
     assert_eq!(reopened.get(b"a9").unwrap().as_deref(), Some(&b"x"[..]));
     assert_eq!(reopened.get(b"a2").unwrap(), None);
+    let folder = tempfile::tempdir().unwrap();
+    exercise(&journaled(folder.path())).await;
     let folder = tempfile::tempdir().unwrap();
     exercise(&FileDevice::open(folder.path()).unwrap()).await;
     let reopened = FileDevice::open(folder.path()).unwrap();
@@ -135,6 +140,130 @@ async fn damaged_data_is_told_from_a_device_that_fails() {
     assert!(corrupt(device.scan(&key(0), &key(64), usize::MAX).unwrap_err()));
     assert!((0..64).filter_map(|number| device.get(&key(number)).err()).all(corrupt));
     assert!(device.get(&key(0)).unwrap().is_some() && device.get(&key(63)).unwrap().is_some());
+}
+
+fn journaled(directory: &Path) -> RocksDevice {
+    let device = RocksDevice::open(directory).unwrap();
+    device.enable_journal();
+    device
+}
+
+/// Copies the files of an idle log that is open, which is what a killed process leaves.
+fn copy_files(source: &Path, target: &Path) {
+    std::fs::create_dir_all(target).unwrap();
+    for entry in std::fs::read_dir(source).unwrap().map(Result::unwrap) {
+        std::fs::copy(entry.path(), target.join(entry.file_name())).unwrap();
+    }
+}
+
+fn content(device: &dyn LogDevice) -> Vec<(Vec<u8>, Vec<u8>)> {
+    device.scan(&[0], &[u8::MAX], usize::MAX).unwrap()
+}
+
+#[tokio::test]
+async fn a_journal_is_replayed_after_it_has_wrapped_around() {
+    let folder = tempfile::tempdir().unwrap();
+    let (live, killed, model) =
+        (folder.path().join("live"), folder.path().join("killed"), MemoryDevice::new());
+    let device = journaled(&live);
+    let key = |number: u32| format!("k{number:03}").into_bytes();
+    // A large round waits for the checkpoint, so that the files are at rest when they are copied.
+    for (number, copies) in (0..).zip([vec![5; 60], vec![10], vec![1; 9]].concat()) {
+        let ops = vec![
+            LogOp::Put(key(number), noise(number).repeat(copies)),
+            LogOp::DeleteRange(key(0), key(number / 2)),
+        ];
+        write(&model, ops.clone()).await;
+        write(&device, ops).await;
+        assert!(device.last(b"k", b"l").unwrap() == model.last(b"k", b"l").unwrap());
+        assert!(device.scan(b"k", b"l", 250_000).unwrap() == model.scan(b"k", b"l", 250_000).unwrap());
+    }
+    write(&model, vec![LogOp::DeleteRange(key(50), key(65))]).await;
+    write(&device, vec![LogOp::DeleteRange(key(50), key(65))]).await;
+    copy_files(&live, &killed);
+    RocksDevice::verify(&killed).unwrap();
+    let read_only = ReadOnlyLog::open(&killed).unwrap();
+    assert!(content(&read_only) == content(&model));
+    assert_eq!((read_only.get(&key(50)).unwrap(), read_only.get(&key(69)).unwrap()), (None, Some(noise(69))));
+    assert_eq!(read_only.get(b"").unwrap().unwrap(), [0, 0, 0, 2], "release 0.1.1 refuses this format");
+    drop((read_only, device));
+    for directory in [&live, &killed] {
+        let device = RocksDevice::open(directory).unwrap();
+        assert!(content(&device) == content(&model));
+        assert_eq!(device.get(b"").unwrap().unwrap(), [0, 0, 0, 1]);
+    }
+}
+
+#[tokio::test]
+async fn a_missing_truncated_or_damaged_journal_is_refused_unless_the_log_was_closed() {
+    let folder = tempfile::tempdir().unwrap();
+    let (live, killed) = (folder.path().join("live"), folder.path().join("killed"));
+    let device = journaled(&live);
+    write(&device, vec![put("vote", "7")]).await;
+    write(&device, vec![put("vote", "8")]).await;
+    copy_files(&live, &killed);
+    let journal = killed.join("JOURNAL");
+    let intact = std::fs::read(&journal).unwrap();
+    let mut flipped = intact.clone();
+    flipped[30] ^= 1;
+    let is_refused = || {
+        let errors = [RocksDevice::verify(&killed).err(), RocksDevice::open(&killed).err()];
+        errors.iter().all(
+            |error| matches!(error, Some(DeviceError::Corrupt { reason, .. }) if reason.contains("JOURNAL")),
+        )
+    };
+    for damaged in [&intact[..intact.len() - 1], &flipped[..]] {
+        std::fs::write(&journal, damaged).unwrap();
+        assert!(is_refused());
+    }
+    std::fs::remove_file(&journal).unwrap();
+    assert!(is_refused());
+    // Only the watermark shows that the last record was synced. Closing the log writes it.
+    drop(device);
+    let [.., reached, _] = tidewater_disk::RocksWatermark::read_progress(&live).unwrap().unwrap();
+    assert_eq!(reached, 2);
+    std::fs::write(&journal, intact).unwrap();
+    std::fs::remove_file(live.join("JOURNAL")).unwrap();
+    for directory in [&live, &killed] {
+        assert_eq!(RocksDevice::open(directory).unwrap().get(b"vote").unwrap().unwrap(), b"8");
+    }
+}
+
+#[tokio::test]
+async fn a_log_works_without_a_journal_that_cannot_be_created() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join("JOURNAL")).unwrap();
+    let device = journaled(folder.path());
+    exercise(&device).await;
+    assert_eq!(device.get(b"").unwrap().unwrap(), [0, 0, 0, 1]);
+}
+
+#[tokio::test]
+async fn an_encrypted_journal_survives_a_rotation_and_is_replayed_into_a_copy() {
+    let folder = tempfile::tempdir().unwrap();
+    let (data, key_file) = (folder.path().join("data"), folder.path().join("key"));
+    let write_keys = |keys: String| {
+        std::io::Write::write_all(
+            &mut tidewater_disk::create_private_file(&key_file).unwrap(),
+            keys.as_bytes(),
+        )
+        .unwrap();
+    };
+    write_keys("1a".repeat(32));
+    let unlocked = encryption::unlock(&data, Some(&MasterKey::File(key_file.clone()))).unwrap();
+    let device = journaled(&data.join("live"));
+    write(&device, vec![put("first", "confidential")]).await;
+    write_keys(format!("{}\n{}\n", "2b".repeat(32), "1a".repeat(32)));
+    assert!(unlocked.keyring().unwrap().rotate().unwrap());
+    write(&device, vec![put("second", "confidential")]).await;
+    copy_files(&data.join("live"), &data.join("killed"));
+    let journal = std::fs::read(data.join("killed/JOURNAL")).unwrap();
+    assert!(!journal[..16 << 10].windows(12).any(|window| window == b"confidential"));
+    copy_rocks_log(&data.join("killed"), &folder.path().join("plain")).unwrap();
+    for directory in [data.join("killed"), folder.path().join("plain")] {
+        let found = content(&RocksDevice::open(directory).unwrap());
+        assert_eq!((found.len(), found), (2, content(&device)));
+    }
 }
 
 /// 20,000 bytes that do not shrink.

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use tidewater_proto::internal::LoadReport;
 use tidewater_proto::{PdService, StoreConnector};
 use tidewater_types::internal::Shortcuts;
 
 pub use crate::ballast::{release_ballast_if_needed, watch_with_ballast};
 pub use crate::cache_sizes::CacheSizes;
+pub use crate::cpu::CpuGauge;
 pub use crate::engine::Simulated;
 pub use crate::engine::journal::{Database, JournalDevice, JournalWriter, Lap, Recovered, Salt, Synced};
 pub use crate::generation::accept_directory;
@@ -37,6 +39,11 @@ pub fn open_node(
     shortcuts: Shortcuts,
 ) -> BoxFuture<'static, Result<Arc<Node>, NodeError>> {
     Node::open_with(config, engine, pd, peers, shortcuts)
+}
+
+/// Lets another part of the process add to each load report that the store sends to PD.
+pub fn add_load_source(node: &Node, source: impl FnMut(&mut LoadReport) + Send + 'static) {
+    node.load_sources().add(Box::new(source));
 }
 
 /// Like [`VerifiedEngine::open`](crate::VerifiedEngine::open), with a choice of shortcuts.

@@ -43,6 +43,7 @@ mod commands;
 mod concurrency;
 mod config;
 mod coprocessor;
+mod cpu;
 mod data_version;
 mod deadlock;
 mod default_log;

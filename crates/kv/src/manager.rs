@@ -1,6 +1,7 @@
 //! Manages the regions that this store serves: measures and splits them, reports them to PD, and carries out PD's
 //! commands.
 
+mod load;
 mod measure;
 mod merge;
 mod operators;
@@ -28,6 +29,7 @@ use crate::{
     tasks::Tasks,
 };
 
+pub(crate) use load::LoadSources;
 pub use split::SplitError;
 pub use thresholds::{SplitThreshold, SplitThresholds};
 
@@ -38,6 +40,7 @@ const ELECTION_WAIT_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct RegionManager {
     config: Arc<NodeConfig>,
     pub(crate) thresholds: SplitThresholds,
+    pub(crate) load: LoadSources,
     store_id: u64,
     pd: Arc<dyn PdService>,
     scheduler: Arc<Scheduler>,
@@ -59,6 +62,7 @@ pub(crate) struct RegionManager {
 tidewater_types::internal::send_and_sync!(RegionManager {
     config,
     thresholds,
+    load,
     store_id,
     pd,
     scheduler,
@@ -85,6 +89,7 @@ impl RegionManager {
         let (split_gate, measured_rounds, is_open) = Default::default();
         let manager = Arc::new_cyclic(|this| Self {
             thresholds: SplitThresholds::new(&config, regions.clone()),
+            load: LoadSources::default(),
             config,
             store_id,
             pd,
@@ -148,6 +153,9 @@ impl RegionManager {
         let limits = self.thresholds.read_limits();
         if limits.requests > 0 || limits.bytes > 0 || self.replicas.is_some() {
             tasks.spawn(split_by_load::watch_reads(self.this.clone()));
+        }
+        if self.replicas.is_some() {
+            tasks.spawn(load::report_regularly(self.this.clone()));
         }
         self.is_open.store(true, Ordering::Release);
         self.report().await;

@@ -113,6 +113,10 @@ impl Node {
         &self.manager.thresholds
     }
 
+    pub(crate) fn load_sources(&self) -> &crate::manager::LoadSources {
+        &self.manager.load
+    }
+
     /// The engine below.
     pub fn engine(&self) -> &Arc<dyn Engine> {
         &self.scheduler.engine
@@ -199,6 +203,7 @@ impl Node {
     /// Hands the regions that are led here to other members, and waits until they have them, or for as long as given.
     pub async fn hand_over(&self, patience: Duration) {
         if let Some(replicas) = &self.replicas {
+            self.manager.load.note_stopping();
             replicas.hand_over(patience).await;
         }
     }

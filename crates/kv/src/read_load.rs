@@ -13,9 +13,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidewater_codec::Key;
+use tidewater_proto::internal::RegionReads;
 
 /// Looks in a row that find a region busy before it is cut.
 const LOOKS: u32 = 10;
+/// Looks for which a region stays whole after PD has asked for that.
+const POSTPONED_LOOKS: u32 = 5;
 /// Samples that are taken between two looks, about.
 const SAMPLES_PER_LOOK: u64 = 64;
 /// Samples that are kept, each of all that were taken with the same chance.
@@ -41,6 +44,8 @@ pub(crate) struct ReadLoad {
     bytes: AtomicU64,
     /// Beside one for each request.
     more_keys: AtomicU64,
+    /// Keys that plan fragments examined since the last load report.
+    scanned_keys: AtomicU64,
     /// One request out of so many is sampled; 0: none.
     stride: AtomicU64,
     samples: Mutex<Samples>,
@@ -56,6 +61,9 @@ struct Watch {
     requests: u64,
     bytes: u64,
     busy_looks: u32,
+    postponed_looks: u32,
+    /// The requests and bytes at the last load report.
+    served: (u64, u64),
 }
 
 /// Some of the ranges that were read: the first key and the end, which is empty for no end.
@@ -101,6 +109,29 @@ impl ReadLoad {
         }
     }
 
+    /// A plan fragment has examined these keys.
+    pub(crate) fn note_scanned(&self, keys: u64) {
+        self.scanned_keys.fetch_add(keys, Ordering::Relaxed);
+    }
+
+    /// Returns the reads since the last call, if there were any.
+    pub(crate) fn take_served(&self, region_id: u64) -> Option<RegionReads> {
+        let mut watch = self.watch.lock();
+        let now = (self.requests.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed));
+        let before = std::mem::replace(&mut watch.served, now);
+        (now != before).then(|| RegionReads {
+            region_id,
+            requests: now.0 - before.0,
+            keys: self.scanned_keys.swap(0, Ordering::Relaxed),
+            bytes: now.1 - before.1,
+        })
+    }
+
+    /// Keeps the region from counting as busy for the next few looks.
+    pub(crate) fn postpone_split(&self) {
+        self.watch.lock().postponed_looks = POSTPONED_LOOKS;
+    }
+
     /// What was read since the last call: bytes and keys.
     pub(crate) fn news(&self) -> (u64, u64) {
         let (bytes, requests) = (self.bytes.load(Ordering::Relaxed), self.requests.load(Ordering::Relaxed));
@@ -125,7 +156,9 @@ impl ReadLoad {
         let rate = per_second(requests, watch.requests);
         let is_busy = exceeds(rate, limits.requests) || exceeds(per_second(bytes, watch.bytes), limits.bytes);
         (watch.requests, watch.bytes) = (requests, bytes);
-        if !is_busy {
+        let is_postponed = watch.postponed_looks > 0;
+        watch.postponed_looks -= u32::from(is_postponed);
+        if !is_busy || is_postponed {
             if watch.busy_looks > 0 {
                 watch.busy_looks = 0;
                 self.stride.store(0, Ordering::Relaxed);
@@ -254,6 +287,20 @@ mod tests {
             assert_eq!(load.look(LIMITS, SECOND), None);
             assert_eq!((load.stride.load(Ordering::Relaxed), load.samples.lock().ranges.len()), (0, 0));
         }
+    }
+
+    #[test]
+    fn a_postponed_split_happens_only_after_pd_stops_asking() {
+        let load = ReadLoad::default();
+        let read_key = |load: &ReadLoad, number| load.note_key(&key(scattered(number) % 1_000), 10);
+        for _ in 0..2 * LOOKS {
+            load.postpone_split();
+            assert_eq!(read(&load, 1, read_key), None);
+        }
+        load.note_scanned(7);
+        let served = RegionReads { region_id: 3, requests: 30_000, keys: 7, bytes: 300_000 };
+        assert_eq!((load.take_served(3), load.take_served(3)), (Some(served), None));
+        assert_eq!(read(&load, 30, read_key).unwrap().0, POSTPONED_LOOKS - 1 + LOOKS);
     }
 
     #[test]

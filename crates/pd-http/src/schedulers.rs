@@ -7,6 +7,7 @@ use axum::response::Json;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tidewater_pd::SchedulerKind;
+use tidewater_pd::internal::{SchedulerControl, SchedulerId};
 
 use crate::asked::{Asked, Body, Driver};
 use crate::failure::Failure;
@@ -24,13 +25,13 @@ pub(crate) struct Wanted {
 }
 
 pub(crate) async fn list(Driver(pd): Driver, Asked(wanted): Asked<Wanted>) -> Result<Json<Value>, Failure> {
-    let there = pd.schedulers();
+    let there = SchedulerControl(&pd).list();
     let names = match wanted.status.as_deref() {
-        None => there.iter().map(|scheduler| Value::from(scheduler.kind.name())).collect(),
+        None => there.iter().map(|(id, _)| Value::from(id.name())).collect(),
         Some("paused") => there
             .iter()
-            .filter_map(|scheduler| {
-                let (name, until) = (scheduler.kind.name(), scheduler.paused_until_micros?);
+            .filter_map(|&(id, until)| {
+                let (name, until) = (id.name(), until?);
                 Some(match wanted.timestamp {
                     Some(true) => json!({ "name": name, "resume_at": time(until) }),
                     _ => Value::from(name),
@@ -38,8 +39,8 @@ pub(crate) async fn list(Driver(pd): Driver, Asked(wanted): Asked<Wanted>) -> Re
             })
             .collect(),
         Some("disabled") => {
-            let is_there = |kind| there.iter().any(|scheduler| scheduler.kind == kind);
-            let removed = SchedulerKind::ALL.into_iter().filter(|kind| !is_there(*kind));
+            let is_there = |kind| there.iter().any(|(id, _)| *id == kind);
+            let removed = SchedulerId::all().filter(|kind| !is_there(*kind));
             removed.map(|kind| Value::from(kind.name())).collect()
         }
         Some(other) => {
@@ -52,11 +53,11 @@ pub(crate) async fn list(Driver(pd): Driver, Asked(wanted): Asked<Wanted>) -> Re
 /// Brings one back that was removed. With `evict-leader-scheduler` and a `store_id`, that store is to lead nothing.
 pub(crate) async fn add(Driver(pd): Driver, body: Body) -> Result<Json<&'static str>, Failure> {
     let kind = parse_kind(body.text("name")?)?;
-    if kind == SchedulerKind::EvictLeader {
+    if kind == SchedulerId::Kind(SchedulerKind::EvictLeader) {
         let store_id = body.number("store_id")?;
         pd.evict_leaders(store_id).await?;
-        pd.add_scheduler(kind).await?;
-    } else if !pd.add_scheduler(kind).await? {
+        SchedulerControl(&pd).add(kind).await?;
+    } else if !SchedulerControl(&pd).add(kind).await? {
         return Err(Failure::conflict(format!("scheduler {} already exists", kind.name())));
     }
     Ok(Json("The scheduler is created."))
@@ -75,7 +76,7 @@ pub(crate) async fn remove(
             return Err(Failure::missing(format!("store {store_id} not found")));
         }
         pd.stop_evicting_leaders(store_id).await?;
-    } else if !pd.remove_scheduler(parse_kind(&name)?).await? {
+    } else if !SchedulerControl(&pd).remove(parse_kind(&name)?).await? {
         return Err(Failure::missing(format!("scheduler {name} was already removed")));
     }
     Ok(Json("The scheduler is removed."))
@@ -88,7 +89,7 @@ pub(crate) async fn pause(
     body: Body,
 ) -> Result<Json<&'static str>, Failure> {
     let kinds = match name.as_str() {
-        "all" => pd.schedulers().into_iter().map(|scheduler| scheduler.kind).collect(),
+        "all" => SchedulerControl(&pd).list().into_iter().map(|(id, _)| id).collect(),
         _ => vec![parse_kind(&name)?],
     };
     let seconds = body.number("delay")?;
@@ -96,18 +97,18 @@ pub(crate) async fn pause(
         return Err(Failure::bad(format!("the delay must be at most {PAUSE_SECONDS_MAX} seconds")));
     }
     for kind in kinds {
-        if !pd.pause_scheduler(kind, Duration::from_secs(seconds)).await? {
+        if !SchedulerControl(&pd).pause(kind, Duration::from_secs(seconds)).await? {
             return Err(Failure::missing(format!("the scheduler {} was removed", kind.name())));
         }
     }
     Ok(Json("Pause or resume the scheduler successfully."))
 }
 
-fn parse_kind(name: &str) -> Result<SchedulerKind, Failure> {
-    SchedulerKind::from_name(name).ok_or_else(|| unknown(name))
+fn parse_kind(name: &str) -> Result<SchedulerId, Failure> {
+    SchedulerId::from_name(name).ok_or_else(|| unknown(name))
 }
 
 fn unknown(name: &str) -> Failure {
-    let names = SchedulerKind::ALL.map(SchedulerKind::name).join(", ");
+    let names = SchedulerId::all().map(SchedulerId::name).collect::<Vec<_>>().join(", ");
     Failure::missing(format!("unknown scheduler {name:?}; the schedulers are {names}"))
 }

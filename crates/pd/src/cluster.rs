@@ -14,7 +14,7 @@ use crate::driver::checks::is_gone;
 use crate::keyspaces::Keyspaces;
 use crate::regions::{Change, RegionRecord, RegionTree};
 use crate::safe_point::{Claim, SafePoints};
-use crate::schedule::{PlacementRule, Rest, Rules, SchedulerKind};
+use crate::schedule::{PlacementRule, Rest, Rules, SchedulerId};
 use crate::storage::Batch;
 use crate::weights::StoreWeights;
 use crate::{OpenError, records};
@@ -40,7 +40,7 @@ pub(crate) struct Cluster {
     /// Stores that are not to have the same as others.
     pub(crate) weights: BTreeMap<u64, StoreWeights>,
     /// Schedulers that were removed or paused by hand.
-    pub(crate) resting: BTreeMap<SchedulerKind, Rest>,
+    pub(crate) resting: BTreeMap<SchedulerId, Rest>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -94,7 +94,7 @@ pub(crate) enum Update {
     Evicting { store_id: u64, on: bool },
     Setting { name: String, value: Option<String> },
     Weights { store_id: u64, weights: StoreWeights },
-    Resting { kind: SchedulerKind, rest: Option<Rest> },
+    Resting { kind: SchedulerId, rest: Option<Rest> },
 }
 
 impl Update {

@@ -8,7 +8,7 @@ use tidewater_proto::internal::{ClusterVersion, VersionRange};
 use tidewater_proto::{metapb, pdpb};
 
 use crate::OpenError;
-use crate::schedule::{LabelConstraint, LabelOp, PlacementRule, ReplicaRole, Rest, SchedulerKind};
+use crate::schedule::{LabelConstraint, LabelOp, PlacementRule, ReplicaRole, Rest, SchedulerId};
 use crate::weights::{StoreWeights, Weight};
 
 pub(crate) const CLUSTER_ID: &str = "cluster/id";
@@ -118,7 +118,7 @@ pub(crate) fn weights(store_id: u64) -> String {
     format!("{WEIGHTS_PREFIX}{store_id:020}")
 }
 
-pub(crate) fn resting(kind: SchedulerKind) -> String {
+pub(crate) fn resting(kind: SchedulerId) -> String {
     format!("{RESTING_PREFIX}{}", kind.name())
 }
 
@@ -223,12 +223,12 @@ pub(crate) fn encode_rest(rest: Rest) -> Vec<u8> {
 }
 
 /// `None` for a scheduler that only another version knows.
-pub(crate) fn decode_rest(name: &str, value: &[u8]) -> Result<Option<(SchedulerKind, Rest)>, OpenError> {
+pub(crate) fn decode_rest(name: &str, value: &[u8]) -> Result<Option<(SchedulerId, Rest)>, OpenError> {
     let rest = match decode_u64(name, value)? {
         0 => Rest::Removed,
         until => Rest::Until(i64::try_from(until).unwrap_or(i64::MAX)),
     };
-    let kind = SchedulerKind::from_name(name.trim_start_matches(RESTING_PREFIX));
+    let kind = SchedulerId::from_name(name.trim_start_matches(RESTING_PREFIX));
     Ok(kind.map(|kind| (kind, rest)))
 }
 

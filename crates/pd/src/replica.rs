@@ -51,6 +51,7 @@ mod roster;
 mod service;
 mod state;
 mod status;
+mod transfer;
 mod version;
 
 use std::collections::BTreeMap;

@@ -6,6 +6,7 @@
 //!                                   ▼
 //!                   evict ─▶ borders ─▶ repair ─▶ merge ── an operator for this region ──▶ its first order ──▶ answer
 //!  any heart beat, now and then ──▶ balance, hot ── operators for other regions; they hear of it when they report
+//!  load report of a node ──▶ gather ── operators; the response asks for the heartbeats of their regions
 //! ```
 //!
 //! An *operator* is a list of steps for one region, and the only thing that gives orders. Its steps are seen in what
@@ -31,6 +32,7 @@ mod builder;
 mod columnar;
 mod context;
 mod deal;
+mod gather;
 mod hot;
 mod leaders;
 mod manual_operator;
@@ -46,11 +48,13 @@ mod status;
 
 use std::time::Duration;
 
+use tidewater_proto::internal::{LoadReport, LoadResponse};
 use tidewater_proto::{metapb, pdpb};
 
 use builder::PeerIds;
 pub(crate) use context::Context;
 use context::micros;
+use gather::Gatherer;
 use scatter::{Plan, Scatterer};
 use schedulers::Schedulers;
 use status::Statuses;
@@ -65,7 +69,7 @@ pub(crate) use schedulers::Rest;
 
 pub use operator::{OperatorKind, OperatorResult, SplitPolicy, Step};
 pub use rules::{LabelConstraint, LabelOp, PlacementRule, ReplicaRole};
-pub use schedulers::SchedulerKind;
+pub use schedulers::{SchedulerId, SchedulerKind};
 
 use crate::OperatorError;
 use crate::cluster::{Cluster, StoreRecord};
@@ -93,6 +97,7 @@ pub(crate) struct Coordinator {
     statuses: Statuses,
     schedulers: Schedulers,
     scatterer: Scatterer,
+    gatherer: Gatherer,
     ids: PeerIds,
     pace: pace::Pace,
     /// Whether a region has reported a Raft term.
@@ -113,6 +118,7 @@ impl Coordinator {
             statuses: Statuses::default(),
             schedulers: Schedulers::default(),
             scatterer: Scatterer::default(),
+            gatherer: Gatherer::default(),
             ids: PeerIds::default(),
             pace: pace::Pace::default(),
             has_raft_groups: false,
@@ -267,6 +273,28 @@ impl Coordinator {
         order
     }
 
+    /// Records the load of a node. Returns the response, and the member that should lead instead of `member_id`.
+    pub(crate) fn on_load_report(
+        &mut self,
+        config: &ScheduleConfig,
+        cluster: &Cluster,
+        report: &LoadReport,
+        member_id: Option<u64>,
+        now_micros: i64,
+    ) -> (LoadResponse, Option<u64>) {
+        if !config.replicated || !self.schedulers.is_active(SchedulerId::Gather, now_micros) {
+            self.gatherer.release();
+            return (LoadResponse::default(), None);
+        }
+        let (mut gatherer, mut ids) = (std::mem::take(&mut self.gatherer), std::mem::take(&mut self.ids));
+        gatherer.note(cluster, report, now_micros);
+        let round = gatherer.round(&self.context(config, cluster, now_micros), member_id, &mut ids);
+        (self.gatherer, self.ids) = (gatherer, ids);
+        round.operators.into_iter().for_each(|operator| self.operators_insert(Some(operator)));
+        // A new leader would forget the regions that wait to be scattered.
+        (self.gatherer.take_response(report.store_id), round.next_leader.filter(|_| self.scatterer.is_idle()))
+    }
+
     /// Asks the schedulers that are due for work. Tells which stores are empty and may be buried.
     pub(crate) fn tick(&mut self, config: &ScheduleConfig, cluster: &Cluster, now_micros: i64) -> Vec<u64> {
         if !self.schedulers.begin_tick(config, now_micros) {
@@ -310,7 +338,9 @@ impl Coordinator {
         let ctx = self.context(config, cluster, now_micros);
         let planned = manual_operator::plan(&ctx, region_id, wish, &mut ids);
         self.ids = ids;
-        self.operators_insert(Some(planned?));
+        let operator = planned?;
+        self.gatherer.pin(&operator, now_micros);
+        self.operators_insert(Some(operator));
         Ok(())
     }
 
@@ -348,6 +378,7 @@ impl Coordinator {
             replication: &self.replication,
             operators: &self.operators,
             statuses: &self.statuses,
+            gatherer: &self.gatherer,
             slow_store: self.slow_store,
             opened_micros: self.opened_micros,
             now_micros,

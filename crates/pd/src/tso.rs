@@ -178,6 +178,28 @@ impl Oracle {
         result
     }
 
+    /// Gives up the unused part of the window, and does not move it while `transfer` runs.
+    ///
+    /// The next leader starts at the window. A jump of seconds would expire the locks of running transactions.
+    pub(crate) async fn without_window(
+        &self,
+        transfer: impl Future<Output = ()>,
+    ) -> Result<(), StorageError> {
+        let mut durable = self.durable_window.lock().await;
+        // Lowered in memory first: whether or not the write succeeds, the stored window is not below this one.
+        *durable = {
+            let mut state = self.state.lock();
+            (state.window, state.refilling) = (state.window.min(state.physical + 1), true);
+            state.window
+        };
+        let written = self.store.write(window_batch(*durable)).await;
+        if written.is_ok() {
+            transfer.await;
+        }
+        self.state.lock().refilling = false;
+        written
+    }
+
     fn target(&self) -> i64 {
         let now = self.clock.now_micros().div_euclid(1_000);
         // One more than the last physical part, or an overflowing counter would find the window used up again.

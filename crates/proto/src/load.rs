@@ -58,7 +58,7 @@ pub struct RegionReads {
     /// Messages and direct calls.
     #[prost(uint64, tag = "2")]
     pub requests: u64,
-    /// The keys that they examined.
+    /// The keys that plan fragments examined.
     #[prost(uint64, tag = "3")]
     pub keys: u64,
     /// The bytes that they returned.
@@ -98,7 +98,4 @@ pub struct LoadResponse {
     /// Regions that should not be split by load, because both parts would stay on this store.
     #[prost(uint64, repeated, tag = "5")]
     pub unsplit_regions: Vec<u64>,
-    /// The PD member that should become the leader; zero for no change. It concerns the responding member only.
-    #[prost(uint64, tag = "6")]
-    pub next_leader: u64,
 }

@@ -29,6 +29,7 @@ use crate::keyspace::{KeyForm, Mode, Prefix};
 use crate::metering::{TxnMetrics, record_request};
 use crate::open_snapshots::OpenSnapshots;
 use crate::oracle::Oracle;
+use crate::request_counts::RequestCounts;
 use crate::resolver::Outcomes;
 use crate::store_kind::StoreKind;
 use crate::stores::{ConnectError, Stores};
@@ -51,6 +52,8 @@ pub(crate) struct Cluster {
     pub(crate) heart_beats: Arc<PendingHeartBeats>,
     pub(crate) learners: Learners,
     pub(crate) key_form: KeyForm,
+    /// Present on a node that has a store of its own.
+    pub(crate) counts: std::sync::OnceLock<Arc<RequestCounts>>,
     oracle: Oracle,
     /// How many back-offs were made: each gets a seed of its own.
     backoffs: AtomicU64,
@@ -84,6 +87,7 @@ impl Cluster {
             regions: RegionCache::new(),
             outcomes: Mutex::new(Outcomes::new(config.outcomes_cached_max)),
             backoffs: AtomicU64::new(0),
+            counts: Default::default(),
             kept: Arc::default(),
             learners: Learners::default(),
             heart_beats: Arc::default(),
@@ -109,6 +113,9 @@ impl Cluster {
     }
 
     pub(crate) async fn timestamp(&self) -> Result<TimeStamp, TxnError> {
+        if let Some(counts) = self.counts.get() {
+            counts.note_timestamp();
+        }
         // A trace shows each request for a timestamp.
         match current_trace().is_none().then(|| self.oracle.try_timestamp()).flatten() {
             Some(timestamp) => Ok(timestamp),
@@ -261,6 +268,9 @@ impl Cluster {
                 context.stale_read = false;
             }
             let is_leaders = !context.stale_read && !context.replica_read;
+            if is_leaders {
+                self.count_request(region.id());
+            }
             backoff.region_id = Some(region.id());
             backoff.store_id = Some(store_id);
             let Some(mut response) = self.call(store_id, region, command, backoff).await? else {
@@ -363,7 +373,17 @@ impl Cluster {
         if !self.shortcuts.has(shortcut) || self.key_form.prefix().is_some() {
             return None;
         }
-        self.stores.opened(self.regions.find(key)?.address(context)).filter(|store| store.is_local())
+        let store = self.stores.opened(self.regions.find(key)?.address(context))?;
+        store.is_local().then(|| {
+            self.count_request(context.region_id);
+            store
+        })
+    }
+
+    fn count_request(&self, region_id: u64) {
+        if let Some(counts) = self.counts.get() {
+            counts.note_request(region_id);
+        }
     }
 
     fn handle<'a>(

@@ -14,6 +14,7 @@ use tidewater_types::on_heap;
 pub use crate::buffer::{SecondaryIndex, Writes};
 use crate::cluster::Cluster;
 use crate::keyspace::Mode;
+pub use crate::request_counts::RequestCounts;
 use crate::scan::Direction;
 pub use crate::spill::{MapCursor, Spill, SpillMap, TempSpace};
 pub use crate::store_kind::StoreKind;
@@ -58,6 +59,11 @@ pub fn is_tikv(client: &TxnClient) -> bool {
 /// Whether a client has used a store, and calls it directly.
 pub fn is_local_store(client: &TxnClient, store_id: u64) -> bool {
     client.cluster.stores.opened(store_id).is_some_and(|store| store.is_local())
+}
+
+/// Makes a client and its clones count their requests and timestamps. Only the first call for a client has an effect.
+pub fn count_requests(client: &TxnClient, counts: Arc<RequestCounts>) {
+    client.cluster.counts.get_or_init(|| counts);
 }
 
 /// Returns the shortcuts of the node that a client belongs to.

@@ -96,6 +96,7 @@ mod own_rows;
 mod raw;
 mod region;
 mod region_cache;
+mod request_counts;
 mod resolver;
 mod scan;
 mod snapshot;

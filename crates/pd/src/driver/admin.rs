@@ -8,8 +8,8 @@ use tidewater_proto::{PdError, metapb, pdpb};
 use super::PlacementDriver;
 use super::checks::invalid;
 use super::plans::Plans;
-use crate::cluster::Update;
-use crate::schedule::{self, OperatorKind, OperatorResult, ReplicaRole, Rest, SchedulerKind, Step};
+use super::schedulers::SchedulerControl;
+use crate::schedule::{self, OperatorKind, OperatorResult, ReplicaRole, SchedulerId, SchedulerKind, Step};
 use crate::settings::{SettingSection, SettingValue, Settings};
 use crate::{ReplicationConfig, ScheduleConfig};
 
@@ -173,53 +173,29 @@ impl PlacementDriver {
         self.plans.lock().coordinator.cancel(region_id, self.clock.now_micros())
     }
 
-    /// The schedulers that were not removed.
+    /// The schedulers that were not removed, of those that [`SchedulerKind`] can name.
     pub fn schedulers(&self) -> Vec<SchedulerInfo> {
-        let now = self.clock.now_micros();
-        let mut plans = self.plans.lock();
-        let infos = plans.coordinator.schedulers().all().map(|(kind, until)| SchedulerInfo {
-            kind,
-            paused_until_micros: (until > now).then(|| self.clock.to_time_of_day(until)),
-        });
-        infos.collect()
+        let info = |(id, paused_until_micros): (SchedulerId, _)| {
+            Some(SchedulerInfo { kind: id.kind()?, paused_until_micros })
+        };
+        SchedulerControl(self).list().into_iter().filter_map(info).collect()
     }
 
     /// Brings a removed scheduler back; tells whether it was removed.
     pub async fn add_scheduler(&self, kind: SchedulerKind) -> Result<bool, PdError> {
-        self.set_rest(kind, |rest| matches!(rest, Some(Rest::Removed)), None).await
+        SchedulerControl(self).add(kind.into()).await
     }
 
     /// Stops a scheduler until it is added again; tells whether it was there. Its running operators go on. Kept over
     /// restarts.
     pub async fn remove_scheduler(&self, kind: SchedulerKind) -> Result<bool, PdError> {
-        self.set_rest(kind, |rest| !matches!(rest, Some(Rest::Removed)), Some(Rest::Removed)).await
+        SchedulerControl(self).remove(kind.into()).await
     }
 
     /// Stops a scheduler for a while, from this moment; a pause of no length ends one. Tells whether the scheduler is
     /// there. Kept over restarts.
     pub async fn pause_scheduler(&self, kind: SchedulerKind, pause: Duration) -> Result<bool, PdError> {
-        let until =
-            self.clock.now_micros().saturating_add(i64::try_from(pause.as_micros()).unwrap_or(i64::MAX));
-        let rest = (!pause.is_zero()).then_some(Rest::Until(until));
-        self.set_rest(kind, |rest| !matches!(rest, Some(Rest::Removed)), rest).await
-    }
-
-    /// Sets whether a scheduler rests, if its state allows for it.
-    async fn set_rest(
-        &self,
-        kind: SchedulerKind,
-        allows: impl Fn(Option<Rest>) -> bool + Send + 'static,
-        rest: Option<Rest>,
-    ) -> Result<bool, PdError> {
-        let is_set = self
-            .update(move |cluster| match allows(cluster.resting.get(&kind).copied()) {
-                true => Ok((vec![Update::Resting { kind, rest }], true)),
-                false => Ok((Vec::new(), false)),
-            })
-            .await?;
-        let (mut plans, cluster) = (self.plans.lock(), self.cluster.read());
-        plans.coordinator.schedulers().set(&cluster.resting);
-        Ok(is_set)
+        SchedulerControl(self).pause(kind.into(), pause).await
     }
 
     /// The hottest regions of each store, `limit` of each at most, the hottest of all first.

@@ -2,8 +2,8 @@
 
 use async_trait::async_trait;
 use tidewater_proto::internal::{
-    GenerationRequest, GenerationResponse, NodeVersions, StatusRequest, StatusResponse, SurveyRequest,
-    SurveyResponse, VersionRange, VersionRequest, VersionResponse,
+    GenerationRequest, GenerationResponse, LoadReport, LoadResponse, NodeVersions, StatusRequest,
+    StatusResponse, SurveyRequest, SurveyResponse, VersionRange, VersionRequest, VersionResponse,
 };
 use tidewater_proto::{KeyValues, PdError, PdService, keyspacepb::KeyspaceMeta, metapb, pdpb};
 
@@ -53,6 +53,10 @@ macro_rules! service {
             async fn cluster_version(&self, request: VersionRequest) -> Result<VersionResponse, PdError> {
                 let member = NodeVersions::new("PD member", "pd".to_owned(), VersionRange::SUPPORTED);
                 self.answer_version(request, vec![member]).await
+            }
+
+            async fn report_load(&self, report: LoadReport) -> Result<LoadResponse, PdError> {
+                Ok(self.answer_load(&report, None)?.0)
             }
 
             async fn poll_survey(&self, request: SurveyRequest) -> Result<SurveyResponse, PdError> {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tidewater_proto::internal::{
-    GenerationRequest, GenerationResponse, StatusRequest, StatusResponse, SurveyRequest, SurveyResponse,
-    VersionRequest, VersionResponse,
+    GenerationRequest, GenerationResponse, LoadReport, LoadResponse, StatusRequest, StatusResponse,
+    SurveyRequest, SurveyResponse, VersionRequest, VersionResponse,
 };
 use tidewater_proto::{KeyValues, PdError, PdService, keyspacepb, metapb, pdpb};
 use tidewater_raft::Role;
@@ -85,6 +85,10 @@ macro_rules! service {
 
             async fn cluster_version(&self, request: VersionRequest) -> Result<VersionResponse, PdError> {
                 self.answer_version(request).await
+            }
+
+            async fn report_load(&self, report: LoadReport) -> Result<LoadResponse, PdError> {
+                super::transfer::answer_load(self, &report).await
             }
 
             async fn poll_survey(&self, request: SurveyRequest) -> Result<SurveyResponse, PdError> {

@@ -32,6 +32,7 @@ pub(crate) fn region(ctx: &Context<'_>, cursors: &mut Cursors, ids: &mut PeerIds
         }
         for region_id in next_of(&regions.peers, cursors.entry(store_id).or_default()) {
             if let Some(view) = movable(ctx, region_id)
+                && !(ctx.is_gathered(region_id) && view.leader_store() == Some(store_id))
                 && let Some(operator) = move_peer(ctx, &view, store_id, score, ids)
             {
                 return Some(operator);
@@ -52,7 +53,9 @@ pub(crate) fn leader(ctx: &Context<'_>, cursors: &mut Cursors) -> Option<Operato
     {
         let Some(regions) = ctx.cluster.regions.of_store(store_id) else { continue };
         for region_id in next_of(&regions.leaders, cursors.entry(store_id).or_default()) {
-            let Some(view) = movable(ctx, region_id) else { continue };
+            let Some(view) = movable(ctx, region_id).filter(|_| !ctx.is_gathered(region_id)) else {
+                continue;
+            };
             let after = ctx.leader_score_with(store_id, -1);
             let is_lower = |to: u64| {
                 ctx.may_lead(&view, to)

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidewater_proto::metapb;
 
 use super::deal::Place;
+use super::gather::Gatherer;
 use super::operator::View;
 use super::operators::Operators;
 use super::rules::{Wanted, label_of};
@@ -24,6 +25,7 @@ pub(crate) struct Context<'a> {
     pub(crate) replication: &'a ReplicationConfig,
     pub(crate) operators: &'a Operators,
     pub(crate) statuses: &'a Statuses,
+    pub(super) gatherer: &'a Gatherer,
     /// The store whose leaders go elsewhere because it is slow.
     pub(crate) slow_store: Option<u64>,
     pub(crate) opened_micros: i64,
@@ -51,6 +53,11 @@ impl<'a> Context<'a> {
         let status =
             self.statuses.get(region_id).filter(|status| self.config.replicated || status.term > 0)?;
         Some(View { record, status })
+    }
+
+    /// Whether the region's leader is where its clients need it, so that balance must leave it there.
+    pub(crate) fn is_gathered(&self, region_id: u64) -> bool {
+        self.gatherer.holds(region_id, self.now_micros)
     }
 
     /// Heard of lately, and neither removed nor to be.

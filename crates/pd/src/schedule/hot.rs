@@ -25,7 +25,7 @@ pub(crate) fn leader(ctx: &Context<'_>) -> Option<Operator> {
             let (Some(view), heat) = (ctx.view(region_id), signed(heat)) else { continue };
             let rests = view.status.hot_moved_micros != 0
                 && ctx.now_micros.saturating_sub(view.status.hot_moved_micros) < REST_MICROS;
-            if ctx.operators.is_busy(region_id) || rests {
+            if ctx.operators.is_busy(region_id) || rests || ctx.is_gathered(region_id) {
                 continue;
             }
             // It must be better for both, or the same region would go to and fro.

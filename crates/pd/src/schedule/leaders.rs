@@ -11,7 +11,7 @@ use super::schedulers::{SchedulerKind, Schedulers};
 /// This has no limit: transfers of leaders cost little, and who is slow holds up everybody until it leads nothing.
 pub(crate) fn evict(ctx: &Context<'_>, view: &View<'_>, schedulers: &Schedulers) -> Option<Operator> {
     let store_id = view.leader_store()?;
-    let is_active = |kind| schedulers.is_active(kind, ctx.now_micros);
+    let is_active = |kind: SchedulerKind| schedulers.is_active(kind, ctx.now_micros);
     let reason = if ctx.cluster.evicting.contains(&store_id) && is_active(SchedulerKind::EvictLeader) {
         "evict leaders"
     } else if ctx.slow_store == Some(store_id) {

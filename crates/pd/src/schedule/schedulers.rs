@@ -62,6 +62,46 @@ impl SchedulerKind {
     }
 }
 
+/// Any scheduler, including those that the released [`SchedulerKind`] cannot name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum SchedulerId {
+    /// A scheduler of the stable API.
+    Kind(SchedulerKind),
+    /// Moves leaders to the nodes that use them; runs when a node reports its load.
+    Gather,
+}
+
+impl SchedulerId {
+    /// All schedulers.
+    pub fn all() -> impl Iterator<Item = Self> {
+        SchedulerKind::ALL.into_iter().map(Self::Kind).chain([Self::Gather])
+    }
+
+    /// Its name in the HTTP API and in the stored records.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Kind(kind) => kind.name(),
+            Self::Gather => "gather-leader-scheduler",
+        }
+    }
+
+    /// The scheduler with a name.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::all().find(|id| id.name() == name)
+    }
+
+    pub(crate) fn kind(self) -> Option<SchedulerKind> {
+        if let Self::Kind(kind) = self { Some(kind) } else { None }
+    }
+}
+
+impl From<SchedulerKind> for SchedulerId {
+    fn from(kind: SchedulerKind) -> Self {
+        Self::Kind(kind)
+    }
+}
+
 /// What somebody has set a scheduler to by hand.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Rest {
@@ -82,7 +122,7 @@ struct Scheduler {
 /// The schedulers that were not removed.
 #[derive(Debug)]
 pub(crate) struct Schedulers {
-    by_kind: BTreeMap<SchedulerKind, Scheduler>,
+    by_kind: BTreeMap<SchedulerId, Scheduler>,
     /// Of a removed one: nobody reads it.
     unused: Cursors,
     next_tick_micros: i64,
@@ -90,20 +130,20 @@ pub(crate) struct Schedulers {
 
 impl Default for Schedulers {
     fn default() -> Self {
-        let by_kind = SchedulerKind::ALL.into_iter().map(|kind| (kind, Scheduler::default())).collect();
+        let by_kind = SchedulerId::all().map(|kind| (kind, Scheduler::default())).collect();
         Self { by_kind, unused: Cursors::new(), next_tick_micros: i64::MIN }
     }
 }
 
 impl Schedulers {
     /// Kinds with the time until which they are paused.
-    pub(crate) fn all(&self) -> impl Iterator<Item = (SchedulerKind, i64)> + '_ {
+    pub(crate) fn all(&self) -> impl Iterator<Item = (SchedulerId, i64)> + '_ {
         self.by_kind.iter().map(|(kind, scheduler)| (*kind, scheduler.paused_until_micros))
     }
 
     /// Takes in what was set by hand, of all of them.
-    pub(crate) fn set(&mut self, resting: &BTreeMap<SchedulerKind, Rest>) {
-        for kind in SchedulerKind::ALL {
+    pub(crate) fn set(&mut self, resting: &BTreeMap<SchedulerId, Rest>) {
+        for kind in SchedulerId::all() {
             match resting.get(&kind) {
                 Some(Rest::Removed) => drop(self.by_kind.remove(&kind)),
                 Some(Rest::Until(until)) => {
@@ -114,8 +154,8 @@ impl Schedulers {
         }
     }
 
-    pub(crate) fn is_active(&self, kind: SchedulerKind, now_micros: i64) -> bool {
-        self.by_kind.get(&kind).is_some_and(|scheduler| scheduler.paused_until_micros <= now_micros)
+    pub(crate) fn is_active(&self, id: impl Into<SchedulerId>, now_micros: i64) -> bool {
+        self.by_kind.get(&id.into()).is_some_and(|scheduler| scheduler.paused_until_micros <= now_micros)
     }
 
     /// Whether it is time to look around.
@@ -129,7 +169,7 @@ impl Schedulers {
 
     pub(crate) fn due(&self, now_micros: i64) -> Vec<SchedulerKind> {
         let kinds = self.by_kind.iter().filter(|(_, scheduler)| scheduler.next_run_micros <= now_micros);
-        kinds.map(|(kind, _)| *kind).filter(|kind| self.is_active(*kind, now_micros)).collect()
+        kinds.filter_map(|(id, _)| id.kind()).filter(|kind| self.is_active(*kind, now_micros)).collect()
     }
 
     pub(crate) fn end_run(
@@ -139,14 +179,14 @@ impl Schedulers {
         is_idle: bool,
         now_micros: i64,
     ) {
-        if let Some(scheduler) = self.by_kind.get_mut(&kind) {
+        if let Some(scheduler) = self.by_kind.get_mut(&kind.into()) {
             let pause = micros(config.tick).saturating_mul(if is_idle { IDLE_FACTOR } else { 1 });
             scheduler.next_run_micros = now_micros.saturating_add(pause);
         }
     }
 
     pub(crate) fn cursors(&mut self, kind: SchedulerKind) -> &mut Cursors {
-        match self.by_kind.get_mut(&kind) {
+        match self.by_kind.get_mut(&kind.into()) {
             Some(scheduler) => &mut scheduler.cursors,
             None => &mut self.unused,
         }

@@ -96,6 +96,7 @@ impl Node {
             record_ranges(&self.traffic, &ranges, &response);
         }
         let read = ranges.iter().map(|range| (&range.start[..], &range.end[..]));
+        region.load.reads.note_scanned(response.scanned_keys());
         region.load.reads.note_ranges(read, 1, coprocessor::response_bytes(&response));
         wire::Response {
             can_be_cached: response.can_be_cached && version.is_some(),

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use tidewater_disk::RocksWatermark;
 use tidewater_disk::internal::encryption::{self, MasterKey};
 use tidewater_raft::internal::{ReadOnlyLog, copy_rocks_log};
 use tidewater_raft::{DeviceError, FileDevice, LogDevice, LogOp, MemoryDevice, RocksDevice, Urgency};
@@ -218,10 +219,14 @@ async fn a_missing_truncated_or_damaged_journal_is_refused_unless_the_log_was_cl
     }
     std::fs::remove_file(&journal).unwrap();
     assert!(is_refused());
-    // Only the watermark shows that the last record was synced. Closing the log writes it.
+    // Only the watermark shows that the last record was synced.
     drop(device);
-    let [.., reached, _] = tidewater_disk::RocksWatermark::read_progress(&live).unwrap().unwrap();
-    assert_eq!(reached, 2);
+    let [_, reached, _] = RocksWatermark::read_progress(&live).unwrap().unwrap();
+    drop(RocksWatermark::start(&killed, [0, reached, 0]).unwrap());
+    let mut flipped = intact.clone();
+    flipped[4096 + 30] ^= 1;
+    std::fs::write(&journal, flipped).unwrap();
+    assert!(is_refused());
     std::fs::write(&journal, intact).unwrap();
     std::fs::remove_file(live.join("JOURNAL")).unwrap();
     for directory in [&live, &killed] {

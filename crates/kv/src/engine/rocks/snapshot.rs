@@ -2,7 +2,7 @@
 //!
 //! Creating a snapshot and an iterator costs more than a short read. Reads between two writes therefore share one
 //! snapshot, which keeps the iterators that they have finished with. A small commit prepares the next snapshot while it
-//! waits for the device.
+//! waits for the device; after any other write, the first reader does.
 
 use std::sync::Arc;
 
@@ -39,6 +39,17 @@ impl HeldSnapshot {
             )
         };
         Self { idle: Default::default(), snapshot, db }
+    }
+
+    /// Takes over an idle iterator of each use, since refreshing one is much cheaper than creating one. The iterators
+    /// match this snapshot only if nothing was written since it was taken.
+    fn inherit_iterators(&mut self, earlier: [Option<&Self>; 2]) {
+        for (usage, own) in self.idle.iter_mut().enumerate() {
+            let iterator = earlier.iter().flatten().find_map(|old| old.idle[usage].lock().pop());
+            // A refreshed iterator no longer refers to its former snapshot.
+            own.get_mut()
+                .extend(iterator.and_then(|mut iterator| iterator.refresh().ok().map(|()| iterator)));
+        }
     }
 
     pub(super) fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
@@ -90,14 +101,21 @@ impl LatestSnapshot {
         }
         let (mut snapshots, sequence) = (self.0.lock(), db.db.latest_sequence_number());
         let outdated = snapshots.latest.take_if(|(taken_at, _)| *taken_at != sequence);
-        let new = || (sequence, Arc::new(HeldSnapshot::new(db.clone())));
+        let new = || {
+            let mut new = HeldSnapshot::new(db.clone());
+            new.inherit_iterators([outdated.as_ref().map(|(_, old)| &**old), None]);
+            // Replicas write concurrently.
+            if db.db.latest_sequence_number() != sequence {
+                new.idle = Default::default();
+            }
+            (sequence, Arc::new(new))
+        };
         let current = snapshots.latest.get_or_insert_with(new).1.clone();
         drop((snapshots, outdated));
         current
     }
 
-    /// Replaces the snapshot after a write. It takes over an idle iterator of each use, since refreshing one is much
-    /// cheaper than creating one.
+    /// Replaces the snapshot after a write.
     pub(super) fn renew(&self, db: &Arc<OpenDb>) {
         if !db.shortcuts.has(Shortcut::SharedSnapshots) {
             return;
@@ -107,12 +125,7 @@ impl LatestSnapshot {
         let (mut snapshots, sequence) = (self.0.lock(), db.db.latest_sequence_number());
         let mut renewed = HeldSnapshot::new(db.clone());
         let (unused, outdated) = (snapshots.previous.take(), snapshots.latest.take().map(|(_, old)| old));
-        for (usage, own) in renewed.idle.iter_mut().enumerate() {
-            let iterator = unused.iter().chain(&outdated).find_map(|old| old.idle[usage].lock().pop());
-            // A refreshed iterator no longer refers to its former snapshot.
-            own.get_mut()
-                .extend(iterator.and_then(|mut iterator| iterator.refresh().ok().map(|()| iterator)));
-        }
+        renewed.inherit_iterators([unused.as_deref(), outdated.as_deref()]);
         *snapshots = Snapshots { latest: Some((sequence, Arc::new(renewed))), previous: outdated };
         drop((snapshots, unused));
     }

@@ -18,8 +18,10 @@ use tidewater_disk::internal::encryption::{KEYRING, MasterKey};
 use tidewater_kv::{DiskWatch, FolderDisk};
 use tidewater_proto::PdService;
 use tidewater_rpc::{ChannelOptions, GrpcConnector, GrpcPd, Security};
+use tidewater_txn::internal::{check_owner, open_cluster};
 use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::TimeZone;
+use tidewater_types::internal::Shortcuts;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -32,6 +34,9 @@ struct Place {
     /// Addresses of a cluster's placement driver, separated by commas.
     #[arg(long, value_delimiter = ',', conflicts_with = "data", required_unless_present = "data")]
     pd: Vec<String>,
+    /// The keyspace of a TiKV cluster that holds the database.
+    #[arg(long, value_name = "NAME", conflicts_with = "data")]
+    keyspace_name: Option<String>,
     /// Folder of a one-binary server. It may be running for a backup, and is stopped for a restore.
     #[arg(long)]
     data: Option<PathBuf>,
@@ -115,7 +120,12 @@ impl Place {
             bail!("interrupted before the placement driver responded")
         };
         let connector = Arc::new(GrpcConnector::new(channels));
-        Ok(Opened { client: TxnClient::new(pd.clone(), connector, TxnConfig::default()), pd, _unlocked })
+        let keyspace = self.keyspace_name.as_deref();
+        let opening = open_cluster(pd.clone(), connector, TxnConfig::default(), Shortcuts::ALL, keyspace);
+        let client =
+            stop.run_until_cancelled(opening).await.context("interrupted before a store started")??;
+        check_owner(&client).await?;
+        Ok(Opened { client, pd, _unlocked })
     }
 }
 
@@ -161,6 +171,7 @@ pub fn run_backup(mut options: Backup) -> anyhow::Result<()> {
                 bail!("{} is not a data directory: it holds no database", folder.display());
             }
             let opened = options.place.open(compute, &stop).await?;
+            job.set_keyspace_of(&opened.client);
             let at = options.at.map(StartTs::new);
             let wanted = BackupOptions { at, ..BackupOptions::new(&options.to) };
             let copying = backup_with(&opened.client, &*opened.pd, &wanted, encryption, &show);
@@ -204,6 +215,7 @@ pub fn run_restore(options: Restore) -> anyhow::Result<()> {
         let manifest = source.manifest();
         let opened = options.place.open(compute, &stop).await?;
         let (bar, job) = (progress_bar("Restoring")?, JobReporter::restore(&options.from));
+        job.set_keyspace_of(&opened.client);
         let wanted = RestoreOptions { resume: options.resume, ..RestoreOptions::new(&options.from) };
         let show = |progress: Progress| {
             job.update(progress);
@@ -234,6 +246,7 @@ async fn restore_archive(options: Restore, compute: Handle, stop: &CancellationT
     let plan = stop.run_until_cancelled(RestorePlan::open(&location, time)).await.context("stopped")??;
     let (opened, time) = (options.place.open(compute, stop).await?, plan.time().into_inner());
     let (bar, job) = (progress_bar("Restoring")?, JobReporter::at("restore", location.to_string(), None));
+    job.set_keyspace_of(&opened.client);
     let show = |progress: Progress| {
         job.update(progress);
         show_progress(&bar, progress.done as u64, progress.total as u64, progress.bytes);

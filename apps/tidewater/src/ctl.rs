@@ -105,6 +105,8 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     let _unlocked =
         crate::encryption::unlock_private_key(&options.encryption, &options.security.files()?.key_path)?;
     let client = Client::new(&options.pd, &options.security, &options.login)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(stores::refuse_tikv(&client))?;
     match options.command {
         Command::Status(wait) => {
             status::show(&client, &Question::Healthy { members_min: 0 }, &wait, options.json)
@@ -113,7 +115,6 @@ pub fn run(options: Options) -> anyhow::Result<()> {
             status::show(&client, &Question::CanStop(&stop.parts), &stop.wait, options.json)
         }
         Command::Request(request) => {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let answer = runtime.block_on(ask(&client, request))?;
             print(&answer, options.json)?;
             match answer {

@@ -49,7 +49,17 @@ struct Header {
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Origin {
     pub cluster_id: u64,
+    /// The databases in the keyspaces of one cluster are unrelated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keyspace_id: Option<u32>,
     pub scope: Scope,
+}
+
+impl Origin {
+    pub(crate) async fn of(client: &TxnClient, scope: Scope) -> Result<Self> {
+        let keyspace_id = client.config().keyspace.map(|keyspace| keyspace.id());
+        Ok(Self { cluster_id: client.cluster_id().await?, keyspace_id, scope })
+    }
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -169,11 +179,12 @@ impl Archive {
     }
 
     fn check_origin(&self, origin: &Origin) -> Result<()> {
-        let other = if self.origin.cluster_id == origin.cluster_id {
-            "other databases or tables"
-        } else {
-            "another cluster"
-        };
+        let other =
+            if (self.origin.cluster_id, self.origin.keyspace_id) == (origin.cluster_id, origin.keyspace_id) {
+                "other databases or tables"
+            } else {
+                "another cluster"
+            };
         if self.origin == *origin {
             Ok(())
         } else {

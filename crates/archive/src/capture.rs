@@ -11,6 +11,7 @@ use tidewater_codec::feed::{Change, binlog_range};
 use tidewater_codec::physical_key::{index_range, table_range};
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
 use tidewater_ddl::SchemaImage;
+use tidewater_txn::internal::{is_tikv, owned_ranges};
 use tidewater_txn::{TxnClient, TxnError};
 
 use crate::archive::{Archive, DataObject, Manifest};
@@ -55,8 +56,10 @@ impl Capture<'_> {
     }
 
     async fn commit(&self, mut manifest: Manifest) -> Result<()> {
-        let keyspaces = self.client.pd().keyspaces().await.map_err(TxnError::Pd)?;
-        manifest.keyspaces = keyspaces.into_iter().map(KeyspaceEntry::from).collect();
+        if !is_tikv(self.client) {
+            let keyspaces = self.client.pd().keyspaces().await.map_err(TxnError::Pd)?;
+            manifest.keyspaces = keyspaces.into_iter().map(KeyspaceEntry::from).collect();
+        }
         manifest.keyspaces.sort_by_key(|keyspace| keyspace.id);
         self.archive.commit(self.segment, &manifest).await
     }
@@ -65,7 +68,9 @@ impl Capture<'_> {
         let (scope, mut manifest) = (&self.archive.origin.scope, Manifest::default());
         let schema = self.schema_at(self.segment.until).await?;
         let selection = scope.require(&schema)?;
-        let ranges = if scope.is_everything() {
+        let ranges = if scope.is_everything() && is_tikv(self.client) {
+            owned_ranges(self.client)
+        } else if scope.is_everything() {
             whole_cluster()
         } else {
             new_storage(&Vec::new(), &selection).as_slice().to_vec()

@@ -1,5 +1,6 @@
 //! Why a backup or restore failed.
 
+use tidewater_txn::internal::Unsupported;
 use tidewater_types::{ErrorCode, SqlError};
 
 /// A failure of an operation on an archive.
@@ -65,6 +66,12 @@ pub(crate) fn invalid(message: impl Into<String>) -> ArchiveError {
 impl From<tidewater_ddl::DdlError> for ArchiveError {
     fn from(error: tidewater_ddl::DdlError) -> Self {
         Self::Sql(tidewater_statement::error::from_ddl(error))
+    }
+}
+
+impl From<Unsupported> for ArchiveError {
+    fn from(error: Unsupported) -> Self {
+        Self::Sql(error.into())
     }
 }
 

@@ -217,7 +217,7 @@ impl LogTask {
 }
 
 async fn origin(client: &TxnClient) -> Result<Origin> {
-    Ok(Origin { cluster_id: client.cluster_id().await?, scope: Scope::default() })
+    Origin::of(client, Scope::default()).await
 }
 
 type Edit<'a> = &'a (dyn Fn(Option<LogTask>) -> Result<Option<LogTask>> + Sync);

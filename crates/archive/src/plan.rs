@@ -13,6 +13,7 @@ use tidewater_backup::{Blocks, FileEntry, KeyspaceEntry, Progress, RestoreTarget
 use tidewater_codec::feed::Change;
 use tidewater_codec::{Key, TimeStamp, meta_key};
 use tidewater_ddl::SchemaImage;
+use tidewater_txn::internal::check_restored_key;
 use tidewater_txn::{Transaction, TxnClient, TxnKind, TxnOptions};
 
 use crate::archive::{Archive, DataObject};
@@ -277,6 +278,7 @@ pub(crate) async fn commit(client: &TxnClient, transfer: &Transfer<'_>, writes: 
     last.extend(writes);
     let pairs = last.len();
     for (key, value) in last {
+        check_restored_key(client, key.as_bytes())?;
         bytes += key.as_bytes().len() + value.as_ref().map_or(0, Bytes::len);
         match value {
             // A copy, so that a cache in the store does not keep the whole object in memory.

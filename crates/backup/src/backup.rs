@@ -15,6 +15,7 @@ use tidewater_codec::{Key, StartTs};
 use tidewater_disk::internal::encryption::key_source;
 use tidewater_proto::{PdError, PdService};
 use tidewater_txn::TxnClient;
+use tidewater_txn::internal::is_tikv;
 use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
@@ -128,7 +129,8 @@ pub async fn backup_with(
     };
     let files = holding_gc(pd, at, "", checked_copy).await??;
     // After the keys: whoever wrote one had its keyspace before.
-    let mut manifest = Manifest::new(at.into_inner(), keyspaces(pd).await?, files);
+    let keyspaces = if is_tikv(client) { Vec::new() } else { keyspaces(pd).await? };
+    let mut manifest = Manifest::new(at.into_inner(), keyspaces, files);
     manifest.store(&options.folder, encoding.key.as_ref())?;
     Ok(manifest)
 }
@@ -164,7 +166,7 @@ async fn copy(
     progress: &(dyn Fn(Progress) + Sync),
 ) -> Result<Vec<FileEntry>, BackupError> {
     let mut pieces = Vec::new();
-    for space in Space::ALL {
+    for &space in Space::of(client) {
         let reader = Arc::new(Reader::new(client, space, at));
         let ranges = reader.ranges().await?;
         // Neighbors go into one file, however small they are.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tidewater_proto::{KeyValueError, PdService, etcdserverpb as etcd};
+use tidewater_txn::{Keyspace, TxnClient};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -52,6 +53,16 @@ pub struct BackupJob {
     pub total: usize,
     /// The connection that runs the statement; `None` for a command-line program.
     pub connection: Option<u64>,
+    /// All keyspaces of a cluster share one list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    keyspace_id: Option<u32>,
+}
+
+/// Like [`jobs`], for the keyspace of a client.
+pub async fn jobs_of(client: &TxnClient) -> Result<Vec<BackupJob>, KeyValueError> {
+    let mut jobs = jobs(&**client.pd()).await?;
+    jobs.retain(|job| job.keyspace_id == client.config().keyspace.map(Keyspace::id));
+    Ok(jobs)
 }
 
 /// Returns the running jobs and the most recent others, newest first.
@@ -99,6 +110,12 @@ impl JobReporter {
             ..BackupJob::default()
         };
         Self(watch::Sender::new(job))
+    }
+
+    /// Lists the job only in the keyspace of a client.
+    #[doc(hidden)]
+    pub fn set_keyspace_of(&self, client: &TxnClient) {
+        self.0.send_modify(|job| job.keyspace_id = client.config().keyspace.map(Keyspace::id));
     }
 
     /// Sets the progress for the next update.

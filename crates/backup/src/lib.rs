@@ -49,6 +49,7 @@ pub use survey::{BackupProblem, BackupSurvey, is_backup, survey};
 pub mod internal {
     pub use crate::backup::backup_with;
     pub use crate::credentials::{REPLICA_CHANNELS, without_credentials};
+    pub use crate::jobs::jobs_of;
     pub use crate::key::{BackupEncryption, BackupKey, uses_encryption};
     pub use crate::restore::restore_from;
     pub use crate::source::BackupSource;

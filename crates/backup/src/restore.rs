@@ -14,6 +14,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use tidewater_codec::{Key, StartTs, TimeStamp, meta_key};
 use tidewater_disk::internal::encryption::key_source;
 use tidewater_proto::PdService;
+use tidewater_txn::internal::{Feature, check_restored_key, is_tikv, owned_ranges};
 use tidewater_txn::{RawClient, Ttl, TxnClient, TxnError, TxnKind, TxnOptions};
 
 use crate::{
@@ -69,6 +70,10 @@ pub async fn restore_from(
     progress: &(dyn Fn(Progress) + Sync),
 ) -> Result<(), BackupError> {
     let manifest = &source.manifest;
+    for file in &manifest.files {
+        let bounds = [&file.first_key, &file.last_key].map(|key| hex::decode(key).unwrap_or_default());
+        check_keys(client, source, file, bounds.iter().map(Vec::as_slice))?;
+    }
     let target =
         RestoreTarget::check(client, TimeStamp::new(manifest.backup_ts), &manifest.keyspaces, options.resume)
             .await?;
@@ -121,7 +126,8 @@ impl<'a> RestoreTarget<'a> {
         keyspaces: &'a [KeyspaceEntry],
         resume: bool,
     ) -> Result<Self, BackupError> {
-        let target = Self { client, at, keyspaces };
+        // Only SQL data is restored to TiKV, and that belongs to none of the backup's keyspaces.
+        let target = Self { client, at, keyspaces: if is_tikv(client) { &[] } else { keyspaces } };
         check_cluster(&target, resume).await?;
         Ok(target)
     }
@@ -164,10 +170,11 @@ async fn check_cluster(target: &RestoreTarget<'_>, resume: bool) -> Result<(), B
         Some(begun) => return Err(BackupError::Unfinished { at: begun }),
         None => {}
     }
-    for space in Space::ALL {
-        let everything = Key::new(Vec::new())..Key::new(Vec::new());
-        if Reader::new(client, space, now).pages(everything).next().await?.is_some() {
-            return Err(BackupError::NotEmptyCluster);
+    for &space in Space::of(client) {
+        for range in owned_ranges(client) {
+            if Reader::new(client, space, now).pages(range).next().await?.is_some() {
+                return Err(BackupError::NotEmptyCluster);
+            }
         }
     }
     Ok(())
@@ -200,6 +207,23 @@ async fn make_keyspaces(pd: &dyn PdService, wanted: &[KeyspaceEntry]) -> Result<
     Ok(())
 }
 
+/// Fails if keys of a file could overwrite those of another application on TiKV.
+fn check_keys<'k>(
+    client: &TxnClient,
+    source: &BackupSource,
+    file: &FileEntry,
+    mut keys: impl Iterator<Item = &'k [u8]>,
+) -> Result<(), BackupError> {
+    let checked = match file.space {
+        Space::Transactions => keys.try_for_each(|key| check_restored_key(client, key)),
+        _ => Feature::KeyValueRestore.require(client),
+    };
+    checked.map_err(|error| BackupError::Io {
+        path: source.folder.join(&file.name),
+        source: std::io::Error::new(std::io::ErrorKind::Unsupported, error),
+    })
+}
+
 /// Writes all pairs of a file but the version of the system tables, which it returns if it finds it.
 async fn write_file(
     client: &TxnClient,
@@ -214,6 +238,7 @@ async fn write_file(
         let Some(mut pairs) = blocks.next().await? else { return Ok(version) };
         let bytes = pairs.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
         let count = pairs.len() as u64;
+        check_keys(client, source, entry, pairs.iter().map(|(key, _)| &key[..]))?;
         match &raw {
             Some(raw) => write_raw(client, raw, &path, &pairs).await?,
             None => {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tidewater_codec::{Key, StartTs};
+use tidewater_txn::internal::{is_tikv, owned_ranges};
 use tidewater_txn::{RawClient, RawEntries, RawEntry, RawFamily, RawKeys, Scan, TxnClient, TxnError};
 
 use crate::file::Pair;
@@ -40,6 +41,11 @@ impl Space {
         Self::KeyspacesRawLock,
         Self::KeyspacesRawWrite,
     ];
+
+    /// The spaces that belong to a backup. TiKV keeps raw keys in the map of transactions, and they are not ours.
+    pub(crate) fn of(client: &TxnClient) -> &'static [Self] {
+        if is_tikv(client) { &[Self::Transactions] } else { &Self::ALL }
+    }
 
     /// Who reads and writes it; `None` for transactions.
     pub(crate) fn raw_client(self, client: &TxnClient) -> Option<RawClient> {
@@ -92,7 +98,7 @@ impl Reader {
                 let binlog = tidewater_codec::feed::binlog_range();
                 let ranges = match client.snapshot(*at).scan(binlog.clone()).key_only().next().await? {
                     Some(_) => vec![everything.start..binlog.start, binlog.end..everything.end],
-                    None => vec![everything],
+                    None => owned_ranges(client),
                 };
                 let tasks = client.split_ranges(&ranges).await?;
                 Ok(tasks.into_iter().flat_map(|task| task.ranges).collect())

@@ -11,6 +11,7 @@ use tidewater_cdc::KeyFeed;
 use tidewater_codec::feed::binlog_range;
 use tidewater_statement::Services;
 use tidewater_txn::Snapshot;
+use tidewater_txn::internal::Feature;
 use tidewater_types::SqlError;
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
@@ -109,6 +110,7 @@ impl Binlog {
     /// Starts a log with the commits from now on, unless one exists.
     pub fn enable(&self) -> BoxFuture<'_, Result<(), SqlError>> {
         Box::pin(async move {
+            Feature::BinaryLog.require(&self.services.client)?;
             self.reload().await?;
             if self.is_enabled() { Ok(()) } else { self.create(None).await }
         })

@@ -10,6 +10,7 @@ use tidewater_codec::feed::{Change, RegionVersion, Request, read_unchanged};
 use tidewater_codec::{DecodeError, Key, StartTs, TimeStamp};
 use tidewater_proto::pdpb;
 use tidewater_resource::internal::memory::budget;
+use tidewater_txn::internal::Feature;
 use tidewater_txn::{CacheUse, CoprocessorRequest, RegionTask, ScanOrder, Snapshot, TxnClient, TxnError};
 
 use crate::FeedError;
@@ -72,6 +73,7 @@ impl KeyFeed {
 
     /// Starts to read the commits in `(after, until]`. PD must have issued `until`.
     pub async fn read(&self, after: TimeStamp, until: TimeStamp) -> Result<Interval<'_>, FeedError> {
+        Feature::ChangeFeed.require(&self.client).map_err(|error| FeedError::Invalid(error.0.refusal()))?;
         if self.client.config().keyspace.is_some() {
             return Err(FeedError::Invalid("the change feed does not support keyspaces"));
         }

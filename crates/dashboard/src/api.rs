@@ -16,6 +16,8 @@ use tidewater_proto::metapb::StoreState;
 use tidewater_rpc::HttpClient;
 use tidewater_session::Database;
 use tidewater_telemetry::{Profile, ProfileError};
+use tidewater_txn::internal::{Feature, Unsupported};
+use tidewater_types::SqlError;
 use tokio_util::sync::CancellationToken;
 
 use crate::editor::ScriptResponse;
@@ -32,9 +34,12 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 struct Api {
     logins: Arc<Logins>,
     pd: Arc<dyn PdService>,
+    /// Whether PD has the methods that report and change the cluster.
+    tools: Result<(), Unsupported>,
 }
 
 pub(crate) fn router(db: Arc<Database>, pd: Arc<dyn PdService>, stop: CancellationToken) -> Router {
+    let tools = Feature::ClusterTools.require(&db.services().client);
     Router::new()
         .route("/login", post(log_in))
         .route("/logout", post(log_out))
@@ -48,7 +53,7 @@ pub(crate) fn router(db: Arc<Database>, pd: Arc<dyn PdService>, stop: Cancellati
         .route("/stores/{id}", post(change_store))
         .route("/profiles/cpu", post(cpu_profile))
         .route("/profiles/heap", post(heap_profile))
-        .with_state(Api { logins: Arc::new(Logins::new(db, stop)), pd })
+        .with_state(Api { logins: Arc::new(Logins::new(db, stop)), pd, tools })
 }
 
 #[derive(Deserialize)]
@@ -111,6 +116,7 @@ async fn close_editor(User(login): User, Path(id): Path<u64>) -> Json<()> {
 
 async fn cluster_status(State(api): State<Api>, User(login): User) -> Result<Json<Value>, ApiError> {
     login.require("PROCESS")?;
+    api.tools.map_err(SqlError::from)?;
     let response = api.pd.cluster_status(Default::default()).await.map_err(ApiError::Status)?;
     serde_json::from_str(&response.json).map(Json).map_err(ApiError::internal)
 }
@@ -129,6 +135,7 @@ async fn change_store(
     Body(change): Body<StoreChange>,
 ) -> Result<Json<()>, ApiError> {
     login.require("SUPER")?;
+    api.tools.map_err(SqlError::from)?;
     let state = match change {
         StoreChange::Drain => StoreState::Offline,
         StoreChange::Resume => StoreState::Up,

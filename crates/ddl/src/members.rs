@@ -381,7 +381,7 @@ impl Ddl {
         tokio::select! {
             biased;
             _ = stopped.wait_for(|stopped| *stopped) => {}
-            () = self.signals.exchange(keys, self.node()) => {}
+            () = self.signals.exchange(keys, self.client.config().keyspace, self.node()) => {}
         }
     }
 

@@ -5,8 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tidewater_catalog::Job;
+use tidewater_catalog::{Job, JobKind};
 use tidewater_txn::TxnError;
+use tidewater_txn::internal::Feature;
 use tidewater_types::ErrorCode;
 use tokio::sync::oneshot;
 
@@ -126,6 +127,9 @@ impl Ddl {
         options: JobOptions<'_>,
         cancelled: impl Future<Output = ()>,
     ) -> Result<Job, DdlError> {
+        if adds_vector_index(&job.kind) {
+            Feature::VectorIndexes.require(&self.client).map_err(|error| DdlError::Rejected(error.into()))?;
+        }
         // Before anything is written: what waits for the end is found by the id, which no other job may ever have.
         job.id = self.take_ids(1).await?;
         let id = job.id;
@@ -304,4 +308,16 @@ pub(crate) async fn give_way(tries: u32) {
 
 fn job_not_found(id: i64) -> DdlError {
     reject(ErrorCode::DdlJobNotFound, format!("DDL Job:{id} not found"))
+}
+
+fn adds_vector_index(kind: &JobKind) -> bool {
+    match kind {
+        JobKind::CreateTable { table } => table.indices.iter().any(|index| index.vector_metric().is_some()),
+        JobKind::AddIndex { index } => index.vector_metric().is_some(),
+        JobKind::RebuildTable { changes, .. } => changes.iter().any(adds_vector_index),
+        JobKind::MultiSchemaChange { changes } => {
+            changes.iter().any(|change| adds_vector_index(&change.kind))
+        }
+        _ => false,
+    }
 }

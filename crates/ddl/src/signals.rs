@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidewater_proto::{KeyValueError, KeyValues, etcdserverpb as etcd};
+use tidewater_txn::Keyspace;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 /// Its value is one byte of topics followed by the id of the sending node.
-const KEY: &[u8] = b"/tidewater/sql/signal";
+const KEY: &str = "/tidewater/sql/signal";
 /// The longest delay that a lost signal causes.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
@@ -89,32 +90,34 @@ impl Signals {
     }
 
     /// Exchanges signals with the other nodes until dropped.
-    pub(crate) async fn exchange(&self, keys: &dyn KeyValues, node: i64) {
+    pub(crate) async fn exchange(&self, keys: &dyn KeyValues, keyspace: Option<Keyspace>, node: i64) {
+        let key =
+            &Bytes::from(keyspace.map_or(KEY.to_owned(), |keyspace| format!("{KEY}/{}", keyspace.id())));
         let receive = async {
             loop {
-                if let Err(error) = self.receive(keys, node).await {
+                if let Err(error) = self.receive(keys, key, node).await {
                     tracing::debug!(%error, "watch on the placement driver failed; polling instead");
                     self.is_watching.store(false, Ordering::Relaxed);
                     sleep(RECONNECT_PAUSE).await;
                 }
             }
         };
-        futures::future::join(receive, self.send(keys, node)).await;
+        futures::future::join(receive, self.send(keys, key, node)).await;
     }
 
-    async fn send(&self, keys: &dyn KeyValues, node: i64) {
+    async fn send(&self, keys: &dyn KeyValues, key: &Bytes, node: i64) {
         loop {
             self.has_unsent.notified().await;
             let value = [&[self.unsent.swap(0, Ordering::SeqCst)][..], &node.to_be_bytes()].concat().into();
-            let put = etcd::PutRequest { key: Bytes::from_static(KEY), value, ..Default::default() };
+            let put = etcd::PutRequest { key: key.clone(), value, ..Default::default() };
             if let Err(error) = keys.put(put).await {
                 tracing::debug!(%error, "failed to signal the other SQL nodes");
             }
         }
     }
 
-    async fn receive(&self, keys: &dyn KeyValues, node: i64) -> Result<(), KeyValueError> {
-        let create = etcd::WatchCreateRequest { key: Bytes::from_static(KEY), ..Default::default() };
+    async fn receive(&self, keys: &dyn KeyValues, key: &Bytes, node: i64) -> Result<(), KeyValueError> {
+        let create = etcd::WatchCreateRequest { key: key.clone(), ..Default::default() };
         let mut watch = keys.watch(create).await?;
         self.is_watching.store(true, Ordering::Relaxed);
         // Signals sent before the watch existed were missed.

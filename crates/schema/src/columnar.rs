@@ -18,7 +18,7 @@ use tidewater_parser::ast::{AlterAction, ColumnarCommand, Command, Ident, Object
 use tidewater_parser::{ParserOptions, parse_command};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::{from_ddl, from_exec, from_txn, unsupported};
-use tidewater_txn::internal::settle_commits;
+use tidewater_txn::internal::{Feature, settle_commits};
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
 pub use self::stores::ColumnarStatus;
@@ -119,6 +119,10 @@ pub async fn copy_replica(
     table: TableId,
     replica: &ColumnarReplica,
 ) -> Result<(), SqlError> {
+    if let Err(unsupported) = Feature::ColumnarReplicas.require(&cx.services.client) {
+        cx.warnings.push(SqlError::from(unsupported).into());
+        return Ok(());
+    }
     let copy = |_: &TableInfo, own: &mut Option<ColumnarReplica>| {
         own.insert(ColumnarReplica::clone(replica)).available = false;
         Ok(())
@@ -217,6 +221,7 @@ pub(crate) async fn check_request(
     if database.name.matches(SYSTEM_DATABASE) {
         return Err(unsupported_change("`set TiFlash replica` settings for system table and memory table"));
     }
+    Feature::ColumnarReplicas.require(&cx.services.client)?;
     if !is_supported(&cx.services) {
         return Err(unsupported_change("columnar replica: the stores are TiKV, which has no column files"));
     }

@@ -37,7 +37,11 @@ pub async fn disclaim_versions(services: &Services) {
 }
 
 fn claim_name(services: &Services) -> String {
-    format!("tidewater-sql-{}", services.ddl.node())
+    // Each keyspace numbers its own nodes, but PD has one list of names.
+    match services.client.config().keyspace {
+        Some(keyspace) => format!("tidewater-sql-keyspace-{}-{}", keyspace.id(), services.ddl.node()),
+        None => format!("tidewater-sql-{}", services.ddl.node()),
+    }
 }
 
 /// Returns the pause between rounds of [`collect_garbage`].

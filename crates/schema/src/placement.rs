@@ -11,6 +11,7 @@ use tidewater_catalog::{InfoSchema, PlacementPolicy};
 use tidewater_codec::{PhysicalTableId, physical_key};
 use tidewater_proto::{metapb, pdpb};
 use tidewater_statement::Services;
+use tidewater_txn::internal::is_tikv;
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::time::Instant;
 
@@ -37,7 +38,7 @@ impl PlacementSync {
     pub fn round<'a>(&'a mut self, services: &'a Services) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
             let Self { version, rules, sent } = self;
-            if !services.ddl.is_owner() {
+            if !services.ddl.is_owner() || is_tikv(&services.client) {
                 *sent = None;
                 return Ok(());
             }

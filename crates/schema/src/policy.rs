@@ -3,6 +3,7 @@
 use tidewater_catalog::{CiName, JobKind, PlacementPolicy, named_policy};
 use tidewater_parser::ast::{AlterAction, ChangePolicy, PartitionDef, PolicyVerb, TableOption};
 use tidewater_statement::StatementContext;
+use tidewater_txn::internal::Feature;
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
 use crate::define::{Outcome, Plans};
@@ -17,6 +18,9 @@ pub(crate) async fn change_policy(
     sql: &str,
 ) -> Result<Outcome, SqlError> {
     cx.require_admin("SUPER or PLACEMENT_ADMIN")?;
+    if change.verb != PolicyVerb::Drop {
+        Feature::PlacementPolicies.require(&cx.services.client)?;
+    }
     let mut plans = Plans::default();
     loop {
         match change_policy_once(cx, host, change, sql).await {

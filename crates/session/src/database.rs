@@ -43,6 +43,8 @@ use crate::transaction::TransactionSpill;
 use crate::variables::GlobalVariables;
 use crate::views::ViewsHost;
 
+const RANGE_LOCKS: &str = "tidewater_range_locks";
+
 /// How new tables are cut into regions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TableSplit {
@@ -241,6 +243,9 @@ impl Database {
         // Drivers convert TIMESTAMP values by this name when `time_zone` is SYSTEM.
         let system_zone = reported_name(&TimeZone::system(), database.started_micros);
         database.set_variable_default("system_time_zone", &system_zone);
+        if is_tikv(database.client()) {
+            database.set_variable_default(RANGE_LOCKS, "OFF");
+        }
         if let Err(error) = on_growing_stack(database.start(new)).await {
             // Other nodes need not wait for one that never was.
             database.close().await;
@@ -267,6 +272,12 @@ impl Database {
                 tracing::warn!(
                     "TiKV has no range locks: locking reads at REPEATABLE READ do not prevent phantoms"
                 );
+                let schema = self.schema();
+                if schema.policies().next().is_some() || schema.columnar_replicas().next().is_some() {
+                    tracing::warn!(
+                        "placement policies, columnar replicas and vector indexes have no effect on TiKV"
+                    );
+                }
             }
             self.plans.bindings().reload(&self.services).await?;
             self.stats.reload(&self.services).await?;
@@ -534,7 +545,9 @@ impl Database {
             // Earlier releases stored some synonyms under their own names.
             let current_name = id.definition().name;
             let is_superseded = name != current_name && stored.iter().any(|(other, _)| other == current_name);
-            if !is_superseded && *self.services.variables.get(id) != **value {
+            // A restored backup can hold a value that TiKV cannot honor.
+            let is_unsupported = name == RANGE_LOCKS && is_tikv(self.client());
+            if !is_superseded && !is_unsupported && *self.services.variables.get(id) != **value {
                 self.services.variables.set(id, value);
             }
         }

@@ -7,36 +7,33 @@ use tidewater_ddl::NodeInfo;
 use tidewater_proto::pdpb;
 use tidewater_statement::Services;
 use tidewater_statement::error::{from_ddl, from_txn};
+use tidewater_txn::internal::{Feature, localize_region, region_bounds};
 use tidewater_txn::{StoreReport, TxnError};
 use tidewater_types::SqlError;
 
-use crate::{Node, Source};
+use crate::Source;
 
 /// Regions that are asked for in one message.
 const REGIONS_PER_CALL: i32 = 1024;
 
 /// The regions that intersect a range of keys, in key order, with their statistics; an empty end is unbounded.
 pub(crate) async fn regions(services: &Services, range: &Range<Key>) -> Result<Vec<pdpb::Region>, SqlError> {
-    let end_key = match range.end.is_empty() {
-        true => Vec::new(),
-        false => range.end.encode().into_bytes(),
-    };
-    let mut start_key = match range.start.is_empty() {
-        true => Vec::new(),
-        false => range.start.encode().into_bytes(),
-    };
+    let Range { start: mut start_key, end: end_key } = region_bounds(&services.client, range);
     let mut regions = Vec::new();
     loop {
         let request = pdpb::ScanRegionsRequest {
-            start_key: start_key.into(),
-            end_key: end_key.clone().into(),
+            start_key,
+            end_key: end_key.clone(),
             limit: REGIONS_PER_CALL,
             with_statistics: true,
             ..Default::default()
         };
         let found = services.client.pd().scan_regions(request).await.map_err(TxnError::Pd);
-        let found = found.map_err(|error| from_txn(&error))?.regions;
-        let next = found.last().and_then(|last| last.region.as_ref()).map(|last| last.end_key.to_vec());
+        let mut found = found.map_err(|error| from_txn(&error))?.regions;
+        let next = found.last().and_then(|last| last.region.as_ref()).map(|last| last.end_key.clone());
+        for region in found.iter_mut().filter_map(|found| found.region.as_mut()) {
+            localize_region(&services.client, region).map_err(|error| from_txn(&error))?;
+        }
         regions.extend(found);
         match next {
             Some(next) if !next.is_empty() && (end_key.is_empty() || next < end_key) => start_key = next,
@@ -81,6 +78,12 @@ pub(crate) fn reported<T>(
     Ok(report.items)
 }
 
+/// Warns if the stores lack a feature, for a result that is useful without it.
+pub(crate) fn is_supported(source: &Source, feature: Feature) -> bool {
+    let supported = feature.require(&source.node.services.client);
+    supported.map_err(|error| source.warnings.push(SqlError::from(error).into())).is_ok()
+}
+
 /// Returns the host and port at which clients reach a member.
 pub(crate) fn address_of(member: &pdpb::Member) -> String {
     let url = member.client_urls.first().map_or("", String::as_str);
@@ -88,10 +91,10 @@ pub(crate) fn address_of(member: &pdpb::Member) -> String {
 }
 
 /// Returns the type and address of each store and PD member that has a listener.
-pub(crate) async fn components(node: &Node) -> Result<Vec<(&'static str, String)>, SqlError> {
-    let mut components = Vec::new();
+pub(crate) async fn components(source: &Source) -> Result<Vec<(&'static str, String)>, SqlError> {
+    let (node, mut components) = (&*source.node, Vec::new());
     // Without a connector, the store and PD run in this process.
-    if node.connector.get().is_some() {
+    if node.connector.get().is_some() && is_supported(source, Feature::ComponentAccess) {
         for store in stores(&node.services).await? {
             components.extend(store.store.map(|store| ("tikv", store.address)));
         }

@@ -5,6 +5,7 @@ use tidewater_accounts::Rights;
 use tidewater_parser::ast::{ConfigTarget, SetConfig};
 use tidewater_statement::ResultTable;
 use tidewater_telemetry::{CONFIG_METHOD, Config, ConfigError, ConfigItems};
+use tidewater_txn::internal::Feature;
 use tidewater_types::{ErrorCode, SqlError};
 
 use crate::cells::text;
@@ -44,9 +45,15 @@ pub fn set_config<'a>(source: &'a Source, set: &'a SetConfig) -> BoxFuture<'a, R
     Box::pin(async move {
         source.privileges.check_global(Rights::CONFIG, "CONFIG")?;
         source.privileges.check_restricted("RESTRICTED_VARIABLES_ADMIN")?;
-        let mut instances = instances(source).await?;
         let (ConfigTarget::Type(target) | ConfigTarget::Instance(target)) = &set.target;
-        instances.retain(|instance| instance.kind == *target || instance.address == *target);
+        let is_target = |instance: &Instance| instance.kind == *target || instance.address == *target;
+        let mut instances = sql_nodes(source).await?;
+        match Feature::ComponentAccess.require(&source.node.services.client) {
+            Ok(()) => instances.extend(components(source).await?),
+            Err(error) if !instances.iter().any(is_target) => return Err(error.into()),
+            Err(_) => {}
+        }
+        instances.retain(is_target);
         let change = (set.name.clone(), set.value.clone());
         let outcomes = ask_all(&source.node, &instances, Some(&change)).await;
         let mut failures: Vec<_> = instances
@@ -84,7 +91,8 @@ pub(crate) async fn serve(node: &Node, change: Option<&Change>) -> String {
 async fn rows(source: Source) -> Result<Vec<Row>, SqlError> {
     source.privileges.check_global(Rights::CONFIG, "CONFIG")?;
     source.privileges.check_restricted("RESTRICTED_TABLES_ADMIN")?;
-    let (mut instances, mut rows) = (instances(&source).await?, Vec::new());
+    let (mut instances, mut rows) = (sql_nodes(&source).await?, Vec::new());
+    instances.extend(components(&source).await?);
     instances.retain(|instance| {
         source.filter.admits_text("TYPE", instance.kind)
             && source.filter.admits_text("INSTANCE", &instance.address)
@@ -100,7 +108,7 @@ async fn rows(source: Source) -> Result<Vec<Row>, SqlError> {
     Ok(rows)
 }
 
-async fn instances(source: &Source) -> Result<Vec<Instance>, SqlError> {
+async fn sql_nodes(source: &Source) -> Result<Vec<Instance>, SqlError> {
     let (node, mut instances) = (&*source.node, Vec::new());
     for peer in Peer::all(source).await? {
         let address = peer.info.address.clone();
@@ -113,9 +121,12 @@ async fn instances(source: &Source) -> Result<Vec<Instance>, SqlError> {
             instances.push(Instance { kind: "tidb", address, route: Route::SqlNode(peer) });
         }
     }
-    let components = cluster::components(node).await?.into_iter();
-    instances.extend(components.map(|(kind, address)| Instance { kind, address, route: Route::Component }));
     Ok(instances)
+}
+
+async fn components(source: &Source) -> Result<Vec<Instance>, SqlError> {
+    let components = cluster::components(source).await?.into_iter();
+    Ok(components.map(|(kind, address)| Instance { kind, address, route: Route::Component }).collect())
 }
 
 async fn ask_all(

@@ -5,6 +5,7 @@ use std::collections::btree_map::Entry;
 
 use tidewater_proto::diagnosticspb::Deadlock;
 use tidewater_statement::error::from_ddl;
+use tidewater_txn::internal::Feature;
 use tidewater_types::{Datum, SqlError};
 
 use crate::cells::optional;
@@ -44,6 +45,9 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
 
 /// Returns the deadlocks of all stores, oldest first.
 pub(crate) async fn recent(source: &Source) -> Result<Vec<(u64, Deadlock)>, SqlError> {
+    if !cluster::is_supported(source, Feature::LockHistory) {
+        return Ok(Vec::new());
+    }
     let mut deadlocks = cluster::reported(source, source.node.services.client.deadlocks().await)?;
     deadlocks.sort_by_key(|(_, deadlock)| deadlock.unix_us);
     Ok(deadlocks)
@@ -51,6 +55,7 @@ pub(crate) async fn recent(source: &Source) -> Result<Vec<(u64, Deadlock)>, SqlE
 
 /// Returns each row with the waiter's connection id.
 async fn rows(source: &Source) -> Result<Vec<(u64, Row)>, SqlError> {
+    Feature::LockHistory.require(&source.node.services.client)?;
     let deadlocks = recent(source).await?;
     let waits: Vec<_> = deadlocks.iter().flat_map(|(_, deadlock)| deadlock.cycle.clone()).collect();
     let (names, mut rows) = (WaitNames::new(source, &waits).await?, Vec::new());

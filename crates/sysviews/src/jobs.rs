@@ -93,7 +93,7 @@ async fn all_jobs(source: Source) -> Result<Vec<Row>, SqlError> {
     let ddl_jobs = services.ddl.jobs(DDL_HISTORY).await.map_err(from_ddl)?;
     let mut rows: Vec<_> = ddl_jobs.iter().filter_map(|job| ddl_row(&source, job)).collect();
     rows.extend(source.read_all("ANALYZE_STATUS").await?.iter().map(|status| analyze_row(status)));
-    match tidewater_backup::jobs(&**services.client.pd()).await {
+    match tidewater_backup::internal::jobs_of(&services.client).await {
         Ok(jobs) => rows.extend(jobs.into_iter().map(|job| backup_row(&source, job))),
         Err(error) => source.warn(format!("Backups are missing: {error}")),
     }

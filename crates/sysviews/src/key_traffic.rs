@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidewater_txn::internal::Feature;
 use tidewater_types::{Datum, SqlError};
 
 use crate::cells::{optional, text};
@@ -23,6 +24,7 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
 }
 
 async fn rows(source: Source) -> Result<Vec<Row>, SqlError> {
+    Feature::KeyTraffic.require(&source.node.services.client)?;
     let [start, end] = ["START_TIME", "END_TIME"].map(|column| *source.filter.time_range(column).start());
     let period = match start.max(end) {
         i64::MIN => DEFAULT_PERIOD,

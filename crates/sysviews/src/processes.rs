@@ -124,7 +124,7 @@ async fn gather<T: Serialize + DeserializeOwned>(
     method: &str,
     argument: &str,
 ) -> Result<Vec<(Origin, T)>, SqlError> {
-    let (node, components) = (&*source.node, cluster::components(&source.node).await?);
+    let (node, components) = (&*source.node, cluster::components(source).await?);
     let local = &Bytes::from(encode(&local));
     let of_nodes = Peer::all(source).await?.into_iter().map(|peer| async move {
         let frame = if peer.is_local {

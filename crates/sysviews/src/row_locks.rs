@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidewater_proto::diagnosticspb::{HeldLock, LockOwner, LockWait, WaitOutcome};
-use tidewater_txn::internal::{HeldRange, RangeMode, held_ranges};
+use tidewater_txn::internal::{Feature, HeldRange, RangeMode, held_ranges};
 use tidewater_types::{Datum, SqlError};
 
 use crate::cells::{optional, sparse, text, unsigned};
@@ -135,6 +135,7 @@ async fn tidb_waits(source: Source) -> Result<Vec<Row>, SqlError> {
 }
 
 async fn history(source: Source) -> Result<Vec<Row>, SqlError> {
+    Feature::LockHistory.require(&source.node.services.client)?;
     let waits = cluster::reported(&source, source.node.services.client.lock_wait_history().await)?;
     let waits: Vec<_> = waits.into_iter().map(|(_, wait)| wait).collect();
     let names = WaitNames::new(&source, &waits).await?;
@@ -195,6 +196,9 @@ async fn contended_locks(source: &Source) -> Result<BTreeMap<String, Lock>, SqlE
 
 /// Returns the granted locks, with a warning if there are too many.
 pub(crate) async fn held_locks(source: &Source) -> Result<Vec<HeldLock>, SqlError> {
+    if !cluster::is_supported(source, Feature::HeldLocks) {
+        return Ok(Vec::new());
+    }
     let held = cluster::reported(source, source.node.services.client.held_locks(LOCKS_PER_STORE_MAX).await)?;
     let mut counts = BTreeMap::<u64, u32>::new();
     held.iter().for_each(|(store, _)| *counts.entry(*store).or_default() += 1);
@@ -206,7 +210,9 @@ pub(crate) async fn held_locks(source: &Source) -> Result<Vec<HeldLock>, SqlErro
 
 async fn data_locks(source: Source) -> Result<Vec<Row>, SqlError> {
     let (mut locks, mut ranges) = (contended_locks(&source).await?, Vec::new());
-    if source.filter.admits_text("LOCK_STATUS", "GRANTED") {
+    if source.filter.admits_text("LOCK_STATUS", "GRANTED")
+        && cluster::is_supported(&source, Feature::HeldLocks)
+    {
         ranges =
             cluster::reported(&source, held_ranges(&source.node.services.client, LOCKS_PER_STORE_MAX).await)?;
         for lock in held_locks(&source).await? {

@@ -276,6 +276,10 @@ impl TxnClient {
     }
 
     async fn raise_safe_point(&self, safe_point: StartTs) -> Result<StartTs, TxnError> {
+        // TiKV has one safe point for all keyspaces. Only a client that can resolve the locks of all may advance it.
+        if self.cluster.is_tikv() && self.cluster.config.keyspace.is_some() {
+            return Ok(StartTs(self.cluster.gc_safe_point().await?).min(safe_point));
+        }
         let safe_point = StartTs(self.cluster.collectable(safe_point.0).await?);
         self.cluster.settle_old_locks(Bytes::new(), &[], safe_point).await?;
         let request =

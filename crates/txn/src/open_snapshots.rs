@@ -112,7 +112,7 @@ impl Cluster {
         if safe_point > ts.0 { Err(TxnError::Collected { start: ts, safe_point }) } else { Ok(()) }
     }
 
-    async fn gc_safe_point(&self) -> Result<TimeStamp, TxnError> {
+    pub(crate) async fn gc_safe_point(&self) -> Result<TimeStamp, TxnError> {
         let mut backoff = self.backoff(self.config.patience.timestamp);
         loop {
             match self.pd.get_gc_safe_point(pdpb::GetGcSafePointRequest::default()).await {

@@ -2,6 +2,7 @@
 
 mod features;
 mod ownership;
+mod regions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use tidewater_types::internal::Shortcuts;
 use tokio::time::{Instant, sleep};
 
 pub use self::features::{Feature, Unsupported};
-pub use self::ownership::{check_owner, take_ownership};
+pub use self::ownership::{check_owner, check_restored_key, owned_ranges, take_ownership};
+pub use self::regions::{localize_region, region_bounds};
 use crate::internal::new_client_for;
 use crate::store_kind::{StoreKind, TIKV_VERSION_MIN};
 use crate::{Keyspace, TxnClient, TxnConfig, TxnError};
@@ -67,7 +69,7 @@ impl From<PdError> for ClusterError {
 }
 
 /// Recognizes the stores that PD lists now.
-pub async fn recognize_stores(pd: &dyn PdService) -> Result<StoreKind, ClusterError> {
+async fn recognize_stores(pd: &dyn PdService) -> Result<StoreKind, ClusterError> {
     let request = pdpb::GetAllStoresRequest { exclude_tombstone_stores: true, ..Default::default() };
     match pd.get_all_stores(request).await {
         Ok(response) => StoreKind::of_stores(&response.stores),
@@ -87,6 +89,9 @@ pub fn open_cluster(
 ) -> BoxFuture<'_, Result<TxnClient, ClusterError>> {
     Box::pin(async move {
         let kind = wait_for_stores(&*pd).await?;
+        if kind == StoreKind::Tikv {
+            tracing::info!(keyspace = keyspace_name, "the stores are TiKV; some features are not available");
+        }
         if let Some(name) = keyspace_name {
             config.keyspace = Some(find_keyspace(&*pd, kind, name).await?);
         }

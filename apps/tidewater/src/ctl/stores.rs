@@ -1,14 +1,19 @@
 //! Stores.
 
+use std::time::Duration;
+
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use hyper::Method;
 use serde_json::{Map, Value, json};
+use tidewater_txn::internal::{Feature, StoreKind};
 
 use super::http::Client;
 use super::page::{field, items, joined};
 use super::table::Table;
 use super::{Answer, change};
+
+const RECOGNITION_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Args)]
 pub(super) struct ListOptions {
@@ -40,6 +45,22 @@ enum Action {
     },
     /// Give it another part of the leaders and of the regions than other stores have, whose weights are 1.
     Weight { leader: f64, region: f64 },
+}
+
+/// Fails on a TiKV cluster, whose PD has pages of the same names with other contents.
+pub(super) async fn refuse_tikv(client: &Client) -> anyhow::Result<()> {
+    // The command itself reports why PD does not respond, or waits for it.
+    let Ok(Ok(page)) = tokio::time::timeout(RECOGNITION_TIMEOUT, client.get("stores")).await else {
+        return Ok(());
+    };
+    let stores = page["stores"].as_array().into_iter().flatten();
+    let kinds: Vec<_> =
+        stores.filter_map(|store| store["store"]["version"].as_str()).map(StoreKind::of_version).collect();
+    // In a mixed cluster, this command is the way to remove one kind.
+    if kinds.contains(&Some(StoreKind::Tikv)) && !kinds.contains(&Some(StoreKind::Tidewater)) {
+        anyhow::bail!("{}; use pd-ctl", Feature::ClusterTools.refusal());
+    }
+    Ok(())
 }
 
 pub(super) async fn list(client: &Client, options: &ListOptions) -> anyhow::Result<Answer> {

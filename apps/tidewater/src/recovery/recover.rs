@@ -14,8 +14,10 @@ use tidewater_recovery::internal::{
     Mode, PdPlan, StoresPlan, SurvivorReport, plan_pd, plan_pd_member, repair_tables,
 };
 use tidewater_rpc::{ChannelOptions, GrpcConnector, GrpcPd};
-use tidewater_txn::{TxnClient, TxnConfig};
+use tidewater_txn::TxnConfig;
+use tidewater_txn::internal::{Feature, open_cluster};
 use tidewater_types::clock::{SystemClock, WallClock};
+use tidewater_types::internal::Shortcuts;
 
 use crate::tls::ClusterTls;
 
@@ -326,7 +328,10 @@ fn tables(options: Tables) -> anyhow::Result<()> {
     tidewater_daemon::serve("error", |_, stop| async move {
         let channels = ChannelOptions { security, ..ChannelOptions::default() };
         let pd = GrpcPd::wait_for(&endpoints, channels.clone(), &stop).await?.context("interrupted")?;
-        let client = TxnClient::new(pd, Arc::new(GrpcConnector::new(channels)), TxnConfig::default());
+        let connector = Arc::new(GrpcConnector::new(channels));
+        let opening = open_cluster(pd, connector, TxnConfig::default(), Shortcuts::ALL, None);
+        let client = stop.run_until_cancelled(opening).await.context("interrupted")??;
+        Feature::ClusterTools.require(&client)?;
         let repaired = stop.run_until_cancelled(repair_tables(client, plan.as_ref(), mode)).await;
         let report = repaired.context("interrupted; the command can be repeated")??;
         say(format_args!("{report:#}Tables checked: {}", report.records))?;

@@ -87,7 +87,7 @@ pub(super) async fn archive(options: &Options<'_>) -> Result<ResultTable> {
 }
 
 pub(super) async fn jobs(cx: &StatementContext, kind: &str, pattern: Option<&str>) -> Result<ResultTable> {
-    let listed = tidewater_backup::jobs(&**cx.services.client.pd()).await;
+    let listed = tidewater_backup::internal::jobs_of(&cx.services.client).await;
     let mut jobs = listed.map_err(|error| invalid(format!("cannot read the jobs from PD: {error}")))?;
     jobs.retain(|job| {
         job.kind == kind && pattern.is_none_or(|pattern| tidewater_accounts::like(&job.directory, pattern))

@@ -8,6 +8,7 @@ use tidewater_ddl::SchemaImage;
 use tidewater_parser::ast::{BackupCommand, BackupObjects};
 use tidewater_statement::error::{from_exec, unsupported};
 use tidewater_statement::{ResultTable, StatementContext};
+use tidewater_txn::internal::Feature;
 use tidewater_types::{ErrorCode, Warning};
 
 use super::options::Options;
@@ -39,6 +40,7 @@ pub(super) async fn run(cx: &StatementContext, command: &BackupCommand) -> Resul
             run_job(&Options::new(cx, clause, &allowed)?, Job::Backup(scope(cx, objects)?)).await
         }
         BackupCommand::StartLog(clause) => {
+            Feature::LogBackup.require(&cx.services.client)?;
             run_job(
                 &Options::new(cx, clause, &["FLUSH_INTERVAL", "CONCURRENCY", "RATE_LIMIT"])?,
                 Job::StartLog,
@@ -99,6 +101,7 @@ fn scope(cx: &StatementContext, objects: &BackupObjects) -> Result<Scope> {
 async fn run_job(options: &Options<'_>, job: Job<'_>) -> Result<ResultTable> {
     let (cx, kind) = (options.cx, if matches!(job, Job::Restore(..)) { "restore" } else { "backup" });
     let reporter = JobReporter::at(kind, options.location.to_string(), Some(cx.connection_id()));
+    reporter.set_keyspace_of(&cx.services.client);
     let (report, started_micros) = (|progress| reporter.update(progress), cx.services.clock.now_micros());
     let transfer = &options.transfer(&report)?;
     let work = match &job {
@@ -119,9 +122,12 @@ async fn backup(options: &Options<'_>, scope: &Scope, transfer: &Transfer<'_>) -
     }
     let (is_incremental, is_verified) =
         (options.flag("INCREMENTAL")? || base.is_some(), options.flag("CHECKSUM")?);
+    if is_incremental {
+        Feature::IncrementalBackup.require(client)?;
+    }
     // A mistyped name must not become the scope of a new archive.
     scope.require(&SchemaImage::read(&client.snapshot(StartTs::new(until))).await?)?;
-    let origin = Origin { cluster_id: client.cluster_id().await?, scope: scope.clone() };
+    let origin = Origin::of(client, scope.clone()).await?;
     let archive = &Archive::open_or_create(client, location, &origin).await?;
     let segment = if is_incremental { increment(archive, base, until).await? } else { Segment::full(until) };
     Capture { client, archive, transfer, segment }.backup().await.map_err(|error| match error {

@@ -5,6 +5,7 @@ use tidewater_parser::ast::{
     Expr, IsolationLevel, Literal, SetItem, SetTransaction, SetValue, VariableScope,
 };
 use tidewater_schema::note_replaced_collations;
+use tidewater_txn::internal::Feature;
 use tidewater_types::{Charset, Collation, Datum, ErrorCode, FieldType, SqlError, Warning, WarningLevel};
 
 use super::Evaluator;
@@ -204,6 +205,7 @@ fn check_meaning(env: &Environment, definition: &Definition, value: &str) -> Res
             let what = "sql_log_bin = OFF with --log-bin (for mysqldump, use --set-gtid-purged=OFF)";
             Err(crate::error::unsupported(what))
         }
+        "tidewater_range_locks" if value == "ON" => Ok(Feature::RangeLocks.require(env.db.client())?),
         "transaction_isolation" => {
             warn_of_isolation(env, value);
             Ok(())

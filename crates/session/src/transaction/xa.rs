@@ -22,7 +22,7 @@ use tidewater_observe::Counter;
 use tidewater_parser::ast::{XaCommand, Xid};
 use tidewater_statement::error::from_exec;
 use tidewater_statement::{Planned, ResultTable, text, text_type};
-use tidewater_txn::internal::PreparedRanges;
+use tidewater_txn::internal::{Feature, PreparedRanges};
 use tidewater_txn::{Decision, PreparedTransaction, TxnClient, TxnError};
 use tidewater_types::{Datum, ErrorCode, ErrorDefinition, FieldType, SqlError, on_heap};
 
@@ -146,6 +146,8 @@ impl TransactionState {
             }
             (XaCommand::Prepare(xid), Some(State::Idle)) => {
                 self.branch(xid)?;
+                // The branch stays idle, so that it can still be committed in one phase.
+                Feature::PreparedTransactions.require(env.db.client())?;
                 let _branch = self.detach(env, writable).await?;
                 on_heap(|| self.prepare(env, xid)).await?;
             }

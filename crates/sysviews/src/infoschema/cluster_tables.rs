@@ -115,7 +115,8 @@ fn peer_rows(region: &pdpb::Region) -> Vec<Row> {
 }
 
 fn region_row(region: &pdpb::Region, meta: &metapb::Region, owner: Option<&Owner<'_>>) -> Row {
-    let statistics = region.statistics.unwrap_or_default();
+    let statistic =
+        |of: fn(pdpb::RegionStatistics) -> u64| region.statistics.map_or(Datum::Null, |all| uint(of(all)));
     let epoch = meta.region_epoch.unwrap_or_default();
     let partition = owner.and_then(Owner::partition);
     let index = owner.and_then(|owner| owner.index);
@@ -134,10 +135,10 @@ fn region_row(region: &pdpb::Region, meta: &metapb::Region, owner: Option<&Owner
         optional(partition.map(|partition| partition.name.as_str())),
         uint(epoch.conf_ver),
         uint(epoch.version),
-        uint(statistics.bytes_written),
-        uint(statistics.bytes_read),
-        uint(statistics.approximate_size),
-        uint(statistics.approximate_keys),
+        statistic(|all| all.bytes_written),
+        statistic(|all| all.bytes_read),
+        statistic(|all| all.approximate_size),
+        statistic(|all| all.approximate_keys),
         Datum::Null,
         Datum::Null,
     ]
@@ -146,7 +147,8 @@ fn region_row(region: &pdpb::Region, meta: &metapb::Region, owner: Option<&Owner
 fn store_row(source: &Source, found: &pdpb::GetStoreResponse) -> Row {
     let store = found.store.clone().unwrap_or_default();
     let stats = found.stats.clone().unwrap_or_default();
-    let counts = found.statistics.unwrap_or_default();
+    let counts = found.statistics.unwrap_or_else(|| statistics_by_heartbeat(source, &store));
+    let counted = |value: Datum| if found.statistics.is_some() { value } else { Datum::Null };
     let (state, name) = match store.state() {
         metapb::StoreState::Up if counts.is_lost => (0, "Down"),
         metapb::StoreState::Up if !counts.is_alive => (0, "Disconnected"),
@@ -164,18 +166,30 @@ fn store_row(source: &Source, found: &pdpb::GetStoreResponse) -> Row {
         text(store.version.as_str()),
         text(size_text(stats.capacity)),
         text(size_text(stats.available)),
-        uint(counts.leader_count),
-        Datum::Double(counts.leader_weight),
-        Datum::Double(counts.leader_score as f64),
-        uint(counts.leader_size),
-        uint(counts.region_count),
-        Datum::Double(counts.region_weight),
-        Datum::Double(counts.region_score as f64),
-        uint(counts.region_size),
+        counted(uint(counts.leader_count)),
+        counted(Datum::Double(counts.leader_weight)),
+        counted(Datum::Double(counts.leader_score as f64)),
+        counted(uint(counts.leader_size)),
+        uint(found.statistics.map_or(stats.region_count.into(), |counts| counts.region_count)),
+        counted(Datum::Double(counts.region_weight)),
+        counted(Datum::Double(counts.region_score as f64)),
+        counted(uint(counts.region_size)),
         source.time(started),
         source.time(counts.heard_micros),
         uptime(source, started),
     ]
+}
+
+/// TiKV's PD sends no statistics. The state of a store follows from its last heartbeat, with that PD's default limits.
+fn statistics_by_heartbeat(source: &Source, store: &metapb::Store) -> pdpb::StoreStatistics {
+    let heard_micros = store.last_heartbeat / 1_000;
+    let silent_secs = source.now_micros.saturating_sub(heard_micros) / 1_000_000;
+    pdpb::StoreStatistics {
+        heard_micros,
+        is_alive: silent_secs <= 20,
+        is_lost: silent_secs > 30 * 60,
+        ..Default::default()
+    }
 }
 
 /// A list of objects with key and value, as in PD.

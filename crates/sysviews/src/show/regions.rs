@@ -48,7 +48,8 @@ pub(super) async fn table_regions(
 fn region_row(region: &pdpb::Region, meta: &metapb::Region, table: &TableInfo) -> Vec<Datum> {
     let int = |value: u64| Datum::Int(i64::try_from(value).unwrap_or(i64::MAX));
     let leader = region.leader.unwrap_or_default();
-    let statistics = region.statistics.unwrap_or_default();
+    let statistic =
+        |of: fn(pdpb::RegionStatistics) -> u64| region.statistics.map_or(Datum::Null, |all| int(of(all)));
     let peers: Vec<_> = meta.peers.iter().map(|peer| peer.id.to_string()).collect();
     vec![
         int(meta.id),
@@ -57,11 +58,11 @@ fn region_row(region: &pdpb::Region, meta: &metapb::Region, table: &TableInfo) -
         int(leader.id),
         int(leader.store_id),
         text(peers.join(", ")),
-        Datum::Int(statistics.is_scheduled.into()),
-        int(statistics.bytes_written),
-        int(statistics.bytes_read),
-        int(statistics.approximate_size),
-        int(statistics.approximate_keys),
+        statistic(|all| all.is_scheduled.into()),
+        statistic(|all| all.bytes_written),
+        statistic(|all| all.bytes_read),
+        statistic(|all| all.approximate_size),
+        statistic(|all| all.approximate_keys),
         text(""),
         text(""),
     ]

@@ -25,6 +25,13 @@ macro_rules! features {
                     $(Self::$variant => $name,)*
                 }
             }
+
+            /// The whole error message.
+            pub fn refusal(self) -> &'static str {
+                match self {
+                    $(Self::$variant => concat!("TiKV does not support ", $name),)*
+                }
+            }
         }
     };
 }
@@ -39,26 +46,23 @@ features! {
     ChangeFeed => "the change feed",
     IncrementalBackup => "incremental backup",
     LogBackup => "log backup",
-    RemoteConfiguration => "changing the configuration of stores or PD from SQL",
-    LockHistory => "listing held locks, past lock waits or deadlocks",
+    KeyValueRestore => "restoring the data of key-value clients",
+    HeldLocks => "listing uncontended locks",
+    LockHistory => "the history of lock waits and deadlocks",
     KeyTraffic => "traffic statistics by key range",
-    ClusterTools => "Tidewater's cluster administration commands",
+    ComponentAccess => "SQL access to the configuration, logs and metrics of stores and PD",
+    ClusterTools => "Tidewater's cluster administration tools",
 }
 
 /// The error for a feature that TiKV lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("TiKV does not support {}", .0.name())]
+#[error("{}", .0.refusal())]
 pub struct Unsupported(pub Feature);
 
 impl Feature {
     /// Fails if the client's stores are TiKV.
     pub fn require(self, client: &TxnClient) -> Result<(), Unsupported> {
-        self.require_of(client.cluster.store_kind)
-    }
-
-    /// Like [`Self::require`], for a caller without a client.
-    pub fn require_of(self, kind: StoreKind) -> Result<(), Unsupported> {
-        match kind {
+        match client.cluster.store_kind {
             StoreKind::Tidewater => Ok(()),
             StoreKind::Tikv => Err(Unsupported(self)),
         }

@@ -4,13 +4,14 @@
 //! TiDB reads `DDLTableVersion` before its first write, and stops if the value is not a number. Tidewater stores a
 //! sentence there, which TiDB then prints. Both write the key in a transaction, so only one of them can be first.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tidewater_codec::{Key, StartTs, meta_key};
 use tidewater_proto::keyspacepb::KeyspaceState;
 
-use super::ClusterError;
+use super::{ClusterError, Feature, Unsupported};
 use crate::internal::new_client_for;
 use crate::{Keyspace, Snapshot, TxnClient, TxnConfig, TxnError, TxnKind, TxnOptions};
 
@@ -18,6 +19,8 @@ use crate::{Keyspace, Snapshot, TxnClient, TxnConfig, TxnError, TxnKind, TxnOpti
 const MARK: &[u8] = b"this data belongs to Tidewater; TiDB must not use it";
 /// TiDB passed this version of its system tables in 2018. Tidewater's versions are far below it.
 const TIDB_BOOTSTRAP_VERSION_MIN: i64 = 20;
+/// The first bytes of the keys of metadata and of tables.
+const SQL_PREFIXES: [u8; 2] = *b"mt";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Contents {
@@ -31,6 +34,23 @@ enum Contents {
 
 fn mark_key() -> Key {
     meta_key::string_key(b"DDLTableVersion")
+}
+
+fn sql_ranges() -> [Range<Key>; 2] {
+    SQL_PREFIXES.map(|prefix| Key::new([prefix])..Key::new([prefix + 1]))
+}
+
+/// Returns the ranges that a backup of everything covers. On TiKV, the other keys belong to other applications.
+pub fn owned_ranges(client: &TxnClient) -> Vec<Range<Key>> {
+    if client.cluster.is_tikv() { sql_ranges().into() } else { vec![Key::default()..Key::default()] }
+}
+
+/// Fails if a key of a backup is outside [`owned_ranges`].
+pub fn check_restored_key(client: &TxnClient, key: &[u8]) -> Result<(), Unsupported> {
+    match key.first() {
+        Some(first) if SQL_PREFIXES.contains(first) => Ok(()),
+        _ => Feature::KeyValueRestore.require(client),
+    }
 }
 
 /// Fails if the client's part of a TiKV cluster holds the data of TiDB or another application. It writes nothing.
@@ -111,8 +131,7 @@ async fn contents(snapshot: &Snapshot) -> Result<Contents, TxnError> {
             Err(_) => Contents::Other,
         });
     }
-    for prefix in [Key::new("m"), Key::new("t")] {
-        let range = prefix.clone()..prefix.prefix_next();
+    for range in sql_ranges() {
         if snapshot.scan(range).key_only().next().await?.is_some() {
             return Ok(Contents::Other);
         }

@@ -19,6 +19,7 @@ mod sim;
 mod sources;
 mod suites;
 mod tidy;
+mod tikv;
 mod upgrade;
 mod warnings;
 
@@ -67,6 +68,8 @@ enum Task {
     Memory(memory::Options),
     /// Form a cluster in network namespaces; partition, restart, replace and recover its nodes under a checked load.
     Cluster(cluster::Options),
+    /// Run the SQL files, kills, schema changes and garbage collection on TiKV's PD with TiKV or unistore.
+    Tikv(tikv::Options),
     /// Play seeds of the simulated cluster, and check what its clients saw.
     Sim(sim::Options),
     /// Install real applications, and run each against a fresh server.
@@ -107,6 +110,7 @@ fn main() -> anyhow::Result<()> {
         Task::Isolation(options) => isolation::run(&options),
         Task::Memory(options) => memory::run(&options),
         Task::Cluster(options) => cluster::run(&options),
+        Task::Tikv(options) => tikv::run(&options),
         Task::Sim(options) => sim::run(&options),
         Task::Applications(options) => measure::run("applications", &options),
         Task::Clients(options) => measure::run("clients", &options),

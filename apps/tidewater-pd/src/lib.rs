@@ -151,6 +151,7 @@ pub fn serve_member(
         let member = member
             .with_context(|| format!("cannot start the member {} on {}", settings.name, folder.display()))?;
         let leading = member.clone();
+        colocated.set_member_id(member.id());
         let _registration = colocated.register_member(member.clone(), move |id| leading.leads_cluster(id));
         let pages = StatusPages::new(report(&settings, &member), metrics)
             .with_health_check(member.clone(), |member| async move { member.check_health() });

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tidewater_rpc::internal::Colocated;
+use tidewater_txn::internal::RequestCounts;
 use tidewater_types::internal::Shortcuts;
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +27,8 @@ pub struct Startup {
     pub health_checks: Vec<HealthCheck>,
     /// The store and the PD member that the node calls directly.
     pub colocated: Colocated,
+    /// Where the node counts its requests for the load reports of the store in this process.
+    pub requests: Option<Arc<RequestCounts>>,
     /// The shortcuts of the node.
     pub shortcuts: Shortcuts,
     /// The size of the column cache of the store in this process, for the planner.

@@ -178,6 +178,9 @@ pub fn serve_node(
         let Some(txn) = stop.run_until_cancelled(opening).await.transpose()? else {
             return Ok(());
         };
+        if let Some(requests) = startup.requests.clone() {
+            tidewater_txn::internal::count_requests(&txn, requests);
+        }
         let first_start = FirstStart::new(settings.mysql_defaults && startup.founding.is_none())?;
         let new_database = match &startup.founding {
             Some(founding) => founding.database()?,

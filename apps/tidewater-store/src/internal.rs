@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use anyhow::Context;
 use futures::future::BoxFuture;
 use tidewater_kv::Node;
+use tidewater_proto::internal::LoadReport;
 use tidewater_rpc::internal::{Colocated, ReservedPort};
 use tidewater_types::internal::Shortcuts;
 use tokio::runtime::Handle;
@@ -43,12 +44,21 @@ pub struct LocalStore {
     pub(crate) colocated: Colocated,
     pub(crate) shortcuts: Shortcuts,
     pub(crate) has_sql_node: bool,
+    pub(crate) clients: Option<ClientLoad>,
 }
+
+type ClientLoad = Arc<dyn Fn(&mut LoadReport) + Send + Sync>;
 
 impl LocalStore {
     /// A store beside a SQL node. It registers in `colocated` while it serves, and looks there for the PD leader.
     pub fn new(colocated: Colocated, shortcuts: Shortcuts) -> Self {
-        Self { opened: Arc::default(), colocated, shortcuts, has_sql_node: true }
+        Self { opened: Arc::default(), colocated, shortcuts, has_sql_node: true, clients: None }
+    }
+
+    /// Lets the SQL node add its requests to each load report.
+    #[must_use]
+    pub fn with_clients(self, clients: impl Fn(&mut LoadReport) + Send + Sync + 'static) -> Self {
+        Self { clients: Some(Arc::new(clients)), ..self }
     }
 
     /// Returns the store's own fault, if it has one. Those of other processes do not count: they would make a load

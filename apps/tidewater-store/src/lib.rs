@@ -22,7 +22,9 @@ use tidewater_daemon::internal::{
     EncryptionOptions, HugePageSuspension, MemoryOptions, SERVER_MEMORY_MIN, run_server,
 };
 use tidewater_daemon::{CommonOptions, Size, TelemetryOptions, announce, reachable, set};
-use tidewater_kv::internal::{CacheSizes, open_engine, open_node, release_ballast_if_needed};
+use tidewater_kv::internal::{
+    CacheSizes, CpuGauge, add_load_source, open_engine, open_node, release_ballast_if_needed,
+};
 use tidewater_kv::{EngineError, Node, NodeError, RocksEngine, VerifiedEngine};
 use tidewater_mpp::{MppConfig, MppStore};
 use tidewater_proto::{PdError, PdService};
@@ -156,7 +158,7 @@ pub fn serve(
 fn serve_with(
     settings: Settings,
     ports: Option<StorePorts>,
-    LocalStore { opened, colocated, shortcuts, has_sql_node }: LocalStore,
+    LocalStore { opened, colocated, shortcuts, has_sql_node, clients }: LocalStore,
     mpp_memory: Option<Size>,
     compute: Handle,
     stop: CancellationToken,
@@ -243,6 +245,13 @@ fn serve_with(
             true => drop(tokio::spawn(huge_pages::allow_while_small(Arc::downgrade(&node), suspension))),
             false => suspension.make_permanent(),
         }
+        let (mut cpu, neighbors) = (CpuGauge::default(), colocated.clone());
+        add_load_source(&node, move |report| {
+            (report.cpu, report.member_id) = (cpu.measure(), neighbors.member_id().unwrap_or(0));
+            if let Some(clients) = &clients {
+                clients(report);
+            }
+        });
         let _ = opened.set(Arc::downgrade(&node));
         let status = status.beside(pages::pages(Arc::downgrade(&node))).beside(profile_routes());
         let status = tokio::spawn(status.run(stop.clone()));

@@ -225,6 +225,10 @@ async fn schedulers_rest_go_and_come_back() {
     let add = json!({ "name": "balance-hot-region-scheduler" });
     served.change("POST", "schedulers", Some(add.clone())).await;
     assert_eq!(served.ask("POST", "schedulers", Some(add)).await.0, 409);
+    served.change("POST", "schedulers/gather-leader-scheduler", Some(json!({ "delay": 60 }))).await;
+    assert_eq!(served.get("schedulers?status=paused").await, json!(["gather-leader-scheduler"]));
+    served.change("DELETE", "schedulers/gather-leader-scheduler", None).await;
+    assert_eq!(served.get("schedulers?status=disabled").await, json!(["gather-leader-scheduler"]));
     let evict = json!({ "name": "evict-leader-scheduler", "store_id": 2 });
     served.change("POST", "schedulers", Some(evict)).await;
     assert_eq!(served.get("store/2").await["status"]["evicting_leaders"], true);

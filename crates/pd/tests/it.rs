@@ -4,6 +4,8 @@
 mod disasters;
 #[path = "it/fake.rs"]
 mod fake;
+#[path = "it/gather.rs"]
+mod gather;
 #[path = "it/gc.rs"]
 mod gc;
 #[path = "it/keys.rs"]

@@ -10,6 +10,7 @@ mod store;
 mod tests;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use tidewater_proto::{PdService, StoreService};
@@ -25,6 +26,7 @@ pub struct Colocated(Arc<Components>);
 struct Components {
     store: RwLock<Option<Store>>,
     member: RwLock<Option<Member>>,
+    member_id: AtomicU64,
 }
 
 struct Store {
@@ -68,6 +70,16 @@ impl Colocated {
         let previous = self.0.member.write().replace(Member { service, leads: Box::new(leads) });
         assert!(previous.is_none(), "a process has one PD member at a time");
         Registration { components: self.0.clone(), remove: |components| remove(&components.member) }
+    }
+
+    /// Records the ID of the PD member that is about to register.
+    pub fn set_member_id(&self, member_id: u64) {
+        self.0.member_id.store(member_id, Ordering::Relaxed);
+    }
+
+    /// The ID of the PD member, while one is registered.
+    pub fn member_id(&self) -> Option<u64> {
+        self.0.member.read().as_ref().map(|_| self.0.member_id.load(Ordering::Relaxed))
     }
 
     fn store_at(&self, address: &str) -> Option<Arc<dyn StoreService>> {

@@ -272,27 +272,15 @@ impl Fake {
     }
 
     pub fn round(&mut self) {
-        self.round += 1;
         self.clock.advance_micros(ROUND_SECONDS as i64 * 1_000_000);
+        self.heartbeats();
+    }
+
+    /// A round for a caller that advances the clock itself.
+    pub fn heartbeats(&mut self) {
+        self.round += 1;
         self.stores.values_mut().filter_map(|store| store.dead.as_mut()).for_each(|rounds| *rounds += 1);
-        for (&store_id, store) in self.stores.iter().filter(|(_, store)| store.dead.is_none()) {
-            let stats = pdpb::StoreStats {
-                store_id,
-                capacity: 1_000,
-                available: store.free * 10,
-                slow_score: store.slow_score,
-                is_busy: store.free == 0,
-                damaged_regions_id: store.damaged.keys().copied().collect(),
-                damaged_peers_id: store.damaged.values().copied().collect(),
-                region_count: self.peers_on(store_id) as u32,
-                ..Default::default()
-            };
-            let heartbeat = pdpb::StoreHeartbeatRequest { stats: Some(stats), ..Default::default() };
-            match now(self.pd.store_heartbeat(heartbeat)) {
-                Ok(_) | Err(PdError::StoreTombstone { .. }) => {}
-                Err(error) => panic!("{error}"),
-            }
-        }
+        self.stores.keys().filter(|id| self.is_alive(**id)).for_each(|id| self.store_heartbeat(*id));
         let orders_before = self.trace.len();
         let ids: Vec<_> = self.regions.keys().copied().collect();
         for id in ids {
@@ -300,6 +288,35 @@ impl Fake {
         }
         let is_quiet = self.trace.len() == orders_before && self.pd.operators().is_empty();
         self.quiet = if is_quiet { self.quiet + 1 } else { 0 };
+    }
+
+    pub fn store_heartbeat(&self, store_id: u64) {
+        let store = &self.stores[&store_id];
+        let stats = pdpb::StoreStats {
+            store_id,
+            capacity: 1_000,
+            available: store.free * 10,
+            slow_score: store.slow_score,
+            is_busy: store.free == 0,
+            damaged_regions_id: store.damaged.keys().copied().collect(),
+            damaged_peers_id: store.damaged.values().copied().collect(),
+            region_count: self.peers_on(store_id) as u32,
+            ..Default::default()
+        };
+        let heartbeat = pdpb::StoreHeartbeatRequest { stats: Some(stats), ..Default::default() };
+        match now(self.pd.store_heartbeat(heartbeat)) {
+            Ok(_) | Err(PdError::StoreTombstone { .. }) => {}
+            Err(error) => panic!("{error}"),
+        }
+    }
+
+    /// A region sends a heartbeat ahead of its time, and carries out the order at once.
+    pub fn fetch_order(&mut self, id: u64) {
+        self.step(id);
+        if let Some((due, _)) = self.regions.get_mut(&id).and_then(|region| region.doing.as_mut()) {
+            *due = 0;
+            self.step(id);
+        }
     }
 
     /// One round of one region: it catches up, elects, does what is due, and reports itself.

@@ -43,7 +43,14 @@ pub async fn holding_gc<T>(
 impl Protection<'_> {
     /// Claims it for a while, or tells that it is too late.
     pub(crate) async fn renew(&self) -> Result<(), BackupError> {
-        let Err(error) = self.ask(PROTECTION.as_secs() as i64).await else { return Ok(()) };
+        let error = match self.ask(PROTECTION.as_secs() as i64).await {
+            // TiKV's PD refuses a late claim without an error.
+            Ok(safe_point) if safe_point > self.at.0 => {
+                return Err(BackupError::Collected { at: self.at.0, safe_point });
+            }
+            Ok(_) => return Ok(()),
+            Err(error) => error,
+        };
         let known = self.pd.get_gc_safe_point(pdpb::GetGcSafePointRequest::default()).await;
         match known.map(|known| TimeStamp::new(known.safe_point)) {
             Ok(safe_point) if safe_point > self.at.0 => {
@@ -65,14 +72,15 @@ impl Protection<'_> {
         }
     }
 
-    async fn ask(&self, ttl_secs: i64) -> Result<(), PdError> {
+    /// Returns the oldest timestamp that can still be claimed.
+    async fn ask(&self, ttl_secs: i64) -> Result<TimeStamp, PdError> {
         let request = pdpb::UpdateServiceGcSafePointRequest {
             service_id: format!("backup-{}{}", self.at.into_inner(), self.reader).into(),
             ttl: ttl_secs,
             safe_point: self.at.into_inner(),
             ..Default::default()
         };
-        self.pd.update_service_gc_safe_point(request).await.map(drop)
+        Ok(TimeStamp::new(self.pd.update_service_gc_safe_point(request).await?.min_safe_point))
     }
 }
 

@@ -22,6 +22,7 @@ use tidewater_types::{
 use crate::accounting::Accounting;
 use crate::context::{AnswerEncoding, ReadContext, StoreProtocol};
 use crate::error::ReadError;
+use crate::tikv;
 
 const FLAG_IGNORE_TRUNCATE: u64 = 1;
 const FLAG_TRUNCATE_AS_WARNING: u64 = 2;
@@ -43,6 +44,8 @@ pub struct DagBuilder<'a> {
     /// One of the expressions depends on the current date.
     reads_date: bool,
     columnar_flags: u64,
+    /// Where the plan's columns are among those of the last executor, if they differ. TiKV cannot project every type.
+    positions: Option<Vec<usize>>,
 }
 
 /// A request, and how to read its answers.
@@ -96,11 +99,11 @@ impl<'a> DagBuilder<'a> {
         let (protocol, ctx) = (ctx.protocol, &ctx.exec);
         let mut columns = Vec::with_capacity(scan_plan.columns.len());
         for column in scan_plan.columns.iter() {
-            columns.push(scan_column(ctx, table, column)?);
+            columns.push(column_for(protocol, ctx, table, column)?);
         }
         if columns.is_empty() && counts_by_values(protocol) {
             for column in handle_columns(table) {
-                columns.push(scan_column(ctx, table, &column)?);
+                columns.push(column_for(protocol, ctx, table, &column)?);
             }
         }
         let first = columns.first().map_or_else(FieldType::int, column_type);
@@ -111,8 +114,11 @@ impl<'a> DagBuilder<'a> {
                 columns,
                 desc: scan_plan.desc,
                 primary_column_ids: primary_column_ids(table),
+                primary_prefix_column_ids: match protocol.target {
+                    PushdownTarget::Tidewater => Vec::new(),
+                    PushdownTarget::Tikv => tikv::lossy_key_columns(table),
+                },
                 keep_order: scan_plan.keep_order,
-                ..tipb::TableScan::default()
             }),
             executor_id: scan_plan.base.id.to_string(),
             ..tipb::Executor::default()
@@ -127,6 +133,7 @@ impl<'a> DagBuilder<'a> {
             first,
             reads_date: false,
             columnar_flags: columnar_flags(scan_plan),
+            positions: None,
         })
     }
 
@@ -159,10 +166,14 @@ impl<'a> DagBuilder<'a> {
         form: HandleForm,
     ) -> Result<Self, ReadError> {
         let (protocol, ctx) = (ctx.protocol, &ctx.exec);
+        let is_tikv = protocol.target == PushdownTarget::Tikv;
+        if is_tikv {
+            tikv::check_index(table, &scan.index)?;
+        }
         let (listed, key_columns) = (entry_columns(table, scan), scan.index.columns.len());
         let mut columns = Vec::with_capacity(listed.len());
         for column in &listed {
-            columns.push(scan_column(ctx, table, column)?);
+            columns.push(column_for(protocol, ctx, table, column)?);
         }
         if form == HandleForm::Keys {
             for column in columns.iter_mut().skip(key_columns) {
@@ -171,7 +182,9 @@ impl<'a> DagBuilder<'a> {
             }
         }
         let primary_column_ids = primary_column_ids(table);
-        let first = columns.first().map_or_else(FieldType::int, column_type);
+        // TiKV counts entries by their handles: the keys of some indexes are not of their column's type.
+        let first =
+            columns.get(if is_tikv { key_columns } else { 0 }).map_or_else(FieldType::int, column_type);
         let executor = tipb::Executor {
             tp: tipb::ExecType::TypeIndexScan.into(),
             idx_scan: Some(tipb::IndexScan {
@@ -179,9 +192,10 @@ impl<'a> DagBuilder<'a> {
                 index_id: scan.index.id.0,
                 columns,
                 desc: scan.desc,
-                unique: Some(scan.index.unique),
+                // TiKV would take the range of a prefix, or of NULL, for a single key.
+                unique: Some(scan.index.unique && !is_tikv),
                 primary_column_ids,
-                counts_spaces: scan.index.entry_text() == EntryText::IndexOnly,
+                counts_spaces: !is_tikv && scan.index.entry_text() == EntryText::IndexOnly,
             }),
             executor_id: scan.base.id.to_string(),
             ..tipb::Executor::default()
@@ -197,34 +211,32 @@ impl<'a> DagBuilder<'a> {
             first,
             reads_date: false,
             columnar_flags: 0,
+            positions: None,
         };
         builder.pick(scan, &listed)?;
         Ok(builder)
     }
 
     fn pick(&mut self, scan: &IndexScan, listed: &[ScanColumn]) -> Result<(), ReadError> {
-        let mut exprs = Vec::with_capacity(scan.columns.len());
+        let (mut exprs, mut positions) = (Vec::with_capacity(scan.columns.len()), Vec::new());
         for (column, reference) in scan.columns.iter().zip(scan.base.schema.iter()) {
             let position = position_in_entry(&scan.index, listed, column);
             let index =
                 position.ok_or_else(|| ReadError::NotPushable { expression: reference.name.to_string() })?;
             exprs.push(Expr::Column(tidewater_expr::ColumnRef { index, ..reference.clone() }));
+            positions.push(index);
         }
-        let is_identity = exprs.len() == listed.len()
-            && exprs
-                .iter()
-                .enumerate()
-                .all(|(at, expr)| matches!(expr, Expr::Column(column) if column.index == at));
+        if self.protocol.target == PushdownTarget::Tikv {
+            self.positions =
+                Some(if positions.is_empty() { vec![scan.index.columns.len()] } else { positions });
+            return Ok(());
+        }
+        let is_identity = positions.into_iter().eq(0..listed.len());
         // Without columns nobody looks at those that come.
         if is_identity || (exprs.is_empty() && counts_by_values(self.protocol)) {
             return Ok(());
         }
-        // Columns alone go in any dialect, whatever their types.
-        let columns = exprs.iter().map(|expr| match self.protocol.target {
-            PushdownTarget::Tidewater => self.expr(expr),
-            PushdownTarget::Tikv => Ok(pushdown::column_to_tipb(expr).ok_or_else(|| not_pushable(expr))?),
-        });
-        let exprs = columns.collect::<Result<_, _>>()?;
+        let exprs = self.exprs(&exprs)?;
         self.executors.push(tipb::Executor {
             tp: tipb::ExecType::TypeProjection.into(),
             projection: Some(tipb::Projection { exprs }),
@@ -255,7 +267,7 @@ impl<'a> DagBuilder<'a> {
             if !matches!(node.op, CopOp::Projection(_) | CopOp::Aggregation { .. } | CopOp::Sample { .. }) {
                 continue;
             }
-            self.output = node.base.field_types();
+            (self.output, self.positions) = (node.base.field_types(), None);
             if let Some(field_type) = self.output.first() {
                 self.first = field_type.clone();
             }
@@ -291,8 +303,7 @@ impl<'a> DagBuilder<'a> {
                 let mut agg_func = Vec::with_capacity(aggregates.len());
                 for call in aggregates {
                     let mut call = call.clone();
-                    call.args =
-                        call.args.into_iter().map(|arg| bind(arg, self.ctx)).collect::<Result<_, _>>()?;
+                    call.args = call.args.into_iter().map(|arg| self.input(arg)).collect::<Result<_, _>>()?;
                     let functions = pushdown::aggregate_to_tipb_in(&call, self.protocol.target.dialect());
                     agg_func.extend(
                         functions.ok_or_else(|| ReadError::NotPushable { expression: call.to_string() })?,
@@ -342,8 +353,20 @@ impl<'a> DagBuilder<'a> {
     }
 
     fn expr(&self, expr: &Expr) -> Result<tipb::Expr, ReadError> {
-        let bound = bind(expr.clone(), self.ctx)?;
+        let bound = self.input(expr.clone())?;
         pushdown::to_tipb_in(&bound, self.protocol.target.dialect()).ok_or_else(|| not_pushable(expr))
+    }
+
+    /// An expression of the plan as one over the last executor's columns.
+    fn input(&self, expr: Expr) -> Result<Expr, ReadError> {
+        let expr = bind(expr, self.ctx)?;
+        let Some(positions) = &self.positions else { return Ok(expr) };
+        Ok(expr.transform(&mut |expr| match expr {
+            Expr::Column(column) => {
+                Expr::Column(tidewater_expr::ColumnRef { index: positions[column.index], ..column })
+            }
+            other => other,
+        }))
     }
 
     /// The request, with the summaries that are needed. Cached summaries have valid row counts but stale times.
@@ -377,20 +400,19 @@ impl<'a> DagBuilder<'a> {
                 output_offsets: if rows_only { vec![0] } else { Vec::new() },
                 ..dag
             },
-            PushdownTarget::Tikv => {
-                let (time_zone_name, time_zone_offset) = public_zone(&eval.time_zone, eval.now_micros);
-                tipb::DagRequest {
-                    time_zone_name,
-                    time_zone_offset,
-                    sql_mode: public_sql_mode(eval.sql_mode),
-                    output_offsets: (0..types.len() as u32).collect(),
-                    ..dag
-                }
-            }
+            // Nothing that TiKV evaluates depends on the time zone or `sql_mode`. With NO_ZERO_DATE, it would fail to
+            // read a stored zero date.
+            PushdownTarget::Tikv => tipb::DagRequest {
+                output_offsets: match &self.positions {
+                    Some(positions) => positions.iter().map(|position| *position as u32).collect(),
+                    None => (0..types.len() as u32).collect(),
+                },
+                ..dag
+            },
         };
         let is_worth_keeping = self.is_worth_keeping();
         let mut dag = tipb::DagRequest { executors: self.executors, ..dag };
-        ask_for(self.protocol, &mut dag);
+        ask_for(self.protocol, &types, &mut dag);
         Fragment { data: dag.encode_to_vec().into(), types: types.into(), rows_only, is_worth_keeping }
     }
 }
@@ -447,8 +469,11 @@ fn depends_on_date(expr: &Expr) -> bool {
 }
 
 /// Says in which encoding the answers are to come.
-fn ask_for(protocol: StoreProtocol, dag: &mut tipb::DagRequest) {
+fn ask_for(protocol: StoreProtocol, types: &[FieldType], dag: &mut tipb::DagRequest) {
     match (protocol.target, protocol.answers) {
+        (PushdownTarget::Tikv, _) if tikv::needs_datums(types) => {
+            dag.set_encode_type(tipb::EncodeType::TypeDefault)
+        }
         (PushdownTarget::Tidewater, AnswerEncoding::Arrow) => dag.arrow_ipc = true,
         (_, AnswerEncoding::Datums) => dag.set_encode_type(tipb::EncodeType::TypeDefault),
         (PushdownTarget::Tikv, AnswerEncoding::Arrow) | (_, AnswerEncoding::Chunk) => {
@@ -461,25 +486,6 @@ fn ask_for(protocol: StoreProtocol, dag: &mut tipb::DagRequest) {
 /// Whether answers may come in an encoding that has no rows without values.
 fn counts_by_values(protocol: StoreProtocol) -> bool {
     protocol != StoreProtocol::default()
-}
-
-/// A time zone as TiDB tells it: a name of the time zone database, or an offset.
-fn public_zone(zone: &TimeZone, now_micros: i64) -> (String, i64) {
-    let offset = i64::from(zone.offset_seconds(now_micros));
-    let name = portable_name(zone);
-    if name == "SYSTEM" || name.starts_with(['+', '-']) {
-        return (String::new(), offset);
-    }
-    (name, offset)
-}
-
-/// `sql_mode` as TiDB counts: the modes from STRICT_TRANS_TABLES to ERROR_FOR_DIVISION_BY_ZERO are a bit higher than
-/// MySQL's.
-fn public_sql_mode(mode: SqlMode) -> u64 {
-    let bits = mode.bits();
-    let low = SqlMode::STRICT_TRANS_TABLES.bits() - 1;
-    let strict = SqlMode::TRADITIONAL.bits() - SqlMode::STRICT_TRANS_TABLES.bits();
-    bits & low | (bits & strict) << 1
 }
 
 fn not_pushable(expr: &Expr) -> ReadError {
@@ -564,6 +570,24 @@ pub(crate) fn primary_column_ids(table: &TableInfo) -> Vec<i64> {
     }
 }
 
+/// [`scan_column`] in the form that the stores of a protocol need.
+fn column_for(
+    protocol: StoreProtocol,
+    ctx: &ExecContext,
+    table: &TableInfo,
+    column: &ScanColumn,
+) -> Result<tipb::ColumnInfo, ReadError> {
+    let mut info = scan_column(ctx, table, column)?;
+    if let (PushdownTarget::Tikv, ScanColumn::Column(offset)) = (protocol.target, column) {
+        let column = &table.columns[*offset];
+        info.collation = -i32::from(tikv::scan_collation(&column.field_type).id());
+        info.default_val = default_value(&TimeZone::utc(), column)?;
+        // Rows lack their virtual columns, and TiKV fails at a missing column that is NOT NULL.
+        info.flag &= !(TypeFlags::NOT_NULL.bits() as i32);
+    }
+    Ok(info)
+}
+
 /// A column as the store is told.
 pub(crate) fn scan_column(
     ctx: &ExecContext,
@@ -588,18 +612,18 @@ pub(crate) fn scan_column(
             info.column_id = column.id.0;
             info.pk_handle =
                 matches!(table.handle(), HandleKind::IntColumn(handle) if handle.id == column.id);
-            info.default_val = default_value(ctx, column)?;
+            info.default_val = default_value(&ctx.eval.time_zone, column)?;
             Ok(info)
         }
     }
 }
 
 /// What rows written before the column existed have in it.
-fn default_value(ctx: &ExecContext, column: &ColumnInfo) -> Result<Option<bytes::Bytes>, ReadError> {
+fn default_value(time_zone: &TimeZone, column: &ColumnInfo) -> Result<Option<bytes::Bytes>, ReadError> {
     if column.origin_default.is_none() && column.origin_default_bytes.is_none() {
         return Ok(None);
     }
-    let value = column.origin_default_datum(&lenient(&ctx.eval.time_zone));
+    let value = column.origin_default_datum(&lenient(time_zone));
     if value.is_null() {
         return Ok(None);
     }

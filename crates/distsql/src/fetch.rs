@@ -40,6 +40,7 @@ use crate::responses::Response;
 use crate::result_cache::{ANSWER_BYTES_MAX, Look};
 use crate::runtime_filters::RuntimeFilters;
 use crate::table_cache::Slot;
+use crate::tikv::{self, TikvPages};
 use crate::work::COLUMNAR_ROWS_PER_KEY;
 
 /// Rows of a scan's first page when nothing is known about how many are wanted.
@@ -114,6 +115,7 @@ struct Shared {
     dag: Fragment,
     order: FetchOrder,
     accounting: Accounting,
+    tikv: Option<TikvPages>,
 }
 
 /// A task and the size of its next page.
@@ -144,6 +146,7 @@ impl Fetch {
                 dag: plan.dag.clone(),
                 order: plan.order,
                 accounting,
+                tikv: (ctx.protocol.target == PushdownTarget::Tikv).then(|| TikvPages::of(&plan.dag)),
             }),
             plan: Some(plan),
             waiting: VecDeque::new(),
@@ -196,8 +199,9 @@ impl Fetch {
             None if plan.order == FetchOrder::Any => PAGE_ROWS_FIRST,
             None => self.ordered_page_rows,
         };
-        let pieces_max =
-            if plan.order == FetchOrder::Any && self.parallel_max() > 1 { PIECES_MAX } else { 1 };
+        let page_rows = self.shared.tikv.as_ref().map_or(page_rows, |tikv| tikv.first_rows(page_rows));
+        let may_cut = plan.order == FetchOrder::Any && self.parallel_max() > 1 && self.shared.tikv.is_none();
+        let pieces_max = if may_cut { PIECES_MAX } else { 1 };
         // Ranges of unsigned handles are ascending in two runs; a request needs sorted ones.
         for run in ascending_runs(plan.ranges) {
             let tasks = self.shared.ctx.client.split_ranges(&run).await.map_err(ReadError::from)?;
@@ -310,7 +314,8 @@ async fn fetch_page(shared: Arc<Shared>, request: Bytes, mut pending: Pending) -
     {
         pending.page_rows = pending.page_rows.min(share / SHARE_BYTES_PER_ROW).max(SERIAL_ROWS_MAX);
     }
-    let page_rows = (pending.page_rows * 2 * shared.size_factor() as u64).min(PAGE_ROWS_MAX);
+    let asked_rows = pending.page_rows;
+    let mut page_rows = (asked_rows * 2 * shared.size_factor() as u64).min(PAGE_ROWS_MAX);
     let cached = shared.ctx.cached.as_deref();
     let slot = cached.and_then(|cached| cached.of_page(&request, &pending.task, pending.page_rows));
     // The table cache keeps encoded pages.
@@ -328,6 +333,9 @@ async fn fetch_page(shared: Arc<Shared>, request: Bytes, mut pending: Pending) -
             (data, rest, scanned)
         }
     };
+    if shared.tikv.is_some() {
+        page_rows = page_rows.min(tikv::next_rows_max(asked_rows, data.len()));
+    }
     let rest = rest.into_iter().map(|task| Pending { task, page_rows, pieces_max: 1 }).collect();
     let chunks = shared.read_answer(data, scanned, handover.as_ref())?;
     shared.accounting.record_page(
@@ -349,7 +357,7 @@ async fn ask_store(
     let request = CoprocessorRequest {
         kind: REQUEST_TYPE_DAG,
         data: fragment.clone(),
-        paging_rows: page_rows,
+        paging_rows: shared.tikv.as_ref().map_or(page_rows, |tikv| tikv.paging_size(page_rows)),
         order: match shared.order {
             FetchOrder::Any | FetchOrder::Ascending => ScanOrder::Ascending,
             FetchOrder::Descending => ScanOrder::Descending,
@@ -416,7 +424,7 @@ impl Shared {
         scanned: Option<u64>,
         handover: Option<&Handover>,
     ) -> Result<Vec<Chunk>, ExecError> {
-        let response = tipb::SelectResponse::decode(data)
+        let mut response = tipb::SelectResponse::decode(data)
             .map_err(|error| ReadError::Answer { reason: error.to_string() })?;
         if let Some(error) = response.error {
             let code = u16::try_from(error.code).unwrap_or_default();
@@ -427,6 +435,9 @@ impl Shared {
             self.ctx.exec.eval.warn(u16::try_from(warning.code).unwrap_or_default(), warning.msg);
         }
         let columnar_scan = self.accounting.columnar_scan.filter(|_| scanned.is_some());
+        if let Some(tikv) = &self.tikv {
+            tikv.name_summaries(&mut response.execution_summaries);
+        }
         self.ctx.record_summaries(&response.execution_summaries, columnar_scan);
         if let Some(chunks) = handover.and_then(|handover| handover.claim(&response.arrow_batches)) {
             return Ok(chunks);

@@ -45,6 +45,7 @@ mod runtime_filters;
 mod scan;
 mod steps;
 mod table_cache;
+mod tikv;
 mod union_scan;
 mod unpartitioned;
 mod work;

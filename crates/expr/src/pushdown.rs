@@ -2,13 +2,14 @@
 //!
 //! To our own stores functions go by their registry name (`Expr.func_name`, our extension), so both ends evaluate with
 //! the same kernels and nothing has to stay behind for want of a number. To a TiKV they go by signature, as TiDB sends
-//! them, and only what has one goes ([`Dialect`]). Our stores take both.
+//! them ([`Dialect`]), and only where TiKV is known to give our result ([`is_public`]). Our stores take both.
 //!
 //! Types travel with every node and are not inferred again; a message from a stranger is checked for names, arity and
 //! depth, and kernels treat arguments of a wrong form as NULL.
 
 mod public;
 mod signatures;
+mod tikv;
 
 use std::sync::Arc;
 
@@ -23,7 +24,8 @@ use crate::error::ExprError;
 use crate::expr::{ColumnRef, Expr, FunctionCall, Prepared};
 use crate::registry::function;
 
-pub use public::{is_public, is_public_aggregate, signature_examples};
+pub use public::signature_examples;
+pub use tikv::{is_public, is_public_aggregate};
 
 /// For whom a message is made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -53,6 +53,9 @@ impl TxnClient {
     /// This is checked again after a write, which the first snapshot of a new log backup may have missed.
     fn may_backdate(&self) -> BoxFuture<'_, Result<bool, TxnError>> {
         Box::pin(async move {
+            if self.cluster.is_tikv() {
+                return Ok(false);
+            }
             let now = StartTs(self.current_timestamp().await?);
             Ok(self.snapshot(now).get(&Self::log_backup_key()).await?.is_none())
         })

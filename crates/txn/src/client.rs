@@ -213,6 +213,11 @@ impl TxnClient {
     pub async fn destroy_range(&self, range: Range<Key>) -> Result<(), TxnError> {
         let (start, end) =
             (Bytes::copy_from_slice(range.start.as_bytes()), Bytes::from(range.end.into_bytes()));
+        // An empty bound would stop TiKV with a failed assertion.
+        if self.cluster.is_tikv() && (start.is_empty() || end.is_empty()) {
+            let reason = "TiKV cannot destroy an unbounded range".to_owned();
+            return Err(self.cluster.backoff(std::time::Duration::ZERO).refused(Some(range.start), reason));
+        }
         for store_id in self.cluster.stores.all().await.map_err(TxnError::Pd)? {
             let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
             loop {
@@ -246,6 +251,10 @@ impl TxnClient {
     /// be alive.
     pub async fn collect_garbage(&self, safe_point: StartTs) -> Result<StartTs, TxnError> {
         let in_force = self.raise_safe_point(safe_point).await?;
+        // TiKV has no request for this. It collects by itself, and would not even respond.
+        if self.cluster.is_tikv() {
+            return Ok(in_force);
+        }
         let mut from = Bytes::new();
         loop {
             from = self.collect_region(&from, in_force).await?.end().clone();
@@ -259,6 +268,9 @@ impl TxnClient {
     /// regions, which returns their disk space. Stores that are unreachable or cannot compact are passed over.
     pub async fn reclaim_space(&self, ranges: &[Range<Key>], safe_point: StartTs) -> Result<(), TxnError> {
         let in_force = self.raise_safe_point(safe_point).await?;
+        if self.cluster.is_tikv() {
+            return Ok(());
+        }
         let stores = self.cluster.stores.all().await.map_err(TxnError::Pd)?;
         for task in self.split_ranges(ranges).await? {
             let region = self.collect_region(task.region.start(), in_force).await?;

@@ -12,6 +12,9 @@ use crate::backoff::Backoff;
 use crate::cluster::Cluster;
 use crate::{Region, TxnError};
 
+/// Every lock repeats the primary key, of up to 8 KiB, and TiKV's default limit for the writes of a request is 8 MiB.
+const TIKV_REQUEST_KEYS_MAX: usize = 768;
+
 /// Something to be sent to the region of its key.
 pub(crate) trait Keyed {
     fn key(&self) -> &[u8];
@@ -50,6 +53,10 @@ impl Cluster {
         backoff: &mut Backoff,
     ) -> Result<Vec<Batch<T>>, TxnError> {
         debug_assert!(items.is_sorted_by(|a, b| a.key() <= b.key()));
+        let keys_max = match self.is_tikv() {
+            true => self.config.request_keys_max.min(TIKV_REQUEST_KEYS_MAX),
+            false => self.config.request_keys_max,
+        };
         let mut batches = Vec::new();
         let mut current: Option<(Arc<Region>, Vec<T>, usize)> = None;
         for item in items {
@@ -57,7 +64,7 @@ impl Cluster {
             let fits = current.as_ref().is_some_and(|(region, items, size)| {
                 region.contains(item.key())
                     && size + bytes <= self.config.request_bytes_max
-                    && items.len() < self.config.request_keys_max
+                    && items.len() < keys_max
             });
             if fits {
                 if let Some((_, items, size)) = &mut current {

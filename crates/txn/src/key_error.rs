@@ -119,6 +119,10 @@ fn fatal(error: kvrpcpb::KeyError, our_start: StartTs) -> TxnError {
         return rolled_back(our_start, &error.retryable);
     }
     let reason = error.abort;
+    // TiKV has no field for these errors, and keeps pessimistic locks in memory by default.
+    if ["PessimisticLockNotFound", "PessimisticLockRolledBack"].iter().any(|name| reason.contains(name)) {
+        return rolled_back(our_start, "a pessimistic lock was lost");
+    }
     if reason.is_empty() {
         return TxnError::Protocol { reason: format!("empty key error for transaction {our_start}") };
     }

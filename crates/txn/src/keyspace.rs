@@ -18,7 +18,7 @@ use tidewater_proto::{kvrpcpb, metapb};
 use crate::TxnError;
 
 /// Sorts after every key that is not made to spite it: where the last region is asked for.
-const LAST_KEY: [u8; 64] = [0xff; 64];
+pub(crate) const LAST_KEY: [u8; 64] = [0xff; 64];
 /// Mode and id.
 const PREFIX_BYTES_MAX: usize = 4;
 

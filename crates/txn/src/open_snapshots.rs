@@ -32,6 +32,8 @@ const BEHIND: Duration = Duration::from_secs(60);
 /// Whoever collects garbage says so under this name, as TiDB does: PD then takes no claim below what is being
 /// collected.
 const COLLECTOR: &str = "gc_worker";
+/// The name of a claim that is never made.
+const PROBE: &str = "tidewater-probe";
 
 /// The open snapshots of a client, and its claim.
 #[derive(Default)]
@@ -161,6 +163,12 @@ impl Cluster {
 
     /// How far garbage can be collected without taking anything from those who claim it, at most to `wanted`.
     pub(crate) async fn collectable(&self, wanted: TimeStamp) -> Result<TimeStamp, TxnError> {
+        // TiKV's PD fails if the collector asks for less than it was granted, as after a round that did not finish.
+        // Removing a claim that does not exist returns that point.
+        if self.is_tikv() && self.ask_claim(PROBE, 0, TimeStamp::ZERO).await.map_err(TxnError::Pd)? >= wanted
+        {
+            return Ok(wanted);
+        }
         Ok(self.claim(COLLECTOR, i64::MAX, wanted).await?.1)
     }
 }

@@ -43,6 +43,8 @@ const LIGHT_TXN_KEYS: u64 = 16;
 const SINGLE_LOCKS_MAX: usize = 16;
 /// Locks settled in one request.
 const LOCKS_PER_REQUEST_MAX: usize = 1_024;
+/// The longest pause before a scan for locks is repeated.
+const PREWRITE_WAIT: Duration = Duration::from_secs(1);
 
 /// The end of another transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -421,6 +423,7 @@ impl Cluster {
         safe_point: StartTs,
     ) -> Result<usize, TxnError> {
         let (mut settled, mut prepared) = (0, BTreeSet::new());
+        let mut waiting = self.backoff(self.config.patience.commit);
         loop {
             let mut backoff = self.backoff(self.config.patience.commit);
             let region = self.locate(&from, &mut backoff).await?;
@@ -435,7 +438,14 @@ impl Cluster {
                 continue;
             };
             if let Some(error) = response.error {
-                return Err(KeyFailure::new(error, safe_point).into_error(safe_point));
+                // TiKV refuses the scan while an old transaction is in the middle of a prewrite.
+                match KeyFailure::new(error, safe_point) {
+                    KeyFailure::Locked(lock) => {
+                        self.wait_for_lock(&lock, PREWRITE_WAIT, Pause::LockOfWrite, &mut waiting).await?;
+                        continue;
+                    }
+                    failure => return Err(failure.into_error(safe_point)),
+                }
             }
             let locks = response.locks;
             let last = locks

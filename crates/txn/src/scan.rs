@@ -9,6 +9,7 @@ use tidewater_proto::kvrpcpb;
 use crate::TxnError;
 use crate::backoff::Backoff;
 use crate::cluster::Sent;
+use crate::keyspace::LAST_KEY;
 use crate::resolver::earlier_end;
 use crate::snapshot::Snapshot;
 
@@ -138,9 +139,12 @@ impl Scan {
             };
             let start = region.start().max(&self.start).clone();
             let end = Bytes::copy_from_slice(earlier_end(region.end(), &self.end));
+            let last = Bytes::from_static(&LAST_KEY);
             let make = || {
                 let (from, to) = match self.direction {
                     Direction::Forward => (&start, &end),
+                    // To TiKV, an empty upper bound of a backward scan is the least key.
+                    Direction::Backward if end.is_empty() && cluster.is_tikv() => (&last, &start),
                     Direction::Backward => (&end, &start),
                 };
                 kvrpcpb::ScanRequest {

@@ -154,7 +154,9 @@ impl Snapshot {
     /// The same snapshot, whose reads may return [placeholders](tidewater_codec::large_value::PLACEHOLDER) for large values of these columns.
     #[must_use]
     pub fn omitting_large_values(mut self, columns: &[ColumnId]) -> Self {
-        let omits = !columns.is_empty() && self.cluster.shortcuts.has(Shortcut::LargeValueHints);
+        let omits = !columns.is_empty()
+            && self.cluster.shortcuts.has(Shortcut::LargeValueHints)
+            && !self.cluster.is_tikv();
         self.omitted = omits.then(|| columns.iter().map(|column| column.0).collect());
         self
     }

@@ -6,6 +6,11 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use tidewater_proto::{PdError, PdService, StoreConnector, StoreService, TransportError, metapb, pdpb};
 
+/// TiFlash's compute nodes are labeled `tiflash_compute`.
+fn is_tiflash(store: &metapb::Store) -> bool {
+    store.labels.iter().any(|label| label.key == "engine" && label.value.starts_with("tiflash"))
+}
+
 pub(crate) struct Stores {
     pd: Arc<dyn PdService>,
     connector: Arc<dyn StoreConnector>,
@@ -55,11 +60,12 @@ impl Stores {
         self.open.write().remove(&store_id);
     }
 
-    /// All stores that are not gone, in the order of their ids.
+    /// All stores that are not gone, except TiFlash, in the order of their ids.
     pub(crate) async fn all(&self) -> Result<Vec<u64>, PdError> {
         let request = pdpb::GetAllStoresRequest { exclude_tombstone_stores: true, ..Default::default() };
+        let stores = self.pd.get_all_stores(request).await?.stores;
         let mut ids: Vec<u64> =
-            self.pd.get_all_stores(request).await?.stores.iter().map(|store| store.id).collect();
+            stores.iter().filter(|store| !is_tiflash(store)).map(|store| store.id).collect();
         ids.sort_unstable();
         Ok(ids)
     }

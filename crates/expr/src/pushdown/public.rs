@@ -34,19 +34,18 @@ fn type_of_argument(arg: &Expr) -> Option<&FieldType> {
     Some(arg.field_type_ref()).filter(|_| !is_null(arg))
 }
 
-fn is_null(expr: &Expr) -> bool {
+pub(super) fn is_null(expr: &Expr) -> bool {
     matches!(expr, Expr::Literal { value: Datum::Null, .. }) || expr.field_type_ref().code == TypeCode::Null
 }
 
-/// Whether any TiKV evaluates the expression as we do. Parameters and outer columns count as the constants they will
-/// be.
-pub fn is_public(expr: &Expr) -> bool {
+/// Whether the expression can be written in the public dialect. [`super::tikv`] decides whether TiKV may evaluate it.
+pub(super) fn has_form(expr: &Expr) -> bool {
     match expr {
         Expr::Literal { .. } | Expr::Parameter { .. } | Expr::Correlated { .. } => {
             is_null(expr) || is_public_type(expr.field_type_ref())
         }
         Expr::Column(column) => is_public_type(&column.field_type),
-        Expr::Function(call) => is_public_call(call) && call.args.iter().all(is_public),
+        Expr::Function(call) => is_public_call(call) && call.args.iter().all(has_form),
     }
 }
 
@@ -89,7 +88,7 @@ fn is_public_collation(collation: Collation) -> bool {
 
 /// The public form; `None` if there is none.
 pub(super) fn encode(expr: &Expr) -> Option<tipb::Expr> {
-    if !is_public(expr) {
+    if !has_form(expr) {
         return None;
     }
     match expr {
@@ -326,18 +325,18 @@ pub(super) fn aggregate_of_number(tp: i32) -> Result<AggregateFunction, ExprErro
     })
 }
 
-/// Whether any TiKV evaluates the aggregate's partial part as we do.
-pub fn is_public_aggregate(call: &AggregateCall) -> bool {
+/// [`has_form`] for the partial part of an aggregate.
+pub(super) fn has_form_as_aggregate(call: &AggregateCall) -> bool {
     call.can_split()
         && aggregate_number(call.function).is_some()
         && call.args.len() == 1
         && !is_null(&call.args[0])
-        && is_public(&call.args[0])
+        && has_form(&call.args[0])
 }
 
 /// An aggregate call as messages, one for each partial result: an average is a count and a sum.
 pub(super) fn encode_aggregate(call: &AggregateCall) -> Option<Vec<tipb::Expr>> {
-    if !is_public_aggregate(call) {
+    if !has_form_as_aggregate(call) {
         return None;
     }
     let functions = match call.function {

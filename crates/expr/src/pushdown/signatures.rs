@@ -53,7 +53,7 @@ const fn case(sig: i32, name: &'static str, result: &'static str) -> Signature {
     Signature { sig, name, args: Args::Case(result), result }
 }
 
-/// What a TiKV evaluates, as far as we know.
+/// What can be written in the public dialect. TiKV receives only a part of it: see [`super::tikv`].
 #[rustfmt::skip]
 const SENT: &[Signature] = &[
     // Comparisons, by what both sides are.

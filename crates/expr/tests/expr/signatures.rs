@@ -75,7 +75,6 @@ fn is_by_number(message: &tipb::Expr) -> bool {
 }
 
 fn check(expr: &Expr) -> tipb::Expr {
-    assert!(pushdown::is_public(expr), "{expr}");
     let message = pushdown::to_tipb_in(expr, Dialect::Public).unwrap_or_else(|| panic!("{expr}"));
     assert!(is_by_number(&message), "{message:?}");
     let back = pushdown::from_tipb(&message).unwrap_or_else(|error| panic!("{expr}: {error}"));

@@ -53,6 +53,12 @@ fn for_client(error: &TxnError) -> SqlError {
         TxnError::TooLarge { bytes, .. } => {
             tidb_error(8004, format!("Transaction is too large, size: {bytes}"))
         }
+        TxnError::EntryTooLarge { bytes, limit: 0, .. } => tidb_error(
+            8025,
+            format!(
+                "entry too large, the size of data is {bytes}, more than the store's raft-entry-max-size"
+            ),
+        ),
         TxnError::EntryTooLarge { bytes, limit, .. } => tidb_error(
             8025,
             format!("entry too large, the max entry size is {limit}, the size of data is {bytes}"),

@@ -139,6 +139,7 @@ impl Transaction {
                 return on_heap(|| self.commit_large()).await;
             }
             let two_phase = Arc::new(self.two_phase());
+            self.two_phases |= two_phase.needs_two_phases();
             let span = Span::start("txn.commit_protocol");
             let result = span.around(std::pin::pin!(self.run(&two_phase))).await;
             let result =

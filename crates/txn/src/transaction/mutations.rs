@@ -19,6 +19,7 @@ use crate::grouping::Keyed;
 pub(super) struct Checks {
     kind: TxnKind,
     coverage: Coverage,
+    is_tikv: bool,
 }
 
 /// A snapshot of all mutations in key order, merged from the writes and locks in memory and on disk.
@@ -30,7 +31,7 @@ pub(super) struct Mutations {
 
 impl Transaction {
     pub(super) fn checks(&self) -> Checks {
-        Checks { kind: self.kind, coverage: self.coverage() }
+        Checks { kind: self.kind, coverage: self.coverage(), is_tikv: self.cluster.is_tikv() }
     }
 
     pub(super) fn mutations(&self) -> Mutations {
@@ -67,6 +68,8 @@ impl Checks {
         };
         let check = match (self.kind, write.locking) {
             (TxnKind::Pessimistic, _) if held => PessimisticAction::DoPessimisticCheck,
+            // The check cannot fail, and an unchecked key would cost the commit a second phase.
+            (_, Locking::AtCommit) if self.is_tikv => PessimisticAction::DoConstraintCheck,
             (_, Locking::Guarded) | (TxnKind::Pessimistic, Locking::AtCommit) => {
                 PessimisticAction::SkipPessimisticCheck
             }

@@ -6,6 +6,7 @@ use tidewater_codec::{CommitTs, TimeStamp, large_value, row::RowView};
 use tidewater_proto::internal::command::{
     Commit, CommitPath, LARGE_TXN_KEYS, LargeValues, Mutation, Refusal,
 };
+use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use tidewater_proto::kvrpcpb::{self, LockInfo};
 use tokio::time::Instant;
 
@@ -137,6 +138,11 @@ impl TwoPhase {
         asked: Instant,
         backoff: &mut Backoff,
     ) -> Result<(), TxnError> {
+        // TiKV hides the time to live from a pessimistic prewrite, which would roll back every holder at once.
+        if self.cluster.is_tikv() {
+            let ttl_ms = millis(self.cluster.config.lock_ttl);
+            locks.iter_mut().filter(|lock| lock.lock_ttl == 0).for_each(|lock| lock.lock_ttl = ttl_ms);
+        }
         // A lock without a time to live is settled as if it had lapsed.
         locks.iter_mut().filter(|lock| self.has_waited_enough_for(lock)).for_each(|lock| lock.lock_ttl = 0);
         let cleared = match self.cluster.resolve_locks(locks, Met::ByWrite, backoff).await?.wait {
@@ -190,14 +196,18 @@ impl TwoPhase {
         // for a small commit with shared locks, as they do for an async commit.
         let refuses_pushes =
             self.has_claims() && self.key_count <= self.cluster.config.async_commit_keys_max as u64;
-        let large_values =
-            (self.bytes >= large_value::LEN_MIN || !self.kept_columns.is_empty()).then(|| LargeValues {
+        let is_ours = !self.cluster.is_tikv();
+        let large_values = (is_ours && (self.bytes >= large_value::LEN_MIN || !self.kept_columns.is_empty()))
+            .then(|| LargeValues {
                 kept: self.kept_columns.iter().map(|column| column.0).collect(),
                 has_placeholders: self.has_placeholders(mutations),
             });
         Commit {
             context: kvrpcpb::Context { disk_full_opt: disk_full_opt.into(), ..Default::default() },
-            mutations: mutations.to_vec(),
+            mutations: match is_ours {
+                true => mutations.to_vec(),
+                false => mutations.iter().map(|mutation| self.for_tikv(mutation.clone())).collect(),
+            },
             primary: self.primary.clone(),
             start_ts: self.start.into_inner(),
             for_update_ts: match self.kind {
@@ -209,10 +219,30 @@ impl TwoPhase {
             txn_size: self.key_count,
             path: CommitPath::TwoPhase { refuses_pushes },
             large_values,
-            is_guarded: true,
-            is_strict: self.policy.is_strict,
+            is_guarded: is_ours,
+            is_strict: is_ours && self.policy.is_strict,
             ..Commit::default()
         }
+    }
+
+    /// TiKV does not look at a key whose check is skipped. It would overwrite an existing key with an insert, and lock
+    /// the primary again after a rollback.
+    fn for_tikv(&self, mut mutation: Mutation) -> Mutation {
+        let needs_check = mutation.op == kvrpcpb::Op::Insert || mutation.key == self.primary;
+        if needs_check && mutation.check == PessimisticAction::SkipPessimisticCheck {
+            mutation.check = PessimisticAction::DoConstraintCheck;
+        }
+        mutation
+    }
+
+    /// Whether TiKV would write some key without looking at its versions. That rules out a timestamp of its choice:
+    /// the write could fall below a version that an index backfill has just committed. It could also follow a
+    /// rollback, which the resolver of an async commit takes as final.
+    pub(super) fn needs_two_phases(&self) -> bool {
+        let is_unchecked = |mutation: &Mutation| {
+            self.for_tikv(mutation.clone()).check == PessimisticAction::SkipPessimisticCheck
+        };
+        self.cluster.is_tikv() && self.kind == TxnKind::Pessimistic && self.mutations.iter().any(is_unchecked)
     }
 
     fn has_placeholders(&self, mutations: &[Mutation]) -> bool {

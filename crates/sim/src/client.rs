@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tidewater_codec::{Key, StartTs, TimeStamp};
-use tidewater_proto::StoreConnector;
 use tidewater_txn::fault::{FaultyConnector, Trace};
 use tidewater_txn::internal::{Spill, enable_spill, new_client};
 use tidewater_txn::{
@@ -22,7 +21,7 @@ use crate::Options;
 use crate::history::{History, Outcome, PointOp, Value};
 use crate::life::{Death, Life};
 use crate::network::Place;
-use crate::pd::PdLink;
+use crate::nodes::{pd_route, store_route};
 use crate::store::Stores;
 use crate::workload::{Plan, Workload};
 
@@ -32,6 +31,8 @@ const STATEMENT_TRIES: usize = 5;
 const SPILL_BYTES: usize = 1;
 /// How far back somebody reads who reads the past.
 const PAST_MILLIS: std::ops::Range<u64> = 100..3_000;
+/// How long the store and the PD member of a crashed client's node are down.
+const NODE_RESTART: Duration = Duration::from_millis(100);
 
 /// The machine some workers run on.
 pub(crate) struct ClientHost {
@@ -61,6 +62,8 @@ impl ClientHost {
         let mut running = self.running.lock();
         running.death.strike();
         *running = Running::start(&self.stores, self.number, running.runs + 1, &mut self.traces.lock());
+        drop(running);
+        self.stores.network.nodes.crash_with(Place::Client(self.number), NODE_RESTART);
     }
 
     /// The process that runs now.
@@ -75,11 +78,11 @@ impl Running {
         let (life, death) = Life::begin();
         let seed = stores.seed ^ ((number + 1) << 16) ^ (runs << 24);
         let place = Place::Client(number);
-        let pd = PdLink::new(stores.pds.clone(), place, Some(life.clone()));
+        let pd = pd_route(stores, place, &life);
         let wire = stores.wire(place, Some(life.clone()));
         let network = FaultyConnector::new(wire, stores.faults.clone(), seed);
         traces.push(network.trace());
-        let connector: Arc<dyn StoreConnector> = Arc::new(network);
+        let connector = store_route(stores, place, &life, Arc::new(network), seed);
         let config = TxnConfig {
             seed,
             lock_ttl: Duration::from_millis(1_500),

@@ -27,7 +27,8 @@ pub enum Incident {
     ClientCrash,
     /// Somebody sets the clock of a machine.
     ClockJump,
-    /// Machines do not reach each other: one of them, two, or two halves; in both directions or in one.
+    /// Machines do not reach each other: one of them, two, or two halves; in both directions or in one. A node
+    /// may pause instead.
     Partition,
     /// A disk is slow, full or fails.
     DiskTrouble,
@@ -104,6 +105,9 @@ const LONG_OUTAGE_MILLIS: Range<u64> = 4_000..15_000;
 /// How long a partition lasts, at most; now and then one lasts much longer than leases and elections do.
 const PARTITION_MILLIS_MAX: u64 = 1_500;
 const LONG_PARTITION_MILLIS_MAX: u64 = 7_000;
+/// How often a node pauses instead of being partitioned. Most pauses exceed its leases.
+const PAUSE_PROBABILITY: f64 = 0.3;
+const PAUSE_MILLIS_MAX: u64 = 4_000;
 pub(crate) const DISK_TROUBLE_MILLIS_MAX: u64 = 2_000;
 /// A disk that fails does so within so many writes.
 pub(crate) const DISK_WRITES_MAX: u64 = 40;
@@ -211,11 +215,20 @@ impl World {
     }
 
     fn part(&self, rng: &mut SmallRng) {
-        let servers = self.servers();
+        let mut servers = self.servers();
         let clients = (0..self.clients.len() as u64).map(Place::Client);
         let clients = clients.chain(self.sql_nodes.iter().map(|host| host.place));
-        let all: Vec<Place> = servers.iter().copied().chain(clients).collect();
+        let mut all: Vec<Place> = servers.iter().copied().chain(clients).collect();
+        let nodes = &self.network.nodes;
+        for places in [&mut servers, &mut all] {
+            places.retain(|place| nodes.process(*place) == *place);
+        }
         let one = servers[rng.random_range(0..servers.len())];
+        if nodes.are_colocated && rng.random_bool(PAUSE_PROBABILITY) {
+            let pause = millis(rng, PAUSE_MILLIS_MAX);
+            self.network.journal.note(format_args!("the node of {one} pauses for {pause:?}"));
+            return self.network.pause(one, pause);
+        }
         let another = all[rng.random_range(0..all.len())];
         let side: BTreeSet<Place> = match rng.random_range(0..4) {
             // Some of all, and the rest.

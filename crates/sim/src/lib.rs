@@ -21,7 +21,8 @@
 //! smaller run that fails, too). `columnar` adds columnar replicas and MPP to every third seed of a SQL workload.
 //! [`Standalone`] runs the SQL workloads on a single process, configured as `tidewater serve` is. `features` chooses
 //! the shortcuts and the optional parts of a workload from the seed. [`Scenario`] checks range locks and large
-//! transactions in every topology; `range_lock` decodes the commands of range locks.
+//! transactions in every topology; `range_lock` decodes the commands of range locks. `nodes` puts a store, a PD member
+//! and a client into one process. `measure` runs clusters without faults, to count what transactions cost.
 //!
 //! ```
 //! use tidewater_sim::{Options, Workload, run};
@@ -47,6 +48,7 @@ mod journal;
 mod life;
 mod log;
 mod network;
+mod nodes;
 mod panics;
 mod pd;
 mod range_lock;
@@ -75,6 +77,7 @@ use tokio::time::Instant;
 use check::Finding;
 use history::{History, Outcome};
 use journal::Journal;
+use nodes::NodeBug;
 use world::World;
 
 pub use change_feed::FIRST_CHANGE_FEED_SEED;
@@ -225,7 +228,17 @@ impl std::error::Error for Failure {}
 
 /// Plays one seed. A panic, whoever it is that panics, is a failure.
 pub fn run(options: &Options) -> Result<Report, Box<Failure>> {
-    simulate(options, play(options))
+    simulate(options, play(options, None))
+}
+
+/// The builder of a seeded runtime with simulated time.
+fn runtime_builder(seed: u64) -> tokio::runtime::Builder {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_time().start_paused(true);
+    #[cfg(tokio_unstable)]
+    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+    tidewater_raft::seed_randomness(Some(seed));
+    builder
 }
 
 /// Drives a run on a seeded runtime with simulated time.
@@ -233,12 +246,7 @@ fn simulate<T>(
     options: &Options,
     play: impl Future<Output = Result<T, Box<Failure>>>,
 ) -> Result<T, Box<Failure>> {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    builder.enable_time().start_paused(true);
-    #[cfg(tokio_unstable)]
-    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&options.seed.to_le_bytes()));
-    tidewater_raft::seed_randomness(Some(options.seed));
-    let runtime = builder.build().expect("a runtime without sockets needs nothing");
+    let runtime = runtime_builder(options.seed).build().expect("a runtime without sockets needs nothing");
     panics::begin();
     let played = catch_unwind(AssertUnwindSafe(|| runtime.block_on(play)));
     let failure = |finding: String| {
@@ -260,12 +268,13 @@ fn simulate<T>(
     }
 }
 
-async fn play(options: &Options) -> Result<Report, Box<Failure>> {
+async fn play(options: &Options, bug: Option<NodeBug>) -> Result<Report, Box<Failure>> {
     let begun = Instant::now();
     let mut world = World::new(options);
     let verdict = supervise(async {
         world.start().await;
         world.open(options.workload).await;
+        world.network.nodes.plant(bug);
         world.work(options).await;
         judge(&world, options).await
     });

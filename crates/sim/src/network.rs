@@ -1,15 +1,16 @@
 //! Which machines reach each other.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidewater_proto::TransportError;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::journal::Journal;
+use crate::nodes::Nodes;
 
 /// How long a caller waits for what never arrives.
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(200);
@@ -44,7 +45,10 @@ pub(crate) type Way = (Place, Place);
 /// elsewhere.
 pub(crate) struct Network {
     pub(crate) journal: Arc<Journal>,
+    pub(crate) nodes: Nodes,
     cuts: Mutex<Cuts>,
+    /// When each paused process resumes.
+    pauses: Mutex<BTreeMap<Place, Instant>>,
 }
 
 #[derive(Default)]
@@ -55,16 +59,42 @@ struct Cuts {
 }
 
 impl Network {
-    pub(crate) fn new(journal: Arc<Journal>) -> Arc<Self> {
-        Arc::new(Self { journal, cuts: Mutex::default() })
+    pub(crate) fn new(journal: Arc<Journal>, nodes: Nodes) -> Arc<Self> {
+        Arc::new(Self { journal, nodes, cuts: Mutex::default(), pauses: Mutex::default() })
+    }
+
+    fn between_processes(&self, (from, to): Way) -> Way {
+        (self.nodes.process(from), self.nodes.process(to))
     }
 
     fn is_cut(&self, way: Way) -> bool {
-        self.cuts.lock().all.iter().any(|(_, ways)| ways.contains(&way))
+        let way = self.between_processes(way);
+        way.0 != way.1 && self.cuts.lock().all.iter().any(|(_, ways)| ways.contains(&way))
+    }
+
+    /// Holds all messages and direct calls of a process, and their responses, for a while. Its timers keep running.
+    pub(crate) fn pause(&self, place: Place, pause: Duration) {
+        self.pauses.lock().insert(self.nodes.process(place), Instant::now() + pause);
+    }
+
+    fn resumes_at(&self, place: Place) -> Option<Instant> {
+        self.pauses.lock().get(&self.nodes.process(place)).copied().filter(|at| *at > Instant::now())
+    }
+
+    pub(crate) fn is_paused(&self, place: Place) -> bool {
+        self.resumes_at(place).is_some()
+    }
+
+    pub(crate) async fn until_resumed(&self, place: Place) {
+        while let Some(at) = self.resumes_at(place) {
+            sleep_until(at).await;
+        }
     }
 
     /// Passes if something gets through just now, and fails, late, if not.
     pub(crate) async fn pass(&self, from: Place, to: Place) -> Result<(), TransportError> {
+        self.until_resumed(from).await;
+        self.until_resumed(to).await;
         if !self.is_cut((from, to)) {
             return Ok(());
         }
@@ -78,7 +108,7 @@ impl Network {
             let mut cuts = self.cuts.lock();
             cuts.next += 1;
             let number = cuts.next;
-            cuts.all.push((number, ways));
+            cuts.all.push((number, ways.into_iter().map(|way| self.between_processes(way)).collect()));
             number
         };
         let network = self.clone();
@@ -103,6 +133,7 @@ impl Network {
     /// Everybody reaches everybody.
     pub(crate) fn heal_all(&self) {
         self.cuts.lock().all.clear();
+        self.pauses.lock().clear();
         self.journal.note("all partitions are healed");
     }
 }

@@ -26,10 +26,11 @@ use crate::network::{Network, Place};
 use crate::sabotage::Sabotage;
 use crate::storage::SimStorage;
 
-pub(crate) use link::PdLink;
+pub(crate) use link::{PdLink, with_pd_methods};
 use peers::PeerWires;
 use watch::Watch;
 
+pub(crate) const CLUSTER_ID: u64 = 7;
 const MEMBERS: usize = 3;
 const LOST_PROBABILITY: f64 = 0.004;
 /// Before a member that did not open is started again.
@@ -158,7 +159,7 @@ impl Pds {
             balance_tolerance: 2,
             ..ScheduleConfig::default()
         };
-        PdConfig { cluster_id: Some(7), schedule, ..PdConfig::default() }
+        PdConfig { cluster_id: Some(CLUSTER_ID), schedule, ..PdConfig::default() }
     }
 
     /// Starts the process of a machine that has power.
@@ -265,6 +266,7 @@ impl Pds {
     /// Power fails, and comes back after a while.
     pub(crate) fn restart_after(self: &Arc<Self>, index: usize, pause: Duration) {
         let (pds, generation) = (self.clone(), self.crash(index));
+        self.network.nodes.crash_with(Place::Pd(index), pause);
         tokio::spawn(async move {
             tokio::time::sleep(pause).await;
             if pds.hosts[index].state.lock().generation == generation {
@@ -307,6 +309,14 @@ impl Pds {
         });
         if let Some(member) = leader {
             tokio::spawn(async move { member.resign().await });
+        }
+    }
+
+    /// The member on a machine, if it runs.
+    pub(crate) fn member(&self, index: usize) -> Option<Arc<Member>> {
+        match self.hosts.get(index)?.running()? {
+            (Process::Member(member), _) => Some(member),
+            (Process::Alone(_), _) => None,
         }
     }
 

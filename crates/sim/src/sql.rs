@@ -19,7 +19,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::RngExt;
 use rand::rngs::SmallRng;
-use tidewater_proto::StoreConnector;
 use tidewater_session::{
     Database, DatabaseOptions, ResultCache, Session, SessionOptions, StatementResult, TableSplit,
 };
@@ -34,7 +33,7 @@ use crate::incident::Incident;
 use crate::journal::Journal;
 use crate::life::{Death, Life};
 use crate::network::Place;
-use crate::pd::PdLink;
+use crate::nodes::{pd_route, store_route};
 use crate::store::Stores;
 
 pub(crate) use large::LargeRun;
@@ -102,11 +101,17 @@ impl SqlHost {
         if let Some((database, _)) = self.running() {
             database.close().await;
         }
-        self.crash();
+        self.replace(START_PAUSE);
     }
 
-    /// Everything under way is gone; another node starts.
+    /// The whole process crashes.
     pub(crate) fn crash(self: &Arc<Self>) {
+        self.replace(START_PAUSE);
+        self.stores.network.nodes.crash_with(self.place, START_PAUSE);
+    }
+
+    /// Everything under way is gone; another node starts after a pause.
+    pub(crate) fn replace(self: &Arc<Self>, pause: Duration) {
         let database = {
             let mut running = self.running.lock();
             running.death.strike();
@@ -117,7 +122,7 @@ impl SqlHost {
             // The dead process has nothing to say; this ends its tasks.
             tokio::spawn(async move { database.close().await });
         }
-        self.boot(START_PAUSE);
+        self.boot(pause);
     }
 
     fn boot(self: &Arc<Self>, pause: Duration) {
@@ -154,11 +159,11 @@ impl SqlHost {
 
     fn options(&self, life: &Life, runs: u64) -> DatabaseOptions {
         let seed = self.stores.seed ^ ((self.number + 1) << 18) ^ (runs << 26);
-        let pd = PdLink::new(self.stores.pds.clone(), self.place, Some(life.clone()));
+        let pd = pd_route(&self.stores, self.place, life);
         let wire = self.stores.wire(self.place, Some(life.clone()));
         let network = FaultyConnector::new(wire, self.stores.faults.clone(), seed);
         self.traces.lock().push(network.trace());
-        let connector: Arc<dyn StoreConnector> = Arc::new(network);
+        let connector = store_route(&self.stores, self.place, life, Arc::new(network), seed);
         let client = new_client(pd, connector, txn_config(seed), self.stores.shortcuts);
         let caches_all = Features::of_cluster(self.stores.seed).extended;
         DatabaseOptions {
@@ -201,7 +206,7 @@ pub(crate) fn txn_config(seed: u64) -> TxnConfig {
 }
 
 /// What every node is opened with.
-fn options(txn: TxnClient, seed: u64) -> DatabaseOptions {
+pub(crate) fn options(txn: TxnClient, seed: u64) -> DatabaseOptions {
     DatabaseOptions {
         txn: Arc::new(txn),
         clock: Arc::new(SimClock::right()),

@@ -32,7 +32,8 @@ use crate::gate::Gate;
 use crate::life::{Death, Life};
 use crate::log::{LogFlaw, SimLog};
 use crate::network::{Network, Place};
-use crate::pd::{PdLink, Pds};
+use crate::nodes::pd_route;
+use crate::pd::Pds;
 use crate::range_lock;
 use crate::sabotage::{Meddler, RangeMeddler, Sabotage};
 
@@ -41,7 +42,7 @@ pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 /// Replicas that are equal must never be found to differ, whatever happens meanwhile.
 const CONSISTENCY_INTERVAL: Duration = Duration::from_secs(2);
 /// How long clients wait for an answer: a leader that is cut off has none for a write.
-const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
 const REGION_KEYS_MAX: u64 = 40;
 pub(crate) const SQL_REGION_KEYS_MAX: u64 = 400;
 const REOPEN_PAUSE: Duration = Duration::from_millis(50);
@@ -187,7 +188,7 @@ impl Stores {
                 (state.engine.clone(), state.log.clone(), state.spools.clone())
             };
             let config = self.node_config(index, log, spools);
-            let pd = PdLink::new(self.pds.clone(), place, Some(life.clone()));
+            let pd = pd_route(self, place, &life);
             let peers = Arc::new(FaultyConnector::new(
                 self.wire(place, Some(life.clone())),
                 self.faults.clone(),
@@ -240,6 +241,7 @@ impl Stores {
     pub(crate) fn crash_for(self: &Arc<Self>, index: usize, pause: Duration) {
         self.network.journal.note(format_args!("{} loses power for {pause:?}", self.hosts[index].place));
         let (stores, generation) = (self.clone(), self.crash(index));
+        self.network.nodes.crash_with(Place::Store(index), pause);
         tokio::spawn(async move {
             tokio::time::sleep(pause).await;
             stores.start(index, generation).await;
@@ -253,6 +255,7 @@ impl Stores {
         self.network.journal.note(format_args!("{place} is away for {pause:?}"));
         let store_id = self.node(index).map(|node| node.store_id());
         let (stores, generation) = (self.clone(), self.crash(index));
+        self.network.nodes.crash_with(place, pause);
         tokio::spawn(async move {
             tokio::time::sleep(pause).await;
             if store_id.is_some_and(|store_id| !stores.is_counted_on(store_id)) {
@@ -352,7 +355,7 @@ impl State {
 }
 
 impl StoreHost {
-    fn address(&self) -> String {
+    pub(crate) fn address(&self) -> String {
         match self.disks_lost() {
             0 => self.place.to_string(),
             lost => format!("{}-{}", self.place, lost + 1),
@@ -363,11 +366,11 @@ impl StoreHost {
         self.state.lock().disks_lost
     }
 
-    fn mpp(&self) -> Option<Arc<MppStore>> {
+    pub(crate) fn mpp(&self) -> Option<Arc<MppStore>> {
         self.state.lock().running.as_ref()?.mpp.clone()
     }
 
-    fn running(&self) -> Option<(Arc<Node>, Life)> {
+    pub(crate) fn running(&self) -> Option<(Arc<Node>, Life)> {
         let state = self.state.lock();
         let running = state.running.as_ref()?;
         Some((running.node.clone()?, running.life.clone()))

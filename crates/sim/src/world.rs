@@ -27,6 +27,7 @@ use crate::history::{History, Outcome};
 use crate::incident::Incident;
 use crate::journal::Journal;
 use crate::network::{Network, Place};
+use crate::nodes::Nodes;
 use crate::pd::{PdLink, Pds};
 use crate::reader::Reader;
 use crate::sql::SqlHost;
@@ -47,6 +48,8 @@ const SETTLE_MAX: Duration = Duration::from_secs(120);
 
 #[cfg(test)]
 mod disasters;
+#[cfg(test)]
+mod node_tests;
 mod replicas;
 mod sql;
 #[cfg(test)]
@@ -105,14 +108,22 @@ impl World {
             // A single store, which commits without Raft.
             false => 1,
         };
-        Self::with_stores(count, options, shortcuts)
+        let world = Self::with_nodes(count, options, shortcuts, Nodes::of(options));
+        world.join_processes();
+        world
     }
 
+    /// A cluster in which each component is a process.
+    #[cfg(test)]
     fn with_stores(count: usize, options: &Options, shortcuts: Shortcuts) -> Self {
+        Self::with_nodes(count, options, shortcuts, Nodes::default())
+    }
+
+    fn with_nodes(count: usize, options: &Options, shortcuts: Shortcuts, nodes: Nodes) -> Self {
         let mut rng = SmallRng::seed_from_u64(options.seed);
         let is_bad = !options.spared.contains(&Incident::BadNetwork);
         let drawn = faults(&mut rng, options.workload);
-        let network = Network::new(Arc::new(Journal::new(options.tracing)));
+        let network = Network::new(Arc::new(Journal::new(options.tracing)), nodes);
         let pds = Pds::new(options, network.clone(), is_bad);
         let stores =
             Stores::new(count, pds.clone(), if is_bad { drawn } else { no_faults() }, options, shortcuts);
@@ -130,6 +141,31 @@ impl World {
             history,
             incidents: 0,
             follower: OnceLock::new(),
+        }
+    }
+
+    /// Makes the components of each node crash together.
+    fn join_processes(&self) {
+        fn add<T: Send + Sync + 'static>(
+            nodes: &Nodes,
+            (place, host): (Place, &Arc<T>),
+            crash: impl Fn(Arc<T>, Duration) + Send + Sync + 'static,
+        ) {
+            let host = Arc::downgrade(host);
+            nodes.add(place, move |pause| host.upgrade().into_iter().for_each(|host| crash(host, pause)));
+        }
+        let nodes = &self.network.nodes;
+        for index in 0..self.stores.hosts.len() {
+            add(nodes, (Place::Store(index), &self.stores), move |all, pause| all.crash_for(index, pause));
+        }
+        for index in 0..self.pds.count() {
+            add(nodes, (Place::Pd(index), &self.pds), move |all, pause| all.restart_after(index, pause));
+        }
+        for (number, client) in (0..).zip(&self.clients) {
+            add(nodes, (Place::Client(number), client), |client, _| client.crash());
+        }
+        for host in &self.sql_nodes {
+            add(nodes, (host.place, host), |host, pause| host.replace(pause));
         }
     }
 
@@ -199,8 +235,10 @@ impl World {
         let readers = self.readers(options, &are_done);
         let mut rng = SmallRng::seed_from_u64(options.seed ^ 0xbad);
         let calm = rng.random_range(50..600);
+        // A fault of a node hits three components.
+        let spacing = if self.network.nodes.are_colocated { 3 } else { 1 };
         while !workers.is_empty() {
-            sleep(Duration::from_millis(rng.random_range(10..calm))).await;
+            sleep(Duration::from_millis(rng.random_range(10..calm)) * spacing).await;
             match options.workload == Workload::Readers {
                 true => self.befall_leaders(&mut rng, &options.spared),
                 false => self.befall(&mut rng, &options.spared),

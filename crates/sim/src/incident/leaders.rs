@@ -48,9 +48,15 @@ impl World {
         }
     }
 
-    /// Cuts a store that leads something off from all servers, but not from clients.
+    /// Cuts a store that leads something off from all servers, but not from clients. Of a node, only its own
+    /// clients still reach it, and it may lead PD instead of a region.
     fn isolate_leader(&self, rng: &mut SmallRng) {
-        let leads = |index: &usize| self.stores.node(*index).is_some_and(|node| node.region_count() > 0);
+        let leads_pd = |index: usize| {
+            self.network.nodes.are_colocated && self.pds.member(index).is_some_and(|member| member.is_leading())
+        };
+        let leads = |index: &usize| {
+            leads_pd(*index) || self.stores.node(*index).is_some_and(|node| node.region_count() > 0)
+        };
         let leaders: Vec<usize> = (0..self.stores.hosts.len()).filter(leads).collect();
         if leaders.is_empty() {
             return;

@@ -3,11 +3,13 @@
 //! A call goes on like `rpc`'s client: where there are several members it is made again until one of them answers, or
 //! patience is over; but for the founding of the cluster, which is made again only if it certainly was not carried out.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
+use tidewater_pd::PlacementDriver;
 use tidewater_proto::internal::{GenerationRequest, GenerationResponse, VersionRequest, VersionResponse};
 use tidewater_proto::{PdError, PdService, TransportError, pdpb};
 use tokio::time::{Instant, sleep, timeout};
@@ -16,6 +18,7 @@ use super::Pds;
 use super::watch;
 use crate::life::Life;
 use crate::network::{Place, TIMEOUT};
+use crate::nodes::NodeBug;
 use crate::sabotage::Sabotage;
 
 /// How long one member is asked where there are others.
@@ -31,6 +34,14 @@ pub(crate) struct PdLink {
     life: Option<Life>,
     /// The member that led when it was last asked.
     leader: AtomicUsize,
+    own: Option<OwnMember>,
+}
+
+/// The member in the caller's process.
+struct OwnMember {
+    index: usize,
+    /// Its driver when it last had the lease. Only a planted bug uses it.
+    driver: Mutex<Weak<PlacementDriver>>,
 }
 
 /// When a call is made again.
@@ -43,10 +54,36 @@ enum Repeat {
 
 impl PdLink {
     pub(crate) fn new(pds: Arc<Pds>, place: Place, life: Option<Life>) -> Arc<Self> {
-        Arc::new(Self { pds, place, life, leader: AtomicUsize::new(0) })
+        Arc::new(Self { pds, place, life, leader: AtomicUsize::new(0), own: None })
+    }
+
+    /// Calls only the member in the caller's process, without a network and without retries.
+    pub(crate) fn direct(pds: Arc<Pds>, place: Place, life: Life, index: usize) -> Arc<Self> {
+        let own = Some(OwnMember { index, driver: Mutex::default() });
+        Arc::new(Self { pds, place, life: Some(life), leader: AtomicUsize::new(index), own })
+    }
+
+    fn try_own_member(&self, own: &OwnMember) -> Option<pdpb::Timestamp> {
+        let network = &self.pds.network;
+        if self.life.as_ref().is_some_and(Life::is_over) || network.is_paused(self.place) {
+            return None;
+        }
+        let member = self.pds.member(own.index)?;
+        if !network.nodes.has(NodeBug::TimestampWithoutLease) {
+            return member.try_timestamp();
+        }
+        let mut known = own.driver.lock();
+        if let Some(driver) = member.driver() {
+            *known = Arc::downgrade(&driver);
+        }
+        known.upgrade()?.try_timestamp()
     }
 
     async fn travel(&self, from: Place, to: Place) -> Result<(), PdError> {
+        if self.own.is_some() {
+            self.pds.network.until_resumed(self.place).await;
+            return Ok(());
+        }
         let (pause, arrives) = self.pds.draw_travel();
         sleep(pause).await;
         if !arrives {
@@ -100,6 +137,13 @@ impl PdLink {
     where
         F: Future<Output = Result<T, PdError>>,
     {
+        if let Some(own) = &self.own {
+            return self.ask_one(own.index, message, &ask).await.map_err(|(error, _)| match error {
+                // The member has crashed, in a run that spares the caller.
+                PdError::Transport(_) => PdError::LeadershipLost,
+                other => other,
+            });
+        }
         let asked = Instant::now();
         let count = self.pds.count();
         loop {
@@ -148,6 +192,11 @@ macro_rules! forward {
                 }).await
             }
 
+            fn try_timestamp(&self) -> Option<pdpb::Timestamp> {
+                let known = self.pds.watch.highest();
+                Some(self.give_out(known, self.try_own_member(self.own.as_ref()?)?, 1))
+            }
+
             async fn note_generation(&self, request: GenerationRequest) -> Result<GenerationResponse, PdError> {
                 if self.pds.ignores_generations.load(Ordering::Relaxed) {
                     return Ok(GenerationResponse::default());
@@ -168,27 +217,38 @@ macro_rules! forward {
     };
 }
 
-forward! {
-    get_region(request: pdpb::GetRegionRequest) -> pdpb::GetRegionResponse, Repeat::Always;
-    get_prev_region(request: pdpb::GetRegionRequest) -> pdpb::GetRegionResponse, Repeat::Always;
-    get_region_by_id(request: pdpb::GetRegionByIdRequest) -> pdpb::GetRegionResponse, Repeat::Always;
-    scan_regions(request: pdpb::ScanRegionsRequest) -> pdpb::ScanRegionsResponse, Repeat::Always;
-    get_store(request: pdpb::GetStoreRequest) -> pdpb::GetStoreResponse, Repeat::Always;
-    get_all_stores(request: pdpb::GetAllStoresRequest) -> pdpb::GetAllStoresResponse, Repeat::Always;
-    put_store(request: pdpb::PutStoreRequest) -> pdpb::PutStoreResponse, Repeat::Always;
-    store_heartbeat(request: pdpb::StoreHeartbeatRequest) -> pdpb::StoreHeartbeatResponse, Repeat::Always;
-    cluster_version(request: VersionRequest) -> VersionResponse, Repeat::Always;
-    is_bootstrapped() -> bool, Repeat::Always;
-    bootstrap(request: pdpb::BootstrapRequest) -> pdpb::BootstrapResponse, Repeat::IfUndone;
-    alloc_id(count: u32) -> u64, Repeat::Always;
-    region_heartbeat(request: pdpb::RegionHeartbeatRequest) -> pdpb::RegionHeartbeatResponse, Repeat::Always;
-    ask_batch_split(request: pdpb::AskBatchSplitRequest) -> pdpb::AskBatchSplitResponse, Repeat::Always;
-    report_batch_split(request: pdpb::ReportBatchSplitRequest) -> pdpb::ReportBatchSplitResponse, Repeat::Always;
-    set_rule_group(request: pdpb::SetRuleGroupRequest) -> pdpb::SetRuleGroupResponse, Repeat::Always;
-    scatter_region(request: pdpb::ScatterRegionRequest) -> pdpb::ScatterRegionResponse, Repeat::Always;
-    get_operator(request: pdpb::GetOperatorRequest) -> pdpb::GetOperatorResponse, Repeat::Always;
-    get_gc_safe_point(request: pdpb::GetGcSafePointRequest) -> pdpb::GetGcSafePointResponse, Repeat::Always;
-    update_gc_safe_point(request: pdpb::UpdateGcSafePointRequest) -> pdpb::UpdateGcSafePointResponse, Repeat::Always;
-    update_service_gc_safe_point(request: pdpb::UpdateServiceGcSafePointRequest)
-        -> pdpb::UpdateServiceGcSafePointResponse, Repeat::Always;
+/// Passes the methods that every simulated link forwards unchanged to a macro.
+macro_rules! with_pd_methods {
+    ($then:ident) => {
+        $then! {
+            get_region(request: pdpb::GetRegionRequest) -> pdpb::GetRegionResponse, Repeat::Always;
+            get_prev_region(request: pdpb::GetRegionRequest) -> pdpb::GetRegionResponse, Repeat::Always;
+            get_region_by_id(request: pdpb::GetRegionByIdRequest) -> pdpb::GetRegionResponse, Repeat::Always;
+            scan_regions(request: pdpb::ScanRegionsRequest) -> pdpb::ScanRegionsResponse, Repeat::Always;
+            get_store(request: pdpb::GetStoreRequest) -> pdpb::GetStoreResponse, Repeat::Always;
+            get_all_stores(request: pdpb::GetAllStoresRequest) -> pdpb::GetAllStoresResponse, Repeat::Always;
+            put_store(request: pdpb::PutStoreRequest) -> pdpb::PutStoreResponse, Repeat::Always;
+            store_heartbeat(request: pdpb::StoreHeartbeatRequest) -> pdpb::StoreHeartbeatResponse, Repeat::Always;
+            cluster_version(request: VersionRequest) -> VersionResponse, Repeat::Always;
+            is_bootstrapped() -> bool, Repeat::Always;
+            bootstrap(request: pdpb::BootstrapRequest) -> pdpb::BootstrapResponse, Repeat::IfUndone;
+            alloc_id(count: u32) -> u64, Repeat::Always;
+            region_heartbeat(request: pdpb::RegionHeartbeatRequest) -> pdpb::RegionHeartbeatResponse, Repeat::Always;
+            ask_batch_split(request: pdpb::AskBatchSplitRequest) -> pdpb::AskBatchSplitResponse, Repeat::Always;
+            report_batch_split(request: pdpb::ReportBatchSplitRequest)
+                -> pdpb::ReportBatchSplitResponse, Repeat::Always;
+            set_rule_group(request: pdpb::SetRuleGroupRequest) -> pdpb::SetRuleGroupResponse, Repeat::Always;
+            scatter_region(request: pdpb::ScatterRegionRequest) -> pdpb::ScatterRegionResponse, Repeat::Always;
+            get_operator(request: pdpb::GetOperatorRequest) -> pdpb::GetOperatorResponse, Repeat::Always;
+            get_gc_safe_point(request: pdpb::GetGcSafePointRequest) -> pdpb::GetGcSafePointResponse, Repeat::Always;
+            update_gc_safe_point(request: pdpb::UpdateGcSafePointRequest)
+                -> pdpb::UpdateGcSafePointResponse, Repeat::Always;
+            update_service_gc_safe_point(request: pdpb::UpdateServiceGcSafePointRequest)
+                -> pdpb::UpdateServiceGcSafePointResponse, Repeat::Always;
+        }
+    };
 }
+
+pub(crate) use with_pd_methods;
+
+with_pd_methods!(forward);

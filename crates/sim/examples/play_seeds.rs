@@ -13,17 +13,20 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use clap::{Parser, ValueEnum};
+use clap::{Parser, Subcommand, ValueEnum};
 use tidewater_sim::{
-    Failure, Incident, Options, RangeBug, Report, Sabotage, Scenario, ScenarioFailure, Standalone,
-    StandaloneBug, StandaloneFailure, Subject, Topology, Tracing, Workload, run, shrink,
+    Failure, Growth, Incident, Options, RangeBug, Report, Sabotage, Scenario, ScenarioFailure, Standalone,
+    StandaloneBug, StandaloneFailure, Subject, Topology, Tracing, Workload, run, shrink, transaction_costs,
 };
 use tidewater_types::internal::Shortcuts;
 use tokio::time::Instant;
 
 /// Plays seeds of the simulated cluster, and checks what its clients saw.
 #[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
+    #[command(subcommand)]
+    measurement: Option<Measurement>,
     /// A number of seeds, or a range such as `700..900`.
     #[arg(long, default_value = "100", value_parser = parse_seeds)]
     seeds: Range<u64>,
@@ -80,6 +83,38 @@ struct Arguments {
     /// Play all runs, and only list those that fail.
     #[arg(long)]
     keep_going: bool,
+}
+
+/// What is measured, in clusters without faults, instead of playing seeds.
+#[derive(Subcommand)]
+enum Measurement {
+    /// Counts the timestamps, requests, Raft rounds and syncs of transactions.
+    Counts,
+    /// Measures CPU time and messages per transaction as the cluster grows.
+    Growth {
+        /// The sizes of the clusters, with commas.
+        #[arg(long, value_delimiter = ',', default_value = "3,9,27,81")]
+        nodes: Vec<usize>,
+    },
+}
+
+impl Measurement {
+    fn run(&self) -> ExitCode {
+        let report = match self {
+            Self::Counts => transaction_costs(),
+            Self::Growth { nodes } => Growth::measure(nodes).map(|growth| growth.to_string()),
+        };
+        match report {
+            Ok(report) => {
+                print!("{report}");
+                ExitCode::SUCCESS
+            }
+            Err(error) => {
+                eprintln!("{error}");
+                ExitCode::FAILURE
+            }
+        }
+    }
 }
 
 /// What `--trace` prints.
@@ -347,6 +382,9 @@ impl Progress {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
+    if let Some(measurement) = &arguments.measurement {
+        return measurement.run();
+    }
     let runs = arguments.runs();
     if runs.is_empty() {
         eprintln!("no run matches: the range of seeds is empty, or --standalone has no SQL workload");

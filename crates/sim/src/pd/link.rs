@@ -10,7 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tidewater_pd::PlacementDriver;
-use tidewater_proto::internal::{GenerationRequest, GenerationResponse, VersionRequest, VersionResponse};
+use tidewater_proto::internal::{GenerationRequest, GenerationResponse, LoadReport, LoadResponse, VersionRequest, VersionResponse};
 use tidewater_proto::{PdError, PdService, TransportError, pdpb};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -230,6 +230,7 @@ macro_rules! with_pd_methods {
             put_store(request: pdpb::PutStoreRequest) -> pdpb::PutStoreResponse, Repeat::Always;
             store_heartbeat(request: pdpb::StoreHeartbeatRequest) -> pdpb::StoreHeartbeatResponse, Repeat::Always;
             cluster_version(request: VersionRequest) -> VersionResponse, Repeat::Always;
+            report_load(request: LoadReport) -> LoadResponse, Repeat::Always;
             is_bootstrapped() -> bool, Repeat::Always;
             bootstrap(request: pdpb::BootstrapRequest) -> pdpb::BootstrapResponse, Repeat::IfUndone;
             alloc_id(count: u32) -> u64, Repeat::Always;

@@ -100,6 +100,7 @@ impl Running {
             ..TxnConfig::default()
         };
         let client = new_client(pd.clone(), connector.clone(), config.clone(), stores.shortcuts);
+        stores.network.nodes.count_requests(place, &client);
         Self { client, raw: RawClient::new(pd, connector, config).with_atomic_for_cas(), life, death, runs }
     }
 }

@@ -7,18 +7,22 @@ mod direct_store;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tidewater_kv::Node;
+use tidewater_kv::internal::add_load_source;
 use tidewater_proto::{PdService, StoreConnector};
 use tidewater_rpc::internal::{Colocated, LocalConnector, LocalPd, Registration};
+use tidewater_txn::TxnClient;
+use tidewater_txn::internal::{RequestCounts, count_requests};
 use tidewater_types::internal::Shortcut;
 
 use self::direct_store::DirectStore;
 use crate::life::Life;
 use crate::network::Place;
-use crate::pd::{CLUSTER_ID, PdLink};
+use crate::pd::{CLUSTER_ID, PdLink, Pds};
 use crate::store::{CALL_TIMEOUT, Stores};
 use crate::{Incident, Options};
 
@@ -42,6 +46,10 @@ pub(crate) struct Nodes {
     bug: Mutex<Option<NodeBug>>,
     crashes: Mutex<BTreeMap<Place, Crash>>,
     is_crashing: AtomicBool,
+    /// The requests of each node's client since its store last reported them.
+    requests: Mutex<BTreeMap<Place, Arc<RequestCounts>>>,
+    /// The direct prewrites of asynchronous commits that have confirmed shared locks, and range locks.
+    pub(crate) confirmations: [AtomicU64; 2],
 }
 
 impl Nodes {
@@ -66,6 +74,26 @@ impl Nodes {
             Place::Client(number) | Place::Sql(number) if self.are_colocated => Place::Store(number as usize),
             other => other,
         }
+    }
+
+    fn requests(&self, place: Place) -> Option<Arc<RequestCounts>> {
+        self.are_colocated.then(|| self.requests.lock().entry(self.process(place)).or_default().clone())
+    }
+
+    /// Lets a client's requests attract leaders to its node.
+    pub(crate) fn count_requests(&self, place: Place, client: &TxnClient) {
+        if let Some(requests) = self.requests(place) {
+            count_requests(client, requests);
+        }
+    }
+
+    /// Makes the store of a node report those requests to PD.
+    pub(crate) fn report_requests(&self, index: usize, store: &Node, pds: Arc<Pds>) {
+        let Some(requests) = self.requests(Place::Store(index)) else { return };
+        add_load_source(store, move |report| {
+            requests.drain_into(report);
+            report.member_id = pds.member(index).map_or(0, |member| member.id());
+        });
     }
 
     /// Makes a component crash with its node, unless the run spares its kind.
@@ -100,7 +128,9 @@ impl Nodes {
 fn own_node(stores: &Stores, place: Place) -> Option<usize> {
     let nodes = &stores.network.nodes;
     match nodes.process(place) {
-        Place::Store(index) if nodes.are_colocated && stores.shortcuts.has(Shortcut::LocalCalls) => Some(index),
+        Place::Store(index) if nodes.are_colocated && stores.shortcuts.has(Shortcut::LocalCalls) => {
+            Some(index)
+        }
         _ => None,
     }
 }

@@ -165,6 +165,7 @@ impl SqlHost {
         self.traces.lock().push(network.trace());
         let connector = store_route(&self.stores, self.place, life, Arc::new(network), seed);
         let client = new_client(pd, connector, txn_config(seed), self.stores.shortcuts);
+        self.stores.network.nodes.count_requests(self.place, &client);
         let caches_all = Features::of_cluster(self.stores.seed).extended;
         DatabaseOptions {
             clock: self.clock.clone(),

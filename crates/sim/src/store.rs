@@ -203,6 +203,7 @@ impl Stores {
             };
             match opened {
                 Ok(node) => {
+                    self.network.nodes.report_requests(index, &node, self.pds.clone());
                     let mut config = MppConfig::new(self.hosts[index].address());
                     config.shortcuts = self.shortcuts;
                     let mpp = self.columnar.map(|_| MppStore::new(node.clone(), pd, Some(peers), config));

@@ -8,6 +8,7 @@ use futures::future::try_join_all;
 use tidewater_codec::{Key, PhysicalTableId, physical_key};
 use tidewater_kv::internal::{add_load_source, open_node};
 use tidewater_kv::{MemoryEngine, NodeConfig, RaftSettings};
+use tidewater_pd::internal::{SchedulerControl, SchedulerId};
 use tidewater_pd::{Member, MemberConfig, MemoryStorage, PlacementDriver, RegionInfo, ReplicaRole};
 use tidewater_proto::StoreConnector;
 use tidewater_rpc::internal::{Colocated, LocalConnector, LocalPd, Registration};
@@ -133,8 +134,8 @@ impl Cluster {
     /// Keeps regions and leaders where [`Self::place`] puts them.
     pub(super) async fn remove_schedulers(&self) -> Result<(), MeasureError> {
         let driver = self.driver().await;
-        for scheduler in driver.schedulers() {
-            driver.remove_scheduler(scheduler.kind).await.map_err(MeasureError::of)?;
+        for scheduler in SchedulerId::all() {
+            SchedulerControl(&driver).remove(scheduler).await.map_err(MeasureError::of)?;
         }
         Ok(())
     }

@@ -2,8 +2,9 @@ use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
 use tidewater_codec::physical_key::{row_prefix, table_prefix};
+use tidewater_pd::RegionInfo;
 use tidewater_session::Session;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::cluster::{Cluster, table_id};
 use super::transactions::{Kind, create_sysbench_table, execute};
@@ -43,10 +44,16 @@ fn messages_per_transaction_do_not_grow_with_the_cluster() {
     assert!(timestamps(first) > 1.0 && first.median.per_transaction.messages > 4.0, "{growth}");
     for size in &growth.sizes {
         assert!(timestamps(size) < timestamps(first) * 1.2, "{growth}");
-        assert!(size.median.per_transaction.messages < first.median.per_transaction.messages * 1.2, "{growth}");
+        assert!(
+            size.median.per_transaction.messages < first.median.per_transaction.messages * 1.2,
+            "{growth}"
+        );
         // Timestamps are all that the busiest node does for the transactions of others.
         let for_pd = size.pd.per_transaction.messages * size.nodes as f64;
-        assert!(size.busiest.per_transaction.messages < for_pd + size.median.per_transaction.messages, "{growth}");
+        assert!(
+            size.busiest.per_transaction.messages < for_pd + size.median.per_transaction.messages,
+            "{growth}"
+        );
     }
 }
 
@@ -79,7 +86,9 @@ async fn update(sessions: &mut [Session], nodes: &[usize], seconds: u64) -> Resu
         }
         Ok::<_, MeasureError>(())
     });
-    try_join_all(clients).await.map(drop)
+    try_join_all(clients).await?;
+    sleep_until(end).await;
+    Ok(())
 }
 
 /// With all schedulers at their defaults.
@@ -94,24 +103,25 @@ fn leaders_follow_their_clients_and_then_stay() {
         execute(&mut sessions[0], 0, &create_sysbench_table("t")).await?;
         let table = table_id(&mut sessions[0], "t").await?;
         cluster.split([table_prefix(table), row_prefix(table)]).await?;
-        cluster.place(|_| [0, 1, 2]).await;
+        // A manual operator would pin the leaders.
+        let is_replicated = |region: &RegionInfo| region.peers.len() == 3;
+        while !cluster.regions_from(table).await.iter().all(is_replicated) {
+            sleep(Duration::from_secs(1)).await;
+        }
         let regions: Vec<u64> = cluster.regions_from(table).await.iter().map(|region| region.id).collect();
         assert_eq!(regions.len(), 2);
 
-        // The second move has to wait until the first is no longer recent.
         let (_, pd) = leaders(&cluster, &regions).await;
-        let first = if pd == 1 { 2 } else { 1 };
-        for (node, seconds) in [(first, 8), (0, 20)] {
-            update(&mut sessions, &[node], seconds).await?;
+        for node in [if pd == 1 { 2 } else { 1 }, 0] {
+            update(&mut sessions, &[node], 8).await?;
             let (gathered, pd) = leaders(&cluster, &regions).await;
             assert_eq!((gathered.values().map(|(node, _)| *node).collect(), pd), (vec![node; 2], node));
         }
 
         // Equal terms show that no leader has left and returned.
         let gathered = leaders(&cluster, &regions).await;
-        for nodes in [&[0][..], &[0, 1, 2], &[0, 1, 2], &[]] {
+        for nodes in [&[0][..], &[0, 1, 2], &[0, 1, 2], &[0, 1, 2], &[]] {
             update(&mut sessions, nodes, 5).await?;
-            sleep(Duration::from_secs(1)).await;
             assert_eq!(leaders(&cluster, &regions).await, gathered, "with clients on {nodes:?}");
         }
         Ok(())

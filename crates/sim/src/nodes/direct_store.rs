@@ -1,6 +1,7 @@
 //! The store of a node, as a client in the same process calls it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,7 +11,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tidewater_codec::TimeStamp;
 use tidewater_kv::{IsolationLevel, Node, PassableLocks, PointGetter};
-use tidewater_proto::internal::command::{Command, Entry, EntryVisitor, Outcome, Read};
+use tidewater_proto::internal::command::{Command, CommitPath, Entry, EntryVisitor, Outcome, Output, Read};
 use tidewater_proto::internal::{rangelockpb, wire};
 use tidewater_proto::{
     COMMAND_NAMES, Keys, StoreRequest, StoreResponse, StoreService, TransportError, command_index,
@@ -65,7 +66,9 @@ impl DirectStore {
         self.caller.must_live().await;
         let (node, life) = self.running().ok_or(TransportError::Closed)?;
         let what = COMMAND_NAMES[command_index(&request)];
-        network.journal.message(self.way, what, &encode(&request), || format!(" (direct){}", brief(&request)));
+        network
+            .journal
+            .message(self.way, what, &encode(&request), || format!(" (direct){}", brief(&request)));
         let service: Arc<dyn StoreService> = match hosts[self.index].mpp() {
             Some(mpp) => mpp,
             None => node,
@@ -90,7 +93,21 @@ impl StoreService for DirectStore {
 
     fn execute(&self, command: Command) -> BoxFuture<'_, Result<Outcome, TransportError>> {
         let request = wire::encode(command.clone()).0;
-        Box::pin(self.run(request, move |store| async move { store.execute(command).await }))
+        let claims = match &command {
+            Command::Commit(commit) if matches!(commit.path, CommitPath::Async { .. }) => {
+                [!commit.claims.is_empty(), commit.ranges.iter().any(|ranges| !ranges.is_empty())]
+            }
+            _ => [false; 2],
+        };
+        Box::pin(async move {
+            let outcome = self.run(request, move |store| async move { store.execute(command).await }).await;
+            if matches!(&outcome, Ok(Ok(Output::Prewritten(prewritten))) if prewritten.min_commit_ts != 0) {
+                for (count, is_claimed) in self.stores.network.nodes.confirmations.iter().zip(claims) {
+                    count.fetch_add(u64::from(is_claimed), Ordering::Relaxed);
+                }
+            }
+            outcome
+        })
     }
 
     fn range_lock(
@@ -107,7 +124,8 @@ impl StoreService for DirectStore {
 
     fn read_now(&self, read: Read<'_>, visit: &mut EntryVisitor<'_>) -> Option<Duration> {
         let network = &self.stores.network;
-        let (node, _) = self.running().filter(|_| !self.caller.is_over() && !network.is_paused(self.way.0))?;
+        let (node, _) =
+            self.running().filter(|_| !self.caller.is_over() && !network.is_paused(self.way.0))?;
         let key = read.parts.first()?.start();
         let content = [key, &read.ts.to_be_bytes()].concat();
         network.journal.message(self.way, "read", &content, || format!(" (direct) {}", key.escape_ascii()));

@@ -34,6 +34,13 @@ fn no_committed_transaction_has_a_phantom() {
     }
 }
 
+/// The SQL nodes of this seed share their processes with stores.
+#[test]
+fn no_transaction_beside_its_store_has_a_phantom() {
+    let report = play(&short(3, Topology::Replicated));
+    assert!(report.acknowledged > 0 && report.incidents > 0, "{report:?}");
+}
+
 /// Requires a run that has a phantom with the bug, and passes without it. `cause` is the only kind of incident.
 fn find(bug: RangeBug, topology: Topology, cause: Incident) {
     let found = (0..BUG_SEEDS).find_map(|seed| {

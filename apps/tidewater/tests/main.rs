@@ -41,6 +41,7 @@ mod status;
 mod status_port;
 mod taken_away;
 mod telemetry;
+mod tikv_mode;
 mod time_zones;
 mod tpch;
 mod transfers;

@@ -183,7 +183,7 @@ impl Archive {
             if (self.origin.cluster_id, self.origin.keyspace_id) == (origin.cluster_id, origin.keyspace_id) {
                 "other databases or tables"
             } else {
-                "another cluster"
+                "another cluster or keyspace"
             };
         if self.origin == *origin {
             Ok(())

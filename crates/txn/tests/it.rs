@@ -24,6 +24,8 @@ mod large_commits;
 mod large_locks;
 #[path = "it/locking.rs"]
 mod locking;
+#[path = "it/ownership.rs"]
+mod ownership;
 #[path = "it/prepared.rs"]
 mod prepared;
 #[path = "it/range_locks.rs"]

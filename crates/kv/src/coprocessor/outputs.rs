@@ -231,6 +231,8 @@ impl EntryDecoder {
         value: &[u8],
         builders: &mut [ColumnBuilder],
     ) -> Result<(), ScanError> {
+        // In API V2, the mode and the ID of a keyspace precede the table's key.
+        let key = if let [b'x', _, _, _, key @ ..] = key { key } else { key };
         match self {
             EntryDecoder::Row(decoder) => {
                 let handle = match key {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidewater_proto::diagnosticspb::{HeldLock, LockOwner, LockWait, WaitOutcome};
-use tidewater_txn::internal::{Feature, HeldRange, RangeMode, held_ranges};
+use tidewater_txn::internal::{Feature, HeldRange, RangeMode, held_ranges, localize_key};
 use tidewater_types::{Datum, SqlError};
 
 use crate::cells::{optional, sparse, text, unsigned};
@@ -69,7 +69,9 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
 
 /// Returns the current waits, one for each waiter and holder.
 pub(crate) async fn waits(source: &Source) -> Result<Vec<LockWait>, SqlError> {
-    let waits = cluster::reported(source, source.node.services.client.lock_waits().await)?;
+    let client = &source.node.services.client;
+    let mut waits = cluster::reported(source, client.lock_waits().await)?;
+    waits.retain_mut(|(_, wait)| localize_key(client, &mut wait.key));
     Ok(waits.into_iter().map(|(_, wait)| wait).collect())
 }
 

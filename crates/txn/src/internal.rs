@@ -19,8 +19,8 @@ use crate::scan::Direction;
 pub use crate::spill::{MapCursor, Spill, SpillMap, TempSpace};
 pub use crate::store_kind::StoreKind;
 pub use crate::tikv::{
-    ClusterError, Feature, Unsupported, check_owner, check_restored_key, localize_region, open_cluster,
-    owned_ranges, region_bounds, take_ownership,
+    ClusterError, Feature, Unsupported, check_owner, check_restored_key, localize_key, localize_region,
+    open_cluster, owned_ranges, region_bounds, take_ownership,
 };
 use crate::transaction::RangeLocks;
 use crate::{

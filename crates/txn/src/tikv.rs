@@ -1,8 +1,8 @@
 //! Opens a cluster whose stores may be TiKV, and which other applications may share.
 
 mod features;
+mod keyspace_view;
 mod ownership;
-mod regions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use tidewater_types::internal::Shortcuts;
 use tokio::time::{Instant, sleep};
 
 pub use self::features::{Feature, Unsupported};
+pub use self::keyspace_view::{localize_key, localize_region, region_bounds};
 pub use self::ownership::{check_owner, check_restored_key, owned_ranges, take_ownership};
-pub use self::regions::{localize_region, region_bounds};
 use crate::internal::new_client_for;
 use crate::store_kind::{StoreKind, TIKV_VERSION_MIN};
 use crate::{Keyspace, TxnClient, TxnConfig, TxnError};

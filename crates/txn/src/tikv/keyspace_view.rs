@@ -1,4 +1,4 @@
-//! Translates region bounds for callers that ask PD directly, so that they see only their own keyspace.
+//! Translates keys for callers that inspect the whole cluster, so that they see only their own keyspace.
 
 use std::ops::Range;
 
@@ -27,6 +27,16 @@ pub fn localize_region(client: &TxnClient, region: &mut metapb::Region) -> Resul
         (region.start_key, region.end_key) = (encoded(&start), encoded(&end));
     }
     Ok(())
+}
+
+/// Removes the client's keyspace from a key that a store has reported. Returns false for a key of another keyspace.
+pub fn localize_key(client: &TxnClient, key: &mut Bytes) -> bool {
+    let Some(prefix) = client.cluster.key_form.prefix() else {
+        return !(client.cluster.is_tikv() && key.starts_with(b"x"));
+    };
+    let len = key.len();
+    prefix.strip_from(key);
+    key.len() < len
 }
 
 fn encoded(key: &[u8]) -> Bytes {

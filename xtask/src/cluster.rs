@@ -23,3 +23,20 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let program = command::release_program(options.program.as_deref())?;
     command::run(replication::module_command("cluster", &program)?.args(&options.scenarios))
 }
+
+/// `cargo xtask bench cluster`: installs the peers if they are missing, and runs `xtask/cluster/bench`.
+pub fn bench(arguments: &[String]) -> anyhow::Result<()> {
+    let has = |option: &str| arguments.iter().any(|argument| argument.split('=').next() == Some(option));
+    let mut bench = replication::python_module("cluster.bench")?;
+    if !has("--help") && !has("-h") {
+        system::ensure_cluster_bench_packages()?;
+        if !has("--mysqld") {
+            bench.arg("--mysqld").arg(system::ensure_mysql()?);
+        }
+        // Kept clusters go on with the program that they run.
+        if !has("--program") && !has("--attach") {
+            bench.arg("--program").arg(crate::run::build(crate::run::DEFAULT_PROFILE)?);
+        }
+    }
+    command::run(bench.args(arguments))
+}

@@ -86,7 +86,7 @@ enum Task {
     Orders(measure::Options),
     /// Make the TPC-H tables as text files.
     TpchData(measure::Options),
-    /// Run a whole-system benchmark against MariaDB on this machine.
+    /// Run a whole-system benchmark against MariaDB on this machine; `bench cluster` compares clusters.
     Bench(measure::Options),
     /// Build the fastest server: profile-guided, trained on the benchmarks.
     Pgo(measure::Options),
@@ -119,7 +119,10 @@ fn main() -> anyhow::Result<()> {
         Task::FuzzSql(options) => measure::run("fuzz-sql", &options),
         Task::Orders(options) => measure::run("orders", &options),
         Task::TpchData(options) => measure::run("tpch-data", &options),
-        Task::Bench(options) => measure::run("bench", &options),
+        Task::Bench(options) => match options.after("cluster") {
+            Some(arguments) => cluster::bench(arguments),
+            None => measure::run("bench", &options),
+        },
         Task::Pgo(options) => measure::run("pgo", &options),
     }
 }

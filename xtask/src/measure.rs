@@ -15,6 +15,13 @@ pub struct Options {
     options: Vec<String>,
 }
 
+impl Options {
+    /// The options after the first, if that is `name`.
+    pub fn after(&self, name: &str) -> Option<&[String]> {
+        self.options.split_first().filter(|(first, _)| *first == name).map(|(_, rest)| rest)
+    }
+}
+
 /// Builds the measuring program and runs one of its tasks, in the folder where ours was started.
 pub fn run(task: &str, options: &Options) -> anyhow::Result<()> {
     command::run(command::cargo().args(["build", "--package", "xtask-measure"]))?;

@@ -39,6 +39,13 @@ pub fn run_module(module: &str, program: Option<&Path>, arguments: &[String]) ->
 
 /// The command that runs such a package.
 pub fn module_command(module: &str, program: &Path) -> anyhow::Result<Command> {
+    let mut scenario = python_module(module)?;
+    scenario.arg("--program").arg(absolute(program)?);
+    Ok(scenario)
+}
+
+/// The command that runs a Python package of `xtask` with the MySQL driver, without arguments.
+pub fn python_module(module: &str) -> anyhow::Result<Command> {
     let environment = absolute(command::target_dir().join("python-replication"))?;
     let python = environment.join("bin/python");
     if !environment.join("bin/pip").exists() {
@@ -48,6 +55,5 @@ pub fn module_command(module: &str, program: &Path) -> anyhow::Result<Command> {
     command::output(Command::new(&python).args(["-m", "pip", "install", "pymysql[rsa]"]))?;
     let mut scenario = Command::new(python);
     scenario.env("PYTHONPATH", command::workspace_root().join("xtask")).args(["-B", "-m", module]);
-    scenario.arg("--program").arg(absolute(program)?);
     Ok(scenario)
 }

@@ -1,8 +1,13 @@
 //! `cargo xtask run`: from a fresh checkout to a running server.
 
+use std::path::PathBuf;
+
 use clap::Args;
 
 use crate::{command, rocksdb, system};
+
+/// The Cargo profile of the default build.
+pub const DEFAULT_PROFILE: &str = "quick";
 
 /// Where the server listens and keeps its data; the defaults are those of `tidewater serve`.
 #[derive(Args)]
@@ -29,18 +34,7 @@ pub struct Options {
 
 /// Installs what is missing, builds the program and becomes it.
 pub fn run(options: Options) -> anyhow::Result<()> {
-    system::ensure_build_packages()?;
-    let profile = if options.release_build { "release" } else { "quick" };
-    let program = command::target_dir().join(profile).join("tidewater");
-    if !program.exists() {
-        explain_first_build(options.release_build);
-    }
-    let mut build = command::cargo();
-    // A release is built as `cargo build --release` builds it, so that neither makes the other begin again.
-    if !options.release_build {
-        build.envs(rocksdb::environment(None));
-    }
-    command::run(build.args(["build", "--profile", profile, "--package", "tidewater"]))?;
+    let program = build(if options.release_build { "release" } else { DEFAULT_PROFILE })?;
     let mut server = std::process::Command::new(program);
     server.args(["serve", "--data", &options.data, "--host", &options.host]);
     server.args(["--port", &options.port.to_string(), "--status-port", &options.status_port.to_string()]);
@@ -48,6 +42,23 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     // The server takes over this process, so that Ctrl-C and signals reach it and nothing else.
     let error = std::os::unix::process::CommandExt::exec(&mut server);
     Err(anyhow::Error::new(error).context("cannot start the built server"))
+}
+
+/// Installs what is missing, builds the program with a Cargo profile, and returns its path.
+pub fn build(profile: &str) -> anyhow::Result<PathBuf> {
+    system::ensure_build_packages()?;
+    let is_release = profile == "release";
+    let program = command::target_dir().join(profile).join("tidewater");
+    if !program.exists() {
+        explain_first_build(is_release);
+    }
+    let mut build = command::cargo();
+    // A release is built as `cargo build --release` builds it, so that neither makes the other begin again.
+    if !is_release {
+        build.envs(rocksdb::environment(None));
+    }
+    command::run(build.args(["build", "--profile", profile, "--package", "tidewater"]))?;
+    Ok(program)
 }
 
 /// What a first build compiles, in its order: cargo names the packages, but not which of them take long.

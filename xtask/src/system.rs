@@ -52,6 +52,16 @@ pub fn ensure_network_packages() -> anyhow::Result<()> {
     ])
 }
 
+/// Makes sure that Galera and the network tools of `bench cluster` are installed.
+pub fn ensure_cluster_bench_packages() -> anyhow::Result<()> {
+    ensure(BENCH)?;
+    ensure(&[
+        Package { name: "galera-4", present: || Path::new("/usr/lib/galera/libgalera_smm.so").exists() },
+        Package { name: "iproute2", present: || command::exists("ip") },
+        Package { name: "vde-wirefilter", present: || command::exists("wirefilter") },
+    ])
+}
+
 /// Makes sure that PostgreSQL's programs are installed.
 pub fn ensure_postgresql() -> anyhow::Result<()> {
     ensure(&[Package { name: "postgresql", present: || Path::new("/usr/lib/postgresql").exists() }])

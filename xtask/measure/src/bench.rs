@@ -34,7 +34,7 @@ use crate::{command, system};
 /// Which benchmark, and how large.
 #[derive(Args)]
 pub struct Options {
-    /// What to measure.
+    /// What to measure. `cluster`, beside Galera and Group Replication, has its own options; see `cluster --help`.
     what: What,
     /// Seconds for each OLTP workload.
     #[arg(long, default_value_t = 10)]

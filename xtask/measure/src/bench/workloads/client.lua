@@ -36,20 +36,24 @@ int usleep(unsigned int);
 ]]
 
 sysbench.cmdline.options = {
-  port = { "Port of the server on 127.0.0.1", 4000 },
+  hosts = { "Comma-separated addresses of servers, over which the threads are distributed", "127.0.0.1" },
+  port = { "Port of the servers", 4000 },
+  password = { "Password of root", "" },
   database = { "An existing database", "bench" },
   protocol = { "text or prepared", "text" },
   warehouses = { "Size of the TPC-C database", 1 },
+  shrink = { "Divisor of the numbers of TPC-C items and customers: 1, 10 or 100", 1 },
   server_pid = { "Report a cost of this process for each statement; needs one thread", 0 },
   cost = { "cpu (microseconds) or wakeups", "cpu" },
 }
 
 local TYPE_LONGLONG, TYPE_DECIMAL, TYPE_STRING, NO_DATA = 8, 246, 254, 100
 local VALUE_BYTES_MAX, LOAD_ROWS = 16384, 500
--- Deadlock, lock wait timeout and write conflict.
-local RETRIED = { [1213] = true, [1205] = true, [9007] = true }
+-- Deadlock, lock wait timeout, write conflict, and the two errors of a failed certification in Group Replication.
+local RETRIED = { [1213] = true, [1205] = true, [9007] = true, [3101] = true, [1180] = true }
 
 local client, statements, connection = {}, {}, nil
+local commits, retries = 0, 0
 
 local function fail(code, message, sql)
   error(RETRIED[code] and RETRIED or ("error %d: %s, in: %s"):format(code, ffi.string(message), sql:sub(1, 200)), 0)
@@ -87,11 +91,14 @@ end
 
 local function check(statement, status)
   local handle = statement.handle
-  if status ~= 0 then fail(C.mysql_stmt_errno(handle), C.mysql_stmt_error(handle), statement.sql) end
+  if status == 0 then return end
+  -- An error among the rows of a result is recorded only in the connection.
+  if C.mysql_stmt_errno(handle) == 0 then fail(C.mysql_errno(connection), C.mysql_error(connection), statement.sql) end
+  fail(C.mysql_stmt_errno(handle), C.mysql_stmt_error(handle), statement.sql)
 end
 
 local function prepare(statement, count)
-  statement.handle = C.mysql_stmt_init(connection)
+  statement.handle = statement.handle or C.mysql_stmt_init(connection)
   check(statement, C.mysql_stmt_prepare(statement.handle, statement.sql, #statement.sql))
   local width = C.mysql_stmt_field_count(statement.handle)
   statement.inputs, statement.integers = ffi.new("MYSQL_BIND[?]", count), ffi.new("int64_t[?]", count)
@@ -105,7 +112,8 @@ local function prepare(statement, count)
 end
 
 local function send_prepared(statement, values)
-  if not statement.handle then prepare(statement, #values) end
+  -- Galera can report a conflict in response to the preparation, which leaves a handle without inputs.
+  if not statement.inputs then prepare(statement, #values) end
   for at, value in ipairs(values) do
     local input = statement.inputs[at - 1]
     if type(value) == "number" then
@@ -197,10 +205,13 @@ function client.transaction(body)
   repeat
     local is_done, problem = pcall(function()
       client.run("BEGIN")
-      client.run(body() == false and "ROLLBACK" or "COMMIT")
+      local is_kept = body() ~= false
+      client.run(is_kept and "COMMIT" or "ROLLBACK")
+      if is_kept then commits = commits + 1 end
     end)
     if not is_done then
       if problem ~= RETRIED then error(problem, 0) end
+      retries = retries + 1
       client.run("ROLLBACK")
     end
   until is_done
@@ -247,8 +258,11 @@ end
 function thread_init()
   local options = sysbench.opt
   assert(options.protocol == "text" or options.protocol == "prepared", "--protocol must be text or prepared")
+  local hosts = {}
+  for host in options.hosts:gmatch("[^,]+") do hosts[#hosts + 1] = host end
+  local host, password = hosts[(sysbench.tid or 0) % #hosts + 1], options.password
   connection = C.mysql_init(nil)
-  if C.mysql_real_connect(connection, "127.0.0.1", "root", "", options.database, options.port, nil, 0) == nil then
+  if C.mysql_real_connect(connection, host, "root", password, options.database, options.port, nil, 0) == nil then
     fail(C.mysql_errno(connection), C.mysql_error(connection), "connect")
   end
   client.query("SET NAMES utf8mb4")
@@ -263,6 +277,8 @@ end
 
 function thread_done()
   C.mysql_close(connection)
+  -- One write, because the threads finish at the same time.
+  io.write(("commits\t%d\tretries\t%d\n"):format(commits, retries))
   for _, statement in pairs(statements) do
     -- Statements that differ in the length of a list or the number of a column are reported together.
     local name = statement.sql:gsub("%(%?[,?]*%)", "(...)"):gsub("_%d%d", "_xx")

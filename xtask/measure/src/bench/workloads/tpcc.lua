@@ -13,7 +13,7 @@ local function customer_number() return data.skewed(1023, 1, data.CUSTOMERS, 259
 local function find_customer(w, d)
   if random(1, 100) > 60 then return customer_number() end
   local found = run("SELECT c_id FROM customer WHERE c_w_id = ? AND c_d_id = ? AND c_last = ? ORDER BY c_first",
-    w, d, data.last_name(data.skewed(255, 0, 999, 223)))
+    w, d, data.last_name(data.skewed(255, 0, math.min(data.CUSTOMERS, 1000) - 1, 223)))
   return tonumber(found[math.ceil(#found / 2)][1])
 end
 

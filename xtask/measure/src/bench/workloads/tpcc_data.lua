@@ -2,8 +2,11 @@
 
 local client = require("client")
 local random, letters, decimal = sysbench.rand.uniform, client.letters, client.decimal
-local data = { ITEMS = 100000, DISTRICTS = 10, CUSTOMERS = 3000 }
-local DELIVERED = 2100
+local SIZES = { ITEMS = 100000, CUSTOMERS = 3000, DELIVERED = 2100 }
+-- The options are not yet known when this file is loaded.
+local data = setmetatable({ DISTRICTS = 10 }, {
+  __index = function(_, name) return SIZES[name] / sysbench.opt.shrink end,
+})
 
 local function address_columns(prefix)
   return (("#_street_1 VARCHAR(20), #_street_2 VARCHAR(20), #_city VARCHAR(20), #_state CHAR(2), #_zip CHAR(9)")
@@ -55,6 +58,7 @@ local function brand()
 end
 
 local function load_district(w, d)
+  local DELIVERED = data.DELIVERED
   client.load("customer", data.CUSTOMERS, function(c)
     local last = data.last_name(c <= 1000 and c - 1 or data.skewed(255, 0, 999, 157))
     return w, d, c, letters(8, 16), "OE", last, sysbench.rand.string(("#"):rep(16)), client.NOW,
@@ -126,9 +130,9 @@ client.define_check {
   unbalanced("w, d", "SELECT d_w_id w, d_id d, d_ytd x FROM district", "SELECT h_w_id, h_d_id, -h_amount FROM history"),
   unbalanced("w, d, c", CHARGES, "SELECT c_w_id, c_d_id, c_id, c_balance FROM customer",
     "SELECT h_c_w_id, h_c_d_id, h_c_id, h_amount FROM history"),
-  -- Condition 11 holds for the initial population. Each delivery since then is subtracted.
-  unbalanced("w, d", "SELECT o_w_id w, o_d_id d, COUNT(*) - " .. DELIVERED .. " x FROM orders GROUP BY 1, 2",
-    "SELECT no_w_id, no_d_id, -1 FROM new_order", "SELECT c_w_id, c_d_id, -c_delivery_cnt FROM customer"),
+  -- Condition 11 holds for the initial population, with 0.7 delivered orders per customer. Later ones are subtracted.
+  unbalanced("w, d", "SELECT o_w_id w, o_d_id d, COUNT(*) x FROM orders GROUP BY 1, 2",
+    "SELECT no_w_id, no_d_id, -1 FROM new_order", "SELECT c_w_id, c_d_id, -0.7 - c_delivery_cnt FROM customer"),
   unbalanced("w, d, c", CHARGES, "SELECT c_w_id, c_d_id, c_id, c_balance + c_ytd_payment FROM customer"),
 }
 

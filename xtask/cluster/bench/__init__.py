@@ -1,0 +1,1 @@
+"""Compares three Tidewater nodes with three Galera nodes and three members of MySQL Group Replication."""

@@ -94,6 +94,8 @@ mod standalone;
 mod statistics;
 #[path = "session/steps.rs"]
 mod steps;
+#[path = "session/strict.rs"]
+mod strict;
 #[path = "session/system_tables.rs"]
 mod system_tables;
 #[path = "session/table_locks.rs"]

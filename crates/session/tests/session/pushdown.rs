@@ -10,7 +10,7 @@ async fn on_store(target: PushdownTarget, sql: &str) -> String {
     let database = open_with(Regions::One, protocol, None).await;
     let mut session = root(&database);
     let create = "CREATE TABLE t (a INT PRIMARY KEY, b VARCHAR(20), c DECIMAL(10, 2), d DATETIME, \
-                  e ENUM('x', 'y'), f DOUBLE)";
+                  e ENUM('x', 'y'), f DOUBLE, g VARCHAR(20) COLLATE utf8mb4_bin, i INT, s TIMESTAMP)";
     run(&mut session, create).await.expect("creates");
     let Answer::Rows(rows) = run(&mut session, &format!("EXPLAIN {sql}")).await.expect("explains") else {
         panic!("EXPLAIN gives rows");
@@ -25,13 +25,20 @@ async fn on_store(target: PushdownTarget, sql: &str) -> String {
 
 /// (statement, what the store does for us, whether any TiKV does it).
 const CASES: &[(&str, &str, bool)] = &[
-    ("SELECT * FROM t WHERE c > 5 AND b LIKE 'x%'", "Selection", true),
+    ("SELECT * FROM t WHERE c > 5 AND b >= 'x'", "Selection", true),
+    ("SELECT * FROM t WHERE g LIKE '%x'", "Selection", true),
+    ("SELECT SUM(c * (1 - c)), SUM(i * i + 1) FROM t", "Agg", true),
     ("SELECT * FROM t WHERE YEAR(d) = 2020 OR f IS NOT NULL", "Selection", true),
     ("SELECT * FROM t WHERE f IN (1, 2, 3) AND b IN ('x', NULL)", "Selection", true),
     ("SELECT * FROM t WHERE CASE WHEN f > 1 THEN b ELSE 'n' END = 'x'", "Selection", true),
     ("SELECT COUNT(*), SUM(c), AVG(f), MAX(d) FROM t GROUP BY b", "Agg", true),
     ("SELECT * FROM t ORDER BY c * 2 LIMIT 3", "TopN", true),
     ("SELECT * FROM t WHERE b REGEXP 'x.*'", "Selection", false),
+    ("SELECT * FROM t WHERE b LIKE '%x'", "Selection", false),
+    ("SELECT * FROM t WHERE s > '2020-01-01'", "Selection", false),
+    ("SELECT * FROM t WHERE i * i * i > 5", "Selection", false),
+    ("SELECT * FROM t WHERE c / i > 5", "Selection", false),
+    ("SELECT * FROM t WHERE b > 5", "Selection", false),
     ("SELECT * FROM t WHERE e = 'x'", "Selection", false),
     ("SELECT VAR_POP(f) FROM t", "Agg", false),
     ("SELECT COUNT(*) FROM t GROUP BY e", "Agg", false),
@@ -39,7 +46,7 @@ const CASES: &[(&str, &str, bool)] = &[
 ];
 
 #[tokio::test]
-async fn any_tikv_does_what_has_a_number() {
+async fn tikv_evaluates_only_what_cannot_differ() {
     for (sql, step, is_public) in CASES {
         let own = on_store(PushdownTarget::Tidewater, sql).await;
         assert!(own.contains(step), "{sql}\n{own}");

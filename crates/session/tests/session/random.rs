@@ -3,12 +3,13 @@
 
 use std::collections::HashMap;
 
-use tidewater_session::{AnswerEncoding, Parameter, PushdownTarget, Session, StatementResult, StoreProtocol};
+use tidewater_session::{Parameter, Session, StatementResult, StoreProtocol, TableSplit};
 use tidewater_sqlgen::{Case, Connection, Outcome, Pressed, Pressure, Rows, Value, differences};
 use tidewater_types::{Datum, SqlError};
 
 use crate::harness::{Regions, open, open_with, root};
 use crate::nodes::values;
+use crate::strict::Tikv;
 
 /// Cases of a test run; `cargo xtask fuzz-sql` plays more.
 const SEEDS: u64 = 12;
@@ -59,13 +60,12 @@ impl Connection for Client {
 
 #[tokio::test]
 async fn answers_do_not_depend_on_the_plan() {
-    let any_tikv = StoreProtocol { target: PushdownTarget::Tikv, answers: AnswerEncoding::Chunk };
     let mut found = Vec::new();
     let seeds = if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { SEEDS } else { SEEDS / 3 };
     for seed in 0..seeds {
         let own = open_with(Regions::Many, StoreProtocol::default(), None).await;
-        let public = open_with(Regions::One, any_tikv, None).await;
-        let mut clients = [Client::new(root(&own)), Client::new(root(&public))];
+        let public = Tikv::open(TableSplit::Never).await;
+        let mut clients = [Client::new(root(&own)), Client::new(root(&public.database))];
         for difference in differences(&Case::new(seed), &mut clients).await {
             found.push(format!("seed {seed}: {difference}"));
         }

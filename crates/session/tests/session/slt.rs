@@ -1,33 +1,28 @@
-//! Runs every `.slt` file as the default server would, again without shortcuts, and in one of seven other
-//! configurations.
+//! Runs every `.slt` file as the default server would, again without shortcuts, and on a model of TiKV. Five other
+//! configurations each run a seventh of the files.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Record, Runner, TestError, parse_file};
+use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Record, Runner, TestError, parse_with_name};
 use tidewater_embedded::OpenOptions;
 use tidewater_embedded::internal::Setup;
 use tidewater_kv::NodeConfig;
-use tidewater_session::{
-    AnswerEncoding, Database, PushdownTarget, ResultCache, Session, StoreProtocol, TableSplit,
-};
+use tidewater_session::{Database, ResultCache, Session, StoreProtocol, TableSplit};
 use tidewater_types::SqlError;
 use tidewater_types::internal::Shortcuts;
 
 use crate::harness::{Answer, Regions, open_with, root, run};
+use crate::strict::Tikv;
 
-/// The configurations among which the files are divided.
+/// The number of parts into which the files are divided.
 const PARTS: u32 = 7;
 
 /// A query that contains one of these reports the use of a cache. Without shortcuts, its result is not checked.
 const CACHE_REPORTS: [&str; 4] =
     ["last_plan_from_cache", "last_plan_cache_miss", "plan_cache_hits", "table_cache_hits"];
-
-/// Prefixes of file names. TiKV has no columnar replicas or vector indexes, and its responses do not distinguish the
-/// two passes through a repeated hour.
-const NOT_FOR_TIKV: [&str; 4] = ["columnar", "vector_index", "repeated_hour", "cast_at_time_zone"];
 
 struct Client(Session);
 
@@ -82,11 +77,13 @@ fn wanted(path: &Path, share: Share) -> bool {
     let name = path.file_stem().unwrap_or_default().to_string_lossy();
     match (std::env::var("TIDEWATER_SLT"), share) {
         (Ok(filter), _) => name.contains(&filter),
-        (_, Share::Part(part)) if std::env::var_os("TIDEWATER_FULL_TESTS").is_none() => {
-            name.bytes().map(u32::from).sum::<u32>() % PARTS == part
-        }
+        (_, Share::Part(part)) if std::env::var_os("TIDEWATER_FULL_TESTS").is_none() => part_of(path) == part,
         _ => true,
     }
+}
+
+fn part_of(path: &Path) -> u32 {
+    path.file_stem().unwrap_or_default().to_string_lossy().bytes().map(u32::from).sum::<u32>() % PARTS
 }
 
 /// Checks all files of a share, and reports those that fail together.
@@ -111,7 +108,11 @@ async fn run_file(file: &Path, database: &Arc<Database>, label: Option<&str>) ->
         runner.add_label(label);
     }
     let reports_cache = |sql: &str| CACHE_REPORTS.iter().any(|name| sql.to_lowercase().contains(name));
-    for record in parse_file(file)? {
+    // The parser would apply the condition of a `halt` to the next statement.
+    let script = std::fs::read_to_string(file).expect("a SQL file");
+    let script =
+        script.replace("onlyif tikv\nhalt\n", if label == Some("tikv") { "\nhalt\n" } else { "\n\n" });
+    for record in parse_with_name(&script, file.to_string_lossy())? {
         match &record {
             Record::Halt { .. } => break,
             Record::Query { sql, .. } if !has_shortcuts && reports_cache(sql) => {
@@ -154,7 +155,7 @@ enum Keep {
 }
 
 /// Runs files on the memory engine, each in a new database. Returns the hits of the result cache under [`Keep::All`].
-fn check_in_memory(regions: Regions, protocol: StoreProtocol, keep: Keep, share: Share) -> u64 {
+fn check_in_memory(regions: Regions, keep: Keep, share: Share) -> u64 {
     let mut runtime = testkit::runtime::Builder::new_current_thread();
     match regions {
         Regions::Faulty => runtime.enable_time().start_paused(true),
@@ -162,19 +163,13 @@ fn check_in_memory(regions: Regions, protocol: StoreProtocol, keep: Keep, share:
     };
     let mut hits = 0;
     check_files(share, |file| {
-        let name = file.file_stem().unwrap_or_default().to_string_lossy();
-        if NOT_FOR_TIKV.iter().any(|prefix| name.starts_with(prefix))
-            && protocol.target == PushdownTarget::Tikv
-        {
-            return Ok(());
-        }
         let cache = match keep {
             Keep::Usual => None,
             Keep::All => Some(Arc::new(ResultCache::keeping_from(Duration::ZERO))),
         };
         // A runtime of its own ends the file's stores, whose heartbeats would slow all later files.
         let result = runtime.build().expect("a runtime").block_on(async {
-            let database = open_with(regions, protocol, cache.clone()).await;
+            let database = open_with(regions, StoreProtocol::default(), cache.clone()).await;
             let result =
                 run_file(file, &database, (regions == Regions::Faulty).then_some("bad_network")).await;
             database.close().await;
@@ -205,34 +200,40 @@ fn sql_files_pass_with_commits_across_many_regions() {
 
 #[test]
 fn sql_files_give_the_same_answers_in_many_regions() {
-    check_in_memory(Regions::Many, StoreProtocol::default(), Keep::Usual, Share::Part(0));
+    check_in_memory(Regions::Many, Keep::Usual, Share::Part(0));
 }
 
 #[test]
-fn sql_files_give_the_same_answers_when_the_store_is_any_tikv() {
-    let protocol = StoreProtocol { target: PushdownTarget::Tikv, answers: AnswerEncoding::Chunk };
-    check_in_memory(Regions::Many, protocol, Keep::Usual, Share::Part(1));
-}
-
-#[test]
-fn sql_files_give_the_same_answers_row_by_row() {
-    let protocol = StoreProtocol { target: PushdownTarget::Tikv, answers: AnswerEncoding::Datums };
-    check_in_memory(Regions::One, protocol, Keep::Usual, Share::Part(2));
+fn sql_files_give_the_same_answers_on_tikv() {
+    let mut violations = Vec::new();
+    check_files(Share::All, |file| {
+        let split_tables = if part_of(file) < 2 { TableSplit::Tiny } else { TableSplit::Never };
+        let runtime = testkit::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.expect("a runtime").block_on(async {
+            let tikv = Tikv::open(split_tables).await;
+            let result = run_file(file, &tikv.database, Some("tikv")).await;
+            tikv.database.close().await;
+            let found = tikv.take_violations().into_iter().map(|text| format!("{}: {text}", file.display()));
+            violations.extend(found.take(3).inspect(|violation| eprintln!("{violation}")));
+            result
+        })
+    });
+    assert!(violations.is_empty(), "{} requests would fail on TiKV", violations.len());
 }
 
 #[test]
 fn sql_files_give_the_same_answers_when_all_of_them_are_kept() {
-    let hits = check_in_memory(Regions::One, StoreProtocol::default(), Keep::All, Share::Part(3));
+    let hits = check_in_memory(Regions::One, Keep::All, Share::Part(3));
     // A single file need not repeat a query.
     assert!(hits > 0 || std::env::var_os("TIDEWATER_SLT").is_some());
 }
 
 #[test]
 fn sql_files_give_the_same_answers_over_a_bad_network() {
-    check_in_memory(Regions::Faulty, StoreProtocol::default(), Keep::Usual, Share::Part(4));
+    check_in_memory(Regions::Faulty, Keep::Usual, Share::Part(4));
 }
 
 #[test]
 fn sql_files_give_the_same_answers_from_three_stores_by_grpc() {
-    check_in_memory(Regions::Remote, StoreProtocol::default(), Keep::Usual, Share::Part(5));
+    check_in_memory(Regions::Remote, Keep::Usual, Share::Part(5));
 }

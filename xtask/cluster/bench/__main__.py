@@ -29,11 +29,11 @@ PROBE_SECONDS = 0.5
 class Benchmark:
     def __init__(self, lab: Lab, options: argparse.Namespace) -> None:
         self.lab, self.options = lab, options
-        self.workloads = Workloads(lab.sizes, "text" if options.text else "prepared")
+        self.workloads = Workloads(lab.sizes, options.protocol)
         systems = [Tidewater(lab, options.program), Galera(lab), GroupReplication(lab, options.mysqld)]
         self.systems = [system for system in systems if system.name in options.systems]
         timing = {name: getattr(options, name) for name in ("warm_up", "seconds", "turns")}
-        self.report = Report({**asdict(lab.sizes), "protocol": self.workloads.protocol, **timing})
+        self.report = Report({**asdict(lab.sizes), "protocol": options.protocol or "default", **timing})
 
     def set_up(self) -> None:
         self._on_each(self._set_up)

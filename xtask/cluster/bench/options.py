@@ -32,7 +32,7 @@ def parse() -> argparse.Namespace:
     add("--seconds", type=_number(1), default=10, help="length of a run; default: 10")
     add("--warm-up", type=_number(0), default=3, help="seconds before a system's first run of a workload; default: 3")
     add("--turns", type=_number(1), default=3, help="runs, or kills, of each system; default: 3")
-    add("--text", action="store_true", help="send statements as text instead of preparing them")
+    add("--protocol", choices=["text", "prepared"], help="default: prepared for sysbench, text for TPC-C")
     add("--skip-checks", action="store_true", help="do not compare the members' data or check TPC-C's conditions")
     add("--json", type=Path, metavar="FILE", help="write the figures of every run to this file")
     add("--markdown", type=Path, metavar="FILE", help="also write the printed report to this file")

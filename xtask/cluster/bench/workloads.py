@@ -28,7 +28,7 @@ class Outcome:
 @dataclass(frozen=True)
 class Workloads:
     sizes: Sizes
-    protocol: str
+    protocol: str | None
 
     def load(self, member: Member) -> None:
         if "sbtest" in self.sizes.databases:
@@ -76,7 +76,9 @@ class Workloads:
         hosts, port, sizes = ",".join(member.host for member in members), members[0].sql_port, self.sizes
         if workload == TPCC:
             options = ["./tpcc.lua", f"--hosts={hosts}", f"--port={port}", f"--password={PASSWORD}", "--database=tpcc"]
-            options += [f"--warehouses={sizes.warehouses}", f"--shrink={sizes.shrink}", f"--protocol={self.protocol}"]
+            options += [f"--warehouses={sizes.warehouses}", f"--shrink={sizes.shrink}"]
+            # With prepared statements on several nodes, Galera has committed only a part of a transaction.
+            options += [f"--protocol={self.protocol or 'text'}"]
         else:
             options = [workload, f"--mysql-host={hosts}", f"--mysql-port={port}", "--mysql-db=sbtest"]
             options += ["--mysql-user=root", f"--mysql-password={PASSWORD}", f"--mysql-ignore-errors={RETRIED}"]

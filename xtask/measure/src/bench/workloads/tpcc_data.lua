@@ -81,9 +81,9 @@ local function load_district(w, d)
 end
 
 local function load_warehouse(w)
-  client.load("warehouse", 1, function() return w, letters(6, 10), rate(2000), 300000, address() end)
+  client.load("warehouse", 1, function() return w, letters(6, 10), rate(2000), 100 * data.CUSTOMERS, address() end)
   client.load("district", data.DISTRICTS, function(d)
-    return w, d, letters(6, 10), rate(2000), 30000, data.CUSTOMERS + 1, address()
+    return w, d, letters(6, 10), rate(2000), 10 * data.CUSTOMERS, data.CUSTOMERS + 1, address()
   end)
   client.load("stock", data.ITEMS, function(i)
     local districts = {}

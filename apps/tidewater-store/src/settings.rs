@@ -190,12 +190,12 @@ impl Default for Pd {
 
 impl Default for Coprocessor {
     fn default() -> Self {
-        // Larger than in a standalone server, because a cluster commits in one phase only within a region.
+        let config = NodeConfig::default();
         Self {
-            region_max_size: Size::b(384 << 20),
-            region_split_size: Size::b(256 << 20),
-            region_max_keys: 3_840_000,
-            region_split_keys: 2_560_000,
+            region_max_size: Size::b(config.region_bytes_max),
+            region_split_size: Size::b(config.region_bytes_split),
+            region_max_keys: config.region_keys_max,
+            region_split_keys: config.region_keys_split,
         }
     }
 }

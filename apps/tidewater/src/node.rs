@@ -16,8 +16,8 @@ use std::sync::Arc;
 use anyhow::{Context, ensure};
 use futures::FutureExt;
 use tidewater_cluster::internal::{Agent, NodeDirectory, Operator, Profile, TOKEN_LIFETIME, TOKEN_USES};
-use tidewater_daemon::announce;
 use tidewater_daemon::internal::RememberedOptions;
+use tidewater_daemon::{Size, announce};
 use tidewater_disk::{DirectoryLock, create_private_directory};
 use tidewater_pd_server::Settings as PdSettings;
 use tidewater_rpc::Security;
@@ -86,6 +86,10 @@ pub async fn serve(
     let endpoints = directory.pd_endpoints();
     (pd.name, pd.security) = (directory.member_name(), security.clone());
     let mut store = options.caches.store_settings();
+    // Large regions, because a transaction commits in one phase only within a region.
+    let regions = &mut store.coprocessor;
+    (regions.region_max_size, regions.region_split_size) = (Size::b(384 << 20), Size::b(256 << 20));
+    (regions.region_max_keys, regions.region_split_keys) = (3_840_000, 2_560_000);
     store.server.addr = addresses.at(addresses.store);
     store.server.advertise_addr.clone_from(&store.server.addr);
     store.server.status_addr = addresses.at(addresses.store_status);

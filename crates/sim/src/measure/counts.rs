@@ -28,8 +28,8 @@ Totals include the work that follows the acknowledgment. A local call stays with
 In sequence before the acknowledgment: round trips to PD (T), to stores (S) and to a quorum (Q), and syncs (F).
 Milliseconds, if a round trip takes 2 and a sync 1: in timers, in all, and directly after another transaction.
 
-                 timestamps      requests             Raft                 in sequence       milliseconds
-               local remote  local remote  rounds appends notices  syncs   T   S  Q  F  timers  all  next
+                 timestamps      requests             Raft                   in sequence         milliseconds
+               local remote  local remote  rounds appends notices  syncs    T    S    Q    F  timers  all  next
 ";
 
 /// Returns a table of what six kinds of transactions cost, beside their leaders and on another node.
@@ -105,7 +105,7 @@ impl Client<'_> {
             let _ = write!(row, "{:>7}{:>7}", calls.local, calls.remote);
         }
         let _ = write!(row, "{rounds:>8}{appends:>8}{notices:>8}{syncs:>7}");
-        let _ = writeln!(row, "{pd:>4}{store:>4}{raft:>3}{sync:>3}{timers:>8}{all:>5}{next:>6}");
+        let _ = writeln!(row, "{pd:>5}{store:>5}{raft:>5}{sync:>5}{timers:>8}{all:>5}{next:>6}");
         Ok(row)
     }
 

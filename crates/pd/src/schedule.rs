@@ -290,6 +290,9 @@ impl Coordinator {
         gatherer.note(cluster, report, now_micros);
         let round = gatherer.round(&self.context(config, cluster, now_micros), member_id, &mut ids);
         (self.gatherer, self.ids) = (gatherer, ids);
+        for region_id in round.canceled {
+            self.operators.end(region_id, OperatorResult::StoreLost, now_micros);
+        }
         round.operators.into_iter().for_each(|operator| self.operators_insert(Some(operator)));
         // A new leader would forget the regions that wait to be scattered.
         (self.gatherer.take_response(report.store_id), round.next_leader.filter(|_| self.scatterer.is_idle()))

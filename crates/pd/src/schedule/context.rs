@@ -57,7 +57,7 @@ impl<'a> Context<'a> {
 
     /// Whether the region's leader is where its clients need it, so that balance must leave it there.
     pub(crate) fn is_gathered(&self, region_id: u64) -> bool {
-        self.gatherer.holds(region_id, self.now_micros)
+        self.gatherer.holds(self, region_id)
     }
 
     /// Heard of lately, and neither removed nor to be.

@@ -47,6 +47,10 @@ const REGION_CONTEST_MICROS: i64 = SECOND;
 const PD_CONTEST_MICROS: i64 = 10 * SECOND;
 /// PD's leader stays at least this long, and a failed transfer is repeated no sooner.
 const PD_TENURE_MICROS: i64 = 5 * SECOND;
+/// PD's leader waits at most this long for the transfers of regions.
+const PD_DEFERRAL_MICROS: i64 = 2 * SECOND;
+/// A new PD leader holds all regions for this long, while it learns which are in use.
+const LEARNING_MICROS: i64 = 5 * SECOND;
 /// A region stays this long after a move, and twice as long after each further one.
 const REST_MICROS: i64 = 2 * SECOND;
 /// How long a region is held after its last use, and how long its moves are remembered.
@@ -68,6 +72,8 @@ pub(crate) struct Gatherer {
     /// The results of the last round, by store.
     responses: BTreeMap<u64, LoadResponse>,
     pd_candidate: Candidate,
+    /// The candidate, once nothing but the transfers of regions delays it.
+    pd_due: Candidate,
     pd_ordered_micros: i64,
     /// When each store last gave a region away because it was busy.
     spread_micros: BTreeMap<u64, i64>,
@@ -84,6 +90,15 @@ struct Placement {
     spread: Option<spread::Spread>,
 }
 
+/// A region that nodes use.
+struct UsedRegion<'a> {
+    view: View<'a>,
+    leader: u64,
+    usage: &'a RegionUsage,
+    /// The main users that may lead it, with their requests.
+    users: Vec<(u64, f64)>,
+}
+
 /// A store that is preferred to the current one, and since when.
 #[derive(Debug, Default)]
 struct Candidate(Option<(u64, i64)>);
@@ -92,6 +107,8 @@ struct Candidate(Option<(u64, i64)>);
 #[derive(Debug, Default)]
 pub(super) struct Round {
     pub(super) operators: Vec<Operator>,
+    /// Regions whose operators should be canceled.
+    pub(super) canceled: Vec<u64>,
     /// The member that should lead PD.
     pub(super) next_leader: Option<u64>,
 }
@@ -102,8 +119,10 @@ impl Gatherer {
     }
 
     /// Whether other schedulers should leave a region's leader where it is.
-    pub(super) fn holds(&self, region_id: u64, now_micros: i64) -> bool {
-        self.placements.get(&region_id).is_some_and(|placement| placement.is_held(now_micros))
+    pub(super) fn holds(&self, ctx: &Context<'_>, region_id: u64) -> bool {
+        let is_learning = self.round_micros != 0 && ctx.now_micros - ctx.opened_micros < LEARNING_MICROS;
+        is_learning
+            || self.placements.get(&region_id).is_some_and(|placement| placement.is_held(ctx.now_micros))
     }
 
     /// Keeps this scheduler from undoing a manual operator.
@@ -135,81 +154,74 @@ impl Gatherer {
         self.placements.retain(|id, placement| placement.is_held(now) && !self.pins.contains_key(id));
         self.responses.clear();
         let anchor = member_id.and_then(|member_id| self.place_pd(ctx, member_id, &mut round));
-        let limit = ctx.config.leader_moves_max.saturating_mul(LIMIT_FACTOR);
-        let room = limit.saturating_sub(ctx.operators.count(OperatorKind::Leader));
         let overloaded = spread::overloaded_stores(ctx, &self.usage);
-        let mut has_moved_replica = false;
+        self.place_regions(ctx, anchor, &overloaded, ids, &mut round);
+        // One move at a time, so that the next one sees its effect on the target.
+        if round.operators.is_empty() && has_room(ctx, &round) {
+            round.operators.extend(overloaded.into_iter().find_map(|store_id| self.relieve(ctx, store_id)));
+        }
+        let mut running =
+            ctx.operators.of_kind(OperatorKind::Leader).filter(|operator| is_own(operator)).peekable();
+        // A new PD leader would have to learn about these regions again, which delays them by a second or two.
+        if (running.peek().is_some() || !round.operators.is_empty())
+            && self.pd_due.age(now) < PD_DEFERRAL_MICROS
+        {
+            round.next_leader = None;
+        }
+        if round.next_leader.is_some() {
+            self.pd_ordered_micros = now;
+        }
+        // A transfer to a dead store leaves the region without a leader until the next election.
+        let is_lost = |step: &Step| match *step {
+            Step::TransferLeader { to_store, .. } => {
+                self.usage.node(to_store).is_none() || !takes_leaders(ctx, to_store)
+            }
+            _ => false,
+        };
+        round.canceled.extend(
+            running.filter(|operator| operator.rest().iter().any(is_lost)).map(|operator| operator.region_id),
+        );
+        metrics::gauge!("tidewater_pd_gathered_regions").set(self.placements.len() as f64);
+        round
+    }
 
-        for (&id, usage) in self.usage.regions().filter(|(id, _)| !self.pins.contains_key(*id)) {
+    fn place_regions(
+        &mut self,
+        ctx: &Context<'_>,
+        anchor: Option<u64>,
+        overloaded: &[u64],
+        ids: &mut PeerIds,
+        round: &mut Round,
+    ) {
+        let (nodes, now) = (&self.usage, ctx.now_micros);
+        for (&id, usage) in nodes.regions().filter(|(id, _)| !self.pins.contains_key(*id)) {
             let Some(record) = ctx.cluster.regions.by_id(id) else { continue };
-            if !usage.is_used_by_nodes() {
+            let mut users: Vec<_> =
+                usage.main_users().filter(|(store_id, _)| nodes.is_active(*store_id)).collect();
+            if users.is_empty() || !usage.is_used_by_nodes() {
                 continue;
             }
-            let mut ask_for_heartbeat = || {
-                for peer in &record.region.peers {
-                    self.responses.entry(peer.store_id).or_default().wanted_heartbeats.push(id);
-                }
-            };
-            let Some((view, leader)) = ctx.view(id).and_then(|view| Some((view, view.leader_store()?)))
-            else {
-                ask_for_heartbeat();
-                continue;
-            };
-            let users: Vec<_> = usage
-                .main_users()
-                .filter(|(store_id, _)| self.usage.is_active(*store_id) && may_lead(ctx, &view, *store_id))
-                .collect();
+            let view = ctx.view(id).and_then(|view| Some((view, view.leader_store()?)));
+            users.retain(|(store_id, _)| view.is_none_or(|(view, _)| may_lead(ctx, &view, *store_id)));
             if users.is_empty() {
+                self.placements.remove(&id);
                 continue;
             }
             let placement = self.placements.entry(id).or_default();
             placement.used_micros = now;
-            placement.spread.take_if(|spread| !spread.continues(usage, now));
-            let is_contested = self.usage.has_load(leader);
-            let target = preferred(&view, usage, &users, anchor, is_contested).filter(|target| {
-                placement.spread.is_none_or(|spread| spread.origin != *target)
-                    && !spread::would_overload(&self.usage, usage, leader, *target)
-            });
-            let is_due =
-                placement.candidate.lasted(target, now) >= contest(is_contested, REGION_CONTEST_MICROS);
-            if let Some(running) = ctx.operators.get(id) {
-                if [GATHER, spread::REASON, replica::REASON].contains(&running.reason) {
-                    ask_for_heartbeat();
+            let mut wants_heartbeat = true;
+            if let Some((view, leader)) = view {
+                let region = UsedRegion { view, leader, usage, users };
+                wants_heartbeat = placement.advance(ctx, nodes, &region, anchor, ids, round);
+                if !(overloaded.contains(&leader) && spread::is_worthwhile(usage, leader)) {
+                    self.responses.entry(leader).or_default().unsplit_regions.push(id);
                 }
-            } else if ctx.operators.is_busy(id) || placement.is_resting(now) {
-                // Another region is being merged into it, or it has just moved.
-            } else if let Some(target) = target {
-                // The heartbeat fetches the command, or shows that the target has caught up.
-                ask_for_heartbeat();
-                let is_ready = view.peer_on(target).is_some_and(|peer| view.is_caught_up(peer));
-                if is_due && is_ready && round.operators.len() < room {
-                    round.operators.extend(builder::leader_to(
-                        ctx,
-                        &view,
-                        OperatorKind::Leader,
-                        GATHER,
-                        target,
-                    ));
-                    placement.note_move("clients", now);
-                }
-            } else if !has_moved_replica
-                && let Some(operator) = replica::bring(ctx, &view, usage, &users, ids)
-            {
-                ask_for_heartbeat();
-                round.operators.push(operator);
-                placement.note_move("replica", now);
-                has_moved_replica = true;
             }
-            if !(overloaded.contains(&leader) && spread::is_worthwhile(usage, leader)) {
-                self.responses.entry(leader).or_default().unsplit_regions.push(id);
+            // All peers are asked, because the record of the leader may be stale.
+            for peer in record.region.peers.iter().filter(|_| wants_heartbeat) {
+                self.responses.entry(peer.store_id).or_default().wanted_heartbeats.push(id);
             }
         }
-        // One move at a time, so that the next one sees its effect on the target.
-        if round.operators.is_empty() && room > 0 {
-            round.operators.extend(overloaded.into_iter().find_map(|store_id| self.relieve(ctx, store_id)));
-        }
-        metrics::gauge!("tidewater_pd_gathered_regions").set(self.placements.len() as f64);
-        round
     }
 
     /// Decides where PD's leader belongs, and returns the anchor. There is none while that is in dispute.
@@ -226,19 +238,17 @@ impl Gatherer {
             .max_by(|(_, one), (_, other)| one.timestamps.total_cmp(&other.timestamps))
             .filter(|(_, node)| node.timestamps >= own * PD_FACTOR + MARGIN);
         let lasted = self.pd_candidate.lasted(best.map(|(store_id, _)| store_id), now);
-        let Some((store_id, node)) = best else { return current };
         // A new leader would forget the manual operators, and where they have put leaders.
-        if !self.pins.is_empty() || ctx.operators.count(OperatorKind::Admin) > 0 {
-            return current;
-        }
-        if lasted >= contest(is_contested, PD_CONTEST_MICROS)
-            && now - ctx.opened_micros.max(self.pd_ordered_micros) >= PD_TENURE_MICROS
-            && ctx.config.leader_moves_max > 0
-        {
-            self.pd_ordered_micros = now;
-            round.next_leader = Some(node.member_id);
-        }
-        (!is_contested).then_some(store_id)
+        let is_free = self.pins.is_empty() && ctx.operators.count(OperatorKind::Admin) == 0;
+        let best = best.filter(|_| is_free && ctx.config.leader_moves_max > 0);
+        let due = best.filter(|(store_id, _)| {
+            lasted >= contest(is_contested, PD_CONTEST_MICROS)
+                && now - ctx.opened_micros.max(self.pd_ordered_micros) >= PD_TENURE_MICROS
+                && self.usage.is_responsive(*store_id, now)
+        });
+        self.pd_due.lasted(due.map(|(store_id, _)| store_id), now);
+        round.next_leader = due.map(|(_, node)| node.member_id);
+        best.map_or(current, |(store_id, _)| (!is_contested).then_some(store_id))
     }
 
     /// Moves one leader off a busy store.
@@ -264,6 +274,44 @@ impl Gatherer {
 }
 
 impl Placement {
+    /// Starts the region's next move if one is due. Returns whether the region should send a heartbeat.
+    fn advance(
+        &mut self,
+        ctx: &Context<'_>,
+        nodes: &Usage,
+        region: &UsedRegion<'_>,
+        anchor: Option<u64>,
+        ids: &mut PeerIds,
+        round: &mut Round,
+    ) -> bool {
+        let (&UsedRegion { view, leader, usage, .. }, now) = (region, ctx.now_micros);
+        self.spread.take_if(|spread| !spread.continues(usage, now));
+        let is_contested = nodes.has_load(leader);
+        let target = preferred(region, anchor, is_contested).filter(|target| {
+            self.spread.is_none_or(|spread| spread.origin != *target)
+                && !spread::would_overload(nodes, usage, leader, *target)
+        });
+        let is_due = self.candidate.lasted(target, now) >= contest(is_contested, REGION_CONTEST_MICROS);
+        let id = view.region().id;
+        if ctx.operators.is_busy(id) || self.is_resting(now) {
+            return ctx.operators.get(id).is_some_and(is_own);
+        }
+        let (reason, operator) = match target {
+            // The last heartbeat may be old.
+            Some(target) if !view.peer_on(target).is_some_and(|peer| view.is_caught_up(peer)) => return true,
+            Some(target) if is_due && nodes.is_responsive(target, now) && has_room(ctx, round) => {
+                ("clients", builder::leader_to(ctx, &view, OperatorKind::Leader, GATHER, target))
+            }
+            // The limits on snapshots do not count the operators of this round.
+            None if round.operators.is_empty() => ("replica", replica::bring(ctx, region, ids)),
+            _ => return false,
+        };
+        let Some(operator) = operator else { return false };
+        round.operators.push(operator);
+        self.note_move(reason, now);
+        true
+    }
+
     fn is_held(&self, now_micros: i64) -> bool {
         now_micros - self.used_micros < HOLD_MICROS
     }
@@ -286,6 +334,10 @@ impl Placement {
 }
 
 impl Candidate {
+    fn age(&self, now_micros: i64) -> i64 {
+        self.0.map_or(0, |(_, since)| now_micros - since)
+    }
+
     /// Records the current preference and returns how long it has been the same.
     fn lasted(&mut self, store_id: Option<u64>, now_micros: i64) -> i64 {
         let since =
@@ -299,15 +351,18 @@ fn contest(is_contested: bool, micros: i64) -> i64 {
     if is_contested { micros } else { 0 }
 }
 
-/// The voter that should lead instead of the current leader. `users` may all lead, and have their requests.
-fn preferred(
-    view: &View<'_>,
-    usage: &RegionUsage,
-    users: &[(u64, f64)],
-    anchor: Option<u64>,
-    is_contested: bool,
-) -> Option<u64> {
-    let leader = view.leader_store()?;
+fn is_own(operator: &Operator) -> bool {
+    [GATHER, spread::REASON, replica::REASON].contains(&operator.reason)
+}
+
+fn has_room(ctx: &Context<'_>, round: &Round) -> bool {
+    ctx.operators.count(OperatorKind::Leader) + round.operators.len()
+        < ctx.config.leader_moves_max.saturating_mul(LIMIT_FACTOR)
+}
+
+/// The voter that should lead instead of the current leader.
+fn preferred(region: &UsedRegion<'_>, anchor: Option<u64>, is_contested: bool) -> Option<u64> {
+    let &UsedRegion { view, leader, usage, ref users } = region;
     let voters =
         || users.iter().copied().filter(|(store_id, _)| view.peer_on(*store_id).is_some_and(is_voter));
     let (best, most) = voters().max_by(|(_, one), (_, other)| one.total_cmp(other))?;

@@ -24,7 +24,7 @@ const LIMIT: u64 = 1_000;
 struct Demand {
     node: u64,
     region: u64,
-    /// Requests per second to a remote leader. A local one serves three times as many, unless they are scans.
+    /// Requests per second if all leaders are remote. Local ones make all but scans up to three times as fast.
     rate: u64,
     /// The keys that each request scans.
     keys: u64,
@@ -106,8 +106,8 @@ impl Model {
         let mut reports: BTreeMap<u64, LoadReport> = BTreeMap::new();
         for &store_id in self.fake.stores.keys() {
             // Background jobs, and now and then a burst of them.
-            let requests =
-                if self.half_seconds % 50 == 10 + store_id { 500 } else { self.fake.dice.below(8) };
+            let is_burst = self.demands.is_empty() && self.half_seconds % 50 == 10 + store_id;
+            let requests = if is_burst { 500 } else { self.fake.dice.below(8) };
             let report = LoadReport {
                 store_id,
                 member_id: if store_id <= 3 { store_id } else { 0 },
@@ -121,7 +121,7 @@ impl Model {
         let mut micros: BTreeMap<u64, u64> = BTreeMap::new();
         for Demand { node, region: region_id, rate, keys } in self.demands.clone() {
             let leader = self.fake.regions[&region_id].leader;
-            let mean = rate * if leader == node && keys == 0 { 3 } else { 1 } / 2;
+            let mean = rate * if keys == 0 { self.speed_percent(node) } else { 100 } / 200;
             let requests = mean / 2 + self.fake.dice.below(mean + 1);
             let message = if leader == node { 0 } else { 25 };
             *micros.entry(node).or_default() += requests * (20 + message);
@@ -140,7 +140,15 @@ impl Model {
             let [used, spare, limit] = [used, LIMIT.saturating_sub(taken), LIMIT].map(|value| value as u32);
             report.cpu = Some(CpuLoad { used, spare, limit });
         }
-        reports.into_values().collect()
+        reports.into_values().filter(|report| self.fake.is_alive(report.store_id)).collect()
+    }
+
+    /// Clients keep their mix of requests, so remote leaders slow all of them down.
+    fn speed_percent(&self, node: u64) -> u64 {
+        let own = || self.demands.iter().filter(|demand| demand.node == node);
+        let cost = |demand: &Demand| if self.fake.regions[&demand.region].leader == node { 1 } else { 3 };
+        300 * own().map(|demand| demand.rate).sum::<u64>()
+            / own().map(|demand| demand.rate * cost(demand)).sum::<u64>()
     }
 
     fn deliver(&mut self, report: &LoadReport) {
@@ -195,7 +203,6 @@ fn even_load_gathers_on_one_node_and_never_moves_again() {
             model.run(seed % 4);
         }
         model.run(60);
-        // Where local calls are faster, the nodes that got regions first keep using them most.
         assert_eq!(model.leaders(REGIONS), [model.pd_node].into(), "seed {seed}");
         model.assert_still(300, format_args!("seed {seed}"));
     }
@@ -278,6 +285,25 @@ fn a_stopping_node_attracts_nothing() {
     model.stopping.insert(2);
     model.load(2, REGIONS, 100, 0);
     model.assert_still(30, "node 2 is stopping");
+}
+
+#[test]
+fn leaders_do_not_return_to_a_node_that_has_just_died() {
+    let mut model = Model::of_three(0);
+    model.load(2, REGIONS, 100, 0);
+    model.run(30);
+    // PD survives, and still knows the node as the main user.
+    model.fake.kill(2);
+    model.fake.clock.advance_micros(1_000_000);
+    model.pd_node = 1;
+    let orders = model.fake.trace.len();
+    // The new leaders have not noticed yet that their peer is down.
+    model.fake.revive(2);
+    model.fake.regions.values_mut().for_each(|region| (region.leader, region.term) = (3, region.term + 1));
+    REGIONS.for_each(|id| model.fake.fetch_order(id));
+    model.fake.kill(2);
+    model.run(3);
+    assert_eq!((model.fake.trace.len(), model.fake.pd.operators(), model.pd_moves), (orders, Vec::new(), 1));
 }
 
 #[test]

@@ -95,6 +95,7 @@ pub(super) fn choose<'a>(
         let (_, target) = view
             .voters()
             .filter(|peer| view.is_caught_up(peer) && may_lead(ctx, &view, peer.store_id))
+            .filter(|peer| usage.is_responsive(peer.store_id, ctx.now_micros))
             .filter_map(|peer| Some((spare(usage, peer.store_id)?, peer.store_id)))
             .filter(|(spare, target)| is_settled(*target) && used * share <= f64::from(*spare) * TARGET_FILL)
             .max()?;

@@ -14,6 +14,8 @@ const NODE_RATE_MIN: i64 = 40;
 const ACTIVE_REPORTS: u32 = 2;
 /// A node without load for this long loses its counts, and one without a report is not considered at all.
 const IDLE_MICROS: i64 = 2 * SECOND;
+/// A node whose last report is older may be dead. This is less than an election takes.
+const RESPONSIVE_MICROS: i64 = 3 * SECOND / 4;
 /// The memory of the counts that choose a node. It is long, so that chance cannot outweigh even load.
 const COUNT_SECONDS: f64 = 30.0;
 /// The memory of the rates that estimate CPU time.
@@ -128,6 +130,10 @@ impl Usage {
 
     pub(super) fn regions(&self) -> impl Iterator<Item = (&u64, &RegionUsage)> {
         self.regions.iter()
+    }
+
+    pub(super) fn is_responsive(&self, store_id: u64, now_micros: i64) -> bool {
+        self.node(store_id).is_some_and(|node| now_micros - node.reported_micros <= RESPONSIVE_MICROS)
     }
 
     /// Whether a node has had any load lately, which protects its leaders.

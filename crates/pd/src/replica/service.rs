@@ -20,10 +20,10 @@ const LEASE_PATIENCE: Duration = Duration::from_secs(1);
 const LEASE_LOOK: Duration = Duration::from_millis(2);
 
 impl Member {
-    /// Whether this member leads the given cluster. It may have lost its lease: each request checks that.
+    /// Whether this member leads the given cluster, and has the lease.
     #[doc(hidden)]
     pub fn leads_cluster(&self, cluster_id: u64) -> bool {
-        self.current().is_some_and(|session| session.driver.cluster_id() == cluster_id)
+        self.leading().is_some_and(|session| session.driver.cluster_id() == cluster_id)
     }
 
     /// The session that may answer.

@@ -136,6 +136,7 @@ class Lab:
             cleanup.callback(lab._kill_servers)
             (root / "lab.json").write_text(json.dumps({"hosts": list(map(asdict, hosts)), "sizes": asdict(sizes)}))
             Process(root / "owner").adopt(os.getpid())
+            cleanup.callback((root / "owner").unlink)
             yield lab
 
     @staticmethod

@@ -45,7 +45,8 @@ fn succeed(arguments: &[&str]) {
 
 async fn start_sql(arguments: &[&str]) -> (Part, Conn) {
     let port = free_port();
-    let part = Part::start("sql", &[&["sql", "--status", "0", "-P", &port.to_string()], arguments].concat());
+    let part =
+        Part::start("sql", &[&["sql", "--status", "0", "-P", &port.to_string()][..], arguments].concat());
     (part, accepted(&root_at(port)).await)
 }
 
@@ -67,7 +68,8 @@ async fn complaint(conn: &mut Conn, statements: &str) -> String {
 async fn a_keyspace_beside_tidb_has_a_database_without_the_refused_features() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
-    let (address, store) = (&*free_address().0, free_address().0);
+    let (pd_address, store) = (free_address().0, free_address().0);
+    let address = pd_address.as_str();
     let _pd =
         Part::start("pd", &["pd", "--client-urls", &format!("http://{address}"), "--data-dir", &path("pd")]);
     let place = ["store", "--addr", &store, "--status-addr", "127.0.0.1:0", "--data-dir", &path("store")];
@@ -76,7 +78,7 @@ async fn a_keyspace_beside_tidb_has_a_database_without_the_refused_features() {
     let connector = Arc::new(GrpcConnector::new(ChannelOptions::default()));
     let outside = TxnClient::new(pd.clone(), connector.clone(), TxnConfig::default());
     let refused_sql = |more: &[&str]| {
-        refused_with(&[&["sql", "--path", address, "-P", "0", "--status", "0"], more].concat())
+        refused_with(&[&["sql", "--path", address, "-P", "0", "--status", "0"][..], more].concat())
     };
     let contains = |said: String, part: &str| assert!(said.contains(part), "no {part:?} in: {said}");
 

@@ -37,7 +37,7 @@ def main() -> None:
         if name == "slt":
             slt.run_files(programs, options.files, options.jobs)
         else:
-            with Cluster(programs) as cluster:
+            with Cluster(programs, pd_count=3 if name == "kill" else 1) as cluster:
                 SCENARIOS[name](cluster)
         print(f"  passed in {time.monotonic() - started:.0f} s", flush=True)
 

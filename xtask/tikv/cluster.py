@@ -1,4 +1,4 @@
-"""One PD member, one store and SQL nodes, on loopback ports."""
+"""PD, one store and SQL nodes, on loopback ports."""
 
 import json
 import re
@@ -11,10 +11,13 @@ from typing import Any
 
 from upgrade.nodes import HOST, Lab, Node
 
-# A single member need not wait the default three seconds for its election.
-PD_CONFIGURATION = """
+# A single member need not wait three seconds for its election, or lose its lease on a busy machine.
+SINGLE_PD_CONFIGURATION = """
 tick-interval = "100ms"
 election-interval = "500ms"
+lease = 30
+"""
+PD_CONFIGURATION = """
 [replication]
 max-replicas = 1
 [dashboard]
@@ -75,7 +78,7 @@ class Service(Node):
     """PD or the store. These programs have no subcommand and no `/health` page of Tidewater's kind."""
 
     def __init__(self, log: Path, options: list[str], port: int, probe: Callable[[], object]) -> None:
-        super().__init__(log.stem, log, options, port)
+        super().__init__(log.stem.partition("-")[0], log, options, port)
         self.probe = probe
 
     def spawn(self, program: Path) -> None:
@@ -91,56 +94,67 @@ class Service(Node):
 
 
 class Cluster(Lab):
-    def __init__(self, programs: Programs) -> None:
+    def __init__(self, programs: Programs, pd_count: int = 1) -> None:
         super().__init__(first_port=0)
         self.programs = programs
-        self.pd = self._add_pd()
+        peer_urls = {f"pd-{number}": f"http://{HOST}:{self._port()}" for number in range(1, pd_count + 1)}
+        self.pds = [self._add_pd(name, peer_urls) for name in peer_urls]
         self.store = self._add_store()
 
     def __enter__(self) -> "Cluster":
         try:
-            self.start(self.pd, self.store)
+            self.start(*self.pds, self.store)
         except BaseException as failure:
             self.__exit__(failure)
             raise
         return self
 
     def start(self, *nodes: Node) -> None:
-        """Starts the nodes one after another."""
-        for node in nodes:
-            node.restart({"pd": self.programs.pd, "store": self.programs.store}.get(node.kind, self.programs.tidewater))
+        """Nodes of a kind start at once: PD needs a majority, and SQL nodes compete to initialize the database."""
+        for kind, program in {
+            "pd": self.programs.pd,
+            "store": self.programs.store,
+            "sql": self.programs.tidewater,
+        }.items():
+            group = [node for node in nodes if node.kind == kind]
+            for node in group:
+                node.spawn(program)
+            for node in group:
+                node.await_ready()
 
     def start_sql(self, count: int) -> list[Node]:
-        """Starts SQL nodes at the same time, so that they compete to initialize the database."""
         nodes = [self.add_sql() for _ in range(count)]
-        for node in nodes:
-            node.spawn(self.programs.tidewater)
-        for node in nodes:
-            node.await_ready()
+        self.start(*nodes)
         return nodes
 
     def ask_pd(self, path: str) -> Any:
-        return json.loads(read_page(self.pd.status_port, f"pd/api/v1/{path}"))
+        return json.loads(read_page(self.pds[0].status_port, f"pd/api/v1/{path}"))
 
-    def _add_pd(self) -> Service:
-        port, configuration = self._port(), self.root / "pd.toml"
-        self.pd_addresses = [f"{HOST}:{port}"]
-        configuration.write_text(PD_CONFIGURATION)
-        options = ["--name=pd", f"--data-dir={self.root / 'pd'}", f"--config={configuration}"]
-        options += [f"--client-urls=http://{HOST}:{port}", f"--peer-urls=http://{HOST}:{self._port()}"]
-        # Only a leader serves this page.
-        return self._add_service("pd", options, port, lambda: self.ask_pd("cluster/status"))
+    def pd_leader(self) -> Node:
+        name = self.ask_pd("leader")["name"]
+        return next(member for member in self.pds if member.name == name)
+
+    def _add_pd(self, name: str, peer_urls: dict[str, str]) -> Service:
+        port, configuration = self._port(), self.root / f"{name}.toml"
+        self.pd_addresses.append(f"{HOST}:{port}")
+        configuration.write_text((SINGLE_PD_CONFIGURATION if len(peer_urls) == 1 else "") + PD_CONFIGURATION)
+        options = [f"--name={name}", f"--data-dir={self.root / name}", f"--config={configuration}"]
+        options += [f"--client-urls=http://{HOST}:{port}", f"--peer-urls={peer_urls[name]}"]
+        options.append("--initial-cluster=" + ",".join(map("=".join, peer_urls.items())))
+        # This page requires a leader.
+        return self._add_service(name, options, port, lambda: read_page(port, "pd/api/v1/cluster/status"))
 
     def _add_store(self) -> Service:
         port, data = self._port(), self.root / "store"
         data.mkdir()
         options = [f"--addr={HOST}:{port}", f"--data-dir={data}"]
         if self.programs.is_unistore:
+            # It learns the other members from this one.
             options.append(f"--pd={self.pd_addresses[0]}")
         else:
             configuration = self.root / "tikv.toml"
             configuration.write_text(TIKV_CONFIGURATION)
-            options += [f"--pd-endpoints={self.pd_addresses[0]}", f"--config={configuration}"]
+            options += [f"--pd-endpoints={','.join(self.pd_addresses)}", f"--config={configuration}"]
             options.append(f"--status-addr={HOST}:{self._port()}")
         return self._add_service("store", options, port, lambda: socket.create_connection((HOST, port), 5).close())
 

@@ -38,7 +38,7 @@ class Keys:
 
     def timestamp(self) -> int:
         header = encode({1: self.cluster.ask_pd("cluster")["id"]})
-        parts = decode(call(self.cluster.pd.status_port, "/pdpb.PD/Tso", {1: header, 2: 1})[3][0])
+        parts = decode(call(self.cluster.pd_leader().status_port, "/pdpb.PD/Tso", {1: header, 2: 1})[3][0])
         return int(parts[1][0] << LOGICAL_BITS | sum(parts[2]))
 
     def safe_point(self) -> int:

@@ -53,7 +53,7 @@ def refusal(cluster: Cluster) -> None:
 
 
 def kill(cluster: Cluster) -> None:
-    """Kills each process in turn, and then all at once. The bank checks its invariants and acknowledged commits."""
+    """Kills each SQL node, PD's leader, all of PD, the store, and everything, under the checked load."""
     nodes = cluster.start_sql(2)
     for node in nodes:
         assert error_code(node, "CREATE PLACEMENT POLICY p FOLLOWERS = 1") == 1235, "TiKV was not recognized"
@@ -64,7 +64,14 @@ def kill(cluster: Cluster) -> None:
             # The other node must resolve the locks that were left behind.
             bank.await_progress()
             cluster.start(node)
-        for victims in ([cluster.pd], [cluster.store], [cluster.pd, cluster.store, *nodes]):
+        for _ in range(2):
+            leader = cluster.pd_leader()
+            leader.kill()
+            time.sleep(OUTAGE_SECONDS)
+            bank.await_progress()
+            cluster.start(leader)
+        outages: list[list[Node]] = [[*cluster.pds], [cluster.store], cluster.nodes]
+        for victims in outages:
             bank.await_progress()
             for victim in victims:
                 victim.kill()

@@ -122,11 +122,11 @@ struct Pipeline<'s> {
 }
 
 /// Sends the requests, and returns their results in order up to the first failure.
-pub(crate) fn run(
-    link: &Link,
+pub(crate) fn run<'s>(
+    link: &'s Link,
     input: BoxStream<'static, Request>,
     option: RPCOption,
-) -> BoxStream<'_, Progress> {
+) -> BoxStream<'s, Progress> {
     let pipeline = Pipeline {
         link,
         option,

@@ -17,7 +17,8 @@ const DECIMAL_SCALE_MAX: i32 = 30;
 
 /// Whether TiKV evaluates the expression as we do. Parameters and outer columns count as the constants they will be.
 pub fn is_public(expr: &Expr) -> bool {
-    has_form(expr) && is_exact(expr)
+    // The expression may be a key for sorting or grouping.
+    has_form(expr) && is_exact(expr) && has_our_order(expr, expr.field_type_ref().collation)
 }
 
 /// Whether TiKV evaluates the aggregate's partial part as we do.
@@ -28,8 +29,15 @@ pub fn is_public_aggregate(call: &AggregateCall) -> bool {
         && match (call.function, call.args[0].field_type_ref().eval_type()) {
             (F::Sum | F::Avg, arg) => matches!(arg, EvalType::Int | EvalType::Real | EvalType::Decimal),
             (F::BitAnd | F::BitOr | F::BitXor, arg) => arg == EvalType::Int,
+            (F::Min | F::Max, _) => is_public(&call.args[0]),
             _ => true,
         }
+}
+
+/// TiKV's `utf8mb4_0900_ai_ci` has other weights for 891 characters, such as the variation selectors from U+E0100 on,
+/// and its table ends one short of U+2CEA1. The weights of its other public collations are ours.
+fn has_our_order(operand: &Expr, collation: Collation) -> bool {
+    !operand.field_type_ref().is_string() || collation != Collation::Utf8mb4_0900AiCi
 }
 
 fn is_exact(expr: &Expr) -> bool {
@@ -47,12 +55,13 @@ fn is_exact_type(field_type: &FieldType) -> bool {
 
 fn is_exact_call(call: &FunctionCall) -> bool {
     let (args, result) = (&call.args[..], &call.field_type);
+    let is_ordered = args.iter().all(|arg| has_our_order(arg, call.collation));
     match call.function.name {
-        "lt" | "le" | "gt" | "ge" | "eq" | "ne" | "nulleq" => true,
+        "lt" | "le" | "gt" | "ge" | "eq" | "ne" | "nulleq" => is_ordered,
         "and" | "or" | "xor" | "not" | "isnull" | "is_not_null" | "istrue" | "isfalse" => true,
         "bitand" | "bitor" | "bitxor" | "year" | "month" | "dayofmonth" => true,
         // TiKV keys the list by the bits of its integers, and remembers one sign for each.
-        "in" => have_one_sign(&args[1..], None),
+        "in" => is_ordered && have_one_sign(&args[1..], None),
         "like" => is_exact_like(call),
         "ifnull" | "coalesce" => have_one_sign(args, Some(result)),
         "if" => have_one_sign(&args[1..], Some(result)),

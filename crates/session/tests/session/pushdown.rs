@@ -9,7 +9,8 @@ async fn on_store(target: PushdownTarget, sql: &str) -> String {
     let protocol = StoreProtocol { target, answers: AnswerEncoding::Chunk };
     let database = open_with(Regions::One, protocol, None).await;
     let mut session = root(&database);
-    let create = "CREATE TABLE t (a INT PRIMARY KEY, b VARCHAR(20), c DECIMAL(10, 2), d DATETIME, \
+    let create = "CREATE TABLE t (a INT PRIMARY KEY, b VARCHAR(20) COLLATE utf8mb4_general_ci, h VARCHAR(20), \
+                  c DECIMAL(10, 2), d DATETIME, \
                   e ENUM('x', 'y'), f DOUBLE, g VARCHAR(20) COLLATE utf8mb4_bin, i INT, s TIMESTAMP)";
     run(&mut session, create).await.expect("creates");
     let Answer::Rows(rows) = run(&mut session, &format!("EXPLAIN {sql}")).await.expect("explains") else {
@@ -39,6 +40,7 @@ const CASES: &[(&str, &str, bool)] = &[
     ("SELECT * FROM t WHERE i * i * i > 5", "Selection", false),
     ("SELECT * FROM t WHERE c / i > 5", "Selection", false),
     ("SELECT * FROM t WHERE b > 5", "Selection", false),
+    ("SELECT * FROM t WHERE h = 'x'", "Selection", false),
     ("SELECT * FROM t WHERE e = 'x'", "Selection", false),
     ("SELECT VAR_POP(f) FROM t", "Agg", false),
     ("SELECT COUNT(*) FROM t GROUP BY e", "Agg", false),

@@ -75,6 +75,14 @@ pub(super) fn collation(ty: &FieldType) -> Checked<Collation> {
     Ok(Collation::from_id(id).expect("a collation"))
 }
 
+/// The collation by which values of a kind are compared.
+pub(super) fn order(kind: Kind, ty: &FieldType) -> Checked<Collation> {
+    match ty.collate {
+        -255 if kind == Kind::Bytes => Err("the weights of utf8mb4_0900_ai_ci are not ours".to_owned()),
+        _ => collation(ty),
+    }
+}
+
 /// Whether TiKV looks for a column of a clustered table outside of the key.
 pub(super) fn needs_restored_data(ty: &FieldType) -> bool {
     matches!(ty.tp, 15 | 249..=254)

@@ -48,7 +48,9 @@ impl Expr {
                         &format!("signature {} is unknown, or type {index} is wrong", message.sig),
                     )?;
                 }
-                let collation = datum::collation(&ty)?;
+                let compares_text = matches!(message.sig, 100..=169 | 4001..=4006)
+                    && expected(message.sig, 0, count) == Some(Kind::Bytes);
+                let collation = datum::order(if compares_text { Kind::Bytes } else { Kind::Int }, &ty)?;
                 return Ok(Self { node: Node::Call(message.sig, args, collation), ty });
             }
             (ExprType::Null, _) => Value::Null,
@@ -71,6 +73,11 @@ impl Expr {
 
     pub(super) fn parse_all(messages: &[tipb::Expr], input: &[FieldType]) -> Checked<Vec<Self>> {
         messages.iter().map(|message| Self::parse(message, input)).collect()
+    }
+
+    /// The collation of a key for sorting or grouping.
+    pub(super) fn order(&self) -> Checked<Collation> {
+        datum::order(datum::kind(&self.ty)?, &self.ty)
     }
 
     pub(super) fn eval(&self, row: &[Datum]) -> Checked<Value> {

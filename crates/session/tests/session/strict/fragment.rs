@@ -279,8 +279,7 @@ impl Step {
     fn finish(&mut self) -> Checked<Rows> {
         match self {
             Self::TopN(keys, descending, limit, rows) => {
-                let collations =
-                    keys.iter().map(|key| datum::collation(&key.ty)).collect::<Checked<Vec<_>>>()?;
+                let collations = keys.iter().map(Expr::order).collect::<Checked<Vec<_>>>()?;
                 let keyed = rows.drain(..).map(|row| Ok((eval_all(keys, &row)?, row)));
                 let mut keyed = keyed.collect::<Checked<Vec<_>>>()?;
                 keyed.sort_by(|(left, _), (right, _)| {
@@ -322,7 +321,8 @@ impl Aggregation {
                 }
                 (ExprType::Sum, Kind::Int | Kind::Decimal, Kind::Decimal) => true,
                 (ExprType::Sum, Kind::Real, Kind::Real) => true,
-                (ExprType::Min | ExprType::Max | ExprType::First, from, to) => from == to,
+                (ExprType::Min | ExprType::Max, from, to) => from == to && datum::order(to, &ty).is_ok(),
+                (ExprType::First, from, to) => from == to,
                 (ExprType::AggBitAnd | ExprType::AggBitOr | ExprType::AggBitXor, Kind::Int, Kind::Int) => {
                     true
                 }
@@ -346,7 +346,7 @@ impl Aggregation {
         let identity = keys.iter().zip(&self.keys).map(|(value, key)| match value {
             Value::Bytes(bytes) => {
                 let mut sort_key = vec![1];
-                datum::collation(&key.ty)?.write_sort_key(bytes, &mut sort_key);
+                key.order()?.write_sort_key(bytes, &mut sort_key);
                 Ok(sort_key)
             }
             other => datum::encode(other, &key.ty),

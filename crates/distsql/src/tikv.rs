@@ -19,7 +19,7 @@ const PAGE_BYTES: u64 = 4 << 20;
 const PAGE_ROWS_MIN: u64 = 32;
 
 /// The collation under which a scan describes a column. If TiKV lacks the real one, it is one whose index entries have
-/// the same form. No expression over such a column is pushed down.
+/// the same form. TiKV never compares values under it.
 pub(crate) fn scan_collation(field_type: &FieldType) -> Collation {
     let collation = field_type.collation;
     if pushdown::is_public(&Expr::column(0, FieldType::string().with_collation(collation), "")) {

@@ -9,6 +9,7 @@ use super::PlacementDriver;
 use super::checks::invalid;
 use super::plans::Plans;
 use super::schedulers::SchedulerControl;
+use crate::cluster::Update;
 use crate::schedule::{self, OperatorKind, OperatorResult, ReplicaRole, SchedulerId, SchedulerKind, Step};
 use crate::settings::{SettingSection, SettingValue, Settings};
 use crate::{ReplicationConfig, ScheduleConfig};

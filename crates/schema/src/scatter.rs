@@ -73,6 +73,10 @@ async fn has_arrived(cx: &StatementContext, region_id: u64, deadline: Instant) -
 
 async fn is_scattering(cx: &StatementContext, region_id: u64) -> Result<bool, PdError> {
     let request = pdpb::GetOperatorRequest { region_id, ..Default::default() };
-    let operator = cx.services.client.pd().get_operator(request).await?;
+    let operator = match cx.services.client.pd().get_operator(request).await {
+        // TiKV's PD reports this for a region that needed no operator.
+        Err(PdError::RegionNotFound { .. }) => return Ok(false),
+        operator => operator?,
+    };
     Ok(operator.desc[..] == *SCATTER && operator.status() == pdpb::OperatorStatus::Running)
 }

@@ -101,7 +101,7 @@ pub(super) async fn execute(store: &dyn StoreService, request: &Request) -> Chec
     Ok(Response {
         data: response.encode_to_vec().into(),
         range,
-        exec_details_v2: Some(kvrpcpb::ExecDetailsV2 { scan_detail_v2, ..Default::default() }),
+        exec_details_v2: Some(kvrpcpb::ExecDetailsV2 { scan_detail_v2 }),
         ..Default::default()
     })
 }

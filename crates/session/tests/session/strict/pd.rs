@@ -1,4 +1,4 @@
-//! PD's handling of safe points, after `pkg/gc/gc_state_manager.go`. Tidewater's private methods keep their defaults.
+//! PD's safe points and operators, after `gc_state_manager.go` and `grpc_service.go`. It has no private methods.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -67,6 +67,13 @@ macro_rules! strict_pd {
                     response.stores.push(metapb::Store { id: 1 << 40, labels, ..Default::default() });
                 }
                 Ok(response)
+            }
+
+            async fn get_operator(
+                &self,
+                request: pdpb::GetOperatorRequest,
+            ) -> Result<pdpb::GetOperatorResponse, PdError> {
+                Err(PdError::RegionNotFound { region_id: request.region_id })
             }
 
             async fn update_gc_safe_point(

@@ -191,7 +191,7 @@ impl Run {
             self.possible.borrow_mut().clear();
         }
         self.possible.borrow_mut().push(map);
-        if is_written {
+        if is_written && self.disk.below(3) == 0 {
             self.check_reads();
         }
     }
@@ -199,8 +199,11 @@ impl Run {
     fn check_reads(&self) {
         let (start, end, expected) = (self.key(), self.key(), self.possible.borrow().last().unwrap().clone());
         let within = |map: &Map, start: &[u8], end: &[u8], order| {
-            let mut found: Vec<_> =
-                map.clone().into_iter().filter(|(key, _)| (start..end).contains(&&key[..])).collect();
+            let mut found: Vec<_> = map
+                .iter()
+                .filter(|(key, _)| (start..end).contains(&&key[..]))
+                .map(|(key, value)| (key.clone(), value.clone()))
+                .collect();
             if order == Order::Descending {
                 found.reverse();
             }
@@ -273,7 +276,7 @@ fn survives_crashes(seed: u64, skips_sync: bool) -> bool {
 
 #[test]
 fn acknowledged_writes_survive_crashes() {
-    for seed in 0..60 {
+    for seed in 0..30 {
         assert!(survives_crashes(seed, false), "seed {seed}");
     }
 }

@@ -22,8 +22,9 @@ const COUNT_SECONDS: f64 = 30.0;
 const RATE_SECONDS: f64 = 3.0;
 /// A node that sends a smaller fraction of a region's requests does not attract it.
 const SHARE_MIN: f64 = 0.1;
-/// A node is busy while at most this percentage of its CPU limit is spare.
+/// A node becomes busy when at most this percentage of its CPU limit is spare, and stays busy up to the second.
 const BUSY_SPARE_PERCENT: u64 = 15;
+const RELIEVED_SPARE_PERCENT: u64 = 25;
 /// Bounds the memory and the duration of a round.
 const REGIONS_MAX: usize = 65_536;
 
@@ -168,7 +169,9 @@ impl NodeUsage {
             let old = self.cpu.unwrap_or(cpu);
             CpuLoad { used: old.used.midpoint(cpu.used), spare: old.spare.midpoint(cpu.spare), ..cpu }
         });
-        let is_busy = |cpu: CpuLoad| u64::from(cpu.spare) * 100 <= u64::from(cpu.limit) * BUSY_SPARE_PERCENT;
+        let percent =
+            if self.busy_since_micros.is_some() { RELIEVED_SPARE_PERCENT } else { BUSY_SPARE_PERCENT };
+        let is_busy = |cpu: CpuLoad| u64::from(cpu.spare) * 100 <= u64::from(cpu.limit) * percent;
         self.busy_since_micros =
             self.cpu.is_some_and(is_busy).then(|| self.busy_since_micros.unwrap_or(now_micros));
     }

@@ -6,7 +6,6 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::Instant;
 
 use super::{Node, PATIENCE, word_after};
-use crate::ctl::until;
 use crate::status_port::request;
 
 const TABLES: &str =
@@ -64,6 +63,12 @@ async fn await_local_calls(node: &Node, conn: &mut Conn, count: &mut u64) {
     }
 }
 
+async fn region_count(conn: &mut Conn) -> u64 {
+    let sql =
+        "SELECT COUNT(DISTINCT region_id) FROM information_schema.tikv_region_status WHERE db_name = 'test'";
+    conn.query_first(sql).await.unwrap().unwrap()
+}
+
 fn signal(node: &Node, signal: Signal) {
     kill_process(Pid::from_child(&node.process.as_ref().unwrap().0), signal).unwrap();
 }
@@ -83,7 +88,7 @@ async fn a_node_beside_its_leaders_sends_no_requests_and_notices_when_they_have_
     let (mut at_a, mut at_b) =
         (a.login("root", password).await.unwrap(), b.login("root", password).await.unwrap());
     at_a.query_drop(TABLES).await.unwrap();
-    assert_eq!(a.ctl(&["regions"]).unwrap()["count"], 1);
+    assert_eq!(region_count(&mut at_a).await, 1);
     a.await_redundancy().await;
     let count = &mut 0;
     await_local_calls(&a, &mut at_a, count).await;
@@ -97,12 +102,14 @@ async fn a_node_beside_its_leaders_sends_no_requests_and_notices_when_they_have_
     await_local_calls(&a, &mut at_a, count).await;
     transact(&mut at_b, count).await;
 
-    // A table that shares a region still gets its own when it asks for it.
+    // Tables that share a region still get their own on request.
     let sql = "SET tidb_wait_split_region_finish = OFF; SPLIT TABLE test.log BY (15);
         CREATE TABLE test.sharded (n INT) SHARD_ROW_ID_BITS = 2 PRE_SPLIT_REGIONS = 2";
     at_a.query_drop(sql).await.unwrap();
-    until("the tables have their regions", || a.ctl(&["regions"]).unwrap()["count"].as_u64() >= Some(6))
-        .await;
+    let begun = Instant::now();
+    while region_count(&mut at_a).await < 6 {
+        assert!(begun.elapsed() < PATIENCE, "the tables were not split");
+    }
     transact(&mut at_a, count).await;
     transact(&mut at_b, count).await;
 }

@@ -95,6 +95,9 @@ enum Measurement {
         /// The sizes of the clusters, with commas.
         #[arg(long, value_delimiter = ',', default_value = "3,9,27,81")]
         nodes: Vec<usize>,
+        /// How many transactions each node runs in ten seconds.
+        #[arg(long, default_value_t = 60)]
+        transactions: u32,
     },
 }
 
@@ -102,7 +105,9 @@ impl Measurement {
     fn run(&self) -> ExitCode {
         let report = match self {
             Self::Counts => transaction_costs(),
-            Self::Growth { nodes } => Growth::measure(nodes).map(|growth| growth.to_string()),
+            Self::Growth { nodes, transactions } => {
+                Growth::measure(nodes, *transactions).map(|growth| growth.to_string())
+            }
         };
         match report {
             Ok(report) => {

@@ -23,6 +23,8 @@ pub(super) enum Account {
     Client(usize),
     /// The store, and the background jobs of the SQL node.
     Server(usize),
+    /// A PD member while it issues timestamps, and at all other times.
+    Oracle(usize),
     Pd(usize),
 }
 

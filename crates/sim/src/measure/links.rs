@@ -38,7 +38,8 @@ pub(super) struct Latency {
 impl Latency {
     /// The resolution of the simulated clock.
     pub(super) const UNIT: Duration = Duration::from_millis(1);
-    pub(super) const ALL: Self = Self { pd: Self::UNIT, store: Self::UNIT, raft: Self::UNIT, sync: Self::UNIT };
+    pub(super) const ALL: Self =
+        Self { pd: Self::UNIT, store: Self::UNIT, raft: Self::UNIT, sync: Self::UNIT };
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -122,7 +123,9 @@ impl Links {
 
     pub(super) fn pd_leader(&self) -> Option<(usize, &Arc<Member>)> {
         let members = self.members.iter().enumerate();
-        members.filter_map(|(node, member)| Some((node, member.get()?))).find(|(_, member)| member.is_leading())
+        members
+            .filter_map(|(node, member)| Some((node, member.get()?)))
+            .find(|(_, member)| member.is_leading())
     }
 
     pub(super) async fn wait_for_pd_leader(&self) -> (usize, &Arc<Member>) {
@@ -169,7 +172,9 @@ impl Links {
         latency: Duration,
         serve: impl Future<Output = T>,
     ) -> T {
-        self.count(|counts| [from, to].into_iter().for_each(|end| *counts.messages.entry(end).or_default() += 1));
+        self.count(|counts| {
+            [from, to].into_iter().for_each(|end| *counts.messages.entry(end).or_default() += 1)
+        });
         delay(latency).await;
         let response = charged(to, serve).await;
         delay(latency).await;
@@ -323,7 +328,8 @@ impl PdCalls {
         let links = &self.links;
         if self.is_direct {
             links.count_call(|counts| &mut calls(counts).local);
-            let member: Arc<dyn PdService> = links.members[self.node].get().ok_or(PdError::NotLeader)?.clone();
+            let member: Arc<dyn PdService> =
+                links.members[self.node].get().ok_or(PdError::NotLeader)?.clone();
             return charged(Account::Pd(self.node), ask(member)).await;
         }
         loop {
@@ -345,13 +351,16 @@ macro_rules! forward {
         impl PdService for PdCalls {
             async fn timestamps(&self, count: u32) -> Result<pdpb::Timestamp, PdError> {
                 self.ask(|counts| &mut counts.timestamps, async |pd: Arc<dyn PdService>| {
-                    pd.timestamps(count).await
+                    let Account::Pd(node) = accounts::current() else {
+                        unreachable!("calls to PD run on its account")
+                    };
+                    charged(Account::Oracle(node), pd.timestamps(count)).await
                 }).await
             }
 
             fn try_timestamp(&self) -> Option<pdpb::Timestamp> {
                 let member = self.links.members.get(self.node).filter(|_| self.is_direct)?.get()?;
-                let timestamp = charge(Account::Pd(self.node), || member.try_timestamp())?;
+                let timestamp = charge(Account::Oracle(self.node), || member.try_timestamp())?;
                 self.links.count_call(|counts| &mut counts.timestamps.local);
                 Some(timestamp)
             }

@@ -31,35 +31,38 @@ fn transactions_cost_what_is_recorded() {
     }
 }
 
-/// `TIDEWATER_NODES=3,27` selects other sizes.
+/// `TIDEWATER_NODES=3,27` selects other sizes, and more transactions.
 #[test]
 fn messages_per_transaction_do_not_grow_with_the_cluster() {
-    let sizes = std::env::var("TIDEWATER_NODES").unwrap_or("3,9".to_owned());
+    let (sizes, transactions) =
+        std::env::var("TIDEWATER_NODES").map_or(("3,9".to_owned(), 12), |sizes| (sizes, 60));
     let sizes: Vec<usize> = sizes.split(',').map(|size| size.parse().expect("a number")).collect();
-    let growth = Growth::measure(&sizes).expect("the transactions succeed");
+    let growth = Growth::measure(&sizes, transactions).expect("the transactions succeed");
     println!("{growth}");
     // PD's own node takes its timestamps without a message.
     let timestamps = |size: &growth::Size| size.pd.per_transaction.messages / (1.0 - 1.0 / size.nodes as f64);
     let first = &growth.sizes[0];
-    assert!(timestamps(first) > 1.0 && first.median.per_transaction.messages > 4.0, "{growth}");
+    assert!(timestamps(first) > 1.0 && first.others.per_transaction.messages > 4.0, "{growth}");
     for size in &growth.sizes {
         assert!(timestamps(size) < timestamps(first) * 1.2, "{growth}");
         assert!(
-            size.median.per_transaction.messages < first.median.per_transaction.messages * 1.2,
+            size.others.per_transaction.messages < first.others.per_transaction.messages * 1.2,
             "{growth}"
         );
         // Timestamps are all that the busiest node does for the transactions of others.
         let for_pd = size.pd.per_transaction.messages * size.nodes as f64;
         assert!(
-            size.busiest.per_transaction.messages < for_pd + size.median.per_transaction.messages,
+            size.busiest.per_transaction.messages < for_pd + size.others.per_transaction.messages,
             "{growth}"
         );
     }
 }
 
 #[test]
-fn clusters_of_fewer_than_three_nodes_are_refused() {
-    assert!(Growth::measure(&[3, 2]).is_err() && Growth::measure(&[]).is_err());
+fn impossible_measurements_are_refused() {
+    for (sizes, transactions) in [(&[3, 2][..], 20), (&[], 20), (&[3], 4), (&[3], u32::MAX)] {
+        assert!(Growth::measure(sizes, transactions).is_err(), "{sizes:?}, {transactions}");
+    }
 }
 
 /// The node and the term of the leaders of two regions, and the node of PD's leader.

@@ -106,6 +106,8 @@ impl<'a> DagBuilder<'a> {
                 columns.push(column_for(protocol, ctx, table, &column)?);
             }
         }
+        let is_tikv = protocol.target == PushdownTarget::Tikv;
+        let positions = if is_tikv { tikv::remove_duplicates(&mut columns) } else { None };
         let first = columns.first().map_or_else(FieldType::int, column_type);
         let scan = tipb::Executor {
             tp: tipb::ExecType::TypeTableScan.into(),
@@ -114,10 +116,7 @@ impl<'a> DagBuilder<'a> {
                 columns,
                 desc: scan_plan.desc,
                 primary_column_ids: primary_column_ids(table),
-                primary_prefix_column_ids: match protocol.target {
-                    PushdownTarget::Tidewater => Vec::new(),
-                    PushdownTarget::Tikv => tikv::lossy_key_columns(table),
-                },
+                primary_prefix_column_ids: if is_tikv { tikv::lossy_key_columns(table) } else { Vec::new() },
                 keep_order: scan_plan.keep_order,
             }),
             executor_id: scan_plan.base.id.to_string(),
@@ -133,7 +132,7 @@ impl<'a> DagBuilder<'a> {
             first,
             reads_date: false,
             columnar_flags: columnar_flags(scan_plan),
-            positions: None,
+            positions,
         })
     }
 

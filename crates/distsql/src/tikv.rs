@@ -32,6 +32,17 @@ pub(crate) fn scan_collation(field_type: &FieldType) -> Collation {
     }
 }
 
+/// TiKV fills only the last of several columns with one ID. Returns the new position of each column, if any has moved.
+pub(crate) fn remove_duplicates(columns: &mut Vec<tipb::ColumnInfo>) -> Option<Vec<usize>> {
+    let mut positions = Vec::with_capacity(columns.len());
+    for column in std::mem::take(columns) {
+        let known = columns.iter().position(|other| other.column_id == column.column_id);
+        positions.push(known.unwrap_or(columns.len()));
+        columns.extend(known.is_none().then_some(column));
+    }
+    (positions.len() > columns.len()).then_some(positions)
+}
+
 /// The columns of a clustered key that TiKV must read from the row, because the key does not hold their values.
 pub(crate) fn lossy_key_columns(table: &TableInfo) -> Vec<i64> {
     let HandleKind::Common(index) = table.handle() else { return Vec::new() };

@@ -34,6 +34,19 @@ impl Direction {
     }
 }
 
+/// An equivalent of the end of a range that TiKV understands.
+fn tikv_upper_bound(start: &[u8], end: &Bytes, direction: Direction) -> Bytes {
+    match (start.first(), &end[..]) {
+        // With API version 2, both bounds must begin with the same byte.
+        (Some(first @ (b'm' | b't')), [next]) if *next == first + 1 => {
+            [&[*first][..], &LAST_KEY].concat().into()
+        }
+        // It would take the empty key for the least one.
+        (_, []) if direction == Direction::Backward => Bytes::from_static(&LAST_KEY),
+        _ => end.clone(),
+    }
+}
+
 /// A scan under way: pairs in key order, fetched page by page and region by region.
 pub struct Scan {
     snapshot: Snapshot,
@@ -139,13 +152,12 @@ impl Scan {
             };
             let start = region.start().max(&self.start).clone();
             let end = Bytes::copy_from_slice(earlier_end(region.end(), &self.end));
-            let last = Bytes::from_static(&LAST_KEY);
+            let upper =
+                if cluster.is_tikv() { tikv_upper_bound(&start, &end, self.direction) } else { end.clone() };
             let make = || {
                 let (from, to) = match self.direction {
-                    Direction::Forward => (&start, &end),
-                    // To TiKV, an empty upper bound of a backward scan is the least key.
-                    Direction::Backward if end.is_empty() && cluster.is_tikv() => (&last, &start),
-                    Direction::Backward => (&end, &start),
+                    Direction::Forward => (&start, &upper),
+                    Direction::Backward => (&upper, &start),
                 };
                 kvrpcpb::ScanRequest {
                     context: Some(kvrpcpb::Context {

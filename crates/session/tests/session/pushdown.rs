@@ -9,7 +9,8 @@ async fn on_store(target: PushdownTarget, sql: &str) -> String {
     let protocol = StoreProtocol { target, answers: AnswerEncoding::Chunk };
     let database = open_with(Regions::One, protocol, None).await;
     let mut session = root(&database);
-    let create = "CREATE TABLE t (a INT PRIMARY KEY, b VARCHAR(20) COLLATE utf8mb4_general_ci, h VARCHAR(20), \
+    let create = "CREATE TABLE t (a INT PRIMARY KEY, b VARCHAR(20) COLLATE utf8mb4_general_ci, \
+                  h VARCHAR(20) COLLATE utf8mb4_0900_ai_ci, \
                   c DECIMAL(10, 2), d DATETIME, \
                   e ENUM('x', 'y'), f DOUBLE, g VARCHAR(20) COLLATE utf8mb4_bin, i INT, s TIMESTAMP)";
     run(&mut session, create).await.expect("creates");

@@ -106,6 +106,7 @@ strict_pd! {
     put_store(request: pdpb::PutStoreRequest) -> pdpb::PutStoreResponse;
     store_heartbeat(request: pdpb::StoreHeartbeatRequest) -> pdpb::StoreHeartbeatResponse;
     is_bootstrapped() -> bool;
+    members() -> Vec<pdpb::Member>;
     bootstrap(request: pdpb::BootstrapRequest) -> pdpb::BootstrapResponse;
     alloc_id(count: u32) -> u64;
     region_heartbeat(request: pdpb::RegionHeartbeatRequest) -> pdpb::RegionHeartbeatResponse;

@@ -43,8 +43,8 @@ fn change_scan(request: &mut StoreRequest, change: fn(&mut tipb::Executor)) {
 #[tokio::test]
 async fn the_model_punishes_careless_scans() {
     let (tikv, mut session) = open().await;
-    let create =
-        "CREATE TABLE t (k VARCHAR(9) CHARACTER SET latin1 PRIMARY KEY, a INT, b INT, UNIQUE (a, b))";
+    let create = "CREATE TABLE t (k VARCHAR(9) COLLATE latin1_swedish_ci PRIMARY KEY CLUSTERED, a INT, b INT, \
+                  UNIQUE (a, b))";
     must(&mut session, create).await;
     must(&mut session, "INSERT INTO t VALUES ('x', 5, 1)").await;
     let (by_prefix, by_key) = ("SELECT b FROM t WHERE a = 5", "SELECT k FROM t USE INDEX (PRIMARY)");
@@ -129,9 +129,10 @@ async fn requests_stay_within_the_limits() {
 async fn a_backward_scan_needs_no_upper_bound() {
     let (tikv, _session) = open().await;
     let mut txn = begin(&tikv).await;
-    txn.put(Key::new("tz"), "v").unwrap();
+    txn.put(Key::new(*b"t\xfe"), "v").unwrap();
     txn.commit().await.unwrap();
-    let found = begin(&tikv).await.snapshot().scan_reverse(Key::new("ty")..Key::default()).collect(9).await;
+    let found =
+        begin(&tikv).await.snapshot().scan_reverse(Key::new(*b"t\xfd")..Key::default()).collect(9).await;
     assert_eq!(found.unwrap().len(), 1);
     // Only storage with API version 1 takes such a range.
     assert!(tikv.take_violations().iter().all(|violation| violation.contains("invalid key mode")));

@@ -139,7 +139,10 @@ impl TxnClient {
     async fn ask_store(&self, store_id: u64, subject: Subject) -> Result<Option<Response>, ConnectError> {
         let store = self.cluster.stores.open(store_id).await?;
         let request = Request { subject: Some(subject) }.to_store_request();
-        let response = Response::from_store_response(store.call(request).await?);
+        let response = match self.cluster.is_tikv() {
+            true => None,
+            false => Response::from_store_response(store.call(request).await?),
+        };
         if response.is_none()
             && matches!(subject, Subject::LockWaits(_))
             && let StoreResponse::GetLockWaitInfo(info) =

@@ -78,7 +78,6 @@ use tokio::time::Instant;
 use check::Finding;
 use history::{History, Outcome};
 use journal::Journal;
-use nodes::NodeBug;
 use world::World;
 
 pub use change_feed::FIRST_CHANGE_FEED_SEED;
@@ -230,7 +229,7 @@ impl std::error::Error for Failure {}
 
 /// Plays one seed. A panic, whoever it is that panics, is a failure.
 pub fn run(options: &Options) -> Result<Report, Box<Failure>> {
-    simulate(options, play(options, None))
+    simulate(options, play(options))
 }
 
 /// The builder of a seeded runtime with simulated time.
@@ -270,13 +269,12 @@ fn simulate<T>(
     }
 }
 
-async fn play(options: &Options, bug: Option<NodeBug>) -> Result<Report, Box<Failure>> {
+async fn play(options: &Options) -> Result<Report, Box<Failure>> {
     let begun = Instant::now();
     let mut world = World::new(options);
     let verdict = supervise(async {
         world.start().await;
         world.open(options.workload).await;
-        world.network.nodes.plant(bug);
         world.work(options).await;
         judge(&world, options).await
     });

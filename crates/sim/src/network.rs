@@ -72,6 +72,10 @@ impl Network {
         way.0 != way.1 && self.cuts.lock().all.iter().any(|(_, ways)| ways.contains(&way))
     }
 
+    pub(crate) fn is_partitioned(&self) -> bool {
+        !self.cuts.lock().all.is_empty()
+    }
+
     /// Holds all messages and direct calls of a process, and their responses, for a while. Its timers keep running.
     pub(crate) fn pause(&self, place: Place, pause: Duration) {
         self.pauses.lock().insert(self.nodes.process(place), Instant::now() + pause);

@@ -59,6 +59,7 @@ impl Nodes {
         Self { are_colocated, spared: options.spared.clone(), ..Self::default() }
     }
 
+    #[cfg(test)]
     pub(crate) fn plant(&self, bug: Option<NodeBug>) {
         *self.bug.lock() = bug;
     }

@@ -51,8 +51,13 @@ impl World {
     /// Cuts a store that leads something off from all servers, but not from clients. Of a node, only its own
     /// clients still reach it, and it may lead PD instead of a region.
     fn isolate_leader(&self, rng: &mut SmallRng) {
+        // Overlapping isolations of nodes would deny PD its majority, and the clients any progress, for ever.
+        if self.network.nodes.are_colocated && self.network.is_partitioned() {
+            return;
+        }
         let leads_pd = |index: usize| {
-            self.network.nodes.are_colocated && self.pds.member(index).is_some_and(|member| member.is_leading())
+            self.network.nodes.are_colocated
+                && self.pds.member(index).is_some_and(|member| member.is_leading())
         };
         let leads = |index: &usize| {
             leads_pd(*index) || self.stores.node(*index).is_some_and(|node| node.region_count() > 0)

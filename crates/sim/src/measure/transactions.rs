@@ -87,7 +87,9 @@ fn values(count: usize, row: impl Fn(usize) -> String) -> String {
 
 pub(super) fn create_sysbench_table(name: &str) -> Vec<String> {
     vec![
-        format!("CREATE TABLE {name} (id INT PRIMARY KEY, k INT NOT NULL, c CHAR(120), pad CHAR(60), KEY (k))"),
+        format!(
+            "CREATE TABLE {name} (id INT PRIMARY KEY, k INT NOT NULL, c CHAR(120), pad CHAR(60), KEY (k))"
+        ),
         format!("INSERT INTO {name} VALUES {}", values(SYSBENCH_ROWS, |id| format!("({id}, 0, 'c', 'pad')"))),
     ]
 }

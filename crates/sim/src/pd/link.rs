@@ -3,14 +3,17 @@
 //! A call goes on like `rpc`'s client: where there are several members it is made again until one of them answers, or
 //! patience is over; but for the founding of the cluster, which is made again only if it certainly was not carried out.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use tidewater_pd::PlacementDriver;
-use tidewater_proto::internal::{GenerationRequest, GenerationResponse, LoadReport, LoadResponse, VersionRequest, VersionResponse};
+use tidewater_proto::internal::{
+    GenerationRequest, GenerationResponse, LoadReport, LoadResponse, VersionRequest, VersionResponse,
+};
 use tidewater_proto::{PdError, PdService, TransportError, pdpb};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -41,7 +44,7 @@ pub(crate) struct PdLink {
 struct OwnMember {
     index: usize,
     /// Its driver when it last had the lease. Only a planted bug uses it.
-    driver: Mutex<Weak<PlacementDriver>>,
+    driver: Mutex<Option<Arc<PlacementDriver>>>,
 }
 
 /// When a call is made again.
@@ -73,10 +76,8 @@ impl PdLink {
             return member.try_timestamp();
         }
         let mut known = own.driver.lock();
-        if let Some(driver) = member.driver() {
-            *known = Arc::downgrade(&driver);
-        }
-        known.upgrade()?.try_timestamp()
+        *known = member.driver().or(known.take());
+        known.as_ref()?.timestamps(1).now_or_never()?.ok()
     }
 
     async fn travel(&self, from: Place, to: Place) -> Result<(), PdError> {

@@ -1,36 +1,115 @@
 //! Runs in which a store, a PD member and a client share a process.
 
+use tidewater_pd::{RegionInfo, ReplicaRole};
+use tidewater_txn::Snapshot;
+use tokio::time::timeout;
+
 use super::*;
 use crate::nodes::NodeBug;
-use crate::{Failure, SqlTable, judge, play, run, simulate};
+use crate::{Failure, SqlTable, judge, simulate, supervise};
 
-/// The seeds with nodes among which a planted bug must be found.
-const SEEDS: u64 = 100;
-const CONFIRMING_RUNS: usize = 6;
+/// The seeds among whose runs with nodes a test must succeed.
+const SEEDS: u64 = 15;
+const KEY: &str = "k0";
+/// A client gives up a request after this time, and so goes on using whatever still responds.
+const CLIENT_TIMEOUT: Duration = Duration::from_millis(40);
+/// Long enough for new leaders of PD and of a region.
+const ELECTIONS: Duration = Duration::from_secs(3);
 
-/// Returns the first run that fails with the bug. It must pass without.
-fn find(bug: NodeBug, first_seed: u64) -> Box<Failure> {
-    let spared: Vec<_> = Incident::ALL.into_iter().filter(|kind| *kind != Incident::Partition).collect();
-    let options =
-        |seed| Options { spared: spared.clone(), ..Options::new(seed, Workload::Readers).replicated() };
-    let mut runs = (first_seed..first_seed + SEEDS).map(options).filter(|run| Nodes::of(run).are_colocated);
-    let failure = runs.find_map(|options| simulate(&options, play(&options, Some(bug))).err());
+/// Runs `work` in a started cluster, and then all checkers.
+fn play<T>(options: &Options, work: impl AsyncFnOnce(&mut World) -> T) -> Result<T, Box<Failure>> {
+    simulate(options, async {
+        let mut world = World::new(options);
+        let verdict = supervise(async {
+            world.start().await;
+            world.open(options.workload).await;
+            let result = work(&mut world).await;
+            judge(&world, options).await.map(|()| result)
+        });
+        let verdict = verdict.await;
+        verdict.map_err(|finding| Failure::new(options, finding, &world.network.journal, &world.history))
+    })
+}
+
+async fn read_and_take_timestamps(client: TxnClient, history: Arc<History>) {
+    loop {
+        let began = history.tick();
+        if let Ok(Ok(value)) =
+            timeout(CLIENT_TIMEOUT, client.snapshot(Snapshot::LATEST).get(&wire(KEY))).await
+        {
+            history.read(KEY, began, value.map(text));
+        }
+        let _ = timeout(CLIENT_TIMEOUT, client.current_timestamp()).await;
+        sleep(CLIENT_TIMEOUT).await;
+    }
+}
+
+/// The node that leads PD or the region of the key, whichever the bug concerns, once that has three voters.
+fn leader(world: &World, bug: NodeBug) -> Option<usize> {
+    let region: RegionInfo = world.pds.driver()?.region_of_key(wire(KEY).encode().as_bytes())?;
+    let voters = region.peers.iter().filter(|peer| peer.role == ReplicaRole::Voter).count();
+    (0..REPLICATED_STORES).filter(|_| voters >= 3).find(|index| match bug {
+        NodeBug::ReadWithoutLease => (world.stores.node(*index))
+            .is_some_and(|store| store.served_regions().iter().any(|served| served.id == region.id)),
+        NodeBug::TimestampWithoutLease => world.pds.member(*index).is_some_and(|member| member.is_leading()),
+    })
+}
+
+/// Cuts a leader's node off while the clients of all nodes keep reading, and writes through its successor.
+async fn isolate_leader(world: &World, bug: NodeBug) {
+    let write = async |value: &str| world.write(&[(KEY.to_owned(), value.to_owned())].into()).await;
+    sleep(ELECTIONS).await;
+    let clients = world.clients.iter().map(|host| host.process().0);
+    let clients: Vec<_> =
+        clients.map(|client| tokio::spawn(read_and_take_timestamps(client, world.history.clone()))).collect();
+    write("old").await;
+    let isolated = loop {
+        sleep(5 * CLIENT_TIMEOUT).await;
+        if let Some(index) = leader(world, bug) {
+            break Place::Store(index);
+        }
+    };
+    let ways =
+        (0..REPLICATED_STORES).map(Place::Store).flat_map(|other| [(isolated, other), (other, isolated)]);
+    world.network.cut(ways.collect(), SETTLE_MAX);
+    sleep(ELECTIONS).await;
+    write("new").await;
+    sleep(5 * CLIENT_TIMEOUT).await;
+    clients.iter().for_each(JoinHandle::abort);
+    world.end_faults().await;
+}
+
+/// Returns what the first run finds that fails with the bug. That run must pass without it.
+fn find(bug: NodeBug) -> String {
+    let run = |options: &Options, planted| {
+        play(options, async |world: &mut World| {
+            world.network.nodes.plant(planted);
+            isolate_leader(world, bug).await;
+        })
+    };
+    let runs = (0..SEEDS).map(|seed| Options {
+        spared: Incident::ALL.into(),
+        clients: REPLICATED_STORES as u64,
+        ..Options::new(seed, Workload::Registers).replicated()
+    });
+    let failure =
+        runs.filter(|run| Nodes::of(run).are_colocated).find_map(|each| run(&each, Some(bug)).err());
     let failure = failure.expect("a checker finds the bug");
     println!("{bug:?}: seed {}: {}", failure.options.seed, failure.finding);
-    run(&failure.options).unwrap_or_else(|other| panic!("{other}"));
-    failure
+    run(&failure.options, None).unwrap_or_else(|other| panic!("{other}"));
+    failure.finding
 }
 
 #[test]
 fn a_direct_read_without_the_lease_is_found() {
-    let failure = find(NodeBug::ReadWithoutLease, 0);
-    assert!(failure.finding.contains("read"), "{failure}");
+    let finding = find(NodeBug::ReadWithoutLease);
+    assert!(finding.contains("was there already") || finding.contains("a newer value"), "{finding}");
 }
 
 #[test]
 fn a_local_timestamp_without_the_lease_is_found() {
-    let failure = find(NodeBug::TimestampWithoutLease, 0);
-    assert!(failure.finding.contains("was given out"), "{failure}");
+    let finding = find(NodeBug::TimestampWithoutLease);
+    assert!(finding.contains("was given out"), "{finding}");
 }
 
 /// A store confirms locks in several regions only if it leads them all, which needs the leaders to gather first.
@@ -43,18 +122,12 @@ fn direct_prewrites_confirm_shared_and_range_locks_under_faults() {
         clients: 1,
         ..Options::new(seed, Workload::Sql(SqlTable::Families)).replicated()
     });
-    for options in runs.filter(|run| Nodes::of(run).are_colocated).take(CONFIRMING_RUNS) {
-        let run = async {
-            let mut world = World::new(&options);
-            world.start().await;
-            world.open(options.workload).await;
+    for options in runs.filter(|run| Nodes::of(run).are_colocated) {
+        let counts = play(&options, async |world: &mut World| {
             world.work(&options).await;
-            let verdict = judge(&world, &options).await;
-            verdict
-                .map_err(|finding| Failure::new(&options, finding, &world.network.journal, &world.history))?;
-            Ok(world.network.nodes.confirmations.each_ref().map(|count| count.load(Ordering::Relaxed)))
-        };
-        let counts = simulate(&options, run).unwrap_or_else(|failure| panic!("{failure}"));
+            world.network.nodes.confirmations.each_ref().map(|count| count.load(Ordering::Relaxed))
+        });
+        let counts = counts.unwrap_or_else(|failure| panic!("{failure}"));
         println!("seed {}: {counts:?}", options.seed);
         confirmed = [confirmed[0] + counts[0], confirmed[1] + counts[1]];
         if !confirmed.contains(&0) {

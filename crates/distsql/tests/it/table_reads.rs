@@ -342,9 +342,7 @@ async fn nothing_of_our_own_goes_to_any_tikv() {
         let dag = fragment(&ctx);
         assert!(!own_fields(&dag), "{dag:?}");
         assert_eq!(dag.output_offsets, [0, 1, 2]);
-        assert_eq!((dag.time_zone_name.as_str(), dag.time_zone_offset), ("", 7200));
-        // STRICT_TRANS_TABLES, a bit higher than MySQL's.
-        assert_eq!(dag.sql_mode >> 21 & 3, 2);
+        assert_eq!((dag.time_zone_name.as_str(), dag.time_zone_offset, dag.sql_mode), ("", 0, 0));
         let expected = rows((0..10).filter(|id| id % 7 != 6));
         assert_eq!(read(&ctx, &plan).await, expected);
     }

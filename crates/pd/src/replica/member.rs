@@ -343,6 +343,7 @@ impl Member {
             );
             session.leadership.end();
             *self.session.write() = None;
+            metrics::gauge!("tidewater_pd_gathered_regions").set(0);
         }
         if status.role == Role::Leader && self.session.read().is_none() {
             let since = Instant::now();

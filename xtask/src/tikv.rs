@@ -18,7 +18,7 @@ pub struct Options {
     /// The `tidewater` program to test, instead of a fresh release build.
     #[arg(long)]
     program: Option<PathBuf>,
-    /// `--only SCENARIO...`, `--files NAME...` and `--jobs N`; `-- --help` lists the scenarios.
+    /// `--only SCENARIO...` and `--files NAME...`; `-- --help` lists the scenarios.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     scenarios: Vec<String>,
 }

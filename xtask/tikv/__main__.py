@@ -1,7 +1,6 @@
 """Runs the SQL files and fault scenarios on TiKV's PD, with TiKV or unistore as the store."""
 
 import argparse
-import os
 import signal
 import time
 from pathlib import Path
@@ -25,7 +24,6 @@ def main() -> None:
     parser.add_argument("--store", type=Path, required=True, help="tikv-server, or a unistore server")
     parser.add_argument("--only", nargs="+", choices=names, default=names, help="the scenarios to run")
     parser.add_argument("--files", nargs="+", metavar="NAME", help="the SQL files to run, without .slt")
-    parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="the number of SQL files to run at once")
     options = parser.parse_args()
     programs = Programs(options.program.absolute(), options.pd.absolute(), options.store.absolute())
     print(*programs.versions, sep="\n")
@@ -35,7 +33,7 @@ def main() -> None:
         print(name, flush=True)
         started = time.monotonic()
         if name == "slt":
-            slt.run_files(programs, options.files, options.jobs)
+            slt.run_files(programs, options.files)
         else:
             with Cluster(programs, pd_count=3 if name == "kill" else 1) as cluster:
                 SCENARIOS[name](cluster)

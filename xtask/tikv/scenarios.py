@@ -2,7 +2,6 @@
 
 import contextlib
 import itertools
-import struct
 import threading
 import time
 
@@ -132,7 +131,7 @@ def gc(cluster: Cluster) -> None:
         prefixes[table] = table_prefix(found[0][0])
     first.sql("CREATE TABLE test.counter (id INT PRIMARY KEY, v INT)", "INSERT INTO test.counter VALUES (1, 1)")
     garbage = [prefixes["dropped"], prefixes["truncated"], prefixes["kept"] + b"_i"]
-    abandoned = table_prefix(1 << 40) + b"_r" + struct.pack(">Q", 1)
+    abandoned = table_prefix(1 << 40)
     keys.lock(abandoned, b"never committed")
     assert keys.is_locked(abandoned)
     before = keys.timestamp()

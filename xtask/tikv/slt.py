@@ -1,4 +1,4 @@
-"""Runs the SQL files of the session crate through the MySQL protocol, each on a new cluster.
+"""Runs the SQL files of the session crate through the MySQL protocol.
 
 The crate's own runner works inside the process of a database. This one implements the part of the sqllogictest format
 that the files use, and rejects the rest.
@@ -8,12 +8,12 @@ import re
 import tomllib
 from collections import Counter
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
 import pymysql
-from pymysql.constants import FIELD_TYPE
+from pymysql.constants import CLIENT, FIELD_TYPE
+from pymysql.cursors import Cursor
 from upgrade.nodes import TIMEOUT_SECONDS, Node
 
 from .cluster import Cluster, Programs
@@ -21,6 +21,12 @@ from .cluster import Cluster, Programs
 FILES = Path(__file__).parents[2] / "crates/session/tests/slt"
 DIFFERENCES = Path(__file__).with_name("differences.toml")
 LABEL = "tikv"
+# Files expect a new database. Most can share a cluster, but these statements use or leave state outside their schemas.
+NEEDS_OWN_CLUSTER = re.compile(
+    r"set (global|persist|@@global)|create (user|role|resource group|global binding)|(into|update) mysql\."
+    r"|ddl.job|recover table|read_staleness",
+    re.IGNORECASE,
+)
 
 
 @dataclass
@@ -78,6 +84,7 @@ def connect(node: Node) -> pymysql.Connection:
         autocommit=None,
         ssl_disabled=True,
         read_timeout=TIMEOUT_SECONDS,
+        client_flag=CLIENT.MULTI_STATEMENTS,
         conv={},
         use_unicode=False,
     )
@@ -91,6 +98,11 @@ def text(value: bytes | None, type_code: int) -> str:
     return value.decode(errors="replace") or "(empty)"
 
 
+def result_of(cursor: Cursor) -> tuple[int, list[list[str]]]:
+    types = [column[1] for column in cursor.description or ()]
+    return cursor.rowcount, [list(map(text, row, types)) for row in cursor.fetchall()]
+
+
 def normalized(lines: list[str]) -> list[str]:
     return [" ".join(line.split()) for line in lines]
 
@@ -101,11 +113,12 @@ def check(connection: pymysql.Connection, record: Record) -> str:
     expects_error = expectation[:1] == ["error"]
     try:
         with connection.cursor() as cursor:
-            count = cursor.execute(record.sql)
-            types = [column[1] for column in cursor.description or ()]
-            rows = [list(map(text, row, types)) for row in cursor.fetchall()]
+            cursor.execute(record.sql)
+            count, rows = result_of(cursor)
             while cursor.nextset():
-                pass
+                # The last result counts, but not the status that follows the rows of a CALL.
+                if cursor.description or not re.search(r"\bCALL\b[^;]*$", record.sql, re.IGNORECASE):
+                    count, rows = result_of(cursor)
     except pymysql.MySQLError as error:
         message = " ".join(map(str, error.args))
         return "" if expects_error and re.search(" ".join(expectation[1:]), message) else f"error {message}"
@@ -117,29 +130,48 @@ def check(connection: pymysql.Connection, record: Record) -> str:
     return "" if lines == normalized(record.rows) else "\n".join(["rows", *lines, "instead of", *record.rows])
 
 
-def run_file(programs: Programs, path: Path, differences: list[Difference]) -> Counter[str]:
+def run_file(node: Node, path: Path, differences: list[Difference]) -> Counter[str]:
     """Prints unexpected results. Counts the records that passed, failed, or belong to each group of differences."""
     counts: Counter[str] = Counter()
     unused = list(differences)
     connections: dict[str, pymysql.Connection] = {}
-    with Cluster(programs) as cluster:
-        (node,) = cluster.start_sql(1)
-        for record in parse(path):
-            if record.connection not in connections:
-                connections[record.connection] = connect(node)
-            problem = check(connections[record.connection], record)
-            known = [difference for difference in differences if problem and difference.sql in record.sql]
-            unused = [difference for difference in unused if difference not in known]
-            counts[known[0].group if known else "failed" if problem else "passed"] += 1
-            if problem and not known:
-                print(f"{path.name}:{record.line}: {' '.join(record.header)}\n{record.sql}\n=> {problem}\n", flush=True)
+    for record in parse(path):
+        if record.connection not in connections:
+            connections[record.connection] = connect(node)
+        problem = check(connections[record.connection], record)
+        known = [difference for difference in differences if problem and difference.sql in record.sql]
+        unused = [difference for difference in unused if difference not in known]
+        counts[known[0].group if known else "failed" if problem else "passed"] += 1
+        if problem and not known:
+            print(f"{path.name}:{record.line}: {' '.join(record.header)}\n{record.sql}\n=> {problem}\n")
+    for connection in connections.values():
+        connection.close()
     for difference in unused:
-        print(f"{path.name}: remove the difference that no longer occurs: {difference.sql}\n", flush=True)
+        print(f"{path.name}: remove the difference that no longer occurs: {difference.sql}\n")
         counts["failed"] += 1
+    print(f"  {path.stem}: {dict(counts) or 'skipped'}", flush=True)
     return counts
 
 
-def run_files(programs: Programs, names: list[str] | None, jobs: int) -> None:
+def run_on_new_cluster(programs: Programs, paths: list[Path], differences: list[Difference]) -> Counter[str]:
+    counts: Counter[str] = Counter()
+    with Cluster(programs) as cluster:
+        # The files expect a table to have no region of its own until they split it.
+        node, settings = cluster.add_sql(), cluster.root / "sql.toml"
+        settings.write_text("split-table = false\n")
+        node.options.append(f"--config={settings}")
+        cluster.start(node)
+        built_in = set(node.sql("SHOW DATABASES")) - {("test",)}
+        for path in paths:
+            counts += run_file(node, path, [difference for difference in differences if difference.file == path.stem])
+            if path != paths[-1]:
+                names = [name.replace("`", "``") for (name,) in set(node.sql("SHOW DATABASES")) - built_in]
+                drops = [f"DROP DATABASE `{name}`" for name in names]
+                node.sql("SET foreign_key_checks = 0", *drops, "CREATE DATABASE test")
+    return counts
+
+
+def run_files(programs: Programs, names: list[str] | None) -> None:
     differences = [
         Difference(group, file, sql)
         for group, files in tomllib.loads(DIFFERENCES.read_text()).items()
@@ -148,15 +180,11 @@ def run_files(programs: Programs, names: list[str] | None, jobs: int) -> None:
         for sql in statements
     ]
     paths = [FILES / f"{name}.slt" for name in names] if names else sorted(FILES.glob("*.slt"))
-
-    def run(path: Path) -> Counter[str]:
-        return run_file(programs, path, [difference for difference in differences if difference.file == path.stem])
-
-    pool = ThreadPoolExecutor(jobs)
-    try:
-        counts = sum(pool.map(run, paths), Counter())
-    finally:
-        pool.shutdown(cancel_futures=True)
+    alone = [path for path in paths if any(NEEDS_OWN_CLUSTER.search(record.sql) for record in parse(path))]
+    batches = [[path for path in paths if path not in alone], *([path] for path in alone)]
+    counts: Counter[str] = Counter()
+    for batch in filter(None, batches):
+        counts += run_on_new_cluster(programs, batch, differences)
     print(f"  {len(paths)} files; records: {dict(counts)}")
     if counts["failed"]:
         raise SystemExit("the SQL files have failed")

@@ -7,6 +7,7 @@ use tidewater_executor::ExecError;
 use tidewater_proto::{PdError, pdpb};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::from_exec;
+use tidewater_txn::internal::is_tikv;
 use tidewater_types::SqlError;
 use tokio::time::Instant;
 
@@ -15,21 +16,31 @@ const SCATTER: &[u8] = b"scatter-region";
 /// Between looks at whether a region has arrived.
 const LOOK_MIN: Duration = Duration::from_millis(10);
 const LOOK_MAX: Duration = Duration::from_millis(200);
+/// With pauses that double from [`LOOK_MIN`], these take 0.6 seconds.
+const TIKV_RETRIES: u32 = 6;
 
 /// Has regions spread as a group; tells how many of them will be. That some are not does no harm: balance spreads
 /// them by and by.
 pub(crate) async fn scatter_regions(cx: &StatementContext, regions: &[u64], group: String) -> usize {
-    if regions.is_empty() {
-        return 0;
-    }
-    let request = pdpb::ScatterRegionRequest { regions_id: regions.to_vec(), group, ..Default::default() };
-    match cx.services.client.pd().scatter_region(request).await {
-        Ok(answer) => regions.len() - answer.failed_regions_id.len().min(regions.len()),
-        Err(error) => {
-            tracing::warn!(%error, "failed to scatter new regions");
-            0
+    let client = &cx.services.client;
+    // TiKV responds to a split before it has reported the new regions, and PD refuses those that it does not know.
+    let mut retries = if is_tikv(client) { TIKV_RETRIES } else { 0 };
+    let (mut refused, mut pause) = (regions.to_vec(), LOOK_MIN);
+    while !refused.is_empty() {
+        let (regions_id, group) = (refused.clone(), group.clone());
+        let request = pdpb::ScatterRegionRequest { regions_id, group, ..Default::default() };
+        match client.pd().scatter_region(request).await {
+            Ok(response) => refused = response.failed_regions_id,
+            Err(error) if retries == 0 => tracing::warn!(%error, "failed to scatter new regions"),
+            Err(_) => {}
         }
+        if refused.is_empty() || retries == 0 {
+            break;
+        }
+        tokio::time::sleep(pause).await;
+        (retries, pause) = (retries - 1, pause * 2);
     }
+    regions.len().saturating_sub(refused.len())
 }
 
 /// Waits until regions have arrived, or for so long at most; tells how many have.

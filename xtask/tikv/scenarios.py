@@ -1,6 +1,5 @@
 """Scenarios with two SQL nodes."""
 
-import contextlib
 import itertools
 import threading
 import time
@@ -95,22 +94,30 @@ def ddl(cluster: Cluster) -> None:
 
 
 def interrupt_index_creation(cluster: Cluster, nodes: list[Node]) -> None:
-    def has_job() -> bool:
-        return any("by_amount" in str(row) for row in nodes[0].sql("ADMIN SHOW DDL JOB QUERIES LIMIT 5"))
+    blockers: list[pymysql.Connection] = []
+
+    def allow_one_step() -> None:
+        """The metadata lock of the new transaction stops the job again."""
+        blockers.append(nodes[1].connect())
+        blockers[-1].begin()
+        blockers[-1].query("SELECT COUNT(*) FROM test.ledger")
+        if len(blockers) > 1:
+            blockers.pop(0).close()
+
+    def has_begun() -> bool:
+        allow_one_step()
+        return bool(nodes[0].sql("SELECT 1 FROM information_schema.ddl_jobs WHERE state = 'running'"))
 
     def has_index() -> bool:
         return any(row[2] == "by_amount" for row in nodes[0].sql("SHOW INDEX FROM test.ledger"))
 
     change = threading.Thread(target=error_code, args=(nodes[0], "CREATE INDEX by_amount ON test.ledger (amount)"))
-    # The metadata lock of this transaction keeps the job from finishing.
-    with contextlib.closing(nodes[1].connect()) as blocker:
-        blocker.begin()
-        blocker.query("SELECT COUNT(*) FROM test.ledger")
-        change.start()
-        wait_until("the job", has_job)
-        assert not has_index()
-        for node in nodes:
-            node.kill()
+    allow_one_step()
+    change.start()
+    wait_until("the job to begin", has_begun, pause=0.5)
+    assert not has_index()
+    for node in nodes:
+        node.kill()
     change.join()
     cluster.start(*nodes)
     wait_until("the job to resume and finish", has_index)
@@ -134,8 +141,7 @@ def gc(cluster: Cluster) -> None:
     abandoned = table_prefix(1 << 40)
     keys.lock(abandoned, b"never committed")
     assert keys.is_locked(abandoned)
-    before = keys.timestamp()
-    old_read = f"SELECT v FROM test.counter AS OF TIMESTAMP TIDB_PARSE_TSO({before})"
+    old_read = (f"SET tidb_snapshot = '{keys.timestamp()}'", "SELECT v FROM test.counter")
 
     with second.connect() as reader, reader.cursor() as cursor:
         cursor.execute("START TRANSACTION WITH CONSISTENT SNAPSHOT")
@@ -143,7 +149,7 @@ def gc(cluster: Cluster) -> None:
         reader_start = int(cursor.fetchall()[0][0])
         first.sql("UPDATE test.counter SET v = 2", "DROP TABLE test.dropped", "TRUNCATE TABLE test.truncated")
         first.sql("ALTER TABLE test.kept DROP INDEX v")
-        assert second.sql(old_read) == ((1,),)
+        assert second.sql(*old_read) == ((1,),)
         first.sql("SET GLOBAL tidb_gc_life_time = '5s'", "SET GLOBAL tidb_gc_run_interval = '10s'")
         rounds = completed_rounds(first, second)
         wait_until("three rounds", lambda: completed_rounds(first, second) >= rounds + 3)
@@ -158,7 +164,7 @@ def gc(cluster: Cluster) -> None:
     assert not keys.is_locked(abandoned), "a lock older than the safe point remains"
     assert keys.count(prefixes["kept"]) == ROWS
     for node in (first, second):
-        assert error_code(node, old_read) == 9006, "a read below the safe point was not refused"
+        assert error_code(node, *old_read) == 9006, "a read below the safe point was not refused"
         assert node.sql("SELECT COUNT(*), (SELECT v FROM test.counter) FROM test.kept") == ((ROWS, 2),)
         node.sql("ADMIN CHECK TABLE test.kept, test.truncated")
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import pymysql
 from pymysql.constants import CLIENT, FIELD_TYPE
 from pymysql.cursors import Cursor
-from upgrade.nodes import TIMEOUT_SECONDS, Node
+from upgrade.nodes import TIMEOUT_SECONDS, Node, wait_until
 
 from .cluster import Cluster, Programs
 
@@ -160,7 +160,9 @@ def run_on_new_cluster(programs: Programs, paths: list[Path], differences: list[
         node, settings = cluster.add_sql(), cluster.root / "sql.toml"
         settings.write_text("split-table = false\n")
         node.options.append(f"--config={settings}")
-        cluster.start(node)
+        node.spawn(programs.tidewater)
+        # Not `await_ready`, whose query would appear in the statement summaries.
+        wait_until(node.name, lambda: "The SQL node is ready" in node.log.read_text(errors="replace"))
         built_in = set(node.sql("SHOW DATABASES")) - {("test",)}
         for path in paths:
             counts += run_file(node, path, [difference for difference in differences if difference.file == path.stem])

@@ -57,7 +57,9 @@ pub(crate) struct Prewrite {
     /// The lease of the range locks to confirm.
     pub range_lease: Option<u64>,
     /// The other regions in which these locks lie. This store must still lead them when it has chosen the timestamp.
-    pub claimed_regions: Vec<Arc<Region>>,
+    /// `None` if it cannot confirm the locks. It then asks for two phases, unless an earlier copy of the request has
+    /// been executed: that copy has decided how the transaction commits.
+    pub claimed_regions: Option<Vec<Arc<Region>>>,
     /// Commits of holders of shared locks that this store cannot rule out count as conflicts.
     pub is_strict: bool,
     /// Readers wait for the locks instead of pushing the commit timestamp, which would have to be confirmed again.
@@ -640,10 +642,11 @@ impl Prewrite {
         );
         let is_late = !self.max_commit_ts.is_zero() && min_commit_ts > self.max_commit_ts;
         let confirms = || {
+            let Some(claimed_regions) = &self.claimed_regions else { return false };
             self.range_lease.is_none_or(|lease| context.ranges.is_held(self.start_ts, lease))
                 && (self.claims.is_empty()
                     || context.shared.confirm_held(&self.claims, self.start_ts, min_commit_ts))
-                && self.claimed_regions.iter().all(|region| region.check_service().is_ok())
+                && claimed_regions.iter().all(|region| region.check_service().is_ok())
         };
         if is_late || !confirms() {
             // The client has to bring a commit timestamp, and check its schema lease and its shared locks for that.

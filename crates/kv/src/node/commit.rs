@@ -70,8 +70,8 @@ impl Node {
                 .filter(|others| others.is_empty() || self.shortcuts.has(Shortcut::ConfirmingPrewrites)),
         };
         let claims_ranges = commit.ranges.as_ref().is_some_and(|claims| !claims.is_empty());
-        let may_confirm = claimed_regions.is_some() && (!claims_ranges || range_lease.is_some());
-        let Some(path) = path_of(&commit, may_confirm) else {
+        let claimed_regions = claimed_regions.filter(|_| !claims_ranges || range_lease.is_some());
+        let Some(path) = path_of(&commit) else {
             let amend =
                 AmendLocks { mutations, start_ts, ttl_ms: commit.ttl_ms, refuses_pushes: floor.is_zero() };
             Box::pin(self.run(&region, &amend)).await?;
@@ -82,9 +82,11 @@ impl Node {
             });
         };
         let refuses_pushes = commit.path == command::CommitPath::TwoPhase { refuses_pushes: true };
-        let claimed_regions = claimed_regions.unwrap_or_default();
         let confirms_ranges = claims_ranges && path != CommitPath::TwoPhase;
-        if confirms_ranges && (matches!(path, CommitPath::Async { .. }) || !claimed_regions.is_empty()) {
+        if confirms_ranges
+            && let Some(others) = &claimed_regions
+            && (matches!(path, CommitPath::Async { .. }) || !others.is_empty())
+        {
             // The client may be the one to release the ranges, and their next writers must not commit below it.
             self.scheduler.concurrency.note_read(floor);
         }
@@ -158,18 +160,17 @@ impl Node {
     }
 }
 
-/// The client's path, or two phases if the store cannot confirm its claims while it commits.
 /// `None` stands for amending.
-fn path_of(commit: &Commit, may_confirm: bool) -> Option<CommitPath> {
+fn path_of(commit: &Commit) -> Option<CommitPath> {
     let keys = |keys: &Vec<bytes::Bytes>| keys.iter().map(|key| Key::new(&key[..])).collect();
     Some(match &commit.path {
         command::CommitPath::Amend => return None,
-        command::CommitPath::OnePhase { or_async } if may_confirm => {
+        command::CommitPath::OnePhase { or_async } => {
             CommitPath::OnePhase { or_async: or_async.as_ref().map(keys) }
         }
-        command::CommitPath::Async { secondaries } if may_confirm => {
+        command::CommitPath::Async { secondaries } => {
             CommitPath::Async { secondaries: keys(secondaries) }
         }
-        _ => CommitPath::TwoPhase,
+        command::CommitPath::TwoPhase { .. } => CommitPath::TwoPhase,
     })
 }

@@ -3,10 +3,12 @@
 #[cfg(test)]
 pub(crate) mod offline;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 use rand::SeedableRng;
@@ -91,6 +93,8 @@ pub(crate) struct Stores {
     meddler: Meddler,
     pub(crate) range_meddler: RangeMeddler,
     pub(crate) gate: Gate,
+    /// The ranges of dropped tables whose destruction has begun. It goes from store to store, not through Raft.
+    pub(crate) destroyed: Mutex<Vec<Range<Bytes>>>,
     pub(crate) replicated: bool,
     is_sql: bool,
     pub(crate) columnar: Option<Columnar>,
@@ -133,6 +137,7 @@ impl Stores {
             meddler: Meddler::new(sabotage),
             range_meddler: RangeMeddler::default(),
             gate: Gate::default(),
+            destroyed: Mutex::default(),
             replicated,
             is_sql: options.workload.is_sql(),
             columnar,
@@ -307,6 +312,13 @@ impl Stores {
         });
     }
 
+    /// Notes a request that a store is about to execute.
+    pub(crate) fn note_arrival(&self, request: &StoreRequest) {
+        if let StoreRequest::UnsafeDestroyRange(request) = request {
+            self.destroyed.lock().push(request.start_key.clone()..request.end_key.clone());
+        }
+    }
+
     /// The clock of one machine.
     pub(crate) fn clock(&self, index: usize) -> &SimClock {
         &self.hosts[index].clock
@@ -428,6 +440,7 @@ impl StoreService for Line {
         meddler.request(&mut request);
         let running = self.host.running().filter(|_| self.host.disks_lost() == self.disks_lost);
         let (node, life) = running.ok_or(TransportError::Closed)?;
+        self.stores.note_arrival(&request);
         meddler.arrival(&mut request, &node);
         range_meddler.arrival(&mut request, &node).await;
         let service: Arc<dyn StoreService> = match self.host.mpp() {

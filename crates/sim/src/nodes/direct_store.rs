@@ -65,6 +65,7 @@ impl DirectStore {
         network.until_resumed(self.way.0).await;
         self.caller.must_live().await;
         let (node, life) = self.running().ok_or(TransportError::Closed)?;
+        self.stores.note_arrival(&request);
         let what = COMMAND_NAMES[command_index(&request)];
         network
             .journal

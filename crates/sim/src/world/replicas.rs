@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use tidewater_codec::Key;
 use tidewater_kv::{Cf, Engine, IteratorOptions, ReplicaInfo};
 use tidewater_pd::RegionInfo;
 use tokio::time::{Instant, sleep};
@@ -91,11 +92,17 @@ impl World {
                     .into_iter()
                     .find(|info| info.region_id == region.id && info.peer_id == peer.id)
             });
+            let mut content = node.map_or(Vec::new(), |node| content(&**node.engine(), region));
+            for range in self.stores.destroyed.lock().iter() {
+                let [start, end] = [&range.start, &range.end]
+                    .map(|key| [&[DATA_PREFIX], Key::new(&key[..]).encode().as_bytes()].concat());
+                content.retain(|(_, key, _)| *key < start || *key >= end);
+            }
             copies.push(Copy {
                 store_id: peer.store_id,
                 applied: info.as_ref().and_then(|info| info.applied),
                 version: info.as_ref().map_or(0, |info| info.version),
-                content: node.map_or(Vec::new(), |node| content(&**node.engine(), region)),
+                content,
             });
         }
         copies

@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tidewater_pd::OperatorError;
+use tidewater_proto::internal::{command, rangelockpb};
 
 use super::*;
 use crate::sabotage::Sabotage;
@@ -233,4 +234,47 @@ fn learners_read_column_files_after_lag_splits_and_crashes() {
             testkit::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         runtime.expect("a runtime").block_on(read_column_files_after_faults(seed));
     }
+}
+
+/// The response to a one-phase commit is lost, and the store that gets the retry cannot confirm the range locks.
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_repeated_commit_is_reported_as_committed_although_its_locks_are_gone() {
+    let world = World::new(&Options { spared: Incident::ALL.into(), ..Options::new(0, Workload::Bank) });
+    world.start().await;
+    let store = world.stores.node(0).expect("the store runs");
+    let region =
+        store.served_regions().into_iter().find(|region| region.start_key.is_empty()).expect("a region");
+    let context = kvrpcpb::Context {
+        region_id: region.id,
+        region_epoch: region.region_epoch,
+        peer: region.peers.first().copied(),
+        is_retry_request: true,
+        ..Default::default()
+    };
+    let key = bytes::Bytes::from_static(b"k0");
+    let commit = command::Commit {
+        context,
+        mutations: vec![command::Mutation {
+            op: kvrpcpb::Op::Put,
+            key: key.clone(),
+            value: key.clone(),
+            check: Default::default(),
+            conflict_ts: 0,
+            assertion: Default::default(),
+        }],
+        primary: key.clone(),
+        start_ts: world.calm_client().current_timestamp().await.expect("a timestamp").into_inner(),
+        path: command::CommitPath::OnePhase { or_async: None },
+        ..Default::default()
+    };
+    let without_lease = rangelockpb::Claim { start: key, end: "k1".into(), ..Default::default() };
+    let retry = command::Commit { ranges: Some(vec![without_lease]), ..commit.clone() };
+    let mut timestamps = Vec::new();
+    for commit in [commit, retry] {
+        match store.execute(command::Command::Commit(commit)).await {
+            Ok(Ok(command::Output::Prewritten(prewritten))) => timestamps.push(prewritten.commit_ts),
+            other => panic!("{other:?}"),
+        }
+    }
+    assert!(timestamps[0] != 0 && timestamps[1] == timestamps[0], "{timestamps:?}");
 }

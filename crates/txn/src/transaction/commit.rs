@@ -250,6 +250,9 @@ impl Transaction {
                     }
                     return Ok(commit);
                 }
+                Ok(OnePhase::Locked) if !is_lone && two_phase.doubts_fallback(&backoff) => {
+                    return on_heap(|| two_phase.settle_fallback(&backoff)).await;
+                }
                 Ok(OnePhase::Locked) => batches = Vec::new(),
                 Ok(OnePhase::TooWide(wider)) => batches = wider,
                 Err(error) if backoff.lost_answers == 0 && two_phase.needs_no_rollback(&error) => {
@@ -293,6 +296,9 @@ impl Transaction {
                     self.state = State::Over;
                     two_phase.commit_all(commit);
                     return Ok(commit);
+                }
+                Ok(Prewritten::FellBack) if two_phase.doubts_fallback(&backoff) => {
+                    return on_heap(|| two_phase.settle_fallback(&backoff)).await;
                 }
                 Ok(Prewritten::FellBack) => self.state = State::Prewriting(two_phase.clone()),
                 Err(error) => return two_phase.after_failure(error, &backoff).await,
@@ -389,6 +395,17 @@ impl TwoPhase {
                 .claims
                 .iter()
                 .all(|claim| regions.find(&claim.key).map(|region| region.leader_store()) == store)
+    }
+
+    /// Whether a request for two phases may conceal a commit. A store of release 0.1.1 makes it for every prewrite with
+    /// shared locks, even if an earlier copy was confirmed by a newer leader whose response was lost.
+    fn doubts_fallback(&self, backoff: &Backoff) -> bool {
+        !self.claims.is_empty() && backoff.lost_answers > 0
+    }
+
+    async fn settle_fallback(self: &Arc<Self>, backoff: &Backoff) -> Result<CommitTs, TxnError> {
+        let error = rolled_back(self.start, "its shared locks were not confirmed after a response was lost");
+        self.after_failure(error, backoff).await
     }
 
     /// Whether a refused one-phase commit has left nothing behind, and a duplicate of its request would be refused

@@ -144,7 +144,10 @@ pub(crate) fn pd_route(stores: &Stores, place: Place, life: &Life) -> Arc<dyn Pd
     };
     let (colocated, pds) = (Colocated::default(), stores.pds.clone());
     let direct = PdLink::direct(pds.clone(), place, life.clone(), index);
-    let leads = move |cluster_id| pds.member(index).is_some_and(|member| member.leads_cluster(cluster_id));
+    let leads = move |cluster_id| {
+        pds.network.nodes.has(NodeBug::TimestampWithoutLease)
+            || pds.member(index).is_some_and(|member| member.leads_cluster(cluster_id))
+    };
     keep(colocated.register_member(direct, leads), life);
     Arc::new(LocalPd::new(remote, CLUSTER_ID, colocated))
 }

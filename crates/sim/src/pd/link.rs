@@ -8,9 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::FutureExt;
 use parking_lot::Mutex;
-use tidewater_pd::PlacementDriver;
 use tidewater_proto::internal::{
     GenerationRequest, GenerationResponse, LoadReport, LoadResponse, VersionRequest, VersionResponse,
 };
@@ -43,8 +41,8 @@ pub(crate) struct PdLink {
 /// The member in the caller's process.
 struct OwnMember {
     index: usize,
-    /// Its driver when it last had the lease. Only a planted bug uses it.
-    driver: Mutex<Option<Arc<PlacementDriver>>>,
+    /// The last timestamp that it issued to this caller. Only a planted bug uses it.
+    last: Mutex<Option<pdpb::Timestamp>>,
 }
 
 /// When a call is made again.
@@ -62,7 +60,7 @@ impl PdLink {
 
     /// Calls only the member in the caller's process, without a network and without retries.
     pub(crate) fn direct(pds: Arc<Pds>, place: Place, life: Life, index: usize) -> Arc<Self> {
-        let own = Some(OwnMember { index, driver: Mutex::default() });
+        let own = Some(OwnMember { index, last: Mutex::default() });
         Arc::new(Self { pds, place, life: Some(life), leader: AtomicUsize::new(index), own })
     }
 
@@ -75,9 +73,13 @@ impl PdLink {
         if !network.nodes.has(NodeBug::TimestampWithoutLease) {
             return member.try_timestamp();
         }
-        let mut known = own.driver.lock();
-        *known = member.driver().or(known.take());
-        known.as_ref()?.timestamps(1).now_or_never()?.ok()
+        // A former leader goes on counting.
+        let mut last = own.last.lock();
+        *last = Some(match member.is_leading() {
+            true => member.try_timestamp()?,
+            false => watch::timestamp(watch::bits(last.as_ref()?) + 1),
+        });
+        *last
     }
 
     async fn travel(&self, from: Place, to: Place) -> Result<(), PdError> {

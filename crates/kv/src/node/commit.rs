@@ -168,9 +168,7 @@ fn path_of(commit: &Commit) -> Option<CommitPath> {
         command::CommitPath::OnePhase { or_async } => {
             CommitPath::OnePhase { or_async: or_async.as_ref().map(keys) }
         }
-        command::CommitPath::Async { secondaries } => {
-            CommitPath::Async { secondaries: keys(secondaries) }
-        }
+        command::CommitPath::Async { secondaries } => CommitPath::Async { secondaries: keys(secondaries) },
         command::CommitPath::TwoPhase { .. } => CommitPath::TwoPhase,
     })
 }

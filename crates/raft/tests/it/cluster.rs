@@ -9,6 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 use tidewater_proto::raftpb;
+use tidewater_raft::internal::Pacing;
 use tidewater_raft::{
     Applied, Committed, Content, Group, GroupError, MachineError, Membership, MemoryDevice, Observer, Pieces,
     RaftConfig, RaftNode, Role, SendError, Spooled, Spools, StateMachine, Status, Transport,
@@ -174,6 +175,7 @@ pub struct Cluster {
     pub network: Arc<Network>,
     pub stores: BTreeMap<u64, Store>,
     pub config: RaftConfig,
+    pub pacing: Pacing,
 }
 
 /// Peers have the numbers of their stores and a hundred more.
@@ -184,7 +186,11 @@ pub fn peer(store: u64) -> u64 {
 impl Cluster {
     /// One group with a voter on each of the stores 1, 2, ...
     pub async fn start(voters: u64, config: RaftConfig) -> Self {
-        let mut cluster = Self { network: Arc::default(), stores: BTreeMap::new(), config };
+        Self::start_paced(voters, config, Pacing::default()).await
+    }
+
+    pub async fn start_paced(voters: u64, config: RaftConfig, pacing: Pacing) -> Self {
+        let mut cluster = Self { network: Arc::default(), stores: BTreeMap::new(), config, pacing };
         let membership = Membership::of_voters((1..=voters).map(|store| (peer(store), store)));
         for store in 1..=voters {
             cluster.add_store(store);
@@ -209,7 +215,8 @@ impl Cluster {
         let transport = Arc::new(Wire(self.network.clone()));
         let device = self.stores[&store].device.clone();
         let spools = self.stores[&store].spools.clone();
-        let node = Arc::new(RaftNode::new(store, self.config.clone(), device, spools, transport).unwrap());
+        let node = RaftNode::new(store, self.config.clone(), device, spools, transport).unwrap();
+        let node = Arc::new(node.with_pacing(self.pacing));
         tokio::spawn(RaftNode::watch_snapshots(Arc::downgrade(&node)));
         tokio::spawn(RaftNode::watch_idleness(Arc::downgrade(&node)));
         tokio::spawn(RaftNode::watch_logs(Arc::downgrade(&node)));

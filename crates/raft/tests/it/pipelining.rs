@@ -8,6 +8,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use tidewater_proto::raftpb::{Request, request::Body};
+use tidewater_raft::internal::Pacing;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Cluster, Fate, restless};
@@ -104,4 +105,25 @@ async fn a_late_response_does_not_extend_the_lease() {
     assert!(cluster.group(leader).has_lease());
     tokio::time::sleep_until(started + 600 * MILLI).await;
     assert!(!cluster.group(leader).has_lease());
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn without_the_shortcuts_each_follower_gets_every_round_in_turn() {
+    let cluster =
+        Cluster::start_paced(3, restless(), Pacing { pipelines: false, delays_spares: false }).await;
+    let far = cluster.leader().await % 3 + 1;
+    tamper(&cluster, |_| Fate::IsAnsweredAfter(19 * MILLI));
+    let took = propose_at(&cluster, [0, 5]).await;
+    assert!(took[1] >= 35 * MILLI, "{took:?}");
+
+    sleep(100 * MILLI).await;
+    let requests = Arc::new(Mutex::new(0));
+    let counted = requests.clone();
+    tamper(&cluster, move |request| {
+        *counted.lock() += usize::from(entries_of(request) > 0);
+        if request.to_store == far { Fate::IsAnsweredAfter(MILLI) } else { Fate::Arrives }
+    });
+    propose_at(&cluster, (0..50).map(|number| number * 3)).await;
+    cluster.converge(1..=3, 52).await;
+    assert_eq!(*requests.lock(), 100);
 }

@@ -23,8 +23,9 @@ use crate::harness::{SimulatedClock, root};
 use crate::nodes::{must, values};
 
 /// `kv` tests the switches of engines. Key lookups differ only in their allocations, which the server's tests count.
-/// Values come with locks only while another shortcut is off. Local calls need a cluster node.
-const TESTED_ELSEWHERE: [Shortcut; 8] = [
+/// Values come with locks only while another shortcut is off. Local calls need a cluster node, appends a
+/// Raft group, and confirming prewrites two regions.
+const TESTED_ELSEWHERE: [Shortcut; 11] = [
     Shortcut::LocalCalls,
     Shortcut::DeadSpans,
     Shortcut::EmptyLocks,
@@ -33,6 +34,9 @@ const TESTED_ELSEWHERE: [Shortcut; 8] = [
     Shortcut::KeyLookups,
     Shortcut::ValuesWithLocks,
     Shortcut::WritesInMemory,
+    Shortcut::PipelinedAppends,
+    Shortcut::DelayedAppends,
+    Shortcut::ConfirmingPrewrites,
 ];
 
 const TABLE: &str = "DROP TABLE IF EXISTS t;
@@ -75,6 +79,23 @@ async fn a_lock_returns_the_row_if_a_read_would_need_a_message() {
         let twice = "BEGIN; UPDATE t SET v = v + 1 WHERE id = 1; UPDATE t SET v = v * 5 WHERE id = 1; COMMIT";
         assert_eq!(server.run(twice).await.locks_with_values, locks, "{shortcuts:?}");
         assert_eq!(server.text("SELECT v FROM t").await, "10");
+    }
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_prewrite_confirms_a_shared_lock_in_another_region() {
+    let by_region = Shortcuts::ALL.without(Shortcut::CommitAcrossRegions);
+    for (shortcuts, mode) in [(by_region, "1pc"), (by_region.without(Shortcut::ConfirmingPrewrites), "2pc")] {
+        let mut server = Server::open(shortcuts).await;
+        server.run("CREATE TABLE t (id INT PRIMARY KEY, v INT); INSERT INTO t VALUES (1, 1), (9, 9)").await;
+        server.run("SPLIT TABLE t BY (5); SELECT * FROM t").await;
+        server
+            .run("BEGIN; SELECT v FROM t WHERE id = 1 FOR SHARE; UPDATE t SET v = 0 WHERE id = 9; COMMIT")
+            .await;
+        assert_eq!(
+            server.text("SELECT JSON_UNQUOTE(JSON_EXTRACT(@@tidb_last_txn_info, '$.txn_commit_mode'))").await,
+            mode
+        );
     }
 }
 

@@ -28,7 +28,12 @@ def lose_nodes(cluster: Cluster) -> None:
     with Bank([first]) as load:
         for _ in range(5):
             load.await_progress()
-        survivor.machine.cut_off([first.machine, second.machine])
+        # Regions are not cut off at the same instant, so a transfer in progress could survive in part.
+        with load.transfers_paused():
+            survivor.machine.cut_off([first.machine, second.machine])
+            # Leaders send several appends without waiting for an acknowledgment.
+            for node in (first, second):
+                node.machine.cut_off([survivor.machine])
         load.await_progress()
         first.lose()
         second.lose()

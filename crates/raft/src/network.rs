@@ -203,7 +203,7 @@ impl Link {
     ) -> Result<Answer, RPCError<Types>> {
         let append = wire::append(&rpc);
         let bytes = append.encoded_len();
-        // Entries that nobody takes are not kept in memory: they are read again after a pause.
+        // Entries for an unresponsive store are not queued in memory: they are read again after a backoff.
         let room = match append.entries.is_empty() {
             true => None,
             false => {

@@ -253,6 +253,13 @@ impl Pipeline<'_> {
 
     async fn receive(&mut self, mut response: Response) -> Option<(Progress, bool)> {
         let sent = self.sent.pop_front()?;
+        assert_eq!(self.sent.len(), self.responses.len(), "each request in flight has one pending response");
+        let held = self.held.iter().map(|held| last_of(&held.request));
+        assert!(
+            sent.is_superseded
+                || self.sent.iter().map(|later| later.last).chain(held).all(|last| last > sent.last),
+            "a reported response must not cover a request that was taken after it was sent"
+        );
         if let (Ok(AppendEntriesResponse::Conflict), Some(request)) = (&response, sent.copy) {
             // Its predecessor has arrived by now. `openraft` would conclude that the follower has lost entries.
             metrics::counter!("tidewater_raft_appends_reordered_total").increment(1);

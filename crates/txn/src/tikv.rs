@@ -132,8 +132,8 @@ async fn find_keyspace(pd: &dyn PdService, kind: StoreKind, name: &str) -> Resul
     if found.state() != KeyspaceState::Enabled {
         return Err(refusal("it is not enabled"));
     }
-    // TiKV collects every keyspace up to the cluster's safe point. Whoever advances that point does not resolve the
-    // locks of a keyspace that claims to have its own, so committed transactions could lose their primary records.
+    // TiKV collects every keyspace up to the cluster's safe point. The GC worker that advances it skips the locks of
+    // keyspaces with their own safe point, so committed transactions could lose their primary records.
     let has = |key: &str, value: &str| found.config.get(key).is_some_and(|set| set == value);
     if has("gc_management_type", "keyspace_level") || has("safe_point_version", "v2") {
         return Err(refusal("TiKV does not support keyspace-level garbage collection; use unified GC"));

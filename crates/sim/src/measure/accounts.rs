@@ -1,7 +1,7 @@
 //! Attributes the CPU time of the simulation's thread to the component that is being polled.
 //!
 //! A task belongs to the account that was current when it was spawned. A call to another component switches the account
-//! while that call is polled. The runtime's own work between polls belongs to nobody.
+//! while that call is polled. The runtime's own work between polls is not attributed.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
@@ -18,7 +18,7 @@ use super::MeasureError;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Account {
     #[default]
-    Nobody,
+    Unattributed,
     /// A client's statements, and the tasks that they start.
     Client(usize),
     /// The store, and the background jobs of the SQL node.
@@ -57,7 +57,7 @@ pub(super) fn instrument(builder: &mut Builder) -> Result<(), MeasureError> {
             switch(LEDGER.with_borrow(|ledger| ledger.tasks.get(&task.id()).copied()).unwrap_or_default());
         })
         .on_after_task_poll(|_| {
-            switch(Account::Nobody);
+            switch(Account::Unattributed);
         });
     Ok(())
 }

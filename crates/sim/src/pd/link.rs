@@ -73,7 +73,7 @@ impl PdLink {
         if !network.nodes.has(NodeBug::TimestampWithoutLease) {
             return member.try_timestamp();
         }
-        // A former leader goes on counting.
+        // A former leader continues to issue timestamps.
         let mut last = own.last.lock();
         *last = Some(match member.is_leading() {
             true => member.try_timestamp()?,

@@ -11,7 +11,7 @@ use crate::{Failure, SqlTable, judge, simulate, supervise};
 /// The seeds among whose runs with nodes a test must succeed.
 const SEEDS: u64 = 15;
 const KEY: &str = "k0";
-/// A client gives up a request after this time, and so goes on using whatever still responds.
+/// The request timeout. It is short, so that a client continues to use the components that still respond.
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(40);
 /// Long enough for new leaders of PD and of a region.
 const ELECTIONS: Duration = Duration::from_secs(3);

@@ -3,6 +3,7 @@
 //! The workspace imports this crate as `arrow`. The `arrow` crate itself has no features that leave out its unused
 //! kernels, which are slow to compile.
 
+pub use arrow_array::ffi_stream;
 pub use arrow_buffer::buffer;
 pub use arrow_ipc as ipc;
 

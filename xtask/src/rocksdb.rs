@@ -219,6 +219,10 @@ fn flags(includes: &[PathBuf]) -> Vec<String> {
     if is_x86_feature_detected!("sse4.2") && is_x86_feature_detected!("pclmulqdq") {
         flags.extend(["-msse4.2", "-mpclmul"]);
     }
+    // On AArch64, it also checks at run time that the processor has these instructions.
+    if cfg!(target_arch = "aarch64") {
+        flags.push("-march=armv8-a+crc+crypto");
+    }
     flags.push("-c");
     let defines = DEFINES.split_whitespace().map(|name| format!("-D{name}"));
     let includes = includes.iter().map(|folder| format!("-I{}", folder.display()));

@@ -89,8 +89,8 @@ impl ControlSocket {
             _ => {}
         }
         let socket = UnixSocket::new_stream()?;
-        let folder = File::open(folder)?;
-        socket.bind(short_path(&folder))?;
+        let open = File::open(folder)?;
+        socket.bind(short_path(folder, &open))?;
         // Before it listens, so that nobody comes in meanwhile.
         std::fs::set_permissions(&path, Permissions::from_mode(0o600))?;
         Ok(Self { listener: socket.listen(BACKLOG)?, path })
@@ -110,8 +110,13 @@ impl ControlSocket {
 }
 
 /// The socket's address within an open directory: one that is spelled out may have 107 bytes only.
-fn short_path(folder: &File) -> PathBuf {
-    format!("/proc/self/fd/{}/{NAME}", folder.as_raw_fd()).into()
+/// Only Linux has such an address; elsewhere a longer path is an error.
+fn short_path(folder: &Path, open: &File) -> PathBuf {
+    if cfg!(target_os = "linux") {
+        format!("/proc/self/fd/{}/{NAME}", open.as_raw_fd()).into()
+    } else {
+        folder.join(NAME)
+    }
 }
 
 async fn back_up(State(served): State<Served>, Json(wanted): Json<Wanted>) -> Body {
@@ -159,7 +164,7 @@ pub async fn ask_for_backup(
     show: &(dyn Fn(Progress) + Sync),
 ) -> anyhow::Result<Option<Manifest>> {
     let open = File::open(folder).with_context(|| format!("cannot open {}", folder.display()))?;
-    let stream = match UnixStream::connect(short_path(&open)).await {
+    let stream = match UnixStream::connect(short_path(folder, &open)).await {
         Ok(stream) => stream,
         // Left behind by a server that was killed, or not there at all.
         Err(error) if matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound) => {

@@ -13,3 +13,14 @@
 //! program that embeds the database turns it off.
 
 pub use tidewater_embedded::*;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;
+
+/// Runs the examples of the project's README and of the embedding guide. Packaging replaces the links with copies.
+#[cfg(doctest)]
+#[doc = include_str!("../tests/manual/project.md")]
+#[doc = include_str!("../tests/manual/embedding.md")]
+struct Manual;

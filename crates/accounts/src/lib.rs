@@ -46,3 +46,8 @@ pub use roles::AccountName;
 pub use statements::{Context, Outcome};
 pub use storage::{ADDED_USER_COLUMNS, SystemSql, table_definitions};
 pub use tls::ClientTls;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

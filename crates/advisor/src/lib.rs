@@ -25,3 +25,8 @@ pub use options::Options;
 pub use recommend::recommend;
 pub use search::{Advice, Recommendation, advise};
 pub use workload::Query;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -36,3 +36,8 @@ pub use extended::alter_extended_stats;
 pub use jobs::{AnalyzeJob, analyze_status};
 pub use locks::alter_stats;
 pub use statistics::Statistics;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -40,3 +40,8 @@ pub mod error {
 pub mod record_batch {
     pub use arrow_array::{RecordBatch, RecordBatchOptions, RecordBatchReader};
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -39,3 +39,8 @@ pub fn register(extensions: &mut Extensions, path: &Path) {
     extensions.add_plugin(info, log.clone()).add_service(log.clone());
     extensions.add_connection_hook(log.clone()).add_observer(log);
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

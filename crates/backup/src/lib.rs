@@ -67,3 +67,8 @@ pub struct Progress {
     /// Out of so many.
     pub total: usize,
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -28,3 +28,8 @@ pub use dump::Dump;
 pub use format::Encoder;
 pub use log::Binlog;
 pub use request::Replica;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

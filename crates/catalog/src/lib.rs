@@ -78,3 +78,8 @@ pub use table::{Definer, ForeignKeyInfo, HandleKind, TableInfo, ViewInfo, Virtua
 pub mod internal {
     pub use crate::show_create::{show_create_encrypted_database, show_create_encrypted_table};
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -27,3 +27,8 @@ pub use error::FeedError;
 pub use event::{Event, RowChange, SchemaChange, Table};
 pub use keys::{Interval, KeyFeed, Page};
 pub use stream::ChangeStream;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

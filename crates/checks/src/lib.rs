@@ -24,3 +24,8 @@ pub use restrictions::prepare::check_preparable;
 pub use restrictions::programs::check_program;
 pub use restrictions::{check_state, is_strict};
 pub use view::SessionView;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

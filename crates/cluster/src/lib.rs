@@ -53,3 +53,8 @@ pub mod internal {
     pub use crate::rotation::RotationStep;
     pub use tidewater_trust::internal::NodeId;
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -52,3 +52,8 @@ pub use ids::{ColumnId, DbId, Handle, HandleRef, IndexId, PhysicalTableId, RowPl
 pub use key::{EncodedKey, Key};
 pub use pairs::{Pair, Pairs};
 pub use timestamp::{CommitTs, StartTs, TimeStamp};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -33,3 +33,8 @@ pub use file::{BLOCK_ROWS, Block, ColumnFile, FILE_ROWS, FileWriter};
 pub use gather::{Rows, gather, gather_codes};
 pub use segment::{ColumnName, Segment, SegmentKeys};
 pub use storage::{DirectoryStorage, MemoryStorage, PendingFile, Storage, StoredFile};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -258,8 +258,10 @@ fn runtime(name: &str, with_io: bool) -> anyhow::Result<Runtime> {
         // Work waits: for locks, for regions that move.
         builder.enable_time();
         builder.on_thread_start(|| {
-            // Packets come first where processors are few.
-            if let Err(error) = rustix::process::setpriority_process(None, COMPUTE_NICENESS) {
+            // Packets come first where processors are few. Outside Linux, the call would affect the whole process.
+            if cfg!(target_os = "linux")
+                && let Err(error) = rustix::process::setpriority_process(None, COMPUTE_NICENESS)
+            {
                 tracing::debug!(%error, "failed to lower the priority of compute threads");
             }
         });
@@ -309,6 +311,11 @@ fn explain(error: &anyhow::Error) -> String {
     }
     text
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;
 
 #[cfg(test)]
 mod tests {

@@ -67,3 +67,8 @@ impl Dashboard {
         routes.route_layer(from_fn_with_state(Arc::<[String]>::from(self.hosts.as_slice()), guard::check))
     }
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

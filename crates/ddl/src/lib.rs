@@ -75,3 +75,8 @@ pub use table_leases::TableLease;
 pub use table_locks::{LockedTable, TableLock};
 pub use table_versions::for_older_snapshot;
 pub use worker::{Ddl, SchemaGuard};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

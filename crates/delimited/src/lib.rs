@@ -26,3 +26,8 @@ pub use files::statement_file;
 pub use mapping::{LineMapping, LineVariables};
 pub use outfile::Outfile;
 pub use reader::LineReader;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

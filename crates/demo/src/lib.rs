@@ -50,3 +50,8 @@ impl Shop {
         workload::run(self).await;
     }
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -32,3 +32,8 @@ pub use directory::{
 };
 pub use rocks::{Progress, RocksState, RocksWatermark};
 pub use watermark::Watermark;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -74,3 +74,8 @@ pub use union_scan::UnionScanReader;
 #[expect(deprecated, reason = "they stay for programs that use them")]
 pub use unpartitioned::{handle_ranges, index_prefix_range, index_ranges, row_ranges};
 pub use work::ReadWork;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

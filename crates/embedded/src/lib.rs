@@ -59,3 +59,8 @@ pub use tidewater_session::{
 pub use tidewater_types::{Datum, Decimal, Duration, ErrorCode, FieldType, Json, SqlError, Time};
 pub use transaction::Transaction;
 pub use values::{FromRow, FromValue, Mismatch};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

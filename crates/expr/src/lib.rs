@@ -103,3 +103,8 @@ pub mod internal {
         WIDE_INTEGER_LENGTH, as_result, byte_length, character_length, is_boolean, merged_type, value_type,
     };
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

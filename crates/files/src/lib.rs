@@ -71,3 +71,8 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, SqlError> {
     tokio::task::spawn_blocking(work).await.map_err(|error| invalid("Cannot read the file", error))?
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

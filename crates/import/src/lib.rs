@@ -61,3 +61,8 @@ type Task<T> = futures::future::BoxFuture<'static, Result<T, SqlError>>;
 fn joined<T: Send + 'static>(task: tokio::task::JoinHandle<Result<T, SqlError>>) -> Task<T> {
     Box::pin(async { task.await.map_err(|error| failure(format!("The import failed: {error}")))? })
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -40,3 +40,8 @@ pub use session::{Admission, Blocked, Locked, SessionLocks};
 pub use snapshot::{has_newer_tables, require_readable, snapshot_versions};
 pub use table_locks::{Claim, Mode, TableLockInfo, TableName, Tables};
 pub use waits::{LockReport, LockWaiter, MetadataWaits, PendingLock, StatementWait};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

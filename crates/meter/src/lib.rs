@@ -37,3 +37,8 @@ pub use span::{
 };
 pub use store_cpu::CpuByStore;
 pub use usage::{ReadKind, TableRead, Usage, nanos};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

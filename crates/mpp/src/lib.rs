@@ -34,3 +34,8 @@ mod wire;
 
 pub use client::{MppClient, MppStatement, TaskRecord};
 pub use store::{MppConfig, MppStore};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -63,3 +63,8 @@ pub use summary::{Sample, Summary, Window};
 pub use table_usage::{AccessPath, TableUsage};
 pub use top_sql::{CpuUsage, RunningStatement, TopStatement};
 pub use totals::{PlanCounts, Totals};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -80,3 +80,8 @@ pub fn pages(driver: impl Fn() -> Option<Arc<PlacementDriver>> + Send + Sync + '
         .route("/config/rule/{group}/{id}", get(rules::one).delete(rules::remove));
     Router::new().nest("/pd/api/v1", under_v1).with_state(Leader(Arc::new(driver)))
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -37,3 +37,8 @@ pub use physical::*;
 pub use ranges::{DynamicRanges, RangeColumn, Ranges};
 pub use target::PushdownTarget;
 pub use tidewater_stats::KeyRange;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -123,3 +123,8 @@ fn call_function(plugin: &mut impl Plugin) -> Result {
     host::output(&output);
     Ok(())
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -87,3 +87,8 @@ fn read(path: &Path) -> Result<Vec<u8>, LoadError> {
     };
     Err(LoadError::Read(path.to_owned(), error))
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -39,3 +39,8 @@ pub use check::check;
 pub use error::RecoveryError;
 pub use report::{Problem, Report};
 pub use salvage::salvage;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

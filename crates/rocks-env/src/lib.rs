@@ -17,3 +17,8 @@ pub mod internal {
     pub use crate::env::configure;
     pub use crate::options::options_for;
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

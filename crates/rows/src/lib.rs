@@ -77,3 +77,8 @@ pub mod internal {
     pub use crate::foreign_keys::lock_parents;
     pub use crate::stored_rows::{RowFile, StoredRows};
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

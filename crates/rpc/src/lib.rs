@@ -48,3 +48,8 @@ pub use status::{StatusPages, StatusServer, install_metrics};
 
 /// The largest message taken in or given out, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 256 << 20;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

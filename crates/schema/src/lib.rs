@@ -85,3 +85,8 @@ pub use ttl::{TtlHost, TtlScheduler, TypedValues};
 pub mod internal {
     pub use crate::program::variable_type;
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

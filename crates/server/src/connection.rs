@@ -1,7 +1,7 @@
 //! One connection from greeting to goodbye: reads commands, runs them on the session, sends what comes of it.
 
 mod alarms;
-mod batching;
+pub(crate) mod batching;
 mod infile;
 mod prepared;
 mod recording;
@@ -260,7 +260,7 @@ impl Connection {
                 Err(_) => return Err(ConnectionError::Refused(internal_error())),
             };
             self.count_traffic();
-            batching::yield_to_ready_tasks().await;
+            batching::yield_to_ready_connections().await;
             self.stream.flush().await?;
             self.stream.recycle(packet.bytes);
             self.stream.trim();

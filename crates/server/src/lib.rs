@@ -62,3 +62,8 @@ pub use socket::SocketFile;
 pub use status::status_report;
 pub use tidewater_session::ThreadSleeper;
 pub use tls::{TlsError, TlsSettings};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

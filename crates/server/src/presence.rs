@@ -6,6 +6,12 @@ use std::sync::Arc;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tidewater_session::Process;
 
+/// The event of a peer that has closed its end. macOS reports this as a hangup.
+#[cfg(target_os = "linux")]
+const PEER_CLOSED: PollFlags = PollFlags::RDHUP;
+#[cfg(not(target_os = "linux"))]
+const PEER_CLOSED: PollFlags = PollFlags::HUP;
+
 /// A second handle of a connection's socket, which is asked from outside of the connection's task. It closes with the
 /// connection: as long as it is open the client would wait for an end.
 pub struct Presence(Option<Arc<OwnedFd>>);
@@ -24,10 +30,10 @@ impl Presence {
 }
 
 fn is_open(socket: &OwnedFd) -> bool {
-    let mut watched = [PollFd::new(socket, PollFlags::RDHUP)];
+    let mut watched = [PollFd::new(socket, PEER_CLOSED)];
     let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
     match poll(&mut watched, Some(&at_once)) {
-        Ok(_) => !watched[0].revents().intersects(PollFlags::RDHUP | PollFlags::HUP | PollFlags::ERR),
+        Ok(_) => !watched[0].revents().intersects(PEER_CLOSED | PollFlags::HUP | PollFlags::ERR),
         Err(_) => true,
     }
 }

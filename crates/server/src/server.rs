@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -20,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::auth::AuthShared;
-use crate::connection::{self, Peer};
+use crate::connection::{self, Peer, batching};
 use crate::packet::{PacketStream, Transport};
 use crate::presence::Presence;
 use crate::tls::{self, TlsError, TlsSettings};
@@ -255,7 +256,9 @@ impl Server {
 
     fn spawn(&self, socket: impl Transport + AsFd + 'static, peer: Peer) {
         let (shared, presence) = (self.shared.clone(), Presence::of(&socket));
-        self.tasks.spawn(async move { serve(shared, Box::new(socket), peer, presence).await });
+        self.tasks.spawn(async move {
+            batching::counted(pin!(serve(shared, Box::new(socket), peer, presence))).await
+        });
     }
 
     async fn drain(self) {

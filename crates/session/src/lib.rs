@@ -99,3 +99,8 @@ pub mod internal {
     pub use crate::memory::{CommandCost, Grant};
     pub use crate::session::buffers::{command_spool, reserve_command, session_memory};
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -36,3 +36,8 @@ pub use export::{ExportOptions, export};
 pub use import::{ImportOptions, import};
 pub use options::Options;
 pub use shell::run;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

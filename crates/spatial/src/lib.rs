@@ -47,3 +47,8 @@ pub mod internal {
     pub use crate::geohash::{from_geohash, to_geohash};
     pub use crate::simple::is_simple;
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

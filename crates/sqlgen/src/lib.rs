@@ -56,3 +56,8 @@ pub mod internal {
         EnvironmentReport, EnvironmentRunner, Finding, REWRITES, Role, Script, Servers, zones,
     };
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

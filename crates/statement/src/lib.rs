@@ -28,3 +28,8 @@ pub use planned::{KeptPlan, Planned};
 pub use services::{Services, SystemSessions};
 pub use table::{ResultTable, Row, datum_text, optional, text, text_type};
 pub use warnings::WarningList;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

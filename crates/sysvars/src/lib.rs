@@ -450,6 +450,11 @@ impl SessionVariables {
     }
 }
 
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;
+
 #[cfg(test)]
 mod tests {
     use std::path::Path;

@@ -66,3 +66,8 @@ const PERFORMANCE_SCHEMA: &str = "performance_schema";
 const METRICS_SCHEMA: &str = "metrics_schema";
 const MYSQL: &str = "mysql";
 const SYS: &str = "sys";
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -58,3 +58,8 @@ pub use layout::{CHANGING_PREFIX, IndexEntry, NewPlace, ROW_BYTES_MAX, RowConver
 pub use partitions::Partitioner;
 pub use sequence::{Sequence, Sequences};
 pub use text::datum_text;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

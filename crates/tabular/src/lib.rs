@@ -74,3 +74,8 @@ fn without_parquet() -> Error {
 fn cancelled() -> Error {
     Error::Io(std::io::ErrorKind::Interrupted.into())
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -44,3 +44,8 @@ pub use profile::{Profile, ProfileError, SamplingAllocator, cpu_profile, heap_pr
 pub use sampler::{start_sampling, watch_disk};
 #[cfg(feature = "export")]
 pub use service::TelemetryService;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

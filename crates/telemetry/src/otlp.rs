@@ -52,8 +52,7 @@ pub struct OtlpExporter {
 impl OtlpExporter {
     /// Traces a fraction of all statements, from 0 to 1, under the given service name.
     pub fn new(endpoint: OtlpEndpoint, service: &str, sample_ratio: f64) -> Self {
-        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let instance = format!("{}/{}", host.trim(), std::process::id());
+        let instance = format!("{}/{}", host_name(), std::process::id());
         let attributes = [attribute("service.name", service), attribute("service.instance.id", &instance)];
         Self {
             endpoint,
@@ -134,6 +133,13 @@ fn encode(span: &SpanRecord) -> Value {
         "endTimeUnixNano": (u128::from(span.start_unix_ns) + span.duration.as_nanos()).to_string(),
         "attributes": span.attributes.iter().map(|(key, value)| attribute(key, value)).collect::<Value>(),
     })
+}
+
+fn host_name() -> String {
+    let mut name = [0_u8; 256];
+    // SAFETY: the call writes at most the given length. If it fails, the name stays empty.
+    unsafe { libc::gethostname(name.as_mut_ptr().cast(), name.len()) };
+    std::ffi::CStr::from_bytes_until_nul(&name).unwrap_or_default().to_string_lossy().into_owned()
 }
 
 fn attribute(key: &str, value: &str) -> Value {

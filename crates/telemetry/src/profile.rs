@@ -1,10 +1,12 @@
 //! CPU and heap profiles of the running process.
 
+#[cfg(target_os = "linux")]
 mod cpu;
 mod heap;
 mod images;
 mod pprof;
 mod routes;
+#[cfg(target_os = "linux")]
 mod signal;
 
 use std::collections::{BTreeMap, HashMap};
@@ -19,6 +21,8 @@ pub use heap::SamplingAllocator;
 use images::Images;
 pub use routes::profile_routes;
 
+/// CPU time between samples.
+const PERIOD: Duration = Duration::from_millis(10);
 const DURATION_MIN: Duration = Duration::from_secs(1);
 const DURATION_MAX: Duration = Duration::from_secs(120);
 
@@ -55,10 +59,12 @@ pub async fn cpu_profile(duration: Duration) -> Result<Profile, ProfileError> {
     if !(DURATION_MIN..=DURATION_MAX).contains(&duration) {
         return Err(ProfileError::Duration);
     }
-    collect(Kind::Cpu(duration), &RUNNING, move |images, is_abandoned| {
-        cpu::sample(images, duration, is_abandoned)
-    })
-    .await
+    #[cfg(target_os = "linux")]
+    let sample =
+        move |images: &Images, is_abandoned: &dyn Fn() -> bool| cpu::sample(images, duration, is_abandoned);
+    #[cfg(not(target_os = "linux"))]
+    let sample = |_: &Images, _: &dyn Fn() -> bool| Err(unsupported());
+    collect(Kind::Cpu(duration), &RUNNING, sample).await
 }
 
 /// Estimates the live heap memory by the call stack that allocated it.
@@ -100,6 +106,9 @@ async fn collect(
     running: &'static Mutex<()>,
     sample: impl FnOnce(&Images, &dyn Fn() -> bool) -> Result<Samples, ProfileError> + Send + 'static,
 ) -> Result<Profile, ProfileError> {
+    if cfg!(not(target_os = "linux")) {
+        return Err(unsupported());
+    }
     let (sender, receiver) = oneshot::channel();
     std::thread::Builder::new().name("profiler".to_owned()).spawn(move || {
         let profile = running.try_lock().ok_or(ProfileError::Busy).and_then(|_running| {
@@ -110,6 +119,10 @@ async fn collect(
         let _ = sender.send(profile);
     })?;
     receiver.await.map_err(std::io::Error::other)?
+}
+
+fn unsupported() -> ProfileError {
+    std::io::Error::new(std::io::ErrorKind::Unsupported, "profiles are available only on Linux").into()
 }
 
 fn symbolize(images: &Images, samples: Samples) -> BTreeMap<Vec<Arc<str>>, u64> {

@@ -27,3 +27,8 @@ pub mod internal {
     pub use crate::names::{ClusterId, Fingerprint, NodeId, NodeIdentity};
     pub use crate::token::Token;
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -42,3 +42,8 @@ pub use regressions::{Regressions, Watch};
 pub use replay::{ReplayTarget, dump_replay, load_replay};
 pub use templates::{Recognized, Template};
 pub use trace::TraceFormat;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -77,3 +77,8 @@ pub use recursion::deeper;
 pub use sql_mode::{SqlMode, UnknownSqlMode};
 pub use time::{ParsedTime, Time, TimeError, TimeKind, WeekMode};
 pub use time_zone::{LocalTimeError, TimeZone, TimeZoneError};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -36,3 +36,8 @@ pub struct Search<'a> {
     /// `ef`: the number of candidates that the search keeps. It is raised to twice the limit.
     pub width: usize,
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -34,7 +34,7 @@ fn markdown_files(root: &Path) -> anyhow::Result<Vec<PathBuf>> {
                 {
                     folders.push(path);
                 }
-            } else if name.ends_with(".md") {
+            } else if name.ends_with(".md") && !path.is_symlink() {
                 pages.push(path);
             }
         }

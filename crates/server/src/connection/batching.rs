@@ -2,14 +2,41 @@
 //!
 //! A short statement spends most of its time fetching code. Sending a response runs the kernel's network code, and
 //! often the client, which displace that code from the processor's caches. Consecutive statements share most of it.
+//!
+//! Tokio queues a task on the worker that wakes it, but reports the length of that queue only with
+//! `--cfg tokio_unstable`, which the users of a crate do not set. Each thread therefore counts the connections that it
+//! has woken and that have not run since.
 
-use std::task::Poll;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
 
-/// Moves the task to the end of its thread's queue, unless that is empty.
-pub(super) async fn yield_to_ready_tasks() {
-    let mut must_yield = has_ready_tasks();
+use parking_lot::Mutex;
+
+thread_local! {
+    /// Each waiting connection holds a clone, so that any thread can take it out of the count.
+    static QUEUE: Arc<()> = Arc::new(());
+}
+
+/// Runs a connection, and counts it while it waits for its turn. It must be the whole of a spawned task, whose waker
+/// never changes.
+pub(crate) async fn counted(mut connection: Pin<&mut impl Future<Output = ()>>) {
+    let task = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
+    let registration = Registration(Arc::new(CountingWaker { task, state: Mutex::new(State::Idle) }));
+    let waker = Waker::from(registration.0.clone());
+    poll_fn(|_| {
+        *registration.0.state.lock() = State::Idle;
+        connection.as_mut().poll(&mut Context::from_waker(&waker))
+    })
+    .await
+}
+
+/// Moves the task to the end of its thread's queue if other connections are in it.
+pub(super) async fn yield_to_ready_connections() {
+    let mut must_yield = QUEUE.with(|queue| Arc::strong_count(queue) > 1);
     // `yield_now` would also poll for I/O, which costs a system call and lets the batch grow.
-    std::future::poll_fn(|cx| {
+    poll_fn(|cx| {
         if !std::mem::take(&mut must_yield) {
             return Poll::Ready(());
         }
@@ -19,42 +46,94 @@ pub(super) async fn yield_to_ready_tasks() {
     .await
 }
 
-#[cfg(tokio_unstable)]
-fn has_ready_tasks() -> bool {
-    use tokio::runtime::{Handle, worker_index};
-    worker_index().is_some_and(|worker| Handle::current().metrics().worker_local_queue_depth(worker) > 0)
+struct CountingWaker {
+    task: Waker,
+    state: Mutex<State>,
 }
 
-/// The stable interface of tokio does not report the length of a queue.
-#[cfg(not(tokio_unstable))]
-fn has_ready_tasks() -> bool {
-    false
+enum State {
+    Idle,
+    Queued { _queue: Arc<()> },
+    Closed,
 }
 
-#[cfg(all(test, tokio_unstable))]
+impl Wake for CountingWaker {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        // A thread that is exiting has no queue.
+        let _ = QUEUE.try_with(|queue| {
+            let mut state = self.state.lock();
+            if matches!(*state, State::Idle) {
+                *state = State::Queued { _queue: queue.clone() };
+            }
+        });
+        self.task.wake_by_ref();
+    }
+}
+
+/// Keeps a waker that outlives its connection from being counted forever.
+struct Registration(Arc<CountingWaker>);
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        *self.0.state.lock() = State::Closed;
+    }
+}
+
+#[cfg(test)]
 mod tests {
+    use std::pin::pin;
     use std::sync::mpsc;
 
     use futures::FutureExt;
 
     use super::*;
 
-    #[test]
-    fn ready_commands_run_before_the_first_response() {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+    fn is_alone() -> bool {
+        yield_to_ready_connections().now_or_never().is_some()
+    }
+
+    #[tokio::test]
+    async fn ready_commands_run_before_the_first_response() {
         let (events, seen) = mpsc::channel();
-        runtime.spawn(async move {
-            events
-                .send(if yield_to_ready_tasks().now_or_never().is_some() { "alone" } else { "yielded" })
-                .unwrap();
-            for events in std::iter::repeat_n(events, 3) {
-                tokio::spawn(async move {
-                    events.send("run").unwrap();
-                    yield_to_ready_tasks().await;
-                    events.send("send").unwrap();
-                });
-            }
+        let commands = Arc::new(tokio::sync::Barrier::new(3));
+        let connections = [(); 3].map(|()| {
+            let (events, commands) = (events.clone(), commands.clone());
+            let connection = async move {
+                commands.wait().await;
+                events.send("run").unwrap();
+                yield_to_ready_connections().await;
+                events.send("send").unwrap();
+            };
+            tokio::spawn(async { counted(pin!(connection)).await })
         });
-        assert_eq!(Vec::from_iter(seen), ["alone", "run", "run", "run", "send", "send", "send"]);
+        futures::future::try_join_all(connections).await.unwrap();
+        assert_eq!(Vec::from_iter(seen.try_iter()), ["run", "run", "run", "send", "send", "send"]);
+        assert!(is_alone());
+    }
+
+    #[test]
+    fn a_connection_counts_only_between_a_wake_and_its_next_poll() {
+        let waker = Mutex::new(None);
+        let connection = pin!(poll_fn(|cx| {
+            *waker.lock() = Some(cx.waker().clone());
+            Poll::Pending
+        }));
+        let mut task = Box::pin(counted(connection));
+        assert!(task.as_mut().now_or_never().is_none() && is_alone());
+        let waker = waker.lock().take().unwrap();
+        waker.wake_by_ref();
+        assert!(!is_alone());
+        std::thread::scope(|scope| {
+            scope.spawn(|| assert!(is_alone() && task.as_mut().now_or_never().is_none()));
+        });
+        assert!(is_alone(), "another thread has stolen it");
+        waker.wake_by_ref();
+        drop(task);
+        waker.wake_by_ref();
+        assert!(is_alone());
     }
 }

@@ -7,8 +7,8 @@ use framehop::{CacheNative, MayAllocateDuringUnwind, Unwinder};
 use tokio::time::Instant;
 
 use super::images::Images;
-use super::signal::{PERIOD, Timer};
-use super::{ProfileError, RawStack, Samples};
+use super::signal::Timer;
+use super::{PERIOD, ProfileError, RawStack, Samples};
 
 const FRAMES_MAX: usize = 256;
 /// Beyond this many distinct stacks, new ones keep only their innermost frame.

@@ -37,6 +37,7 @@ impl Images {
         ))
     }
 
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only CPU profiles unwind"))]
     pub fn unwinder(&self) -> UnwinderNative<&[u8], MayAllocateDuringUnwind> {
         let mut unwinder = UnwinderNative::new();
         for (image, elf) in self.parsed() {

@@ -7,8 +7,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use prost::Message;
 
-use super::Kind;
-use super::signal::PERIOD;
+use super::{Kind, PERIOD};
 
 const MAPPING_ID: u64 = 1;
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use framehop::UnwindRegsNative;
 
-/// CPU time between samples.
-pub(super) const PERIOD: Duration = Duration::from_millis(10);
+use super::PERIOD;
+
 /// Frames beyond this depth are lost. Unoptimized frames are much larger.
 const STACK_BYTES: usize = if cfg!(debug_assertions) { 1 << 20 } else { 256 << 10 };
 /// Leaf functions and epilogues use memory just below the stack pointer.

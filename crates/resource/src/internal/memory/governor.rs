@@ -48,11 +48,17 @@ pub trait Process: Send {
     }
 }
 
-/// Starts the governor of this process, unless it is running. It does nothing on a system without `/proc`.
+/// Starts the governor of this process, unless it is running. On a system without `/proc`, it only warns.
 pub fn govern(process: Box<dyn Process>) -> io::Result<()> {
     static IS_RUNNING: Mutex<bool> = Mutex::new(false);
     let mut is_running = IS_RUNNING.lock();
-    let Some(resident) = Resident::open().filter(|_| !*is_running) else { return Ok(()) };
+    if *is_running {
+        return Ok(());
+    }
+    let Some(resident) = Resident::open() else {
+        tracing::warn!("cannot read /proc/self/status: the memory limit is not enforced on resident memory");
+        return Ok(());
+    };
     let run = move || {
         let mut governor = Governor::new(budget(), process);
         let (mut gauges, mut metrics_due) = (Gauges::default(), Instant::now());

@@ -19,7 +19,7 @@ use tidewater_session::ResultField;
 use tidewater_types::{Datum, FieldType, Time, TypeCode};
 
 /// Most digits of a DECIMAL, and of a `Decimal256` that can hold one.
-const DECIMAL256_DIGITS: u8 = 76;
+pub(crate) const DECIMAL256_DIGITS: u8 = 76;
 
 /// The Arrow schema of a result.
 pub struct Layout<'a> {

@@ -16,7 +16,9 @@ use tidewater_types::clock::{SystemClock, WallClock};
 use tidewater_types::internal::{Shortcut, Shortcuts};
 use tokio::runtime::Handle;
 
+pub use crate::arrow_table::ArrowTable;
 use crate::direct::DirectConnector;
+pub use crate::template::Template;
 use crate::{Database, KeyValueStore, OpenError, OpenOptions};
 
 /// With less free disk space than this, writes that add data are refused.
@@ -46,6 +48,18 @@ pub struct Setup {
     pub wrap_store: Option<WrapStore>,
     /// Used only by [`open_database`].
     pub adjust_sql: Option<AdjustSql>,
+    /// What a new database begins with, instead of [`NewDatabase`].
+    pub template: Option<Arc<Template>>,
+}
+
+/// Opens a database as [`Database::open_with_extensions`] does. A new one is a copy of the template.
+pub async fn open_from_template(
+    options: OpenOptions,
+    template: Arc<Template>,
+    extensions: Extensions,
+) -> Result<Database, OpenError> {
+    let setup = Setup { template: Some(template), ..Setup::default() };
+    open_database(crate::memory::prepare(options)?, &NewDatabase::default(), extensions, setup).await
 }
 
 /// A connection over a session of any SQL layer, such as a node of a cluster.
@@ -55,7 +69,7 @@ pub fn connection(session: tidewater_session::Session) -> crate::Connection {
 
 /// Opens the placement driver, the store and its client. Their background tasks run on the current runtime.
 pub async fn open_store(options: OpenOptions, setup: Setup) -> Result<KeyValueStore, OpenError> {
-    let Setup { shortcuts, clock, storage, pd, txn, wrap_store, adjust_sql: _ } = setup;
+    let Setup { shortcuts, clock, storage, pd, txn, wrap_store, adjust_sql: _, template } = setup;
     let (engine, storage): (Arc<dyn Engine>, Arc<dyn Storage>) = match (storage, &options.path) {
         (Some(storage), _) => storage,
         (None, Some(path)) => {
@@ -99,6 +113,9 @@ pub async fn open_store(options: OpenOptions, setup: Setup) -> Result<KeyValueSt
     );
     // No other store could take the write.
     client.fail_fast_on_full_disk();
+    if let Some(template) = template {
+        template.apply(&client).await.map_err(|error| tidewater_statement::error::from_txn(&error))?;
+    }
     Ok(KeyValueStore { client, pd, node })
 }
 

@@ -26,6 +26,7 @@
 //! * **The folder is never deleted or rewritten because it cannot be read**: opening fails with the reason.
 //! * **No sockets here**: `tidewater-server` serves clients of other processes.
 
+mod arrow_table;
 mod batches;
 pub mod blocking;
 pub mod changes;
@@ -40,6 +41,7 @@ mod memory;
 mod open;
 mod parameters;
 mod rows;
+mod template;
 mod transaction;
 mod values;
 

@@ -46,6 +46,7 @@ pub(crate) struct Environment {
     pub(crate) statement: StatementState,
     pub(crate) observers: Arc<Observers>,
     pub(crate) tracker: crate::tracking::Tracker,
+    pub(crate) registered_tables: crate::registered_tables::RegisteredTables,
     access: Option<CachedAccess>,
     handles: Handles,
 }
@@ -74,6 +75,7 @@ impl Environment {
             active_roles: Vec::new(),
             is_password_expired: false,
             tracker: Default::default(),
+            registered_tables: Default::default(),
             access: None,
             statement: StatementState::default(),
         }

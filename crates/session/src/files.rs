@@ -82,6 +82,23 @@ impl StatementFiles {
         self.wanted.is_some()
     }
 
+    /// Returns the files that the current statement can read.
+    pub(crate) fn of(env: &Environment) -> Option<&Self> {
+        env.statement.execution.files.as_deref().or(env.registered_tables.files())
+    }
+
+    /// Returns the same, to be changed for the current statement.
+    pub(crate) fn of_mut(env: &mut Environment) -> &mut Self {
+        let registered = env.registered_tables.files();
+        env.statement.execution.files.get_or_insert_with(|| Box::new(registered.cloned().unwrap_or_default()))
+    }
+
+    pub(crate) fn add(&mut self, location: &str, source: Arc<dyn FileSource>) {
+        let rows = source.rows() as f64;
+        self.tables.add(location, source.columns(), rows, &|column| source.distinct_values(column));
+        self.sources.push(source);
+    }
+
     /// Returns the operator of a scan, if its table is a file.
     pub(crate) fn scan(&self, ctx: &ExecContext, plan: &VirtualTableScan) -> Option<BoxedOperator> {
         let source = &self.sources[self.tables.position(plan.table.info.id)?];
@@ -99,7 +116,7 @@ pub(crate) fn missing_file(error: &PlanError) -> Option<&String> {
 
 /// Records a file for [`examine_wanted`]. Returns the error of the statements that do not call it.
 pub(crate) fn want(env: &mut Environment, location: &str) -> SqlError {
-    env.statement.execution.files.get_or_insert_default().wanted = Some(location.to_owned());
+    StatementFiles::of_mut(env).wanted = Some(location.to_owned());
     unsupported("a file in this statement")
 }
 
@@ -113,11 +130,7 @@ pub(crate) async fn examine_wanted(
     };
     let (access, cx) = (access(env)?, env.context_with(env.eval_context(transaction)));
     let source = cx.interrupt.interruptible(access.describe(&cx, &location)).await.map_err(from_exec)??;
-    let files = env.statement.execution.files.get_or_insert_default();
-    files
-        .tables
-        .add(&location, source.columns(), source.rows() as f64, &|column| source.distinct_values(column));
-    files.sources.push(source);
+    StatementFiles::of_mut(env).add(&location, source);
     Ok(true)
 }
 

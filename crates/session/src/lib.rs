@@ -53,6 +53,7 @@ mod privileges;
 mod processes;
 mod programs;
 mod query_end;
+mod registered_tables;
 mod remote_sessions;
 mod result;
 mod row_applier;
@@ -97,6 +98,7 @@ pub use tracking::StateChange;
 pub mod internal {
     pub use crate::files::{FileAccess, FileSink, FileSource, OutputFormat};
     pub use crate::memory::{CommandCost, Grant};
+    pub use crate::registered_tables::{register_table, unregister_table};
     pub use crate::session::buffers::{command_spool, reserve_command, session_memory};
 }
 

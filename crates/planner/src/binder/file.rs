@@ -34,7 +34,21 @@ impl Binder<'_> {
     }
 
     pub(super) fn bind_file(&mut self, factor: &ast::TableFactor) -> Result<From, PlanError> {
-        let location = factor.name.name.as_str();
+        self.bind_location(factor, factor.name.name.as_str())
+    }
+
+    /// Binds a table that the embedding program has registered. The session presents it as a file whose location is
+    /// its name in lower case.
+    pub(super) fn bind_registered(&mut self, factor: &ast::TableFactor) -> Option<Result<From, PlanError>> {
+        let name = factor.name.name.to_lowercase();
+        let is_registered = factor.name.schema.is_none()
+            && self.views.is_empty()
+            && !name.contains(['.', '/'])
+            && self.cx.info_schema.table(FILE_DATABASE, &file_table_name(&name)).is_some();
+        is_registered.then(|| self.bind_location(factor, &name))
+    }
+
+    fn bind_location(&mut self, factor: &ast::TableFactor, location: &str) -> Result<From, PlanError> {
         if !self.views.is_empty() {
             return Err(PlanError::Unsupported("a file in a view".to_owned()));
         }
@@ -54,7 +68,8 @@ impl Binder<'_> {
             });
         };
         self.cacheable = false;
-        let alias = factor.alias.as_ref().map_or_else(|| stem(location), |alias| alias.as_str()).into();
+        let alias =
+            factor.alias.as_ref().map_or_else(|| stem(&factor.name.name), |alias| alias.as_str()).into();
         let table =
             TableSource { database: FILE_DATABASE.into(), alias, info: Arc::clone(info), partitions: None };
         self.data_source(table, AccessHints::default())

@@ -110,7 +110,10 @@ impl Binder<'_> {
             self.writing = writing;
             return bound;
         }
-        let (database, mut info) = self.find_table(&factor.name)?;
+        let (database, mut info) = match self.find_table(&factor.name) {
+            Ok(found) => found,
+            Err(error) => return self.bind_registered(factor).unwrap_or(Err(error)),
+        };
         if info.id.is_of_session() && !self.views.is_empty() {
             // A view means the stored table. The user's own privileges and writes are checked by name, where the
             // temporary table would exempt them, so only a definer reads it.

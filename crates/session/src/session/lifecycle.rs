@@ -226,7 +226,7 @@ impl Session {
                     on_heap(|| self.run_columnar(command)).await.map(StatementResult::Ok)
                 }
                 (_, Work::Diagnostic(Command::Export(export))) => {
-                    self.env.statement.execution.files.get_or_insert_default().output =
+                    crate::files::StatementFiles::of_mut(&mut self.env).output =
                         Some(OutputFormat { name: export.format.clone(), options: export.options.clone() });
                     on_heap(|| self.execute_statement(&export.query, running.sql(), arguments)).await
                 }

@@ -399,7 +399,7 @@ impl Session {
         });
         // Workers read ahead, which would reorder the calls.
         let workers = if plan.traits.calls_functions { Workers::ONE } else { self.env.workers() };
-        let files = self.env.statement.execution.files.as_deref();
+        let files = crate::files::StatementFiles::of(&self.env);
         let vector_search_width = self.env.vars.hot.vector_search_width;
         let lookup_join_concurrency = self.env.vars.hot.lookup_join_concurrency;
         let mut builder = Builder::new(

@@ -82,7 +82,7 @@ impl PlanView for Session {
     }
 
     fn file_tables(&self) -> Option<&tidewater_tuning::internal::FileTables> {
-        self.env.statement.execution.files.as_ref().map(|files| &files.tables)
+        crate::files::StatementFiles::of(&self.env).map(|files| &files.tables)
     }
 
     fn planner_vars(&self) -> PlannerVars {

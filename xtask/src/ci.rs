@@ -13,6 +13,9 @@ use clap::Args;
 use crate::totals::Totals;
 use crate::{command, dashboard, memory, monitoring, python, replication, rocksdb, system, tidy, warnings};
 
+/// What `cargo xtask dist` adds to the program.
+const FEATURES: &str = "--features=tidewater/manuals";
+
 /// What to run.
 #[derive(Args)]
 pub struct Options {
@@ -78,7 +81,7 @@ impl<'a> Build<'a> {
         let library = options.unity_rocksdb.then(|| steps.time("RocksDB", || rocksdb::environment(None)));
         let build = Self { options, library: library.unwrap_or_default(), plugins, warnings: 0 };
         let mut all = build.wrapped_cargo();
-        all.args(["build", "--workspace", "--all-targets"]);
+        all.args(["build", "--workspace", "--all-targets", FEATURES]);
         let warnings = steps.time("build and Clippy", || warnings::count(&mut all))?;
         Ok(Self { warnings, ..build })
     }
@@ -101,7 +104,7 @@ impl<'a> Build<'a> {
 
     fn tests(&self, targets: &str) -> Command {
         let mut tests = self.wrapped_cargo();
-        tests.args(["test", "--workspace", "--no-fail-fast", targets]);
+        tests.args(["test", "--workspace", "--no-fail-fast", FEATURES, targets]);
         tests.envs(self.plugins.iter().map(|folder| ("TIDEWATER_PLUGIN_EXAMPLES", folder)));
         tests
     }

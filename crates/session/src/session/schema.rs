@@ -31,6 +31,8 @@ impl Host<'_> {
     ) -> Result<OkResult, SqlError> {
         match statement {
             Statement::CreateTable(_) => self.0.transaction.refuse_writes_in_stale_read()?,
+            // Other sessions could not read a view over this session's registered tables.
+            Statement::CreateView(_) => self.0.env.statement.execution.files = Some(Box::default()),
             Statement::CreateProgram(program) | Statement::AlterProgram(program) => {
                 tidewater_checks::check_program(self.0, program)?
             }

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::drain::{Drain, DrainOptions};
 use crate::extensions::ExtensionOptions;
+use crate::globals::{self, Assignment};
 use crate::settings_file::KEYSPACE_NAME;
 use crate::{Settings, own_address};
 
@@ -43,6 +44,10 @@ pub struct FrontendOptions {
     /// which it reaches the placement driver.
     #[arg(long, value_name = "IP")]
     advertise_address: Option<IpAddr>,
+    /// Run SET GLOBAL for this system variable before accepting clients; can be repeated. The database keeps the value.
+    /// With `loose-` before the name, an error is only logged.
+    #[arg(long, value_name = "NAME=VALUE")]
+    set_global: Vec<Assignment>,
     #[command(flatten)]
     drain: DrainOptions,
     #[command(flatten)]
@@ -202,6 +207,7 @@ impl Frontend {
         options.start_recording(database);
         options.publish_config(settings, database);
         database.set_variable_default("secure_file_priv", &settings.secure_file_priv);
+        globals::apply(&options.set_global, database).await?;
         let server_options = ServerOptions {
             tls: settings.security.tls(),
             max_connections: settings.max_server_connections,

@@ -6,6 +6,7 @@ mod extensions;
 mod first_start;
 mod founding;
 mod frontend;
+mod globals;
 #[doc(hidden)]
 pub mod internal;
 mod settings;

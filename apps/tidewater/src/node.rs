@@ -1,4 +1,4 @@
-//! A node of a self-managed cluster: `tidewater serve --new-cluster`, `--join`, and every later start.
+//! A node of a self-managed cluster: `tidewater serve --new-cluster`, `--join`, `--peers`, and every later start.
 //!
 //! A node runs a store, a SQL node, an agent that keeps its certificate and records current, and a member of PD while
 //! the agent asks for one. `node.json` makes a directory a node's. A first start writes it last, and changes no data
@@ -8,6 +8,7 @@ mod addresses;
 mod conversion;
 mod member;
 mod options;
+mod peers;
 mod sql;
 
 use std::path::Path;
@@ -15,7 +16,9 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use futures::FutureExt;
-use tidewater_cluster::internal::{Agent, NodeDirectory, Operator, Profile, TOKEN_LIFETIME, TOKEN_USES};
+use tidewater_cluster::internal::{
+    Agent, Discovery, NodeDirectory, Operator, Profile, TOKEN_LIFETIME, TOKEN_USES,
+};
 use tidewater_daemon::internal::RememberedOptions;
 use tidewater_daemon::{Size, announce};
 use tidewater_disk::{DirectoryLock, create_private_directory};
@@ -29,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 use self::addresses::Addresses;
 use self::member::MemberHost;
 pub use self::options::{NodeOptions, is_node, recall};
+pub use self::peers::PeerOptions;
 use self::sql::serve_sql;
 use crate::cluster::sql_settings;
 use crate::parts::Parts;
@@ -42,16 +46,27 @@ const ZONE: &str = "zone";
 
 /// Runs the node until `stop` is cancelled or one of its parts fails.
 pub async fn serve(
-    options: Options,
+    mut options: Options,
     mut remembered: RememberedOptions,
     compute: Handle,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let data = &options.data;
-    let token = options.node.token()?;
+    let mut token = options.node.token()?;
     let root_password = options.node.root_password()?;
     // Before the ports, so that a second start of a running node is told what is wrong.
-    let existing_lock = DirectoryLock::acquire_if_exists(data)?;
+    let existing_lock = DirectoryLock::acquire_if_exists(&options.data)?;
+    let peers = match options.node.discovery.peers(options.host.as_deref())? {
+        Some(peers) => Some((peers.listen().await?, Arc::new(peers))),
+        None => None,
+    };
+    if let Some((listener, peers)) = peers.as_ref().filter(|_| !is_enrolled(&options.data)) {
+        match stop.run_until_cancelled(peers.discover(listener)).await {
+            Some(Discovery::NewCluster) => options.node.new_cluster = true,
+            Some(Discovery::Join(given)) => token = Some(given),
+            None => return Ok(()),
+        }
+    }
+    let data = &options.data;
     let (addresses, ports) = Addresses::reserve(&options, token.as_deref()).await?;
     create_private_directory(data)?;
     let _lock = existing_lock.map_or_else(|| DirectoryLock::acquire(data), Ok)?;
@@ -59,7 +74,9 @@ pub async fn serve(
 
     let files = std::path::absolute(data.join(FILES_DIRECTORY))?;
     let mut place = options.sql_place();
-    (place.host, place.port, place.status_port) = (addresses.host.clone(), addresses.sql, addresses.status);
+    place.host = options.node.sql_host.clone().unwrap_or_else(|| addresses.host.clone());
+    place.status_host.get_or_insert_with(|| addresses.host.clone());
+    (place.port, place.status_port) = (addresses.sql, addresses.status);
     if options.secure_file_priv.is_none() {
         place.secure_file_priv = files.to_str().context("--data is not valid UTF-8")?.to_owned();
     }
@@ -108,8 +125,9 @@ pub async fn serve(
         name: directory.name(),
         is_local: addresses.is_loopback,
         startup: startup.clone(),
-        operator: agent.token_issuer(),
+        operator: peers.is_none().then(|| agent.token_issuer()),
     };
+    let admitting = peers.map(|(listener, peers)| peers.admit(listener, agent.token_issuer()));
     let member = MemberHost::new(pd, directory, &agent, process.colocated());
     // They stop in the reverse order: clients drain, the store hands over its leaders, and PD resigns.
     let mut parts = Parts::new(stop);
@@ -117,6 +135,9 @@ pub async fn serve(
     parts.add("node", |stop| async move { Ok(agent.run(stop).await?) }.boxed());
     parts.add("store", |stop| serve_on(store, ports.store, local_store, compute.clone(), stop));
     parts.add("SQL node", |stop| serve_sql(sql, frontend, ports.sql, startup, compute, stop).boxed());
+    if let Some(admitting) = admitting {
+        parts.add("peer port", |stop| stop.run_until_cancelled_owned(admitting).map(|_| Ok(())).boxed());
+    }
     parts.add("first start", |stop| greeting.run(stop).boxed());
     parts.run().await
 }
@@ -182,7 +203,8 @@ struct Greeting {
     name: String,
     is_local: bool,
     startup: Startup,
-    operator: Operator,
+    /// Absent if the other nodes need no token.
+    operator: Option<Operator>,
 }
 
 impl Greeting {
@@ -196,10 +218,12 @@ impl Greeting {
         self.startup.ready.cancelled().await;
         if let Some(founding) = self.startup.founding {
             founding.report()?;
-            match self.operator.create_token(TOKEN_LIFETIME, TOKEN_USES).await {
-                Ok(token) => announce(format!("  join:     tidewater serve --data DIR --join {token}")),
-                Err(error) => {
-                    tracing::warn!(%error, "cannot create a join token; run `tidewater cluster token`")
+            if let Some(operator) = &self.operator {
+                match operator.create_token(TOKEN_LIFETIME, TOKEN_USES).await {
+                    Ok(token) => announce(format!("  join:     tidewater serve --data DIR --join {token}")),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot create a join token; run `tidewater cluster token`")
+                    }
                 }
             }
             if self.is_local {

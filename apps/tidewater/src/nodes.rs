@@ -15,12 +15,27 @@ use tidewater_daemon::announce;
 use tidewater_daemon::internal::{EncryptionOptions, Unlocked, parse_duration};
 
 use crate::ctl::status::{ReportOptions, show_can_stop, show_status};
+use crate::node::PeerOptions;
 
 /// Options of `tidewater cluster`.
 #[derive(Args)]
 pub struct Options {
     #[command(subcommand)]
-    command: Command,
+    command: AnyCommand,
+}
+
+#[derive(Subcommand)]
+enum AnyCommand {
+    #[command(flatten)]
+    OfNode(Command),
+    /// Wait as `serve --peers` does at its first start, and print `new` or `existing`: the cluster that it would be in.
+    Discover {
+        /// The address of this node within --peers.
+        #[arg(long)]
+        host: String,
+        #[command(flatten)]
+        peers: PeerOptions,
+    },
 }
 
 #[derive(Subcommand)]
@@ -93,17 +108,28 @@ impl Via {
 
 /// Runs one command.
 pub fn run(options: Options) -> anyhow::Result<()> {
+    match options.command {
+        AnyCommand::OfNode(command) => administer(command),
+        AnyCommand::Discover { host, peers } => tidewater_daemon::serve("info", |_, stop| async move {
+            let is_new =
+                stop.run_until_cancelled(peers.would_found(&host)).await.context("interrupted")??;
+            print(if is_new { "new" } else { "existing" })
+        }),
+    }
+}
+
+fn administer(command: Command) -> anyhow::Result<()> {
     let (Command::Status { via, .. }
     | Command::CanStop { via, .. }
     | Command::Token { via, .. }
     | Command::Nodes { via, .. }
     | Command::Remove { via, .. }
-    | Command::RotateAuthority(via)) = &options.command;
+    | Command::RotateAuthority(via)) = &command;
     let (_unlocked, directory) = via.open()?;
     let (pd, security) = (directory.pd_endpoints(), directory.security());
     let operator = Operator::new(directory.clone());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    match options.command {
+    match command {
         Command::Status { report, .. } => show_status(&pd, &security, MEMBERS, &report),
         Command::CanStop { node, report, .. } => {
             let profile = match node {

@@ -155,9 +155,12 @@ pub async fn serve(
     let caches = options.caches;
     let path = (!options.in_memory).then(|| options.data.clone());
     ensure!(
-        options.node.pd.is_empty() && options.node.store_status_port.is_none(),
-        "--pd and --store-status-port apply only after --new-cluster or --join"
+        options.node.pd.is_empty()
+            && options.node.store_status_port.is_none()
+            && options.node.sql_host.is_none(),
+        "--pd, --sql-host and --store-status-port apply only after --new-cluster or --join"
     );
+    options.node.discovery.check()?;
     if options.cluster.cluster {
         return cluster::serve(options, compute, stop).await;
     }

@@ -18,11 +18,12 @@
 //! All nodes are trusted equally: the authority's private key is stored only on PD members, but any node can read it
 //! from PD, as it can read all data.
 //!
-//! The logic reaches the network only through `link::Link`, and the disk only through `files::Files`. The tests replace
-//! both with a model that injects failures.
+//! `discovery` hands tokens to nodes that share a secret. The other logic reaches the network only through
+//! `link::Link`, and the disk only through `files::Files`. The tests replace both with a model that injects failures.
 
 mod agent;
 mod directory;
+mod discovery;
 mod enrollment;
 mod error;
 mod files;
@@ -44,6 +45,7 @@ mod tests;
 pub mod internal {
     pub use crate::agent::{Agent, Role};
     pub use crate::directory::{NodeDirectory, token_addresses};
+    pub use crate::discovery::{Discovery, Peers};
     pub use crate::enrollment::Enrollment;
     pub use crate::error::{ClusterError, Refusal};
     pub use crate::members::MEMBERS;

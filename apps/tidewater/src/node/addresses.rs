@@ -50,14 +50,15 @@ impl Addresses {
         let status_host = options.status_host.clone().unwrap_or_else(|| host.clone());
         let store = options.cluster.store_port.unwrap_or(STORE_PORT);
         let store_status = if store == STORE_PORT { STORE_STATUS_PORT } else { 0 };
-        let sql = reserve("--port", &host, options.port).await?;
-        let ip = sql.local_addr().ip();
+        let sql_host = options.node.sql_host.as_ref().unwrap_or(&host);
+        let sql = reserve("--port", sql_host, options.port).await?;
+        let pd = reserve("--pd-port", &host, options.cluster.pd_port.unwrap_or(PD_PORT)).await?;
+        let ip = pd.local_addr().ip();
         ensure!(
             !ip.is_unspecified(),
             "a node needs an address at which the others reach it, not {host}; specify it with --host"
         );
         let status = reserve("--status-port", &status_host, options.status_port).await?;
-        let pd = reserve("--pd-port", &host, options.cluster.pd_port.unwrap_or(PD_PORT)).await?;
         let store = reserve("--store-port", &host, store).await?;
         let store_status = options.node.store_status_port.unwrap_or(store_status);
         let store_status = reserve("--store-status-port", &host, store_status).await?;

@@ -9,6 +9,7 @@ use clap::{Args, Command, FromArgMatches};
 use tidewater_cluster::internal::NodeDirectory;
 use tidewater_daemon::internal::{RememberedOptions, parse_duration};
 
+use super::peers::PeerOptions;
 use crate::serve::Options;
 
 const OPTIONS_FILE: &str = "options.toml";
@@ -17,7 +18,7 @@ const SECRET_BYTES_MAX: u64 = 64 << 10;
 
 /// Options that are secret or for tests, that locate the directory, or that ask for one action whose result the cluster
 /// stores.
-const TRANSIENT: [&str; 13] = [
+const TRANSIENT: [&str; 14] = [
     "data",
     "new-cluster",
     "join",
@@ -26,6 +27,7 @@ const TRANSIENT: [&str; 13] = [
     "certificate-lifetime",
     "pd",
     "mysql-defaults",
+    "set-global",
     "log-bin",
     "skip-log-bin",
     "server-id",
@@ -38,14 +40,14 @@ const TRANSIENT: [&str; 13] = [
 pub struct NodeOptions {
     /// Make this server, new or existing, the first node of a cluster, and print a token for the others. A node
     /// remembers its options, so later starts need only --data.
-    #[arg(long, conflicts_with_all = ["in_memory", "cluster", "join", "join_file"])]
+    #[arg(long, conflicts_with_all = ["in_memory", "cluster", "join", "join_file", "peers"])]
     pub new_cluster: bool,
     /// Join the cluster that issued this token. Other users can see arguments; prefer --join-file on a shared machine.
     #[arg(long, value_name = "TOKEN", env = "TIDEWATER_JOIN", hide_env_values = true)]
-    #[arg(conflicts_with_all = ["in_memory", "cluster", "join_file"])]
+    #[arg(conflicts_with_all = ["in_memory", "cluster", "join_file", "peers"])]
     join: Option<String>,
     /// Like --join, with the token in a file.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["in_memory", "cluster"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["in_memory", "cluster", "peers"])]
     join_file: Option<PathBuf>,
     /// File with the first password of root. The default is $TIDEWATER_ROOT_PASSWORD, or a random one.
     #[arg(long, value_name = "FILE", requires = "new_cluster")]
@@ -59,6 +61,11 @@ pub struct NodeOptions {
     /// Port for the status of a node's store. The default is 20180, or a free one if --store-port is changed.
     #[arg(long, value_name = "PORT")]
     pub store_status_port: Option<u16>,
+    /// Address on which a node listens for MySQL clients, such as 0.0.0.0. The default is that of --host.
+    #[arg(long, value_name = "HOST")]
+    pub sql_host: Option<String>,
+    #[command(flatten)]
+    pub discovery: PeerOptions,
 }
 
 impl NodeOptions {
@@ -80,7 +87,7 @@ impl NodeOptions {
     }
 }
 
-fn read_secret(path: &Path) -> anyhow::Result<String> {
+pub(super) fn read_secret(path: &Path) -> anyhow::Result<String> {
     let mut text = String::new();
     std::fs::File::open(path)
         .and_then(|file| file.take(SECRET_BYTES_MAX).read_to_string(&mut text))
@@ -95,11 +102,11 @@ fn read_secret(path: &Path) -> anyhow::Result<String> {
 
 /// Whether the options make a node, or name the directory of one.
 pub fn is_node(options: &Options) -> bool {
-    let NodeOptions { new_cluster, join, join_file, .. } = &options.node;
+    let NodeOptions { new_cluster, join, join_file, discovery, .. } = &options.node;
     // A server with data is not a node merely because it has a key under the same name.
     let is_joining = NodeDirectory::exists(&options.data) && !options.data.join("kv").exists();
     let has_directory = !options.in_memory && (super::is_enrolled(&options.data) || is_joining);
-    *new_cluster || join.is_some() || join_file.is_some() || has_directory
+    *new_cluster || join.is_some() || join_file.is_some() || !discovery.peers.is_empty() || has_directory
 }
 
 /// Parses the command line of the process again, together with the options that the node in `data` remembers.
@@ -113,6 +120,7 @@ pub fn recall(data: &Path) -> anyhow::Result<(Options, RememberedOptions)> {
         |name| TRANSIENT.contains(&name) || name.starts_with("encryption-"),
     )?;
     let options = Options::from_arg_matches(&matches)?;
+    ensure!(!options.in_memory, "--peers cannot be used with --in-memory");
     ensure!(
         !options.cluster.cluster,
         "{} is a node of a cluster that was made with --new-cluster: start it without --cluster",

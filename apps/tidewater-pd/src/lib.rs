@@ -14,7 +14,9 @@ use anyhow::Context;
 use clap::Args;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use tidewater_daemon::internal::{EncryptionOptions, MemoryOptions, PD_MEMORY_MIN, run_server};
+use tidewater_daemon::internal::{
+    Component, EncryptionOptions, MemoryOptions, PD_MEMORY_MIN, expect_components, report_ready, run_server,
+};
 use tidewater_daemon::{CommonOptions, TelemetryOptions, announce, reachable, set};
 use tidewater_pd::{FileStorage, Member, MemberError};
 use tidewater_raft::FileDevice;
@@ -94,6 +96,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         set(&mut settings.initial_cluster_token, options.initial_cluster_token);
         set(&mut settings.join, options.join);
     };
+    expect_components(&[Component::PlacementDriver]);
     // Outlives the runtimes, whose last tasks may still close files.
     let mut unlocked = None;
     let (tls, encryption, guard) = (options.tls, options.encryption, &mut unlocked);
@@ -172,6 +175,7 @@ pub fn serve_member(
         let told = async {
             member.ready().await?;
             announce(format!("The placement driver {} is ready: {}", settings.name, ports.url));
+            report_ready(Component::PlacementDriver);
             tracing::info!(data = %folder.display(), "serving");
             stop.cancelled().await;
             // Clients need not wait for the others to miss this one.

@@ -30,6 +30,9 @@ impl FirstStart {
     /// Prints what the operator has to know, once the server listens at `address`.
     pub fn report(&self, database: &Database, address: IpAddr) {
         match &self.0.root_password {
+            _ if root_uses_socket(database) => {
+                announce("  root has no password, and logs in only through the Unix socket.")
+            }
             Some(password) if database.was_made() => {
                 announce(format!(
                     "  password: {password} is the password of root. It is shown only now; change it with"
@@ -49,6 +52,10 @@ impl FirstStart {
             announce(format!("  WARNING:  others can log in without a password. Run: {statement};"));
         }
     }
+}
+
+pub(crate) fn root_uses_socket(database: &Database) -> bool {
+    database.accounts().find("root", "%").is_some_and(|root| root.plugin == "auth_socket")
 }
 
 /// The password has every class of characters that `validate_password` can require, and cannot be taken for an option.

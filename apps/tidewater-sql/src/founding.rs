@@ -10,9 +10,10 @@ use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use tidewater_daemon::announce;
 use tidewater_disk::internal::encryption;
-use tidewater_session::{Database, NewDatabase};
+use tidewater_session::internal::RootSocketUser;
+use tidewater_session::{Database, Extensions, NewDatabase};
 
-use crate::first_start::random_password;
+use crate::first_start::{random_password, root_uses_socket};
 
 const FILE: &str = "first-start.json";
 const FORMAT: u32 = 1;
@@ -60,6 +61,14 @@ impl Founding {
         Ok(path.try_exists()?.then_some(Self { path, given }))
     }
 
+    pub(crate) fn check(&self, extensions: &Extensions) -> anyhow::Result<()> {
+        ensure!(
+            self.given.is_none() || extensions.get::<RootSocketUser>().is_none(),
+            "--root-socket-user cannot be combined with a password for root"
+        );
+        Ok(())
+    }
+
     pub(crate) fn database(&self) -> anyhow::Result<NewDatabase> {
         let Record { password, mysql_defaults, .. } = self.read()?;
         Ok(NewDatabase { mysql_defaults, root_password: Some(password) })
@@ -76,7 +85,8 @@ impl Founding {
         if let Some(given) = self.given.clone().filter(|_| is_root_open) {
             (record.password, record.is_given) = (given, true);
         }
-        record.is_applied |= is_root_open || database.was_made();
+        let has_password = (record.is_applied || database.was_made()) && !root_uses_socket(database);
+        record.is_applied = is_root_open || has_password;
         self.write(&record)?;
         let mut sql = database.services().system_sql()?;
         for (name, account) in open {

@@ -14,6 +14,7 @@ use tidewater_rpc::internal::ReservedPort;
 use tidewater_rpc::{Security, StatusPages, StatusServer};
 use tidewater_server::{ProxyNetworks, Server, ServerOptions, SocketFile, require_privilege, schema_routes};
 use tidewater_session::extensions::TlsListeners;
+use tidewater_session::internal::RootSocketUser;
 use tidewater_session::{Database, Extensions};
 use tidewater_txn::TxnClient;
 use tokio_util::sync::CancellationToken;
@@ -30,6 +31,10 @@ pub struct FrontendOptions {
     /// Also accept MySQL clients on this Unix socket.
     #[arg(long, value_name = "FILE")]
     socket: Option<PathBuf>,
+    /// In a new database, give root no password, and admit only this operating system user and the system's root to
+    /// that account, through --socket.
+    #[arg(long, value_name = "USER", requires = "socket")]
+    root_socket_user: Option<String>,
     /// Addresses or CIDR networks of proxies, which must send a PROXY protocol header; * means all.
     #[arg(long, value_name = "NETWORK,...")]
     proxy_protocol_networks: Option<ProxyNetworks>,
@@ -75,7 +80,11 @@ impl FrontendOptions {
 
     /// Returns the extensions that the options ask for.
     pub fn extensions(&self) -> anyhow::Result<Extensions> {
-        self.extensions.assemble(self.log_directory().as_deref())
+        let mut extensions = self.extensions.assemble(self.log_directory().as_deref())?;
+        if let Some(user) = &self.root_socket_user {
+            extensions.provide(Arc::new(RootSocketUser(user.clone())));
+        }
+        Ok(extensions)
     }
 
     /// Checks certificates, ports and paths, so that a start is refused before recovery changes any file.

@@ -17,7 +17,10 @@ use std::sync::Arc;
 
 use clap::Args;
 use futures::future::BoxFuture;
-use tidewater_daemon::internal::{EncryptionOptions, MemoryOptions, SERVER_MEMORY_MIN, run_server};
+use tidewater_daemon::internal::{
+    Component, EncryptionOptions, MemoryOptions, SERVER_MEMORY_MIN, expect_components, report_ready,
+    run_server,
+};
 use tidewater_daemon::{CommonOptions, TelemetryOptions, announce, set};
 use tidewater_rpc::internal::{ClusterTlsOptions, LocalConnector, LocalPd, check_client_authority};
 use tidewater_rpc::{
@@ -96,6 +99,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         set(&mut settings.secure_file_priv, options.secure_file_priv);
         settings.mysql_defaults |= options.mysql_defaults;
     };
+    expect_components(&[Component::Sql]);
     let _unlocked = options.frontend.unlock_logs(&options.encryption)?;
     let (tls, mut frontend) = (options.tls, options.frontend);
     let serve = |SettingsFile { keyspace_name, mut settings }: SettingsFile, compute, stop| async move {
@@ -201,6 +205,9 @@ pub fn serve_node(
             sleeper: Some(Arc::new(tidewater_server::ThreadSleeper)),
         };
         let extensions = options.extensions()?;
+        if let Some(founding) = &startup.founding {
+            founding.check(&extensions)?;
+        }
         let database = tokio::select! {
          opened = Database::open_with_extensions(database_options, &new_database, extensions) => opened?,
          // A store of the same process may have refused to start, and its reason is shown when all parts have ended.
@@ -238,6 +245,7 @@ pub fn serve_node(
         ));
         announce(format!("  dashboard: {dashboard}"));
         first_start.report(&database, sql.ip());
+        report_ready(Component::Sql);
         startup.ready.cancel();
         serving.await;
         database.close().await;

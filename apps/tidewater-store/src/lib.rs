@@ -19,7 +19,8 @@ use clap::Args;
 use futures::future::BoxFuture;
 use serde_json::json;
 use tidewater_daemon::internal::{
-    EncryptionOptions, HugePageSuspension, MemoryOptions, SERVER_MEMORY_MIN, run_server,
+    Component, EncryptionOptions, HugePageSuspension, MemoryOptions, SERVER_MEMORY_MIN, expect_components,
+    report_ready, run_server,
 };
 use tidewater_daemon::{CommonOptions, Size, TelemetryOptions, announce, reachable, set};
 use tidewater_kv::internal::{
@@ -106,6 +107,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         set(&mut settings.pd.endpoints, options.pd_endpoints);
         settings.server.labels.extend(options.labels.unwrap_or_default());
     };
+    expect_components(&[Component::Store]);
     // Outlives the runtimes, whose last tasks may still close files.
     let mut unlocked = None;
     let (tls, encryption, guard) = (options.tls, options.encryption, &mut unlocked);
@@ -270,6 +272,7 @@ fn serve_with(
         let server = server.run(routes, serving);
         let scheme = if settings.security.is_enabled() { "https" } else { "http" };
         announce(format!("Store {} is ready: {address} (status: {scheme}://{http}/status)", node.store_id()));
+        report_ready(Component::Store);
         tracing::info!(data = %folder.display(), "serving");
         let served = tokio::select! {
             served = server => served.map_err(anyhow::Error::from),

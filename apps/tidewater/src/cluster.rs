@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use tidewater::DataDirectory;
-use tidewater_daemon::internal::EncryptionOptions;
+use tidewater_daemon::internal::{Component, EncryptionOptions, expect_components};
 use tidewater_daemon::{TelemetryOptions, announce};
 use tidewater_pd_server::Settings as PdSettings;
 use tidewater_pd_server::internal::serve_member;
@@ -144,6 +144,10 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
         options.sql_port.is_some() || options.frontend == FrontendOptions::default(),
         "--socket, --log-dir, --dashboard-host and --advertise-address require --sql-port"
     );
+    match options.sql_port {
+        Some(_) => expect_components(&[Component::Store, Component::Sql]),
+        None => expect_components(&[Component::Store]),
+    }
     options.caches.apply_limit()?;
     let (log, telemetry) = (options.log.clone(), options.telemetry.clone());
     tidewater_kv::internal::release_ballast_if_needed(&options.data);

@@ -8,6 +8,8 @@ mod control;
 mod ctl;
 mod demo;
 mod encryption;
+#[cfg(feature = "manuals")]
+mod manuals;
 mod node;
 mod nodes;
 mod parts;
@@ -76,6 +78,10 @@ enum Command {
     Store(tidewater_store_server::Options),
     /// Run a SQL node, as the program tidewater-sql does.
     Sql(tidewater_sql_server::Options),
+    /// Write manual pages and shell completions.
+    #[cfg(feature = "manuals")]
+    #[command(hide = true)]
+    Manuals { share: std::path::PathBuf },
 }
 
 fn main() -> std::process::ExitCode {
@@ -110,5 +116,7 @@ fn run(arguments: Arguments) -> anyhow::Result<()> {
         Command::Pd(options) => tidewater_pd_server::run(options),
         Command::Store(options) => tidewater_store_server::run(options),
         Command::Sql(options) => tidewater_sql_server::run(options),
+        #[cfg(feature = "manuals")]
+        Command::Manuals { share } => manuals::write(&<Arguments as clap::CommandFactory>::command(), &share),
     }
 }

@@ -7,7 +7,9 @@ use anyhow::{bail, ensure};
 use clap::Args;
 use tidewater::internal::{Setup, open_database};
 use tidewater::{OpenError, OpenOptions};
-use tidewater_daemon::internal::EncryptionOptions;
+use tidewater_daemon::internal::{
+    Component, EncryptionOptions, defer_huge_pages, expect_components, report_ready,
+};
 use tidewater_daemon::{TelemetryOptions, announce};
 use tidewater_kv::internal::{CacheSizes, release_ballast_if_needed, watch_with_ballast};
 use tidewater_kv::{NodeConfig, NodeError};
@@ -125,6 +127,12 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         true => node::recall(&options.data).map(|(options, remembered)| (options, Some(remembered)))?,
         false => (options, None),
     };
+    if remembered.is_some() || options.cluster.cluster {
+        expect_components(&[Component::Store, Component::Sql]);
+    } else {
+        expect_components(&[Component::Sql]);
+        defer_huge_pages();
+    }
     options.caches.apply_limit()?;
     let _unlocked = match options.in_memory {
         true => options.frontend.unlock_logs(&options.encryption)?,
@@ -238,6 +246,7 @@ pub async fn serve(
     let serving = frontend.start();
     print_addresses(sql, http, &dashboard, (!options.in_memory).then_some(&options.data));
     first_start.report(database.sql(), sql.ip());
+    report_ready(Component::Sql);
     if let Some(ready) = ready {
         let _ = ready.send((sql, http));
     }

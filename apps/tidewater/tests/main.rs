@@ -28,6 +28,7 @@ mod node_admin;
 mod nodes;
 mod pd_kill;
 mod plugins;
+mod readiness;
 mod reference;
 mod refusals;
 mod released;

@@ -90,6 +90,7 @@ impl Accounts {
         };
         let is_open = |account: &&Account| {
             account.auth_string.is_empty()
+                && account.plugin != "auth_socket"
                 && !account.locked
                 && !account.tls.needs_certificate()
                 && !matches!(account.host.as_str(), "localhost" | "127.0.0.1" | "::1")

@@ -45,6 +45,19 @@ impl Drop for HugePageSuspension {
     }
 }
 
+/// Allows huge pages during `work`, because a suspension also covers mappings that it is not meant for.
+pub(crate) fn despite_suspensions(work: impl FnOnce()) {
+    let state = STATE.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_suspended = state.suspensions > 0 && !state.was_disabled;
+    if is_suspended {
+        set_disabled(false);
+    }
+    work();
+    if is_suspended {
+        set_disabled(true);
+    }
+}
+
 #[cfg(target_os = "linux")]
 fn are_disabled() -> bool {
     rustix::thread::transparent_huge_pages_are_disabled().unwrap_or(false)
@@ -74,6 +87,7 @@ mod tests {
         let before = are_disabled();
         let (first, second) = (HugePageSuspension::begin(), HugePageSuspension::begin());
         drop(first);
+        despite_suspensions(|| assert_eq!(are_disabled(), before));
         assert!(are_disabled());
         drop(second);
         assert_eq!(are_disabled(), before);

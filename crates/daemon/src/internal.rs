@@ -12,7 +12,9 @@ use tokio_util::sync::CancellationToken;
 pub use crate::encryption::EncryptionOptions;
 pub use crate::huge_pages::HugePageSuspension;
 pub use crate::memory::{MemoryOptions, PD_MEMORY_MIN, SERVER_MEMORY_MIN, limit_in_file};
+pub use crate::readiness::{Component, expect_components, report_ready};
 pub use crate::remembered::RememberedOptions;
+pub use crate::warm_up::defer_huge_pages;
 use crate::{CommonOptions, LogSettings, Size, TelemetryOptions, memory, parse_settings};
 
 /// Like [`run_with`](crate::run_with), under a memory limit from the command line, the file or the machine. The limit

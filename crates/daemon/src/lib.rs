@@ -19,8 +19,10 @@ mod live_config;
 mod logs;
 mod memory;
 mod option_file;
+mod readiness;
 mod remembered;
 mod telemetry;
+mod warm_up;
 
 use std::io::Read;
 use std::net::SocketAddr;
@@ -210,19 +212,18 @@ pub fn serve_with<F: Future<Output = anyhow::Result<()>>>(
 ) -> anyhow::Result<()> {
     logs::start(log_level, telemetry.log_format)?;
     allow_all_files();
-    // An unoptimized program is several times as large, and gains little.
-    #[cfg(target_os = "linux")]
-    if !cfg!(debug_assertions) {
-        code_pages::request_huge_pages();
-    }
+    warm_up::start();
     let compute = runtime("compute", false)?;
     let network = runtime("network", true)?;
     memory::start([&compute, &network].map(|runtime| runtime.handle().clone()))?;
     let outcome = network.block_on(async {
         let stop = CancellationToken::new();
         tokio::spawn(cancel_on_signal(stop.clone()));
+        tokio::spawn(report_stop(stop.clone()));
         telemetry.export_during(Box::pin(work(compute.handle().clone(), stop))).await
     });
+    // The work may have failed, or ended before the task above ran.
+    readiness::report_stopping();
     network.shutdown_timeout(NETWORK_PATIENCE);
     compute.shutdown_timeout(COMPUTE_SHUTDOWN_TIMEOUT);
     outcome
@@ -272,6 +273,11 @@ fn runtime(name: &str, with_io: bool) -> anyhow::Result<Runtime> {
 async fn cancel_on_signal(stop: CancellationToken) {
     stop_signal().await;
     stop.cancel();
+}
+
+async fn report_stop(stop: CancellationToken) {
+    stop.cancelled().await;
+    readiness::report_stopping();
 }
 
 /// Waits for Ctrl-C or SIGTERM.

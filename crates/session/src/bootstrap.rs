@@ -80,6 +80,11 @@ pub struct NewDatabase {
     pub root_password: Option<String>,
 }
 
+/// If [provided](crate::Extensions::provide), `root` is created with `auth_socket` for this operating system user,
+/// instead of with [`NewDatabase::root_password`].
+#[derive(Debug)]
+pub struct RootSocketUser(pub String);
+
 impl NewDatabase {
     /// The global variables that are set from the beginning.
     fn variables(&self) -> &'static [(&'static str, &'static str)] {
@@ -221,11 +226,14 @@ async fn create_root(database: &Arc<Database>, new: &NewDatabase) -> Result<(), 
     let plugin = if new.mysql_defaults { "caching_sha2_password" } else { "mysql_native_password" };
     let clear = new.root_password.as_deref().unwrap_or_default();
     let (env, _) = session.state();
-    let hash = password::hash(plugin, clear.as_bytes(), || env.random.next_u64());
+    let (plugin, auth_string) = match database.extension::<RootSocketUser>() {
+        Some(user) => ("auth_socket", user.0.as_bytes().to_vec()),
+        None => (plugin, password::hash(plugin, clear.as_bytes(), || env.random.next_u64())),
+    };
     let now = database.options.clock.now_micros();
     // An interrupted start may have created root with a password that was never printed.
     privileges::change(database, &env.process, |stored| {
-        Ok((stored.with_root(plugin, hash.clone(), now), ()))
+        Ok((stored.with_root(plugin, auth_string.clone(), now), ()))
     })
     .await?;
     session.close().await;
@@ -238,7 +246,7 @@ pub(crate) async fn restore_root(database: &Arc<Database>, new: &NewDatabase) ->
     if !database.accounts().is_empty() {
         return Ok(false);
     }
-    if new.root_password.is_none() {
+    if new.root_password.is_none() && database.extension::<RootSocketUser>().is_none() {
         tracing::error!(
             "mysql.user is empty; restart with --mysql-defaults to create root with a new password"
         );

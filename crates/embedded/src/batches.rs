@@ -28,11 +28,13 @@ pub struct Layout<'a> {
 }
 
 impl<'a> Layout<'a> {
+    /// The layout of a result with these columns.
     pub fn new(fields: &'a [ResultField]) -> Self {
         let columns = fields.iter().map(|field| Field::new(&field.name, data_type(field), true));
         Self { fields, schema: Arc::new(Schema::new(columns.collect::<Vec<_>>())) }
     }
 
+    /// The schema of every batch.
     pub fn schema(&self) -> &SchemaRef {
         &self.schema
     }

@@ -17,6 +17,7 @@ use tidewater_types::internal::{Shortcut, Shortcuts};
 use tokio::runtime::Handle;
 
 pub use crate::arrow_table::ArrowTable;
+pub use crate::batches::Layout;
 use crate::direct::DirectConnector;
 pub use crate::template::Template;
 use crate::{Database, KeyValueStore, OpenError, OpenOptions};

@@ -152,6 +152,34 @@ pub fn column(out: &mut Vec<u8>, field: &ResultField, with_default: bool, result
     }
 }
 
+/// The parts of a column definition that drivers report.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct ColumnDescription {
+    /// The type on the wire.
+    pub code: TypeCode,
+    /// The display length in bytes.
+    pub length: u32,
+    /// The digits after the decimal point, or 31 if their number is not fixed.
+    pub decimals: u8,
+    /// Whether the column can be NULL.
+    pub is_nullable: bool,
+    /// Whether the values are sent as text in the character set of the results.
+    pub is_text: bool,
+}
+
+/// Describes a column as for a client that reads text in `utf8mb4`.
+pub fn describe_column(field: &ResultField) -> ColumnDescription {
+    let field_type = &field.field_type;
+    ColumnDescription {
+        code: wire_code(field_type),
+        length: wire_length(field_type, Some(Charset::Utf8mb4.default_collation())),
+        decimals: wire_decimals(field),
+        is_nullable: !field_type.flags.contains(TypeFlags::NOT_NULL),
+        is_text: wire_charset(field_type, Charset::Utf8mb4) != Charset::Binary,
+    }
+}
+
 /// In which charset a value goes out: text in `results`, or in its own if that is `binary`
 /// (`character_set_results = NULL`); everything that is not text is binary.
 pub fn wire_charset(field_type: &FieldType, results: Charset) -> Charset {

@@ -15,7 +15,7 @@ use tidewater_observe::Counter;
 use tidewater_session::password::NONCE_LEN;
 use tidewater_session::{Database, Session};
 use tidewater_types::{ErrorCode, SqlError};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -122,7 +122,7 @@ impl Shared {
 /// A MySQL server that listens.
 pub struct Server {
     shared: Arc<Shared>,
-    listener: TcpListener,
+    listener: Option<TcpListener>,
     socket: Option<SocketFile>,
     proxies: ProxyNetworks,
     tasks: TaskTracker,
@@ -158,9 +158,16 @@ impl Server {
         if let Ok(bound) = listener.local_addr() {
             options.database.set_variable_default("port", &bound.port().to_string());
         }
+        Ok(Self { listener: Some(listener), ..Self::without_port(options, client_ca)? })
+    }
+
+    pub(crate) fn without_port(
+        options: ServerOptions,
+        client_ca: Option<&Path>,
+    ) -> Result<Self, ServerError> {
         Ok(Self {
             shared: Arc::new(Self::shared(options, client_ca)?),
-            listener,
+            listener: None,
             socket: None,
             proxies: ProxyNetworks::default(),
             tasks: TaskTracker::new(),
@@ -215,7 +222,7 @@ impl Server {
 
     /// The address it listens on; of use after binding port 0.
     pub fn local_addr(&self) -> std::io::Result<SocketAddr> {
-        self.listener.local_addr()
+        self.listener.as_ref().ok_or(std::io::ErrorKind::AddrNotAvailable)?.local_addr()
     }
 
     /// Serves until `stop` is cancelled. Then idle connections close; the others finish their statement and
@@ -225,7 +232,7 @@ impl Server {
         loop {
             let accepted = tokio::select! {
                 () = stop.cancelled() => break,
-                accepted = self.listener.accept() => accepted.map(|(socket, peer)| self.accept(socket, peer)),
+                accepted = self.accept() => accepted,
                 accepted = self.accept_local() => accepted,
             };
             // Out of file descriptors, or a client that left again: neither ends the server.
@@ -238,12 +245,15 @@ impl Server {
         monitor.abort();
     }
 
-    fn accept(&self, socket: TcpStream, peer: SocketAddr) {
+    async fn accept(&self) -> std::io::Result<()> {
+        let Some(listener) = &self.listener else { return std::future::pending().await };
+        let (socket, peer) = listener.accept().await?;
         // Answers are small and complete: waiting to fill a segment would only add latency.
         if let Err(error) = socket.set_nodelay(true) {
             tracing::debug!(%error, "cannot set TCP_NODELAY");
         }
         self.spawn(socket, Peer { is_proxy: self.proxies.contains(peer.ip()), ..Peer::tcp(peer) });
+        Ok(())
     }
 
     async fn accept_local(&self) -> std::io::Result<()> {

@@ -5,9 +5,12 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::{UnixListener, UnixSocket, UnixStream};
 
 use crate::ServerError;
+
+/// The system reduces this to its own limit.
+const BACKLOG: u32 = 65_535;
 
 /// A listening Unix socket. Dropping it removes the file.
 pub struct SocketFile {
@@ -20,12 +23,16 @@ impl SocketFile {
     /// Creates the socket, replacing one that a killed server left behind. As in MySQL, every local user who can reach
     /// the file may connect, and must then log in.
     pub async fn bind(path: &Path) -> Result<Self, ServerError> {
-        Self::create(path)
+        Self::bind_with_mode(path, 0o777).await
+    }
+
+    pub(crate) async fn bind_with_mode(path: &Path, mode: u32) -> Result<Self, ServerError> {
+        Self::create(path, mode)
             .await
             .map_err(|source| ServerError::Bind { address: path.display().to_string(), source })
     }
 
-    async fn create(path: &Path) -> io::Result<Self> {
+    async fn create(path: &Path, mode: u32) -> io::Result<Self> {
         if let Ok(existing) = path.symlink_metadata() {
             if !existing.file_type().is_socket() {
                 return Err(io::Error::new(ErrorKind::AlreadyExists, "the file exists and is not a socket"));
@@ -37,8 +44,11 @@ impl SocketFile {
                 fs::remove_file(path)?;
             }
         }
-        let listener = UnixListener::bind(path)?;
-        fs::set_permissions(path, Permissions::from_mode(0o777))?;
+        let socket = UnixSocket::new_stream()?;
+        socket.bind(path)?;
+        // Nobody can connect before the socket listens, whatever the umask is.
+        fs::set_permissions(path, Permissions::from_mode(mode))?;
+        let listener = socket.listen(BACKLOG)?;
         Ok(Self { listener, path: std::path::absolute(path)?, inode: path.symlink_metadata()?.ino() })
     }
 }

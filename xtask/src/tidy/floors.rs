@@ -81,6 +81,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("tidewater-store-server", 17),
     ("tidewater-sql-server", 17),
     ("tidewater", 18),
+    ("tidewater-python", 19),
 ];
 
 /// The folders of all crates that ship (`crates/*` and `apps/*`), in name order.

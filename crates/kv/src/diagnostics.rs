@@ -31,7 +31,11 @@ pub(crate) fn respond(
             (response.locks, response.is_truncated) =
                 limited(ENTRIES_MAX.min(wanted as usize), |limit| held_locks(scheduler, limit));
         }
-        Subject::LockWaitHistory(_) => response.waits = scheduler.waits.finished(),
+        Subject::LockWaitHistory(_) => {
+            response.waits = scheduler.waits.finished();
+            // The range locks that have blocked requests, each at the key of the conflict.
+            response.locks = scheduler.waits.range_conflicts();
+        }
         Subject::Deadlocks(_) => response.deadlocks = scheduler.waits.deadlocks(),
         Subject::TrafficSeconds(seconds) => response.traffic = traffic.recent(now_unix_s, seconds),
         // A client in this process already has its spans. The gRPC server retains those of other clients.

@@ -215,6 +215,7 @@ impl LockWaits {
             };
             queue.waiters.insert(place, waiter);
         }
+        state.note_range_conflicts(&ticket.key, requester.start_ts);
         state.refresh(&ticket.key, &self.sharers(&ticket.key));
         state.note_first_blocker(&ticket.key, requester.start_ts);
         // Dropping the previous ticket takes the mutex.

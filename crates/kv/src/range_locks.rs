@@ -168,6 +168,13 @@ impl RangeLocks {
         })
     }
 
+    /// Whether a range of a transaction contains the key. Intentions do not count.
+    pub(crate) fn covers(&self, key: &DataKey, start_ts: StartTs) -> bool {
+        let state = self.state.lock();
+        let ranges = state.ranges.get(&start_ts);
+        ranges.is_some_and(|ranges| MODES.into_iter().any(|mode| ranges.of(mode).tag_at(key).is_some()))
+    }
+
     /// Runs `publish`, which makes key locks visible, unless a range that was granted since `generation` excludes one.
     pub(crate) fn admit_locks<'k>(
         &self,

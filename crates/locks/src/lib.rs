@@ -29,6 +29,8 @@ mod tests;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::table_locks::no_table;
+    pub use crate::table_locks::report::{TableAccess, TableWait};
+    pub use crate::waits::NodeWaits;
 }
 
 pub use cached_tables::{CachedTables, cached_tables};

@@ -8,6 +8,7 @@
 //! Hot path: without locks a reader loads one number, and a writer takes one mutex to claim and one to let go.
 
 pub(crate) mod cluster;
+pub(crate) mod report;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use foldhash::fast::FixedState;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 /// A table with its database, as the catalog spells them.
 pub type TableName = (Arc<str>, Arc<str>);
@@ -80,6 +82,8 @@ struct State {
     requests: Vec<Request>,
     /// The connection and the tables of each claim, by its ticket.
     claims: HashMap<u64, (u64, ClaimedTables), FixedState>,
+    /// The statements that requests hold back, by connection.
+    blocked: BTreeMap<u64, report::BlockedStatement>,
     last_ticket: u64,
 }
 
@@ -90,6 +94,7 @@ struct Request {
     connection: u64,
     tables: Tables,
     is_granted: bool,
+    since: Instant,
 }
 
 /// The locks of a session, or its place in the queue, until it is dropped.
@@ -115,6 +120,11 @@ pub(crate) enum GivesWay {
 }
 
 impl Request {
+    /// Whether a statement of `connection` must wait if it conflicts with this request.
+    fn precedes(&self, connection: u64, gives_way: GivesWay) -> bool {
+        self.connection != connection && (self.is_granted || gives_way == GivesWay::ToAll)
+    }
+
     fn conflict<'t>(&self, wanted: &'t Tables) -> Option<&'t TableName> {
         let of_all = self.tables.first_key_value().filter(|(name, _)| is_all(name)).map(|(_, mode)| mode);
         let conflicts = |(name, mode): &(&TableName, &Mode)| {
@@ -154,7 +164,7 @@ impl TableLocks {
         let mut state = self.state.lock();
         state.last_ticket += 1;
         let ticket = state.last_ticket;
-        state.requests.push(Request { ticket, connection, tables, is_granted: false });
+        state.requests.push(Request { ticket, connection, tables, is_granted: false, since: Instant::now() });
         Held { locks: Arc::clone(self), ticket }
     }
 
@@ -166,9 +176,7 @@ impl TableLocks {
         gives_way: GivesWay,
     ) -> Result<Claim, &'t TableName> {
         let mut state = self.state.lock();
-        let counts = |request: &&Request| {
-            request.connection != connection && (request.is_granted || gives_way == GivesWay::ToAll)
-        };
+        let counts = |request: &&Request| request.precedes(connection, gives_way);
         if let Some(name) = state.requests.iter().filter(counts).find_map(|request| request.conflict(wanted))
         {
             return Err(name);

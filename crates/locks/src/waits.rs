@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::node::NodeLocks;
 use crate::plan_tables::TableUse;
 use crate::session::Blocked;
+use crate::table_locks::report::TableWait;
 use crate::table_locks::{Claim, GivesWay, Mode, Tables};
 
 /// Waits for locks on behalf of one statement, subject to `lock_wait_timeout` and to KILL.
@@ -45,6 +46,7 @@ impl LockWaiter {
 
     /// Waits until no other session's LOCK TABLES blocks a statement. Returns the claim on the tables that it writes.
     pub async fn enter(&self, blocked: Blocked<'_>) -> Result<Option<Claim>, SqlError> {
+        let _listed = self.node.tables.list_blocked(self.connection, blocked.wanted, blocked.gives_way);
         let enter = || self.node.tables.try_enter(self.connection, blocked.wanted, blocked.gives_way).ok();
         let claim = self.limited(self.unless_deadlocked(self.node.tables.until(enter))).await??;
         Ok((!claim.tables.is_empty()).then_some(claim))
@@ -167,9 +169,34 @@ pub struct LockReport {
     pub pending: Vec<PendingLock>,
 }
 
+/// The waits of one node for metadata locks and table locks.
+#[derive(Default, Serialize, Deserialize)]
+pub struct NodeWaits {
+    /// The metadata locks that DDL waits for.
+    pub blocking: Vec<HeldLock>,
+    /// The requests for metadata locks, each with the microseconds that it has waited.
+    pub pending: Vec<(PendingLock, u64)>,
+    /// The waits that table locks cause.
+    pub tables: Vec<TableWait>,
+}
+
+impl NodeWaits {
+    /// Returns the current waits of a node.
+    pub fn of(node: &NodeLocks) -> Self {
+        let mut blocking = node.ddl.metadata_locks().held();
+        blocking.retain(|lock| !lock.blocked_jobs.is_empty());
+        Self { blocking, pending: node.waits.timed(), tables: node.tables.waits() }
+    }
+}
+
+struct Pending {
+    locks: Vec<PendingLock>,
+    since: Instant,
+}
+
 /// The metadata locks that the sessions of a node wait for. Clones share their state.
 #[derive(Clone, Default)]
-pub struct MetadataWaits(Arc<Mutex<BTreeMap<u64, Vec<PendingLock>>>>);
+pub struct MetadataWaits(Arc<Mutex<BTreeMap<u64, Pending>>>);
 
 impl MetadataWaits {
     /// Whether a session waits for a metadata lock.
@@ -178,7 +205,15 @@ impl MetadataWaits {
     }
 
     pub(crate) fn list(&self) -> Vec<PendingLock> {
-        self.0.lock().values().flatten().cloned().collect()
+        self.0.lock().values().flat_map(|pending| &pending.locks).cloned().collect()
+    }
+
+    fn timed(&self) -> Vec<(PendingLock, u64)> {
+        let mut timed = Vec::new();
+        for Pending { locks, since } in self.0.lock().values() {
+            timed.extend(locks.iter().map(|lock| (lock.clone(), since.elapsed().as_micros() as u64)));
+        }
+        timed
     }
 }
 
@@ -191,10 +226,9 @@ impl ShownWait {
         if tables.is_empty() {
             waits.remove(&connection);
         } else {
-            waits.insert(
-                connection,
-                tables.iter().map(|&table| PendingLock { connection, table, mode }).collect(),
-            );
+            let pending =
+                waits.entry(connection).or_insert(Pending { locks: Vec::new(), since: Instant::now() });
+            pending.locks = tables.iter().map(|&table| PendingLock { connection, table, mode }).collect();
         }
     }
 }

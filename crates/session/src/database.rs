@@ -206,7 +206,7 @@ impl Database {
             );
             let disk = MemoryTracker::unlimited("disk");
             Self {
-                processes: ProcessList::new(services.ddl.number(), locks.metadata_waits().clone()),
+                processes: ProcessList::new(&services, locks.metadata_waits().clone()),
                 memory: SessionMemory::new(budget),
                 transaction_spill: TransactionSpill::new(&services.variables, &disk, shortcuts),
                 disk,

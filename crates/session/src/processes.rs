@@ -4,6 +4,7 @@
 //! are the node's number. All have 32 bits, as many as the handshake has room for.
 
 mod activity;
+mod history;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -19,8 +20,9 @@ use tidewater_groups::Membership;
 use tidewater_locks::MetadataWaits;
 use tidewater_meter::Meter;
 use tidewater_observe::{Counter, Origin, SessionRecorder};
-use tidewater_statement::Interrupt;
-use tidewater_types::{ErrorCode, SqlError, SqlMode};
+use tidewater_statement::{Interrupt, Services};
+use tidewater_sysvars::{Recording, Redaction};
+use tidewater_types::{ErrorCode, SqlError};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -31,8 +33,9 @@ use crate::result::StatusFlags;
 use crate::session::SessionOptions;
 use crate::statement::Request;
 use activity::Activity;
+use history::TransactionHistory;
 
-pub(crate) use activity::{ListedTransaction, session_info};
+pub(crate) use activity::{ListedTransaction, StatementEnd, session_info, transaction_records};
 
 /// Connections are numbered in so many bits, beside those for the node.
 const LOCAL_BITS: u32 = 32 - NODE_NUMBERS.trailing_zeros();
@@ -72,6 +75,7 @@ pub struct Process {
     /// The metadata locks of a query that runs outside a transaction.
     pub(crate) query_locks: Mutex<Option<LockSet>>,
     waits: MetadataWaits,
+    history: Arc<TransactionHistory>,
 }
 
 /// A row of the process list.
@@ -167,22 +171,23 @@ impl Process {
     }
 
     /// Lists a top-level statement and returns its number.
-    pub(crate) fn begin_statement(&self, request: &Request, sql_mode: SqlMode, now_micros: i64) -> u64 {
+    pub(crate) fn begin_statement(&self, request: &Request, settings: &Recording, now_micros: i64) -> u64 {
         self.busy_since.store(now_micros, Ordering::Relaxed);
         let activity = &mut *self.activity.lock();
         activity.info.command = if request.origin == Origin::Query { "Query" } else { "Execute" }.into();
         activity.info.since_micros = now_micros;
         activity.info.statement = Some(Arc::clone(&request.sql));
-        (activity.fingerprint, activity.sql_mode) = (request.fingerprint, sql_mode);
+        (activity.fingerprint, activity.sql_mode) = (request.fingerprint, settings.sql_mode);
+        activity.is_redacted = settings.redaction != Redaction::Off;
         self.statement_count.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    pub(crate) fn end_statement(&self, now_micros: i64) {
+    pub(crate) fn end_statement(&self, end: StatementEnd) {
         self.release_query_locks();
         self.meter.release_governor();
         self.busy_since.store(0, Ordering::Relaxed);
         self.outlives_client.store(false, Ordering::Relaxed);
-        self.activity.lock().end_statement(now_micros);
+        self.activity.lock().end_statement(self, end);
     }
 
     pub(crate) fn statement_count(&self) -> u64 {
@@ -197,7 +202,7 @@ impl Process {
     }
 
     pub(crate) fn describe_client(&self, options: &SessionOptions) {
-        self.activity.lock().change_client(options);
+        self.activity.lock().change_client(options, self.history.now_micros());
         *self.last_plan.lock() = None;
         *self.last_commit.lock() = None;
     }
@@ -298,6 +303,7 @@ pub struct ProcessList {
     /// How many ids were given out.
     ids: AtomicU32,
     waits: MetadataWaits,
+    history: Arc<TransactionHistory>,
 }
 
 /// Who kills what.
@@ -335,9 +341,10 @@ pub enum KillTarget {
 }
 
 impl ProcessList {
-    pub(crate) fn new(number: u16, waits: MetadataWaits) -> Self {
+    pub(crate) fn new(services: &Services, waits: MetadataWaits) -> Self {
         Self {
-            number,
+            number: services.ddl.number(),
+            history: Arc::new(TransactionHistory::new(services)),
             waits,
             quota_only_logs: Arc::default(),
             processes: Mutex::default(),
@@ -409,6 +416,7 @@ impl ProcessList {
             last_plan: Mutex::default(),
             query_locks: Mutex::default(),
             waits: self.waits.clone(),
+            history: Arc::clone(&self.history),
         });
         self.processes.lock().insert(id, process.clone());
         process

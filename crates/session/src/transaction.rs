@@ -24,6 +24,7 @@ use tidewater_locks::{Claim, SessionLocks};
 use tidewater_observe::Counter;
 use tidewater_planner::{Plan, PushdownTarget};
 use tidewater_rows::{Contention, DmlError, WriteTransaction};
+use tidewater_sysviews::internal::Ending;
 use tidewater_txn::{
     CommitGate, CommitPass, Isolation as ReadIsolation, Refusal, Snapshot, Stage, Transaction, TxnError,
     TxnKind, TxnOptions,
@@ -139,9 +140,11 @@ impl OpenTransaction {
     ) -> Result<(), TxnError> {
         process.count(Counter::HandlerCommit);
         if self.txn.is_readonly() {
+            self.listed.ending = Ending::Committed;
             self.txn.keep_own_rows();
             return self.txn.rollback().await;
         }
+        self.listed.ending = Ending::CommitFailed;
         if self.has_omitted_values() {
             on_heap(|| self.keep_omitted_values()).await.map_err(|error| match error {
                 DmlError::Txn(error) => error,
@@ -163,6 +166,7 @@ impl OpenTransaction {
         }
         self.guard_schema(db, process, latest);
         let committed = self.txn.commit().await?;
+        self.listed.ending = Ending::Committed;
         *self.listed.process().last_commit.lock() = LastCommit::of(&self.txn, committed);
         db.stats.count_modified(&self.modified);
         db.update_times.record(self.modified.keys().map(|scope| scope.table), db.options.clock.now_micros());

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use tidewater_accounts::Accounts;
 use tidewater_codec::TableId;
 use tidewater_statement::{Row, text};
+use tidewater_sysviews::internal::TransactionRecord;
 use tidewater_sysviews::{BackgroundJob, Host, SessionInfo};
 use tidewater_types::SqlError;
 
@@ -34,6 +35,10 @@ impl Host for ViewsHost {
             };
             db.processes.list().iter().map(describe).collect()
         })
+    }
+
+    fn transactions(&self) -> Vec<TransactionRecord> {
+        self.read(|db| crate::processes::transaction_records(&db.processes))
     }
 
     fn status(&self, connection: Option<u64>) -> Vec<(String, String)> {

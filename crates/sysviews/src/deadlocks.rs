@@ -53,6 +53,10 @@ pub(crate) async fn recent(source: &Source) -> Result<Vec<(u64, Deadlock)>, SqlE
     Ok(deadlocks)
 }
 
+pub(crate) fn id(store: u64, deadlock: &Deadlock) -> u64 {
+    store.wrapping_mul(IDS_PER_STORE).wrapping_add(deadlock.id)
+}
+
 /// Returns each row with the waiter's connection id.
 async fn rows(source: &Source) -> Result<Vec<(u64, Row)>, SqlError> {
     Feature::LockHistory.require(&source.node.services.client)?;
@@ -60,7 +64,7 @@ async fn rows(source: &Source) -> Result<Vec<(u64, Row)>, SqlError> {
     let waits: Vec<_> = deadlocks.iter().flat_map(|(_, deadlock)| deadlock.cycle.clone()).collect();
     let (names, mut rows) = (WaitNames::new(source, &waits).await?, Vec::new());
     for (store, deadlock) in deadlocks {
-        let id = store.wrapping_mul(IDS_PER_STORE).wrapping_add(deadlock.id);
+        let id = id(store, &deadlock);
         for wait in &deadlock.cycle {
             let [waiter, holder] = parties(wait);
             let row = [

@@ -14,11 +14,19 @@ use tidewater_parser::Normalized;
 use tidewater_statement::Row;
 use tidewater_types::{SqlError, SqlMode};
 
+use crate::transaction_history::{StatementRun, TransactionRecord};
+
 /// Snapshots of a SQL node's state. Each is taken only when a table needs it.
 #[async_trait]
 pub trait Host: Send + Sync {
     /// Returns the node's sessions, by connection id.
     fn sessions(&self) -> Vec<SessionInfo>;
+
+    /// Returns the node's open transactions and the finished ones that it has recorded.
+    #[doc(hidden)]
+    fn transactions(&self) -> Vec<TransactionRecord> {
+        Vec::new()
+    }
 
     /// Returns the number of the node that assigned a connection id.
     fn node_number(&self, connection: u64) -> Option<u16>;
@@ -78,6 +86,14 @@ pub struct SessionInfo {
     /// The last statement that ended.
     #[serde(skip)]
     pub last_statement: Option<Arc<str>>,
+    /// The running statement, or else the last one.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub latest: Option<StatementRun>,
+    /// When the current user logged in.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub login_micros: i64,
     /// The fingerprint of the running statement.
     pub fingerprint: u64,
     /// The mode in which the statements were parsed.

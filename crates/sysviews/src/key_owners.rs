@@ -8,7 +8,7 @@ use tidewater_catalog::{IndexInfo, InfoSchema, PartitionDefinition, TableInfo};
 use tidewater_codec::datum::decode_key_datum;
 use tidewater_codec::physical_key::{self, TableKeyKind};
 use tidewater_codec::{Handle, Key, PhysicalTableId};
-use tidewater_types::{Collation, Datum, FieldType};
+use tidewater_types::{Datum, FieldType};
 
 /// The ranges of all tables and indexes, disjoint and in key order.
 pub(crate) struct Owners<'s> {
@@ -97,6 +97,16 @@ impl<'s> Owner<'s> {
             .join(".")
     }
 
+    /// Returns the names of the columns whose values [`Self::values`] returns.
+    pub(crate) fn column_names(&self) -> Vec<&'s str> {
+        let table = self.table;
+        let primary = || table.public_indices().find(|index| index.primary && table.is_common_handle);
+        let Some(index) = self.index.or_else(primary) else {
+            return vec![table.handle_column().map_or("_tidb_rowid", |column| column.name.as_str())];
+        };
+        index.columns.iter().filter_map(|part| Some(table.columns.get(part.offset)?.name.as_str())).collect()
+    }
+
     /// Returns the column values in a raw key.
     pub(crate) fn values(&self, key: &[u8]) -> Vec<String> {
         let (index, mut values) = match physical_key::decode_table_key(key) {
@@ -143,14 +153,13 @@ impl<'s> Owner<'s> {
     }
 }
 
-/// A key holds the collation weights of a string. They are shown in hexadecimal unless they are the text itself.
+/// A key holds the collation weights of a string. They are shown in hexadecimal if no equal string is found.
 fn value_text(value: &Datum, field_type: &FieldType) -> String {
-    let is_text = |collation: Collation| collation.name().ends_with("_bin");
     match value {
         Datum::Null => "NULL".to_owned(),
-        Datum::Bytes(bytes) => match std::str::from_utf8(bytes) {
-            Ok(text) if is_text(field_type.collation) => format!("'{}'", text.replace('\'', "''")),
-            _ => format!("0x{}", hex::encode_upper(bytes)),
+        Datum::Bytes(bytes) => match crate::key_strings::equal_string(field_type.collation, bytes) {
+            Some(text) => format!("'{}'", text.replace('\'', "''")),
+            None => format!("0x{}", hex::encode_upper(bytes)),
         },
         value => tidewater_table::datum_text(value, field_type),
     }

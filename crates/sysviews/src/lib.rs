@@ -13,6 +13,7 @@
 //! The [`Registry`] lists each [`VirtualTable`]. [`VirtualRows`] builds the scan operator, which passes a [`Source`]
 //! to the table. [`Node`] holds the state that tables read, and serves other nodes. [`show`] runs `SHOW`.
 
+mod blockers;
 mod cells;
 mod cluster;
 mod columnar;
@@ -26,6 +27,7 @@ mod host;
 mod infoschema;
 mod jobs;
 mod key_owners;
+mod key_strings;
 mod key_traffic;
 mod keyring;
 mod metrics;
@@ -43,9 +45,16 @@ mod source;
 mod statements;
 mod sys;
 mod table;
+mod transaction_history;
 mod transactions;
 mod vector_indexes;
 mod view;
+
+/// Items for other Tidewater crates. They are not part of the API promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::transaction_history::{Ending, StatementRun, TransactionRecord, TransactionSize};
+}
 
 pub use config::set_config;
 pub use filter::Filter;

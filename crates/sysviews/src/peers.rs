@@ -3,6 +3,7 @@
 //! Sessions and metadata locks can also be requested through the store. That is slower, but it reaches embedded nodes,
 //! which have no listener, and nodes of earlier releases.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,9 +16,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tidewater_ddl::NodeInfo;
 use tidewater_locks::LockReport;
+use tidewater_locks::internal::NodeWaits;
 use tidewater_proto::{PeerError, PeerStream, SqlPeerService};
 use tidewater_types::SqlError;
 
+use crate::blockers::clients::{Clients, Wanted};
 use crate::fan_out::{self, RowsRequest};
 use crate::{Node, SessionInfo, Source, cluster};
 
@@ -35,6 +38,8 @@ const STORED_STATEMENT_CHARS: usize = 256;
 pub(crate) enum Request {
     Processes,
     MetadataLocks,
+    LockWaits,
+    Clients(Wanted),
     Log,
     Memory,
     Config(Option<(String, String)>),
@@ -141,6 +146,28 @@ pub(crate) async fn metadata_locks(source: &Source) -> Result<Vec<LockReport>, S
     Ok(join_all(asked).await)
 }
 
+pub(crate) async fn lock_waits(source: &Source) -> Result<Vec<NodeWaits>, SqlError> {
+    let asked = Peer::all(source).await?.into_iter().map(|peer| async move {
+        if peer.is_local {
+            NodeWaits::of(&source.node.locks)
+        } else {
+            peer.ask(source, Request::LockWaits).await
+        }
+    });
+    Ok(join_all(asked).await)
+}
+
+pub(crate) async fn clients(source: &Source, wanted: &Wanted) -> Result<Vec<Clients>, SqlError> {
+    let asked = Peer::all(source).await?.into_iter().map(|peer| async move {
+        if peer.is_local {
+            Clients::of(&source.node, wanted)
+        } else {
+            peer.ask(source, Request::Clients(wanted.clone())).await
+        }
+    });
+    Ok(join_all(asked).await)
+}
+
 /// Looks up the statements that stores know only by fingerprint. Those that no reachable node knows are omitted.
 pub(crate) async fn digests(source: &Source, mut wanted: BTreeSet<u64>) -> Result<Digests, SqlError> {
     let mut found = local_digests(&source.node, &wanted);
@@ -160,12 +187,16 @@ pub(crate) async fn digests(source: &Source, mut wanted: BTreeSet<u64>) -> Resul
 }
 
 fn local_digests(node: &Node, wanted: &BTreeSet<u64>) -> Digests {
-    let sessions = node.host.sessions();
+    let (sessions, transactions) = (node.host.sessions(), LazyCell::new(|| node.host.transactions()));
     let describe = |&fingerprint: &u64| {
         // A statement is recorded only when its first execution ends.
         let normalized = node.recorders.describe(fingerprint).or_else(|| {
             let mut running = sessions.iter().filter(|session| session.fingerprint == fingerprint);
             running.find_map(|session| Some(session.normalize(session.statement.as_ref()?)))
+        });
+        let normalized = normalized.or_else(|| {
+            let mut statements = transactions.iter().flat_map(|transaction| &transaction.statements);
+            Some(statements.find(|statement| statement.fingerprint == fingerprint)?.normalized())
         })?;
         Some((fingerprint, [normalized.digest, normalized.text]))
     };
@@ -193,6 +224,8 @@ impl SqlPeerService for Handler {
             Request::Memory => encode(&[tidewater_resource::internal::memory::budget().report()]),
             Request::Processes => encode_sessions(&node, STATEMENT_CHARS),
             Request::MetadataLocks => encode(&node.locks.report()),
+            Request::LockWaits => encode(&NodeWaits::of(&node.locks)),
+            Request::Clients(wanted) => encode(&Clients::of(&node, &wanted)),
             Request::Digests(wanted) => encode(&local_digests(&node, &wanted)),
             Request::Rows(request) => return fan_out::serve(&node, *request),
         };
@@ -204,6 +237,8 @@ pub(crate) fn respond_through_store(node: &Node, request: &str) -> Option<String
     match decode(request.as_bytes()).ok()? {
         Request::Processes => Some(encode_sessions(node, STORED_STATEMENT_CHARS)),
         Request::MetadataLocks => Some(encode(&node.locks.report())),
+        Request::LockWaits => Some(encode(&NodeWaits::of(&node.locks))),
+        Request::Clients(wanted) => Some(encode(&Clients::of(node, &wanted))),
         Request::Config(_)
         | Request::Log
         | Request::Memory

@@ -17,6 +17,8 @@ const FAMILIES: &[fn() -> Vec<VirtualTable>] = &[
     crate::transactions::tables,
     crate::row_locks::tables,
     crate::deadlocks::tables,
+    crate::blockers::tables,
+    crate::transaction_history::tables,
     crate::jobs::tables,
     crate::columnar::tables,
     crate::vector_indexes::tables,

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The number of granted locks that each store lists.
-const LOCKS_PER_STORE_MAX: u32 = 100_000;
+pub(crate) const LOCKS_PER_STORE_MAX: u32 = 100_000;
 
 /// TiDB's six columns, then the sessions and the statement that took the lock.
 const TIDB_WAITS: Columns = LOCK_WAIT_HISTORY.split_at(LOCK_WAIT_HISTORY.len() - 1).0;
@@ -89,6 +89,15 @@ pub(crate) fn mode(owner: LockOwner) -> &'static str {
     if owner.shared { "S" } else { "X" }
 }
 
+pub(crate) fn outcome(wait: &LockWait) -> &'static str {
+    match wait.outcome() {
+        WaitOutcome::Waiting => "waiting",
+        WaitOutcome::Granted => "granted",
+        WaitOutcome::Abandoned => "abandoned",
+        WaitOutcome::Deadlock => "deadlock",
+    }
+}
+
 pub(crate) fn connection(owner: LockOwner) -> Datum {
     unsigned(Some(owner.connection_id).filter(|id| *id != 0))
 }
@@ -143,12 +152,7 @@ async fn history(source: Source) -> Result<Vec<Row>, SqlError> {
     let names = WaitNames::new(&source, &waits).await?;
     let row = |wait: &LockWait| {
         let mut row = names.row(&source, wait);
-        row.push(text(match wait.outcome() {
-            WaitOutcome::Waiting => "waiting",
-            WaitOutcome::Granted => "granted",
-            WaitOutcome::Abandoned => "abandoned",
-            WaitOutcome::Deadlock => "deadlock",
-        }));
+        row.push(text(outcome(wait)));
         row
     };
     Ok(waits.iter().map(row).collect())
@@ -257,7 +261,7 @@ async fn data_locks(source: Source) -> Result<Vec<Row>, SqlError> {
 }
 
 /// The bounds of a range, as far as they consist of whole column values.
-fn describe_range(place: &Owner<'_>, range: &HeldRange) -> String {
+pub(crate) fn describe_range(place: &Owner<'_>, range: &HeldRange) -> String {
     let bound = |key: &[u8], open: &str| {
         // A bound just after a key is that key with a zero byte.
         let values = [Some(key), key.strip_suffix(&[0])].into_iter().flatten().map(|key| place.values(key));

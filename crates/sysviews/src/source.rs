@@ -87,6 +87,11 @@ impl Source {
         self.node.host.sessions().into_iter().find(|session| Some(session.id) == self.connection)?.recorder
     }
 
+    /// Whether the global `tidb_redact_log` hides literals.
+    pub(crate) fn redacts(&self) -> bool {
+        self.node.services.variables.recording().redaction != tidewater_sysvars::Redaction::Off
+    }
+
     /// Returns the microseconds that have passed since a time.
     pub(crate) fn micros_since(&self, micros: i64) -> u64 {
         u64::try_from(self.now_micros.saturating_sub(micros)).unwrap_or(0)

@@ -74,6 +74,10 @@ impl TxnClient {
         spans.collect()
     }
 
+    pub(crate) async fn range_conflicts(&self) -> Result<StoreReport<HeldLock>, TxnError> {
+        self.report(Subject::LockWaitHistory(All {}), |response| response.locks).await
+    }
+
     /// A store without range locks has none to report.
     pub(crate) async fn held_ranges(&self, limit: u32) -> Result<StoreReport<HeldRange>, TxnError> {
         let list = |store_id| -> Listing<'_, HeldRange> {

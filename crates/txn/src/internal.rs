@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_codec::{Key, Pairs};
+use tidewater_proto::diagnosticspb::HeldLock;
 pub use tidewater_proto::internal::rangelockpb::{HeldRange, Mode as RangeMode};
 use tidewater_proto::{PdService, StoreConnector};
 use tidewater_types::internal::Shortcuts;
@@ -285,6 +286,17 @@ impl PreparedRanges {
 /// Turns the locks that committed transactions have left in a bounded range into versions.
 pub fn settle_commits(client: &TxnClient, range: Range<Key>) -> BoxFuture<'_, Result<(), TxnError>> {
     Box::pin(crate::columnar::settle::settle_commits(&client.cluster, range))
+}
+
+/// The latest keys at which a range lock has blocked a request, each with the transaction that held the range. Like
+/// those of the other histories, the keys are truncated to 256 bytes.
+pub fn range_conflicts(client: &TxnClient) -> BoxFuture<'_, Result<StoreReport<HeldLock>, TxnError>> {
+    Box::pin(client.range_conflicts())
+}
+
+/// Returns the number of a transaction's locks on rows and index entries, and whether it has locked a range.
+pub fn lock_counts(txn: &Transaction) -> (usize, bool) {
+    txn.lock_counts()
 }
 
 /// The range locks of open transactions, at most `limit` of each store.

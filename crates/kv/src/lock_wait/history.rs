@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidewater_codec::StartTs;
-use tidewater_proto::diagnosticspb::{Deadlock, LockOwner, LockWait, WaitOutcome};
+use tidewater_proto::diagnosticspb::{Deadlock, HeldLock, LockOwner, LockWait, WaitOutcome};
 use tidewater_proto::internal::rangelockpb::Mode;
 use tidewater_types::clock::WallClock;
 
@@ -28,6 +28,8 @@ pub(super) struct History {
     clock: Arc<dyn WallClock>,
     waits: VecDeque<LockWait>,
     deadlocks: VecDeque<Deadlock>,
+    /// The keys at which a range, and not a lock of the key, has blocked a request.
+    range_conflicts: VecDeque<HeldLock>,
     durations: metrics::Histogram,
     deadlock_count: metrics::Counter,
 }
@@ -38,6 +40,7 @@ impl History {
             clock,
             waits: VecDeque::new(),
             deadlocks: VecDeque::new(),
+            range_conflicts: VecDeque::new(),
             durations: metrics::histogram!("tidewater_kv_lock_wait_duration_seconds"),
             deadlock_count: metrics::counter!("tidewater_kv_deadlocks_total"),
         }
@@ -61,6 +64,21 @@ impl History {
             self.waits.pop_front();
         }
         self.waits.push_back(wait);
+    }
+
+    fn record_range_conflict(&mut self, key: &DataKey, holder: StartTs) {
+        let key = key.raw().into_bytes();
+        let key = Bytes::copy_from_slice(&key[..key.len().min(KEY_BYTES_MAX)]);
+        let conflict = HeldLock { key, owner: Some(unknown_owner(holder)) };
+        // A long wait repeats its request, which must not displace the conflicts of others.
+        if self.range_conflicts.iter().any(|known| known.owner == conflict.owner && known.key == conflict.key)
+        {
+            return;
+        }
+        if self.range_conflicts.len() == WAITS_MAX {
+            self.range_conflicts.pop_front();
+        }
+        self.range_conflicts.push_back(conflict);
     }
 
     pub(super) fn record_deadlock(&mut self, cycle: Vec<LockWait>) {
@@ -101,6 +119,10 @@ impl LockWaits {
         self.state.lock().edges.history.waits.clone().into()
     }
 
+    pub(crate) fn range_conflicts(&self) -> Vec<HeldLock> {
+        self.state.lock().edges.history.range_conflicts.clone().into()
+    }
+
     pub(crate) fn deadlocks(&self) -> Vec<Deadlock> {
         self.state.lock().edges.history.deadlocks.clone().into()
     }
@@ -121,6 +143,17 @@ impl State {
         }
         let [waiter, holder] = [edge.waiter, edge.holder].map(|start_ts| Some(unknown_owner(start_ts)));
         LockWait { key: key.raw().into_bytes().into(), waiter, holder, ..Default::default() }
+    }
+
+    /// Remembers which blockers of a request hold the key only as a part of a range.
+    pub(super) fn note_range_conflicts(&mut self, key: &DataKey, start_ts: StartTs) {
+        let Some(waiter) = self.queues.get(key).and_then(|queue| queue.waiter(start_ts)) else { return };
+        for &holder in &waiter.range_holders {
+            let is_holder = |owner: &LockOwner| owner.start_ts == holder.into_inner();
+            if self.locks.ranges.covers(key, holder) && !self.locks.owners(key).iter().any(is_holder) {
+                self.edges.history.record_range_conflict(key, holder);
+            }
+        }
     }
 
     /// Remembers who blocks a new waiter, because that lock is gone when the wait ends.

@@ -76,7 +76,7 @@ pub(crate) async fn round(analyzer: &mut AutoAnalyzer, database: &Arc<Database>)
         let request = crate::statement::Request::new(sql.into(), tidewater_observe::StatementKind::Analyze);
         session.env.process.begin_statement(
             &request,
-            session.env.vars.hot.sql_mode,
+            &session.env.vars.hot.recording,
             database.services.clock.now_micros(),
         );
         Ok((session.env.context(&session.transaction), Box::new(Host(session)) as Box<dyn AnalyzeHost>))

@@ -27,7 +27,7 @@ use crate::environment::Environment;
 use crate::error::from_exec;
 use crate::extensions::table_log::{StatementTables, TableLog};
 use crate::prepared::Parameter;
-use crate::processes::Process;
+use crate::processes::{Process, StatementEnd};
 use crate::result::StatusFlags;
 
 /// The default of `long_query_time`.
@@ -185,7 +185,7 @@ impl RunningStatement {
         let start_micros = env.db.services.clock.now_micros()
             - (request.parse_time + request.memory_wait).as_micros() as i64;
         if request.nesting_level == 0 {
-            number = process.begin_statement(&request, env.vars.hot.sql_mode, start_micros);
+            number = process.begin_statement(&request, &env.vars.hot.recording, start_micros);
             process.meter.set_tag(RequestTag::new(request.fingerprint, process.id));
             if let Some(trace) = tidewater_meter::sample_trace().filter(|_| !env.internal) {
                 let now_nanos = env.db.services.clock.now_micros() as u64 * 1000;
@@ -337,8 +337,15 @@ impl Drop for RunningStatement {
             return self.report(error.as_ref(), &Usage::default(), &[], &CpuByStore::default());
         }
         self.execution.cost.memory_bytes = process.statement_memory.consumed_max();
-        process.meter.read_at(now, |usage, reads, stores| self.report(error.as_ref(), usage, reads, stores));
-        process.end_statement(self.start_micros + elapsed.as_micros() as i64);
+        let lock_wait_ns = process.meter.read_at(now, |usage, reads, stores| {
+            self.report(error.as_ref(), usage, reads, stores);
+            usage.lock_wait_ns
+        });
+        process.end_statement(StatementEnd {
+            micros: self.start_micros + elapsed.as_micros() as i64,
+            lock_wait_ns,
+            error: error.as_ref().map(|error| error.code),
+        });
         if process.meter.is_traced() {
             if let Some(error) = &error {
                 self.span.set("db.response.status_code", error.code);

@@ -22,6 +22,7 @@ use tidewater_observe::Counter;
 use tidewater_parser::ast::{XaCommand, Xid};
 use tidewater_statement::error::from_exec;
 use tidewater_statement::{Planned, ResultTable, text, text_type};
+use tidewater_sysviews::internal::Ending;
 use tidewater_txn::internal::{Feature, PreparedRanges};
 use tidewater_txn::{Decision, PreparedTransaction, TxnClient, TxnError};
 use tidewater_types::{Datum, ErrorCode, ErrorDefinition, FieldType, SqlError, on_heap};
@@ -257,6 +258,7 @@ impl TransactionState {
         open.guard_schema(&env.db, &env.process, CommitTs(TimeStamp::MAX));
         match open.txn.prepare(name_of(xid).into(), note.encode().into()).await {
             Ok(true) => {
+                open.listed.ending = Ending::Prepared;
                 if let Some(ranges) = PreparedRanges::take(&mut open.txn) {
                     BranchRanges::of(env).0.lock().insert(open.txn.start_ts(), ranges);
                 }

@@ -590,6 +590,10 @@ impl Transaction {
             + usize::from(!self.shared.is_empty() || !self.ranges.is_empty())) as u64
     }
 
+    pub(crate) fn lock_counts(&self) -> (usize, bool) {
+        (self.held.len() + self.ranges.covered_keys + self.shared.len(), !self.ranges.is_empty())
+    }
+
     /// How long a lock is waited for, if at all.
     pub(super) fn patience(&self, wait: LockWait) -> Option<Duration> {
         match wait {

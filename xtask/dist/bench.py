@@ -40,7 +40,9 @@ def mariadb(state: Path) -> Server:
     user, socket = getpass.getuser(), state / "mysql.sock"
     options = ["--no-defaults", f"--user={user}", f"--datadir={state}/data"]
     command = ["mariadbd", *options, f"--socket={socket}", "--skip-networking"]
-    return Server(socket, user, command, ["mariadb-install-db", *options, "--rpm", "--cross-bootstrap", "--skip-test-db"])
+    return Server(
+        socket, user, command, ["mariadb-install-db", *options, "--rpm", "--cross-bootstrap", "--skip-test-db"]
+    )
 
 
 @contextmanager

@@ -1,12 +1,12 @@
 """The tarball: a tree that can be used in place or unpacked into `/usr/local`."""
 
+from pathlib import Path
+
 import pymysql
 
 from . import program, service
 from .inputs import Inputs
 from .tools import require, run, write_tar_gz
-
-from pathlib import Path
 
 APT_FULL = ["fish", "zsh"]
 

@@ -7,6 +7,7 @@ mod api;
 mod ci;
 mod cluster;
 mod dashboard;
+mod dist;
 mod isolation;
 mod measure;
 mod memory;
@@ -42,6 +43,8 @@ enum Task {
     Ci(ci::Options),
     /// Check that the Rust API is compatible with the releases, and that changed crates have new versions.
     Api(api::Options),
+    /// Build, check or measure the packages of a release: tarball, Debian package, image, chart and wheel.
+    Dist(dist::Options),
     /// Compile RocksDB in a few large units, and print the folder for `ROCKSDB_LIB_DIR` (with `ROCKSDB_STATIC=1`).
     Rocksdb,
     /// Build the example plugins, and print the directory for `--plugin-dir`.
@@ -97,6 +100,7 @@ fn main() -> anyhow::Result<()> {
         Task::Run(options) => run::run(options),
         Task::Ci(options) => ci::run(&options),
         Task::Api(options) => api::run(&options),
+        Task::Dist(options) => dist::run(&options),
         Task::Rocksdb => rocksdb::build(None).map(|folder| println!("{}", folder.display())),
         Task::Plugins => xtask::plugins::build().map(|folder| println!("{}", folder.display())),
         Task::Python => python::check(),

@@ -18,6 +18,7 @@ from .inputs import DEBIAN_ARCHITECTURES, Inputs
 from .tools import Failure, require, run
 
 ARTIFACTS = ["tarball", "debian", "image", "helm", "compose", "wheel"]
+BENCHMARKS = {"debian": "debian_bench", "wheel": "wheel_bench"}
 SUMS = "SHA256SUMS"
 
 
@@ -29,17 +30,18 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--output", type=Path, required=True, help="the directory of the artifacts")
     parser.add_argument("--tools", type=Path, required=True, help="where to install programs from conda-forge")
     parser.add_argument("--short", action="store_true", help="compress little and skip slow checks")
+    parser.add_argument("--wheel-bench", action="append", default=[], help="an argument of the wheel's benchmark")
     return parser.parse_args()
 
 
-def call(module: str, function: str, inputs: Inputs) -> Any:
+def call(module: str, function: str, inputs: Inputs, *arguments: object) -> Any:
     """Calls a module's function with an empty work directory."""
-    step: Callable[[Inputs], Any] = getattr(importlib.import_module(f"dist.{module}"), function)
+    step: Callable[..., Any] = getattr(importlib.import_module(f"dist.{module}"), function)
     print(f"{module}: {function}", flush=True)
     start = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="", dir=inputs.work) as work:
         os.chmod(work, 0o755)
-        result = step(replace(inputs, work=Path(work)))
+        result = step(replace(inputs, work=Path(work)), *arguments)
     print(f"  done in {time.monotonic() - start:.1f} s", flush=True)
     return result
 
@@ -79,7 +81,10 @@ def main() -> None:
     require(sys.platform == "linux" and architecture in DEBIAN_ARCHITECTURES, "requires Linux on x86-64 or AArch64")
     checked = [name for name in ["program", "workflow", *ARTIFACTS] if name in (arguments.only or [name])]
     built = [name for name in checked if name in ARTIFACTS]
-    modules = {"build": built, "check": checked, "bench": ["bench"]}
+    measured = [BENCHMARKS[name] for name in built if name in BENCHMARKS] if "bench" in actions else []
+    require(measured or "bench" not in actions, f"only these have a benchmark: {', '.join(BENCHMARKS)}")
+    require("wheel_bench" in measured or not arguments.wheel_bench, "only the wheel's benchmark takes options")
+    modules = {"build": built, "check": checked, "bench": measured}
     needed = [module for action in actions for module in modules[action]]
     requirements.install(["program", *needed], arguments.tools.absolute(), short=arguments.short)
 
@@ -99,8 +104,10 @@ def main() -> None:
             build(built, inputs)
         if "check" in actions:
             check(checked, inputs)
-        if "bench" in actions:
-            call("bench", "compare", inputs)
+        if "debian_bench" in measured:
+            call("debian_bench", "compare", inputs)
+        if "wheel_bench" in measured:
+            call("wheel_bench", "run", inputs, arguments.wheel_bench)
 
 
 if __name__ == "__main__":

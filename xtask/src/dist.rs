@@ -14,7 +14,7 @@ const ARTIFACTS: [&str; 8] =
 /// Options of `cargo xtask dist`.
 #[derive(Args)]
 pub struct Options {
-    /// Write the artifacts to `target/packages`; install and run them; or compare the start with MariaDB's.
+    /// Write the artifacts to `target/packages`; install and run them; or measure the Debian package and the wheel.
     #[arg(value_parser = ["build", "check", "bench"], default_value = "build")]
     actions: Vec<String>,
     /// Only these artifacts. `program` and `workflow` are only checked.
@@ -23,6 +23,9 @@ pub struct Options {
     /// Package this program, built with the feature `manuals`, instead of building one.
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
+    /// Options of the wheel's benchmark, after `--`.
+    #[arg(last = true)]
+    wheel_bench: Vec<String>,
 }
 
 /// Builds the program unless one is given, and runs the actions.
@@ -30,6 +33,16 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let program = options.program.clone().map_or_else(build, Ok)?;
     let mut driver = driver(&program, &command::target_dir().join("packages"))?;
     driver.args(&options.actions);
+    driver.args(options.wheel_bench.iter().map(|argument| format!("--wheel-bench={argument}")));
+    if options.only.is_empty() || options.only.iter().any(|artifact| artifact == "wheel") {
+        // With the same environment, the wheel's build reuses the crates of the program's.
+        if options.actions.iter().any(|action| action == "build") {
+            driver.envs(rocksdb::environment(None));
+        }
+        if options.actions.iter().any(|action| action != "build") {
+            driver.env("MYSQLD", system::ensure_mysql()?);
+        }
+    }
     if !options.only.is_empty() {
         driver.arg("--only").args(&options.only);
     }

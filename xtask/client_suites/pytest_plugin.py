@@ -13,8 +13,8 @@ results: Results = {}
 
 
 def name_of(node: str) -> str:
-    """Removes the server's version, which SQLAlchemy appends to the names of classes."""
-    return re.sub(r"_mysql\+pymysql[^:]*", "", node.removeprefix("tests/"))
+    """Removes the driver and the version of the server, which SQLAlchemy appends to the names of classes."""
+    return re.sub(r"_mysql\+\w+[^:]*", "", node.removeprefix("tests/"))
 
 
 @pytest.hookimpl(trylast=True)

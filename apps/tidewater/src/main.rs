@@ -86,7 +86,10 @@ enum Command {
 
 fn main() -> std::process::ExitCode {
     tidewater_daemon::give_memory_back();
-    let arguments = tidewater_daemon::parse_with_option_file(std::env::args_os().collect(), "serve");
+    let arguments = tidewater_daemon::parse_with_option_file(
+        tidewater_shell::internal::program_arguments(std::env::args_os().collect()),
+        "serve",
+    );
     let outcome = arguments.and_then(run);
     let failure = outcome.as_ref().err().and_then(anyhow::Error::downcast_ref);
     let rehearsal_status = failure.and_then(tidewater_migrate::internal::exit_status);

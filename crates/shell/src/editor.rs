@@ -3,13 +3,15 @@
 use std::io::{self, Stdin, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use liner::{Buffer, Completer, Context, Emacs, EventKind, KeyMap, Prompt};
+use liner::{Buffer, ColorClosure, Completer, Context, Emacs, EventKind, KeyMap, Prompt};
 use termion::event::{Event, Key};
 use termion::input::{Events, TermRead};
 use termion::raw::IntoRawMode;
 
 use crate::completion::is_word_character;
 use crate::history::{self, HistoryFile};
+use crate::screen::system;
+use crate::tokens::highlight;
 
 /// With bracketed paste, a pasted tab does not complete and a pasted line feed does not execute.
 const BRACKETED_PASTE_ON: &[u8] = b"\x1b[?2004h";
@@ -33,19 +35,24 @@ impl Editor {
         editor
     }
 
-    /// `complete` receives the text before a word, and the word. Ctrl-C and Ctrl-D return the errors `Interrupted` and
-    /// `UnexpectedEof`.
+    /// The line begins as `draft`. `complete` receives the text before a word, the word, and the text after it. Ctrl-C
+    /// and Ctrl-D return the errors `Interrupted` and `UnexpectedEof`.
     pub fn read(
         &mut self,
         prompt: &str,
-        complete: impl FnMut(&str, &str) -> Vec<String>,
+        draft: &str,
+        complete: impl FnMut(&str, &str, &str) -> Vec<String>,
     ) -> io::Result<String> {
         let mut terminal = io::stdout().into_raw_mode()?;
         terminal.write_all(BRACKETED_PASTE_ON)?;
         // `liner` can panic while highlighting a history match inside a multibyte character. That may cost the line,
         // but not the session and its transaction.
         let edit = AssertUnwindSafe(|| {
-            self.edit(prompt, &mut Completion { complete, before_cursor: String::new() })
+            self.edit(
+                prompt,
+                draft,
+                &mut Completion { complete, before_cursor: String::new(), after_cursor: String::new() },
+            )
         });
         let line = catch_unwind(edit).unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()));
         terminal.write_all(BRACKETED_PASTE_OFF)?;
@@ -53,8 +60,17 @@ impl Editor {
         line
     }
 
-    fn edit(&mut self, prompt: &str, completer: &mut impl Completer) -> io::Result<String> {
-        let mut line = liner::Editor::new(io::stdout(), Prompt::from(prompt), None, &mut self.context)?;
+    fn edit(&mut self, prompt: &str, draft: &str, completer: &mut impl Completer) -> io::Result<String> {
+        let has_colors = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
+            && std::env::var_os("TERM").is_some_and(|name| name != "dumb");
+        let colors = has_colors.then(|| Box::new(highlight) as ColorClosure);
+        let mut line = liner::Editor::new_with_init_buffer(
+            io::stdout(),
+            Prompt::from(prompt),
+            colors,
+            &mut self.context,
+            draft,
+        )?;
         let (mut keys, mut pasted) = (Emacs::new(), None::<String>);
         for event in &mut self.events {
             let event = event?;
@@ -93,6 +109,21 @@ impl Editor {
     }
 }
 
+/// Lets the user change the text in `VISUAL` or `EDITOR`.
+pub(crate) fn edit_externally(text: &str) -> io::Result<String> {
+    let mut file = tempfile::Builder::new().suffix(".sql").tempfile()?;
+    writeln!(file, "{text}")?;
+    let program = ["VISUAL", "EDITOR"]
+        .into_iter()
+        .find_map(|name| std::env::var(name).ok().filter(|text| !text.is_empty()));
+    let program = program.as_deref().unwrap_or("vi");
+    let status = system(&format!("{program} \"$1\"")).arg("sh").arg(file.path()).status()?;
+    if !status.success() {
+        return Err(io::Error::other(format!("{program} ended with {status}")));
+    }
+    Ok(std::fs::read_to_string(file.path())?.replace("\r\n", "\n").trim_end().to_owned())
+}
+
 /// Asks on the controlling terminal, so that a script can still arrive on standard input.
 pub(crate) fn read_password() -> io::Result<String> {
     let no_terminal =
@@ -108,16 +139,19 @@ pub(crate) fn read_password() -> io::Result<String> {
 struct Completion<F> {
     complete: F,
     before_cursor: String,
+    after_cursor: String,
 }
 
-impl<F: FnMut(&str, &str) -> Vec<String>> Completer for Completion<F> {
+impl<F: FnMut(&str, &str, &str) -> Vec<String>> Completer for Completion<F> {
     fn completions(&mut self, word: &str) -> Vec<String> {
-        (self.complete)(self.before_cursor.trim_end_matches(is_word_character), word)
+        (self.complete)(self.before_cursor.trim_end_matches(is_word_character), word, &self.after_cursor)
     }
 
     fn on_event<W: Write>(&mut self, event: liner::Event<'_, '_, W>) {
         if let EventKind::BeforeComplete = event.kind {
-            self.before_cursor = event.editor.current_buffer().range(0, event.editor.cursor());
+            let (buffer, cursor) = (event.editor.current_buffer(), event.editor.cursor());
+            self.before_cursor = buffer.range(0, cursor);
+            self.after_cursor = buffer.range(cursor, buffer.num_chars());
         }
     }
 }

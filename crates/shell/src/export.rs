@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use clap::Parser;
+use clap::Args;
 use mysql_async::consts::{ColumnFlags, ColumnType};
 use mysql_async::prelude::{Protocol, Queryable};
 use mysql_async::{Column, QueryResult, Value};
@@ -16,7 +16,7 @@ use tokio::runtime::Builder;
 
 use crate::ShellError;
 use crate::import::{split_option, table_name};
-use crate::options::Connection;
+use crate::options::{Given, Settings, Transfer};
 
 const BINARY_COLLATION: u16 = 63;
 const SETUP: &str =
@@ -25,7 +25,7 @@ const SETUP: &str =
 const FILE_MODE: u32 = 0o666;
 
 /// Write a table or the result of a query to a CSV, JSON Lines or Parquet file.
-#[derive(Parser)]
+#[derive(Args)]
 #[command(disable_help_flag = true)]
 pub struct ExportOptions {
     /// The table, as DATABASE.TABLE; or a query, with --query.
@@ -42,7 +42,7 @@ pub struct ExportOptions {
     #[arg(long, value_name = "OPTION=VALUE")]
     with: Vec<String>,
     #[command(flatten)]
-    connection: Connection,
+    connection: Given<Transfer>,
 }
 
 /// Exports one snapshot of the rows. The file appears only when it is complete.
@@ -68,7 +68,7 @@ pub fn export(options: &ExportOptions) -> Result<(), ShellError> {
         settings.set(name, value).map_err(|error| ShellError::Usage(error.to_string()))?;
     }
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    let mut client = crate::shell::connect(&runtime, &options.connection, None)?;
+    let mut client = crate::login::connect(&runtime, &Settings::load(&options.connection, None)?)?;
     let query = if options.query {
         options.source.clone()
     } else {
@@ -154,7 +154,7 @@ pub(crate) async fn copy<P: Protocol>(
     Ok(rows)
 }
 
-fn output_type(column: &Column) -> OutputType {
+pub(crate) fn output_type(column: &Column) -> OutputType {
     use ColumnType::*;
     let is_unsigned = column.flags().contains(ColumnFlags::UNSIGNED_FLAG);
     match column.column_type() {
@@ -164,7 +164,7 @@ fn output_type(column: &Column) -> OutputType {
         | MYSQL_TYPE_YEAR => OutputType::Int,
         MYSQL_TYPE_FLOAT => OutputType::Float,
         MYSQL_TYPE_DOUBLE => OutputType::Double,
-        MYSQL_TYPE_NEWDECIMAL => {
+        MYSQL_TYPE_NEWDECIMAL | MYSQL_TYPE_DECIMAL => {
             let punctuation = u32::from(column.decimals() > 0) + u32::from(!is_unsigned);
             let precision = column.column_length().saturating_sub(punctuation).clamp(1, 65) as u8;
             OutputType::Decimal(precision.max(column.decimals()), column.decimals())
@@ -180,7 +180,7 @@ fn output_type(column: &Column) -> OutputType {
     }
 }
 
-fn text(column: &Column, value: Value) -> Option<Vec<u8>> {
+pub(crate) fn text(column: &Column, value: Value) -> Option<Vec<u8>> {
     // The digits of the fraction show the column's precision to an import that creates its table.
     let clock = |hours: u32, minutes: u8, seconds: u8, micros: u32| {
         let fraction = format!("{micros:06}");

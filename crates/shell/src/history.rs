@@ -46,12 +46,18 @@ impl HistoryFile {
     }
 }
 
-/// Whether an entry may be remembered. The two words also catch statements with syntax errors.
+/// Whether an entry may be remembered.
 pub(crate) fn is_recordable(entry: &str) -> bool {
+    (1..=ENTRY_BYTES_MAX).contains(&entry.len()) && !may_contain_password(entry)
+}
+
+/// The words also catch statements with syntax errors, and commands of the operating system.
+pub(crate) fn may_contain_password(entry: &str) -> bool {
     let lower = entry.to_lowercase();
-    (1..=ENTRY_BYTES_MAX).contains(&entry.len())
-        && !["identified", "password"].iter().any(|word| lower.contains(word))
-        && tidewater_parser::mask_passwords(entry, SqlMode::default()) == entry
+    let is_command = lower.starts_with(r"\!") || lower.starts_with("system");
+    ["identified", "password", "mysql://", "mysql_pwd"].iter().any(|word| lower.contains(word))
+        || (is_command && entry.contains(" -p"))
+        || tidewater_parser::mask_passwords(entry, SqlMode::default()) != entry
 }
 
 #[cfg(test)]
@@ -62,7 +68,7 @@ mod tests {
 
     #[test]
     fn passwords_are_not_recordable() {
-        assert!(is_recordable("SELECT\n1;"));
+        assert!(is_recordable("SELECT\n1;") && !is_recordable(r"\! mysqldump -psecret"));
         assert!(!is_recordable("CREATE USER a\nIdentified BY\n'b';") && !is_recordable("set password = 'b'"));
     }
 

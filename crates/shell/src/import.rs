@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
-use clap::Parser;
+use clap::Args;
 use futures::StreamExt;
 use mysql_async::Value;
 use mysql_async::prelude::Queryable;
@@ -18,16 +18,15 @@ use tokio_util::io::ReaderStream;
 use crate::ShellError;
 use crate::client::{Client, UPLOAD_BYTES};
 use crate::export::{Destination, copy};
-use crate::options::Connection;
+use crate::options::{Given, Settings, Transfer};
 use crate::output::{Column, Layout, Printer, Style, printable};
+use crate::screen::Screen;
 
 /// The server's default for a file of rejected rows.
 const REJECTED_ROWS_DEFAULT: u64 = 1000;
-const QUIET: Style =
-    Style { layout: Layout::Tabs, has_header: false, has_summary: false, is_terminal: false };
 
 /// Load a CSV, JSON Lines or Parquet file into a table.
-#[derive(Parser)]
+#[derive(Args)]
 #[command(disable_help_flag = true)]
 pub struct ImportOptions {
     /// The table, as DATABASE.TABLE.
@@ -65,7 +64,7 @@ pub struct ImportOptions {
     #[arg(long, value_name = "ZONE", default_value = "+00:00", allow_hyphen_values = true)]
     time_zone: String,
     #[command(flatten)]
-    connection: Connection,
+    connection: Given<Transfer>,
 }
 
 /// Imports the file, and prints what was detected.
@@ -73,7 +72,7 @@ pub fn import(options: &ImportOptions) -> Result<(), ShellError> {
     let input = open(&options.file)?;
     let rejected = options.rejected.as_deref().map(Destination::create).transpose()?;
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    let client = crate::shell::connect(&runtime, &options.connection, None)?;
+    let client = crate::login::connect(&runtime, &Settings::load(&options.connection, None)?)?;
     let outcome = runtime.block_on(run(client, options, input, rejected));
     // A read of standard input may never return.
     runtime.shutdown_background();
@@ -105,7 +104,7 @@ async fn run(
         "SET time_zone = {}, sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'NO_AUTO_VALUE_ON_ZERO')",
         literal(&options.time_zone)
     );
-    client.execute(setup.into_bytes(), QUIET).await?;
+    client.connection.query_drop(setup).await?;
     let (failures, mut failure) = mpsc::unbounded_channel();
     client.connection.set_infile_handler(async move {
         let pieces = ReaderStream::with_capacity(tokio::fs::File::from_std(input), UPLOAD_BYTES);
@@ -124,9 +123,10 @@ async fn run(
         });
         Ok(pieces.boxed())
     });
-    let (sql, style) = (statement(options, &literal), Style { has_summary: !options.preview, ..QUIET });
+    let style = Style { has_summary: !options.preview, has_warnings: !options.preview, ..Style::QUIET };
+    let (sql, screen) = (statement(options, &literal), Screen::default());
     let mut outcome = tokio::select! {
-        outcome = client.execute_interruptibly(sql.into_bytes(), style) => outcome,
+        outcome = client.execute_interruptibly(sql.into_bytes(), style, screen) => outcome,
         Some(error) = failure.recv() => {
             return Err(ShellError::Usage(format!("cannot read {}: {error}", options.file)));
         }
@@ -212,15 +212,18 @@ fn print_table<'a>(
     names: impl IntoIterator<Item = &'a str>,
     rows: impl Iterator<Item = Vec<String>>,
 ) -> io::Result<()> {
-    let columns =
-        Vec::from_iter(names.into_iter().map(|name| Column { name: name.into(), is_number: false }));
-    let (style, width) = (Style { layout: Layout::Table, has_header: true, ..QUIET }, columns.len());
-    let mut printer = Printer::new(io::stdout(), style, columns);
+    let columns = Vec::from_iter(names.into_iter().map(|name| Column {
+        name: name.into(),
+        is_number: false,
+        is_binary: false,
+    }));
+    let (style, width) = (Style { layout: Layout::Table, has_header: true, ..Style::QUIET }, columns.len());
+    let mut printer = Printer::new(io::stdout(), style, columns, None);
     for mut row in rows {
         row.resize(width, String::new());
         printer.row(&Vec::from_iter(row.into_iter().map(String::into_bytes)))?;
     }
-    printer.finish().map(drop)
+    printer.finish()
 }
 
 async fn print_rejected(client: &mut Client) -> Result<(), ShellError> {

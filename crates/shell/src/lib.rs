@@ -7,10 +7,13 @@
 //! * **Data cannot control the terminal**: control characters from the server are printed as escapes.
 //! * **A statement that contains a password never enters the history.**
 //! * **A statement is never repeated** after a lost connection.
+//! * **A script cannot run programs or write files**, except with `--system-command`.
+//! * **Settings for `mysql` never choose the server**, unless the user asks for them.
 //!
 //! # Tour
-//! [`run`] takes lines from the `editor` or a script. `splitter` turns them into statements and commands, `client`
-//! sends the statements, and `output` prints their results. [`import`] and [`export`] use the same client.
+//! `options` merges the command line with option files, URLs and the environment, and `login` connects. [`run`] takes
+//! lines from the `editor` or a script. `splitter` turns them into statements and commands, `client` sends the
+//! statements, and `output` prints their results to the `screen`. [`import`] and [`export`] use the same client.
 //!
 //! ```no_run
 //! use clap::Parser;
@@ -24,12 +27,18 @@ mod completion;
 mod editor;
 mod error;
 mod export;
+mod help;
 mod history;
 mod import;
+mod login;
 mod options;
 mod output;
+mod preferences;
+mod screen;
 mod shell;
 mod splitter;
+mod status;
+mod tokens;
 
 pub use error::ShellError;
 pub use export::{ExportOptions, export};
@@ -41,3 +50,10 @@ pub use shell::run;
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
+
+/// For the programs of Tidewater. Not part of the stable API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::completion::FUNCTIONS;
+    pub use crate::options::arguments::program_arguments;
+}

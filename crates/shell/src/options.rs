@@ -1,135 +1,170 @@
-//! The command line. Names follow the `mysql` client.
+//! The command line. Names and syntax follow the `mysql` client.
+//!
+//! Every option is one row of `table`. The command line, option files, URLs and the environment all produce
+//! [`Setting`]s of those rows, and [`Settings`] orders them by priority.
 
-use std::path::PathBuf;
+pub(crate) mod arguments;
+mod file;
+mod settings;
+mod table;
+mod url;
 
-use clap::{ArgAction, Args, Parser, ValueEnum};
-use mysql_async::{ClientIdentity, OptsBuilder, SslOpts};
+use std::ffi::OsString;
+use std::marker::PhantomData;
 
-use crate::ShellError;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser};
 
-/// The largest packet of the protocol.
-const PACKET_BYTES_MAX: usize = 1 << 30;
+pub(crate) use self::settings::{Setting, Settings, Source};
+use self::table::{Definition, Kind};
+use crate::{ExportOptions, ImportOptions};
 
 /// Run SQL interactively or from a script.
-#[derive(Parser)]
+#[derive(Args)]
 #[command(disable_help_flag = true)]
 pub struct Options {
-    /// Database to use.
-    #[arg(conflicts_with = "database_option")]
-    pub(crate) database: Option<String>,
+    /// Database to use, or a URL such as mysql://user@host:4000/database.
+    #[arg(id = "target", value_name = "DATABASE", conflicts_with = "database")]
+    pub(crate) target: Option<String>,
     #[command(flatten)]
-    pub(crate) connection: Connection,
-    /// Run these statements and exit.
-    #[arg(long, short = 'e', value_name = "SQL", allow_hyphen_values = true)]
-    pub(crate) execute: Option<String>,
-    /// Continue a script after an error.
-    #[arg(long, short = 'f')]
-    pub(crate) force: bool,
-    /// Print tab-separated values; the default unless the output is a terminal.
-    #[arg(long, short = 'B', conflicts_with = "table")]
-    pub(crate) batch: bool,
-    /// Print tables.
-    #[arg(long, short = 't')]
-    pub(crate) table: bool,
-    /// Omit the column names.
-    #[arg(long, short = 'N')]
-    pub(crate) skip_column_names: bool,
+    pub(crate) given: Given<Shell>,
 }
 
-#[derive(Args)]
-pub(crate) struct Connection {
-    /// Database to use.
-    #[arg(long = "database", short = 'D', value_name = "NAME")]
-    database_option: Option<String>,
-    /// Host of the server.
-    #[arg(long, short = 'h', default_value = "127.0.0.1")]
-    host: String,
-    /// Port of the server.
-    #[arg(long, short = 'P', default_value_t = 4000)]
-    port: u16,
-    /// Connect through this Unix socket.
-    #[arg(long, short = 'S', value_name = "FILE")]
-    #[arg(conflicts_with_all = ["host", "port", "ssl_mode", "ssl_ca", "ssl_cert"])]
-    socket: Option<String>,
-    /// User name.
-    #[arg(long, short = 'u', default_value = "root")]
-    user: String,
-    /// Ask for the password. --password=TEXT or TIDEWATER_PASSWORD sets it without asking.
-    #[arg(long, short = 'p', require_equals = true)]
-    pub(crate) password: Option<Option<String>>,
-    /// Use of TLS. The default is preferred, or verify-identity with --ssl-ca.
-    #[arg(long, value_name = "MODE", ignore_case = true)]
-    ssl_mode: Option<SslMode>,
-    /// PEM file with the authorities that sign the server's certificate.
-    #[arg(long, value_name = "FILE")]
-    ssl_ca: Option<PathBuf>,
-    /// PEM file with a client certificate.
-    #[arg(long, value_name = "FILE", requires = "ssl_key")]
-    ssl_cert: Option<PathBuf>,
-    /// PEM file with the private key of --ssl-cert.
-    #[arg(long, value_name = "FILE", requires = "ssl_cert")]
-    ssl_key: Option<PathBuf>,
-    /// Print help.
-    #[arg(long, short = '?', action = ArgAction::HelpShort)]
-    help: Option<bool>,
-}
+/// Derived parsers cannot accept `-pPASSWORD`, so these rewrite their arguments first.
+macro_rules! mysql_style_parsers {
+    ($($options:ty),*) => {$(
+        impl CommandFactory for $options {
+            fn command() -> Command {
+                Self::augment_args(Command::new(env!("CARGO_PKG_NAME")))
+            }
 
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum SslMode {
-    Disabled,
-    Preferred,
-    Required,
-    #[value(alias = "verify_identity")]
-    VerifyIdentity,
-}
-
-impl Connection {
-    pub(crate) fn address(&self) -> String {
-        self.socket.clone().unwrap_or_else(|| format!("{}:{}", self.host, self.port))
-    }
-
-    pub(crate) fn ssl_mode(&self) -> SslMode {
-        self.ssl_mode.unwrap_or(match (&self.socket, &self.ssl_ca) {
-            (Some(_), _) => SslMode::Disabled,
-            (None, Some(_)) => SslMode::VerifyIdentity,
-            (None, None) => SslMode::Preferred,
-        })
-    }
-
-    pub(crate) fn driver_options(&self, database: Option<&String>) -> Result<OptsBuilder, ShellError> {
-        Ok(OptsBuilder::default()
-            .ip_or_hostname(&self.host)
-            .tcp_port(self.port)
-            .socket(self.socket.as_ref())
-            .prefer_socket(false)
-            .user(Some(&self.user))
-            .db_name(database.or(self.database_option.as_ref()))
-            .max_allowed_packet(Some(PACKET_BYTES_MAX))
-            .ssl_opts(self.tls()?))
-    }
-
-    fn tls(&self) -> Result<Option<SslOpts>, ShellError> {
-        let mode = self.ssl_mode();
-        if self.ssl_ca.is_some() && mode != SslMode::VerifyIdentity {
-            return Err(ShellError::Usage("--ssl-ca requires --ssl-mode verify-identity".to_owned()));
+            fn command_for_update() -> Command {
+                Self::augment_args_for_update(Command::new(env!("CARGO_PKG_NAME")))
+            }
         }
-        if self.ssl_cert.is_some() && mode == SslMode::Disabled {
-            return Err(ShellError::Usage("--ssl-cert conflicts with --ssl-mode disabled".to_owned()));
+
+        impl Parser for $options {
+            fn parse() -> Self {
+                Self::parse_from(std::env::args_os())
+            }
+
+            fn try_parse() -> Result<Self, clap::Error> {
+                Self::try_parse_from(std::env::args_os())
+            }
+
+            fn parse_from<I: IntoIterator<Item = T>, T: Into<OsString> + Clone>(words: I) -> Self {
+                Self::try_parse_from(words).unwrap_or_else(|error| error.exit())
+            }
+
+            fn try_parse_from<I, T>(words: I) -> Result<Self, clap::Error>
+            where
+                I: IntoIterator<Item = T>,
+                T: Into<OsString> + Clone,
+            {
+                let words = arguments::rewrite(words.into_iter().map(Into::into).collect(), 1);
+                Self::from_arg_matches(&Self::command().try_get_matches_from(words)?)
+            }
         }
-        let read = |path: &PathBuf| {
-            std::fs::read(path)
-                .map_err(|error| ShellError::Usage(format!("cannot read {}: {error}", path.display())))
+    )*};
+}
+
+mysql_style_parsers!(Options, ImportOptions, ExportOptions);
+
+/// The options that a command accepts.
+pub(crate) trait Scope {
+    const TABLES: &'static [&'static [Definition]];
+
+    fn definitions() -> impl Iterator<Item = &'static Definition> {
+        Self::TABLES.iter().copied().flatten()
+    }
+}
+
+pub(crate) struct Shell;
+pub(crate) struct Transfer;
+
+impl Scope for Shell {
+    const TABLES: &'static [&'static [Definition]] = &[table::CONNECTION, table::SHELL];
+}
+
+impl Scope for Transfer {
+    const TABLES: &'static [&'static [Definition]] = &[table::CONNECTION];
+}
+
+/// The options on the command line, in their order.
+pub(crate) struct Given<S>(Vec<Setting>, PhantomData<S>);
+
+impl<S: Scope> Args for Given<S> {
+    fn augment_args(mut command: Command) -> Command {
+        for definition in S::definitions() {
+            let name = definition.name;
+            let arg = Arg::new(name).long(name).short(definition.short).overrides_with(name);
+            let arg = arg.help(definition.help).hide(definition.help.is_empty());
+            let value = |arg: Arg, placeholder: &'static str| {
+                arg.value_name(placeholder).value_parser(move |text: &str| definition.check(text))
+            };
+            command = command.arg(match definition.kind {
+                Kind::Flag => arg.action(ArgAction::SetTrue),
+                Kind::Count => arg.action(ArgAction::Count).overrides_with(None),
+                Kind::Optional(placeholder) => value(arg, placeholder).num_args(0..=1).require_equals(true),
+                Kind::Statements => {
+                    value(arg, "SQL").action(ArgAction::Append).overrides_with(None).allow_hyphen_values(true)
+                }
+                Kind::Text(placeholder) | Kind::Number(placeholder, _) | Kind::Choice(placeholder, _) => {
+                    value(arg, placeholder)
+                }
+            });
+        }
+        // `arguments::rewrite` turns every spelling of a negation into this option.
+        let negation = Arg::new(arguments::NEGATION).long(arguments::NEGATION).action(ArgAction::Append);
+        let negatable = S::definitions().filter(|found| found.is_negatable()).map(|found| found.name);
+        let negation = negation.hide(true).value_parser(Vec::from_iter(negatable));
+        let help = Arg::new("help").long("help").short('?').action(ArgAction::HelpShort).help("Print help");
+        command.arg(negation).arg(help)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl<S: Scope> FromArgMatches for Given<S> {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let values = |name: &str| {
+            let indices = matches.indices_of(name).into_iter().flatten();
+            Vec::from_iter(indices.zip(matches.get_many::<String>(name).into_iter().flatten()))
         };
-        let mut tls = SslOpts::default().with_danger_accept_invalid_certs(mode != SslMode::VerifyIdentity);
-        if let Some(authorities) = &self.ssl_ca {
-            tls = tls.with_root_certs(vec![read(authorities)?.into()]).with_disable_built_in_roots(true);
+        let (mut found, negations) = (Vec::new(), values(arguments::NEGATION));
+        for definition in S::definitions() {
+            let name = definition.name;
+            let mut add = |index: usize, is_on: bool, value: Option<&String>| {
+                found.push((
+                    index,
+                    Setting { name, is_on, value: value.cloned(), source: Source::CommandLine },
+                ));
+            };
+            for (index, _) in negations.iter().filter(|(_, negated)| *negated == name) {
+                add(*index, false, None);
+            }
+            if matches.value_source(name) != Some(ValueSource::CommandLine) {
+                continue;
+            }
+            let index = matches.index_of(name).unwrap_or(usize::MAX);
+            match definition.kind {
+                Kind::Flag => add(index, true, None),
+                Kind::Count => (0..matches.get_count(name)).for_each(|_| add(index, true, None)),
+                _ if values(name).is_empty() => add(index, true, None),
+                _ => values(name).into_iter().for_each(|(index, value)| add(index, true, Some(value))),
+            }
         }
-        if let (Some(certificate), Some(key)) = (&self.ssl_cert, &self.ssl_key) {
-            tls = tls.with_client_identity(Some(ClientIdentity::new(
-                read(certificate)?.into(),
-                read(key)?.into(),
-            )));
-        }
-        Ok((mode != SslMode::Disabled).then_some(tls))
+        found.sort_by_key(|(index, _)| *index);
+        Ok(Self(found.into_iter().map(|(_, setting)| setting).collect(), PhantomData))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.0.extend(Self::from_arg_matches(matches)?.0);
+        Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

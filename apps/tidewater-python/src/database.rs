@@ -2,12 +2,13 @@
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use pyo3::prelude::*;
-use tidewater_embedded::{Extensions, NewDatabase, OpenOptions};
+use tidewater_embedded::internal::{Template, open_from_template};
+use tidewater_embedded::{Extensions, NewDatabase, OpenError, OpenOptions};
 use tidewater_server::internal::{bind_private_socket, set_drain_timeout};
 use tidewater_server::{Server, ServerOptions, TlsSettings};
 use tidewater_session::SessionOptions;
@@ -130,9 +131,7 @@ impl Open {
         let mut options = OpenOptions { path, cache_bytes, ..OpenOptions::default() };
         options.store.row_cache_bytes = cache_size / 8;
         options.store.column_cache_bytes = cache_size / 8 * 5;
-        let new = NewDatabase { mysql_defaults: true, root_password: None };
-        let opening = tidewater_embedded::Database::open_with_extensions(options, &new, extensions);
-        let database = runtime::wait(Box::pin(opening))
+        let database = runtime::wait(Box::pin(open(options, extensions)))
             .map_err(|error| Failure::Open(format!("Cannot open the database in {place}: {error}")))?;
         Ok(Self {
             database,
@@ -171,4 +170,23 @@ impl Open {
             }
         }));
     }
+}
+
+/// Creating the system tables is most of the work for a new database, so those in memory are copies of the first.
+async fn open(
+    options: OpenOptions,
+    extensions: Extensions,
+) -> Result<tidewater_embedded::Database, OpenError> {
+    static TEMPLATE: OnceLock<Arc<Template>> = OnceLock::new();
+    let is_in_memory = options.path.is_none();
+    if let Some(template) = TEMPLATE.get().filter(|_| is_in_memory) {
+        return open_from_template(options, Arc::clone(template), extensions).await;
+    }
+    let new = NewDatabase { mysql_defaults: true, root_password: None };
+    let database = tidewater_embedded::Database::open_with_extensions(options, &new, extensions).await?;
+    if is_in_memory {
+        let template = Template::capture(&database).await?;
+        TEMPLATE.get_or_init(|| Arc::new(template));
+    }
+    Ok(database)
 }

@@ -122,7 +122,9 @@ impl Rows {
     fn batches(&self, py: Python<'_>, at_least: Option<usize>) -> PyResult<Batches> {
         let mut collector = Collector::new(&self.fields);
         self.read(py, at_least, &mut |chunk| collector.push(&chunk))?;
-        Ok(collector.finish()?)
+        let batches = collector.finish()?;
+        // Batches that are read in parts must all have one schema.
+        Ok(if at_least.is_none() { batches.with_narrow_decimals()? } else { batches })
     }
 
     /// Ends a streamed query.

@@ -158,27 +158,71 @@ FROM information_schema.processlist
 WHERE host NOT LIKE '%:0';
 
 -- name: lockWaits
-SELECT CAST(session_id AS CHAR) AS waiter, CAST(holding_session_id AS CHAR) AS holder, key_info AS keyInfo,
-       waiting_time AS seconds, holding_sql_digest_text AS holderText
-FROM information_schema.data_lock_waits;
+SELECT lock_type AS type, db_name AS db, table_name AS `table`, index_name AS `index`, key_columns AS keyColumns,
+       key_values AS keyValues, wait_seconds AS seconds,
+       CAST(waiter_session_id AS CHAR) AS waiter, CAST(waiter_trx_id AS CHAR) AS waiterTrx, waiter_user AS waiterUser,
+       waiter_host AS waiterHost, waiter_mode AS waiterMode, waiter_sql AS waiterText,
+       CAST(holder_session_id AS CHAR) AS holder, CAST(holder_trx_id AS CHAR) AS holderTrx, holder_user AS holderUser,
+       holder_host AS holderHost, holder_mode AS holderMode, holder_sql AS holderText,
+       holder_digest AS holderDigest, waiter_current_sql AS waiterCurrent, holder_last_sql AS holderLast,
+       holder_idle_seconds AS holderIdle, locked_range AS lockedRange, job_id AS job
+FROM information_schema.tidewater_lock_waits;
 
 -- name: lockWaitHistory
-SELECT UNIX_TIMESTAMP(waiting_start_time) AS time, CAST(session_id AS CHAR) AS session, waiting_time AS seconds,
-       LEFT(sql_digest_text, 400) AS text, LEFT(holding_sql_digest_text, 400) AS holderText, key_info AS keyInfo,
-       LOWER(outcome) AS outcome
-FROM information_schema.lock_wait_history
-ORDER BY waiting_start_time DESC
+SELECT lock_type AS type, db_name AS db, table_name AS `table`, index_name AS `index`, key_columns AS keyColumns,
+       key_values AS keyValues, wait_seconds AS seconds,
+       CAST(waiter_session_id AS CHAR) AS waiter, CAST(waiter_trx_id AS CHAR) AS waiterTrx, waiter_user AS waiterUser,
+       waiter_host AS waiterHost, waiter_mode AS waiterMode, waiter_sql AS waiterText,
+       CAST(holder_session_id AS CHAR) AS holder, CAST(holder_trx_id AS CHAR) AS holderTrx, holder_user AS holderUser,
+       holder_host AS holderHost, holder_mode AS holderMode, holder_sql AS holderText,
+       UNIX_TIMESTAMP(start_time) AS time, outcome AS outcome
+FROM information_schema.tidewater_lock_wait_history
+ORDER BY start_time DESC
 LIMIT 1000;
 
--- name: ddlWaits
-SELECT job_id AS job, db_name AS db, table_name AS `table`, query AS text, CAST(session_id AS CHAR) AS holder
-FROM mysql.tidb_mdl_view;
+-- name: statementLockWaits
+SELECT lock_type AS type, db_name AS db, table_name AS `table`, index_name AS `index`, key_columns AS keyColumns,
+       key_values AS keyValues, wait_seconds AS seconds,
+       CAST(waiter_session_id AS CHAR) AS waiter, CAST(waiter_trx_id AS CHAR) AS waiterTrx, waiter_user AS waiterUser,
+       waiter_host AS waiterHost, waiter_mode AS waiterMode, waiter_sql AS waiterText,
+       CAST(holder_session_id AS CHAR) AS holder, CAST(holder_trx_id AS CHAR) AS holderTrx, holder_user AS holderUser,
+       holder_host AS holderHost, holder_mode AS holderMode, holder_sql AS holderText,
+       UNIX_TIMESTAMP(start_time) AS time, outcome AS outcome
+FROM information_schema.tidewater_lock_wait_history
+-- The middle of a wait is within its statement even if the store's clock differs a little.
+WHERE waiter_session_id = CAST(? AS UNSIGNED)
+  AND UNIX_TIMESTAMP(start_time) + wait_seconds / 2 BETWEEN CAST(? AS DOUBLE) AND CAST(? AS DOUBLE)
+ORDER BY wait_seconds DESC;
 
 -- name: deadlocks
-SELECT CAST(deadlock_id AS CHAR) AS id, UNIX_TIMESTAMP(occur_time) AS time, CAST(session_id AS CHAR) AS session,
-       current_sql_digest_text AS text, holding_sql_digest_text AS holderText, key_info AS keyInfo
-FROM information_schema.cluster_deadlocks
-ORDER BY occur_time DESC;
+SELECT lock_type AS type, db_name AS db, table_name AS `table`, index_name AS `index`, key_columns AS keyColumns,
+       key_values AS keyValues, wait_seconds AS seconds,
+       CAST(waiter_session_id AS CHAR) AS waiter, CAST(waiter_trx_id AS CHAR) AS waiterTrx, waiter_user AS waiterUser,
+       waiter_host AS waiterHost, waiter_mode AS waiterMode, waiter_sql AS waiterText,
+       CAST(holder_session_id AS CHAR) AS holder, CAST(holder_trx_id AS CHAR) AS holderTrx, holder_user AS holderUser,
+       holder_host AS holderHost, holder_mode AS holderMode, holder_sql AS holderText,
+       CAST(deadlock_id AS CHAR) AS id, UNIX_TIMESTAMP(occur_time) AS time, is_victim AS isVictim,
+       is_upgrade AS isUpgrade
+FROM information_schema.tidewater_deadlocks
+ORDER BY occur_time DESC, deadlock_id, ordinal;
+
+-- name: transactions
+SELECT instance AS instance, CAST(trx_id AS CHAR) AS id, CAST(session_id AS CHAR) AS session, user AS user,
+       host AS host, db AS db, state AS state, UNIX_TIMESTAMP(start_time) AS started,
+       UNIX_TIMESTAMP(end_time) AS ended, seconds AS seconds, idle_seconds AS idle, lock_wait_seconds AS lockWait,
+       isolation_level AS isolation, rows_modified AS rowsModified, write_bytes AS bytes, keys_locked AS keysLocked,
+       has_range_locks AS hasRanges, table_names AS `tables`, statement_count AS statements,
+       LEFT(last_sql, 400) AS text, last_error AS error
+FROM information_schema.tidewater_transactions
+WHERE end_time IS NULL OR ? = 'all'
+ORDER BY end_time DESC, seconds DESC;
+
+-- name: transactionStatements
+SELECT ordinal AS ordinal, UNIX_TIMESTAMP(start_time) AS started, seconds AS seconds, lock_wait_seconds AS lockWait,
+       error_code AS error, digest AS digest, sql_text AS text
+FROM information_schema.tidewater_transaction_statements
+WHERE trx_id = CAST(? AS UNSIGNED) AND session_id = CAST(? AS UNSIGNED)
+ORDER BY ordinal;
 
 -- name: jobs
 SELECT kind AS kind, CAST(job_id AS CHAR) AS id, db_name AS db, table_name AS `table`,

@@ -178,7 +178,10 @@ async fn requests_have_the_privileges_of_the_account() {
     assert_eq!(user.run(&user.editor().await, "SELECT * FROM d.t").await["error"]["code"], 1142);
 
     root.sql("GRANT PROCESS ON *.* TO u; ALTER USER u WITH MAX_USER_CONNECTIONS 1").await;
-    assert_eq!(user.ok("privileges", Value::Null).await, json!({ "process": true, "super": false }));
+    assert_eq!(
+        user.ok("privileges", Value::Null).await,
+        json!({ "process": true, "super": false, "kill": false })
+    );
     user.refused("editors", Value::Null, 422, "max_user_connections").await;
 }
 

@@ -8,6 +8,8 @@ mod administration;
 mod advisor;
 #[path = "session/auto_increment.rs"]
 mod auto_increment;
+#[path = "session/blockers.rs"]
+mod blockers;
 #[path = "session/cached_tables.rs"]
 mod cached_tables;
 #[path = "session/columnar.rs"]

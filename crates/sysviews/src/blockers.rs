@@ -40,8 +40,9 @@ const CURRENT: Columns = columns! { WAITER_CURRENT_SQL HOLDER_LAST_SQL: Long, HO
 
 const FINISHED: Columns = columns! { OUTCOME: Text(16) };
 
-const DEADLOCK: Columns =
-    columns! { DEADLOCK_ID: UInt, OCCUR_TIME: DateTime6, ORDINAL: UInt, IS_VICTIM: Int };
+const DEADLOCK: Columns = columns! {
+    DEADLOCK_ID: UInt, OCCUR_TIME: DateTime6, ORDINAL: UInt, IS_VICTIM IS_UPGRADE: Int,
+};
 
 pub(crate) fn tables() -> Vec<VirtualTable> {
     let table = |name, columns: Columns, rows| {
@@ -260,19 +261,33 @@ async fn finished(source: Source) -> Result<Vec<Row>, SqlError> {
     Ok(report.waits.iter().zip(&waits).filter_map(row).collect())
 }
 
+/// Whether the waiter wants to write a key on which it holds a shared lock that blocks another member of the cycle.
+fn is_upgrade(wait: &LockWait, cycle: &[LockWait]) -> bool {
+    let [waiter, _] = parties(wait);
+    let mut holders = cycle.iter().filter(|other| other.key == wait.key).map(|other| parties(other)[1]);
+    !waiter.shared && holders.any(|holder| holder.shared && holder.start_ts == waiter.start_ts)
+}
+
 async fn cycles(source: Source) -> Result<Vec<Row>, SqlError> {
     Feature::LockHistory.require(&source.node.services.client)?;
     let (mut waits, mut positions) = (Vec::new(), Vec::new());
     for (store, deadlock) in deadlocks::recent(&source).await? {
         let (id, length) = (deadlocks::id(store, &deadlock), deadlock.cycle.len() as u64);
-        positions.extend((1..=length).map(|ordinal| {
-            let is_victim = Datum::Int((ordinal == length).into());
-            [Datum::UInt(id), source.precise_time(deadlock.unix_us), Datum::UInt(ordinal), is_victim]
+        positions.extend((1..=length).zip(&deadlock.cycle).map(|(ordinal, wait)| {
+            let [is_victim, is_upgrade] =
+                [ordinal == length, is_upgrade(wait, &deadlock.cycle)].map(|flag| Datum::Int(flag.into()));
+            [
+                Datum::UInt(id),
+                source.precise_time(deadlock.unix_us),
+                Datum::UInt(ordinal),
+                is_victim,
+                is_upgrade,
+            ]
         }));
         waits.extend(deadlock.cycle);
     }
     let report = Report::new(&source, &waits, Vec::new()).await?;
-    let row = |(wait, position): (&Wait, [Datum; 4])| {
+    let row = |(wait, position): (&Wait, [Datum; 5])| {
         let mut row = report.row(wait)?;
         row.extend(position);
         Some(row)

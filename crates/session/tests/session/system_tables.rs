@@ -19,7 +19,7 @@ impl SqlPeerConnector for Connector {
     }
 }
 
-fn on_two_nodes(test: impl AsyncFn(&Arc<Database>, &Arc<Database>)) {
+pub(crate) fn on_two_nodes(test: impl AsyncFn(&Arc<Database>, &Arc<Database>)) {
     simulate(1, async {
         let cluster = Cluster::new(1, calm()).await;
         let (a, b) = (cluster.sql(1).await.database, cluster.sql(2).await.database);
@@ -38,7 +38,7 @@ fn on_two_nodes(test: impl AsyncFn(&Arc<Database>, &Arc<Database>)) {
 
 const REACHABLE: &str = "SELECT COUNT(*) FROM information_schema.cluster_info WHERE status_address = 'up'";
 
-async fn until(session: &mut Session, sql: &str, expected: &str) {
+pub(crate) async fn until(session: &mut Session, sql: &str, expected: &str) {
     for _ in 0..100 {
         if values(session, sql).await == expected {
             return;

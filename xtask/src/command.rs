@@ -33,6 +33,16 @@ pub fn cargo() -> Command {
     command
 }
 
+/// Returns the target triple of this machine.
+pub fn host() -> anyhow::Result<String> {
+    let version = output(cargo().arg("-vV"))?;
+    Ok(version
+        .lines()
+        .find_map(|line| line.strip_prefix("host: "))
+        .context("cargo names no host")?
+        .to_owned())
+}
+
 /// Returns the path of a script that Cargo runs instead of `rustc` or `rustdoc`.
 pub fn wrapper(name: &str) -> PathBuf {
     workspace_root().join("xtask/wrappers").join(name)

@@ -6,6 +6,8 @@
 mod api;
 mod ci;
 mod cluster;
+mod crates;
+mod cross;
 mod dashboard;
 mod dist;
 mod isolation;
@@ -13,6 +15,7 @@ mod measure;
 mod memory;
 mod metrics;
 mod monitoring;
+mod publish;
 mod python;
 mod replication;
 mod run;
@@ -43,6 +46,12 @@ enum Task {
     Ci(ci::Options),
     /// Check that the Rust API is compatible with the releases, and that changed crates have new versions.
     Api(api::Options),
+    /// Package the crates, and build and run an outside program for each subsystem against the packages.
+    Crates(crates::Options),
+    /// Run `cargo check` on the program and the library for AArch64 Linux and macOS.
+    Cross(cross::Options),
+    /// List the crates that crates.io lacks, or upload them. Repeat the command to resume.
+    Publish(publish::Options),
     /// Build, check or measure the packages of a release: tarball, Debian package, image, chart and wheel.
     Dist(dist::Options),
     /// Compile RocksDB in a few large units, and print the folder for `ROCKSDB_LIB_DIR` (with `ROCKSDB_STATIC=1`).
@@ -100,6 +109,9 @@ fn main() -> anyhow::Result<()> {
         Task::Run(options) => run::run(options),
         Task::Ci(options) => ci::run(&options),
         Task::Api(options) => api::run(&options),
+        Task::Crates(options) => crates::run(&options),
+        Task::Cross(options) => cross::run(&options),
+        Task::Publish(options) => publish::run(&options),
         Task::Dist(options) => dist::run(&options),
         Task::Rocksdb => rocksdb::build(None).map(|folder| println!("{}", folder.display())),
         Task::Plugins => xtask::plugins::build().map(|folder| println!("{}", folder.display())),

@@ -155,13 +155,11 @@ fn linker() -> Command {
 }
 
 fn package_folders<const N: usize>(names: [&str; N]) -> anyhow::Result<[PathBuf; N]> {
-    let version = command::output(command::cargo().arg("-vV"))?;
-    let host = version.lines().find_map(|line| line.strip_prefix("host: ")).context("cargo names no host")?;
     let metadata = command::output(command::cargo().args([
         "metadata",
         "--format-version=1",
         "--filter-platform",
-        host,
+        &command::host()?,
     ]))?;
     let metadata: serde_json::Value = serde_json::from_str(&metadata)?;
     let mut folders = names.map(|_| PathBuf::new());

@@ -70,7 +70,8 @@ impl Readiness {
     fn address(&self) -> io::Result<SocketAddr> {
         #[cfg(target_os = "linux")]
         if let Some(name) = self.socket.as_encoded_bytes().strip_prefix(b"@") {
-            return std::os::linux::net::SocketAddrExt::from_abstract_name(name);
+            use std::os::linux::net::SocketAddrExt;
+            return SocketAddr::from_abstract_name(name);
         }
         SocketAddr::from_pathname(&self.socket)
     }

@@ -10,7 +10,9 @@ use super::table::{self, Kind};
 use super::{Given, Scope, url};
 use crate::ShellError;
 
-const SYSTEM_FILES: [&str; 3] = ["/etc/my.cnf", "/etc/mysql/my.cnf", "/etc/tidewater/client.cnf"];
+/// All its groups are meant for Tidewater.
+const OWN_FILE: &str = "/etc/tidewater/client.cnf";
+const SYSTEM_FILES: [&str; 3] = ["/etc/my.cnf", "/etc/mysql/my.cnf", OWN_FILE];
 const MYSQL_SOCKET: &str = "/var/run/mysqld/mysqld.sock";
 const MYSQL_VARIABLES: [(&str, &str); 4] = [
     ("host", "MYSQL_HOST"),
@@ -188,7 +190,7 @@ impl Settings {
         let mut files = Vec::new();
         for (path, is_named) in self.paths(surroundings)? {
             match OptionFile::read(&path) {
-                Ok(file) => files.push((file, is_named, path)),
+                Ok(file) => files.push((file, is_named || path.as_os_str() == OWN_FILE, path)),
                 Err(error) if is_named => return Err(format!("cannot read {}: {error}", path.display())),
                 Err(_) => {}
             }

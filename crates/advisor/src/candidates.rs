@@ -10,7 +10,7 @@ use tidewater_tuning::ColumnUse;
 use tidewater_types::TypeCode;
 
 /// MySQL's limits.
-const KEY_BYTES_MAX: usize = 3072;
+pub(crate) const KEY_BYTES_MAX: usize = 3072;
 pub(crate) const TABLE_INDEXES_MAX: usize = 64;
 /// Leaves room for a numeric suffix within 64 characters.
 const NAME_CHARS_MAX: usize = 60;
@@ -95,7 +95,7 @@ impl ProposedIndex {
         })
     }
 
-    fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         let bytes: usize =
             self.columns().zip(self.parts()).map(|(column, part)| key_bytes(column, part.length)).sum();
         let is_indexable = |column: &ColumnInfo| {
@@ -105,7 +105,7 @@ impl ProposedIndex {
     }
 
     /// Invisible indexes and those still being built count too.
-    fn is_duplicate(&self) -> bool {
+    pub(crate) fn is_duplicate(&self) -> bool {
         let overlaps = |index: &IndexInfo| {
             let offsets: Vec<_> = index.columns.iter().map(|part| part.offset).collect();
             index.is_ordered()

@@ -1,4 +1,4 @@
-//! Advice on indexes and statistics: `RECOMMEND INDEX` and `RECOMMEND MAINTENANCE`.
+//! Advice on indexes, statements and statistics: `RECOMMEND INDEX`, `RECOMMEND REWRITE` and `RECOMMEND MAINTENANCE`.
 //!
 //! Sits above `tuning` and below `session`. [`recommend()`] runs the statements; [`advise`] is the search alone.
 //!
@@ -11,12 +11,13 @@
 //!
 //! # Tour
 //! `workload` collects statements, `candidates` derives indexes from their plans, and `search` selects among them.
-//! `maintenance` finds unused indexes and stale statistics.
+//! `maintenance` finds unused indexes and stale statistics. `rewrite` finds what keeps a statement from using an index.
 
 mod candidates;
 mod maintenance;
 mod options;
 mod recommend;
+mod rewrite;
 mod search;
 mod workload;
 

@@ -32,8 +32,7 @@ impl Options {
         let mut options = Self::default();
         for (name, value) in given {
             let invalid = |expected: &str| {
-                let message =
-                    format!("Invalid RECOMMEND INDEX option {name} = '{value}': expected {expected}");
+                let message = format!("Invalid RECOMMEND option {name} = '{value}': expected {expected}");
                 SqlError::new(ErrorCode::WrongArguments, message)
             };
             let count = |max: usize| {

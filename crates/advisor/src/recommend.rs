@@ -11,7 +11,7 @@ use tidewater_types::{Datum, FieldType, SqlError};
 
 use crate::candidates::index_size;
 use crate::workload::{self, elapsed, warn};
-use crate::{Options, Query, Recommendation, advise, maintenance};
+use crate::{Options, Query, Recommendation, advise, maintenance, rewrite};
 
 const IMPACTED_QUERIES_MAX: usize = 3;
 
@@ -25,6 +25,9 @@ pub fn recommend<'a>(
         match statement {
             Recommend::Run { sql, options } => {
                 indexes(cx, input, sql.as_deref(), Options::parse(options)?).await
+            }
+            Recommend::Rewrite { sql, options, .. } => {
+                rewrite::table(cx, input, sql.as_deref(), options).await
             }
             Recommend::ShowOptions => Ok(Options::default().table()),
             Recommend::Maintenance => maintenance::table(cx, input.session.statistics()).await,
@@ -41,7 +44,7 @@ async fn indexes(
 ) -> Result<ResultTable, SqlError> {
     let start_micros = cx.services.clock.now_micros();
     let queries = match sql {
-        Some(sql) => workload::given(cx, input, sql, &options)?,
+        Some(sql) => workload::given(cx, input, sql, cx.current_db.as_deref(), &options)?,
         None => workload::recorded(cx, input, &options).await?,
     };
     options.timeout = options.timeout.saturating_sub(elapsed(cx, start_micros));

@@ -27,9 +27,9 @@ const ROWS_MIN: u64 = 200;
 pub struct Query {
     /// The total time of its executions. Without it, statements are weighted by estimated cost.
     pub seconds: Option<f64>,
-    statement: Statement,
-    parameters: usize,
-    database: Option<String>,
+    pub(crate) statement: Statement,
+    pub(crate) parameters: usize,
+    pub(crate) database: Option<String>,
     pub(crate) digest: String,
     pub(crate) digest_text: String,
     /// Tables without statistics that are known to be much smaller than the planner assumes.
@@ -53,6 +53,16 @@ impl Query {
     /// Plans it as a new transaction would. Unknown parameters get the generic plan of a prepared statement; they are
     /// strings, because a string can be compared with a column of any type.
     pub(crate) fn plan(&self, cx: &PlanContext<'_>, schema: &InfoSchema) -> Result<Plan, PlanError> {
+        self.with_context(cx, schema, |cx| planner::plan(&self.statement, cx))
+    }
+
+    /// Calls `plan` with the context of [`Self::plan`].
+    pub(crate) fn with_context<T>(
+        &self,
+        cx: &PlanContext<'_>,
+        schema: &InfoSchema,
+        plan: impl FnOnce(&PlanContext<'_>) -> T,
+    ) -> T {
         let mut eval = cx.eval.clone();
         eval.warnings = Default::default();
         eval.params = vec![Datum::Bytes(b"1".to_vec()); self.parameters].into();
@@ -69,7 +79,7 @@ impl Query {
             dirty_tables: &|_| false,
             ..*cx
         };
-        planner::plan(&self.statement, &cx)
+        plan(&cx)
     }
 
     /// Advice reveals statistics, so it requires SELECT on whole tables, whatever the statement does.
@@ -91,11 +101,12 @@ pub(crate) fn given(
     cx: &StatementContext,
     input: &PlanInput<'_>,
     sql: &str,
+    database: Option<&str>,
     options: &Options,
 ) -> Result<Vec<Query>, SqlError> {
     let invalid = || {
         let message = format!(
-            "RECOMMEND INDEX RUN FOR takes 1 to {} SELECT, INSERT, UPDATE or DELETE statements",
+            "RECOMMEND ... FOR takes 1 to {} SELECT, INSERT, UPDATE or DELETE statements",
             options.queries_max
         );
         SqlError::new(ErrorCode::WrongArguments, message)
@@ -110,11 +121,7 @@ pub(crate) fn given(
             return Err(invalid());
         }
         let form = normalize(&sql[parsed.text.clone()], sql_mode);
-        let query = Query {
-            digest: form.digest,
-            digest_text: form.text,
-            ..Query::new(cx.current_db.as_deref(), parsed)
-        };
+        let query = Query { digest: form.digest, digest_text: form.text, ..Query::new(database, parsed) };
         query.plan_if_permitted(cx, input)?;
         queries.push(query);
         if is_late(cx, start_micros, options)? {
@@ -130,10 +137,7 @@ pub(crate) async fn recorded(
     input: &PlanInput<'_>,
     options: &Options,
 ) -> Result<Vec<Query>, SqlError> {
-    let own = cx.privileges.account.as_ref().filter(|_| !cx.privileges.has_global(Rights::PROCESS));
-    let user = own.map_or_else(String::new, |(user, _)| {
-        format!("AND HEX(sample_user) = '{}'", hex::encode_upper(user))
-    });
+    let user = visible_users(cx);
     // No index shortens lock waits and commits. A truncated sample ends in its length.
     let sql = format!(
         "SELECT schema_name, digest, MIN(digest_text), \
@@ -182,6 +186,68 @@ pub(crate) async fn recorded(
         cx.warnings.push_note(ErrorCode::UnknownError.number(), message);
     }
     Ok(queries)
+}
+
+/// A statement with the values of one execution.
+pub(crate) struct Sample {
+    pub query: Query,
+    pub plan_digest: Option<String>,
+    pub last_micros: Option<i64>,
+}
+
+/// Like [`recorded`], but one execution for each plan: a digest does not tell `5` from `'5'`, nor one page from another.
+pub(crate) async fn samples(
+    cx: &StatementContext,
+    input: &PlanInput<'_>,
+    options: &Options,
+) -> Result<Vec<Sample>, SqlError> {
+    let sql = format!(
+        "SELECT IFNULL(schema_name, ''), digest, digest_text, plan_digest, query_sample_text, seconds, latest \
+         FROM (SELECT schema_name, digest, digest_text, plan_digest, query_sample_text, \
+           SUM(1e-9 * sum_latency) OVER w AS seconds, FLOOR(UNIX_TIMESTAMP(MAX(last_seen) OVER w)) AS latest, \
+           ROW_NUMBER() OVER (w ORDER BY max_processed_keys DESC, last_seen DESC) AS place \
+           FROM information_schema.cluster_statements_summary_history \
+           WHERE digest IS NOT NULL AND plan_digest <> '' AND max_processed_keys >= {ROWS_MIN} {} \
+           WINDOW w AS (PARTITION BY schema_name, digest, plan_digest)) AS samples \
+         WHERE place = 1 ORDER BY seconds DESC, digest LIMIT {}",
+        visible_users(cx),
+        options.queries_max
+    );
+    let (rows, _) = read_cluster(cx, &sql).await?;
+    begin_long_computation();
+    let (start_micros, mut samples, mut skipped) = (cx.services.clock.now_micros(), Vec::new(), 0);
+    for [database, digest, digest_text, plan_digest, text, seconds, latest] in rows {
+        if is_late(cx, start_micros, options)? {
+            break;
+        }
+        let parsed = parse_one(&text, &ParserOptions { sql_mode: cx.vars.hot.sql_mode }).ok();
+        let database = Some(database.as_str()).filter(|name| !name.is_empty());
+        match parsed.map(|parsed| Query::new(database, parsed)) {
+            Some(query) if !query.statement.is_plannable() => {}
+            Some(query) if query.parameters == 0 && query.plan_if_permitted(cx, input).is_ok() => {
+                samples.push(Sample {
+                    query: Query { digest, digest_text, seconds: seconds.parse().ok(), ..query },
+                    plan_digest: Some(plan_digest),
+                    last_micros: latest.parse::<i64>().ok().map(|secs| secs * 1_000_000),
+                });
+            }
+            _ => skipped += 1,
+        }
+    }
+    if skipped > 0 {
+        let message = format!(
+            "Recorded statements skipped because they are truncated or redacted, cannot be planned, or require more \
+             privileges: {skipped}"
+        );
+        cx.warnings.push_note(ErrorCode::UnknownError.number(), message);
+    }
+    Ok(samples)
+}
+
+/// A condition on the summaries. Without PROCESS, an account sees only its own statements.
+fn visible_users(cx: &StatementContext) -> String {
+    let own = cx.privileges.account.as_ref().filter(|_| !cx.privileges.has_global(Rights::PROCESS));
+    own.map_or_else(String::new, |(user, _)| format!("AND HEX(sample_user) = '{}'", hex::encode_upper(user)))
 }
 
 /// Checking the statements plans each of them once, for which a quarter of the time is allowed.

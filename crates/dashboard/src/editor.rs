@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::Serialize;
+use tidewater_parser::internal::{TokenKind, tokens};
 use tidewater_session::{Batch, Session, StatementResult, StatusFlags, on_growing_stack};
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{ErrorCode, SqlError, SqlMode};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -20,6 +21,7 @@ use crate::output::{Collector, Output, warnings};
 const EDITORS_MAX: usize = 8;
 const ROWS_MAX: usize = 10_000;
 const STATEMENTS_MAX: usize = 1000;
+const QUOTED_CHARS_MAX: usize = 300;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The editor sessions of one login, by connection ID.
@@ -60,6 +62,39 @@ pub(crate) struct ScriptResponse {
 struct ScriptError {
     code: u16,
     message: String,
+    /// Absent if the script ended between two statements.
+    statement: Option<FailedStatement>,
+}
+
+#[derive(Serialize)]
+struct FailedStatement {
+    /// From 1, like the next.
+    number: usize,
+    line: usize,
+    /// Its beginning.
+    text: String,
+}
+
+/// The number of the running statement, and the end of the one before it.
+type Running = Option<(usize, usize)>;
+
+impl FailedStatement {
+    fn at(sql: &str, number: usize, position: usize) -> Option<Self> {
+        let rest = sql.get(position..)?;
+        let all = tokens(rest, SqlMode::default());
+        let mut own = all.iter().skip_while(|token| token.kind == TokenKind::Semicolon);
+        // A statement with an unclosed quote has no tokens.
+        let start = own.next().map_or(rest.len() - rest.trim_start().len(), |token| token.range.start);
+        let end = own
+            .find(|token| token.kind == TokenKind::Semicolon)
+            .map_or(rest.len(), |token| token.range.start);
+        let line = 1 + sql.get(..position + start)?.matches('\n').count();
+        Some(Self {
+            number,
+            line,
+            text: rest.get(start..end)?.trim_end().chars().take(QUOTED_CHARS_MAX).collect(),
+        })
+    }
 }
 
 impl Editors {
@@ -132,13 +167,18 @@ async fn serve(mut session: Session, mut scripts: mpsc::Receiver<Script>, closed
 
 async fn run_script(session: &mut Session, sql: &str, cancel: &CancellationToken) -> ScriptResponse {
     let started = Instant::now();
-    let mut results = Vec::new();
-    let error = run_statements(session, sql, cancel, &mut results).await.err();
+    let (mut results, mut running) = (Vec::new(), None);
+    let error = run_statements(session, sql, cancel, &mut results, &mut running).await.err();
+    let statement = || running.and_then(|(number, position)| FailedStatement::at(sql, number, position));
     let seconds = started.elapsed().as_secs_f64();
     let warnings = if error.is_none() { warnings(session).await.unwrap_or_default() } else { Vec::new() };
     ScriptResponse {
         results,
-        error: error.map(|error| ScriptError { code: error.code, message: error.message }),
+        error: error.map(|error| ScriptError {
+            code: error.code,
+            message: error.message,
+            statement: statement(),
+        }),
         warnings,
         seconds,
         database: session.process().info().db,
@@ -151,14 +191,16 @@ async fn run_statements(
     sql: &str,
     cancel: &CancellationToken,
     results: &mut Vec<Output>,
+    running: &mut Running,
 ) -> Result<(), SqlError> {
     let mut batch = Batch::new(sql);
     let mut collector = Collector::new(ROWS_MAX);
-    for _ in 0..STATEMENTS_MAX {
+    for number in 1..=STATEMENTS_MAX {
         // An interrupted SLEEP() succeeds, which must not let the rest of the script run.
         if cancel.is_cancelled() || session.process().is_connection_killed() {
             return Err(SqlError::with(ErrorCode::QueryInterrupted, &[]));
         }
+        *running = Some((number, batch.position()));
         let Some(mut result) = session.next_result(&mut batch).await else { return Ok(()) };
         let following = match &mut result {
             Ok(StatementResult::Rows(rows)) => rows.take_following(),
@@ -167,6 +209,7 @@ async fn run_statements(
         for result in std::iter::once(result).chain(following) {
             results.push(collector.collect(result?).await?);
         }
+        *running = None;
         if !batch.has_more() {
             return Ok(());
         }

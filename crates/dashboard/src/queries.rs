@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use serde_json::Value;
+use tidewater_parser::ast::{Ident, Literal, StringLiteral};
+use tidewater_parser::inline_parameters;
 use tidewater_session::{Parameter, Session};
-use tidewater_types::Datum;
+use tidewater_types::{Datum, SqlMode};
 
 use crate::cancel::cancellable;
 use crate::error::ApiError;
@@ -57,12 +59,27 @@ async fn query(
     session.execute(SETTINGS).await?;
     let result = if parameters.is_empty() {
         session.execute(sql).await?
+    } else if let Some(quote) = quoting(sql) {
+        let value = |index: usize| match &parameters.get(index)?.value {
+            Datum::Bytes(bytes) => Some(quote(&String::from_utf8_lossy(bytes))),
+            _ => None,
+        };
+        session.execute(&inline_parameters(sql, SqlMode::default(), value)).await?
     } else {
         let prepared = session.prepare(sql).await?;
         session.execute_prepared(prepared.id, parameters).await?
     };
     let output = Collector::new(ROWS_MAX).collect(result).await?;
     Ok(QueryResponse { output, warnings: warnings(session).await? })
+}
+
+/// For the statements that accept no parameters: how a value is written in place of each `?`.
+fn quoting(sql: &str) -> Option<fn(&str) -> String> {
+    match sql.split(' ').next()? {
+        "RECOMMEND" => Some(|text| Literal::String(StringLiteral::new(text)).to_string()),
+        "SHOW" => Some(|name| Ident::new(name).to_string()),
+        _ => None,
+    }
 }
 
 fn find(name: &str) -> Option<&'static str> {

@@ -281,3 +281,79 @@ RECOMMEND INDEX RUN;
 
 -- name: maintenanceAdvice
 RECOMMEND MAINTENANCE;
+
+-- name: causes
+RECOMMEND REWRITE;
+
+-- name: statementCauses
+RECOMMEND REWRITE FOR ? WITH db = ?;
+
+-- name: statementErrors
+SELECT digest AS digest, db AS db, code AS code, MIN(text) AS text, SUM(failures) AS failures,
+       MAX(IF(place = 1, message, NULL)) AS message, MAX(IF(place = 1, sample, NULL)) AS sample,
+       LEFT(GROUP_CONCAT(DISTINCT user ORDER BY user SEPARATOR ', '), 200) AS users,
+       UNIX_TIMESTAMP(MIN(first_seen)) AS firstSeen, UNIX_TIMESTAMP(MAX(last_seen)) AS lastSeen
+FROM (SELECT digest, schema_name AS db, error_number AS code, LEFT(digest_text, 400) AS text, error_count AS failures,
+             sample_message AS message, query_sample_text AS sample, user, first_seen, last_seen,
+             ROW_NUMBER() OVER (PARTITION BY digest, schema_name, error_number ORDER BY last_seen DESC) AS place
+      FROM information_schema.cluster_statement_errors
+      WHERE ? IN ('', digest)) AS errors
+GROUP BY digest, db, code
+HAVING MAX(last_seen) >= NOW() - INTERVAL ? SECOND
+ORDER BY 5 DESC
+LIMIT 1000;
+
+-- name: databaseSizes
+SELECT schema_name AS name, IFNULL(tableCount, 0) AS tableCount, IFNULL(unanalyzed, 0) AS unanalyzed,
+       rowCount AS rowCount, bytes AS bytes
+FROM information_schema.schemata
+LEFT JOIN (SELECT table_schema, SUM(index_name IS NULL) AS tableCount,
+                  SUM(index_name IS NULL AND estimated_rows IS NULL) AS unanalyzed,
+                  SUM(IF(index_name IS NULL, estimated_rows, NULL)) AS rowCount, SUM(estimated_bytes) AS bytes
+           FROM information_schema.table_sizes GROUP BY table_schema) AS sizes ON table_schema = schema_name
+WHERE LOWER(schema_name) NOT IN ('information_schema', 'performance_schema', 'metrics_schema', 'mysql', 'sys')
+ORDER BY LOWER(schema_name);
+
+-- name: tableSizes
+SELECT table_schema AS db, table_name AS name, MAX(estimated_rows) AS rowCount,
+       SUM(IF(index_name IS NULL, estimated_bytes, NULL)) AS dataBytes,
+       SUM(IF(index_name IS NULL, NULL, estimated_bytes)) AS indexBytes, COUNT(index_name) AS indexCount,
+       UNIX_TIMESTAMP(MAX(analyze_time)) AS analyzed, MAX(modified_rows) AS modified
+FROM information_schema.table_sizes
+WHERE LOWER(table_schema) <> 'mysql' AND ? IN ('', table_schema) AND LOCATE(LOWER(?), LOWER(table_name)) > 0
+GROUP BY table_schema, table_name
+ORDER BY SUM(estimated_bytes) DESC, MAX(modified_rows) DESC, table_schema, table_name
+LIMIT 1000;
+
+-- name: tableSize
+SELECT index_name AS name, estimated_rows AS rowCount, estimated_bytes AS bytes,
+       UNIX_TIMESTAMP(analyze_time) AS analyzed, modified_rows AS modified
+FROM information_schema.table_sizes
+WHERE table_schema = ? AND table_name = ?;
+
+-- name: tableIndexes
+SELECT index_name AS name, MIN(non_unique) = 0 AS isUnique, MIN(is_visible) = 'YES' AS isVisible,
+       GROUP_CONCAT(IFNULL(column_name, CONCAT('(', expression, ')')) ORDER BY seq_in_index SEPARATOR ', ') AS parts
+FROM information_schema.statistics
+WHERE table_schema = ? AND table_name = ?
+GROUP BY index_name
+ORDER BY index_name <> 'PRIMARY', index_name;
+
+-- name: tableDefinition
+SHOW CREATE TABLE ?.?;
+
+-- name: indexUsage
+SELECT index_name AS name, SUM(query_total) AS statements, SUM(rows_access_total) AS rowsRead,
+       UNIX_TIMESTAMP(MAX(last_access_time)) AS lastRead, UNIX_TIMESTAMP(MAX(counted_since)) AS since
+FROM information_schema.cluster_tidb_index_usage
+WHERE table_schema = ? AND table_name = ?
+GROUP BY index_name;
+
+-- name: unreadIndexes
+SELECT table_schema AS db, table_name AS name, COUNT(*) AS indexCount, MAX(since) AS since
+FROM (SELECT table_schema, table_name, UNIX_TIMESTAMP(MAX(counted_since)) AS since
+      FROM information_schema.cluster_tidb_index_usage
+      WHERE index_name <> 'PRIMARY' AND LOWER(table_schema) <> 'mysql' AND ? IN ('', table_schema)
+      GROUP BY table_schema, table_name, index_name
+      HAVING SUM(query_total) = 0) AS unread
+GROUP BY table_schema, table_name;

@@ -227,7 +227,12 @@ async fn every_page_query_runs_and_is_not_recorded() {
     root.sql("SET GLOBAL sql_mode = 'ANSI', GLOBAL sql_select_limit = 1").await;
     for block in include_str!("../src/queries.sql").split("\n-- name: ").skip(1) {
         let (name, sql) = block.split_once('\n').unwrap();
-        root.ok(&format!("queries/{name}"), json!(vec!["60"; sql.matches('?').count()])).await;
+        let parameters = match name {
+            "statementCauses" => json!(["SELECT '\\'', \"?\" FROM user", "mysql"]),
+            "tableDefinition" => json!(["mysql", "user"]),
+            _ => json!(vec!["60"; sql.matches('?').count()]),
+        };
+        root.ok(&format!("queries/{name}"), parameters).await;
     }
     assert!(root.ok("queries/databases", json!([])).await["rows"].as_array().unwrap().len() > 1);
     let recorded = root.ok("queries/statements", json!([3600, "", 5])).await["rows"].clone();
@@ -242,6 +247,7 @@ async fn scripts_keep_session_state_and_stop_at_the_first_error() {
     let response = root.run(&editor, "CALL p(); SELECT absent; SET @ran = 1").await;
     assert_eq!(response["results"][1]["rows"], json!([["2"]]));
     assert_eq!(response["error"]["code"], 1054);
+    assert_eq!(response["error"]["statement"], json!({ "number": 2, "line": 1, "text": "SELECT absent" }));
     assert_eq!((&response["database"], &response["inTransaction"]), (&json!("test"), &json!(true)));
     let response = root.run(&editor, "SELECT @ran, 18446744073709551615, x'00ff', 'é', 1 / 0").await;
     assert_eq!(response["results"][0]["rows"], json!([[null, "18446744073709551615", "0x00FF", "é", null]]));

@@ -32,14 +32,18 @@ pub struct Shop {
 
 impl Shop {
     /// Creates and analyzes the database `shop` as `root`, and lowers the global slow log threshold to 20 ms.
+    /// The server records no statements meanwhile.
     pub async fn create(server: SocketAddr, orders: u32) -> Result<Self, mysql_async::Error> {
         let login = OptsBuilder::default().ip_or_hostname(server.ip().to_string()).tcp_port(server.port());
         let login = login.user(Some("root")).prefer_socket(false);
         let mut connection = Conn::new(login.clone()).await?;
         let orders = orders.max(1);
-        for statement in data::statements(orders) {
-            connection.query_drop(statement).await?;
-        }
+        // Otherwise, loading would lead the dashboard's lists instead of the workload.
+        let recording: Option<u8> = connection.query_first("SELECT @@global.tidewater_recording").await?;
+        connection.query_drop("SET GLOBAL tidewater_recording = OFF").await?;
+        let loaded = load(&mut connection, orders).await;
+        connection.query_drop(format!("SET GLOBAL tidewater_recording = {}", recording.unwrap_or(1))).await?;
+        loaded?;
         connection.query_drop(format!("SET GLOBAL tidb_slow_log_threshold = {SLOW_MILLISECONDS}")).await?;
         connection.disconnect().await?;
         Ok(Self { login: login.db_name(Some("shop")), orders })
@@ -55,3 +59,12 @@ impl Shop {
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
+
+async fn load(connection: &mut Conn, orders: u32) -> Result<(), mysql_async::Error> {
+    // The slow log does not depend on tidewater_recording.
+    connection.query_drop(format!("SET min_examined_row_limit = {}", u32::MAX)).await?;
+    for statement in data::statements(orders) {
+        connection.query_drop(statement).await?;
+    }
+    Ok(())
+}

@@ -25,6 +25,7 @@
 
 mod aggregates;
 mod buffer;
+mod failures;
 mod general_log;
 mod histogram;
 mod history;
@@ -68,3 +69,10 @@ pub use totals::{PlanCounts, Totals};
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
+
+/// Items for other Tidewater crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::failures::Failure;
+    pub use crate::recorders::{failures, table_usage_since};
+}

@@ -19,6 +19,7 @@ use tidewater_types::{ErrorCode, SqlError};
 
 use crate::aggregates::Aggregates;
 use crate::buffer::{BufferKey, Buffers, Executions};
+use crate::failures::{Failure, Failures};
 use crate::history::History;
 use crate::log_file::Log;
 use crate::logs::Logs;
@@ -29,9 +30,9 @@ use crate::summary::{Period, Summaries, SummaryKey};
 use crate::text::{self, StatementText};
 use crate::writer::Request;
 use crate::{
-    AccessPath, Client, ClientKey, Counter, ErrorTotals, GeneralLogEntry, RunningStatement, SessionRecorder,
-    SlowLogReader, SlowQuery, StatementInfo, StatementKind, StatementRecord, TableUsage, TopStatement,
-    Totals, Window, table_usage,
+    AccessPath, Client, ClientKey, Counter, ErrorTotals, GeneralLogEntry, RunningStatement, Sample,
+    SessionRecorder, SlowLogReader, SlowQuery, StatementInfo, StatementKind, StatementRecord, TableUsage,
+    TopStatement, Totals, Window, table_usage,
 };
 
 /// How often [`Recorders::tick`] must be called.
@@ -51,6 +52,7 @@ pub struct Recorders {
     switches: AtomicU8,
     history: Arc<History>,
     logs: Logs,
+    failures: Failures,
     durations: Durations,
     pub(crate) status: Mutex<Status>,
 }
@@ -86,10 +88,12 @@ impl Recorders {
             aggregates: Mutex::new(Aggregates {
                 settings,
                 window_begin_micros: now,
+                tables: table_usage::Tables { since_micros: now, ..Default::default() },
                 ..Aggregates::default()
             }),
             switches: AtomicU8::new(switches(&settings)),
             logs: Logs::new(Arc::clone(&variables), Arc::clone(&history)),
+            failures: Failures::default(),
             durations: Durations::default(),
             status: Mutex::new(status),
             history,
@@ -182,7 +186,11 @@ impl Recorders {
             // As in TiDB, turning the summaries off clears them.
             if settings.enabled && !settings.summaries {
                 aggregates.summaries = Summaries::default();
+                self.failures.clear();
             }
+        }
+        if !settings.enabled || !aggregates.settings.enabled {
+            aggregates.tables.since_micros = now;
         }
         aggregates.settings = settings;
         aggregates.summaries.shrink(settings.summaries_max as usize);
@@ -270,6 +278,9 @@ impl Recorders {
         if let Some(error) = record.error {
             let code = self.aggregates.lock().add_error(error, record.end_micros());
             metrics::counter!("tidewater_statement_errors_total", "code" => code.to_string()).increment(1);
+            if global.enabled && global.summaries {
+                self.failures.add(BufferKey::of(record).summary, record, error, global);
+            }
         }
         if !global.enabled {
             return PlanTraits::default();
@@ -292,7 +303,7 @@ impl Recorders {
         global: &GlobalRecording,
     ) -> PlanTraits {
         if key.summary.statement != 0 && (global.summaries || global.top_sql) {
-            self.refresh_sample(key.summary, record, global);
+            self.refresh_sample(key.summary, record, global, 0);
         }
         if self.buffers.of_thread().is_full() {
             // Locking first keeps a reader from missing the buffer's contents.
@@ -304,10 +315,19 @@ impl Recorders {
         self.buffers.of_thread().statements.entry(key).or_insert(executions).record(record)
     }
 
-    fn refresh_sample(&self, key: SummaryKey, record: &StatementRecord<'_>, global: &GlobalRecording) {
+    fn refresh_sample(
+        &self,
+        key: SummaryKey,
+        record: &StatementRecord<'_>,
+        global: &GlobalRecording,
+        latency_nanos_min: u64,
+    ) {
         let mut aggregates = self.aggregates.lock();
         let expiry = aggregates.samples_expire_micros(record.end_micros());
-        if aggregates.summaries.sample(&key).is_some_and(|sample| sample.end_micros >= expiry) {
+        // A much slower execution explains more, as when only a deep page of a query is slow.
+        let is_current =
+            |sample: &Sample| sample.end_micros >= expiry && sample.latency_nanos >= latency_nanos_min;
+        if aggregates.summaries.sample(&key).is_some_and(is_current) {
             return;
         }
         let sample = MutexGuard::unlocked(&mut aggregates, || {
@@ -329,6 +349,13 @@ impl Recorders {
     #[cold]
     pub(crate) fn record_slow(&self, record: &StatementRecord<'_>, global: &GlobalRecording) {
         metrics::counter!("tidewater_statement_slow_total").increment(1);
+        if global.enabled
+            && global.summaries
+            && record.statement.nesting_level == 0
+            && record.statement.fingerprint != 0
+        {
+            self.refresh_sample(BufferKey::of(record).summary, record, global, record.cost.total_nanos / 2);
+        }
         if global.slow_log {
             self.logs.add_slow(&SlowQuery::new(record, global));
         }
@@ -450,12 +477,26 @@ impl Recorders {
                 aggregates.reset_micros = self.clock.now_micros();
             }
             Recorded::Clients => self.collect().clients.clear(),
-            Recorded::Errors => self.collect().errors.clear(),
+            Recorded::Errors => {
+                self.collect().errors.clear();
+                self.failures.clear();
+            }
             Recorded::TableUsage => self.collect().tables.reset_row_counts(),
             Recorded::SlowLog => *self.logs.slow.lock() = Default::default(),
             Recorded::GeneralLog => *self.logs.general.lock() = Default::default(),
         }
     }
+}
+
+/// Returns the failed statements. The caller checks privileges.
+pub fn failures(recorders: &Recorders) -> Vec<Failure> {
+    drop(recorders.collect());
+    recorders.failures.list()
+}
+
+/// Returns the time since which [`Recorders::table_usage`] has missed no use.
+pub fn table_usage_since(recorders: &Recorders) -> i64 {
+    recorders.collect().tables.since_micros
 }
 
 impl std::fmt::Debug for Recorders {

@@ -102,6 +102,8 @@ pub(crate) struct Tables {
     pub paths: BTreeMap<(TableId, AccessPath), TableUsage>,
     /// How often a table without an entry was accessed.
     pub opened: u64,
+    /// Earlier uses were not recorded, or may have been forgotten.
+    pub since_micros: i64,
 }
 
 impl Tables {
@@ -114,7 +116,8 @@ impl Tables {
         if self.paths.len() > PATHS_MAX {
             let mut by_age: Vec<_> =
                 self.paths.iter().map(|(key, usage)| (usage.last_micros, *key)).collect();
-            for (_, key) in by_age.select_nth_unstable(PATHS_MAX / 8).0 {
+            for (last_micros, key) in by_age.select_nth_unstable(PATHS_MAX / 8).0 {
+                self.since_micros = self.since_micros.max(*last_micros);
                 self.paths.remove(key);
             }
         }

@@ -56,7 +56,7 @@ impl StatementText {
             text = format!("{text}(len:{})", text.len() + omitted);
         }
         if redaction == Redaction::Marker {
-            text = format!("‹{}›", text.replace('‹', "‹‹").replace('›', "››"));
+            text = marked(&text);
         }
         // The omitted part was not searched for passwords.
         Self { text, shows_literals: redaction == Redaction::Off && omitted == 0 && masked == full }
@@ -127,6 +127,11 @@ pub(crate) fn sample(record: &StatementRecord<'_>, global: &GlobalRecording, byt
     sample.indexes =
         list(reads.iter().filter_map(|read| Some(format!("{}:{}", read.table.name, read.index.as_ref()?))));
     sample
+}
+
+/// Encloses text as `tidb_redact_log = MARKER` asks.
+pub(crate) fn marked(text: &str) -> String {
+    format!("‹{}›", text.replace('‹', "‹‹").replace('›', "››"))
 }
 
 /// Masks first, because normalization keeps unquoted words.

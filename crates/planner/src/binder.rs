@@ -31,6 +31,7 @@ mod literal;
 mod locking;
 mod mode_effect;
 mod on_duplicate;
+pub(crate) mod origins;
 mod outer_aggregate;
 mod partition;
 mod query;
@@ -116,6 +117,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) variables: variables::Variables,
     /// For TRACE PLAN.
     pub(crate) trace: Option<Vec<crate::TraceStep>>,
+    /// For advice on the statement.
+    pub(crate) origins: Option<origins::ColumnOrigins>,
     depth: usize,
     /// Expressions bound so far.
     steps: usize,
@@ -202,6 +205,7 @@ impl<'a> Binder<'a> {
             is_computing: false,
             variables: Default::default(),
             trace: None,
+            origins: None,
             depth: 0,
             steps: 0,
             views: Vec::new(),

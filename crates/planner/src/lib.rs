@@ -106,6 +106,8 @@ pub use traits::PlanTraits;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::binder::file::file_table_name;
+    pub use crate::binder::origins::ColumnOrigins;
+    pub use crate::plan::plan_with_origins;
 }
 
 /// A planned statement.

@@ -9,6 +9,7 @@ use tidewater_parser::ast;
 use tidewater_plan::*;
 use tidewater_types::deeper;
 
+use crate::binder::origins::ColumnOrigins;
 use crate::binder::{Binder, Bound, BoundDml, BoundSource, BoundViewCheck, DmlKind, WriteTarget};
 use crate::budget::Budget;
 use crate::logical::Logical;
@@ -19,6 +20,17 @@ use crate::{Plan, PlanContext, PlanError, TraceStep};
 /// Plans a query, an INSERT or REPLACE, an UPDATE or a DELETE.
 pub fn plan(statement: &ast::Statement, cx: &PlanContext<'_>) -> Result<Plan, PlanError> {
     plan_with(&mut Binder::new(cx), statement)
+}
+
+/// Plans a statement, and returns what its column names refer to.
+pub fn plan_with_origins(
+    statement: &ast::Statement,
+    cx: &PlanContext<'_>,
+) -> Result<(Plan, ColumnOrigins), PlanError> {
+    let mut binder = Binder::new(cx);
+    binder.origins = Some(ColumnOrigins::default());
+    let plan = plan_with(&mut binder, statement)?;
+    Ok((plan, binder.origins.take().unwrap_or_default()))
 }
 
 /// Plans a statement, and tells how: the plan after each rule that has changed it, what the search for join orders has
@@ -94,8 +106,9 @@ fn plan_with_variables(binder: &mut Binder<'_>, statement: &ast::Statement) -> R
     }
     cx.eval.warnings.rewind(warned);
     let (trace, variables) = (binder.trace.as_ref().map(|_| Vec::new()), binder.variables.for_next_try());
+    let origins = binder.origins.take();
     *binder = Binder::new(cx);
-    (binder.trace, binder.variables) = (trace, variables);
+    (binder.trace, binder.variables, binder.origins) = (trace, variables, origins);
     plan_statement(binder, statement)
 }
 

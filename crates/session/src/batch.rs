@@ -54,6 +54,12 @@ impl Batch {
         Self { single: true, ..Self::new(text) }
     }
 
+    /// Returns the offset in the text after the statements that have run.
+    #[doc(hidden)]
+    pub fn position(&self) -> usize {
+        self.position
+    }
+
     /// Leaves out what has not been run.
     pub(crate) fn end(&mut self) {
         self.position = self.text.len();

@@ -54,7 +54,9 @@ pub(crate) fn cluster_form(local: &VirtualTable) -> VirtualTable {
         })
     });
     let name = format!("CLUSTER_{}", local.name);
-    VirtualTable::new(local.schema, &name, &columns, rows).requiring(local.privilege).across_nodes()
+    let mut table = VirtualTable::new(local.schema, &name, &columns, rows).requiring(local.privilege);
+    table.invisible_columns = local.invisible_columns;
+    table.across_nodes()
 }
 
 /// Starts the scan on all nodes at once, and returns their rows node by node.

@@ -3,11 +3,13 @@
 //! Statement text can contain private data. In `information_schema`, a user without PROCESS sees only their own
 //! statements. `performance_schema` and `mysql` require SELECT, as in MySQL.
 
+mod errors;
 mod events;
 mod layout;
 mod logs;
 mod profiles;
 mod summaries;
+mod table_sizes;
 mod table_usage;
 mod top_sql;
 
@@ -27,6 +29,7 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
     let mut tables = summaries::tables();
     tables.extend([logs::slow_query(), table_usage::index_usage(), profiles::table()]);
     tables.extend(top_sql::tables());
+    tables.extend([errors::table(), table_sizes::table()]);
     tables.extend(truncatable().iter().map(|(table, _)| table.clone()));
     tables
 }

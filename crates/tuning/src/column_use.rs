@@ -100,6 +100,15 @@ impl Uses {
         self.tables.iter().find(|known| is_same_reference(&known.table, table))
     }
 
+    /// Returns the tables and offsets of the stored columns behind a column id.
+    pub(crate) fn stored(&self, id: u64) -> impl Iterator<Item = (&TableSource, usize)> {
+        self.origins
+            .get(&id)
+            .into_iter()
+            .flatten()
+            .map(|&(table, offset)| (&self.tables[table].table, offset))
+    }
+
     /// Returns `database.alias.column` for a stored column.
     pub(crate) fn column_name(&self, id: u64) -> Option<String> {
         let [(table, offset)] = self.origins.get(&id)?[..] else { return None };

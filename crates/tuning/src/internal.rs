@@ -4,6 +4,7 @@ use tidewater_planner::Plan;
 use tidewater_types::internal::Shortcuts;
 
 use crate::NodePlans;
+pub use crate::conversions::{ComparedAs, Conversion, conversions, warn_of_conversions};
 pub use crate::file_tables::FileTables;
 
 /// Like [`NodePlans::new`], with a choice of shortcuts, and with the plans in the memory budget.

@@ -17,6 +17,7 @@
 
 mod bindings;
 mod column_use;
+mod conversions;
 mod explain;
 mod file_tables;
 mod hints;

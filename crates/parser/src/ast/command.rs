@@ -100,6 +100,14 @@ pub enum Recommend {
     ShowOptions,
     /// `RECOMMEND MAINTENANCE`.
     Maintenance,
+    /// `RECOMMEND REWRITE [FOR 'sql'] [WITH name = value, ...]`.
+    #[non_exhaustive]
+    Rewrite {
+        /// The statements to examine instead of the recorded workload.
+        sql: Option<String>,
+        /// Names in lower case, and values.
+        options: Vec<(String, String)>,
+    },
 }
 
 /// The entries that `ADMIN SHOW SLOW` lists, with their maximum number.

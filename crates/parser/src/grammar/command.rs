@@ -37,6 +37,8 @@ const FAMILIES: &[Family] = &[
 /// The most frequent first words, with which no family starts.
 const STATEMENT_VERBS: &[&str] = &["SELECT", "INSERT", "UPDATE", "DELETE", "BEGIN", "COMMIT"];
 
+type AdviceOptions = Vec<(String, String)>;
+
 impl Cursor<'_> {
     /// Parses a command up to, but not including, its semicolon.
     pub fn whole_command(&mut self) -> Result<Command> {
@@ -156,6 +158,9 @@ impl Cursor<'_> {
         if self.eat_word("MAINTENANCE") {
             return Ok(Recommend::Maintenance);
         }
+        if self.eat_word("REWRITE") {
+            return self.advice_clauses().map(|(sql, options)| Recommend::Rewrite { sql, options });
+        }
         self.expect_word("INDEX")?;
         if self.eat_words(&["SHOW", "OPTION"]) {
             return Ok(Recommend::ShowOptions);
@@ -164,10 +169,14 @@ impl Cursor<'_> {
             return self.unsupported(format!("RECOMMEND INDEX {action}"));
         }
         self.eat_word("RUN");
+        self.advice_clauses().map(|(sql, options)| Recommend::Run { sql, options })
+    }
+
+    fn advice_clauses(&mut self) -> Result<(Option<String>, AdviceOptions)> {
         let sql = if self.eat_word("FOR") { Some(self.string()?) } else { None };
         let options =
             if self.eat_word("WITH") { self.comma_separated(Self::advice_option)? } else { Vec::new() };
-        Ok(Recommend::Run { sql, options })
+        Ok((sql, options))
     }
 
     fn advice_option(&mut self) -> Result<(String, String)> {

@@ -206,6 +206,7 @@ impl Binder<'_> {
         }
         if let Some(column) = env.scope.resolve(name, env.clause)? {
             self.note_read(column);
+            self.note_origin(name, column);
             return Ok(Expr::Column(column.column.clone()));
         }
         if let Some(expr) = alias() {
@@ -215,6 +216,7 @@ impl Binder<'_> {
             let scope = Rc::clone(&self.outer[level].scope);
             if let Some(column) = scope.resolve(name, env.clause)? {
                 self.note_read(column);
+                self.note_origin(name, column);
                 return Ok(self.correlated(&column.column));
             }
         }

@@ -64,6 +64,11 @@ impl Session {
             }
         }
         tidewater_checks::check_explainable(&self.env.privileges(), &planned)?;
+        tidewater_tuning::internal::warn_of_conversions(
+            &self.env.statement.warnings,
+            statement,
+            &planned.plan.root,
+        );
         let format = ExplainFormat::of(&self.env.vars, &self.env.statement.warnings, explain);
         if explain.analyze && format.shows_execution() {
             return self.explain_analyze(statement, planned, &context, format).await;

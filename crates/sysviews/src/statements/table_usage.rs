@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidewater_catalog::{DbInfo, TableInfo};
+use tidewater_observe::internal::table_usage_since;
 use tidewater_observe::{AccessPath, Recorded, TableUsage};
 
 use super::layout::{Layout, joined};
@@ -16,23 +17,27 @@ struct Used {
     /// Empty for access without an index.
     index: String,
     usage: TableUsage,
+    since_micros: i64,
 }
 
 pub(super) fn index_usage() -> VirtualTable {
-    Layout::<Used>::new()
+    let mut table = Layout::<Used>::new()
         .name("TABLE_SCHEMA", |used| used.database.name.as_str())
         .name("TABLE_NAME", |used| used.table.name.as_str())
         .name("INDEX_NAME", |used| &used.index)
         .number("QUERY_TOTAL", |used| used.usage.queries)
         .number("ROWS_ACCESS_TOTAL", |used| used.usage.rows_read)
         .time("LAST_ACCESS_TIME", |used| used.usage.last_micros)
+        .time("COUNTED_SINCE", |used| used.since_micros)
         .table(INFORMATION_SCHEMA, "TIDB_INDEX_USAGE", |source| {
             by_index(source, ["TABLE_SCHEMA", "TABLE_NAME"])
                 .into_iter()
                 .filter(|used| !used.index.is_empty())
                 .collect()
-        })
-        .with_cluster_form()
+        });
+    // TiDB's table lacks the last column.
+    table.invisible_columns = 1;
+    table.with_cluster_form()
 }
 
 pub(super) fn io_waits() -> [(VirtualTable, Recorded); 2] {
@@ -87,7 +92,7 @@ fn by_table(source: &Source) -> Vec<Used> {
 
 fn by_index(source: &Source, name_columns: [&str; 2]) -> Vec<Used> {
     let recorded = source.node.recorders.table_usage();
-    let mut rows = Vec::new();
+    let (mut rows, since_micros) = (Vec::new(), table_usage_since(&source.node.recorders));
     for Used { database, table, .. } in stored_tables(source, name_columns) {
         let usage = |path| recorded.get(&(table.id, path)).copied().unwrap_or_default();
         let mut push = |index: &str, usage| {
@@ -96,6 +101,7 @@ fn by_index(source: &Source, name_columns: [&str; 2]) -> Vec<Used> {
                 table: Arc::clone(&table),
                 index: index.to_owned(),
                 usage,
+                since_micros,
             });
         };
         let mut without_index = usage(AccessPath::NoIndex);
@@ -120,6 +126,7 @@ fn stored_tables(source: &Source, name_columns: [&str; 2]) -> impl Iterator<Item
             table: Arc::clone(table),
             index: String::new(),
             usage: TableUsage::default(),
+            since_micros: 0,
         },
     )
 }

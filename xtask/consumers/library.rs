@@ -12,7 +12,7 @@ fn main() -> Result<(), tidewater::Error> {
     connection.execute("BEGIN", ())?;
     connection.execute("DELETE FROM test.ship", ())?;
     drop(connection);
-    database.close()?;
+    database.close();
 
     let database = Database::open("database")?;
     let sql = "SELECT GROUP_CONCAT(name ORDER BY name), CAST(SUM(tons) AS CHAR) FROM test.ship";

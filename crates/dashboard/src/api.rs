@@ -80,7 +80,9 @@ async fn log_out(User(login): User) -> Json<()> {
 async fn privileges(User(login): User) -> Result<Json<Value>, ApiError> {
     let session = login.page_session()?;
     let has = |privilege: &str| session.require_privilege(privilege).is_ok();
-    Ok(Json(json!({ "process": has("PROCESS"), "super": has("SUPER"), "kill": session.is_administrator() })))
+    Ok(Json(
+        json!({ "process": has("PROCESS"), "super": has("SUPER"), "kill": session.is_connection_administrator() }),
+    ))
 }
 
 async fn query(

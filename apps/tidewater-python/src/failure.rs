@@ -12,7 +12,7 @@ const CR_SERVER_LOST: u16 = 2013;
 const CR_COMMANDS_OUT_OF_SYNC: u16 = 2014;
 
 const FORKED: &str = "Tidewater cannot be used in a process that was forked after a database had been opened; \
-    use the \"spawn\" or \"forkserver\" start method, or connect to the socket of Database.serve() with a MySQL driver";
+    use the \"spawn\" start method, or connect to the socket of Database.serve() with a MySQL driver";
 
 /// Why a call failed. It can be created without the interpreter lock.
 pub(crate) enum Failure {

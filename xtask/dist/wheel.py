@@ -9,7 +9,7 @@ import tomllib
 import zipfile
 from pathlib import Path
 
-from . import notices
+from . import notices, wheel_suite
 from .inputs import Inputs
 from .tools import require, run
 
@@ -18,7 +18,7 @@ SIZE_MAX = 40 << 20
 
 # What the tests of the package import.
 PIP = ["dbapi-compliance", "django", "pandas", "polars", "pyarrow", "pymysql", "pytest", "sqlalchemy"]
-PIP_FULL = ["auditwheel", "maturin>=1.17,<2"]
+PIP_FULL = ["auditwheel", "cryptography", "maturin>=1.17,<2"]
 
 FIRST_QUERY = """
 import tidewater_db
@@ -54,16 +54,13 @@ def check(inputs: Inputs) -> None:
     if inputs.short:
         _run_tests(inputs, Path(sys.executable), {"PYTHONPATH": str(debug_installation(inputs))})
         return
-    # This module imports the MySQL driver, which short runs do not need.
-    from . import wheel_suite
-
     _check_contents(find(inputs), inputs.work)
     python = install(inputs)
     require(run(python, "-I", "-c", FIRST_QUERY) == "42\n", "the first query returned a wrong result")
     run(python.with_name("tidewater-db"), "--help", env={"PYTHONPATH": ""})
     pip_install(python, *PIP, *wheel_suite.REQUIREMENTS)
     _run_tests(inputs, python, {"PYTHONPATH": ""})
-    wheel_suite.compare(inputs, python)
+    wheel_suite.compare(inputs, python, _target_directory(inputs) / "suites")
 
 
 def find(inputs: Inputs) -> Path:
@@ -85,13 +82,13 @@ def pip_install(python: Path, *arguments: str | Path) -> None:
     run(sys.executable, "-m", "pip", "--python", python, "install", "--quiet", *arguments, env={"PYTHONPATH": ""})
 
 
-def target_directory(inputs: Inputs) -> Path:
+def _target_directory(inputs: Inputs) -> Path:
     return inputs.root / os.environ.get("CARGO_TARGET_DIR", "target")
 
 
 def debug_installation(inputs: Inputs) -> Path:
     """Returns a directory for `PYTHONPATH` with the package, its entry points and the debug library."""
-    library = target_directory(inputs) / "debug/libtidewater_native.so"
+    library = _target_directory(inputs) / "debug/libtidewater_native.so"
     require(library.exists(), f"{library} is missing; run `cargo build --package tidewater-python`")
     site = inputs.work / "site"
     shutil.copytree(inputs.root / PACKAGE / "python", site, ignore=shutil.ignore_patterns("*.so", "__pycache__"))

@@ -13,7 +13,6 @@ from replication.servers import HOST
 
 from .inputs import Inputs
 from .tools import require, run
-from .wheel import target_directory
 
 # The tests and the description of MySQL's capabilities come from the source distribution of this version.
 SQLALCHEMY = "2.1.10"
@@ -29,14 +28,14 @@ with tidewater_db.connect(sys.argv[1]) as connection, connection.cursor() as cur
 """
 
 
-def compare(inputs: Inputs, python: Path) -> None:
-    """Fails if a test passes only on MySQL. `python` has the wheel and `REQUIREMENTS`."""
-    mysql, tidewater = on_mysql(inputs, python), on_tidewater(inputs, python)
+def compare(inputs: Inputs, python: Path, directory: Path) -> None:
+    """Fails if a test passes only on MySQL. `python` has the wheel; `directory` keeps downloads and logs."""
+    mysql, tidewater = on_mysql(inputs, python, directory), on_tidewater(inputs, python, directory)
     for name, results in ("MySQL", mysql), ("Tidewater", tidewater):
         counts = Counter(results.values())
         print(f"SQLAlchemy on {name}:", ", ".join(f"{counts[kind]} {kind}" for kind in (PASSED, FAILED, SKIPPED)))
     messages = problems(mysql, tidewater, known=set())
-    require(not messages, "\n".join([*messages, f"The logs are in {_directory(inputs) / 'results'}."]))
+    require(not messages, "\n".join([*messages, f"The logs are in {directory / 'results'}."]))
 
 
 def mysqld() -> Path:
@@ -44,28 +43,24 @@ def mysqld() -> Path:
     return Path(os.environ["MYSQLD"])
 
 
-def on_mysql(inputs: Inputs, python: Path) -> Results:
+def on_mysql(inputs: Inputs, python: Path, directory: Path) -> Results:
     databases = tuple(f"{name} CHARACTER SET utf8mb4" for name in DATABASES)
     with servers.started("mysql", inputs.program, mysqld(), databases) as server:
         url = f"mysql+pymysql://{servers.USER}:{servers.PASSWORD}@{HOST}:{server.port}/test?charset=utf8mb4"
-        return _run_suite(inputs, python, "mysql", f"--dburi={url}")
+        return _run_suite(inputs, python, directory, "mysql", f"--dburi={url}")
 
 
-def on_tidewater(inputs: Inputs, python: Path) -> Results:
+def on_tidewater(inputs: Inputs, python: Path, directory: Path) -> Results:
     # The suite creates several engines and expects them to share their data.
     data = inputs.work / "suite-data"
     run(python, "-I", "-c", CREATE_DATABASES, data, *DATABASES)
     plugin = f"{__package__}.wheel_suite_plugin"
-    return _run_suite(inputs, python, "tidewater", f"--dburi=mysql+tidewater:///{data}", "-p", plugin)
+    return _run_suite(inputs, python, directory, "tidewater", f"--dburi=mysql+tidewater:///{data}", "-p", plugin)
 
 
-def _directory(inputs: Inputs) -> Path:
-    return target_directory(inputs) / "suites"
-
-
-def _run_suite(inputs: Inputs, python: Path, name: str, *options: str) -> Results:
-    source = Packages(_directory(inputs) / "packages").pypi_source("sqlalchemy", SQLALCHEMY)
-    log = _directory(inputs) / f"results/sqlalchemy-{name}.log"
+def _run_suite(inputs: Inputs, python: Path, directory: Path, name: str, *options: str) -> Results:
+    source = Packages(directory / "packages").pypi_source("sqlalchemy", SQLALCHEMY)
+    log = directory / f"results/sqlalchemy-{name}.log"
     log.parent.mkdir(exist_ok=True)
     selection, results = inputs.work / "selection.json", inputs.work / f"{name}.json"
     selection.write_text(json.dumps({"pattern": "", "names": None}))

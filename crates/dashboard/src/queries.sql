@@ -164,7 +164,7 @@ SELECT lock_type AS type, db_name AS db, table_name AS `table`, index_name AS `i
        waiter_host AS waiterHost, waiter_mode AS waiterMode, waiter_sql AS waiterText,
        CAST(holder_session_id AS CHAR) AS holder, CAST(holder_trx_id AS CHAR) AS holderTrx, holder_user AS holderUser,
        holder_host AS holderHost, holder_mode AS holderMode, holder_sql AS holderText,
-       holder_digest AS holderDigest, waiter_current_sql AS waiterCurrent, holder_last_sql AS holderLast,
+       waiter_current_sql AS waiterCurrent, holder_last_sql AS holderLast,
        holder_idle_seconds AS holderIdle, locked_range AS lockedRange, job_id AS job
 FROM information_schema.tidewater_lock_waits;
 

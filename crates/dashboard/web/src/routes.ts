@@ -3,6 +3,7 @@ import {
   Cpu,
   Flame,
   Gauge,
+  GitCommitHorizontal,
   Grid3x3,
   Lightbulb,
   ListChecks,
@@ -30,6 +31,7 @@ import { SqlPage } from "./pages/sql/SqlPage";
 import { SlowQueries } from "./pages/statements/SlowQueries";
 import { Statements } from "./pages/statements/Statements";
 import { TopSql } from "./pages/TopSql";
+import { Transactions } from "./pages/transactions/Transactions";
 
 interface Route {
   path: string;
@@ -52,6 +54,7 @@ export const ROUTES: Route[] = [
   { path: "heat-map", title: "Key heat map", icon: Grid3x3, view: HeatMap },
   { path: "advice", title: "Advice", icon: Lightbulb, view: Advice },
   { path: "sessions", title: "Sessions and locks", icon: LockKeyhole, view: Sessions, section: "Operations" },
+  { path: "transactions", title: "Transactions", icon: GitCommitHorizontal, view: Transactions },
   { path: "jobs", title: "Jobs", icon: ListChecks, view: Jobs },
   { path: "cluster", title: "Cluster", icon: Server, view: Cluster },
   { path: "replication", title: "Replication", icon: ArrowRightLeft, view: Replication },

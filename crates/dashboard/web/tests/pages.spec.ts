@@ -11,6 +11,7 @@ const CONTENT = {
   "Key heat map": /shop\.stock/,
   Advice: /Proposed indexes/,
   "Sessions and locks": /Kill session/,
+  Transactions: /Open transactions/,
   // Automatic ANALYZE of this table pushes all other jobs off the first page within minutes.
   Jobs: /shop\.stock/,
   Cluster: /Healthy/,

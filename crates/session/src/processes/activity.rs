@@ -32,8 +32,8 @@ pub(super) struct Activity {
     login: (String, i64),
     last_statement: Option<StatementRun>,
     transaction: Option<TransactionProgress>,
-    /// A transaction that the running statement has ended. It is retired with the outcome of that statement.
-    ended: Option<(TransactionProgress, Ending)>,
+    /// A transaction that the running statement has ended, and when. It is retired with the outcome of that statement.
+    ended: Option<(TransactionProgress, i64, Ending)>,
     /// Kept beside the transaction, so that its allocation is reused.
     transaction_statements: Vec<StatementRun>,
     transaction_lock_wait_ns: u64,
@@ -90,7 +90,7 @@ impl Activity {
             self.transaction_statements.remove(FIRST_STATEMENTS_MAX);
         }
         self.transaction_statements.extend(self.last_statement.clone());
-        self.retire(process, end.micros, end.error);
+        self.retire(process, end.error);
     }
 
     /// Describes the current statement, as far as it is known while it runs.
@@ -113,11 +113,11 @@ impl Activity {
     }
 
     /// Forgets the transaction that has ended, if there is one, and adds it to the history if it is of interest.
-    fn retire(&mut self, process: &Process, now_micros: i64, error: Option<u16>) {
-        let Some((progress, ending)) = self.ended.take() else { return };
-        let reason = Reason::of(now_micros - progress.start_micros, self.transaction_lock_wait_ns, error);
+    fn retire(&mut self, process: &Process, error: Option<u16>) {
+        let Some((progress, end_micros, ending)) = self.ended.take() else { return };
+        let reason = Reason::of(end_micros - progress.start_micros, self.transaction_lock_wait_ns, error);
         if let Some(reason) = reason.filter(|_| process.recorder.is_some()) {
-            process.history.add(reason, self.record(process.id, &progress, Some((now_micros, ending))));
+            process.history.add(reason, self.record(process.id, &progress, Some((end_micros, ending))));
         }
         self.transaction_statements.clear();
         self.transaction_lock_wait_ns = 0;
@@ -193,7 +193,7 @@ impl ListedTransaction {
         };
         let mut activity = self.process.activity.lock();
         // One statement, such as BEGIN or CALL, can end a transaction and begin the next.
-        activity.retire(&self.process, self.start_micros, None);
+        activity.retire(&self.process, None);
         activity.transaction = Some(progress);
     }
 }
@@ -203,9 +203,9 @@ impl Drop for ListedTransaction {
         let mut activity = self.process.activity.lock();
         // LOAD DATA begins its next transaction while this one commits.
         if let Some(progress) = activity.transaction.take_if(|listed| listed.start_ts == self.start_ts) {
-            activity.ended = Some((progress, self.ending));
+            activity.ended = Some((progress, self.process.history.now_micros(), self.ending));
             if activity.info.statement.is_none() {
-                activity.retire(&self.process, self.process.history.now_micros(), None);
+                activity.retire(&self.process, None);
             }
         }
     }

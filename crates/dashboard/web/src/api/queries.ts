@@ -63,6 +63,8 @@ export function useServer() {
 }
 
 export function usePrivileges() {
-  return useQuery({ queryKey: ["privileges"], queryFn: () => post<{ process: boolean; super: boolean }>("privileges") })
-    .data;
+  return useQuery({
+    queryKey: ["privileges"],
+    queryFn: () => post<{ process: boolean; super: boolean; kill: boolean }>("privileges"),
+  }).data;
 }

@@ -6,7 +6,9 @@ type NullableText<Names extends string> = Record<Names, string | null>;
 type NullableNumbers<Names extends string> = Record<Names, number | null>;
 
 export type Phases = Numbers<"total" | "parsing" | "planning" | "lockWait" | "committing">;
-export type PastWait = NullableText<"session" | "text" | "holderText" | "keyInfo"> & Numbers<"time">;
+export type LockWait = { type: "ROW" | "RANGE" | "METADATA" | "TABLE" | "GLOBAL" } & NullableNumbers<"seconds"> &
+  NullableText<"db" | "table" | "index" | "keyColumns" | "keyValues"> &
+  NullableText<`${"waiter" | "holder"}${"" | "Trx" | "User" | "Host" | "Mode" | "Text"}`>;
 export type CpuTime = Numbers<"sqlCpu" | "storeCpu">;
 
 export interface Rows {
@@ -63,10 +65,20 @@ export interface Rows {
     NullableText<"db" | "state" | "text"> &
     Numbers<"seconds">;
   ownSessions: Rows["sessions"];
-  lockWaits: NullableText<"waiter" | "holder" | "keyInfo" | "holderText"> & NullableNumbers<"seconds">;
-  ddlWaits: Numbers<"job"> & Text<"text" | "holder"> & NullableText<"db" | "table">;
-  deadlocks: PastWait & Text<"id">;
-  lockWaitHistory: PastWait & Text<"outcome"> & Numbers<"seconds">;
+  lockWaits: LockWait &
+    NullableText<"waiterCurrent" | "holderLast" | "lockedRange"> &
+    NullableNumbers<"holderIdle" | "job">;
+  lockWaitHistory: LockWait & Text<"outcome"> & Numbers<"time">;
+  statementLockWaits: Rows["lockWaitHistory"];
+  deadlocks: LockWait & Text<"id"> & Numbers<"time" | "isVictim" | "isUpgrade">;
+  transactions: Text<"instance" | "id" | "session" | "user" | "host" | "state" | "isolation"> &
+    NullableText<"db" | "tables" | "text"> &
+    Numbers<"started" | "seconds" | "lockWait" | "statements"> &
+    NullableNumbers<"ended" | "idle" | "rowsModified" | "bytes" | "keysLocked" | "hasRanges" | "error">;
+  transactionStatements: Text<"text"> &
+    NullableText<"digest"> &
+    Numbers<"ordinal" | "started" | "seconds"> &
+    NullableNumbers<"lockWait" | "error">;
   jobs: Text<"kind" | "description" | "state"> &
     NullableText<"id" | "db" | "table" | "unit" | "error"> &
     NullableNumbers<"started" | "ended" | "processed" | "progress">;
@@ -104,6 +116,9 @@ interface ParameterLists {
   topSqlByStore: [seconds: number];
   topSqlStoreHistory: [digests: string, seconds: number, store: number];
   keyTraffic: [seconds: number];
+  statementLockWaits: [session: string, from: string, to: string];
+  transactions: [which: "open" | "all"];
+  transactionStatements: [id: string, session: string];
   regions: [search: string];
   tables: [database: string];
   columns: [database: string, table: string];

@@ -1,10 +1,21 @@
 import { Badge } from "@mantine/core";
 
 const STATES_BY_COLOR = {
-  teal: ["up", "healthy", "finished", "done"],
+  teal: ["up", "healthy", "finished", "done", "committed"],
   blue: ["running"],
   orange: ["draining", "waiting", "catching up", "idle in transaction", "cancelling", "rollingback", "paused"],
-  red: ["down", "disconnected", "failed", "retrying", "deadlock", "replica down", "no leader", "rollback done"],
+  red: [
+    "down",
+    "disconnected",
+    "failed",
+    "retrying",
+    "deadlock",
+    "replica down",
+    "no leader",
+    "rollback done",
+    "deadlock victim",
+    "commit failed",
+  ],
 };
 
 /** The state of a session, job, store or region. */

@@ -2,13 +2,23 @@
 
 import type { Rows } from "../../api/rows";
 import type { ClusterStatus } from "../../api/status";
-import { groupBy, max, sum } from "../../lib/collections";
-import { bytes, duration, percent, plural } from "../../lib/format";
+import { groupBy, sum } from "../../lib/collections";
+import { bytes, duration, percent } from "../../lib/format";
 
 export interface Problem {
   text: string;
   /** The page that shows more. */
   page: string;
+  /** The statement that is affected. */
+  sql?: string | null;
+  culprits?: Culprit[];
+}
+
+/** A session that causes a problem, with its transaction or else its last statement. */
+export interface Culprit {
+  text: string;
+  transaction?: Rows["transactions"];
+  sql?: string | null;
 }
 
 const RECENT_SECONDS = 30;
@@ -16,19 +26,10 @@ const NEARLY_FULL = 0.9;
 const ERROR_SHARE = 0.05;
 const ERRORS_MIN = 5;
 const SLOW_P99_SECONDS = 1;
-const LONG_WAIT_SECONDS = 3;
 
 export function statusProblems(status: ClusterStatus | undefined): Problem[] {
   const findings = [...(status?.problems ?? []), ...(status?.warnings ?? [])];
   return findings.map((text) => ({ text: `${text.charAt(0).toUpperCase()}${text.slice(1)}.`, page: "cluster" }));
-}
-
-export function lockProblems(waits: Rows["lockWaits"][]): Problem[] {
-  const long = waits.filter((wait) => (wait.seconds ?? 0) >= LONG_WAIT_SECONDS);
-  if (long.length === 0) return [];
-  const sessions = plural(new Set(long.map((wait) => wait.waiter)).size, "session");
-  const longest = duration(max(long, (wait) => wait.seconds ?? 0));
-  return [{ text: `Row locks have blocked ${sessions} for up to ${longest}.`, page: "sessions" }];
 }
 
 export function loadProblems(samples: Rows["load"][], maxConnections: number): Problem[] {

@@ -1,4 +1,4 @@
-import { Group } from "@mantine/core";
+import { Group, Text } from "@mantine/core";
 import { LockKeyholeOpen, Users } from "lucide-react";
 import { useLiveRows, usePrivileges } from "../../api/queries";
 import type { Rows } from "../../api/rows";
@@ -9,16 +9,34 @@ import { SqlLine } from "../../components/Sql";
 import { StateBadge } from "../../components/StateBadge";
 import { Empty, Loaded, Warnings } from "../../components/states";
 import { duration } from "../../lib/format";
+import { Blockers } from "./Blockers";
+import { Deadlocks } from "./Deadlocks";
 import { KillButton } from "./KillButton";
 import { WaitGraph } from "./WaitGraph";
 import { WaitHistory } from "./WaitHistory";
-import { collectWaits } from "./waits";
+import { collectWaits, describeLock, describeSession, type CurrentWait } from "./waits";
 
-type Session = Rows["sessions"];
+type Session = Rows["sessions"] & { wait?: CurrentWait };
 
 function state(session: Session) {
   if (session.command === "Sleep") return session.state?.includes("in transaction") ? "Idle in transaction" : "Idle";
-  return session.state?.startsWith("Waiting") ? "Waiting" : "Running";
+  return session.wait || session.state?.startsWith("Waiting") ? "Waiting" : "Running";
+}
+
+function Activity({ session: { text, wait, state } }: { session: Session }) {
+  const cause = wait
+    ? `${describeLock(wait)}, held by ${describeSession(wait.holder, wait.holderUser)}`
+    : state?.startsWith("Waiting") && state;
+  return (
+    <>
+      <SqlLine sql={text ?? ""} />
+      {text && cause && (
+        <Text size="xs" c="dimmed" truncate title={cause}>
+          {cause}
+        </Text>
+      )}
+    </>
+  );
 }
 
 const SESSION_COLUMNS: Column<Session>[] = [
@@ -36,7 +54,7 @@ const SESSION_COLUMNS: Column<Session>[] = [
     title: "Statement",
     wide: true,
     value: (session) => session.text,
-    render: (session) => <SqlLine sql={session.text ?? ""} />,
+    render: (session) => <Activity session={session} />,
   },
   {
     title: "",
@@ -52,46 +70,39 @@ const SESSION_COLUMNS: Column<Session>[] = [
 export function Sessions() {
   const seesAll = usePrivileges()?.process !== false;
   const query = useLiveRows(seesAll ? "sessions" : "ownSessions", []);
+  const waitsQuery = useLiveRows("lockWaits", []);
   const search = useSearch().toLowerCase();
-  const sessions = query.data?.rows ?? [];
-  const shown = sessions
+  const waits = collectWaits(waitsQuery.data?.rows ?? []);
+  const waitOf = new Map(waits.parties.map((party) => [party.session, party.waitsFor[0]]));
+  const shown = (query.data?.rows ?? [])
     .filter((session) => Object.values(session).join(" ").toLowerCase().includes(search))
+    .map((session) => ({ ...session, wait: waitOf.get(session.id) }))
     .sort((a, b) => Number(state(a) === "Idle") - Number(state(b) === "Idle") || b.seconds - a.seconds);
+  const noWaits = (
+    <Empty icon={LockKeyholeOpen} title="No lock waits">
+      Sessions that wait for a row, a range or a table, and blocked schema changes, appear here with their blockers.
+    </Empty>
+  );
   return (
     <Page title="Sessions and locks" description="Who is connected, and who blocks whom." actions={<PauseButton />}>
-      {seesAll ? (
-        <LockWaits sessions={sessions} />
-      ) : (
-        <Warnings messages={["Without the PROCESS privilege, you see only your own sessions on this node."]} />
+      {!seesAll && (
+        <Warnings
+          messages={["Without the PROCESS privilege, you see only your own waits, and your own sessions on this node."]}
+        />
       )}
+      <Card title="Wait graph">
+        <Loaded query={waitsQuery} empty={noWaits}>
+          {() => <WaitGraph waits={waits} />}
+        </Loaded>
+      </Card>
+      {waits.edges.length > 0 && <Blockers waits={waits} />}
       <Card title="Sessions" actions={<SearchBox label="Search sessions" />}>
         <Loaded query={query} empty={<Empty icon={Users} title="No client is connected" />}>
           {() => <DataTable rows={shown} columns={SESSION_COLUMNS} noun="session" pageSize={15} />}
         </Loaded>
       </Card>
-      {seesAll && <WaitHistory />}
+      <Deadlocks />
+      <WaitHistory />
     </Page>
-  );
-}
-
-function LockWaits({ sessions }: { sessions: Session[] }) {
-  const rowWaits = useLiveRows("lockWaits", []);
-  const ddlWaits = useLiveRows("ddlWaits", []);
-  const waits = collectWaits(rowWaits.data?.rows ?? [], ddlWaits.data?.rows ?? [], sessions);
-  const content =
-    waits.edges.length > 0 ? (
-      <WaitGraph waits={waits} />
-    ) : (
-      <Empty icon={LockKeyholeOpen} title="No lock waits">
-        Sessions that wait for a row and blocked schema changes appear here with their blockers.
-      </Empty>
-    );
-  return (
-    <Card title="Wait graph">
-      {ddlWaits.error && <Warnings messages={[`Metadata locks are not shown: ${ddlWaits.error.message}`]} />}
-      <Loaded query={rowWaits} empty={content}>
-        {() => content}
-      </Loaded>
-    </Card>
   );
 }

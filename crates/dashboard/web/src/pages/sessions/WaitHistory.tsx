@@ -1,62 +1,58 @@
-import { Box } from "@mantine/core";
 import { CircleCheck } from "lucide-react";
 import { useLiveRows } from "../../api/queries";
-import type { PastWait, Rows } from "../../api/rows";
+import type { Rows } from "../../api/rows";
 import { DataTable, numberColumn, type Column } from "../../components/DataTable";
 import { Card } from "../../components/layout";
 import { SqlLine } from "../../components/Sql";
 import { StateBadge } from "../../components/StateBadge";
 import { Empty, Loaded } from "../../components/states";
 import { dateTime, digestText, duration } from "../../lib/format";
-import { describeKey } from "./waits";
+import { SessionLink } from "./SessionLink";
+import { describeKey, describeSession, LOCK_NAMES } from "./waits";
 
-const COMMON_COLUMNS: Column<PastWait>[] = [
-  { title: "Time", value: (wait) => wait.time, render: (wait) => dateTime(wait.time) },
-  { title: "Session", value: (wait) => wait.session },
-  {
-    title: "Statement",
-    wide: true,
-    value: (wait) => wait.text,
-    render: (wait) => <SqlLine sql={digestText(wait.text)} />,
-  },
-  { title: "Key", value: (wait) => describeKey(wait.keyInfo) },
-  {
-    title: "Locked by",
-    value: (wait) => wait.holderText,
+type Wait = Rows["lockWaitHistory"];
+
+function partyColumn(title: string, side: "waiter" | "holder"): Column<Wait> {
+  const sql = (wait: Wait) => digestText(wait[`${side}Text`]);
+  return {
+    title,
+    value: (wait) => `${describeSession(wait[side], wait[`${side}User`])}: ${sql(wait)}`,
     render: (wait) => (
-      <Box w="20vw">
-        <SqlLine sql={digestText(wait.holderText)} />
-      </Box>
+      <div className="wait-cell">
+        <SessionLink session={wait[side]} user={wait[`${side}User`]} transaction={wait[`${side}Trx`]} />
+        <SqlLine sql={sql(wait)} />
+      </div>
+    ),
+  };
+}
+
+const COLUMNS: Column<Wait>[] = [
+  { title: "Time", value: (wait) => wait.time, render: (wait) => dateTime(wait.time) },
+  numberColumn("Waited", (wait) => wait.seconds, duration),
+  partyColumn("Waiter", "waiter"),
+  {
+    title: "Lock",
+    wide: true,
+    value: (wait) => `${LOCK_NAMES[wait.type]} on ${describeKey(wait)}`,
+    render: (wait) => (
+      <span title={describeKey(wait)}>
+        {LOCK_NAMES[wait.type]}
+        <br />
+        {describeKey(wait)}
+      </span>
     ),
   },
-];
-
-const WAIT_COLUMNS: Column<Rows["lockWaitHistory"]>[] = [
-  ...COMMON_COLUMNS,
-  numberColumn("Waited", (wait) => wait.seconds, duration),
+  partyColumn("Holder", "holder"),
   { title: "Outcome", value: (wait) => wait.outcome, render: (wait) => <StateBadge state={wait.outcome} /> },
-];
-
-const DEADLOCK_COLUMNS: Column<Rows["deadlocks"]>[] = [
-  ...COMMON_COLUMNS,
-  { title: "Deadlock", value: (wait) => wait.id },
 ];
 
 export function WaitHistory() {
   const waits = useLiveRows("lockWaitHistory", []);
-  const deadlocks = useLiveRows("deadlocks", []);
   return (
-    <>
-      <Card title="Recent lock waits">
-        <Loaded query={waits} empty={<Empty icon={CircleCheck} title="No waits were recorded" />}>
-          {(rows) => <DataTable rows={rows} columns={WAIT_COLUMNS} noun="wait" pageSize={10} />}
-        </Loaded>
-      </Card>
-      <Card title="Recent deadlocks">
-        <Loaded query={deadlocks} empty={<Empty icon={CircleCheck} title="No deadlocks were recorded" />}>
-          {(rows) => <DataTable rows={rows} columns={DEADLOCK_COLUMNS} noun="wait" pageSize={10} />}
-        </Loaded>
-      </Card>
-    </>
+    <Card title="Recent lock waits" description="Waits of at least 10 ms for rows and ranges.">
+      <Loaded query={waits} empty={<Empty icon={CircleCheck} title="No waits were recorded" />}>
+        {(rows) => <DataTable rows={rows} columns={COLUMNS} noun="wait" pageSize={10} />}
+      </Loaded>
+    </Card>
   );
 }

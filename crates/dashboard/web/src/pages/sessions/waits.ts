@@ -1,69 +1,101 @@
-// The graph of who waits for whom.
+// Describes locks in words, and builds the graph of who waits for whom.
 
-import type { Rows } from "../../api/rows";
-import { duration, qualified } from "../../lib/format";
+import type { LockWait, Rows } from "../../api/rows";
+import { digestText, duration, qualified } from "../../lib/format";
+
+export type CurrentWait = Rows["lockWaits"];
 
 export interface Party {
   title: string;
-  session?: Rows["sessions"];
-  sql?: string | null;
-  waiting: boolean;
+  session: string | null;
+  user: string | null;
+  host: string | null;
+  /** Its running statement or, if it is idle, its last one. */
+  sql: string | null;
+  idle: number | null;
+  /** Its waits, one for each blocker. */
+  waitsFor: CurrentWait[];
+  /** The waits that it causes. */
+  blocks: CurrentWait[];
 }
 
 export interface Waits {
-  parties: Map<string, Party>;
-  edges: { holder: string; waiter: string; label: string }[];
+  parties: Party[];
+  edges: { holder: Party; waiter: Party; wait: CurrentWait }[];
 }
 
-interface KeyInfo {
-  db_name?: string;
-  table_name?: string;
-  index_name?: string;
-  handle_value?: string;
-  index_values?: string[];
+export const isKeyLock = (wait: LockWait) => wait.type === "ROW" || wait.type === "RANGE";
+
+export const isSchemaChange = (wait: LockWait) => wait.type === "METADATA" && wait.waiterMode === "X";
+
+export const LOCK_NAMES: Record<LockWait["type"], string> = {
+  ROW: "Row lock",
+  RANGE: "Range lock",
+  METADATA: "Metadata lock",
+  TABLE: "Table lock",
+  GLOBAL: "Global read lock",
+};
+
+/** Returns the table, the index and the key values, as far as the account may see them. */
+export function describeKey(wait: LockWait): string {
+  const table = qualified(wait.db, wait.table);
+  if (!table) return wait.type === "GLOBAL" ? "all tables" : "an internal, dropped or hidden table";
+  const isRow = !wait.index || wait.index === "PRIMARY" || wait.index === "GEN_CLUST_INDEX";
+  const place = isRow ? table : `${table}, index ${wait.index}`;
+  if (!isKeyLock(wait)) return place;
+  if (wait.keyColumns === null) return `${place} (key hidden)`;
+  return wait.keyValues === null ? place : `${place} (${wait.keyColumns} = ${wait.keyValues})`;
 }
 
-export function describeKey(json: string | null): string {
-  const key = JSON.parse(json ?? "{}") as KeyInfo;
-  const value = key.index_values?.join(", ") ?? key.handle_value;
-  return (
-    (qualified(key.db_name, key.table_name, key.index_name) || "Internal key") +
-    (value === undefined ? "" : ` (${value})`)
-  );
+export function describeLock(wait: LockWait): string {
+  const name = LOCK_NAMES[wait.type];
+  const isShared = isKeyLock(wait) && wait.holderMode === "S";
+  return `${isShared ? `Shared ${name.toLowerCase()}` : name} on ${describeKey(wait)}`;
 }
 
-export function collectWaits(
-  rowWaits: Rows["lockWaits"][],
-  ddlWaits: Rows["ddlWaits"][],
-  sessions: Rows["sessions"][],
-): Waits {
-  const byId = new Map(sessions.map((session) => [session.id, session]));
-  const waits: Waits = { parties: new Map(), edges: [] };
+/** Names a session, such as "session 7 (ann)". */
+export function describeSession(id: string | null, user: string | null): string {
+  if (!id) return "an unknown session";
+  return user ? `session ${id} (${user})` : `session ${id}`;
+}
 
-  function party(title: string, session?: Rows["sessions"]) {
-    const found = waits.parties.get(title) ?? { title, session, waiting: false };
-    waits.parties.set(title, found);
+export const capitalized = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
+
+export const edgeLabel = (wait: CurrentWait) =>
+  `${describeKey(wait)}\n${LOCK_NAMES[wait.type]}${wait.seconds === null ? "" : `, ${duration(wait.seconds)}`}`;
+
+export function collectWaits(rows: CurrentWait[]): Waits {
+  const parties = new Map<string, Party>();
+
+  function party(wait: CurrentWait, side: "waiter" | "holder"): Party {
+    const session = wait[side];
+    // Internal and prepared transactions, and a schema change whose client has left, have no session.
+    const isJob = wait.type === "METADATA" && wait[`${side}Mode`] === "X";
+    const title = session ? `Session ${session}` : isJob ? `DDL job ${wait.job}` : `Unknown ${side}`;
+    const found = parties.get(title) ?? {
+      title,
+      session,
+      user: wait[`${side}User`],
+      host: wait[`${side}Host`],
+      sql: (side === "waiter" ? wait.waiterCurrent : wait.holderLast) ?? (digestText(wait[`${side}Text`]) || null),
+      idle: side === "holder" ? wait.holderIdle : null,
+      waitsFor: [],
+      blocks: [],
+    };
+    parties.set(title, found);
+    (side === "waiter" ? found.waitsFor : found.blocks).push(wait);
     return found;
   }
 
-  function connect(holder: Party, waiter: Party, label: string) {
-    waiter.waiting = true;
-    waits.edges.push({ holder: holder.title, waiter: waiter.title, label });
-  }
+  const longestFirst = [...rows].sort((a, b) => (b.seconds ?? 0) - (a.seconds ?? 0));
+  const edges = longestFirst.map((wait) => ({ holder: party(wait, "holder"), waiter: party(wait, "waiter"), wait }));
+  return { parties: [...parties.values()], edges };
+}
 
-  // Internal transactions, and those of a node that is down, have no session.
-  const session = (id: string | null, role: string) =>
-    id ? party(`Session ${id}`, byId.get(id)) : party(`Unknown ${role}`);
-  for (const wait of rowWaits) {
-    const [holder, waiter] = [session(wait.holder, "holder"), session(wait.waiter, "waiter")];
-    holder.sql ??= wait.holderText;
-    waiter.sql = waiter.session?.text;
-    connect(holder, waiter, `${describeKey(wait.keyInfo)}\n${duration(wait.seconds)}`);
-  }
-  for (const wait of ddlWaits) {
-    const job = party(`DDL job ${wait.job}`);
-    job.sql = wait.text;
-    connect(session(wait.holder, "holder"), job, `${qualified(wait.db, wait.table)}\nMetadata lock`);
-  }
-  return waits;
+/** Returns those that block others without waiting themselves. */
+export function rootBlockers(parties: Party[]): Party[] {
+  const blockers = parties.filter((party) => party.blocks.length > 0);
+  const roots = blockers.filter((party) => party.waitsFor.length === 0);
+  // A cycle through locks of different kinds is not detected as a deadlock, and has no root.
+  return roots.length > 0 ? roots : blockers;
 }

@@ -9,6 +9,7 @@ import { bytes, count, dateTime, duration } from "../../lib/format";
 import { link } from "../../lib/location";
 import { parsePlan } from "../../lib/plan";
 import { StatementAdvice } from "../advice/IndexAdvice";
+import { StatementWaits } from "../sessions/StatementWaits";
 import { PhaseBar } from "./PhaseBar";
 
 export function SlowQueryDetail({ id, session }: { id: string; session: string }) {
@@ -55,6 +56,7 @@ export function SlowQueryDetail({ id, session }: { id: string; session: string }
               }}
             />
             <PhaseBar phases={entry} />
+            <StatementWaits session={session} execution={entry} />
             <Card title="Plan">
               <PlanTree operators={parsePlan(entry.plan)} />
             </Card>

@@ -61,8 +61,6 @@ impl Shop {
 struct Readme;
 
 async fn load(connection: &mut Conn, orders: u32) -> Result<(), mysql_async::Error> {
-    // The slow log does not depend on tidewater_recording.
-    connection.query_drop(format!("SET min_examined_row_limit = {}", u32::MAX)).await?;
     for statement in data::statements(orders) {
         connection.query_drop(statement).await?;
     }

@@ -12,6 +12,8 @@ mod auto_increment;
 mod blockers;
 #[path = "session/cached_tables.rs"]
 mod cached_tables;
+#[path = "session/causes.rs"]
+mod causes;
 #[path = "session/columnar.rs"]
 mod columnar;
 #[path = "session/concurrency.rs"]

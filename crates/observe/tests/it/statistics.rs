@@ -156,3 +156,30 @@ fn only_counters_work_while_recording_is_off() {
         (vec![Some(2)], 2, [3, 3])
     );
 }
+
+#[test]
+fn failures_are_counted_exactly_until_the_oldest_must_leave() {
+    let node = Node::new();
+    let error = tidewater_types::SqlError::new(tidewater_types::ErrorCode::UnknownError, "é".repeat(5000));
+    for number in 0..1200 {
+        for sql in [format!("savepoint s{number}"), format!("do {number}")] {
+            let mut record = node.record(&sql, 10 * MILLISECOND);
+            record.error = Some(&error);
+            node.report(&record);
+        }
+    }
+    let failures = tidewater_observe::internal::failures(&node.recorders);
+    assert!(failures.len() <= 1000 && failures.iter().all(|failure| failure.message.len() == 512));
+    assert_eq!(failures.iter().map(|failure| failure.count).max(), Some(1200));
+    node.set("tidb_enable_stmt_summary", "OFF");
+    assert!(tidewater_observe::internal::failures(&node.recorders).is_empty());
+}
+
+#[test]
+fn a_slow_execution_becomes_the_sample() {
+    let node = Node::new();
+    for (offset, nanos) in [(0, MILLISECOND), (9000, SECOND), (10, MILLISECOND)] {
+        node.run(&format!("select a from t limit {offset}, 10"), nanos);
+    }
+    assert_eq!(node.recorders.current_window().statements[0].sample.text, "select a from t limit 9000, 10");
+}

@@ -133,6 +133,9 @@ impl Open {
         options.store.column_cache_bytes = cache_size / 8 * 5;
         let database = runtime::wait(Box::pin(open(options, extensions)))
             .map_err(|error| Failure::Open(format!("Cannot open the database in {place}: {error}")))?;
+        if has_directory {
+            runtime::skip_exit_handlers_after_fork();
+        }
         Ok(Self {
             database,
             has_directory,

@@ -52,6 +52,30 @@ pub(crate) fn check_process() -> Result<(), Failure> {
     }
 }
 
+/// Makes a forked process skip the exit handlers that exist now. RocksDB's wait for threads that it does not have.
+pub(crate) fn skip_exit_handlers_after_fork() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    {
+        use std::ffi::{c_int, c_void};
+
+        unsafe extern "C" {
+            fn on_exit(handler: extern "C" fn(c_int, *mut c_void), argument: *mut c_void) -> c_int;
+            fn fflush(stream: *mut c_void) -> c_int;
+            safe fn _exit(status: c_int) -> !;
+        }
+        extern "C" fn leave(status: c_int, _: *mut c_void) {
+            if check_process().is_err() {
+                // SAFETY: a null pointer stands for all streams.
+                unsafe { fflush(std::ptr::null_mut()) };
+                _exit(status);
+            }
+        }
+        static REGISTER: std::sync::Once = std::sync::Once::new();
+        // SAFETY: the handler stays valid, because Python never unloads a module.
+        REGISTER.call_once(|| _ = unsafe { on_exit(leave, std::ptr::null_mut()) });
+    }
+}
+
 fn runtime() -> Result<&'static Runtime, Failure> {
     if OWNER.load(Ordering::Relaxed) == 0 {
         OWNER.store(std::process::id(), Ordering::Relaxed);

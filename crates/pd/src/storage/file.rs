@@ -55,7 +55,7 @@ pub struct FileStorage {
     state: Mutex<State>,
     watermark: Watermark<1>,
     /// Held for the life of the storage, so that no second process writes to the same log.
-    _lock: (DirectoryLock, File),
+    _lock: (LockFile, DirectoryLock),
 }
 
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl FileStorage {
         let directory_lock = DirectoryLock::acquire(directory).map_err(lock_failed(directory))?;
         let stored = read_log(directory)?;
         let cipher = LogCipher::of(directory).map_err(failed("open", directory))?;
-        let lock = (directory_lock, lock(directory)?);
+        let lock = (lock(directory)?, directory_lock);
         let path = directory.join(FILE_NAME);
         let rewrite = directory.join(REWRITE_NAME);
         if rewrite.exists() {
@@ -256,7 +256,17 @@ fn lock_failed(directory: &Path) -> impl Fn(io::Error) -> StorageError + '_ {
     }
 }
 
-fn lock(directory: &Path) -> Result<File, StorageError> {
+#[derive(Debug)]
+struct LockFile(File);
+
+impl Drop for LockFile {
+    fn drop(&mut self) {
+        // Closing is not enough while a forked process shares the descriptor.
+        let _ = self.0.unlock();
+    }
+}
+
+fn lock(directory: &Path) -> Result<LockFile, StorageError> {
     let path = directory.join(LOCK_NAME);
     let file = OpenOptions::new()
         .create(true)
@@ -265,7 +275,7 @@ fn lock(directory: &Path) -> Result<File, StorageError> {
         .open(&path)
         .map_err(failed("open", &path))?;
     file.try_lock().map_err(|error| lock_failed(directory)(error.into()))?;
-    Ok(file)
+    Ok(LockFile(file))
 }
 
 /// Why there is no fresh log.

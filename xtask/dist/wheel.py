@@ -17,7 +17,7 @@ PACKAGE = "apps/tidewater-python"
 SIZE_MAX = 40 << 20
 
 # What the tests of the package import.
-PIP = ["dbapi-compliance", "django", "pandas", "polars", "pyarrow", "pymysql", "pytest", "sqlalchemy"]
+PIP = ["dbapi-compliance", "django", "mypy", "pandas", "polars", "pyarrow", "pymysql", "pytest", "sqlalchemy"]
 PIP_FULL = ["auditwheel", "cryptography", "maturin>=1.17,<2"]
 
 FIRST_QUERY = """

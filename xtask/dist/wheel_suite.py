@@ -73,7 +73,9 @@ def _run_suite(inputs: Inputs, python: Path, directory: Path, name: str, *option
     command = [str(python), "-m", "pytest", "test/dialect/test_suite.py", "--maxfail=0"]
     command += ["-p", "client_suites.pytest_plugin", *options]
     with log.open("wb") as output:
-        done = subprocess.run(command, cwd=source, env=environment, stdout=output, stderr=output, timeout=TIMEOUT_SECONDS)
+        done = subprocess.run(
+            command, cwd=source, env=environment, stdout=output, stderr=output, timeout=TIMEOUT_SECONDS
+        )
     # Status 1 means that tests failed.
     require(done.returncode in (0, 1) and results.exists(), f"the suite did not finish; see {log}")
     return json.loads(results.read_text())

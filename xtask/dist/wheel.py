@@ -134,4 +134,6 @@ def _check_contents(wheel: Path, work: Path) -> None:
 def _run_tests(inputs: Inputs, python: Path, environment: dict[str, str]) -> None:
     tests = inputs.root / PACKAGE / "tests"
     options = ["--quiet", "-p", "no:cacheprovider", f"--basetemp={inputs.work / 'tmp'}"]
+    if inputs.short:
+        options += ["-m", "not slow"]
     print(run(python, "-B", "-m", "pytest", *options, tests, cwd=inputs.work, env=environment).splitlines()[-1])

@@ -11,7 +11,10 @@ use anyhow::{Context, ensure};
 use clap::Args;
 
 use crate::totals::Totals;
-use crate::{command, dashboard, memory, monitoring, python, replication, rocksdb, system, tidy, warnings};
+use crate::{
+    command, crates, dashboard, dist, memory, monitoring, python, replication, rocksdb, system, tidy,
+    warnings,
+};
 
 /// What `cargo xtask dist` adds to the program.
 const FEATURES: &str = "--features=tidewater/manuals";
@@ -124,7 +127,9 @@ fn test(build: &Build<'_>, steps: &Steps) -> anyhow::Result<Totals> {
             steps.time("browser tests", || dashboard::test(&program))?;
             steps.time("monitoring", || monitoring::check(&program))?;
             steps.time("replication", || replication::check(&program))?;
-            steps.time("large transactions", || memory::check(&program))
+            steps.time("large transactions", || memory::check(&program))?;
+            steps.time("packages of crates", crates::check)?;
+            steps.time("artifacts", || dist::check(&program))
         };
         concurrently(rust, clients).map(|(totals, ())| totals)
     };

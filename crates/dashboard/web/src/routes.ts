@@ -13,6 +13,7 @@ import {
   Scale,
   Server,
   SquareTerminal,
+  Table2,
   Timer,
   type LucideIcon,
 } from "lucide-react";
@@ -30,6 +31,7 @@ import { Sessions } from "./pages/sessions/Sessions";
 import { SqlPage } from "./pages/sql/SqlPage";
 import { SlowQueries } from "./pages/statements/SlowQueries";
 import { Statements } from "./pages/statements/Statements";
+import { Tables } from "./pages/tables/Tables";
 import { TopSql } from "./pages/TopSql";
 import { Transactions } from "./pages/transactions/Transactions";
 
@@ -52,6 +54,7 @@ export const ROUTES: Route[] = [
   { path: "mpp", title: "MPP tasks", icon: Network, view: MppTasks },
   { path: "resource-groups", title: "Resource groups", icon: Scale, view: ResourceGroups },
   { path: "heat-map", title: "Key heat map", icon: Grid3x3, view: HeatMap },
+  { path: "tables", title: "Tables", icon: Table2, view: Tables },
   { path: "advice", title: "Advice", icon: Lightbulb, view: Advice },
   { path: "sessions", title: "Sessions and locks", icon: LockKeyhole, view: Sessions, section: "Operations" },
   { path: "transactions", title: "Transactions", icon: GitCommitHorizontal, view: Transactions },

@@ -13,7 +13,7 @@ test("an account without privileges sees only its own work", async ({ page, serv
     await open(page, name);
     await expect(page.getByText("This page requires the PROCESS privilege")).toBeVisible();
   }
-  for (const name of ["Statements", "Slow queries", "Sessions and locks", "Transactions", "Advice", "SQL"]) {
+  for (const name of ["Statements", "Slow queries", "Sessions and locks", "Transactions", "Tables", "Advice", "SQL"]) {
     await open(page, name);
     await expect(page.getByRole("main")).not.toContainText(/shop|stock|root|could not be loaded/);
   }

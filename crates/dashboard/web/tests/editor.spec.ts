@@ -18,6 +18,20 @@ test("the editor completes, sorts, charts and explains", async ({ page, server }
   await expect(page.getByRole("treeitem").last()).toHaveText(/TableFullScan.*200$/);
 });
 
+test("an error names its statement, and the text survives a reload but not a logout", async ({ page, server }) => {
+  await logIn(page, `${server.url}/dashboard/#/sql?use=test`);
+  await runSql(page, "SELECT ';é';\n-- A comment.\nSELECT absent;\nSELECT 3");
+  await expect(page.getByRole("alert")).toContainText(/Error 1054 in statement 2, line 3.*SELECT absent$/);
+  await page.reload();
+  await expect(page.getByLabel("SQL editor")).toContainText("SELECT absent");
+  await runSql(page, "SELECT DATABASE()");
+  await expect(card(page, "Result").getByRole("cell")).toHaveText("test");
+  await page.getByRole("button", { name: "Log out" }).click();
+  expect(await page.evaluate(() => sessionStorage.length)).toBe(0);
+  await logIn(page, `${server.url}/dashboard/#/sql`);
+  await expect(page.getByLabel("SQL editor")).toHaveText("SELECT …");
+});
+
 test("a statement keeps running on other pages until it is cancelled", async ({ page, server }) => {
   await logIn(page, `${server.url}/dashboard/#/sql`);
   await runSql(page, "BEGIN; SELECT SLEEP(600); COMMIT");

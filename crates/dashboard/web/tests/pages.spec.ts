@@ -9,6 +9,7 @@ const CONTENT = {
   "Slow queries": /longer than \d/,
   "Top SQL": /update `?stock/i,
   "Key heat map": /shop\.stock/,
+  Tables: /shop\.orders\s+40,000/,
   Advice: /Proposed indexes/,
   "Sessions and locks": /Kill session/,
   Transactions: /Open transactions/,

@@ -2,6 +2,7 @@
 
 import { QueryClient } from "@tanstack/react-query";
 import { useSyncExternalStore } from "react";
+import { discardDraft } from "./draft";
 
 const TOKEN_KEY = "tidewater-token";
 /** MySQL's errors for missing database, table, column and global privileges. */
@@ -73,6 +74,7 @@ function subscribe(notify: () => void) {
     if (event.key !== TOKEN_KEY && event.key !== null) return;
     // The next account must not see this one's data.
     cache.clear();
+    discardDraft();
     notify();
   };
   addEventListener("storage", listener);

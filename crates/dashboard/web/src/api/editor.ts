@@ -5,7 +5,7 @@ import type { Output } from "./rows";
 
 export interface ScriptResponse {
   results: Output[];
-  error: { code: number; message: string } | null;
+  error: { code: number; message: string; statement: { number: number; line: number; text: string } | null } | null;
   warnings: string[];
   seconds: number;
   database: string | null;
@@ -25,7 +25,8 @@ export class EditorSession {
     const id = (this.id ??= await post<string>("editors"));
     if (database && database !== this.database) {
       const response = await this.send(id, `USE ${quoteName(database)}`);
-      if (response.error) return response;
+      // That statement is not part of the script.
+      if (response.error) return { ...response, error: { ...response.error, statement: null } };
     }
     this.cancellation.signal.throwIfAborted();
     return this.send(id, sql);

@@ -103,6 +103,24 @@ export interface Rows {
     Numbers<"est_index_size" | "est_improvement" | "est_seconds_saved">;
   maintenanceAdvice: Text<"kind" | "database" | "table" | "reason" | "est_gain" | "statement"> &
     NullableText<"index_name">;
+  causes: Text<"cause" | "database" | "table" | "expression" | "reason" | "advice" | "digest" | "digest_text"> &
+    NullableText<"column_name" | "rewritten_statement" | "create_index_statement" | "difference"> &
+    NullableText<"schema_name" | "last_seen"> &
+    Numbers<"est_rows_before" | "est_rows_after"> &
+    NullableNumbers<"seconds">;
+  statementCauses: Rows["causes"];
+  statementErrors: Text<"text" | "sample" | "users"> &
+    NullableText<"digest" | "db" | "message"> &
+    Numbers<"code" | "failures" | "firstSeen" | "lastSeen">;
+  databaseSizes: Text<"name"> & Numbers<"tableCount" | "unanalyzed"> & NullableNumbers<"rowCount" | "bytes">;
+  tableSizes: Text<"db" | "name"> &
+    Numbers<"indexCount" | "modified"> &
+    NullableNumbers<"rowCount" | "dataBytes" | "indexBytes" | "analyzed">;
+  tableSize: NullableText<"name"> & Numbers<"modified"> & NullableNumbers<"rowCount" | "bytes" | "analyzed">;
+  tableIndexes: Text<"name" | "parts"> & Numbers<"isUnique" | "isVisible">;
+  tableDefinition: Text<"Create Table">;
+  indexUsage: Text<"name"> & Numbers<"statements" | "rowsRead"> & NullableNumbers<"lastRead" | "since">;
+  unreadIndexes: Text<"db" | "name"> & Numbers<"indexCount"> & NullableNumbers<"since">;
 }
 
 interface ParameterLists {
@@ -122,6 +140,14 @@ interface ParameterLists {
   regions: [search: string];
   tables: [database: string];
   columns: [database: string, table: string];
+  statementCauses: [sql: string, database: string];
+  statementErrors: [digest: string, seconds: number];
+  tableSizes: [database: string, search: string];
+  tableSize: [database: string, table: string];
+  tableIndexes: [database: string, table: string];
+  tableDefinition: [database: string, table: string];
+  indexUsage: [database: string, table: string];
+  unreadIndexes: [database: string];
 }
 
 export type ParametersOf<Name> = Name extends keyof ParameterLists ? ParameterLists[Name] : [];

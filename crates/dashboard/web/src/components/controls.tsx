@@ -1,6 +1,8 @@
-import { ActionIcon, SegmentedControl, TextInput } from "@mantine/core";
+import { ActionIcon, Button, SegmentedControl, TextInput } from "@mantine/core";
 import { useDebouncedValue } from "@mantine/hooks";
-import { Pause, Play, Search, type LucideIcon } from "lucide-react";
+import { useIsFetching } from "@tanstack/react-query";
+import { Pause, Play, RefreshCw, Search, type LucideIcon } from "lucide-react";
+import { cache } from "../api/client";
 import { useParameter, useRangeChoice } from "../lib/location";
 
 export function IconButton({ icon: Icon, label, onClick }: { icon: LucideIcon; label: string; onClick: () => void }) {
@@ -19,6 +21,22 @@ export function PauseButton() {
       label={paused ? "Resume updates" : "Pause updates"}
       onClick={() => setPaused(paused ? "" : "1")}
     />
+  );
+}
+
+/** For pages whose queries are too expensive to repeat on their own. */
+export function RefreshButton() {
+  // Every page polls the server's clock.
+  const loading = useIsFetching({ predicate: ({ queryKey }) => queryKey[0] !== "server" }) > 0;
+  return (
+    <Button
+      variant="default"
+      leftSection={<RefreshCw size={14} />}
+      loading={loading}
+      onClick={() => void cache.invalidateQueries()}
+    >
+      Refresh
+    </Button>
   );
 }
 

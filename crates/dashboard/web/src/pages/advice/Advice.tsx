@@ -1,23 +1,26 @@
-import { Button, Stack, Text } from "@mantine/core";
-import { CircleCheck, RefreshCw } from "lucide-react";
-import { cache } from "../../api/client";
+import { Stack, Text } from "@mantine/core";
+import { CircleCheck } from "lucide-react";
 import { useRows } from "../../api/queries";
 import type { Rows } from "../../api/rows";
 import { ActionButton } from "../../components/Confirm";
+import { RefreshButton } from "../../components/controls";
 import { DataTable, type Column } from "../../components/DataTable";
 import { Card, Page } from "../../components/layout";
 import { SqlLine } from "../../components/Sql";
 import { StateBadge } from "../../components/StateBadge";
 import { Empty, Loaded, RecordingNotes } from "../../components/states";
 import { qualified } from "../../lib/format";
+import { CauseOf } from "./Causes";
 import { IndexProposal } from "./IndexAdvice";
 
-const REMOVE_INDEX = {
+const CAUSES_SHOWN_MAX = 50;
+
+export const REMOVE_INDEX = {
   title: "Remove index",
   consequence: "Statements that run rarely, such as monthly reports, may still need this index.",
   destructive: true,
 };
-const ANALYZE = {
+export const ANALYZE = {
   title: "Analyze table",
   consequence: "This reads the table and may change the plans of its statements.",
 };
@@ -60,21 +63,12 @@ const MAINTENANCE_COLUMNS: Column<Rows["maintenanceAdvice"]>[] = [
 export function Advice() {
   const indexes = useRows("indexAdvice", []);
   const maintenance = useRows("maintenanceAdvice", []);
-  const refresh = (
-    <Button
-      variant="default"
-      leftSection={<RefreshCw size={14} />}
-      loading={indexes.isFetching}
-      onClick={() => void cache.invalidateQueries()}
-    >
-      Refresh
-    </Button>
-  );
+  const causes = useRows("causes", []);
   return (
     <Page
       title="Advice"
       description="Changes that would help the recorded workload. Nothing runs until you confirm it."
-      actions={refresh}
+      actions={<RefreshButton />}
     >
       <RecordingNotes />
       <Card
@@ -92,6 +86,21 @@ export function Advice() {
           {(rows) =>
             rows.map((proposal) => <IndexProposal key={proposal.create_index_statement} proposal={proposal} />)
           }
+        </Loaded>
+      </Card>
+      <Card
+        title="Statements that defeat an index"
+        description={`Up to ${CAUSES_SHOWN_MAX}, by total time. One that was rewritten stays until its summary expires.`}
+      >
+        <Loaded
+          query={causes}
+          empty={
+            <Empty icon={CircleCheck} title="No statement to rewrite">
+              No conversion, function, leading wildcard or deep offset was found to slow a recorded statement.
+            </Empty>
+          }
+        >
+          {(rows) => rows.slice(0, CAUSES_SHOWN_MAX).map((cause, position) => <CauseOf key={position} cause={cause} />)}
         </Loaded>
       </Card>
       <Card title="Unused indexes and stale statistics">

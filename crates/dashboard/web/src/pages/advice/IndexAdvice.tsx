@@ -13,13 +13,14 @@ type Proposal = Rows["indexAdvice"];
 const impacted = (proposal: Proposal) =>
   JSON.parse(proposal.top_impacted_query) as { Query: string; Improvement: number; Digest: string }[];
 
+export const createIndex = (run: string) => ({
+  title: "Create index",
+  consequence:
+    "The table stays available while the index is built. Keep this tab open; the Jobs page shows the progress.",
+  run,
+});
+
 export function IndexProposal({ proposal }: { proposal: Proposal }) {
-  const action = {
-    title: "Create index",
-    consequence:
-      "The table stays available while the index is built. Keep this tab open; the Jobs page shows the progress.",
-    run: proposal.create_index_statement,
-  };
   return (
     <Stack component="article" className="advice" gap="xs">
       <Group gap="xs">
@@ -29,7 +30,7 @@ export function IndexProposal({ proposal }: { proposal: Proposal }) {
         <Badge color="teal" mr="auto">
           {percent(proposal.est_improvement)} lower estimated cost
         </Badge>
-        <ActionButton label="Create index" action={action} />
+        <ActionButton label="Create index" action={createIndex(proposal.create_index_statement)} />
       </Group>
       <Text size="sm" c="dimmed">
         {proposal.reason.replace(/\.?$/, ".")} The index would take about {bytes(proposal.est_index_size)} and would

@@ -29,7 +29,7 @@ export function StoreTable({ stores, status }: { stores: Store[]; status: Cluste
     },
     numberColumn("Regions", (store) => store.regions, count),
     {
-      title: "Disk used",
+      title: "File system used",
       numeric: true,
       value: diskShare,
       render: (store) => <ShareBar share={diskShare(store)} label={percent(diskShare(store))} color="teal.5" />,

@@ -129,7 +129,9 @@ const Charts = memo(function Charts({ samples, node }: { samples: Rows["load"][]
       </Card>
       {chart(
         "Disk",
-        `Used ${limit(`with ${bytes(latest("diskFree"))} free`)}`,
+        nodeCount > 1
+          ? `All files on the file systems of ${nodeCount} data directories`
+          : `All files on the data's file system; ${bytes(latest("diskFree"))} free`,
         bytes,
         total("Used", "diskUsed", seriesColor(0)),
       )}

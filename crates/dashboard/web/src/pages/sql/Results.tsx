@@ -1,4 +1,4 @@
-import { Alert, NativeSelect, SegmentedControl, Text } from "@mantine/core";
+import { Alert, Box, NativeSelect, SegmentedControl, Text } from "@mantine/core";
 import { useInputState } from "@mantine/hooks";
 import { CircleCheck } from "lucide-react";
 import { useState } from "react";
@@ -7,6 +7,7 @@ import type { Output } from "../../api/rows";
 import { DataTable, type Column } from "../../components/DataTable";
 import { Card } from "../../components/layout";
 import { PlanTree } from "../../components/PlanTree";
+import { SqlBlock } from "../../components/Sql";
 import { Empty, Warnings } from "../../components/states";
 import { duration, plural } from "../../lib/format";
 import { planOperators } from "../../lib/plan";
@@ -14,7 +15,13 @@ import { ResultChart } from "./ResultChart";
 
 const CELL_LENGTH_MAX = 10_000;
 
-export function Results({ response: { results, error, warnings, seconds } }: { response: ScriptResponse }) {
+interface Props {
+  response: ScriptResponse;
+  /** The editor's line on which the script began. */
+  firstLine: number;
+}
+
+export function Results({ response: { results, error, warnings, seconds }, firstLine }: Props) {
   const [position, setPosition] = useInputState(String(results.length - 1));
   const [wantedView, setView] = useState("");
   const output = results[Number(position)];
@@ -25,6 +32,8 @@ export function Results({ response: { results, error, warnings, seconds } }: { r
     value: String(index),
     label: `Result ${index + 1} of ${results.length}`,
   }));
+  const failed = error?.statement;
+  const place = failed ? ` in statement ${failed.number}, line ${firstLine + failed.line - 1}` : "";
   const actions = (
     <>
       {results.length > 1 && (
@@ -36,8 +45,13 @@ export function Results({ response: { results, error, warnings, seconds } }: { r
   return (
     <>
       {error && (
-        <Alert color="red" title={`Error ${error.code}`}>
+        <Alert color="red" title={`Error ${error.code}${place}`}>
           {error.message}
+          {failed && (
+            <Box mt="xs">
+              <SqlBlock sql={failed.text} />
+            </Box>
+          )}
         </Alert>
       )}
       <Warnings messages={warnings} />

@@ -3,7 +3,8 @@ import { useWindowEvent } from "@mantine/hooks";
 import { useMutation } from "@tanstack/react-query";
 import { Play, Square, SquareTerminal } from "lucide-react";
 import { useEffect, useState } from "react";
-import { cache } from "../../api/client";
+import { cache, useToken } from "../../api/client";
+import { readDraft, writeDraft } from "../../api/draft";
 import { EditorSession, isSessionLost } from "../../api/editor";
 import { useRows } from "../../api/queries";
 import { Page } from "../../components/layout";
@@ -17,18 +18,21 @@ const SYSTEM_DATABASE = /^(mysql|sys|(information|performance|metrics)_schema)$/
 
 export function SqlPage() {
   const databases = useRows("databases", []).data?.rows.map((row) => row.name) ?? [];
+  const token = useToken();
+  const [draft] = useState(() => readDraft(token));
   // Undefined until the list is loaded; null if the session has no default database.
-  const [chosen, setDatabase] = useState<string | null>();
+  const [chosen, setDatabase] = useState(draft.database);
   if (chosen === undefined && databases.length > 0)
     setDatabase(databases.find((name) => !SYSTEM_DATABASE.test(name)) ?? databases[0]);
   const database = chosen ?? null;
+  useEffect(() => writeDraft(token, { database: chosen }), [token, chosen]);
   const [session] = useState(() => new EditorSession());
   const [inTransaction, setInTransaction] = useState(false);
   useWindowEvent("pagehide", () => session.close());
 
   const cancel = useMutation({ mutationFn: () => session.cancel() });
   const script = useMutation({
-    mutationFn: (sql: string) => session.run(sql, database),
+    mutationFn: ({ sql }: { sql: string; firstLine: number }) => session.run(sql, database),
     onSuccess: (response) => {
       setDatabase(response.database);
       setInTransaction(response.inTransaction);
@@ -37,10 +41,15 @@ export function SqlPage() {
     },
     onError: (error) => setInTransaction((open) => open && !isSessionLost(error)),
   });
-  const editor = useEditor({ database, onRun: run });
+  const editor = useEditor({
+    database,
+    initialText: draft.text ?? "",
+    onChange: (text) => writeDraft(token, { text }),
+    onRun: run,
+  });
 
   function run() {
-    if (!script.isPending && editor.text().trim()) script.mutate(editor.text());
+    if (!script.isPending && editor.text().trim()) script.mutate({ sql: editor.text(), firstLine: editor.firstLine() });
   }
 
   // A link can fill the editor, but never runs anything.
@@ -85,7 +94,9 @@ export function SqlPage() {
             </Group>
           </div>
           {script.error && <Alert color="red">{script.error.message}</Alert>}
-          {script.data && <Results key={script.submittedAt} response={script.data} />}
+          {script.data && (
+            <Results key={script.submittedAt} response={script.data} firstLine={script.variables.firstLine} />
+          )}
           {script.isIdle && (
             <Empty icon={SquareTerminal} title="Run a statement to see its result">
               Put <code>EXPLAIN ANALYZE</code> before a query to see its plan as a tree.

@@ -26,7 +26,12 @@ const appearance = EditorView.theme({
 });
 
 /** Creates a CodeMirror editor in the element that is given `parent` as its ref. */
-export function useEditor(settings: { database: string | null; onRun: () => void }) {
+export function useEditor(settings: {
+  database: string | null;
+  initialText: string;
+  onChange: (text: string) => void;
+  onRun: () => void;
+}) {
   const parent = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView>(null);
   const latest = useRef(settings);
@@ -42,7 +47,12 @@ export function useEditor(settings: { database: string | null; onRun: () => void
     };
     const editor = new EditorView({
       parent: parent.current ?? undefined,
+      doc: latest.current.initialText,
+      selection: { anchor: latest.current.initialText.length },
       extensions: [
+        EditorView.updateListener.of((update) => {
+          if (update.docChanged) latest.current.onChange(update.state.doc.toString());
+        }),
         EditorView.cspNonce.of(styleNonce),
         EditorView.contentAttributes.of({ "aria-label": "SQL editor" }),
         EditorView.lineWrapping,
@@ -79,6 +89,11 @@ export function useEditor(settings: { database: string | null; onRun: () => void
           selection: { main },
         } = view.current.state;
         return main.empty ? doc.toString() : doc.sliceString(main.from, main.to);
+      },
+      /** Returns the line on which `text()` begins. */
+      firstLine(): number {
+        const state = view.current?.state;
+        return state && !state.selection.main.empty ? state.doc.lineAt(state.selection.main.from).number : 1;
       },
       /** Appends a statement and selects it, so that it runs without the text before it. */
       append(sql: string) {

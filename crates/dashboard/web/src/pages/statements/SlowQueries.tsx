@@ -25,21 +25,21 @@ function SlowQueryList() {
   const query = useLiveRows("slowQueries", [useRange(), search, order.value]);
   const longest = max(query.data?.rows ?? [], (row) => row.total);
   const columns: Column<Rows["slowQueries"]>[] = [
-    { title: "Finished", value: (row) => row.id, render: (row) => dateTime(row.time) },
     {
       title: "Query",
       wide: true,
       value: (row) => row.text,
       render: ({ text, id, session }) => <SqlLine sql={text} href={link("slow-queries", { id, session })} />,
     },
-    { title: "Database", value: (row) => row.db },
-    { title: "User", value: (row) => row.user },
     {
       title: "Duration",
       numeric: true,
       value: (row) => row.total,
       render: (row) => <ShareBar share={row.total / longest} label={duration(row.total)} color="orange.5" />,
     },
+    { title: "Finished", value: (row) => row.id, render: (row) => dateTime(row.time) },
+    { title: "Database", value: (row) => row.db },
+    { title: "User", value: (row) => row.user },
     numberColumn("Lock wait", (row) => row.lockWait, duration),
     numberColumn("Rows read", (row) => row.rowsRead, count),
     {

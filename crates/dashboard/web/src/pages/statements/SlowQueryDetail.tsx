@@ -8,9 +8,11 @@ import { Empty, Loaded } from "../../components/states";
 import { bytes, count, dateTime, duration } from "../../lib/format";
 import { link } from "../../lib/location";
 import { parsePlan } from "../../lib/plan";
+import { StatementCauses } from "../advice/Causes";
 import { StatementAdvice } from "../advice/IndexAdvice";
 import { StatementWaits } from "../sessions/StatementWaits";
 import { PhaseBar } from "./PhaseBar";
+import { StatementErrors } from "./StatementErrors";
 
 export function SlowQueryDetail({ id, session }: { id: string; session: string }) {
   const query = useRows("slowQuery", [id, session]);
@@ -55,6 +57,10 @@ export function SlowQueryDetail({ id, session }: { id: string; session: string }
                 "Spilled to disk": bytes(entry.spilled),
               }}
             />
+            {entry.error > 0 && entry.digest && (
+              <StatementErrors digest={entry.digest} db={entry.db} code={entry.error} />
+            )}
+            {entry.plan && <StatementCauses sql={entry.text} db={entry.db} rowsRead={entry.rowsRead} />}
             <PhaseBar phases={entry} />
             <StatementWaits session={session} execution={entry} />
             <Card title="Plan">

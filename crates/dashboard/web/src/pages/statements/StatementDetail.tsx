@@ -12,8 +12,10 @@ import { max, sum } from "../../lib/collections";
 import { bytes, count, dateTime, digestText, duration } from "../../lib/format";
 import { link, useParameter, useRange } from "../../lib/location";
 import { parsePlan } from "../../lib/plan";
+import { StatementCauses } from "../advice/Causes";
 import { StatementAdvice } from "../advice/IndexAdvice";
 import { PhaseBar } from "./PhaseBar";
+import { StatementErrors } from "./StatementErrors";
 
 type Plan = Rows["statementPlans"];
 
@@ -59,6 +61,7 @@ function accessPaths(plan: Plan): string {
 
 function Plans({ digest, plans }: { digest: string; plans: Plan[] }) {
   const [key, setKey] = useParameter("plan");
+  const [db] = useParameter("db");
   const shown = plans.find((plan) => planKey(plan) === key) ?? plans[0];
   if (!shown) return NOT_FOUND;
   const executions = sum(plans, (plan) => plan.executions);
@@ -101,6 +104,10 @@ function Plans({ digest, plans }: { digest: string; plans: Plan[] }) {
           Errors: count(sum(plans, (plan) => plan.errors)),
         }}
       />
+      <StatementErrors digest={digest} db={db} />
+      {shown.sample && shown.plan && (
+        <StatementCauses sql={shown.sample} db={shown.db} rowsRead={shown.rowsRead / shown.executions} />
+      )}
       <Card title="Plan history">
         <DataTable rows={plans} columns={columns} />
       </Card>

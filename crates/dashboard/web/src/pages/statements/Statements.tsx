@@ -3,6 +3,7 @@ import { Card, Page } from "../../components/layout";
 import { RecordingNotes } from "../../components/states";
 import { useParameter } from "../../lib/location";
 import { StatementDetail } from "./StatementDetail";
+import { FailingStatements } from "./StatementErrors";
 import { StatementTable } from "./StatementTable";
 
 export function Statements() {
@@ -16,6 +17,7 @@ export function Statements() {
       actions={<RangePicker />}
     >
       <RecordingNotes />
+      {!search && <FailingStatements />}
       <Card
         title="By total time"
         description="Up to 3,000 statements. Totals cover whole summary windows; rows are per execution."

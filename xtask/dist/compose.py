@@ -1,0 +1,40 @@
+"""The Compose file of a cluster of three nodes."""
+
+import json
+import secrets
+from dataclasses import asdict
+from pathlib import Path
+
+from . import image
+from .image_cluster import Node
+from .inputs import Inputs
+from .tools import require, run
+
+APT = ["iproute2", "procps", "umoci"]
+CONDA = ["docker-compose"]
+PIP = ["cryptography", "pymysql"]
+
+
+def file_path(inputs: Inputs) -> Path:
+    return inputs.output / f"tidewater-{inputs.version}-compose.yaml"
+
+
+def build(inputs: Inputs) -> list[Path]:
+    source = (inputs.root / "packaging/compose/compose.yaml").read_text()
+    file_path(inputs).write_text(source.replace("@VERSION@", inputs.version))
+    return [file_path(inputs)]
+
+
+def check(inputs: Inputs) -> None:
+    env = {name: secrets.token_hex(16) for name in ("MYSQL_ROOT_PASSWORD", "TIDEWATER_CLUSTER_SECRET")}
+    env["MYSQL_DATABASE"] = "shop"
+    rendered = run("docker-compose", "--file", file_path(inputs), "config", "--format=json", env=env)
+    nodes, volumes = [], set()
+    for name, service in json.loads(rendered)["services"].items():
+        require(service["image"] == f"tidewater:{inputs.version}", f"{name} has another image")
+        kind, *probe = service["healthcheck"]["test"]
+        require(kind == "CMD" and service["hostname"] == name, f"{name} has an unexpected health check or host name")
+        volumes |= {volume["source"] for volume in service["volumes"] if volume["target"] == "/var/lib/mysql"}
+        nodes.append(Node(name, service["command"], service["environment"], "0:0", [probe], []))
+    require(len(nodes) == len(volumes) == 3, "expected three nodes, each with its own volume")
+    image.simulate(inputs, "image_cluster", {"nodes": list(map(asdict, nodes)), "short": inputs.short})

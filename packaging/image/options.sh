@@ -50,7 +50,7 @@ set_option() {
         ;;
     lower-case-table-names) warnings+=("$name is ignored: table names keep their case, and are compared without it") ;;
     user | console | pid-file | log-error | tmpdir | basedir | lc-messages-dir | upgrade | ?(skip-)mysqlx* | \
-        skip-@(name-resolve|host-cache|external-locking|ssl) | ?(skip-)symbolic-links | mysql-native-password | \
+        skip-@(name-resolve|host-cache|external-locking) | ?(skip-)@(ssl|symbolic-links) | mysql-native-password | \
         ?(skip-)character-set-client-handshake)
         warnings+=("The option $name has no effect in Tidewater")
         ;;

@@ -87,8 +87,13 @@ def test(runtime: Runtime, argument: dict[str, Any]) -> None:
         container.terminate()
     for container in cluster.containers.values():
         container.wait_for_stop()
-    for index in (2, 1, 0):
-        cluster.start(index)
+    # An orchestrator withdraws the names of stopped containers.
+    runtime.names.clear()
+    last = cluster.start(2).wait_for("memory limit")
+    last.expect(not any(cluster.probe(2)), "a probe passed without a majority")
+    cluster.start(1)
+    cluster.write(1, 2)
+    cluster.start(0)
     cluster.write(0, 1, 2)
     cluster.wait_for_copies(0)
     print("  restart of all nodes at new addresses", flush=True)

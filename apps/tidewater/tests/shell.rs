@@ -142,3 +142,24 @@ fn a_terminal_has_completion_cancellation_and_a_history_without_passwords() {
     let entries = std::fs::read_to_string(history).unwrap();
     assert_eq!(entries.split_once('\n').unwrap().1, "\"SELECT * FROM harbors;\"\n\"DO SLEEP(600);\"\n");
 }
+
+#[test]
+fn formats_option_files_and_the_terminal_pass_the_checks_in_python() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = ServerProcess::start(folder.path());
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/shell.py");
+    let arguments = [script, env!("CARGO_BIN_EXE_tidewater"), &server.port.to_string()];
+    let output = Command::new("python3").args(arguments).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn every_function_of_the_reference_is_completed() {
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/functions.md");
+    let page = std::fs::read_to_string(page).unwrap();
+    let known = Vec::from_iter(tidewater_shell::internal::FUNCTIONS.split_whitespace());
+    let rows = page.lines().filter(|line| line.starts_with("| `"));
+    for name in rows.flat_map(|row| row.split('`').skip(1).step_by(2)) {
+        assert!(known.contains(&name), "add {name} to crates/shell/src/functions.txt");
+    }
+}

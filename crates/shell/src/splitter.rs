@@ -219,6 +219,7 @@ impl Splitter {
                 3
             }
             [b'\\', _, ..] => 2,
+            [b'/', b'*', b'!', b'\\', b'C', ..] => 5,
             _ => (0..text.len())
                 .find(|&index| text[index].is_ascii_whitespace() || text[index..].starts_with(&delimiter))
                 .unwrap_or(text.len()),
@@ -228,7 +229,10 @@ impl Splitter {
         let known =
             COMMANDS.iter().find(|(long, short, _)| word == long.as_bytes() || word == short.as_bytes());
         let known = known.map(|(.., command)| *command);
-        if known.is_none() && (self.has_code || !matches!(&word[..], b"use" | b"delimiter" | [b'\\', ..])) {
+        if known.is_none()
+            && (self.has_code
+                || !matches!(&word[..], b"use" | b"delimiter" | b"charset" | br"/*!\c" | [b'\\', ..]))
+        {
             return None;
         }
         let (argument, rest) = match known {
@@ -254,6 +258,12 @@ impl Splitter {
             (_, b"use") if argument.is_empty() => return None,
             (_, b"use") => statement(&[&text[..length], b" ", argument].concat()),
             (_, br"\u") => statement(&[b"USE ", argument].concat()),
+            // mysqlbinlog writes the command in an executable comment.
+            (_, b"charset" | br"\C" | br"/*!\c") => {
+                let name = argument.strip_suffix(b"*/").unwrap_or(argument).trim_ascii();
+                self.dialect.character_set = String::from_utf8_lossy(name).to_lowercase();
+                statement(&[b"SET NAMES ", name].concat())
+            }
             (_, br"\l") => statement(b"SHOW DATABASES"),
             (_, br"\dt") => statement(b"SHOW TABLES"),
             (_, b"delimiter" | br"\d") => {
@@ -330,6 +340,7 @@ mod tests {
             ("a\n\\! b; c\nstatus,\n\\N; d\\e", &["System(b; c)", "a\nstatus,\n\\N", "Edit(d)"]),
             ("a '\n\\! b'; /*\nsystem c */ d", &["a '\n\\! b'", "/*\nsystem c */ d"]),
             ("help select;\nhelp 'a;b';", &["Help(select)", "HELP 'a;b'"]),
+            ("DELIMITER /*!*/;\n/*!\\C gbk *//*!*/;\na/*!*/;", &["SET NAMES gbk", "a"]),
             ("\\z", &["Invalid(\"unknown command; type help for a list\")"]),
             ("a /* b;", &["Invalid(\"the input ends inside a comment\")"]),
         ];

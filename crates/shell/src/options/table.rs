@@ -85,7 +85,7 @@ pub(super) const SHELL: &[Definition] = &[
     row("default-character-set", ' ', Text("NAME"), "Character set of statements and results [default: utf8mb4]"),
     row("delimiter", ' ', Text("TEXT"), "The end of a statement [default: ;]"),
     row("comments", 'c', Flag, "Send comments to the server; the default"),
-    row("binary-mode", ' ', Flag, "Refuse shell commands in scripts, except DELIMITER and USE"),
+    row("binary-mode", ' ', Flag, "Refuse shell commands in scripts, except DELIMITER, CHARSET and USE"),
     row("system-command", ' ', Flag, "Let scripts use SYSTEM and TEE"),
     row("local-infile", ' ', Flag, "Send the file that LOAD DATA LOCAL names; the default"),
     row("safe-updates", 'U', Flag, "Refuse UPDATE and DELETE without a key or LIMIT"),

@@ -293,7 +293,8 @@ fn wildcard(subject: &Subject<'_>, pattern: &str) -> Option<Fix> {
         && let Some(index) = NewIndex::on_expression(subject.proposed(), format!("REVERSE({name})"))
     {
         let sql = format!("REVERSE({column}) LIKE {}", quoted(&pattern.chars().rev().collect::<String>()));
-        return Some(Fix { index: Some(index), sample_query, ..subject.fix(WILDCARD, reason, &sql)? });
+        let index = Some(index).filter(|index| !index.exists);
+        return Some(Fix { index, sample_query, ..subject.fix(WILDCARD, reason, &sql)? });
     }
     let difference = "The rows differ: only values that begin with the text are found. No index can find text at \
                       any position.";
@@ -313,7 +314,7 @@ fn indexed_expression(subject: &Subject<'_>, expr: &Expr, test: Test<'_>) -> Opt
         None => return None,
     };
     Some(Fix {
-        index: Some(NewIndex::on_expression(subject.proposed(), sql)?),
+        index: Some(NewIndex::on_expression(subject.proposed(), sql).filter(|index| !index.exists)?),
         sample_query: Some(subject.sample(&share)),
         ..subject.suspect(FUNCTION, subject.hidden_by(expr))
     })

@@ -13,16 +13,21 @@ pub(super) struct NewIndex {
     pub column: ProposedIndex,
     /// The text and type of an expression that is indexed instead of the column.
     expression: Option<(String, FieldType)>,
+    /// An index starts with that expression already.
+    pub exists: bool,
 }
 
 impl NewIndex {
     /// Returns `None` if an index already starts with the column, or if none can.
     pub fn on_column(column: ProposedIndex) -> Option<Self> {
-        (has_room(&column) && column.is_valid() && !column.is_duplicate())
-            .then_some(Self { column, expression: None })
+        (has_room(&column) && column.is_valid() && !column.is_duplicate()).then_some(Self {
+            column,
+            expression: None,
+            exists: false,
+        })
     }
 
-    /// Returns `None` if such an index exists, or if CREATE INDEX would refuse it or could fail on a stored value.
+    /// Returns `None` if CREATE INDEX would refuse the expression, or could fail on a stored value.
     pub fn on_expression(column: ProposedIndex, sql: String) -> Option<Self> {
         let mut table = TableInfo::clone(&column.table);
         let source = table.columns[column.offsets[0]].clone();
@@ -30,7 +35,8 @@ impl NewIndex {
         let mut generated = tidewater_planner::generated_columns(&Arc::new(table)).ok()?;
         let position = generated.iter().position(|own| own.column == offset)?;
         let value = generated.remove(position).value?;
-        let exists = generated.iter().any(|own| own.value.as_ref() == Some(&value));
+        let is_indexed = |offset| column.table.indices.iter().any(|index| index.columns[0].offset == offset);
+        let exists = generated.iter().any(|own| own.value.as_ref() == Some(&value) && is_indexed(own.column));
         let converts_text = value.contains(&|part| {
             part.as_call("cast")
                 .is_some_and(|cast| cast.args[0].field_type_ref().is_string() && !cast.field_type.is_string())
@@ -48,8 +54,11 @@ impl NewIndex {
         };
         // An index on a function of a TIMESTAMP serves only one time zone.
         let is_allowed = !source.is_auto_increment() && source.field_type.code != TypeCode::Timestamp;
-        (fits && is_allowed && !exists && !converts_text && has_room(&column))
-            .then_some(Self { column, expression: Some((sql, field_type)) })
+        (fits && is_allowed && !converts_text && has_room(&column)).then_some(Self {
+            column,
+            expression: Some((sql, field_type)),
+            exists,
+        })
     }
 
     /// Adds the index to a copy of its table, and returns the statement that does the same.

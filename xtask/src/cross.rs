@@ -37,8 +37,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         for tool in ["CC", "CXX", "AR"] {
             check.env(format!("{tool}_{suffix}"), command::wrapper("no-compiler"));
         }
-        // bindgen reads RocksDB's C header, which needs only the headers that come with Clang.
-        check.env(format!("BINDGEN_EXTRA_CLANG_ARGS_{suffix}"), "-ffreestanding");
+        // bindgen has system headers only for this machine. RocksDB's C interface is the same on all 64-bit platforms.
+        check.env(format!("BINDGEN_EXTRA_CLANG_ARGS_{suffix}"), format!("--target={}", command::host()?));
         if target.contains("-apple-") {
             check.env(format!("CXXFLAGS_{suffix}"), "-DHAVE_FULLFSYNC");
         }

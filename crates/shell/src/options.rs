@@ -97,18 +97,18 @@ impl<S: Scope> Args for Given<S> {
     fn augment_args(mut command: Command) -> Command {
         for definition in S::definitions() {
             let name = definition.name;
-            let arg = Arg::new(name).long(name).short(definition.short).overrides_with(name);
+            let arg = Arg::new(name).long(name).short(definition.short);
+            let accumulates = matches!(definition.kind, Kind::Count | Kind::Statements);
+            let arg = if accumulates { arg } else { arg.overrides_with(name) };
             let arg = arg.help(definition.help).hide(definition.help.is_empty());
             let value = |arg: Arg, placeholder: &'static str| {
                 arg.value_name(placeholder).value_parser(move |text: &str| definition.check(text))
             };
             command = command.arg(match definition.kind {
                 Kind::Flag => arg.action(ArgAction::SetTrue),
-                Kind::Count => arg.action(ArgAction::Count).overrides_with(None),
+                Kind::Count => arg.action(ArgAction::Count),
                 Kind::Optional(placeholder) => value(arg, placeholder).num_args(0..=1).require_equals(true),
-                Kind::Statements => {
-                    value(arg, "SQL").action(ArgAction::Append).overrides_with(None).allow_hyphen_values(true)
-                }
+                Kind::Statements => value(arg, "SQL").action(ArgAction::Append).allow_hyphen_values(true),
                 Kind::Text(placeholder) | Kind::Number(placeholder, _) | Kind::Choice(placeholder, _) => {
                     value(arg, placeholder)
                 }

@@ -182,7 +182,7 @@ impl Splitter {
     /// Updates the state for the next token and returns its length.
     fn advance(&mut self, text: &[u8]) -> usize {
         let (state, length) = match (self.state, text) {
-            (_, [first @ 0x81.., 0x30.., ..]) if self.dialect.is_lead_byte(*first) => {
+            (_, [first @ 0x81..=0xff, 0x30..=0xff, ..]) if self.dialect.is_lead_byte(*first) => {
                 self.has_code |= self.state == State::Code;
                 (self.state, 2)
             }

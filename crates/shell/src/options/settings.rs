@@ -201,10 +201,9 @@ impl Settings {
         };
         let own =
             files.iter().flat_map(|(file, ..)| &file.entries).filter(|entry| is_in(&entry.group, OWN_GROUP));
-        let own = own
+        let mut own = own
             .filter_map(|entry| Setting::parse(&entry.name, entry.value.as_deref(), Source::Default).ok()?);
-        let requested =
-            own.filter(|setting| setting.name == "mysql-defaults").next_back().map(|found| found.is_on);
+        let requested = own.rfind(|setting| setting.name == "mysql-defaults").map(|found| found.is_on);
         let acts_as_mysql = self.switch("mysql-defaults").or(requested) == Some(true) || !suffix.is_empty();
         let is_shell = S::definitions().any(|found| found.name == "execute");
         for (number, (file, is_named, path)) in files.iter().enumerate() {

@@ -18,7 +18,7 @@ use crate::session::Client;
 use crate::values;
 
 /// Rows that can be read once. Clones share their position.
-#[pyclass(frozen, skip_from_py_object, module = "tidewater_db._native")]
+#[pyclass(frozen, module = "tidewater_db._native")]
 #[derive(Clone)]
 pub(crate) struct Rows {
     fields: Arc<[ResultField]>,

@@ -5,6 +5,7 @@ __all__ = ["VERSION", "Batches", "Database", "Outcome", "Rows", "Session", "set_
 VERSION: str
 
 def set_memory_limit(size: int) -> None: ...
+
 @final
 class Database:
     def __new__(cls, path: str | None, cache_size: int) -> Self: ...

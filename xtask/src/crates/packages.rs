@@ -94,25 +94,27 @@ fn publication_order(metadata: &Value) -> anyhow::Result<Vec<(String, String)>> 
     Ok(order)
 }
 
-/// Replaces `directory` with the contents of an archive, except for the files that change with every commit. If nothing
-/// differs, the directory keeps its modification times, so that Cargo does not rebuild it.
+/// Gives `directory` the contents of an archive, except for the files that change with every commit. Unchanged files
+/// keep their modification times, so that Cargo does not rebuild them.
 pub fn unpack(archive: &Path, directory: &Path) -> anyhow::Result<()> {
     let staged = directory.with_extension("new");
     remove(&staged)?;
     fs::create_dir_all(&staged)?;
+    fs::create_dir_all(directory)?;
     command::output(
-        Command::new("tar").arg("-xzmf").arg(archive).arg("--strip-components=1").arg("-C").arg(&staged),
+        Command::new("tar").arg("-xzf").arg(archive).arg("--strip-components=1").arg("-C").arg(&staged),
     )?;
-    for generated in [".cargo_vcs_info.json", "Cargo.lock"].map(|name| staged.join(name)) {
-        if generated.exists() {
-            fs::remove_file(generated)?;
-        }
+    let (old, mut new) = (files(directory)?, files(&staged)?);
+    new.retain(|path, _| ![".cargo_vcs_info.json", "Cargo.lock"].map(Path::new).contains(&path.as_path()));
+    for path in old.keys().filter(|path| !new.contains_key(*path)) {
+        fs::remove_file(directory.join(path))?;
     }
-    if directory.exists() && files(directory)? == files(&staged)? {
-        return remove(&staged);
+    for (path, bytes) in new.iter().filter(|(path, bytes)| old.get(*path) != Some(bytes)) {
+        let file = directory.join(path);
+        fs::create_dir_all(file.parent().unwrap_or(directory))?;
+        fs::write(file, bytes)?;
     }
-    remove(directory)?;
-    Ok(fs::rename(staged, directory)?)
+    remove(&staged)
 }
 
 /// Removes a directory if it exists.

@@ -63,7 +63,8 @@ def build(artifacts: list[str], inputs: Inputs) -> None:
 
 def check(modules: list[str], inputs: Inputs) -> None:
     """Runs every check, even after one has failed."""
-    if set(modules) & set(ARTIFACTS):
+    # A short run packages no wheel, so the list may be empty.
+    if set(modules) & set(ARTIFACTS) and (inputs.output / SUMS).read_text():
         run("sha256sum", "--check", "--strict", SUMS, cwd=inputs.output)
     failed = []
     for module in modules:

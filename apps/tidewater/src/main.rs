@@ -77,7 +77,7 @@ enum Command {
     /// Run a store, as the program tidewater-store does.
     Store(tidewater_store_server::Options),
     /// Run a SQL node, as the program tidewater-sql does.
-    Sql(tidewater_sql_server::Options),
+    Sql(Box<tidewater_sql_server::Options>),
     /// Write manual pages and shell completions.
     #[cfg(feature = "manuals")]
     #[command(hide = true)]
@@ -118,7 +118,7 @@ fn run(arguments: Arguments) -> anyhow::Result<()> {
         Command::Ctl(options) => ctl::run(options),
         Command::Pd(options) => tidewater_pd_server::run(options),
         Command::Store(options) => tidewater_store_server::run(options),
-        Command::Sql(options) => tidewater_sql_server::run(options),
+        Command::Sql(options) => tidewater_sql_server::run(*options),
         #[cfg(feature = "manuals")]
         Command::Manuals { share } => manuals::write(&<Arguments as clap::CommandFactory>::command(), &share),
     }

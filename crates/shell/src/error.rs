@@ -2,6 +2,8 @@
 
 use std::io;
 
+use mysql_async::{DriverError, LocalInfileError};
+
 use crate::output::printable;
 
 /// An error of the shell.
@@ -54,6 +56,12 @@ impl From<mysql_async::Error> for ShellError {
             mysql_async::Error::Server(error) => {
                 Self::Server { code: error.code, state: error.state, message: error.message }
             }
+            mysql_async::Error::Driver(DriverError::LocalInfile(
+                LocalInfileError::PathIsNotInTheWhiteList(name),
+            )) => Self::Usage(format!(
+                "not sending {}: --local-infile is off, or the statement does not name this file",
+                printable(name.as_bytes())
+            )),
             // The driver's wrappers repeat "Input/output error" at every level.
             error => {
                 Self::Connection(printable(error.to_string().replace("Input/output error: ", "").as_bytes()))

@@ -56,6 +56,7 @@ impl Layout {
 pub(crate) struct Style {
     pub layout: Layout,
     pub has_header: bool,
+    pub tab_header: TabHeader,
     /// Whether row counts and times are printed.
     pub has_summary: bool,
     pub has_warnings: bool,
@@ -64,10 +65,19 @@ pub(crate) struct Style {
     pub is_terminal: bool,
 }
 
+/// When tab-separated values have the header that `has_header` allows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TabHeader {
+    Never,
+    AboveRows,
+    Always,
+}
+
 impl Style {
     pub const QUIET: Self = Self {
         layout: Layout::Tabs,
         has_header: false,
+        tab_header: TabHeader::AboveRows,
         has_summary: false,
         has_warnings: false,
         is_raw: false,
@@ -139,11 +149,7 @@ impl<W: Write> Printer<W> {
             }
             Layout::Vertical => self.print_record(values),
             _ => {
-                if self.printed_rows == 0 && self.style.has_header {
-                    self.print_tabs(
-                        &self.columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>(),
-                    )?;
-                }
+                self.print_tab_header()?;
                 self.printed_rows += 1;
                 self.print_tabs(values)
             }
@@ -154,7 +160,17 @@ impl<W: Write> Printer<W> {
         if !self.table.is_empty() {
             self.print_table()?;
         }
+        if self.style.layout == Layout::Tabs && self.style.tab_header == TabHeader::Always {
+            self.print_tab_header()?;
+        }
         self.out.flush()
+    }
+
+    fn print_tab_header(&mut self) -> io::Result<()> {
+        if self.printed_rows > 0 || !self.style.has_header || self.style.tab_header == TabHeader::Never {
+            return Ok(());
+        }
+        self.print_tabs(&Vec::from_iter(self.columns.iter().map(|column| column.name.clone())))
     }
 
     fn names(&self) -> Vec<String> {
@@ -219,15 +235,20 @@ impl<W: Write> Printer<W> {
     fn print_tabs(&mut self, values: &[Vec<u8>]) -> io::Result<()> {
         let mut line = Vec::new();
         for (index, value) in values.iter().enumerate() {
-            for byte in value {
-                line.extend_from_slice(match byte {
-                    _ if self.style.is_raw => std::slice::from_ref(byte),
-                    0 => b"\\0",
-                    b'\t' => b"\\t",
-                    b'\n' => b"\\n",
-                    b'\\' => b"\\\\",
-                    _ => std::slice::from_ref(byte),
-                });
+            // These searches run in the optimized standard library, and most values need no escape.
+            let has = |byte: u8| value.contains(&byte);
+            if self.style.is_raw || !(has(0) || has(b'\t') || has(b'\n') || has(b'\\')) {
+                line.extend_from_slice(value);
+            } else {
+                for byte in value {
+                    line.extend_from_slice(match byte {
+                        0 => b"\\0",
+                        b'\t' => b"\\t",
+                        b'\n' => b"\\n",
+                        b'\\' => b"\\\\",
+                        _ => std::slice::from_ref(byte),
+                    });
+                }
             }
             line.push(if index + 1 == values.len() { b'\n' } else { b'\t' });
         }

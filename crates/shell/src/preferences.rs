@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 
 use crate::ShellError;
 use crate::options::Settings;
-use crate::output::{Layout, Style};
+use crate::output::{Layout, Style, TabHeader};
 use crate::screen::Pager;
 use crate::splitter::Dialect;
 
@@ -42,17 +42,21 @@ impl Preferences {
         let style = Style {
             layout: layout(settings, is_terminal, is_interactive),
             has_header: settings.is_on_unless("column-names", "skip-column-names"),
+            tab_header: match silence + usize::from(is_batch) {
+                2.. => TabHeader::Never,
+                _ if settings.is_on("quick") => TabHeader::Always,
+                _ => TabHeader::AboveRows,
+            },
             has_summary: (is_interactive && silence == 0) || verbosity >= 2,
             has_warnings: settings.switch("show-warnings").unwrap_or(is_interactive),
             is_raw: settings.is_on("raw"),
             binary_as_hex: settings.switch("binary-as-hex").unwrap_or(is_interactive),
             is_terminal,
         };
-        let omits_names = style.layout == Layout::Tabs && silence + usize::from(is_batch) >= 2;
         Ok(Self {
             script: (!pieces.is_empty()).then(|| pieces.join(" ")),
             is_interactive,
-            style: Style { has_header: style.has_header && !omits_names, ..style },
+            style,
             dialect: Dialect {
                 delimiter: delimiter.into(),
                 keeps_comments: settings.switch("comments") != Some(false),

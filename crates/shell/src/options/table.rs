@@ -91,7 +91,7 @@ pub(super) const SHELL: &[Definition] = &[
     row("safe-updates", 'U', Flag, "Refuse UPDATE and DELETE without a key or LIMIT"),
     row("select-limit", ' ', Number("ROWS", u64::MAX), "sql_select_limit under --safe-updates [default: 1000]"),
     row("max-join-size", ' ', Number("ROWS", u64::MAX), "max_join_size under --safe-updates [default: 1000000]"),
-    row("quick", 'q', Flag, ""),
+    row("quick", 'q', Flag, "Print the column names of an empty tab-separated result. Rows are always streamed"),
     row("unbuffered", 'n', Flag, ""),
     row("no-beep", 'b', Flag, ""),
 ];

@@ -152,7 +152,9 @@ fn tls(settings: &Settings, mode: &str) -> Result<Option<SslOpts>, ShellError> {
 
 fn first_statements(settings: &Settings) -> Result<Vec<String>, ShellError> {
     let mut statements = Vec::new();
-    if let Some(name) = settings.text("default-character-set").filter(|name| *name != "auto") {
+    // The driver asks for utf8mb4_general_ci, but `mysql` uses the default collation of the character set.
+    let default = settings.is_on("mysql-defaults").then_some("utf8mb4");
+    if let Some(name) = settings.text("default-character-set").filter(|name| *name != "auto").or(default) {
         if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             return Err(usage(&format!("{name:?} is not a character set")));
         }

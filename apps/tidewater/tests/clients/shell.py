@@ -82,7 +82,7 @@ class Case(unittest.TestCase):
         """Fills the table `sample` and returns its rows."""
         rows: list[dict[str, Any]] = []
         script = "DROP TABLE IF EXISTS sample; CREATE TABLE sample (id INT PRIMARY KEY, n BIGINT UNSIGNED, "
-        script += "d DECIMAL(50, 20), t TEXT, b BLOB, j JSON, bits BIT(12), day DATE);"
+        script += "d DECIMAL(50, 20), t TEXT, b BLOB, j JSON, bits BIT(12), day DATE) CHARSET utf8mb4;"
         for number in range(20 + ROUNDS):
             text = "".join(rng.choices(PIECES, k=rng.randrange(5)))
             data, document = rng.randbytes(rng.randrange(4)), {"k": [text, None]}
@@ -194,6 +194,8 @@ class Scripts(Case):
         (self.home / "mysql").symlink_to(PROGRAM)
         as_mysql = ["./mysql", "--no-defaults", "-h127.0.0.1", *query]
         self.assertEqual(self.output(as_mysql, MYSQL_TCP_PORT=PORT), b"root@%\n")
+        collation = self.output([*SHELL, *LOGIN, "--mysql-defaults", "-N"], b"SELECT @@collation_connection")
+        self.assertEqual(collation, self.sql("SET NAMES utf8mb4; SELECT @@collation_connection", "-N").encode())
         self.output([PROGRAM, "import", "--no-defaults", "--url", url, "--create", "loaded", "-"], b"n\n7\n")
         self.assertEqual(self.output([PROGRAM, "export", f"--defaults-file={file}", "test.loaded", "-"]), b'"n"\n7\n')
 

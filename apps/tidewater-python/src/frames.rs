@@ -1,6 +1,6 @@
 //! Data frames as tables. They arrive through Arrow's C stream interface, so no particular library is needed.
 
-use arrow::ffi_stream::{ArrowArrayStreamReader, FFI_ArrowArrayStream};
+use arrow::ffi_stream::{FFI_ArrowArrayStream, RecordBatchStreamReader};
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyCapsule;
@@ -21,7 +21,7 @@ pub(crate) fn read(frame: &Bound<'_, PyAny>) -> PyResult<Frame> {
     let stream = unsafe { FFI_ArrowArrayStream::from_raw(pointer.as_ptr().cast()) };
     // The producer may run a query, or wait for threads that need the interpreter.
     let read = frame.py().detach(|| {
-        let reader = ArrowArrayStreamReader::try_new(stream).map_err(|error| error.to_string())?;
+        let reader = RecordBatchStreamReader::try_new(stream).map_err(|error| error.to_string())?;
         Frame::read(reader).map_err(|error| error.message.to_string())
     });
     read.map_err(PyValueError::new_err)

@@ -1,6 +1,7 @@
 """Tests of a cluster whose containers have the commands and probes that the Compose file or the chart renders."""
 
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from .image_runtime import Container, Runtime
@@ -44,11 +45,14 @@ class Cluster:
             for probe in self.nodes[index].probes
         ]
 
+    def is_ready(self, index: int) -> bool:
+        return all(self.probe(index))
+
     def write(self, *indexes: int) -> None:
         """Each node must become ready, and then see all earlier rows and add one."""
         for index in indexes:
             container = self.containers[index].wait_for()
-            wait_until(lambda index=index: all(self.probe(index)), "the probes", interval=0.5)  # type: ignore[misc]
+            wait_until(partial(self.is_ready, index), "the probes", interval=0.5)
             password = self.nodes[index].env["MYSQL_ROOT_PASSWORD"]
             container.query(f"INSERT INTO shop.t VALUES ({self.rows})", "root", password)
             self.rows += 1
@@ -107,7 +111,9 @@ def test(runtime: Runtime, argument: dict[str, Any]) -> None:
     cluster.write(1, 2)
     first.fails_with("tidewater cluster remove")
     first.expect("Initializing" not in first.log, "the first node began a second cluster")
-    cluster.containers[1].output("tidewater", "cluster", "remove", cluster.nodes[0].name, *ADMINISTER)
+    # The lost node counts as running until its lease has expired.
+    remove = ["tidewater", "cluster", "remove", cluster.nodes[0].name, *ADMINISTER]
+    wait_until(lambda: cluster.containers[1].execute(*remove).returncode == 0, "the removal", interval=2)
     cluster.start(0)
     cluster.write(0)
     cluster.wait_for_copies(0)

@@ -31,6 +31,7 @@ READY = "port: 3306  MySQL Community Server"
 def isolate(inputs: Inputs, module: str, argument: object) -> None:
     """Calls `test(runtime, argument)` of a module. The work directory must have the image's `layout`."""
     sudo = [] if os.geteuid() == 0 else ["sudo", "-n"]
+    require(subprocess.run([*sudo, "unshare", "--net", "true"]).returncode == 0, "this check needs root or sudo")
     environment = ["env", f"PATH={os.environ['PATH']}", f"PYTHONPATH={Path(__file__).parents[1]}"]
     namespaces = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
     command = [sys.executable, "-B", "-m", "dist.image_runtime", module, str(inputs.work), inputs.version]
@@ -38,7 +39,7 @@ def isolate(inputs: Inputs, module: str, argument: object) -> None:
         done = subprocess.run([*sudo, *environment, *namespaces, *command], input=json.dumps(argument), text=True)
     finally:
         run(*sudo, "rm", "-rf", inputs.work / "runtime")
-    require(done.returncode == 0, f"the tests of {module} failed; they need root or sudo")
+    require(done.returncode == 0, f"the tests of {module} failed")
 
 
 class Runtime:

@@ -97,8 +97,7 @@ def first_start_and_restart(runtime: Runtime) -> None:
     server = Container(runtime, {}, ["mysqld", "--wait-timeout=300"], mounts).wait_for()
     expect(steps, "gz,bz2,xz,zst,sourced,run", "latin1_bin")
     expect(settings, "utf8mb4_0900_ai_ci", 0, 64 << 20, 300, None)
-    server.output("mysqladmin", "-psecret", "shutdown")
-    server.wait_for_stop()
+    server.stop()
 
 
 def refusals(runtime: Runtime) -> None:

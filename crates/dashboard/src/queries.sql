@@ -212,7 +212,7 @@ SELECT instance AS instance, CAST(trx_id AS CHAR) AS id, CAST(session_id AS CHAR
        UNIX_TIMESTAMP(end_time) AS ended, seconds AS seconds, idle_seconds AS idle, lock_wait_seconds AS lockWait,
        isolation_level AS isolation, rows_modified AS rowsModified, write_bytes AS bytes, keys_locked AS keysLocked,
        has_range_locks AS hasRanges, table_names AS `tables`, statement_count AS statements,
-       LEFT(last_sql, 400) AS text, last_error AS error
+       LEFT(IF(end_time IS NULL, last_sql, first_sql), 400) AS text, last_error AS error
 FROM information_schema.tidewater_transactions
 WHERE end_time IS NULL OR ? = 'all'
 ORDER BY end_time DESC, seconds DESC;

@@ -216,7 +216,8 @@ impl<'s> Report<'s> {
 
 async fn current(source: Source) -> Result<Vec<Row>, SqlError> {
     let (of_stores, others) = try_join(row_locks::waits(&source), objects::waits(&source)).await?;
-    let (report, mut ranges) = (Report::new(&source, &of_stores, others).await?, Vec::new());
+    let (mut report, mut ranges) = (Report::new(&source, &of_stores, others).await?, Vec::new());
+    report.clients.detach_holders(&mut report.waits);
     if source.filter.reads("LOCKED_RANGE") && report.waits.iter().any(|wait| wait.kind == "RANGE") {
         ranges =
             cluster::reported(&source, held_ranges(&source.node.services.client, LOCKS_PER_STORE_MAX).await)?;

@@ -20,7 +20,7 @@ const TRANSACTIONS: Columns = columns! {
     INSTANCE: Text(64), TRX_ID SESSION_ID: UInt, USER: Text(32), HOST: Text(255), DB: Text(64), STATE: Text(16),
     START_TIME END_TIME: DateTime6, SECONDS IDLE_SECONDS LOCK_WAIT_SECONDS: Double, ISOLATION_LEVEL: Text(16),
     IS_AUTOCOMMIT: Int, ROWS_MODIFIED WRITE_BYTES KEYS_LOCKED HAS_RANGE_LOCKS: UInt, TABLE_NAMES: Long,
-    STATEMENT_COUNT: UInt, LAST_SQL: Long, LAST_ERROR: UInt,
+    STATEMENT_COUNT: UInt, FIRST_SQL LAST_SQL: Long, LAST_ERROR: UInt,
 };
 
 const STATEMENTS: Columns = columns! {
@@ -218,6 +218,13 @@ async fn transactions(source: Source) -> Result<Vec<Row>, SqlError> {
             unsigned(size.map(|size| size.has_range_locks.into())),
             optional(tables.get(&record.session).filter(|_| is_open).map(|names| names.join(", "))),
             Datum::UInt(last.map_or(0, |last| last.ordinal)),
+            optional(
+                record
+                    .statements
+                    .first()
+                    .filter(|_| source.filter.reads("FIRST_SQL"))
+                    .map(|first| first.shown(redacts)),
+            ),
             optional(last.filter(|_| source.filter.reads("LAST_SQL")).map(|last| last.shown(redacts))),
             unsigned(last.and_then(|last| last.error).map(u64::from)),
         ]

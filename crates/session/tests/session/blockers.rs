@@ -233,6 +233,21 @@ fn table_and_metadata_locks_name_their_holders() {
 }
 
 #[test]
+fn a_prepared_transaction_is_not_attributed_to_its_former_session() {
+    on_two_nodes(async |a, b| {
+        let (mut admin, mut holder) = (root(a), root(b));
+        let waits = "SELECT holder_session_id, holder_user FROM information_schema.tidewater_lock_waits";
+        run(&mut holder, "XA START 'x'; UPDATE t SET v = 1 WHERE id = 1").await.unwrap();
+        let waiter = start(root(a), "DELETE FROM t WHERE id = 1");
+        until(&mut admin, waits, &format!("{} root", holder.id())).await;
+        run(&mut holder, "XA END 'x'; XA PREPARE 'x'").await.unwrap();
+        until(&mut admin, waits, "NULL NULL").await;
+        run(&mut admin, "XA COMMIT 'x'").await.unwrap();
+        assert_eq!(waiter.await.unwrap().1, 0);
+    });
+}
+
+#[test]
 fn readers_see_only_their_own_sessions_and_readable_keys() {
     const WAITS: &str = "SELECT waiter_user, holder_user, key_columns, key_values, holder_last_sql
         FROM information_schema.tidewater_lock_waits";

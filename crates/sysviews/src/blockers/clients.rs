@@ -21,6 +21,8 @@ pub(crate) struct Wanted {
 pub(crate) struct Clients {
     /// By start timestamp.
     transactions: Vec<(u64, Client)>,
+    /// The start timestamps of those that are open.
+    open: BTreeSet<u64>,
     sessions: Vec<Connected>,
 }
 
@@ -52,6 +54,7 @@ impl Clients {
                 let client =
                     Client { session: record.session, user: record.user, host: record.host, is_redacted };
                 sessions.insert(client.session);
+                found.open.extend(record.end.is_none().then_some(record.start_ts));
                 found.transactions.push((record.start_ts, client));
             }
         }
@@ -79,12 +82,23 @@ impl Clients {
         if !waits.is_empty() {
             for found in peers::clients(source, &wanted).await? {
                 all.transactions.extend(found.transactions);
+                all.open.extend(found.open);
                 all.sessions.extend(found.sessions);
             }
         }
         all.transactions.sort_by_key(|(start_ts, _)| *start_ts);
         all.sessions.sort_by_key(|connected| connected.client.session);
         Ok(all)
+    }
+
+    /// Removes the session from holders that it has left, as by `XA PREPARE`. Ending it would release nothing.
+    pub(super) fn detach_holders(&mut self, waits: &mut [Wait]) {
+        self.transactions.retain(|(start_ts, _)| self.open.contains(start_ts));
+        for Wait { sides: [_, holder], .. } in waits {
+            if holder.start_ts.is_some_and(|start_ts| !self.open.contains(&start_ts)) {
+                holder.session = holder.session.filter(|session| self.connected(*session).is_none());
+            }
+        }
     }
 
     /// Connection ids are reused, so a session stands in for a transaction only if it had logged in at `micros`.

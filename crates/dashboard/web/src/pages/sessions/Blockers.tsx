@@ -13,6 +13,10 @@ import { capitalized, describeLock, describeSession, rootBlockers, type Party, t
 const BLOCKERS_MAX = 5;
 const LOCKS_MAX = 3;
 
+const UNBOUNDED = /^(infimum|-9223372036854775808) \.\. (supremum|9223372036854775807)$/;
+
+const describeRange = (bounds: string) => (UNBOUNDED.test(bounds) ? "the whole table" : `the range ${bounds}`);
+
 /** Explains the sessions at the head of the wait chains. */
 export function Blockers({ waits }: { waits: Waits }) {
   const transactions = useLiveRows("transactions", ["open"]).data?.rows ?? [];
@@ -50,7 +54,7 @@ function Blocker({ party, transaction }: { party: Party; transaction?: Rows["tra
         <div key={lock}>
           <Text size="sm">
             {lock}
-            {wait.lockedRange && `, within ${wait.lockedRange}`}
+            {wait.lockedRange && `, as a part of ${describeRange(wait.lockedRange)}`}
             {wait.holderText && ", taken by"}
           </Text>
           {wait.holderText && <SqlLine sql={digestText(wait.holderText)} />}

@@ -46,10 +46,10 @@ const SESSION_COLUMNS: Column<Session>[] = [
     render: (session) => <span title={session.instance}>{session.id}</span>,
   },
   { title: "User", value: (session) => session.user },
-  { title: "Client", value: (session) => session.host },
-  { title: "Database", value: (session) => session.db },
   { title: "State", value: state, render: (session) => <StateBadge state={state(session)} /> },
   numberColumn("Time", (session) => session.seconds, duration),
+  { title: "Client", value: (session) => session.host },
+  { title: "Database", value: (session) => session.db },
   {
     title: "Statement",
     wide: true,

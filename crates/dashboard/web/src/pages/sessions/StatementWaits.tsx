@@ -48,7 +48,7 @@ function Waits({ session, execution: { time, total, lockWait } }: Props) {
               <div>
                 <Text size="sm">
                   <SessionLink session={wait.holder} user={wait.holderUser} transaction={wait.holderTrx} /> held it
-                  {wait.holderText ? " after" : "."}
+                  {wait.holderText ? ", and took it with" : "."}
                 </Text>
                 <SqlLine sql={digestText(wait.holderText)} />
               </div>

@@ -6,8 +6,8 @@ import type { Party } from "./waits";
 const IDLE =
   "Its transaction is open, but its client sends nothing. Commit or roll back in that client, or kill the session.";
 const IDLE_PREVENTION =
-  "Commit before the application does other work, and check for autocommit = 0. " +
-  "tidb_idle_transaction_timeout closes such sessions automatically.";
+  "To prevent this, commit before the application does other work, and check whether autocommit is off. " +
+  "The variable tidb_idle_transaction_timeout closes such sessions automatically.";
 
 export const IDLE_ADVICE = [IDLE, IDLE_PREVENTION];
 
@@ -26,7 +26,7 @@ export function blockerAdvice(party: Party, seesAll: boolean): string[] {
   if (!party.session && !seesAll) return ["The holder is not one of your sessions. Seeing it requires PROCESS."];
   if (!party.user) {
     return [
-      "The holder is not a connected client. It may be a prepared transaction (see XA RECOVER), " +
+      "The holder is not the transaction of a connected client. It may be a prepared transaction (see XA RECOVER), " +
         "a background job, or a session of a node that is down, whose locks expire.",
     ];
   }

@@ -35,19 +35,21 @@ const SIZE_COLUMNS: Column<Transaction>[] = [
   { title: "Locks", numeric: true, value: (row) => row.keysLocked, render: describeLocks },
   numberColumn("Rows changed", (row) => row.rowsModified, count),
   numberColumn("Size", (row) => row.bytes, bytes),
-  {
-    title: "Last statement",
-    wide: true,
-    value: (row) => row.text,
-    render: (row) => <SqlLine sql={row.text ?? ""} href={transactionLink(row.id, row.session)} />,
-  },
 ];
+
+const statementColumn = (title: string): Column<Transaction> => ({
+  title,
+  wide: true,
+  value: (row) => row.text,
+  render: (row) => <SqlLine sql={row.text ?? ""} href={transactionLink(row.id, row.session)} />,
+});
 
 const OPEN_COLUMNS: Column<Transaction>[] = [
   ...FIRST_COLUMNS,
   numberColumn("Age", (row) => row.seconds, duration),
   numberColumn("Idle", (row) => row.idle, duration),
   ...SIZE_COLUMNS,
+  statementColumn("Last statement"),
   { title: "", render: (row) => <KillButton session={{ ...row, id: row.session }} target="session" /> },
 ];
 
@@ -56,6 +58,7 @@ const FINISHED_COLUMNS: Column<Transaction>[] = [
   numberColumn("Duration", (row) => row.seconds, duration),
   numberColumn("Lock wait", (row) => row.lockWait, duration),
   ...SIZE_COLUMNS,
+  statementColumn("First statement"),
   { title: "Finished", value: (row) => row.ended, render: (row) => dateTime(row.ended) },
 ];
 

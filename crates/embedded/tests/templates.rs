@@ -14,7 +14,8 @@ async fn contents(database: &Database) -> Vec<String> {
     for query in [
         "SELECT CONCAT_WS(' ', table_schema, table_name, column_name, column_type, collation_name) \
          FROM information_schema.columns WHERE table_schema IN ('mysql', 'test') ORDER BY 1",
-        "SELECT CONCAT_WS(' ', variable_name, variable_value) FROM performance_schema.global_variables ORDER BY 1",
+        "SELECT CONCAT_WS(' ', variable_name, variable_value) FROM performance_schema.global_variables \
+         WHERE variable_name <> 'server_uuid' ORDER BY 1",
         "SELECT CONCAT_WS(' ', user, host, plugin, super_priv) FROM mysql.user ORDER BY 1",
         "SELECT CONCAT_WS(' ', table_name, auto_increment) FROM information_schema.tables \
          WHERE table_schema = 'test'",

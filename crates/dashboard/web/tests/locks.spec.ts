@@ -100,8 +100,10 @@ const read = (id: number, mode: string) => `SELECT * FROM shop.stock WHERE id = 
 const check = "SELECT * FROM shop.stock WHERE id > 1000 FOR UPDATE";
 const insert = (id: number) => `INSERT INTO shop.stock VALUES (${id}, 0)`;
 
-/** The two statements of two transactions, before and after the advice is applied. */
-const DEADLOCKS = [
+/** The two statements of one transaction, and then those of another. */
+type Script = [string, string, string, string];
+
+const DEADLOCKS: { shown: RegExp; faulty: Script; fixed: Script; isolation?: string }[] = [
   {
     shown: /Different order of access.*id = 160.*in one order/,
     faulty: [update(160), update(161), update(161), update(160)],
@@ -124,7 +126,7 @@ test("a deadlock shows its victim and its cause, and the advice prevents it", as
   const [root, one, other] = [await connect(server), await connect(server), await connect(server)];
 
   /** Interleaves the transactions as far as their locks allow, and returns the victim. */
-  async function race([first, second, otherFirst, otherSecond]: string[], isolation = "REPEATABLE READ") {
+  async function race([first, second, otherFirst, otherSecond]: Script, isolation = "REPEATABLE READ") {
     const begin = `SET TRANSACTION ISOLATION LEVEL ${isolation}; BEGIN`;
     await one.query(`${begin}; ${first}`);
     const opening = await start(root, other, `${begin}; ${otherFirst}`);
@@ -143,7 +145,7 @@ test("a deadlock shows its victim and its cause, and the advice prevents it", as
     const latest = card(page, "Recent deadlocks").getByRole("article").first();
     await expect(latest).toContainText(shown);
     await expect(latest.getByRole("listitem").filter({ hasText: "Victim" }).getByRole("link")).toHaveText(
-      `Session ${victim?.threadId} (root)`,
+      `Session ${String(victim?.threadId)} (root)`,
     );
     expect(await race(fixed, isolation)).toBeUndefined();
   }

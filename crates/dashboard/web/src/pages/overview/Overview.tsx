@@ -131,7 +131,7 @@ const Charts = memo(function Charts({ samples, node }: { samples: Rows["load"][]
         "Disk",
         nodeCount > 1
           ? `All files on the file systems of ${nodeCount} data directories`
-          : `All files on the data's file system; ${bytes(latest("diskFree"))} free`,
+          : `Whole file system; ${bytes(latest("diskFree"))} free`,
         bytes,
         total("Used", "diskUsed", seriesColor(0)),
       )}

@@ -40,8 +40,8 @@ export const LOCK_NAMES: Record<LockWait["type"], string> = {
 export function describeKey(wait: LockWait): string {
   const table = qualified(wait.db, wait.table);
   if (!table) return wait.type === "GLOBAL" ? "all tables" : "an internal, dropped or hidden table";
-  const isRow = !wait.index || wait.index === "PRIMARY" || wait.index === "GEN_CLUST_INDEX";
-  const place = isRow ? table : `${table}, index ${wait.index}`;
+  const { index } = wait;
+  const place = !index || index === "PRIMARY" || index === "GEN_CLUST_INDEX" ? table : `${table}, index ${index}`;
   if (!isKeyLock(wait)) return place;
   if (wait.keyColumns === null) return `${place} (key hidden)`;
   return wait.keyValues === null ? place : `${place} (${wait.keyColumns} = ${wait.keyValues})`;
@@ -71,7 +71,7 @@ export function collectWaits(rows: CurrentWait[]): Waits {
     const session = wait[side];
     // Internal and prepared transactions, and a schema change whose client has left, have no session.
     const isJob = wait.type === "METADATA" && wait[`${side}Mode`] === "X";
-    const title = session ? `Session ${session}` : isJob ? `DDL job ${wait.job}` : `Unknown ${side}`;
+    const title = session ? `Session ${session}` : isJob ? `DDL job ${String(wait.job)}` : `Unknown ${side}`;
     const found = parties.get(title) ?? {
       title,
       session,

@@ -22,13 +22,17 @@ test.beforeAll(async ({ server }) => {
     CREATE USER clerk; GRANT SELECT, INSERT, UPDATE ON crm.tags TO clerk`);
 });
 
+test.afterAll(async ({ server }) => {
+  await (await server.connect()).query("DROP DATABASE crm");
+});
+
 test("each cause is named, and gone after its remedy", async ({ page, server }) => {
   const client = await server.connect();
   await client.query("USE crm; SET long_query_time = 0");
   const causes = card(page, "Why it is slow");
   /** Runs a statement, and opens its entry in the slow log once that has been examined. */
   const inspect = async (sql: string, mark: string) => {
-    const [rows] = await client.query(`${sql} /* ${mark} */`);
+    const [rows] = await client.query(sql.replace("SELECT", `SELECT /* ${mark} */`));
     await page.goto(`${server.url}/dashboard/#/slow-queries?search=${encodeURIComponent(`/* ${mark} */`)}`);
     await expect(page.getByText("1 execution", { exact: true })).toBeVisible();
     await Promise.all([page.waitForResponse(/statementCauses/), page.getByRole("cell").getByRole("link").click()]);

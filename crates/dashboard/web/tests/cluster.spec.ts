@@ -24,10 +24,12 @@ test("drain a store, then stop a store and SQL nodes", async ({ page, processes 
   const [client, otherClient] = [await node.connect(), await other.connect()];
   await client.query("SELECT 1 AS on_this_node");
   await otherClient.query("SELECT 1 AS on_the_other_node");
+  for (const own of [client, otherClient]) await expect(own.query("SELECT absent")).rejects.toThrow();
 
   await logIn(page, node.url);
   await open(page, "Statements");
   await expect(page.getByRole("link", { name: "on_the_other_node" })).toBeVisible();
+  await expect(card(page, "Failing statements")).toContainText(/Unknown column 'absent' in 'field list'2/);
   const underReplicated = `SELECT region_id FROM information_schema.tikv_region_peers
     GROUP BY 1 HAVING SUM(status = 'NORMAL' AND NOT is_learner) < 3`;
   await expect.poll(async () => (await client.query(underReplicated))[0]).toEqual([]);

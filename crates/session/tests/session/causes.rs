@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 use tidewater_session::Session;
 
 use crate::harness::{Answer, Regions, code, login, open, root, run};
-use crate::nodes::{Cluster, calm, values};
+use crate::nodes::values;
 
 const ROWS: u64 = 1500;
 
@@ -27,11 +27,13 @@ async fn create_tables(session: &mut Session) {
         "SET GLOBAL tidb_enable_auto_analyze = OFF; SET cte_max_recursion_depth = {ROWS}, time_zone = '+05:30';
         CREATE TABLE t (id INT PRIMARY KEY, phone VARCHAR(20), email VARCHAR(40) COLLATE utf8mb4_general_ci,
             code VARCHAR(20), made DATETIME(3), day DATE, seen TIMESTAMP, n INT, plain DATETIME, kind VARCHAR(9),
+            latin VARCHAR(40) CHARACTER SET latin1, KEY (latin),
             KEY (phone), KEY (email), KEY (code), KEY (made), KEY (day), KEY (seen), KEY (n), KEY (kind));
         INSERT INTO t WITH RECURSIVE s (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < {ROWS}),
             d AS (SELECT i, TIMESTAMP '2000-01-01 00:00:00' + INTERVAL i * 7 % {ROWS} * 204 HOUR AS at FROM s)
             SELECT i, 5550000 + i, CONCAT('User', i, '@h', i % 300, '.org'), CONCAT('Ab', i * 7 % {ROWS}),
-                at - INTERVAL i % 3 * 1000 MICROSECOND, DATE(at), at, NULLIF(i * 11 % {ROWS}, 5), at, 'New' FROM d;
+                at - INTERVAL i % 3 * 1000 MICROSECOND, DATE(at), at, NULLIF(i * 11 % {ROWS}, 5), at, 'New',
+                CONCAT('User', i, '@h', i % 300, '.org') FROM d;
         CREATE TABLE u (id INT PRIMARY KEY, number INT, email VARCHAR(40) COLLATE utf8mb4_bin);
         INSERT INTO u SELECT id, phone, IF(id % 2, email, LOWER(email)) FROM t WHERE id <= 6;
         ANALYZE TABLE t, u"
@@ -130,7 +132,7 @@ async fn advice_keeps_the_result_and_reads_fewer_rows() {
         }
     }
     for (cause, on) in
-        [("type conversion", "t.phone = u.number"), ("collation mismatch", "u.email = t.email")]
+        [("type conversion", "t.phone = u.number"), ("collation mismatch", "u.email = t.latin")]
     {
         follow(session, &format!("SELECT SQL_NO_CACHE t.id, t.n FROM u LEFT JOIN t ON {on}"), cause).await;
         assert!(
@@ -138,6 +140,8 @@ async fn advice_keeps_the_result_and_reads_fewer_rows() {
             "{on}"
         );
     }
+    // The planner finds equal bytes through an index of any collation.
+    assert!(causes(session, "SELECT t.n FROM u JOIN t ON u.email = t.email").await.is_empty());
     for most in ["YEAR(made) > 2001", "LOWER(kind) = 'new'", "email LIKE '%.org'", "n % 2 = 0", "n + 1 = id"]
     {
         assert!(causes(session, &format!("SELECT * FROM t WHERE {most}")).await.is_empty(), "{most}");
@@ -238,21 +242,17 @@ async fn explain_warns_of_conversions() {
     }
 }
 
-#[tokio::test(crate = "testkit", start_paused = true)]
-async fn errors_of_all_nodes_are_visible_with_their_statements() {
-    let cluster = Cluster::new(1, calm()).await;
-    let (first, second) = (cluster.sql(1).await, cluster.sql(2).await);
-    // What a node says of itself is written with its next renewal.
-    second.database.announce("b:4000", "b:10080");
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
-    let session = &mut root(&first.database);
+#[tokio::test]
+async fn errors_are_visible_with_their_statements() {
+    let database = open(Regions::One).await;
+    let session = &mut root(&database);
     let script =
         "CREATE TABLE t (a VARCHAR(9) PRIMARY KEY); INSERT INTO t VALUES ('secret'); CREATE USER ann";
     session.query(script).await.unwrap();
-    let (remote, ann) = (&mut root(&second.database), &mut login(&first.database, "ann"));
+    let (other, ann) = (&mut root(&database), &mut login(&database, "ann"));
     let insert = "INSERT INTO test.t VALUES ('secret')";
     assert_eq!(
-        [code(session, insert).await, code(remote, insert).await, code(remote, insert).await],
+        [code(session, insert).await, code(other, insert).await, code(other, insert).await],
         [1062; 3]
     );
     assert_eq!(code(ann, insert).await, 1142);

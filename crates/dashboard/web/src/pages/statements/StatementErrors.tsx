@@ -11,7 +11,11 @@ import { StatementLink } from "./StatementTable";
 type Failure = Rows["statementErrors"];
 
 const COUNTED = "Errors that occurred in this time range. Counts run from the first failure that a node remembers.";
-const WITHHELD = "The message is not recorded, because it may contain a password or redacted values.";
+
+function message({ code, message }: Failure) {
+  if (code === 1064) return "Syntax error. Only the client receives the details, because they may contain a password.";
+  return message ?? "The message is not recorded, because it may contain a password or redacted values.";
+}
 
 const REMEDIES: Partial<Record<number, string>> = {
   1048: "Supply a value, or allow NULL in the column.",
@@ -37,7 +41,7 @@ const COLUMNS: Column<Failure>[] = [
       <Stack gap={2}>
         {row.digest ? <StatementLink {...row} /> : <SqlLine sql={row.text} />}
         <Text size="xs" c="dimmed" className="wrapped anywhere">
-          {row.message ?? WITHHELD}
+          {message(row)}
         </Text>
       </Stack>
     ),
@@ -78,7 +82,7 @@ export function StatementErrors({ digest, db, code }: { digest: string; db: stri
               </Text>
             </Group>
             <Text size="sm" className="anywhere">
-              {row.message ?? WITHHELD}
+              {message(row)}
             </Text>
             {REMEDIES[row.code] && (
               <Text size="sm" c="dimmed">

@@ -52,7 +52,6 @@ test("each cause is named, and gone after its remedy", async ({ page, server }) 
     let sql = `SELECT SQL_NO_CACHE * FROM ${TABLE} ${clauses}`;
     const rows = await inspect(sql, `before ${position}`);
     await expect(causes.getByRole("heading", { level: 3 })).toHaveText(heading);
-    await shot(page, `cause ${position}`);
     if (await causes.getByRole("link", { name: "Open the rewrite" }).isVisible())
       sql = (await causes.locator("pre").last().innerText()).replace("?", "1399");
     if (await causes.getByRole("button", { name: "Create index" }).isVisible()) {

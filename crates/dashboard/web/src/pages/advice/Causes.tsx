@@ -4,7 +4,7 @@ import type { Rows } from "../../api/rows";
 import { ActionButton } from "../../components/Confirm";
 import { Card } from "../../components/layout";
 import { SqlBlock } from "../../components/Sql";
-import { count, dateTime, duration, qualified } from "../../lib/format";
+import { count, dateTime, duration, plural, qualified } from "../../lib/format";
 import { link } from "../../lib/location";
 import { StatementLink } from "../statements/StatementTable";
 import { createIndex } from "./IndexAdvice";
@@ -24,7 +24,7 @@ export function CauseOf({ cause }: { cause: Cause }) {
           {qualified(cause.database, cause.table, cause.column_name)}
         </h3>
         <Badge color="teal" mr="auto">
-          About {count(cause.est_rows_after)} rows instead of {count(cause.est_rows_before)}
+          About {plural(cause.est_rows_after, "row")} instead of {count(cause.est_rows_before)}
         </Badge>
         {index && <ActionButton label="Create index" action={createIndex(index)} />}
         {rewritten && (

@@ -46,7 +46,7 @@ check_volume() {
             "Use a new volume, and copy the data with a dump or with 'tidewater migrate'."
     done
     [[ ! -d $DATADIR/tidewater ]] || return 0
-    for path in "$DATADIR"/!(lost+found|tidewater.*); do
+    for path in "$DATADIR"/!(lost+found|tidewater.*|*.log); do
         [[ -S $path || -L $path ]] || mysql_error "$DATADIR has no database, but is not empty: it contains $path." \
             "An existing Tidewater data directory belongs at $DATADIR/tidewater."
     done
@@ -55,9 +55,12 @@ check_volume() {
 # Docker creates the directories of bind mounts for root.
 drop_privileges() {
     local as_mysql=(setpriv --reuid=mysql --regid=mysql --clear-groups) directory
-    mkdir -p "$DATADIR" "${SOCKET%/*}"
-    for directory in "$DATADIR" "${SOCKET%/*}" "${server_options[secure-file-priv]}"; do
-        [[ ! -d $directory ]] || "${as_mysql[@]}" test -w "$directory" || chown mysql: "$directory" || true
+    for directory in "$DATADIR" "${SOCKET%/*}" "${server_options[secure-file-priv]}" \
+        "${variables[slow_query_log_file]%/*}" "${variables[general_log_file]%/*}"; do
+        [[ $directory == /* ]] || continue
+        # The server reports a directory that it needs and cannot use.
+        mkdir -p "$directory" || continue
+        "${as_mysql[@]}" test -w "$directory" || chown mysql: "$directory" || true
     done
     find "$DATADIR/" -path "$DATADIR/tidewater*" ! -user mysql -exec chown -h mysql: {} +
     exec "${as_mysql[@]}" /usr/local/bin/docker-entrypoint.sh mysqld "$@"
@@ -142,7 +145,7 @@ populate() {
         export MYSQL_ROOT_PASSWORD
         mysql_note "GENERATED ROOT PASSWORD: $MYSQL_ROOT_PASSWORD"
     fi
-    account_statements | MYSQL_ROOT_PASSWORD=$1 MYSQL_DATABASE='' docker_process_sql
+    account_statements | MYSQL_ROOT_PASSWORD=$1 MYSQL_DATABASE='' docker_process_sql --skip-show-warnings
     docker_process_init_files /docker-entrypoint-initdb.d/*
     if [[ $MYSQL_ONETIME_PASSWORD ]]; then
         docker_process_sql <<<"ALTER USER root@$(quote_text "$MYSQL_ROOT_HOST") PASSWORD EXPIRE;"

@@ -10,7 +10,7 @@ from .image_cluster import Node
 from .inputs import Inputs
 from .tools import require, run
 
-APT = ["iproute2", "procps", "umoci"]
+APT_FULL = ["iproute2", "procps", "umoci"]
 CONDA = ["docker-compose"]
 PIP = ["cryptography", "pymysql"]
 
@@ -37,4 +37,5 @@ def check(inputs: Inputs) -> None:
         volumes |= {volume["source"] for volume in service["volumes"] if volume["target"] == "/var/lib/mysql"}
         nodes.append(Node(name, service["command"], service["environment"], "0:0", [probe], []))
     require(len(nodes) == len(volumes) == 3, "expected three nodes, each with its own volume")
-    image.simulate(inputs, "image_cluster", {"nodes": list(map(asdict, nodes)), "short": inputs.short})
+    if not inputs.short:
+        image.simulate(inputs, "image_cluster", list(map(asdict, nodes)))

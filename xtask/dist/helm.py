@@ -13,7 +13,7 @@ from .image_cluster import Node
 from .inputs import Inputs
 from .tools import require, run, write_tar_gz
 
-APT = ["iproute2", "procps", "umoci"]
+APT_FULL = ["iproute2", "procps", "umoci"]
 CONDA = ["kubernetes-helm"]
 PIP = ["cryptography", "pymysql", "pyyaml"]
 PIP_FULL = ["kubernetes-validate"]
@@ -64,7 +64,7 @@ def check(inputs: Inputs) -> None:
         require(b"schema" in refusal.stderr, f"the chart accepts {mistake}")
     nodes = pods(list(importlib.import_module("yaml").safe_load_all(rendered)), f"tidewater:{inputs.version}")
     if not inputs.short:
-        image.simulate(inputs, "image_cluster", {"nodes": list(map(asdict, nodes)), "short": False})
+        image.simulate(inputs, "image_cluster", list(map(asdict, nodes)))
 
 
 def pods(objects: list[Any], image_name: str) -> list[Node]:

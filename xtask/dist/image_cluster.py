@@ -63,8 +63,8 @@ class Cluster:
         self.containers[index].output("tidewater", "cluster", "status", *ADMINISTER, "--wait=200s")
 
 
-def test(runtime: Runtime, argument: dict[str, Any]) -> None:
-    cluster = Cluster(runtime, [Node(**node) for node in argument["nodes"]])
+def test(runtime: Runtime, nodes: list[dict[str, Any]]) -> None:
+    cluster = Cluster(runtime, [Node(**node) for node in nodes])
     first = cluster.start(0)
     cluster.start(1)
     first.wait_for("waiting for the peers")
@@ -73,8 +73,6 @@ def test(runtime: Runtime, argument: dict[str, Any]) -> None:
     cluster.write(0, 1, 2)
     first.expect("TW1." not in first.log, "the log has a token")
     print("  formation", flush=True)
-    if argument["short"]:
-        return
 
     cluster.wait_for_copies(0)
     first.kill()

@@ -31,9 +31,9 @@ wait_timeout=100
 
 
 def test(runtime: Runtime, argument: dict[str, bool]) -> None:
-    scenarios: list[Callable[[Runtime], None]] = [first_start_and_restart, refusals]
+    scenarios: list[Callable[[Runtime], None]] = [first_start_and_restart]
     if not argument["short"]:
-        scenarios += [unfinished_initialization, awkward_text, root_accounts]
+        scenarios += [refusals, unfinished_initialization, awkward_text, root_accounts]
     for scenario in scenarios:
         scenario(runtime)
         print(f"  {scenario.__name__.replace('_', ' ')}", flush=True)
@@ -58,8 +58,13 @@ def first_start_and_restart(runtime: Runtime) -> None:
     mounts = {DATA: runtime.volume(), SCRIPTS: scripts}
     options = {OPTIONS: runtime.volume({"my.cnf": OPTION_FILE})}
     command = ["--collation-server=latin1_bin", "--character-set-server", "latin1", "--sql-mode=", "--wait-timeout=200"]
+    command.append("--slow-query-log-file=/tmp/logs/slow.log")
     server = Container(runtime, env, command, mounts | options).wait_for("at the gate")
-    checks = ["mysqladmin ping -h localhost", "mysqladmin -h 127.0.0.1 ping --silent", "mysql -psecret -e 'SELECT 1'"]
+    checks = [
+        "mysqladmin ping -h localhost -p",
+        "mysqladmin -h 127.0.0.1 ping --silent",
+        "mysql -psecret -e 'SELECT 1'",
+    ]
     server.expect(not server.is_listening() and "ready for conn" not in server.log, "ready before the scripts ended")
     for check in checks:
         server.expect(server.execute("sh", "-c", check).returncode == 1, f"{check} passed before the scripts ended")

@@ -210,8 +210,16 @@ fn is_in(prefixes: &str, source: &str) -> bool {
 }
 
 fn flags(includes: &[PathBuf]) -> Vec<String> {
-    let mut flags =
-        vec!["-std=c++20", "-w", "-fPIE", "-ffunction-sections", "-fdata-sections", "-include", "cstdint"];
+    let mut flags = vec![
+        "-std=c++20",
+        "-w",
+        "-fPIC",
+        "-fno-semantic-interposition",
+        "-ffunction-sections",
+        "-fdata-sections",
+        "-include",
+        "cstdint",
+    ];
     // RocksDB chooses its checksum code when it is compiled.
     #[cfg(target_arch = "x86_64")]
     if is_x86_feature_detected!("sse4.2") && is_x86_feature_detected!("pclmulqdq") {

@@ -50,7 +50,7 @@ pub(crate) fn connect(runtime: &Runtime, settings: &Settings) -> Result<Client, 
     }
     if outcome.is_err() && settings.has_unused_mysql_settings {
         eprintln!(
-            "Note: the settings for mysql in ~/.my.cnf or the environment apply only with --mysql-defaults."
+            "Note: settings for mysql in ~/.my.cnf or the environment apply only with --mysql-defaults."
         );
     }
     outcome.map_err(|reason| ShellError::Connect { address: login.address.clone(), reason: reason.into() })

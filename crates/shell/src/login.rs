@@ -37,7 +37,11 @@ pub(crate) fn connect(runtime: &Runtime, settings: &Settings) -> Result<Client, 
         runtime
             .block_on(Client::connect(Login { driver: login.driver.clone().pass(password), ..login.clone() }))
     };
-    let is_denied = |outcome: &Result<Client, ShellError>| matches!(outcome, Err(ShellError::Server { code, .. }) if *code == ErrorCode::AccessDeniedError.number());
+    let denied = ErrorCode::AccessDeniedError.number();
+    let is_denied = |outcome: &Result<Client, ShellError>| match outcome {
+        Err(ShellError::Server { code, .. }) => *code == denied,
+        _ => false,
+    };
     let mut outcome = attempt(password);
     // MYSQL_PWD may be meant for another server, and must not lock out an account that has no password.
     let is_foreign = setting.is_some_and(|setting| setting.source == Source::MysqlVariable)

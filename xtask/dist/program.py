@@ -43,6 +43,9 @@ def install(inputs: Inputs, prefix: Path) -> None:
     """Installs the program, its manual, completions and third-party licenses below a prefix such as `/usr`."""
     copy(inputs.program, prefix / "bin/tidewater", 0o755)
     run(inputs.program, "manuals", prefix / "share")
+    # clap_complete does not quote the option -?, which fish 3 expands as a wildcard.
+    fish = prefix / "share/fish/vendor_completions.d/tidewater.fish"
+    fish.write_text(fish.read_text().replace(" -s ? ", " -s '?' "))
     documentation = prefix / "share/doc/tidewater"
     for page in [inputs.root / "README.md", *(inputs.root / "docs").rglob("*")]:
         if page.is_file():

@@ -36,7 +36,7 @@ def check(inputs: Inputs) -> None:
     program.check_manuals(prefix)
     if not inputs.short:
         run("zsh", "--no-exec", prefix / "share/zsh/site-functions/_tidewater")
-        script = "source $argv[1]; complete --do-complete 'tidewater serve --mysql'"
+        script = "source $argv[1] 2>&1; complete --do-complete 'tidewater serve --mysql'"
         offered = run("fish", "--no-config", "-c", script, prefix / "share/fish/vendor_completions.d/tidewater.fish")
         require(offered.startswith("--mysql-defaults"), f"fish offers {offered!r}")
     options = ["--port=0", "--status-port=0", f"--data={prefix}/data", f"--socket={prefix}/mysql.sock"]

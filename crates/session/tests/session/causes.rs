@@ -72,7 +72,7 @@ fn conditions(random: &mut StdRng) -> Vec<(&'static str, String)> {
         ("collation mismatch", format!("t.email = 'user{id}@h{}.org' COLLATE utf8mb4_unicode_ci", id % 300)),
         (function, format!("DATE({time}) IN ('{date}', '2000-01-09', DATE '2000-01-18')")),
         (function, format!("DATE({time}) {below} '2000-02-04{clock}'")),
-        (function, format!("'2034-10-01{clock}' {below} CAST({time} AS DATE)")),
+        (function, format!("'2034-10-01{clock}' {below} CAST(made AS DATE)")),
         (function, format!("DATE({time}) {above} '{date}{clock}' AND DATE({time}) {below} '{year}-12-31'")),
         (function, format!("YEAR({time}) = {year} AND MONTH({time}) = {month}")),
         (function, format!("DATE(plain) BETWEEN '{date}' AND '{date}' + INTERVAL 20 DAY")),

@@ -54,13 +54,16 @@ def check(inputs: Inputs) -> None:
     if inputs.short:
         _run_tests(inputs, Path(sys.executable), {"PYTHONPATH": str(debug_installation(inputs))})
         return
-    _check_contents(find(inputs), inputs.work)
+    wheel = find(inputs)
+    _check_contents(wheel, inputs.work)
     python = install(inputs)
     require(run(python, "-I", "-c", FIRST_QUERY) == "42\n", "the first query returned a wrong result")
     run(python.with_name("tidewater-db"), "--help", env={"PYTHONPATH": ""})
     pip_install(python, *PIP, *wheel_suite.REQUIREMENTS)
     _run_tests(inputs, python, {"PYTHONPATH": ""})
     wheel_suite.compare(inputs, python, _target_directory(inputs) / "suites")
+    size = wheel.stat().st_size
+    require(size <= SIZE_MAX, f"{wheel.name} has {size / 2**20:.1f} MiB; the limit is {SIZE_MAX >> 20} MiB")
 
 
 def find(inputs: Inputs) -> Path:
@@ -111,9 +114,6 @@ def _pattern(inputs: Inputs) -> str:
 
 
 def _check_contents(wheel: Path, work: Path) -> None:
-    size = wheel.stat().st_size
-    require(size <= SIZE_MAX, f"{wheel.name} has {size / 2**20:.1f} MiB; the limit is {SIZE_MAX >> 20} MiB")
-
     *_, abi, platforms = wheel.stem.split("-")
     require(abi == "abi3", f"{wheel.name} does not use the stable ABI")
     report = " ".join(run("auditwheel", "show", wheel).split())
@@ -128,7 +128,6 @@ def _check_contents(wheel: Path, work: Path) -> None:
     # The allocator of the program would conflict with those of the interpreter and of Arrow.
     exported = run("nm", "--dynamic", "--defined-only", "--format=just-symbols", library).split()
     require("malloc" not in exported, "the native module replaces malloc")
-    print(f"{wheel.name}: {size / 2**20:.1f} MiB")
 
 
 def _run_tests(inputs: Inputs, python: Path, environment: dict[str, str]) -> None:

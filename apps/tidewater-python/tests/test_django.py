@@ -1,5 +1,7 @@
 """A Django project whose settings open the database, and which connects to its socket with PyMySQL."""
 
+import pytest
+
 FILES = {
     "settings.py": """
 import pymysql
@@ -62,6 +64,7 @@ print(Order.objects.get(details__gift=True).total)
 """
 
 
+@pytest.mark.slow
 def test_django_migrates_and_finds_its_data_after_a_restart(run_python, tmp_path):
     (tmp_path / "shop").mkdir()
     for name, text in FILES.items():

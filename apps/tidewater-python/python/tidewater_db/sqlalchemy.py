@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, cast
 
 from sqlalchemy import URL, util
-from sqlalchemy.dialects.mysql.base import MySQLDialect
+from sqlalchemy.dialects.mysql.base import MySQLDialect, MySQLExecutionContext
 from sqlalchemy.exc import ArgumentError
 
 import tidewater_db
@@ -40,6 +40,7 @@ class TidewaterDialect(MySQLDialect):
 
     driver = "tidewater"
     default_paramstyle = "pyformat"
+    execution_ctx_cls = MySQLExecutionContext
     supports_statement_cache = True
     supports_native_decimal = True
     supports_sane_multi_rowcount = True

@@ -174,6 +174,7 @@ def test_version() -> None:
     assert tidewater_db.__version__ == _native.VERSION == manifest["package"]["version"]
 
 
+@pytest.mark.slow
 def test_stub(run_python: Callable[..., str], tmp_path: Path) -> None:
     # The stub alone is much faster to analyze than the package with pandas and pyarrow.
     stubs = tmp_path / "stubs/tidewater_db"

@@ -116,8 +116,9 @@ def test_pandas_polars_and_results_join_with_stored_tables(connection, cursor):
 )
 def test_a_value_without_a_counterpart_fails_only_where_it_is_read(connection, cursor, array, reason):
     connection.register("frame", pa.table({"id": [7], "bad": array}))
-    with pytest.raises(tidewater_db.Error, match=f"column 'bad' of 'frame'.*{reason}"):
+    with pytest.raises(tidewater_db.Error, match=reason) as raised:
         cursor.execute("SELECT * FROM frame")
+    assert "column 'bad' of 'frame'" in raised.value.args[1]
     cursor.execute("SELECT id FROM frame")
     assert cursor.fetchone() == (7,)
 

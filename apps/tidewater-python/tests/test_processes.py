@@ -207,3 +207,8 @@ def test_command(tmp_path: Path, start_python: Start) -> None:
     assert "another process" in second.communicate()[1] and second.returncode == 1
     server.send_signal(signal.SIGTERM)
     assert server.wait() == 0 and not (tmp_path / "s").exists()
+
+
+def test_example(run_python: Run) -> None:
+    output = run_python([str(Path(__file__).parents[1] / "examples/inventory.py")])
+    assert output.splitlines() == ["Duplicate entry 'buoy' for key 'item.PRIMARY'", "anchor: 2", "buoy: 10"]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import contextlib
 import os
+import sys
 import threading
 import weakref
 from typing import TYPE_CHECKING, Self, TypeAlias, Unpack, overload
@@ -19,6 +20,7 @@ Path: TypeAlias = str | os.PathLike[str]
 
 _CACHE_SIZE = 256 << 20
 _CACHE_SIZE_MIN = 8 << 20
+_LOADER_STACK_SIZE = 8 << 20
 
 # Makes finding or opening a directory atomic.
 _lock = threading.RLock()
@@ -38,7 +40,7 @@ class Database:
 
         `cache_size` limits the total size of its caches, in bytes.
         """
-        # Imported late, because pytest loads this package's plugin in every project.
+        _load_native()
         from . import _native
 
         if cache_size < _CACHE_SIZE_MIN:
@@ -141,9 +143,30 @@ def connect(path: Path | None = None, **options: Unpack[ConnectOptions]) -> Conn
 
 def set_memory_limit(size: int) -> None:
     """Sets the memory limit of the whole process, in bytes. Near it, caches shrink and statements spill to disk."""
+    _load_native()
     from . import _native
 
     _native.set_memory_limit(size)
+
+
+def _load_native() -> None:
+    """Loads the library. Importing the package does not, because pytest loads its plugin in every project."""
+    if f"{__package__}._native" in sys.modules or threading.current_thread() is threading.main_thread():
+        return
+
+    def load() -> None:
+        # The caller's own import reports the error.
+        with contextlib.suppress(ImportError):
+            from . import _native  # noqa: F401
+
+    # The library's initializers need more stack than the calling thread may have.
+    with _lock:
+        loader, previous = threading.Thread(target=load), threading.stack_size(_LOADER_STACK_SIZE)
+        try:
+            loader.start()
+        finally:
+            threading.stack_size(previous)
+        loader.join()
 
 
 def _directory(path: Path | None) -> str | None:

@@ -1,4 +1,4 @@
-"""A pytest plugin that adapts the two places where SQLAlchemy's suite depends on the name of the driver."""
+"""A pytest plugin that adapts the places where SQLAlchemy's suite depends on the name of the driver."""
 
 import pytest
 
@@ -6,7 +6,11 @@ import pytest
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection() -> None:
     # SQLAlchemy's test modules can be imported only after its own plugin has started.
+    from sqlalchemy.dialects.mysql.base import MySQLDialect
     from sqlalchemy.testing.exclusions import SpecPredicate
+
+    # The suite looks for the hooks that create and empty tables only in the package of the dialect under test.
+    MySQLDialect.load_provisioning()
 
     initialize = SpecPredicate.__init__
 

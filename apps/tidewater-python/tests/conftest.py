@@ -59,7 +59,7 @@ def oracle(oracle_socket: str) -> Iterator["pymysql.Connection"]:
     flags = pymysql.constants.CLIENT.MULTI_STATEMENTS
     with pymysql.connect(unix_socket=oracle_socket, user="root", autocommit=True, client_flag=flags) as connection:
         with connection.cursor() as cursor:
-            cursor.execute("DROP DATABASE IF EXISTS test; CREATE DATABASE test; USE test")
+            cursor.execute("DROP DATABASE IF EXISTS test; CREATE DATABASE test CHARSET utf8mb4; USE test")
         yield connection
 
 

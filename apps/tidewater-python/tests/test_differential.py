@@ -122,6 +122,7 @@ def test_column_types(cursors: tuple[Any, Any], compare: Callable[..., None], mo
     rows = [[None] + [None if rng.random() < 0.1 else make(rng) for make in COLUMNS.values()] for _ in range(60)]
     compare(insert, rows[0])
     compare(insert, rows[1:], "executemany")
+    assert cursors[0].execute("SELECT id FROM t") == len(rows)
     for index in range(len(COLUMNS)):
         compare(f"SELECT c{index} FROM t ORDER BY id")
     compare("SELECT * FROM t WHERE id = %(id)s OR id IN %(ids)s ORDER BY id", {"id": 1, "ids": (2, 3)})

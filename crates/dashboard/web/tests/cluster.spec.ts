@@ -34,14 +34,6 @@ test("drain a store, then stop a store and SQL nodes", async ({ page, processes 
     GROUP BY 1 HAVING SUM(status = 'NORMAL' AND NOT is_learner) < 3`;
   await expect.poll(async () => (await client.query(underReplicated))[0]).toEqual([]);
 
-  await otherClient.query("CREATE TABLE test.t (id INT PRIMARY KEY); BEGIN; INSERT INTO test.t VALUES (1)");
-  const waiting = client.query("SET innodb_lock_wait_timeout = 300; INSERT INTO test.t VALUES (1)");
-  await open(page, "Sessions and locks");
-  await expect(card(page, "Blockers")).toContainText(/\(root\) blocks 1 session.*\(id = 1\).*INSERT INTO test.t/);
-  await card(page, "Blockers").getByRole("button", { name: "Kill session" }).click();
-  await confirm(page, `Kill session ${otherClient.threadId}`);
-  await waiting;
-
   await client.query("SELECT COUNT(*) AS on_a_store FROM mysql.user");
   await open(page, "Top SQL");
   const busiest = card(page, "CPU by store").getByRole("row", { name: "on_a_store" }).getByRole("cell").first();
@@ -49,6 +41,14 @@ test("drain a store, then stop a store and SQL nodes", async ({ page, processes 
   await expect(card(page, "CPU by statement").getByRole("link", { name: "on_a_store" })).toBeVisible();
   await expect(page.getByRole("link", { name: "on_this_node" })).toBeHidden();
   await page.screenshot({ path: test.info().outputPath("top-sql.png") });
+
+  await otherClient.query("CREATE TABLE test.t (id INT PRIMARY KEY); BEGIN; INSERT INTO test.t VALUES (1)");
+  const waiting = client.query("SET innodb_lock_wait_timeout = 300; INSERT INTO test.t VALUES (1)");
+  await open(page, "Sessions and locks");
+  await expect(card(page, "Blockers")).toContainText(/\(root\) blocks 1 session.*\(id = 1\).*INSERT INTO test.t/);
+  await card(page, "Blockers").getByRole("button", { name: "Kill session" }).click();
+  await confirm(page, `Kill session ${otherClient.threadId}`);
+  await waiting;
 
   await open(page, "Cluster");
   const row = card(page, "Stores").getByRole("row", { name: address });

@@ -157,7 +157,7 @@ SELECT '' AS instance, CAST(id AS CHAR) AS id, user AS user, host AS host, db AS
 FROM information_schema.processlist
 WHERE host NOT LIKE '%:0';
 
--- name: lockWaits
+-- name: currentWaits
 SELECT lock_type AS type, db_name AS db, table_name AS `table`, index_name AS `index`, key_columns AS keyColumns,
        key_values AS keyValues, wait_seconds AS seconds,
        CAST(waiter_session_id AS CHAR) AS waiter, CAST(waiter_trx_id AS CHAR) AS waiterTrx, waiter_user AS waiterUser,
@@ -168,7 +168,7 @@ SELECT lock_type AS type, db_name AS db, table_name AS `table`, index_name AS `i
        holder_idle_seconds AS holderIdle, locked_range AS lockedRange, job_id AS job
 FROM information_schema.tidewater_lock_waits;
 
--- name: lockWaitHistory
+-- name: pastWaits
 SELECT lock_type AS type, db_name AS db, table_name AS `table`, index_name AS `index`, key_columns AS keyColumns,
        key_values AS keyValues, wait_seconds AS seconds,
        CAST(waiter_session_id AS CHAR) AS waiter, CAST(waiter_trx_id AS CHAR) AS waiterTrx, waiter_user AS waiterUser,
@@ -194,7 +194,7 @@ WHERE waiter_session_id = CAST(? AS UNSIGNED)
   AND UNIX_TIMESTAMP(start_time) + wait_seconds / 2 BETWEEN CAST(? AS DOUBLE) AND CAST(? AS DOUBLE)
 ORDER BY wait_seconds DESC;
 
--- name: deadlocks
+-- name: deadlockCycles
 SELECT lock_type AS type, db_name AS db, table_name AS `table`, index_name AS `index`, key_columns AS keyColumns,
        key_values AS keyValues, wait_seconds AS seconds,
        CAST(waiter_session_id AS CHAR) AS waiter, CAST(waiter_trx_id AS CHAR) AS waiterTrx, waiter_user AS waiterUser,
@@ -357,3 +357,30 @@ FROM (SELECT table_schema, table_name, UNIX_TIMESTAMP(MAX(counted_since)) AS sin
       GROUP BY table_schema, table_name, index_name
       HAVING SUM(query_total) = 0) AS unread
 GROUP BY table_schema, table_name;
+
+-- name: lockWaits
+-- Deprecated: no page uses it.
+SELECT CAST(session_id AS CHAR) AS waiter, CAST(holding_session_id AS CHAR) AS holder, key_info AS keyInfo,
+       waiting_time AS seconds, holding_sql_digest_text AS holderText
+FROM information_schema.data_lock_waits;
+
+-- name: lockWaitHistory
+-- Deprecated: no page uses it.
+SELECT UNIX_TIMESTAMP(waiting_start_time) AS time, CAST(session_id AS CHAR) AS session, waiting_time AS seconds,
+       LEFT(sql_digest_text, 400) AS text, LEFT(holding_sql_digest_text, 400) AS holderText, key_info AS keyInfo,
+       LOWER(outcome) AS outcome
+FROM information_schema.lock_wait_history
+ORDER BY waiting_start_time DESC
+LIMIT 1000;
+
+-- name: deadlocks
+-- Deprecated: no page uses it.
+SELECT CAST(deadlock_id AS CHAR) AS id, UNIX_TIMESTAMP(occur_time) AS time, CAST(session_id AS CHAR) AS session,
+       current_sql_digest_text AS text, holding_sql_digest_text AS holderText, key_info AS keyInfo
+FROM information_schema.cluster_deadlocks
+ORDER BY occur_time DESC;
+
+-- name: ddlWaits
+-- Deprecated: no page uses it.
+SELECT job_id AS job, db_name AS db, table_name AS `table`, query AS text, CAST(session_id AS CHAR) AS holder
+FROM mysql.tidb_mdl_view;

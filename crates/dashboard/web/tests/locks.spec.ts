@@ -183,7 +183,9 @@ test("the Overview reports a blocked ALTER TABLE, an idle transaction and a fail
   await expect(problems).not.toContainText("schema change");
   await reader.query("COMMIT");
 
-  await page.route(/queries\/lockWaits$/, (route) => route.fulfill({ status: 422, json: { message: "unavailable" } }));
+  await page.route(/queries\/currentWaits$/, (route) =>
+    route.fulfill({ status: 422, json: { message: "unavailable" } }),
+  );
   await page.reload();
   await expect(problems).toContainText("Could not check locks");
   await expect(page.getByRole("main")).not.toContainText(/No problems found|abandoned/);

@@ -65,12 +65,12 @@ export interface Rows {
     NullableText<"db" | "state" | "text"> &
     Numbers<"seconds">;
   ownSessions: Rows["sessions"];
-  lockWaits: LockWait &
+  currentWaits: LockWait &
     NullableText<"waiterCurrent" | "holderLast" | "lockedRange"> &
     NullableNumbers<"holderIdle" | "job">;
-  lockWaitHistory: LockWait & Text<"outcome"> & Numbers<"time">;
-  statementLockWaits: Rows["lockWaitHistory"];
-  deadlocks: LockWait & Text<"id"> & Numbers<"time" | "isVictim" | "isUpgrade">;
+  pastWaits: LockWait & Text<"outcome"> & Numbers<"time">;
+  statementLockWaits: Rows["pastWaits"];
+  deadlockCycles: LockWait & Text<"id"> & Numbers<"time" | "isVictim" | "isUpgrade">;
   transactions: Text<"instance" | "id" | "session" | "user" | "host" | "state" | "isolation"> &
     NullableText<"db" | "tables" | "text"> &
     Numbers<"started" | "seconds" | "lockWait" | "statements"> &

@@ -20,7 +20,7 @@ export function Health() {
   const server = useLiveRows("server", []);
   const load = useLiveRows("load", [useRange()]);
   const status = useClusterStatus();
-  const waits = useLiveRows("lockWaits", []);
+  const waits = useLiveRows("currentWaits", []);
   const transactions = useLiveRows("transactions", ["open"]);
   const health = useQuery({ queryKey: ["health"], queryFn: healthFailures, refetchInterval: 5000 });
   const checks = { settings: server, load, "cluster status": status, locks: waits, transactions, health };

@@ -21,9 +21,9 @@ const CULPRITS_MAX = 3;
 const describeClient = (session: string, user: string | null, idle: number | null) =>
   capitalized(describeSession(session, user)) + (idle === null ? "" : `, idle for ${duration(idle)}`);
 
-export function lockProblems(rows: Rows["lockWaits"][], transactions: Rows["transactions"][]): Problem[] {
+export function lockProblems(rows: Rows["currentWaits"][], transactions: Rows["transactions"][]): Problem[] {
   // A schema change whose client has left has no known duration.
-  const isLong = (wait: Rows["lockWaits"]) =>
+  const isLong = (wait: Rows["currentWaits"]) =>
     (wait.seconds ?? (isSchemaChange(wait) ? Infinity : 0)) >= LONG_WAIT_SECONDS;
   const waits = collectWaits(rows);
   const problems: Problem[] = [];
@@ -53,7 +53,7 @@ export function lockProblems(rows: Rows["lockWaits"][], transactions: Rows["tran
     });
   }
 
-  const isLongWait = (wait: Rows["lockWaits"]) => isLong(wait) && !isSchemaChange(wait);
+  const isLongWait = (wait: Rows["currentWaits"]) => isLong(wait) && !isSchemaChange(wait);
   const long = rows.filter(isLongWait);
   if (long.length > 0) {
     const sessions = plural(new Set(long.map((wait) => wait.waiter ?? wait.waiterTrx)).size, "session");

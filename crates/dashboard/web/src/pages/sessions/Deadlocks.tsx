@@ -14,10 +14,10 @@ import { describeLock, describeSession } from "./waits";
 
 const PAGE_SIZE = 3;
 
-type Wait = Rows["deadlocks"];
+type Wait = Rows["deadlockCycles"];
 
 export function Deadlocks() {
-  const query = useLiveRows("deadlocks", []);
+  const query = useLiveRows("deadlockCycles", []);
   const [wantedPage, setPage] = useState(1);
   const cycles = [...groupBy(query.data?.rows ?? [], (wait) => wait.id)];
   const pages = Math.ceil(cycles.length / PAGE_SIZE);

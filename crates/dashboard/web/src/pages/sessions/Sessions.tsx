@@ -70,7 +70,7 @@ const SESSION_COLUMNS: Column<Session>[] = [
 export function Sessions() {
   const seesAll = usePrivileges()?.process !== false;
   const query = useLiveRows(seesAll ? "sessions" : "ownSessions", []);
-  const waitsQuery = useLiveRows("lockWaits", []);
+  const waitsQuery = useLiveRows("currentWaits", []);
   const search = useSearch().toLowerCase();
   const waits = collectWaits(waitsQuery.data?.rows ?? []);
   const waitOf = new Map(waits.parties.map((party) => [party.session, party.waitsFor[0]]));

@@ -10,7 +10,7 @@ import { dateTime, digestText, duration } from "../../lib/format";
 import { SessionLink } from "./SessionLink";
 import { describeKey, describeSession, LOCK_NAMES } from "./waits";
 
-type Wait = Rows["lockWaitHistory"];
+type Wait = Rows["pastWaits"];
 
 function partyColumn(title: string, side: "waiter" | "holder"): Column<Wait> {
   const sql = (wait: Wait) => digestText(wait[`${side}Text`]);
@@ -47,7 +47,7 @@ const COLUMNS: Column<Wait>[] = [
 ];
 
 export function WaitHistory() {
-  const waits = useLiveRows("lockWaitHistory", []);
+  const waits = useLiveRows("pastWaits", []);
   return (
     <Card title="Recent lock waits" description="Waits of at least 10 ms for rows and ranges.">
       <Loaded query={waits} empty={<Empty icon={CircleCheck} title="No waits were recorded" />}>

@@ -44,12 +44,12 @@ export function blockerAdvice(party: Party, seesAll: boolean): string[] {
 }
 
 /** Explains a wait that has ended. */
-export const pastWaitAdvice = (wait: Rows["lockWaitHistory"]) =>
+export const pastWaitAdvice = (wait: Rows["pastWaits"]) =>
   wait.type === "RANGE"
     ? RANGE
     : "A lock is held until its transaction ends. Make the holder commit sooner, or change this row last.";
 
-export function deadlockCause(cycle: Rows["deadlocks"][]): { title: string; advice: string } {
+export function deadlockCause(cycle: Rows["deadlockCycles"][]): { title: string; advice: string } {
   if (cycle.some((wait) => wait.isUpgrade)) {
     return {
       title: "Shared lock upgrade",

@@ -3,7 +3,7 @@
 import type { LockWait, Rows } from "../../api/rows";
 import { digestText, duration, qualified } from "../../lib/format";
 
-export type CurrentWait = Rows["lockWaits"];
+export type CurrentWait = Rows["currentWaits"];
 
 export interface Party {
   title: string;

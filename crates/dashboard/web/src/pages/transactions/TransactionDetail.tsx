@@ -60,7 +60,7 @@ export function TransactionDetail({ id, session }: { id: string; session: string
 function Details({ transaction }: { transaction: Transaction }) {
   const { id, session, idle, ended } = transaction;
   const statements = useLiveRows("transactionStatements", [id, session]);
-  const waits = (useLiveRows("lockWaits", []).data?.rows ?? []).filter(() => ended === null);
+  const waits = (useLiveRows("currentWaits", []).data?.rows ?? []).filter(() => ended === null);
   const blocked = waits.filter((wait) => wait.holder === session);
   const notes = [
     ...waits

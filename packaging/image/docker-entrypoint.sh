@@ -201,6 +201,10 @@ is_listening() {
 # The database keeps global variables, so those that the options no longer name must be reset.
 serve() {
     local record=$DATADIR/tidewater.variables name resets=() server rounds=0
+    if [[ ! -e $record && -e $DATADIR/tidewater/options.toml ]]; then
+        mv "$DATADIR/tidewater/options.toml" "$DATADIR/tidewater.options.old"
+        mysql_warn "The node's remembered options do not apply in a container; see $DATADIR/tidewater.options.old."
+    fi
     touch "$record"
     while read -r name; do
         [[ -v variables[$name] ]] || resets+=("--set-global=loose-$name=$(default_of "$name")")

@@ -15,7 +15,7 @@ from typing import Any
 
 from . import program, requirements
 from .inputs import DEBIAN_ARCHITECTURES, Inputs
-from .tools import Failure, require, run
+from .tools import Failure, Unavailable, require, run
 
 ARTIFACTS = ["tarball", "debian", "image", "helm", "compose", "wheel"]
 BENCHMARKS = {"debian": "debian_bench", "wheel": "wheel_bench"}
@@ -71,6 +71,9 @@ def check(modules: list[str], inputs: Inputs) -> None:
         try:
             call(module, "check", inputs)
         except Failure as failure:
+            if inputs.short and isinstance(failure, Unavailable):
+                print(f"  SKIPPED: {failure}", flush=True)
+                continue
             print(failure, file=sys.stderr)
             failed.append(module)
     require(not failed, f"checks failed: {', '.join(failed)}")

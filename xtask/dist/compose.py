@@ -8,6 +8,7 @@ from pathlib import Path
 from . import image
 from .image_cluster import Node
 from .inputs import Inputs
+from .requirements import require_program
 from .tools import require, run
 
 APT_FULL = ["iproute2", "procps", "umoci"]
@@ -26,6 +27,7 @@ def build(inputs: Inputs) -> list[Path]:
 
 
 def check(inputs: Inputs) -> None:
+    require_program("docker-compose")
     env = {name: secrets.token_hex(16) for name in ("MYSQL_ROOT_PASSWORD", "TIDEWATER_CLUSTER_SECRET")}
     env["MYSQL_DATABASE"] = "shop"
     rendered = run("docker-compose", "--file", file_path(inputs), "config", "--format=json", env=env)

@@ -11,6 +11,7 @@ from typing import Any
 from . import image
 from .image_cluster import Node
 from .inputs import Inputs
+from .requirements import require_program
 from .tools import require, run, write_tar_gz
 
 APT_FULL = ["iproute2", "procps", "umoci"]
@@ -49,6 +50,7 @@ def build(inputs: Inputs) -> list[Path]:
 
 
 def check(inputs: Inputs) -> None:
+    require_program("helm")
     chart, values = chart_path(inputs), inputs.work / "values.yaml"
     values.write_text(OTHER_VALUES)
     template = ["helm", "template", "db", str(chart), "--namespace=apps"]

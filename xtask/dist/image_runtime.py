@@ -11,6 +11,7 @@ import os
 import shlex
 import signal
 import socket
+import shutil
 import subprocess
 import sys
 import urllib.request
@@ -21,7 +22,7 @@ from typing import Any
 import pymysql
 
 from .inputs import Inputs
-from .tools import Failure, require, run, wait_until
+from .tools import Failure, Unavailable, require, run, wait_until
 
 NETWORK = "192.0.2"
 DEVICES = ["null", "zero", "random", "urandom"]
@@ -31,9 +32,10 @@ READY = "port: 3306  MySQL Community Server"
 def isolate(inputs: Inputs, module: str, argument: object) -> None:
     """Calls `test(runtime, argument)` of a module. The work directory must have the image's `layout`."""
     sudo = [] if os.geteuid() == 0 else ["sudo", "-n"]
-    require(subprocess.run([*sudo, "unshare", "--net", "true"]).returncode == 0, "this check needs root or sudo")
     environment = ["env", f"PATH={os.environ['PATH']}", f"PYTHONPATH={Path(__file__).parents[1]}"]
     namespaces = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
+    if (sudo and not shutil.which("sudo")) or subprocess.run([*sudo, *namespaces, "true"]).returncode != 0:
+        raise Unavailable("this check needs root or sudo, and permission to create namespaces")
     command = [sys.executable, "-B", "-m", "dist.image_runtime", module, str(inputs.work), inputs.version]
     try:
         done = subprocess.run([*sudo, *environment, *namespaces, *command], input=json.dumps(argument), text=True)

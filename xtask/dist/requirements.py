@@ -13,7 +13,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from .tools import require, run
+from .tools import Unavailable, require, run
 
 
 def install(modules: list[str], directory: Path, *, short: bool) -> None:
@@ -27,7 +27,9 @@ def install(modules: list[str], directory: Path, *, short: bool) -> None:
     if packages := declared("PIP"):
         run(sys.executable, "-m", "pip", "install", *packages)
         importlib.invalidate_caches()
-    directories = [Path(sys.executable).parent, *(install_conda(package, directory) for package in declared("CONDA"))]
+    # CI must run on a machine that has only Rust.
+    from_conda = declared("CONDA") if installers() or not short else []
+    directories = [Path(sys.executable).parent, *(install_conda(package, directory) for package in from_conda)]
     # Last, so that the libraries and interpreters that come with a conda package do not hide those of the system.
     os.environ["PATH"] = os.pathsep.join([os.environ["PATH"], "/usr/sbin", "/sbin", *map(str, directories)])
 
@@ -57,12 +59,20 @@ def install_debian(packages: list[str]) -> None:
     run(*apt, "install", "--yes", "--no-install-recommends", *missing)
 
 
+def installers() -> list[str]:
+    return list(filter(shutil.which, ["micromamba", "mamba", "conda"]))
+
+
+def require_program(name: str) -> None:
+    if not shutil.which(name):
+        raise Unavailable(f"{name} is missing; install it or micromamba")
+
+
 def install_conda(package: str, directory: Path) -> Path:
     prefix = directory / re.sub(r"[^\w.-]+", "-", package)
     if not (prefix / "installed").exists():
-        installers = list(filter(shutil.which, ["micromamba", "mamba", "conda"]))
-        require(installers, f"{package} comes from conda-forge: install micromamba")
+        require(installers(), f"{package} comes from conda-forge: install micromamba")
         shutil.rmtree(prefix, ignore_errors=True)
-        run(installers[0], "create", "-y", "--override-channels", "-c", "conda-forge", "-p", prefix, package)
+        run(installers()[0], "create", "-y", "--override-channels", "-c", "conda-forge", "-p", prefix, package)
         (prefix / "installed").touch()
     return prefix / "bin"

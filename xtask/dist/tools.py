@@ -18,6 +18,10 @@ class Failure(Exception):
     """A build or a check failed. The message is shown without a traceback."""
 
 
+class Unavailable(Failure):
+    """The machine lacks a tool or privilege. The short run skips the check, and says so."""
+
+
 def require(condition: object, message: str) -> None:
     """Fails with `message` unless `condition` holds."""
     if not condition:

@@ -9,9 +9,9 @@ import itertools
 import json
 import os
 import shlex
+import shutil
 import signal
 import socket
-import shutil
 import subprocess
 import sys
 import urllib.request

@@ -109,9 +109,10 @@ test("the page of tables shows sizes, definitions and unused indexes", async ({ 
   for (let id = 0; id < 10; id++) await client.query(`SELECT * FROM crm.${TABLE} WHERE phone = '555000${id}'`);
   await logIn(page, `${server.url}/dashboard/#/tables`);
   await expect(page.getByRole("row", { name: "crm.tags" })).toContainText(/–.*Never/);
-  await expect(page.getByRole("row", { name: MARKUP })).toContainText(/1,500.*KiB.*unused/);
+  const table = page.getByRole("row", { name: `crm.${MARKUP}` });
+  await expect(table).toContainText(/1,500.*KiB.*unused/);
   await shot(page, "tables");
-  await page.getByRole("link", { name: MARKUP }).click();
+  await table.getByRole("link", { name: MARKUP }).click();
   await expect(card(page, "Definition")).toContainText(`CREATE TABLE ${TABLE}`);
   await expect(card(page, "Indexes")).toContainText("Index use is counted since");
   const idle = card(page, "Indexes").getByRole("row", { name: "idle" });

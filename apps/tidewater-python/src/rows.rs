@@ -104,7 +104,7 @@ impl Rows {
         self.fields.iter().map(|field| field.table.clone()).collect()
     }
 
-    /// Reads at least so many rows, or all, as tuples.
+    /// Reads at least the given number of rows, or all remaining rows, as tuples.
     fn tuples<'py>(&self, py: Python<'py>, at_least: Option<usize>) -> PyResult<Bound<'py, PyList>> {
         let mut chunks = Vec::new();
         self.read(py, at_least, &mut |chunk| {
@@ -118,7 +118,7 @@ impl Rows {
         tuples
     }
 
-    /// Reads at least so many rows, or all, as Arrow batches.
+    /// Reads at least the given number of rows, or all remaining rows, as Arrow batches.
     fn batches(&self, py: Python<'_>, at_least: Option<usize>) -> PyResult<Batches> {
         let mut collector = Collector::new(&self.fields);
         self.read(py, at_least, &mut |chunk| collector.push(&chunk))?;

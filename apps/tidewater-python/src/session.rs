@@ -231,7 +231,7 @@ async fn run(
             StatementResult::Rows(records)
                 if delivery == Delivery::Streamed && !has_more && !records.is_followed() =>
             {
-                // A result that nobody reads must not block DDL.
+                // An unread result must not block DDL.
                 client.process.release_query_locks();
                 let query = Arc::new(OpenQuery::new(Arc::clone(client), records));
                 state.queries.retain(|query| query.strong_count() > 0);

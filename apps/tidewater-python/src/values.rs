@@ -34,7 +34,7 @@ pub(crate) fn tuples<'py>(
 struct Column<'a> {
     field_type: &'a FieldType,
     is_text: bool,
-    /// The column shows only multiples of so many microseconds.
+    /// The column shows only multiples of this number of microseconds.
     resolution: u32,
 }
 

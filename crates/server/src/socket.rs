@@ -46,7 +46,7 @@ impl SocketFile {
         }
         let socket = UnixSocket::new_stream()?;
         socket.bind(path)?;
-        // Nobody can connect before the socket listens, whatever the umask is.
+        // No client can connect before the socket listens, regardless of the umask.
         fs::set_permissions(path, Permissions::from_mode(mode))?;
         let listener = socket.listen(BACKLOG)?;
         Ok(Self { listener, path: std::path::absolute(path)?, inode: path.symlink_metadata()?.ino() })

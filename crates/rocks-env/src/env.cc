@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "log_guard.h"
 #include "rocksdb/env.h"
 #include "rocksdb/env_encryption.h"
 #include "rocksdb/file_system.h"
@@ -156,7 +157,8 @@ class Files : public FileSystemWrapper {
 
 }  // namespace
 
-// Takes ownership of the keyring. `rocksdb_env_destroy` frees the result.
+// Takes ownership of the keyring. Without callbacks, files are not encrypted. `rocksdb_env_destroy` frees the result.
 extern "C" rocksdb_env_t* tidewater_rocks_env_create(const TidewaterCallbacks* callbacks) noexcept {
-  return new rocksdb_env_t{NewCompositeEnv(std::make_shared<Files>(*callbacks)).release(), false};
+  std::shared_ptr<FileSystem> files = callbacks ? std::make_shared<Files>(*callbacks) : FileSystem::Default();
+  return new rocksdb_env_t{NewCompositeEnv(std::make_shared<tidewater::GuardedLogs>(files)).release(), false};
 }

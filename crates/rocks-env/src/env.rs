@@ -8,13 +8,12 @@ use std::{io, ptr, slice};
 use rocksdb::{Env, Options};
 use tidewater_disk::internal::encryption::{self, Cipher, HEADER_BYTES, Keyring};
 
-/// Makes a database or table writer with these options encrypt its files, if `directory` is encrypted.
+/// Gives a database or table writer Tidewater's environment, which encrypts files if `directory` is encrypted.
 ///
 /// # Errors
 /// The directory is encrypted but not unlocked.
 pub fn configure(options: &mut Options, directory: &Path) -> io::Result<()> {
-    let Some(keyring) = encryption::keyring(directory)? else { return Ok(()) };
-    let callbacks = Callbacks {
+    let callbacks = encryption::keyring(directory)?.map(|keyring| Callbacks {
         keyring: Arc::into_raw(keyring),
         header_bytes: HEADER_BYTES,
         new_header,
@@ -22,9 +21,10 @@ pub fn configure(options: &mut Options, directory: &Path) -> io::Result<()> {
         apply,
         drop_cipher,
         drop_keyring,
-    };
-    // SAFETY: the function copies the callbacks, and returns a new environment that nothing else owns.
-    options.set_env(&unsafe { Env::from_raw(tidewater_rocks_env_create(ptr::from_ref(&callbacks).cast())) });
+    });
+    let callbacks = callbacks.as_ref().map_or(ptr::null(), ptr::from_ref);
+    // SAFETY: the function copies the callbacks, if any, and returns a new environment that nothing else owns.
+    options.set_env(&unsafe { Env::from_raw(tidewater_rocks_env_create(callbacks.cast())) });
     Ok(())
 }
 

@@ -3,8 +3,8 @@
 //! Sits above `disk`, which owns the keys and the file format, and below `raft` and `kv`. It has no stable API.
 //!
 //! # Invariants
-//! * **An unencrypted directory uses RocksDB's default environment**, at no cost.
-//! * **Every file that RocksDB writes is encrypted**, including `LOG`, in the format that `disk` also reads.
+//! * **Garbage in a log never hangs RocksDB** (`log_guard.h`). That is all that changes for an unencrypted directory.
+//! * **In an encrypted directory, every file is encrypted**, including `LOG`, in the format that `disk` also reads.
 //! * A file whose header was torn by a crash reads as one that was never written.
 
 mod env;

@@ -111,3 +111,39 @@ fn a_damaged_header_is_corruption_but_a_foreign_keyring_is_not() {
         ErrorKind::Corruption
     );
 }
+
+/// Opens a database with two rows after appending a header of each type to its log or manifest.
+fn recover_from_every_record_type(root: &Path, is_damaged: fn(&str) -> bool) {
+    let directory = root.join("db");
+    let mut options = options(&directory);
+    let db = DB::open(&options, &directory).unwrap();
+    ["a", "b"].iter().for_each(|key| db.put(key, MARKER).unwrap());
+    drop(db);
+    let (path, intact) = files(&directory)
+        .into_iter()
+        .find(|(path, _)| is_damaged(path.file_name().unwrap().to_str().unwrap()))
+        .unwrap();
+    for mode in [DBRecoveryMode::PointInTime, DBRecoveryMode::SkipAnyCorruptedRecord] {
+        options.set_wal_recovery_mode(mode);
+        // The cipher is a stream, so these are all the types in an encrypted file too.
+        for record_type in 0..=u8::MAX {
+            fs::write(&path, [&intact[..], &[1, 2, 3, 4, 9, 0, record_type], &[0xaa; 20]].concat()).unwrap();
+            match DB::open_for_read_only(&options, &directory, false) {
+                Ok(db) => assert_eq!(count(&db), 2, "type {record_type}"),
+                Err(error) => assert!(
+                    error.kind() == ErrorKind::Corruption && path.extension().is_none(),
+                    "type {record_type}: {error}"
+                ),
+            }
+        }
+    }
+}
+
+#[test]
+fn no_record_type_in_a_damaged_tail_hangs_recovery() {
+    for is_damaged in [|name: &str| name.ends_with(".log"), |name: &str| name.starts_with("MANIFEST-")] {
+        recover_from_every_record_type(TempDir::new().unwrap().path(), is_damaged);
+        let (root, _unlocked) = encrypted();
+        recover_from_every_record_type(root.path(), is_damaged);
+    }
+}

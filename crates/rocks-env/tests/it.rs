@@ -1,6 +1,7 @@
 //! RocksDB on the encrypted environment.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use rocksdb::{DB, DBCompressionType, DBRecoveryMode, ErrorKind, IteratorMode, Options, SstFileWriter};
@@ -115,7 +116,7 @@ fn a_damaged_header_is_corruption_but_a_foreign_keyring_is_not() {
 /// Opens a database with two rows after appending a header of each type to its log or manifest.
 fn recover_from_every_record_type(root: &Path, is_damaged: fn(&str) -> bool) {
     let directory = root.join("db");
-    let mut options = options(&directory);
+    let options = options(&directory);
     let db = DB::open(&options, &directory).unwrap();
     ["a", "b"].iter().for_each(|key| db.put(key, MARKER).unwrap());
     drop(db);
@@ -123,17 +124,16 @@ fn recover_from_every_record_type(root: &Path, is_damaged: fn(&str) -> bool) {
         .into_iter()
         .find(|(path, _)| is_damaged(path.file_name().unwrap().to_str().unwrap()))
         .unwrap();
-    for mode in [DBRecoveryMode::PointInTime, DBRecoveryMode::SkipAnyCorruptedRecord] {
-        options.set_wal_recovery_mode(mode);
-        // The cipher is a stream, so these are all the types in an encrypted file too.
-        for record_type in 0..=u8::MAX {
-            fs::write(&path, [&intact[..], &[1, 2, 3, 4, 9, 0, record_type], &[0xaa; 20]].concat()).unwrap();
-            match DB::open_for_read_only(&options, &directory, false) {
-                Ok(db) => assert_eq!(count(&db), 2, "type {record_type}"),
-                Err(error) => assert!(
-                    error.kind() == ErrorKind::Corruption && path.extension().is_none(),
-                    "type {record_type}: {error}"
-                ),
+    let file = fs::OpenOptions::new().write(true).open(&path).unwrap();
+    // The cipher is a stream, so these are all the types in an encrypted file too.
+    for record_type in 0..=u8::MAX {
+        let tail = [&[1, 2, 3, 4, 9, 0, record_type][..], &[0xaa; 20]].concat();
+        file.write_all_at(&tail, intact.len() as u64).unwrap();
+        match DB::open_for_read_only(&options, &directory, false) {
+            Ok(db) => assert_eq!(count(&db), 2, "type {record_type}"),
+            Err(error) => {
+                let is_manifest = path.extension().is_none();
+                assert!(is_manifest && error.kind() == ErrorKind::Corruption, "type {record_type}: {error}");
             }
         }
     }

@@ -114,6 +114,7 @@ async fn a_keyspace_beside_tidb_has_a_database_without_the_refused_features() {
                 "ALTER TABLE t ADD COLUMN w INT, ADD VECTOR INDEX e ((VEC_L2_DISTANCE(e)))",
                 "CREATE TABLE u (e VECTOR(1), VECTOR INDEX ((VEC_L2_DISTANCE(e))))",
             ],
+            Feature::Branches => &["CREATE DATABASE branch CLONE shop"],
             Feature::RangeLocks => {
                 &["SET tidewater_range_locks = 1", "SET GLOBAL tidewater_range_locks = ON"]
             }

@@ -8,6 +8,7 @@ use foldhash::fast::FixedState;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync as SharedMap, RedBlackTreeSetSync as SharedSet};
 use tidewater_codec::{DbId, TableId};
 
+use crate::branch::Branch;
 use crate::{
     CiName, ColumnarReplica, DbInfo, ForeignKeyInfo, PlacementPolicy, ProgramInfo, ProgramKind, TableInfo,
 };
@@ -34,6 +35,7 @@ pub struct InfoSchema {
     /// For a session's temporary table, the stored table of the same name.
     shadowed: SharedMap<TableId, TableId>,
     columnar: SharedMap<TableId, Arc<ColumnarReplica>>,
+    branches: SharedMap<DbId, Arc<Branch>>,
 }
 
 /// One database of a snapshot: its description and its tables by name.
@@ -108,6 +110,18 @@ impl InfoSchema {
             let (database, table) = self.located_table(*id)?;
             Some((database, table, replica))
         })
+    }
+
+    /// The record of a database that is a branch.
+    #[doc(hidden)]
+    pub fn branch(&self, database: DbId) -> Option<&Arc<Branch>> {
+        self.branches.get(&database)
+    }
+
+    /// All branches by name.
+    #[doc(hidden)]
+    pub fn branches(&self) -> impl Iterator<Item = (&Arc<DbInfo>, &Arc<Branch>)> {
+        self.databases().filter_map(|database| Some((database, self.branch(database.id)?)))
     }
 
     /// The placement policy of this name, in any case.
@@ -311,6 +325,16 @@ impl InfoSchemaBuilder {
         match replica {
             Some(replica) => self.schema.columnar.insert_mut(table, Arc::new(replica)),
             None => _ = self.schema.columnar.remove_mut(&table),
+        }
+        self
+    }
+
+    /// Adds or replaces the record of a branch; `None` removes it.
+    #[doc(hidden)]
+    pub fn set_branch(&mut self, database: DbId, branch: Option<Branch>) -> &mut Self {
+        match branch {
+            Some(branch) => self.schema.branches.insert_mut(database, Arc::new(branch)),
+            None => _ = self.schema.branches.remove_mut(&database),
         }
         self
     }

@@ -31,6 +31,7 @@
 //! assert_eq!(schema.table("shop", "ORDERS").unwrap().columns.len(), 2);
 //! ```
 
+mod branch;
 mod check;
 mod column;
 mod columnar;
@@ -76,6 +77,7 @@ pub use table::{Definer, ForeignKeyInfo, HandleKind, TableInfo, ViewInfo, Virtua
 /// Items that only other Tidewater crates use. They are not part of the stable API.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::branch::Branch;
     pub use crate::show_create::{show_create_encrypted_database, show_create_encrypted_table};
 }
 

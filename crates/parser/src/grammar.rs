@@ -10,6 +10,7 @@ mod alter;
 mod backup;
 mod binding;
 mod binlog;
+mod branch;
 mod clause;
 mod column;
 mod command;

@@ -61,6 +61,8 @@ pub enum Command {
     RotateInnodbKey,
     /// `ALTER INSTANCE ROTATE BINLOG MASTER KEY`.
     RotateBinlogKey,
+    /// A statement on a branch of a database.
+    Branch(Box<super::BranchCommand>),
 }
 
 /// A statement on columnar replicas. `COLUMNAR` is a synonym of `TIFLASH`.

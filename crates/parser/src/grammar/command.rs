@@ -25,6 +25,7 @@ const FAMILIES: &[Family] = &[
     |cursor| Ok(cursor.xa_command()?.map(Command::Xa)),
     |cursor| Ok(cursor.set_config()?.map(Command::SetConfig)),
     |cursor| Ok(cursor.flashback()?.map(Command::Flashback)),
+    |cursor| Ok(cursor.branch_command()?.map(|command| Command::Branch(Box::new(command)))),
     |cursor| Ok(cursor.resource_command()?.map(Command::Resource)),
     |cursor| Ok(cursor.backup_command()?.map(Command::Backup)),
     |cursor| Ok(cursor.replica_command()?.map(Command::Replica)),

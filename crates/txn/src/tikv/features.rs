@@ -39,6 +39,7 @@ macro_rules! features {
 features! {
     ColumnarReplicas => "columnar replicas",
     VectorIndexes => "vector indexes",
+    Branches => "database branches",
     RangeLocks => "range locks",
     PreparedTransactions => "prepared XA transactions",
     PlacementPolicies => "placement policies",

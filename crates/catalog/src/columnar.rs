@@ -16,11 +16,21 @@ pub struct ColumnarReplica {
     pub store_count: usize,
     /// Whether the copies are learners on dedicated stores, rather than the ordinary replicas.
     pub on_learners: bool,
+    /// Whether the server created the replica, and may drop it. Set only from cluster version 0.2 on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_automatic: bool,
 }
 
 impl ColumnarReplica {
     /// Describes a replica that has not been built yet.
     pub fn new(count: u64) -> Self {
-        Self { count, location_labels: Vec::new(), available: false, store_count: 1, on_learners: false }
+        Self {
+            count,
+            location_labels: Vec::new(),
+            available: false,
+            store_count: 1,
+            on_learners: false,
+            is_automatic: false,
+        }
     }
 }

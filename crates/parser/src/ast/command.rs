@@ -77,7 +77,7 @@ pub enum ColumnarCommand {
     Compact(ObjectName, Vec<Ident>),
 }
 
-/// `REPLICA count [LOCATION LABELS 'label', ...]`.
+/// `REPLICA {count [LOCATION LABELS 'label', ...] | DEFAULT}`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReplicaSetting {
@@ -85,6 +85,8 @@ pub struct ReplicaSetting {
     pub count: u64,
     /// The store labels across whose values the copies are spread.
     pub location_labels: Vec<String>,
+    /// `REPLICA DEFAULT`: removes the user's setting, so that the server decides. `count` is 0.
+    pub is_default: bool,
 }
 
 /// A request for advice.

@@ -131,7 +131,10 @@ impl Cursor<'_> {
             return Ok(None);
         }
         self.expect_word("REPLICA")?;
-        let mut setting = ReplicaSetting { count: self.unsigned()?, location_labels: Vec::new() };
+        if self.eat_word("DEFAULT") {
+            return Ok(Some(ReplicaSetting { is_default: true, ..ReplicaSetting::default() }));
+        }
+        let mut setting = ReplicaSetting { count: self.unsigned()?, ..ReplicaSetting::default() };
         if self.eat_words(&["LOCATION", "LABELS"]) {
             setting.location_labels = self.comma_separated(Self::string)?;
         }

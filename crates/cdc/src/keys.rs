@@ -46,6 +46,13 @@ impl KeyFeed {
         Self { client, consumer: consumer.to_owned(), ranges, checkpoint: TimeStamp::ZERO, row_images: false }
     }
 
+    /// Creates a feed of row images that subscribes to nothing. It reads what the stores keep in memory for other
+    /// consumers, and fails where that would take a scan.
+    #[doc(hidden)]
+    pub fn recent(client: TxnClient, ranges: Vec<Range<Key>>) -> Self {
+        Self { row_images: true, ..Self::new(client, "", ranges) }
+    }
+
     /// Lets the stores drop the changes up to `checkpoint` from memory. Reading them again then takes a scan.
     pub fn acknowledge(&mut self, checkpoint: TimeStamp) {
         self.checkpoint = checkpoint;

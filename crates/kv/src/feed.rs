@@ -6,6 +6,7 @@
 //! of a running transaction above the timestamp, as any reader does, so a long commit does not stop the feed.
 //!
 //! The commits come from the [`window`] that follows the apply stream, or from a scan where it is incomplete.
+//! A request that names no consumer subscribes to nothing, and fails instead of scanning.
 
 mod page;
 mod window;
@@ -41,6 +42,7 @@ struct Selection {
     after: TimeStamp,
     until: TimeStamp,
     row_images: bool,
+    may_scan: bool,
 }
 
 impl Selection {
@@ -68,11 +70,13 @@ impl ChangeFeed {
     async fn try_respond(&self, request: wire::Request) -> Result<wire::Response, String> {
         let Request { consumer, after, checkpoint, row_images, survey, .. } =
             Request::decode(&request.data).map_err(|error| error.to_string())?;
-        let selection = Selection { after, until: request.start_ts.into(), row_images };
+        let has_consumer = !consumer.is_empty();
+        let selection =
+            Selection { after, until: request.start_ts.into(), row_images, may_scan: has_consumer };
         if selection.until.is_max() {
             return Err("a change feed request needs a timestamp".to_owned());
         }
-        if let Some(last_gap) = self.window.subscribe(consumer, checkpoint) {
+        if has_consumer && let Some(last_gap) = self.window.subscribe(consumer, checkpoint) {
             let now = current_ts(&*self.parts.pd).await.map_err(|error| error.to_string())?;
             self.window.close_gaps(last_gap, now);
         }
@@ -126,7 +130,12 @@ impl ChangeFeed {
             let recent = self.window.view(selection);
             let resume = match recent.records(&lower, &upper) {
                 Some(records) => page.add_records(&snapshot, &records)?,
-                None => page.scan(&snapshot, lower, upper)?,
+                None if selection.may_scan => page.scan(&snapshot, lower, upper)?,
+                None => {
+                    let other_error =
+                        format!("the changes after timestamp {} are not in memory", selection.after);
+                    return Ok(wire::Response { other_error, ..Default::default() });
+                }
             };
             if let Some(resume) = resume {
                 scanned = Some(wire::KeyRange { start: start.clone(), end: resume.into_bytes().into() });

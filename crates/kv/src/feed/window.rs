@@ -299,7 +299,12 @@ mod tests {
 
     /// The commit timestamps in a range, or `None` if it must be scanned.
     fn read(window: &CommitWindow, start: &[u8], end: &[u8], after: u64) -> Option<Vec<u64>> {
-        let view = window.view(Selection { after: after.into(), until: 100.into(), row_images: false });
+        let view = window.view(Selection {
+            after: after.into(),
+            until: 100.into(),
+            row_images: false,
+            may_scan: true,
+        });
         let (lower, upper) = data_range(start, end);
         Some(view.records(&lower, &upper)?.into_iter().map(|record| commit_ts(record).into()).collect())
     }

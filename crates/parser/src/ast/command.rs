@@ -112,6 +112,14 @@ pub enum Recommend {
         /// Names in lower case, and values.
         options: Vec<(String, String)>,
     },
+    /// `RECOMMEND MATERIALIZED VIEW [FOR 'sql'] [WITH name = value, ...]`.
+    #[non_exhaustive]
+    MaterializedView {
+        /// The statements to examine instead of the recorded workload.
+        sql: Option<String>,
+        /// Names in lower case, and values.
+        options: Vec<(String, String)>,
+    },
 }
 
 /// The entries that `ADMIN SHOW SLOW` lists, with their maximum number.

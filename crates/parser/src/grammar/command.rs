@@ -165,6 +165,9 @@ impl Cursor<'_> {
         if self.eat_word("REWRITE") {
             return self.advice_clauses().map(|(sql, options)| Recommend::Rewrite { sql, options });
         }
+        if self.eat_words(&["MATERIALIZED", "VIEW"]) {
+            return self.advice_clauses().map(|(sql, options)| Recommend::MaterializedView { sql, options });
+        }
         self.expect_word("INDEX")?;
         if self.eat_words(&["SHOW", "OPTION"]) {
             return Ok(Recommend::ShowOptions);

@@ -228,6 +228,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("tidewater_auto_columnar_disk_percent", Global, Int(0, 100), "20"),
     var("tidewater_cache_repeated_statements", Both, Bool, "ON"),
     var("tidewater_last_plan_cache_miss", Session, Kind::Computed, ""),
+    var("tidewater_materialized_view_rewrite", Both, Enum(&["OFF", "ON", "FORCE"]), "ON"),
     var("tidewater_memory_queue_timeout", Global, Int(0, 86_400_000), "60000"),
     var("tidewater_mysql_version", Global, Enum(&["8.0.11", "8.4.0"]), "8.0.11"),
     var("tidewater_opt_disabled_rules", Both, Kind::Rules, ""),

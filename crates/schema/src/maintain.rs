@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_catalog::TableInfo;
+use tidewater_codec::datum::encode_value_datum;
 use tidewater_codec::{Key, PhysicalTableId, RowPlace, physical_key};
 use tidewater_ddl::table_layout;
 use tidewater_parser::ast::{self, MaintainTable, MaintainVerb};
@@ -13,6 +14,7 @@ use tidewater_statement::{ResultTable, StatementContext, text, text_type};
 use tidewater_table::TableLayout;
 use tidewater_txn::Snapshot;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TimeZone};
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Rows that ADMIN CHECK TABLE compares at a time.
 const CHECK_ROWS: usize = 1024;
@@ -57,10 +59,20 @@ pub fn maintain_tables<'a>(
             let full_name = format!("{}.{}", cx.database_name(name.schema.as_deref())?, name.name.as_str());
             let found = cx.known_table(&schema, name);
             if maintain.verb == MaintainVerb::Checksum {
+                let found = found.and_then(|(database, table)| match table.is_base_table() {
+                    true if table.id.is_of_session() => {
+                        Err(SqlError::with(ErrorCode::NotSupportedYet, &[&"CHECKSUM of a temporary table"]))
+                    }
+                    true => Ok((database, table)),
+                    false => {
+                        Err(SqlError::with(ErrorCode::WrongObject, &[&database, &table.name, &"BASE TABLE"]))
+                    }
+                });
                 let sum = match found {
                     Ok((database, table)) => {
                         cx.privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
-                        Datum::UInt(checksum(cx, &table).await?)
+                        let summing = Box::pin(checksum(cx, &table));
+                        Datum::UInt(cx.interrupt.interruptible(summing).await.map_err(from_exec)??)
                     }
                     Err(error) => {
                         cx.warnings.push_error(&error);
@@ -114,22 +126,27 @@ pub fn maintain_tables<'a>(
     })
 }
 
-/// A number that changes when a row does: the exclusive or of the rows' CRCs.
-async fn checksum(cx: &StatementContext, table: &TableInfo) -> Result<u64, SqlError> {
+/// The sum of the hashes of the rows' values, so that tables with equal rows agree however they are stored.
+async fn checksum(cx: &StatementContext, table: &Arc<TableInfo>) -> Result<u64, SqlError> {
     let ts = cx.services.current_ts().await?;
     let snapshot = cx.services.client.snapshot(tidewater_codec::StartTs(ts));
-    let mut sum = 0u64;
+    let layout = table_layout(table, &TimeZone::utc());
+    let (mut sum, mut encoded) = (0_u32, Vec::new());
     for physical in table.physical_tables() {
         let mut scan = snapshot.scan(physical_key::row_range(physical));
         while let Some((key, value)) = scan.next().await.map_err(|error| from_txn(&error))? {
-            let mut crc = 0xcbf2_9ce4_8422_2325u64;
-            for byte in key.as_bytes().iter().chain(value.iter()) {
-                crc = (crc ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
+            let (_, handle) = physical_key::decode_row_key(key.as_bytes())
+                .map_err(|error| inconsistent(table, &error.to_string()))?;
+            let row = layout.decode_row(&handle, &value).map_err(from_table)?;
+            encoded.clear();
+            for column in table.public_columns().filter(|column| !column.is_virtual_generated()) {
+                encode_value_datum(&row[column.offset], &column.field_type, &mut encoded)
+                    .map_err(|error| inconsistent(table, &error.to_string()))?;
             }
-            sum ^= crc;
+            sum = sum.wrapping_add(xxh3_64(&encoded) as u32);
         }
     }
-    Ok(sum & 0xffff_ffff)
+    Ok(sum.into())
 }
 
 /// Compares every index with the rows, both ways, in one snapshot.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidewater_session::Session;
 use tokio::time::sleep;
 
 use crate::harness::{Regions, account, code, open, root, run};
@@ -173,6 +174,37 @@ async fn a_checksum_covers_rows_and_public_indexes() {
     must(session, "UPDATE t SET v = id; CREATE INDEX i ON t (v, id); DROP INDEX i ON t; DROP TABLE t").await;
     let job = values(session, "SELECT MAX(job_id) FROM information_schema.ddl_jobs").await;
     assert_eq!(values(session, &format!("RECOVER TABLE BY JOB {job}; ADMIN CHECKSUM TABLE t")).await, first);
+}
+
+#[tokio::test]
+async fn tables_with_equal_rows_have_equal_checksums() {
+    async fn sum(session: &mut Session, table: &str) -> String {
+        values(session, &format!("CHECKSUM TABLE {table}")).await.split(' ').nth(1).unwrap().to_owned()
+    }
+    let session = &mut root(&open(Regions::Many).await);
+    must(
+        session,
+        "CREATE TABLE a (id INT PRIMARY KEY, s VARCHAR(9), d DECIMAL(5, 2) DEFAULT 1.5, KEY ((id + 1)));
+        INSERT INTO a (id, s) VALUES (1, 'x'), (2, NULL), (3, '');
+        CREATE TABLE b (id INT, gone INT, s VARCHAR(9)) PARTITION BY HASH (id) PARTITIONS 2;
+        INSERT INTO b VALUES (3, 0, ''), (2, 0, NULL), (1, 0, 'x');
+        ALTER TABLE b DROP gone, ADD d DECIMAL(5, 2) DEFAULT 1.5;
+        CREATE VIEW v AS SELECT * FROM a; CREATE TEMPORARY TABLE temporary (id INT)",
+    )
+    .await;
+    let mut seen = vec![sum(session, "a").await];
+    assert_eq!(sum(session, "b").await, seen[0]);
+    for change in [
+        "UPDATE b SET s = 'X' WHERE id = 1",
+        "UPDATE b SET s = NULL WHERE id = 3",
+        "INSERT INTO b VALUES (4, 'y', 0), (4, 'y', 0)",
+    ] {
+        must(session, change).await;
+        let changed = sum(session, "b").await;
+        assert!(!seen.contains(&changed), "{change}");
+        seen.push(changed);
+    }
+    assert_eq!([sum(session, "v").await, sum(session, "temporary").await], ["NULL", "NULL"]);
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ use rpds::{HashTrieMapSync, RedBlackTreeMapSync as SharedMap, RedBlackTreeSetSyn
 use tidewater_codec::{DbId, TableId};
 
 use crate::branch::Branch;
+use crate::materialized_view::MaterializedView;
 use crate::{
     CiName, ColumnarReplica, DbInfo, ForeignKeyInfo, PlacementPolicy, ProgramInfo, ProgramKind, TableInfo,
 };
@@ -35,6 +36,7 @@ pub struct InfoSchema {
     /// For a session's temporary table, the stored table of the same name.
     shadowed: SharedMap<TableId, TableId>,
     columnar: SharedMap<TableId, Arc<ColumnarReplica>>,
+    materialized: SharedMap<TableId, Arc<MaterializedView>>,
     branches: SharedMap<DbId, Arc<Branch>>,
 }
 
@@ -122,6 +124,29 @@ impl InfoSchema {
     #[doc(hidden)]
     pub fn branches(&self) -> impl Iterator<Item = (&Arc<DbInfo>, &Arc<Branch>)> {
         self.databases().filter_map(|database| Some((database, self.branch(database.id)?)))
+    }
+
+    /// Whether any table may be a materialized view.
+    #[doc(hidden)]
+    pub fn has_materialized_views(&self) -> bool {
+        !self.materialized.is_empty()
+    }
+
+    /// The definition of a table that is a materialized view.
+    #[doc(hidden)]
+    pub fn materialized_view(&self, table: TableId) -> Option<&Arc<MaterializedView>> {
+        self.materialized.get(&table)
+    }
+
+    /// All materialized views in the order of their IDs, each after its database's name and its table.
+    #[doc(hidden)]
+    pub fn materialized_views(
+        &self,
+    ) -> impl Iterator<Item = (&CiName, &Arc<TableInfo>, &Arc<MaterializedView>)> {
+        self.materialized.iter().filter_map(|(id, view)| {
+            let (database, table) = self.located_table(*id)?;
+            Some((database, table, view))
+        })
     }
 
     /// The placement policy of this name, in any case.
@@ -244,6 +269,7 @@ impl InfoSchemaBuilder {
             }
             for table in database.tables.values() {
                 self.remove_id(table.id);
+                self.set_materialized_view(table.id, None);
             }
         }
         self
@@ -335,6 +361,16 @@ impl InfoSchemaBuilder {
         match branch {
             Some(branch) => self.schema.branches.insert_mut(database, Arc::new(branch)),
             None => _ = self.schema.branches.remove_mut(&database),
+        }
+        self
+    }
+
+    /// Adds or replaces the definition of a materialized view; `None` removes it.
+    #[doc(hidden)]
+    pub fn set_materialized_view(&mut self, table: TableId, view: Option<MaterializedView>) -> &mut Self {
+        match view {
+            Some(view) => self.schema.materialized.insert_mut(table, Arc::new(view)),
+            None => _ = self.schema.materialized.remove_mut(&table),
         }
         self
     }

@@ -39,6 +39,7 @@ mod database;
 mod index;
 mod info_schema;
 mod job;
+mod materialized_view;
 mod name;
 mod partition;
 mod placement;
@@ -78,6 +79,7 @@ pub use table::{Definer, ForeignKeyInfo, HandleKind, TableInfo, ViewInfo, Virtua
 #[doc(hidden)]
 pub mod internal {
     pub use crate::branch::Branch;
+    pub use crate::materialized_view::{MaterializedView, RefreshSchedule, RefreshState};
     pub use crate::show_create::{show_create_encrypted_database, show_create_encrypted_table};
 }
 

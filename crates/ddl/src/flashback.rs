@@ -15,6 +15,7 @@ use tidewater_types::ErrorCode;
 
 use crate::error::{DdlError, outdated, reject};
 use crate::meta::Meta;
+use crate::meta::materialized_views::definition_key;
 use crate::staged_tables::StagedTable;
 use crate::worker::{Ddl, begin};
 
@@ -77,6 +78,9 @@ impl Dropped {
                 if let Some(value) = self.snapshot.get(&key(self.database.id, table.id)).await? {
                     txn.put(key(target, table.id), value)?;
                 }
+            }
+            if let Some(definition) = self.snapshot.get(&definition_key(table.id)).await? {
+                txn.put(definition_key(table.id), definition)?;
             }
             txn.commit().await?;
             // A collector raises the safe point before it reads the ranges. If it has not, it will not find ours.

@@ -2,3 +2,4 @@
 
 pub use crate::define::{catalog_text, column_expression_text, row_bytes};
 pub use crate::members::versions::node_versions;
+pub use crate::meta::materialized_views::{alter_materialized_view, refresh_state};

@@ -3,6 +3,7 @@
 mod columnar;
 mod counter_owner;
 mod image;
+pub(crate) mod materialized_views;
 mod pending;
 mod policies;
 mod programs;
@@ -216,6 +217,7 @@ impl<'t> Meta<'t> {
         for table in self.tables(id).await? {
             self.txn.delete(update_times::key(table.id))?;
             self.take_columnar_replica(table.id).await?;
+            self.drop_materialized_view(table.id).await?;
         }
         for prefix in [meta_key::tables(id), programs::prefix(id)] {
             for (key, _) in self.txn.scan(prefix.clone()..prefix.prefix_next()).collect(usize::MAX).await? {

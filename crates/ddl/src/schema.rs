@@ -133,6 +133,7 @@ impl SchemaCache {
                     Some(info) => builder.put_table(database, info),
                     None => builder.drop_table(table),
                 };
+                builder.set_materialized_view(table, meta.materialized_view(table).await?);
                 changed.push(table);
             }
         }
@@ -174,6 +175,9 @@ async fn read_all(txn: &mut Transaction, extend: &Extend) -> Result<Arc<InfoSche
     }
     for (table, replica) in meta.columnar_replicas().await? {
         builder.set_columnar_replica(TableId(table), Some(replica));
+    }
+    for (table, view) in meta.materialized_views().await? {
+        builder.set_materialized_view(TableId(table), Some(view));
     }
     for database in meta.databases().await? {
         let id = database.id;

@@ -98,6 +98,7 @@ impl StagedTable {
                     if ddl.schema().table_by_id(table.id).is_none() {
                         meta.drop_rows(&table).await?;
                         meta.drop_table(database, table.id)?;
+                        meta.drop_materialized_view(table.id).await?;
                         ddl.auto_ids.forget(table.id);
                     }
                 }

@@ -23,6 +23,7 @@ mod flashback;
 mod handler;
 mod import;
 mod json_table;
+mod materialized_view;
 mod placement;
 mod plugin;
 mod program;

@@ -11,6 +11,7 @@ use tidewater_table::Sequences;
 use tidewater_txn::Snapshot;
 
 use super::columnar::REPLICAS;
+use super::materialized_views::{DEFINITIONS, definition_key};
 use super::pending::STAGED_TABLES;
 use super::{DELETE_RANGES, DeleteRange, job_key, parse, parse_table, programs};
 use crate::error::DdlError;
@@ -29,7 +30,7 @@ impl SchemaImage {
     pub fn ranges() -> Vec<Range<Key>> {
         // Up to eight bytes at the start of a hash's name are stored unchanged.
         let families = [&b"mDB"[..], b"mPrograms", b"mSequence"].map(Key::new);
-        let hashes = [REPLICAS, DELETE_RANGES, STAGED_TABLES].map(meta_key::hash_prefix);
+        let hashes = [REPLICAS, DEFINITIONS, DELETE_RANGES, STAGED_TABLES].map(meta_key::hash_prefix);
         families.into_iter().chain(hashes).map(with_prefix).collect()
     }
 
@@ -80,9 +81,10 @@ impl SchemaImage {
         self.records.get(&job_key(REPLICAS, table.0)).map(|value| parse(value)).transpose()
     }
 
-    /// Returns the counters of the table `from` under the keys of the table `to`.
+    /// Returns the counters of the table `from` under the keys of the table `to`, and likewise its definition if it is
+    /// a materialized view.
     pub fn counters(&self, from: (DbId, TableId), to: (DbId, TableId)) -> Vec<(Key, Bytes)> {
-        let keys = counter_keys(from).into_iter().zip(counter_keys(to));
+        let keys = side_keys(from).into_iter().zip(side_keys(to));
         keys.filter_map(|(from, to)| Some((to, self.records.get(&from)?.clone()))).collect()
     }
 
@@ -91,7 +93,7 @@ impl SchemaImage {
         let mut keys = vec![meta_key::database(database)];
         for table in tables {
             keys.extend([meta_key::table(database, table.id), job_key(REPLICAS, table.id.0)]);
-            keys.extend(counter_keys((database, table.id)));
+            keys.extend(side_keys((database, table.id)));
         }
         let programs = self.records.range(with_prefix(programs::prefix(database))).filter(|_| with_programs);
         keys.iter().filter_map(|key| self.records.get_key_value(key)).chain(programs).collect()
@@ -125,8 +127,14 @@ impl SchemaImage {
     }
 }
 
-fn counter_keys((database, table): (DbId, TableId)) -> [Key; 3] {
-    [meta_key::auto_increment(database, table), meta_key::row_id(database, table), Sequences::key(table)]
+/// The records that follow a table to a new ID.
+fn side_keys((database, table): (DbId, TableId)) -> [Key; 4] {
+    [
+        meta_key::auto_increment(database, table),
+        meta_key::row_id(database, table),
+        Sequences::key(table),
+        definition_key(table),
+    ]
 }
 
 fn with_prefix(prefix: Key) -> Range<Key> {

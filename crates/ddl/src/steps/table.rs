@@ -75,6 +75,7 @@ pub(super) async fn drop(meta: &mut Meta<'_>, job: &Job) -> Result<Changes, DdlE
     meta.drop_rows(&table).await?;
     meta.drop_table(job.schema_id, table.id)?;
     meta.take_columnar_replica(table.id).await?;
+    meta.drop_materialized_view(table.id).await?;
     let mut changes = finished(job.schema_id, table.id);
     changes.forget_counters.push(table.id);
     Ok(changes)

@@ -61,6 +61,8 @@ pub enum Command {
     RotateInnodbKey,
     /// `ALTER INSTANCE ROTATE BINLOG MASTER KEY`.
     RotateBinlogKey,
+    /// A statement on a materialized view.
+    MaterializedView(super::MaterializedViewCommand),
     /// A statement on a branch of a database.
     Branch(Box<super::BranchCommand>),
 }

@@ -33,6 +33,7 @@ const FAMILIES: &[Family] = &[
     |cursor| Ok(cursor.show_import()?.map(Command::ShowImport)),
     |cursor| Ok(cursor.plugin_command()?.map(Command::Plugin)),
     |cursor| Ok(cursor.binlog_command()?.map(Command::Binlog)),
+    |cursor| Ok(cursor.materialized_view()?.map(Command::MaterializedView)),
 ];
 
 /// The most frequent first words, with which no family starts.

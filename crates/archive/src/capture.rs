@@ -29,7 +29,12 @@ const TASKS_MAX: usize = 256;
 /// All keys but those that belong to one cluster's history.
 pub(crate) fn whole_cluster() -> Vec<Range<Key>> {
     let task = TxnClient::log_backup_key();
-    Ranges::from_iter([binlog_range(), task.clone()..task.next()]).complement()
+    Ranges::from_iter([
+        binlog_range(),
+        tidewater_txn::internal::refresh_state_range(),
+        task.clone()..task.next(),
+    ])
+    .complement()
 }
 
 pub(crate) struct Capture<'a> {

@@ -72,6 +72,7 @@ pub(crate) fn captured(schema: &InfoSchema, id: TableId) -> Option<(&CiName, &Ar
     schema
         .located_table(id)
         .filter(|(database, table)| !is_system(database) && table.sequence.is_none() && !id.is_temporary())
+        .filter(|_| schema.materialized_view(id).is_none())
 }
 
 pub(crate) fn is_system(database: &CiName) -> bool {

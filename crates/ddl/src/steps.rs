@@ -5,6 +5,7 @@ mod column;
 mod database;
 mod foreign_key;
 mod index;
+mod materialized_view;
 mod multi;
 mod partition;
 mod policy;
@@ -29,6 +30,7 @@ pub(crate) async fn apply(
     schema: &InfoSchema,
     job: &mut Job,
 ) -> Result<Changes, DdlError> {
+    materialized_view::check(schema, job)?;
     let kind = job.kind.clone();
     match kind {
         JobKind::CreateDatabase { database } => database::create(meta, schema, &database).await,

@@ -29,6 +29,15 @@ use crate::{
     TxnConfig, TxnError, Write, WriteBuffer,
 };
 
+/// The name of the hash that holds the timestamps of materialized views.
+pub const REFRESH_STATES: &[u8] = b"MaterializedViewStates";
+
+/// Returns the keys of [`REFRESH_STATES`]. Backups omit them, because a restore commits at new timestamps.
+pub fn refresh_state_range() -> Range<Key> {
+    let prefix = tidewater_codec::meta_key::hash_prefix(REFRESH_STATES);
+    prefix.clone()..prefix.prefix_next()
+}
+
 /// Like [`TxnClient::new`]. The shortcuts apply to the client and to the SQL node that reads through it.
 pub fn new_client(
     pd: Arc<dyn PdService>,

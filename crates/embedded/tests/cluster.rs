@@ -73,7 +73,7 @@ impl StoreService for Endpoint {
     }
 }
 
-struct PausedClock(Instant);
+pub struct PausedClock(pub Instant);
 
 impl WallClock for PausedClock {
     fn now_micros(&self) -> i64 {

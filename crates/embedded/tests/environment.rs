@@ -2,6 +2,7 @@
 //! `TIDEWATER_SEED` selects other scripts.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use tidewater_embedded::internal::{Setup, open_database};
 use tidewater_embedded::{Database, OpenOptions, Session, SqlError};
@@ -46,8 +47,7 @@ impl Servers for Pair<'_> {
 
     async fn connect(&self, role: Role) -> Result<Client, String> {
         let database = if role == Role::Subject { self.subject } else { self.baseline };
-        let session = database.sql().session(SessionOptions { user: "root".into(), ..Default::default() });
-        Ok(Client { session: session.map_err(|error| error.to_string())?, prepared: HashMap::new() })
+        Ok(Client::new(database.sql()))
     }
 
     fn has_mysql(&self) -> bool {
@@ -55,12 +55,17 @@ impl Servers for Pair<'_> {
     }
 }
 
-struct Client {
+pub struct Client {
     session: Session,
     prepared: HashMap<String, u32>,
 }
 
 impl Client {
+    pub fn new(node: &Arc<tidewater_session::Database>) -> Self {
+        let session = node.session(SessionOptions { user: "root".into(), ..Default::default() }).unwrap();
+        Self { session, prepared: HashMap::new() }
+    }
+
     /// With values, the statement is prepared once for all its executions.
     async fn texts(&mut self, sql: &str, values: Option<&[Value]>) -> Result<Rows, SqlError> {
         let Some(values) = values else { return texts(self.session.execute(sql).await?).await };
@@ -79,10 +84,16 @@ impl Client {
 
 impl Connection for Client {
     async fn run(&mut self, sql: &str) -> Outcome {
-        on_growing_stack(Box::pin(self.texts(sql, None))).await.map_err(|error| error.code)
+        on_growing_stack(Box::pin(self.texts(sql, None))).await.map_err(|error| code(sql, &error))
     }
 
     async fn run_prepared(&mut self, sql: &str, values: &[Value]) -> Outcome {
-        on_growing_stack(Box::pin(self.texts(sql, Some(values)))).await.map_err(|error| error.code)
+        on_growing_stack(Box::pin(self.texts(sql, Some(values)))).await.map_err(|error| code(sql, &error))
     }
+}
+
+/// A difference has only the number of an error, so a failed test also shows the messages.
+fn code(sql: &str, error: &SqlError) -> u16 {
+    eprintln!("error {}: {} -- {sql:.200}", error.code, error.message);
+    error.code
 }

@@ -6,5 +6,6 @@ mod cluster;
 mod embedded;
 mod environment;
 mod extensions;
+mod features;
 mod random;
 mod templates;

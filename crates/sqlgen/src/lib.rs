@@ -14,6 +14,7 @@
 //! the last two, and `value` knows what is worth trying for each type. [`Pressure`] has queries that must spill.
 //! [`Recording`] compares interleaved transactions with MySQL 8; [`run_orders`] runs an application beside DDL.
 //! [`ColumnarCase`] compares rows, columnar replicas and MPP. `environment` varies time zones, clocks and variables.
+//! `features` compares materialized views, branches and transactional DDL with ordinary statements.
 //!
 //! # Example
 //! ```
@@ -32,6 +33,7 @@ mod compare;
 mod concurrent;
 mod environment;
 mod expression;
+mod features;
 mod orders;
 mod pressure;
 mod query;
@@ -55,6 +57,7 @@ pub mod internal {
     pub use crate::environment::{
         EnvironmentReport, EnvironmentRunner, Finding, REWRITES, Role, Script, Servers, zones,
     };
+    pub use crate::features::{Feature, FeatureFailure, FeatureReport};
 }
 
 /// Runs the examples of the README as documentation tests.

@@ -4,6 +4,7 @@
 mod columnar;
 mod concurrent;
 mod environment;
+mod features;
 mod ranges;
 
 use std::path::PathBuf;
@@ -46,6 +47,9 @@ pub struct Options {
     /// Save MySQL's results for each seed in this directory, for use as regression tests.
     #[arg(long, requires = "clients")]
     recordings: Option<PathBuf>,
+    /// Compare this feature with ordinary statements instead, and shrink the differences.
+    #[arg(long, conflicts_with_all = ["clients", "quota_mib", "columnar", "environment"])]
+    feature: Option<features::FeatureName>,
     #[command(flatten)]
     pressure: PressureOptions,
     #[command(flatten)]
@@ -96,6 +100,9 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let mut servers = vec![Server::tidewater(&program)?];
     if options.replicas.columnar {
         return runtime()?.block_on(columnar::run(options, &[servers[0].port]));
+    }
+    if let Some(feature) = options.feature {
+        return runtime()?.block_on(features::run(options, feature, servers[0].port));
     }
     if options.environment.environment {
         return environment::run(options, &program, &servers[0]);

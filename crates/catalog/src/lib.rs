@@ -78,7 +78,7 @@ pub use table::{Definer, ForeignKeyInfo, HandleKind, TableInfo, ViewInfo, Virtua
 /// Items that only other Tidewater crates use. They are not part of the stable API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::branch::Branch;
+    pub use crate::branch::{Branch, BranchTable, Pin};
     pub use crate::materialized_view::{MaterializedView, RefreshSchedule, RefreshState};
     pub use crate::show_create::{show_create_encrypted_database, show_create_encrypted_table};
 }

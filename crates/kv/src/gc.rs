@@ -16,7 +16,8 @@ use crate::{
     error::CommandError,
     meta,
     mvcc::data_range,
-    node::Parts,
+    node::{Node, Parts},
+    pins::{PinReader, Pins},
     region::{Region, RegionTable},
     scheduler::Scheduler,
 };
@@ -31,12 +32,12 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(50);
 const ROUND_PAUSES_MAX: Duration = Duration::from_secs(180);
 
 /// Collects garbage whenever the safe point has moved, until the node is gone.
-pub(crate) async fn follow_safe_point(collector: Weak<Collector>, interval: Duration) {
+pub(crate) async fn follow_safe_point(node: Weak<Node>, collector: Weak<Collector>, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
         let Some(collector) = collector.upgrade() else { return };
         match collector.pd.get_gc_safe_point(pdpb::GetGcSafePointRequest::default()).await {
-            Ok(answer) => collector.collect_all(TimeStamp::new(answer.safe_point)).await,
+            Ok(answer) => collector.collect_all(&node, TimeStamp::new(answer.safe_point)).await,
             Err(error) => tracing::warn!(%error, "failed to get the GC safe point"),
         }
     }
@@ -46,6 +47,7 @@ pub(crate) struct Collector {
     pd: Arc<dyn PdService>,
     scheduler: Arc<Scheduler>,
     regions: Arc<RegionTable>,
+    pub(crate) pins: PinReader,
     /// The last safe point for which all regions were collected.
     done: Mutex<TimeStamp>,
     /// The safe point in the engine, from which a lost PD is rebuilt. `None` in a standalone server.
@@ -67,7 +69,7 @@ impl Collector {
         let Parts { pd, scheduler, regions, .. } = parts.clone();
         let recorded = parts.links.has_peers().then(|| tokio::sync::Mutex::new(TimeStamp::ZERO));
         let (done, passes) = (Mutex::new(TimeStamp::ZERO), Mutex::default());
-        Arc::new(Self { pd, scheduler, regions, done, recorded, passes })
+        Arc::new(Self { pd, scheduler, regions, pins: PinReader::new(parts), done, recorded, passes })
     }
 
     /// Makes a safe point durable before anything below it is deleted.
@@ -120,7 +122,7 @@ impl Collector {
         self.off_thread(move |engine| Ok(engine.compact_range(&lower, &upper)?)).await
     }
 
-    async fn collect_all(&self, safe_point: TimeStamp) {
+    async fn collect_all(&self, node: &Weak<Node>, safe_point: TimeStamp) {
         if safe_point <= *self.done.lock() {
             return;
         }
@@ -128,6 +130,13 @@ impl Collector {
         if let Err(error) = self.record(safe_point).await {
             return tracing::warn!(%error, "failed to record the GC safe point");
         }
+        let pins = {
+            let Some(node) = node.upgrade() else { return };
+            match self.pins.at(&*node, safe_point).await {
+                Ok(pins) => pins,
+                Err(error) => return tracing::warn!(%error, "garbage collection is postponed"),
+            }
+        };
         let (mut is_done, mut pauses_left) = (true, ROUND_PAUSES_MAX);
         self.passes.lock().retain(|_, pass| pass.region.strong_count() > 0);
         for region in self.regions.all() {
@@ -136,7 +145,7 @@ impl Collector {
                 continue;
             }
             // One that was split or moved meanwhile keeps nobody else from it.
-            if let Err(error) = self.collect_paced(&region, safe_point, &mut pauses_left).await {
+            if let Err(error) = self.collect_paced(&region, safe_point, &pins, &mut pauses_left).await {
                 tracing::warn!(%error, region = region.id(), "garbage collection failed");
                 is_done = false;
             }
@@ -148,17 +157,20 @@ impl Collector {
 
     pub(crate) async fn collect(
         &self,
+        node: &Node,
         region: &Arc<Region>,
         safe_point: TimeStamp,
     ) -> Result<usize, CommandError> {
         let mut pauses_left = Duration::ZERO;
-        self.collect_paced(region, safe_point, &mut pauses_left).await
+        let pins = self.pins.at(node, safe_point).await?;
+        self.collect_paced(region, safe_point, &pins, &mut pauses_left).await
     }
 
     async fn collect_paced(
         &self,
         region: &Arc<Region>,
         safe_point: TimeStamp,
+        pins: &Arc<Pins>,
         pauses_left: &mut Duration,
     ) -> Result<usize, CommandError> {
         self.record(safe_point).await?;
@@ -172,13 +184,14 @@ impl Collector {
         let mut deleted = 0;
         loop {
             // A new snapshot per batch: old ones keep deleted data alive.
-            let upper = upper.clone();
+            let (upper, pinned) = (upper.clone(), Arc::clone(pins));
             let search = move |engine: &dyn Engine| {
                 find_garbage(
                     &engine.snapshot(),
                     &lower,
                     &upper,
                     safe_point,
+                    &pinned,
                     KEYS_PER_BATCH,
                     VERSIONS_PER_BATCH,
                 )
@@ -186,7 +199,7 @@ impl Collector {
             let garbage = self.off_thread(search).await?;
             clean_at = clean_at.filter(|_| garbage.keys.is_empty() && !garbage.has_recent);
             let is_sparse = garbage.keys.len() < KEYS_PER_BATCH;
-            let mut command = GcKeys { keys: &garbage.keys, safe_point, resume: None };
+            let mut command = GcKeys { keys: &garbage.keys, safe_point, pins, resume: None };
             while !command.keys.is_empty() {
                 let collected = self.scheduler.run(region, &command).await?;
                 deleted += collected.versions;

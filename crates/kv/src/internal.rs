@@ -41,6 +41,11 @@ pub fn open_node(
     Node::open_with(config, engine, pd, peers, shortcuts)
 }
 
+/// Makes the store's garbage collection disregard the pins of branches: a fault for simulations.
+pub fn ignore_pins(node: &Node) {
+    node.collector.pins.is_blind.store(true, std::sync::atomic::Ordering::Relaxed);
+}
+
 /// Lets another part of the process add to each load report that the store sends to PD.
 pub fn add_load_source(node: &Node, source: impl FnMut(&mut LoadReport) + Send + 'static) {
     node.load_sources().add(Box::new(source));

@@ -73,6 +73,7 @@ mod meta;
 mod mvcc;
 mod node;
 mod pessimistic;
+mod pins;
 mod range_locks;
 mod raw;
 mod raw_sweep;

@@ -94,7 +94,7 @@ pub struct Node {
     manager: Arc<RegionManager>,
     safe_ts: SafeTs,
     feed: ChangeFeed,
-    collector: Arc<Collector>,
+    pub(crate) collector: Arc<Collector>,
     sweeper: Arc<RawSweeper>,
     deadlocks: Arc<DeadlockService>,
     metrics: metrics::CommandMetrics,

@@ -1,5 +1,5 @@
 //! Garbage collection of versions: below the safe point nobody reads, so of each key only the newest value there has to
-//! stay.
+//! stay. The exception is a table that a branch has pinned, where the newest value at each pin stays too.
 //!
 //! Two steps: [`find_garbage`] walks a range of a snapshot and lists keys that look wasteful; [`GcKeys`] looks at each
 //! of them again under its latch and deletes. The latch keeps a rollback from rewriting a record that is being deleted.
@@ -11,6 +11,7 @@ use tidewater_codec::{CommitTs, TimeStamp, mvcc::WriteType};
 
 use super::{CommandContext, WriteCommand};
 use crate::mvcc::large_values::{Head, Reference};
+use crate::pins::{Pins, is_pinned};
 use crate::{
     Cf, Durability, IteratorOptions, Snapshot,
     error::CommandError,
@@ -24,6 +25,7 @@ const STEPS_BEFORE_SEEK: usize = 16;
 pub(crate) struct GcKeys<'a> {
     pub keys: &'a [DataKey],
     pub safe_point: TimeStamp,
+    pub pins: &'a Pins,
     /// Where the previous command stopped within the first key.
     pub resume: Option<Position>,
 }
@@ -33,7 +35,9 @@ pub(crate) struct GcKeys<'a> {
 pub(crate) struct Position {
     next: TimeStamp,
     /// The put or deletion that a reader at the safe point sees, once it has been passed.
-    visible: Option<(CommitTs, WriteType)>,
+    visible: Option<CommitTs>,
+    /// The oldest one so far that such a reader or a pin sees.
+    kept: Option<(CommitTs, WriteType)>,
 }
 
 #[derive(Default)]
@@ -73,15 +77,25 @@ impl GcKeys<'_> {
         key: &DataKey,
         collected: &mut Collected,
     ) -> Result<(), CommandError> {
-        let mut at = collected.resume.take().unwrap_or(Position { next: self.safe_point, visible: None });
+        let mut at =
+            collected.resume.take().unwrap_or(Position { next: self.safe_point, visible: None, kept: None });
+        let pins = self.pins.of(key);
         let mut large_values = BTreeSet::new();
         while let Some((commit_ts, write)) = reader.seek_write(key, at.next)? {
             if txn.batch.ops().len() >= DELETIONS_MAX {
                 collected.resume = Some(at);
                 break;
             }
-            if at.visible.is_none() && matches!(write.write_type, WriteType::Put | WriteType::Delete) {
-                at.visible = Some((commit_ts, write.write_type));
+            if matches!(write.write_type, WriteType::Put | WriteType::Delete)
+                && at.kept.is_none_or(|(newer, _)| is_pinned(pins, commit_ts.0, newer.0))
+            {
+                // A deletion is needed only to hide a value.
+                if let (Some((newer, WriteType::Delete)), WriteType::Delete) = (at.kept, write.write_type) {
+                    collected.versions += 1;
+                    txn.delete_write(key, newer);
+                }
+                at.visible = at.visible.or(Some(commit_ts));
+                at.kept = Some((commit_ts, write.write_type));
             } else {
                 collected.versions += 1;
                 txn.delete_write(key, commit_ts);
@@ -100,14 +114,15 @@ impl GcKeys<'_> {
             }
             at.next = commit_ts.0.prev();
         }
-        let Some((visible_ts, write_type)) = at.visible else { return Ok(()) };
+        let Some((visible_ts, (kept_ts, write_type))) = at.visible.zip(at.kept) else { return Ok(()) };
         // A deletion goes last, or the versions below it would reappear.
         if write_type == WriteType::Delete && collected.resume.is_none() {
             collected.versions += 1;
-            txn.delete_write(key, visible_ts);
+            txn.delete_write(key, kept_ts);
         }
         if !large_values.is_empty() {
             retain_unreferenced(reader, key, visible_ts, &mut large_values)?;
+            retain_unpinned(reader, key, pins, &mut large_values)?;
             large_values.into_iter().for_each(|value| value.delete(&mut txn.batch, key));
         }
         Ok(())
@@ -139,11 +154,28 @@ fn retain_unreferenced(
     Ok(())
 }
 
+/// Removes from `values` those that the versions at the `pins` refer to.
+fn retain_unpinned(
+    reader: &mut MvccReader<'_>,
+    key: &DataKey,
+    pins: &[TimeStamp],
+    values: &mut BTreeSet<Reference>,
+) -> Result<(), CommandError> {
+    for pin in pins.iter().rev() {
+        let Some((_, write)) = reader.seek_change(key, *pin)? else { break };
+        let head = Head::load(&**reader.snapshot(), key, write.start_ts)?;
+        for reference in head.unwrap_or_default().references {
+            values.remove(&reference);
+        }
+    }
+    Ok(())
+}
+
 /// Keys with something to delete, and where to go on: absent at the end of the range.
 pub(crate) struct Garbage {
     pub keys: Vec<DataKey>,
     pub resume: Option<Vec<u8>>,
-    /// There are versions above the safe point, so a later one may find more.
+    /// There are versions above the safe point or pinned ones, so a later collection may find more.
     pub has_recent: bool,
 }
 
@@ -153,6 +185,7 @@ pub(crate) fn find_garbage(
     lower: &[u8],
     upper: &[u8],
     safe_point: TimeStamp,
+    pins: &Pins,
     keys_max: usize,
     versions_max: usize,
 ) -> Result<Garbage, CommandError> {
@@ -161,7 +194,7 @@ pub(crate) fn find_garbage(
     let mut writes = snapshot.iterator(Cf::Write, options);
     let mut keys = Vec::new();
     let mut current = Vec::new();
-    let (mut seen, mut listed, mut has_recent) = (false, false, false);
+    let (mut kept, mut listed, mut has_recent) = (None, false, false);
     let mut valid = writes.seek(lower)?;
     let (mut versions, mut key_versions) = (0, 0);
     while valid {
@@ -172,14 +205,16 @@ pub(crate) fn find_garbage(
             }
             current.clear();
             current.extend_from_slice(key);
-            (seen, listed, key_versions) = (false, false, 0);
+            (kept, listed, key_versions) = (None, false, 0);
         }
         versions += 1;
         has_recent |= commit_ts > safe_point;
         if commit_ts <= safe_point && !listed {
             let is_put = write_head(writes.value())? == WriteType::Put;
-            if is_put && !seen {
-                seen = true;
+            let is_needed = |newer| is_pinned(pins.of(&DataKey::from_engine(&current)), commit_ts, newer);
+            if is_put && kept.is_none_or(is_needed) {
+                has_recent |= kept.is_some();
+                kept = Some(commit_ts);
             } else {
                 keys.push(DataKey::from_engine(&current));
                 listed = true;

@@ -31,7 +31,7 @@ impl Node {
 
     pub(super) async fn gc_region(&self, request: kvrpcpb::GcRequest) -> kvrpcpb::GcResponse {
         let region = try_region!(self.regions.check(request.context.as_ref()));
-        try_command!(self.collector.collect(&region, TimeStamp::new(request.safe_point)).await);
+        try_command!(self.collector.collect(self, &region, TimeStamp::new(request.safe_point)).await);
         kvrpcpb::GcResponse::default()
     }
 

@@ -312,7 +312,7 @@ impl Node {
         let held = move || Some(node.upgrade()?.held_regions());
         tasks.spawn(columnar::maintain(columns, self.compute.clone(), held));
         if let Some(interval) = self.config.gc_poll_interval {
-            tasks.spawn(follow_safe_point(Arc::downgrade(&self.collector), interval));
+            tasks.spawn(follow_safe_point(Arc::downgrade(self), Arc::downgrade(&self.collector), interval));
         }
         if let Some(watched) = self.config.disk.clone() {
             tasks.spawn(super::watch_disk::watch_space(Arc::downgrade(self), watched));

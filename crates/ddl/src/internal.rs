@@ -2,4 +2,5 @@
 
 pub use crate::define::{catalog_text, column_expression_text, row_bytes};
 pub use crate::members::versions::node_versions;
+pub use crate::meta::automatic_replicas::{Automatic, AutomaticReplicas, Revision, choose_columnar_replicas};
 pub use crate::meta::materialized_views::{alter_materialized_view, refresh_state};

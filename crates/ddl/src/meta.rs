@@ -1,5 +1,6 @@
 //! The schema in storage: TiDB's meta keys, seen through a transaction.
 
+pub(crate) mod automatic_replicas;
 mod columnar;
 mod counter_owner;
 mod image;

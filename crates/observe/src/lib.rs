@@ -37,6 +37,7 @@ mod metrics;
 mod plan_traits;
 mod record;
 mod recorders;
+mod scans;
 mod session;
 mod slow_log;
 mod status;
@@ -74,5 +75,6 @@ struct Readme;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::failures::Failure;
-    pub use crate::recorders::{failures, table_usage_since};
+    pub use crate::recorders::{failures, scans, table_usage_since};
+    pub use crate::scans::{SHORT_RANGE_ROWS_MAX, Scans, TableScans, Timing, Timings};
 }

@@ -25,6 +25,7 @@ use crate::log_file::Log;
 use crate::logs::Logs;
 use crate::metrics::Durations;
 use crate::plan_traits::PlanTraits;
+use crate::scans::Scans;
 use crate::status::Status;
 use crate::summary::{Period, Summaries, SummaryKey};
 use crate::text::{self, StatementText};
@@ -54,6 +55,7 @@ pub struct Recorders {
     logs: Logs,
     failures: Failures,
     durations: Durations,
+    scans: Scans,
     pub(crate) status: Mutex<Status>,
 }
 
@@ -95,6 +97,7 @@ impl Recorders {
             logs: Logs::new(Arc::clone(&variables), Arc::clone(&history)),
             failures: Failures::default(),
             durations: Durations::default(),
+            scans: Scans::default(),
             status: Mutex::new(status),
             history,
             variables,
@@ -285,6 +288,7 @@ impl Recorders {
         if !global.enabled {
             return PlanTraits::default();
         }
+        self.scans.record(record);
         let key = BufferKey::of(record);
         let mut buffer = self.buffers.of_thread();
         table_usage::record(&mut buffer.tables, record);
@@ -492,6 +496,11 @@ impl Recorders {
 pub fn failures(recorders: &Recorders) -> Vec<Failure> {
     drop(recorders.collect());
     recorders.failures.list()
+}
+
+/// Returns the long scans.
+pub fn scans(recorders: &Recorders) -> &Scans {
+    &recorders.scans
 }
 
 /// Returns the time since which [`Recorders::table_usage`] has missed no use.

@@ -2,6 +2,7 @@
 //!
 //! A statement only records the request in the schema. [`ColumnarSync`] passes it on to the stores and to PD.
 
+pub(crate) mod automatic;
 mod stores;
 mod sync;
 
@@ -14,6 +15,7 @@ use tidewater_catalog::{ColumnarReplica, DbInfo, TableInfo};
 use tidewater_codec::{PhysicalTableId, TableId, physical_key};
 use tidewater_columnar::replica::Request;
 use tidewater_ddl::DdlError;
+use tidewater_ddl::internal::{Automatic, choose_columnar_replicas};
 use tidewater_parser::ast::{AlterAction, ColumnarCommand, Command, Ident, ObjectName, ReplicaSetting};
 use tidewater_parser::{ParserOptions, parse_command};
 use tidewater_statement::StatementContext;
@@ -112,13 +114,17 @@ pub(crate) async fn copy_setting(
     copy_replica(cx, database, table, replica).await
 }
 
-/// Gives a new table the columnar replica setting of the table that it was copied from.
+/// Gives a new table the columnar replica setting of the table that it was copied from. An automatic replica is not
+/// a setting.
 pub async fn copy_replica(
     cx: &StatementContext,
     database: &DbInfo,
     table: TableId,
     replica: &ColumnarReplica,
 ) -> Result<(), SqlError> {
+    if replica.is_automatic {
+        return Ok(());
+    }
     if let Err(unsupported) = Feature::ColumnarReplicas.require(&cx.services.client) {
         cx.warnings.push(SqlError::from(unsupported).into());
         return Ok(());
@@ -183,17 +189,20 @@ async fn set(
         if setting.count > 0 {
             let replica = replica.get_or_insert_with(|| ColumnarReplica::new(setting.count));
             (replica.count, replica.location_labels) = (setting.count, setting.location_labels.clone());
+            replica.is_automatic = false;
         } else if let Some((index, ..)) = table.vector_indexes().next() {
             return Err(DdlError::Rejected(unsupported_change(&format!(
                 "removal of the columnar replica of table '{}': drop its vector index '{}' first",
                 table.name, index.name
             ))));
         } else {
-            *replica = None;
+            replica.take_if(|replica| !(setting.is_default && replica.is_automatic));
         }
         Ok(())
     };
-    cx.services.ddl.change_columnar_replicas(&ids, &change).await.map_err(from_ddl)
+    let automatic =
+        if setting.count == 0 && !setting.is_default { Automatic::Declined } else { Automatic::Allowed };
+    choose_columnar_replicas(&cx.services.ddl, &ids, &change, automatic).await.map_err(from_ddl)
 }
 
 fn check_labels(labels: &[String]) -> Result<(), SqlError> {

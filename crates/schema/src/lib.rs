@@ -83,6 +83,7 @@ pub use ttl::{TtlHost, TtlScheduler, TypedValues};
 /// For other crates of the workspace. These items can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::columnar::automatic::{Action, AutoColumnar, AutoColumnarState, Decision, Phase, Record};
     pub use crate::program::variable_type;
 }
 

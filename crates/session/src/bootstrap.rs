@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tidewater_accounts::{ADDED_USER_COLUMNS, password};
 use tidewater_codec::meta_key;
-use tidewater_txn::internal::{ClusterError, take_ownership};
+use tidewater_txn::internal::{ClusterError, is_tikv, take_ownership};
 use tidewater_txn::{Snapshot, TxnClient};
 use tidewater_types::{ErrorCode, SqlError};
 
@@ -213,7 +213,8 @@ const OFF_AFTER_UPGRADE: &[(&str, &str)] = &[
 /// What a new database has beside its system tables.
 async fn begin(database: &Arc<Database>, new: &NewDatabase) -> Result<(), SqlError> {
     create_root(database, new).await?;
-    database.set_global_variables(&[new.variables(), OFF_AFTER_UPGRADE].concat()).await?;
+    let columnar: &[_] = if is_tikv(database.client()) { &[] } else { &[("tidewater_auto_columnar", "ON")] };
+    database.set_global_variables(&[new.variables(), OFF_AFTER_UPGRADE, columnar].concat()).await?;
     // By the variables, as databases that clients make.
     let mut session = database.internal_session()?;
     session.query("CREATE DATABASE IF NOT EXISTS test").await?;

@@ -6,6 +6,8 @@ mod accounts;
 mod administration;
 #[path = "session/advisor.rs"]
 mod advisor;
+#[path = "session/auto_columnar.rs"]
+mod auto_columnar;
 #[path = "session/auto_increment.rs"]
 mod auto_increment;
 #[path = "session/blockers.rs"]

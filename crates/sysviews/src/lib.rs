@@ -13,6 +13,7 @@
 //! The [`Registry`] lists each [`VirtualTable`]. [`VirtualRows`] builds the scan operator, which passes a [`Source`]
 //! to the table. [`Node`] holds the state that tables read, and serves other nodes. [`show`] runs `SHOW`.
 
+mod auto_columnar;
 mod blockers;
 mod cells;
 mod cluster;

@@ -21,6 +21,7 @@ const FAMILIES: &[fn() -> Vec<VirtualTable>] = &[
     crate::transaction_history::tables,
     crate::jobs::tables,
     crate::columnar::tables,
+    crate::auto_columnar::tables,
     crate::vector_indexes::tables,
     crate::mpp::tables,
     crate::metrics::tables,

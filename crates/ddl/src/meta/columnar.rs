@@ -7,6 +7,7 @@ use tidewater_catalog::{ColumnarReplica, TableInfo};
 use tidewater_codec::{DbId, TableId, meta_key};
 use tokio::sync::watch;
 
+use super::automatic_replicas::Automatic;
 use super::{Meta, SchemaDiff, job_key};
 use crate::error::{DdlError, outdated};
 use crate::queue::give_way;
@@ -15,9 +16,10 @@ use crate::worker::{Ddl, begin, may_retry};
 pub(super) const REPLICAS: &[u8] = b"ColumnarReplicas";
 /// Exists once any table has had a replica.
 const EVER_USED: &[u8] = b"ColumnarReplicasUsed";
-const TRIES_MAX: u32 = 64;
+pub(super) const TRIES_MAX: u32 = 64;
 
-type Change<'a> = &'a (dyn Fn(&TableInfo, &mut Option<ColumnarReplica>) -> Result<(), DdlError> + Sync);
+pub(super) type Change<'a> =
+    &'a (dyn Fn(&TableInfo, &mut Option<ColumnarReplica>) -> Result<(), DdlError> + Sync);
 
 impl Ddl {
     /// Changes the columnar replicas of tables atomically, and waits until every node has loaded the result.
@@ -28,9 +30,18 @@ impl Ddl {
         tables: &[(DbId, TableId)],
         change: Change<'_>,
     ) -> Result<(), DdlError> {
+        self.change_replicas(tables, change, None).await
+    }
+
+    pub(super) async fn change_replicas(
+        &self,
+        tables: &[(DbId, TableId)],
+        change: Change<'_>,
+        automatic: Option<Automatic>,
+    ) -> Result<(), DdlError> {
         let mut tries = 0;
         loop {
-            match self.commit_replicas(tables, change).await {
+            match self.commit_replicas(tables, change, automatic).await {
                 Err(DdlError::Txn(error)) if may_retry(&error) && tries < TRIES_MAX => tries += 1,
                 version => return self.wait_until_visible(version?).await,
             }
@@ -39,7 +50,12 @@ impl Ddl {
     }
 
     /// Returns a schema version that includes the change.
-    async fn commit_replicas(&self, tables: &[(DbId, TableId)], change: Change<'_>) -> Result<i64, DdlError> {
+    async fn commit_replicas(
+        &self,
+        tables: &[(DbId, TableId)],
+        change: Change<'_>,
+        automatic: Option<Automatic>,
+    ) -> Result<i64, DdlError> {
         let mut txn = begin(&self.client).await?;
         let mut meta = Meta::new(&mut txn);
         for &(database, id) in tables {
@@ -50,8 +66,11 @@ impl Ddl {
             if new != old {
                 meta.set_columnar_replica(id, new.as_ref())?;
             }
+            if let Some(automatic) = automatic {
+                meta.set_automatic(id, automatic).await?;
+            }
         }
-        if meta.changed_replicas.is_empty() {
+        if meta.txn.is_readonly() {
             return meta.schema_version().await;
         }
         let version = meta.bump(SchemaDiff::default()).await?;
@@ -97,21 +116,35 @@ impl Meta<'_> {
         self.put_json(key, replica)
     }
 
-    /// A vector index is part of the column files, so its table gets a replica in the same schema version.
+    /// A vector index is part of the column files, so its table gets a replica in the same schema version, or takes
+    /// over an automatic one.
     pub(super) async fn add_implied_replicas(&mut self) -> Result<(), DdlError> {
         for table in std::mem::take(&mut self.vector_tables) {
-            if !table.is_temporary() && self.columnar_replica(table).await?.is_none() {
-                self.set_columnar_replica(table, Some(&ColumnarReplica::new(1)))?;
+            let old = self.columnar_replica(table).await?;
+            if !table.is_temporary() && old.as_ref().is_none_or(|old| old.is_automatic) {
+                let mut replica = old.unwrap_or_else(|| ColumnarReplica::new(1));
+                replica.is_automatic = false;
+                self.set_columnar_replica(table, Some(&replica))?;
             }
         }
         Ok(())
     }
 
-    /// Removes and returns the record of a table.
+    /// Passes the replica of a table, and what is stored for an automatic one, to the table that replaces it.
+    pub(crate) async fn move_columnar_replica(&mut self, from: TableId, to: TableId) -> Result<(), DdlError> {
+        self.move_automatic(from, Some(to)).await?;
+        match self.take_columnar_replica(from).await? {
+            Some(replica) => self.set_columnar_replica(to, Some(&replica)),
+            None => Ok(()),
+        }
+    }
+
+    /// Removes and returns the record of a table that is dropped.
     pub(crate) async fn take_columnar_replica(
         &mut self,
         table: TableId,
     ) -> Result<Option<ColumnarReplica>, DdlError> {
+        self.move_automatic(table, None).await?;
         let replica = self.columnar_replica(table).await?;
         if replica.is_some() {
             self.set_columnar_replica(table, None)?;

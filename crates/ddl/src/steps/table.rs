@@ -86,9 +86,7 @@ pub(super) async fn truncate(meta: &mut Meta<'_>, job: &Job, new_id: TableId) ->
     let old_id = table.id;
     meta.drop_rows(&table).await?;
     meta.drop_table(job.schema_id, old_id)?;
-    if let Some(replica) = meta.take_columnar_replica(old_id).await? {
-        meta.set_columnar_replica(new_id, Some(&replica))?;
-    }
+    meta.move_columnar_replica(old_id, new_id).await?;
     let mut storage = empty_storage(&table, new_id.unpartitioned());
     match meta.staged_tables().await?.into_iter().find(|staged| staged.table.id == new_id) {
         // An import has filled the new storage.

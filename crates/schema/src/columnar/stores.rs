@@ -162,14 +162,21 @@ impl Topology {
         if self.dedicated.is_empty() { &self.all } else { &self.dedicated }
     }
 
-    /// Fails if, by the stores' estimates, one of them has no room for its share of `count` copies.
-    pub(super) fn check_space(&self, responses: &[(u64, Response)], count: u64) -> Result<(), SqlError> {
+    /// Estimates the space that one replica takes on all stores together.
+    pub(super) fn required_bytes(&self, responses: &[(u64, Response)]) -> u64 {
+        if self.dedicated.is_empty() {
+            return responses.iter().map(|(_, response)| response.required_bytes).sum();
+        }
+        // A learner has nothing to estimate from yet, and stores the rows as well as the files.
         let row_stores = responses.iter().filter(|(store, _)| !self.dedicated.contains(store));
         let total: u64 = row_stores.clone().map(|(_, response)| response.required_bytes).sum();
-        let one_copy = total / row_stores.count().clamp(1, ROW_COPIES) as u64;
+        2 * (total / row_stores.count().clamp(1, ROW_COPIES) as u64)
+    }
+
+    /// Fails if, by the stores' estimates, one of them has no room for its share of `count` copies.
+    pub(super) fn check_space(&self, responses: &[(u64, Response)], count: u64) -> Result<(), SqlError> {
+        let learner_share = (self.required_bytes(responses) * count).checked_div(self.dedicated.len() as u64);
         for (store, response) in responses.iter().filter(|(store, _)| self.holders().contains(store)) {
-            // A learner has nothing to estimate from yet, and stores the rows as well as the files.
-            let learner_share = (2 * one_copy * count).checked_div(self.dedicated.len() as u64);
             let required = learner_share.unwrap_or(response.required_bytes);
             if let Some(available) = response.available_bytes.filter(|available| *available < required.max(1))
             {

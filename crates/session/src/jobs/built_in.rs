@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::{FutureExt, TryFutureExt};
 use tidewater_analyze::AutoAnalyzer;
 use tidewater_groups::TaskType;
+use tidewater_schema::internal::AutoColumnar;
 use tidewater_schema::{ColumnarSync, PlacementSync, TtlScheduler};
 use tidewater_tuning::GlobalBindings;
 use tokio::runtime::Handle;
@@ -123,6 +124,16 @@ pub(crate) fn start(database: &Arc<Database>) {
             run: |db, analyzer| in_background(db, TaskType::STATISTICS, analyze::round(analyzer, db).boxed()),
         }
         .start(database, compute);
+        Job::<AutoColumnar> {
+            name: "auto_columnar",
+            schedule: Schedule::Every(AutoColumnar::INTERVAL),
+            scope: EveryNode,
+            run: |db, replicas| {
+                let scans = tidewater_observe::internal::scans(&db.recorders);
+                replicas.round(&db.services, scans, db.may_have_older_nodes())
+            },
+        }
+        .start(database, here);
         Job::<()> {
             name: "capture_bindings",
             schedule: Schedule::Every(Duration::from_secs(10)),

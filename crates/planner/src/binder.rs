@@ -247,7 +247,7 @@ impl<'a> Binder<'a> {
     }
 
     /// A column for a computed value.
-    fn computed_column(&mut self, field_type: FieldType) -> ColumnRef {
+    pub(crate) fn computed_column(&mut self, field_type: FieldType) -> ColumnRef {
         let name = format!("Column#{}", self.next_id);
         self.new_column(name, field_type)
     }

@@ -7,6 +7,7 @@ use tidewater_plan::*;
 use tidewater_stats::{KeyRange, StatsProvider};
 use tidewater_types::{Datum, deeper};
 
+use crate::materialized::{ADDED_ROWS, REMOVED_ROWS};
 use crate::ranges::Ranges;
 
 /// One row of EXPLAIN.
@@ -356,7 +357,13 @@ fn node_here(options: &ExplainOptions<'_>, plan: &PhysicalPlan, role: &str) -> D
             }
             out.children.push(node(options, &generate.child, ""));
         }
-        PhysicalPlan::WorkingTable(scan) => out.info = format!("scan on CTE_{}", scan.table),
+        PhysicalPlan::WorkingTable(scan) => {
+            out.info = match scan.table {
+                ADDED_ROWS => "rows added since the view was refreshed".to_owned(),
+                REMOVED_ROWS => "rows removed since the view was refreshed".to_owned(),
+                number => format!("scan on CTE_{number}"),
+            }
+        }
         PhysicalPlan::TableDual(dual) => out.info = format!("rows:{}", dual.count),
         PhysicalPlan::MaxOneRow(one) => out.children.push(node(options, &one.child, "")),
         PhysicalPlan::SelectLock(lock) => {

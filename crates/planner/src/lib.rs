@@ -20,6 +20,7 @@
 //! columns their positions. [`ranges`] turns conditions into key ranges, at planning or (for parameters) at run time.
 //! It also chooses between rows and a columnar replica, and between the SQL node and MPP, within [`EngineSettings`].
 //! `rules::reorder_joins` searches the orders of joins at the optimizer's prices, by the rows that `estimate` expects.
+//! `materialized` plans a query a second time, with a materialized view in place of some of its tables.
 //! [`trace()`] shows the plan after each rule, and [`hints_of`] gives the hints that ask for a plan again.
 //! [`fingerprint()`], [`PlanFacts`] and [`plan_text()`] describe a plan for logs and statement statistics.
 //!
@@ -65,6 +66,7 @@ mod generated;
 mod hint_warnings;
 mod hints;
 mod logical;
+mod materialized;
 mod optimizer;
 mod plan;
 mod plan_hints;
@@ -107,6 +109,9 @@ pub use traits::PlanTraits;
 pub mod internal {
     pub use crate::binder::file::file_table_name;
     pub use crate::binder::origins::ColumnOrigins;
+    pub use crate::materialized::{
+        ADDED_ROWS, Groups, REMOVED_ROWS, VIEW_OVERHEAD, ViewPlan, plan_from_view, readable_views,
+    };
     pub use crate::plan::plan_with_origins;
 }
 

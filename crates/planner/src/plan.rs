@@ -113,22 +113,10 @@ fn plan_with_variables(binder: &mut Binder<'_>, statement: &ast::Statement) -> R
 }
 
 fn plan_statement(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Plan, PlanError> {
-    let cx = binder.cx;
     match &*crate::query_blocks::place_hints(statement) {
         ast::Statement::Query(query) => {
-            let bound = binder.bind_query(query)?;
-            let mut bound = bound;
-            if cx.vars.select_limit != u64::MAX && query.limit.is_none() {
-                bound.plan =
-                    Logical::Limit { child: Box::new(bound.plan), offset: 0, count: cx.vars.select_limit };
-            }
+            let (bound, shown) = bind_outermost(binder, query)?;
             let output = bound.columns.iter().map(|column| column.output()).collect();
-            let shown = bound
-                .columns
-                .iter()
-                .filter(|_| cx.vars.orders_results)
-                .map(|own| own.column.clone())
-                .collect();
             let root = plan_query(binder, bound, shown)?;
             Ok(finish(binder, root, output))
         }
@@ -148,7 +136,25 @@ fn plan_statement(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result
     }
 }
 
-fn finish(binder: &mut Binder<'_>, mut root: Arc<PhysicalPlan>, output: Vec<crate::OutputColumn>) -> Plan {
+/// Binds the query of a SELECT statement. Also returns the columns by which the session wants all results sorted.
+pub(crate) fn bind_outermost(
+    binder: &mut Binder<'_>,
+    query: &ast::Query,
+) -> Result<(Bound, Vec<ColumnRef>), PlanError> {
+    let vars = &binder.cx.vars;
+    let mut bound = binder.bind_query(query)?;
+    if vars.select_limit != u64::MAX && query.limit.is_none() {
+        bound.plan = Logical::Limit { child: Box::new(bound.plan), offset: 0, count: vars.select_limit };
+    }
+    let shown = bound.columns.iter().filter(|_| vars.orders_results).map(|own| own.column.clone()).collect();
+    Ok((bound, shown))
+}
+
+pub(crate) fn finish(
+    binder: &mut Binder<'_>,
+    mut root: Arc<PhysicalPlan>,
+    output: Vec<crate::OutputColumn>,
+) -> Plan {
     number(&mut root, &mut 0);
     Plan {
         traits: crate::PlanTraits::of(&root),
@@ -174,7 +180,7 @@ fn plan_query(
 }
 
 /// Rules, then search.
-fn search(
+pub(crate) fn search(
     binder: &mut Binder<'_>,
     plan: Logical,
     required: BTreeSet<u64>,
@@ -217,7 +223,7 @@ fn check_engines(plan: &Logical, cx: &PlanContext<'_>) -> Result<(), PlanError> 
 }
 
 /// Narrows to these columns, if there are others or another order.
-fn trim(mut root: Arc<PhysicalPlan>, wanted: &[ColumnRef]) -> Arc<PhysicalPlan> {
+pub(crate) fn trim(mut root: Arc<PhysicalPlan>, wanted: &[ColumnRef]) -> Arc<PhysicalPlan> {
     let given = root.schema();
     let is_exact = given.len() == wanted.len()
         && given.iter().zip(wanted).all(|(given, wanted)| given.unique_id == wanted.unique_id);

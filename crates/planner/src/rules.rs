@@ -199,6 +199,17 @@ pub(crate) fn rewrite(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Log
     Ok(plan)
 }
 
+/// Folds constants and removes unused columns, so that two ways to write one query are more often equal.
+pub(crate) fn normalize(
+    mut plan: Logical,
+    required: &BTreeSet<u64>,
+    eval: &EvalContext,
+) -> Result<Logical, PlanError> {
+    simplify::simplify(&mut plan, eval);
+    prune_columns::prune(&mut plan, required, eval)?;
+    Ok(plan)
+}
+
 /// The forms that rules offer for one node of a rewritten plan.
 pub(crate) fn alternatives<'p>(
     node: &'p Logical,

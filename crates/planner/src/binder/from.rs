@@ -184,6 +184,12 @@ impl Binder<'_> {
         }
     }
 
+    /// Reads the table of a materialized view that the statement does not name.
+    pub(crate) fn bind_unnamed_table(&mut self, table: TableSource) -> Result<super::Bound, PlanError> {
+        let from = self.data_source(table, AccessHints::default())?;
+        Ok(super::Bound { plan: from.plan, columns: from.scope.columns })
+    }
+
     /// A table with fresh column ids. Virtual generated columns are computed above the scan.
     pub(super) fn data_source(&mut self, table: TableSource, hints: AccessHints) -> Result<From, PlanError> {
         let info = Arc::clone(&table.info);

@@ -17,7 +17,11 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
     Ok(plan)
 }
 
-fn prune(plan: &mut Logical, required: &BTreeSet<u64>, ctx: &EvalContext) -> Result<(), PlanError> {
+pub(super) fn prune(
+    plan: &mut Logical,
+    required: &BTreeSet<u64>,
+    ctx: &EvalContext,
+) -> Result<(), PlanError> {
     ctx.check_killed()?;
     deeper(|| prune_here(plan, required, ctx))
 }

@@ -14,7 +14,7 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
     Ok(plan)
 }
 
-fn simplify(plan: &mut Logical, ctx: &EvalContext) {
+pub(super) fn simplify(plan: &mut Logical, ctx: &EvalContext) {
     for child in plan.children_mut() {
         deeper(|| simplify(child, ctx));
     }

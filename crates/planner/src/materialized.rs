@@ -18,10 +18,10 @@ mod merge;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidewater_catalog::TableInfo;
 use tidewater_catalog::internal::MaterializedView;
+use tidewater_catalog::{InfoSchema, TableInfo};
 use tidewater_codec::TableId;
-use tidewater_expr::internal::Dependencies;
+use tidewater_expr::internal::{Dependencies, record};
 use tidewater_expr::{AggregateCall, AggregateFunction as Function, ColumnRef, EvalContext, Expr};
 use tidewater_parser::{ParserOptions, ast, parse_one};
 use tidewater_plan::{PhysicalPlan, ScanColumn, TableSource, With};
@@ -29,7 +29,8 @@ use tidewater_types::{Collation, TypeCode, deeper};
 
 use self::block::{Block, Stored};
 use crate::binder::Binder;
-use crate::equality::is_same_form;
+use crate::equality::{is_same_form, keeps_groups_whole};
+use crate::expr_tools::has_parameter;
 use crate::logical::Logical;
 use crate::optimizer::base;
 use crate::plan::{bind_outermost, finish, search, trim};
@@ -82,12 +83,7 @@ pub fn readable_views(on_tables: &Plan, cx: &PlanContext<'_>) -> Vec<TableId> {
         return Vec::new();
     }
     let is_readable = |view: &MaterializedView| {
-        let has_table = |(database, name): &(tidewater_catalog::CiName, tidewater_catalog::CiName)| {
-            cx.info_schema.table(database.lower(), name.lower()).map(|table| table.id)
-        };
-        let Some(tables) = view.sources.iter().map(has_table).collect::<Option<Vec<_>>>() else {
-            return false;
-        };
+        let Some(tables) = sources(view, cx.info_schema) else { return false };
         let has_setting = |(name, value): (&String, &String)| {
             FREE_SETTINGS.contains(&name.as_str())
                 || (cx.system_variable)(None, name)
@@ -96,8 +92,8 @@ pub fn readable_views(on_tables: &Plan, cx: &PlanContext<'_>) -> Vec<TableId> {
         view.allows_rewrite
             && view.format == MaterializedView::FORMAT
             && view.fast_select.is_some()
-            && tables.iter().any(|table| traits.stored_tables.contains(table))
-            && !tables.iter().any(|table| table.is_of_session() || (cx.dirty_tables)(*table))
+            && tables.iter().any(|table| traits.stored_tables.contains(&table.id))
+            && !tables.iter().any(|table| table.id.is_of_session() || (cx.dirty_tables)(table.id))
             && view.settings.iter().all(has_setting)
     };
     let views = cx.info_schema.materialized_views();
@@ -158,18 +154,21 @@ struct View {
     aggregates: Vec<(AggregateCall, ColumnRef)>,
 }
 
-/// What replacing a part of the query has left to do.
-struct Replaced {
-    tables: Vec<Arc<TableInfo>>,
-    merge: Option<merge::Merged>,
+/// What a view has replaced.
+enum Replaced {
+    Joins,
+    Groups(merge::Merged),
 }
 
 impl Query {
     fn plan_on(&self, binder: &mut Binder<'_>, id: TableId) -> Option<ViewPlan> {
-        let view = View::bind(binder, id)?;
+        let (view, reads) = record(binder.cx.eval, || View::bind(binder, id));
+        let settings = Dependencies::PLAN_SETTINGS | Dependencies::SYSTEM_VARIABLES;
+        let view = view.filter(|_| settings.contains(reads.dependencies()))?;
         let mut plan = self.plan.clone();
-        let Replaced { tables, merge } = view.replace_in(binder, &mut plan)?;
-        let Some(merge) = merge else {
+        // These include tables that normalization has removed because of their current keys.
+        let tables = sources(binder.cx.info_schema.materialized_view(id)?, binder.cx.info_schema)?;
+        let Replaced::Groups(merge) = view.replace_in(binder, &mut plan)? else {
             let root = optimize(binder, plan, &self.columns, self.order.clone())?;
             return Some(ViewPlan {
                 plan: finish(binder, root, Vec::new()).into(),
@@ -224,7 +223,7 @@ impl View {
         let keys =
             grouping.map(|own| own.group_by.iter().map(|(key, _)| rows.resolved(key)).collect::<Vec<_>>());
         let (mut values, mut aggregates) = (Stored::default(), Vec::new());
-        let (database, alias) = (database.name.as_str().into(), info.name.as_str().into());
+        let (database, alias) = (database.as_str().into(), info.name.as_str().into());
         let table = TableSource { database, alias, info: Arc::clone(info), partitions: None };
         let scan = binder.bind_unnamed_table(table).ok().filter(|_| info.partition.is_none())?;
         for stored in scan.columns.iter().filter(|own| own.origin.is_some()) {
@@ -249,7 +248,9 @@ impl View {
         }
         let mut view = Self { scan: scan.plan, rows, keys, values, aggregates };
         // For example, a TIME that is converted to a DATETIME takes the date of the refresh.
-        let is_stable = |expr: &&mut Expr| Dependencies::STORE_SETTINGS.contains(Dependencies::of(expr));
+        let is_stable = |expr: &&mut Expr| {
+            Dependencies::STORE_SETTINGS.contains(Dependencies::of(expr)) && !has_parameter(expr)
+        };
         view.exprs_mut().iter().all(is_stable).then_some(view)
     }
 
@@ -273,13 +274,12 @@ impl View {
             _ => return None,
         };
         let view = self.restricted_to(&rows, binder.cx.eval)?;
-        let tables = rows.tables().cloned().collect();
         let value = |expr: &Expr| view.value(&rows.resolved(expr));
         match &mut *plan {
             Logical::Aggregation(grouping) if view.keys.is_some() => {
                 let (merge, groups) = merge::merge(binder, &view, &rows, grouping)?;
                 *plan = groups;
-                return Some(Replaced { tables, merge: Some(merge) });
+                return Some(Replaced::Groups(merge));
             }
             Logical::Aggregation(grouping) => {
                 let mut aggregates = grouping.aggregates.clone();
@@ -304,7 +304,7 @@ impl View {
             }
             _ => return None,
         }
-        Some(Replaced { tables, merge: None })
+        Some(Replaced::Joins)
     }
 
     /// Returns the view in terms of the query's columns, with a scan that applies the query's other conditions.
@@ -335,9 +335,8 @@ impl View {
 
     /// Expresses a value by the view's columns. In a grouped view, all rows of a group must have that value.
     fn value(&self, expr: &Expr) -> Option<Expr> {
-        let is_constant_in_group = |keys: &Vec<Expr>| {
-            self.values.column_of(expr).is_some() || crate::equality::keeps_groups_whole(expr, keys)
-        };
+        let is_constant_in_group =
+            |keys: &Vec<Expr>| self.values.column_of(expr).is_some() || keeps_groups_whole(expr, keys);
         self.keys.iter().all(is_constant_in_group).then(|| self.values.express(expr))?
     }
 }
@@ -350,6 +349,13 @@ fn ignores_order(call: &AggregateCall) -> bool {
         Function::BitAnd | Function::BitOr | Function::BitXor => true,
         _ => false,
     }
+}
+
+fn sources(view: &MaterializedView, schema: &InfoSchema) -> Option<Vec<Arc<TableInfo>>> {
+    view.sources
+        .iter()
+        .map(|(database, name)| schema.table(database.lower(), name.lower()).cloned())
+        .collect()
 }
 
 fn ids(columns: &[ColumnRef]) -> BTreeSet<u64> {

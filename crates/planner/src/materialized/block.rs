@@ -113,10 +113,6 @@ impl Block {
         expr
     }
 
-    pub(super) fn tables(&self) -> impl Iterator<Item = &Arc<TableInfo>> {
-        self.members.iter().map(|member| &member.table)
-    }
-
     /// The largest table that no outer join pads. Each of its rows contributes to the result independently.
     pub(super) fn largest_table(&self) -> Option<&Arc<TableInfo>> {
         let kept = self.members.iter().rev().filter(|member| member.on.is_none());

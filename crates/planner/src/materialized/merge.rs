@@ -165,20 +165,21 @@ impl Merger<'_, '_> {
 
     fn count(&mut self, arg: &Expr) -> Option<Expr> {
         let (view, rows) = (self.view, self.rows);
-        let one = |sign| Expr::Literal { value: Datum::Int(sign), field_type: FieldType::int().not_null() };
-        if !rows.is_never_null(&rows.resolved(arg)) {
-            let stored = self.stored(Function::Count, arg)?;
-            let is_null = self.call("isnull", [arg.clone()])?;
-            let [added, removed] = [1, -1].map(|sign| self.call("if", [is_null.clone(), one(0), one(sign)]));
-            return self.total(Function::Count, [Some(stored), Some(added?), Some(removed?)]);
-        }
         let counts_rows = |(own, _): &&(AggregateCall, ColumnRef)| {
             own.function == Function::Count
                 && !own.distinct
                 && own.args.iter().all(|arg| rows.is_never_null(arg))
         };
-        let (_, stored) = view.aggregates.iter().find(counts_rows)?;
-        self.total(Function::Count, [Some(Expr::Column(stored.clone())), Some(one(1)), Some(one(-1))])
+        let parts = if rows.is_never_null(&rows.resolved(arg)) {
+            let (_, stored) = view.aggregates.iter().find(counts_rows)?;
+            [Expr::Column(stored.clone()), Expr::int(1), Expr::int(-1)]
+        } else {
+            let is_null = self.call("isnull", [arg.clone()])?;
+            let signed = |sign| self.call("if", [is_null.clone(), Expr::int(0), Expr::int(sign)]);
+            [self.stored(Function::Count, arg)?, signed(1)?, signed(-1)?]
+        };
+        let total = self.total(Function::Sum, parts.map(Some))?;
+        Some(build_cast(self.call("ifnull", [total, Expr::int(0)])?, FieldType::int().not_null()))
     }
 
     fn count_and_sum(&mut self, whole: &AggregateCall, arg: &Expr) -> Option<(Expr, Expr)> {
@@ -265,7 +266,7 @@ impl Merger<'_, '_> {
             .map(|(_, column)| Expr::Column(column.clone()))
     }
 
-    /// Aggregates a column of the union. Counts and sums are added up.
+    /// Aggregates a column of the union.
     fn total(&mut self, function: Function, parts: Parts) -> Option<Expr> {
         let input = Expr::Column(self.input(parts)?);
         if let Some((_, known)) =
@@ -273,13 +274,7 @@ impl Merger<'_, '_> {
         {
             return Some(Expr::Column(known.clone()));
         }
-        let own = input.field_type();
-        let mut total = AggregateCall::new(function, vec![input], false, self.binder.cx.eval).ok()?;
-        match function {
-            Function::Count => total.mode = AggregateMode::Final,
-            Function::Sum => (total.mode, total.field_type) = (AggregateMode::Final, own),
-            _ => {}
-        }
+        let total = AggregateCall::new(function, vec![input], false, self.binder.cx.eval).ok()?;
         let column = self.binder.computed_column(total.field_type.clone());
         self.totals.push((total, column.clone()));
         Some(Expr::Column(column))

@@ -48,8 +48,7 @@ impl KeyFeed {
 
     /// Creates a feed of row images that subscribes to nothing. It reads what the stores keep in memory for other
     /// consumers, and fails where that would take a scan.
-    #[doc(hidden)]
-    pub fn recent(client: TxnClient, ranges: Vec<Range<Key>>) -> Self {
+    pub(crate) fn recent(client: TxnClient, ranges: Vec<Range<Key>>) -> Self {
         Self { row_images: true, ..Self::new(client, "", ranges) }
     }
 

@@ -18,6 +18,7 @@ mod ddl;
 mod error;
 mod event;
 mod keys;
+mod recent;
 mod schema;
 mod sorter;
 mod stream;
@@ -27,6 +28,12 @@ pub use error::FeedError;
 pub use event::{Event, RowChange, SchemaChange, Table};
 pub use keys::{Interval, KeyFeed, Page};
 pub use stream::ChangeStream;
+
+/// Items for other Tidewater crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::recent::RecentRows;
+}
 
 /// Runs the examples of the README as documentation tests.
 #[cfg(doctest)]

@@ -92,7 +92,7 @@ pub fn readable_views(on_tables: &Plan, cx: &PlanContext<'_>) -> Vec<TableId> {
         view.allows_rewrite
             && view.format == MaterializedView::FORMAT
             && view.fast_select.is_some()
-            && tables.iter().any(|table| traits.stored_tables.contains(&table.id))
+            && tables.iter().any(|table| traits.scanned_tables.contains(&table.id))
             && !tables.iter().any(|table| table.id.is_of_session() || (cx.dirty_tables)(table.id))
             && view.settings.iter().all(has_setting)
     };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidewater_catalog::{ColumnInfo, DefaultValue, TableInfo};
+use tidewater_planner::internal::ViewPlan;
 use tidewater_planner::{OutputColumn, PhysicalPlan, Plan, PlanFacts, Reader, ScanColumn, TableRead};
 use tidewater_tuning::ChosenPlan;
 use tidewater_types::{Collation, FieldType, TypeCode, TypeFlags, deeper};
@@ -17,11 +18,18 @@ pub(crate) struct Planned {
     pub(crate) base: tidewater_statement::Planned,
     pub(crate) fields: Arc<[ResultField]>,
     pub(crate) fingerprint: u64,
+    /// A plan on a materialized view, which is tried first.
+    pub(crate) on_view: Option<Box<ViewPlan>>,
 }
 
 impl From<ChosenPlan<Arc<[ResultField]>>> for Planned {
     fn from(chosen: ChosenPlan<Arc<[ResultField]>>) -> Self {
-        Self { base: chosen.planned, fields: chosen.attachment, fingerprint: chosen.fingerprint }
+        Self {
+            base: chosen.planned,
+            fields: chosen.attachment,
+            fingerprint: chosen.fingerprint,
+            on_view: None,
+        }
     }
 }
 

@@ -16,6 +16,7 @@ mod show;
 pub(crate) mod system_sql;
 pub(crate) mod ttl;
 mod view;
+mod view_rewrite;
 mod writing;
 
 use std::sync::Arc;

@@ -25,6 +25,7 @@ mod input;
 #[doc(hidden)]
 pub mod internal;
 mod manager;
+mod materialized_views;
 mod plan_cache;
 mod regressions;
 mod replay;

@@ -12,7 +12,7 @@ use tidewater_sysvars::SessionVariables;
 use tidewater_tuning::{ExplainFormat, NewBinding, PlanInput, ReplayTarget};
 use tidewater_types::{ErrorCode, SqlError, on_heap};
 
-use super::Session;
+use super::{Session, view_rewrite};
 use crate::context::Arguments;
 use crate::environment::Environment;
 use crate::error::{from_exec, unsupported};
@@ -73,7 +73,8 @@ impl Session {
         if explain.analyze && format.shows_execution() {
             return self.explain_analyze(statement, planned, &context, format).await;
         }
-        Ok(format.estimated(&self.env.db.stats, Some(&planned.plan.root)))
+        let plan = planned.on_view.as_ref().map_or(&planned.plan, |view| &view.plan);
+        Ok(format.estimated(&self.env.db.stats, Some(&plan.root)))
     }
 
     async fn explain_analyze(
@@ -83,8 +84,8 @@ impl Session {
         context: &crate::context::Statement,
         format: ExplainFormat,
     ) -> Result<ResultTable, SqlError> {
-        let plan: Arc<PhysicalPlan> = Arc::clone(&planned.plan.root);
-        let analysis = self.env.statement.execution.analysis.insert(Default::default()).clone();
+        let mut plan: Arc<PhysicalPlan> = Arc::clone(&planned.plan.root);
+        let mut analysis = self.env.statement.execution.analysis.insert(Default::default()).clone();
         if !matches!(statement, Statement::Query(_)) {
             let values = self.env.statement.arguments.clone();
             Box::pin(crate::dml::run(self, statement, Arguments { values, key: None })).await?;
@@ -93,8 +94,19 @@ impl Session {
             let snapshot =
                 self.transaction.read_snapshot(&self.env, crate::planned::reads(&planned.plan)).await?;
             self.transaction.check_schema(&self.env, &planned, snapshot.ts()).await?;
-            let builder = self.builder(&planned.plan, snapshot, &planned.schema, context);
-            let mut operator = builder.build(&plan).map_err(from_exec)?;
+            let mut from_view = None;
+            if let Some(view) = &planned.on_view {
+                let process = Arc::clone(&self.env.process);
+                let built = on_heap(|| view_rewrite::build(self, &planned, view, context, &snapshot));
+                from_view =
+                    process.interrupt.interruptible(built).await.and_then(|done| done).map_err(from_exec)?;
+                if from_view.is_some() {
+                    plan = Arc::clone(&view.plan.root);
+                }
+                analysis = self.env.statement.execution.analysis.clone().unwrap_or_default();
+            }
+            let from_tables = || self.builder(&planned.plan, snapshot, &planned.schema, context).build(&plan);
+            let mut operator = from_view.map_or_else(from_tables, Ok).map_err(from_exec)?;
             let run = async {
                 operator.open().await?;
                 while operator.next().await?.is_some() {}

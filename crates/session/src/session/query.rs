@@ -19,6 +19,7 @@ use tidewater_types::internal::Shortcut;
 use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError, on_heap};
 use tokio::sync::mpsc;
 
+use super::view_rewrite;
 use crate::context::{Arguments, Statement};
 use crate::dml;
 use crate::error::{SCHEMA_CHANGED, from_exec, from_expr, sql_error, tidb_error};
@@ -200,7 +201,15 @@ impl Session {
                 self.env.statement.warnings.push_note(ErrorCode::UnknownError.number(), note.to_owned());
             }
         }
-        let planned = Planned::from(chosen);
+        let mut planned = Planned::from(chosen);
+        // The stores keep only recent changes, and a statement that writes does not wait for all earlier commits.
+        if planned.schema.has_materialized_views()
+            && self.env.statement.stale_read.is_none()
+            && !self.env.statement.is_within_writer()
+        {
+            let input = PlanInput::new(self, &context.eval, &context.param_types);
+            planned.on_view = tidewater_tuning::internal::plan_on_view(&input, statement, &planned);
+        }
         if self.env.process.meter.is_governed() {
             self.env.process.group.check_plan(planned.fingerprint)?;
         }
@@ -308,14 +317,22 @@ impl Session {
         is_cached: bool,
     ) -> Result<RecordSet, SqlError> {
         let (plan, single_key) = (&*planned.plan, planned.plan.traits.reads_one_key);
-        let cached = if is_cached {
-            self.env.db.locks.cached_tables().reads(&self.env.db.services, planned, snapshot.ts())
+        let (plan, mut operator) = if let Some(view) = &planned.on_view
+            && let Some(operator) = on_heap(|| view_rewrite::build(self, planned, view, context, &snapshot))
+                .await
+                .map_err(from_exec)?
+        {
+            (&*view.plan, operator)
         } else {
-            None
+            let cached = if is_cached {
+                self.env.db.locks.cached_tables().reads(&self.env.db.services, planned, snapshot.ts())
+            } else {
+                None
+            };
+            let mut builder = self.builder(plan, snapshot, &planned.schema, context);
+            builder.leaves.read.cached = cached;
+            (plan, builder.build(&plan.root).map_err(from_exec)?)
         };
-        let mut builder = self.builder(plan, snapshot, &planned.schema, context);
-        builder.leaves.read.cached = cached;
-        let mut operator = builder.build(&plan.root).map_err(from_exec)?;
         // A single row gains nothing from streaming.
         if single_key && (!plan.traits.may_wait || self.env.db.ddl().is_one_of_several()) {
             let chunks = tidewater_executor::collect(&mut *operator).await.map_err(from_exec)?;

@@ -21,6 +21,7 @@
 
 mod answer;
 mod batch;
+mod branch;
 mod checksum;
 mod columns;
 mod cuts;
@@ -42,6 +43,7 @@ use prost::Message;
 use tidewater_columnar::replica::{FLAG_COLUMNAR, SEARCH_WIDTH_SHIFT, ScanCounts};
 use tidewater_executor::{ExecError, Handover};
 use tidewater_meter::{current_governor, inherit};
+use tidewater_proto::internal::branch::{ChangesRequest, Fragment};
 use tidewater_proto::{coprocessor, kvrpcpb, tipb};
 
 use crate::columnar::Parts;
@@ -132,8 +134,8 @@ impl From<ExecError> for CoprocessorError {
 
 /// Executes a request over `view`, whose owner has checked the region and noted the read.
 pub(crate) async fn execute(
-    request: coprocessor::Request,
-    view: ReadView,
+    mut request: coprocessor::Request,
+    mut view: ReadView,
     config: CoprocessorConfig,
     compute: &tokio::runtime::Handle,
 ) -> coprocessor::Response {
@@ -142,6 +144,14 @@ pub(crate) async fn execute(
         && let Some(busy) = Load::of_process().rejection()
     {
         return coprocessor::Response { region_error: Some(busy), ..coprocessor::Response::default() };
+    }
+    if request.tp == ChangesRequest::TYPE {
+        return branch::changes(request, view).unwrap_or_else(error_response);
+    }
+    if request.tp == Fragment::TYPE
+        && let Err(error) = branch::unwrap(&mut request, &mut view)
+    {
+        return error_response(error);
     }
     if request.tp == REQUEST_TYPE_CHECKSUM {
         let running = checksum::run(request, view);

@@ -1,5 +1,6 @@
 //! Items that only other Tidewater crates use. They are not part of the stable API.
 
+pub mod branch;
 pub mod command;
 pub mod wire;
 

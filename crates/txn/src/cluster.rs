@@ -52,6 +52,7 @@ pub(crate) struct Cluster {
     pub(crate) heart_beats: Arc<PendingHeartBeats>,
     pub(crate) learners: Learners,
     pub(crate) key_form: KeyForm,
+    pub(crate) branches: crate::branch::Records,
     /// Present on a node that has a store of its own.
     pub(crate) counts: std::sync::OnceLock<Arc<RequestCounts>>,
     oracle: Oracle,
@@ -88,6 +89,7 @@ impl Cluster {
             outcomes: Mutex::new(Outcomes::new(config.outcomes_cached_max)),
             backoffs: AtomicU64::new(0),
             counts: Default::default(),
+            branches: Default::default(),
             kept: Arc::default(),
             learners: Learners::default(),
             heart_beats: Arc::default(),

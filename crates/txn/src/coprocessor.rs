@@ -7,11 +7,11 @@ use tidewater_codec::Key;
 use tidewater_proto::coprocessor;
 use tidewater_types::on_heap;
 
-use crate::TxnError;
 use crate::client::{RegionTask, TxnClient};
 use crate::cluster::Sent;
 use crate::columnar::LearnerRead;
 use crate::snapshot::Snapshot;
+use crate::{TxnError, branch};
 
 /// What is asked of every region of a scan.
 #[derive(Debug, Clone)]
@@ -96,6 +96,9 @@ impl TxnClient {
         request: &CoprocessorRequest,
         mut learners: Option<LearnerRead>,
     ) -> Result<CoprocessorPage, TxnError> {
+        if snapshot.merges && branch::is_fragment(&task, request) {
+            return branch::send_fragment(self, snapshot, task, request).await;
+        }
         let cluster = self.cluster();
         let mut backoff = snapshot.backoff();
         let mut task = task;
@@ -198,7 +201,7 @@ fn unscanned(ranges: Vec<Range<Key>>, scanned: &coprocessor::KeyRange, order: Sc
 }
 
 /// Cuts ascending ranges at ascending keys; pieces without a range are left out.
-fn cut_ranges(ranges: Vec<Range<Key>>, cuts: &[Bytes]) -> Vec<Vec<Range<Key>>> {
+pub(crate) fn cut_ranges(ranges: Vec<Range<Key>>, cuts: &[Bytes]) -> Vec<Vec<Range<Key>>> {
     let mut pieces = Vec::with_capacity(cuts.len() + 1);
     let mut left = std::collections::VecDeque::from(ranges);
     for cut in cuts {

@@ -38,6 +38,14 @@ pub fn refresh_state_range() -> Range<Key> {
     prefix.clone()..prefix.prefix_next()
 }
 
+/// Tables that store only their differences from another table. All reads and writes of this crate merge them.
+pub mod branch {
+    pub use crate::branch::{
+        Base, Change, Changes, base_of, changes, is_branch, is_marker, is_record, overlaps, physical_id,
+        put_base, table_of, values_in_bases,
+    };
+}
+
 /// Like [`TxnClient::new`]. The shortcuts apply to the client and to the SQL node that reads through it.
 pub fn new_client(
     pd: Arc<dyn PdService>,

@@ -18,7 +18,7 @@
 //!   none may be *left alone*, neither polled nor dropped: others may be waiting for the timestamp that it fetches for
 //!   all.
 //! * Wire messages end here: callers see keys, values and [`TxnError`].
-//! * No tables, rows or SQL in here.
+//! * No rows or SQL in here. Of tables it knows only the key prefix, by which `branch` merges a table with its base.
 //!
 //! # Tour
 //! [`TxnClient`] is the way in. Below it: `oracle` (one call for many timestamps), [`RegionCache`], `cluster` (locate,
@@ -73,6 +73,7 @@
 
 mod backdate;
 mod backoff;
+mod branch;
 mod buffer;
 mod client;
 mod cluster;

@@ -3,11 +3,12 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tidewater_codec::Key;
+use tidewater_codec::{Key, PhysicalTableId, physical_key};
 use tidewater_proto::kvrpcpb;
 
 use crate::TxnError;
 use crate::backoff::Backoff;
+use crate::branch::{self, Merge};
 use crate::cluster::Sent;
 use crate::keyspace::LAST_KEY;
 use crate::resolver::earlier_end;
@@ -49,16 +50,29 @@ fn tikv_upper_bound(start: &[u8], end: &Bytes, direction: Direction) -> Bytes {
 
 /// A scan under way: pairs in key order, fetched page by page and region by region.
 pub struct Scan {
-    snapshot: Snapshot,
-    direction: Direction,
+    pub(crate) snapshot: Snapshot,
+    pub(crate) direction: Direction,
     /// What is not fetched yet; an empty end is unbounded.
     start: Bytes,
     end: Bytes,
     exhausted: bool,
-    key_only: bool,
+    pub(crate) key_only: bool,
     uncached: bool,
     page_rows: u32,
     page: VecDeque<(Key, Bytes)>,
+    branches: Branches,
+}
+
+/// Where a scan stands with respect to branch tables.
+enum Branches {
+    /// It cannot meet any, or reads their stored keys.
+    Ignored,
+    /// It reads stored keys until it meets one of a branch table. Each has at least its record.
+    Outside,
+    /// The next keys belong to this table.
+    At(PhysicalTableId),
+    /// `start` and `end` do not move until the table is finished.
+    Inside(PhysicalTableId, Box<Merge>),
 }
 
 impl Scan {
@@ -66,6 +80,13 @@ impl Scan {
         let (start, end) = (Bytes::from(range.start.into_bytes()), Bytes::from(range.end.into_bytes()));
         let exhausted = !end.is_empty() && start >= end;
         let page_rows = PAGE_ROWS_FIRST;
+        let branches = match direction {
+            _ if !(branch::overlaps(&start, &end) && snapshot.merges) => Branches::Ignored,
+            Direction::Forward => branch::table_of(&start).map_or(Branches::Outside, Branches::At),
+            Direction::Backward => branch::table_of(&end)
+                .filter(|table| *physical_key::table_prefix(*table).as_bytes() < end[..])
+                .map_or(Branches::Outside, Branches::At),
+        };
         Self {
             snapshot,
             direction,
@@ -76,6 +97,16 @@ impl Scan {
             uncached: false,
             page_rows,
             page: VecDeque::new(),
+            branches,
+        }
+    }
+
+    /// Another scan with values, in the same direction and with the same pages.
+    pub(crate) fn like(&self, snapshot: Snapshot, range: Range<Key>) -> Self {
+        Self {
+            uncached: self.uncached,
+            page_rows: self.page_rows,
+            ..Self::new(snapshot, range, self.direction)
         }
     }
 
@@ -116,6 +147,16 @@ impl Scan {
         Ok(self.page.front())
     }
 
+    /// Takes the next pair if it needs no request.
+    pub(crate) fn take_peeked(&mut self) -> Option<(Key, Bytes)> {
+        self.page.pop_front()
+    }
+
+    /// Whether [`Self::peek`] needs no request.
+    pub(crate) fn is_at_hand(&self) -> bool {
+        !self.page.is_empty() || self.exhausted
+    }
+
     /// The pairs that are at hand, at least one; `None` at the end.
     pub async fn next_page(&mut self) -> Result<Option<Vec<(Key, Bytes)>>, TxnError> {
         if self.page.is_empty() {
@@ -137,9 +178,63 @@ impl Scan {
     async fn fill(&mut self) -> Result<(), TxnError> {
         let mut backoff = self.snapshot.backoff();
         while self.page.is_empty() && !self.exhausted {
-            self.fetch(&mut backoff).await?;
+            match self.branches {
+                Branches::Ignored => self.fetch(&mut backoff).await?,
+                _ => self.fetch_near_branches(&mut backoff).await?,
+            }
         }
         Ok(())
+    }
+
+    fn fetch_near_branches<'a>(
+        &'a mut self,
+        backoff: &'a mut Backoff,
+    ) -> BoxFuture<'a, Result<(), TxnError>> {
+        Box::pin(async move {
+            match &mut self.branches {
+                Branches::Ignored | Branches::Outside => {
+                    let (start, end) = (self.start.clone(), self.end.clone());
+                    let fetched = self.fetch(backoff).await;
+                    self.stop_at_branch(start, end);
+                    fetched?;
+                }
+                Branches::At(table) => {
+                    let table = *table;
+                    let (start, end) = self.within(table);
+                    let merge = Merge::open(self, table, Key::new(&start[..])..Key::new(&end[..])).await?;
+                    self.branches = Branches::Inside(table, Box::new(merge));
+                }
+                Branches::Inside(table, merge) => {
+                    let table = *table;
+                    if !merge.fill(&mut self.page).await? {
+                        self.branches = Branches::Outside;
+                        self.advance(Some(self.within(table)));
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Goes back to the beginning of the first branch table that a fetch from these bounds has entered.
+    fn stop_at_branch(&mut self, start: Bytes, end: Bytes) {
+        let mut tables = self.page.iter().map(|(key, _)| branch::table_of(key.as_bytes())).enumerate();
+        let met = tables.find_map(|(position, table)| Some((position, table?)));
+        // Going backward, the record comes last, so a table without changes can be entered unnoticed.
+        let entered = branch::table_of(&self.end).filter(|table| {
+            let table_end = physical_key::table_range(*table).end;
+            self.direction == Direction::Backward && (end.is_empty() || *table_end.as_bytes() <= end[..])
+        });
+        let Some((position, table)) = met.or(entered.map(|table| (self.page.len(), table))) else { return };
+        self.page.truncate(position);
+        (self.start, self.end, self.exhausted, self.branches) = (start, end, false, Branches::At(table));
+    }
+
+    /// The part of a table that is not fetched yet.
+    fn within(&self, table: PhysicalTableId) -> (Bytes, Bytes) {
+        let keys = physical_key::table_range(table);
+        let start = keys.start.as_bytes().max(&self.start[..]);
+        (Bytes::copy_from_slice(start), Bytes::copy_from_slice(earlier_end(keys.end.as_bytes(), &self.end)))
     }
 
     /// Asks one region for one page.

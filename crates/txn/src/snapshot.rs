@@ -13,7 +13,6 @@ use tidewater_proto::{Keys, Visitor};
 use tidewater_types::internal::Shortcut;
 use tidewater_types::on_heap;
 
-use crate::TxnError;
 use crate::backoff::Backoff;
 use crate::cluster::{Cluster, Sent, context};
 use crate::grouping::{Batch, Done};
@@ -22,6 +21,7 @@ use crate::metering::record_request;
 use crate::open_snapshots::Open;
 use crate::resolver::Passable;
 use crate::scan::{Direction, Scan};
+use crate::{TxnError, branch};
 
 /// More keys share the cost of a message well enough.
 const DIRECT_KEYS_MAX: usize = 256;
@@ -66,6 +66,10 @@ pub struct Snapshot {
     columnar_fallback: bool,
     /// The IDs of the columns whose large values are not needed.
     omitted: Option<Arc<[i64]>>,
+    /// False if reads return the stored keys of branch tables, with their markers and without their bases.
+    pub(crate) merges: bool,
+    /// The number of branch tables through which this snapshot reads a base.
+    pub(crate) depth: u8,
     shared: Arc<Shared>,
 }
 
@@ -73,6 +77,8 @@ pub struct Snapshot {
 struct Shared {
     passable: Mutex<Passable>,
     open: Arc<Open>,
+    /// The timestamp that the GC safe point must not have passed. For a base, it is that of the branch's reader.
+    kept_ts: StartTs,
 }
 
 impl Snapshot {
@@ -95,7 +101,7 @@ impl Snapshot {
     }
 
     fn kept_by(open: Arc<Open>, cluster: Arc<Cluster>, ts: StartTs, isolation: Isolation) -> Self {
-        let shared = Arc::new(Shared { passable: Mutex::default(), open });
+        let shared = Arc::new(Shared { passable: Mutex::default(), open, kept_ts: ts });
         Self {
             cluster,
             ts,
@@ -105,8 +111,32 @@ impl Snapshot {
             preferred_store: None,
             columnar_fallback: true,
             omitted: None,
+            merges: true,
+            depth: 0,
             shared,
         }
+    }
+
+    /// The snapshot at which a reader of a branch table reads its base.
+    ///
+    /// It omits no large values: a commit could not take them from a key that the branch table does not store.
+    pub(crate) fn of_base(&self, ts: StartTs) -> Self {
+        let (open, kept_ts) = (Arc::clone(&self.shared.open), self.shared.kept_ts);
+        Self {
+            cluster: Arc::clone(&self.cluster),
+            ts,
+            isolation: Isolation::Snapshot,
+            omitted: None,
+            merges: true,
+            depth: self.depth + 1,
+            shared: Arc::new(Shared { passable: Mutex::default(), open, kept_ts }),
+            ..*self
+        }
+    }
+
+    /// The same snapshot, which does not merge branch tables with their bases.
+    pub(crate) fn unmerged(&self) -> Self {
+        Self { merges: false, ..self.clone() }
     }
 
     /// The timestamp of the snapshot.
@@ -174,7 +204,7 @@ impl Snapshot {
         }
     }
 
-    fn try_get(&self, key: &[u8]) -> Option<Option<Bytes>> {
+    pub(crate) fn try_get(&self, key: &[u8]) -> Option<Option<Bytes>> {
         let mut value = None;
         self.read_locally(&[Keys::One(key)], |_, _, entry| {
             value = entry.into_value().ok();
@@ -192,7 +222,18 @@ impl Snapshot {
     }
 
     /// Gives up at a lock, so `visit` receives only values.
-    fn read_locally(
+    pub(crate) fn read_locally(
+        &self,
+        parts: &[Keys<'_>],
+        mut visit: impl FnMut(usize, &[u8], Entry<'_>) -> bool,
+    ) -> Option<()> {
+        match self.merges && parts.iter().any(branch::is_needed_for) {
+            true => branch::read_locally(self, parts, &mut visit),
+            false => self.read_stored_locally(parts, visit),
+        }
+    }
+
+    pub(crate) fn read_stored_locally(
         &self,
         parts: &[Keys<'_>],
         mut visit: impl FnMut(usize, &[u8], Entry<'_>) -> bool,
@@ -233,7 +274,10 @@ impl Snapshot {
         Ok(keys.iter().map(|key| found.get(*key).cloned()).collect())
     }
 
-    fn get_bytes(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, TxnError>> {
+    pub(crate) fn get_bytes(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, TxnError>> {
+        if let Some(table) = branch::table_of(&key).filter(|_| self.merges) {
+            return branch::get(self, table, key);
+        }
         on_heap(move || async move {
             let mut backoff = self.backoff();
             loop {
@@ -273,9 +317,12 @@ impl Snapshot {
         &self,
         mut keys: Vec<Bytes>,
     ) -> BoxFuture<'_, Result<Vec<(Bytes, Bytes)>, TxnError>> {
+        keys.sort_unstable();
+        keys.dedup();
+        if self.merges && keys.iter().any(|key| branch::table_of(key).is_some()) {
+            return branch::get_many(self, keys);
+        }
         on_heap(move || async move {
-            keys.sort_unstable();
-            keys.dedup();
             let mut backoff = self.backoff();
             let batches = self.cluster.batches(keys, &mut backoff).await?;
             let answers = self
@@ -338,7 +385,7 @@ impl Snapshot {
         Scan::new(self.clone(), range, Direction::Backward)
     }
 
-    pub(crate) fn cluster(&self) -> &Cluster {
+    pub(crate) fn cluster(&self) -> &Arc<Cluster> {
         &self.cluster
     }
 
@@ -369,13 +416,13 @@ impl Snapshot {
 
     /// Whether what the snapshot sees is known to be kept, and no request is needed to say so.
     pub fn is_claimed(&self) -> bool {
-        self.cluster.kept.covers(self.ts)
+        self.cluster.kept.covers(self.shared.kept_ts)
     }
 
     /// Error [`TxnError::Collected`] if what was read by this snapshot may lack what garbage collection has taken. To
     /// be asked after an answer: all reads do. It costs a request only where nobody claims the versions.
     pub async fn check_kept(&self) -> Result<(), TxnError> {
-        self.cluster.check_kept(self.ts).await
+        self.cluster.check_kept(self.shared.kept_ts).await
     }
 
     /// The lock a read met; other key errors fail it.

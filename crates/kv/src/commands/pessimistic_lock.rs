@@ -115,7 +115,15 @@ impl PessimisticLock<'_> {
             return Ok(Access::Read);
         }
         let newest = reader.seek_change(key, TimeStamp::MAX)?;
-        let exists = newest.is_some_and(|(_, write)| write.write_type == WriteType::Put);
+        let exists = match newest {
+            Some((_, write)) => key.exists_in(&write),
+            // The key may be a row of the base, and updating that must not wait for gap locks.
+            None => {
+                key.is_of_branch()
+                    && !self.lock_only_if_exists
+                    && !self.keys.iter().any(|own| own.must_not_exist && own.key == *key)
+            }
+        };
         Ok(if exists { Access::Write } else { Access::Insert })
     }
 
@@ -339,7 +347,7 @@ impl PessimisticLock<'_> {
         context.concurrency.note_read(self.for_update_ts);
         let reader = &mut context.reader;
         let change = reader.seek_change(&to_lock.key, ts)?;
-        let Some((_, write)) = change.filter(|(_, write)| write.write_type == WriteType::Put) else {
+        let Some((_, write)) = change.filter(|(_, write)| to_lock.key.exists_in(write)) else {
             return Ok(LockedValue::default());
         };
         if to_lock.must_not_exist {

@@ -94,6 +94,11 @@ impl Mutation {
     fn must_not_exist(&self) -> bool {
         matches!(self.change, Change::Insert(_) | Change::CheckNotExists)
     }
+
+    /// Whether it inserts a key that the base of its branch table has. The client then asserts that the key is stored.
+    fn needs_marker(&self) -> bool {
+        self.must_not_exist() && self.assertion == Assertion::Exist && self.key.is_of_branch()
+    }
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -452,11 +457,12 @@ impl Prewrite {
     ) -> Result<Newest, CommandError> {
         match newest {
             Some((commit_ts, write)) if write.write_type == WriteType::Put => {
-                if mutation.must_not_exist() {
+                if mutation.must_not_exist() && mutation.key.exists_in(&write) {
                     return Err(CommandError::AlreadyExists { key: mutation.key.raw() });
                 }
                 Ok(Newest::Exists { start_ts: write.start_ts, commit_ts })
             }
+            _ if mutation.needs_marker() => Err(CommandError::AlreadyExists { key: mutation.key.raw() }),
             _ => Ok(Newest::Absent),
         }
     }
@@ -552,12 +558,12 @@ impl Prewrite {
         let access = match (&mutation.change, mutation.pessimistic) {
             _ if held.is_some() => None,
             (Change::Insert(_), _) => Some(Access::Insert),
-            (Change::Put(_), PessimisticAction::Skip) => {
+            (Change::Put(value), PessimisticAction::Skip) if !key.is_marker(value) => {
                 // An update must not wait for gap locks. The difference matters only where there is a range.
                 let is_update = !context.ranges.blockers(key, self.start_ts, Access::Insert).is_empty()
                     && reader
                         .seek_change(key, TimeStamp::MAX)?
-                        .is_some_and(|(_, write)| write.write_type == WriteType::Put);
+                        .map_or(key.is_of_branch(), |(_, write)| key.exists_in(&write));
                 Some(if is_update { Access::Write } else { Access::Insert })
             }
             _ => Some(Access::Write),

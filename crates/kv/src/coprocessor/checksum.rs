@@ -51,9 +51,11 @@ pub(super) async fn run(
     }
     let rule = checksum.rule.unwrap_or_default();
     let mut answer = tipb::ChecksumResponse::default();
+    let (overlay, mut buffer) = (view.overlay.clone(), Vec::new());
     let mut source = RangeSource::new(view, request.ranges, Direction::Forward, false);
     while !source.is_finished() {
         let pairs = source.read(PAIRS_PER_TURN, |key, value| -> Result<(), CoprocessorError> {
+            let key = overlay.as_ref().map_or(key, |overlay| overlay.branch_key(key, &mut buffer));
             let Some(rest) = key.strip_prefix(&rule.old_prefix[..]) else {
                 return Err(CoprocessorError::invalid("a key does not have the prefix to rewrite"));
             };

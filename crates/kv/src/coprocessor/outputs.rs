@@ -83,6 +83,11 @@ impl Outputs {
         are_there
     }
 
+    /// Whether a column reports the physical table of each row.
+    pub(super) fn has_table_id(&self) -> bool {
+        self.columns.iter().any(|column| column.is_table)
+    }
+
     pub(super) fn count(&self) -> usize {
         self.picked.len()
     }

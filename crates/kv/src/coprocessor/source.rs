@@ -18,6 +18,7 @@ use tidewater_expr::EvalContext;
 use tidewater_types::internal::Shortcuts;
 
 use super::batch::Batch;
+use super::branch::Overlay;
 use super::outputs::Outputs;
 use super::scan::Demand;
 use crate::Snapshot;
@@ -74,11 +75,17 @@ pub(crate) struct ReadView {
     pub(crate) parts: Parts,
     /// Where to record the extent of the scan.
     pub(crate) traffic: Option<Arc<KeyTraffic>>,
+    /// Present if the request reads the base of a branch table.
+    pub(crate) overlay: Option<Arc<Overlay>>,
 }
 
 /// The source to try before the rows, if any.
 pub(super) fn columnar_source(cursor: &RangeSource, outputs: &Arc<Outputs>) -> Option<Box<dyn ScanSource>> {
     let view = cursor.view();
+    // Cached columns hold the ID of the base.
+    if view.overlay.is_some() && outputs.has_table_id() {
+        return None;
+    }
     if view.parts.is_empty() {
         let cached = view.cached.clone().filter(|_| cursor.is_dense())?;
         return Some(Box::new(memory::SegmentReader::new(cached, Arc::clone(outputs), view.read_ts)));

@@ -75,6 +75,7 @@ fn view(engine: &MemoryEngine, read_ts: u64) -> ReadView {
     ReadView {
         omitted: Vec::new(),
         traffic: None,
+        overlay: None,
         hot_rows: None,
         cached: None,
         parts: Parts::default(),

@@ -33,11 +33,14 @@ pub(crate) fn first_foreign_lock(
     Ok(is_valid.then(|| DataKey::from_engine(locks.key())))
 }
 
-/// The first key that exists in its newest version.
+/// The first key that exists in its newest version. In a branch table any key may exist, because the base is not here.
 pub(crate) async fn first_existing_key(
     snapshot: &Arc<dyn Snapshot>,
     span: &Span,
 ) -> Result<Option<DataKey>, CommandError> {
+    if span.start.is_of_branch() {
+        return Ok(Some(span.start.clone()));
+    }
     let mut found = None;
     let visit = &mut |key: &[u8], _, write_type| {
         found = (write_type == WriteType::Put).then(|| DataKey::from_engine(key));

@@ -1,7 +1,9 @@
 //! Data keys: where a user key lives in the engine.
 
 use smallvec::SmallVec;
+use tidewater_codec::mvcc::{Write, WriteType};
 use tidewater_codec::{DecodeError, Key, TimeStamp, bytes, number};
+use tidewater_proto::internal::branch;
 
 /// First byte of every data key; keys of the node itself start with a smaller one.
 pub(crate) const DATA_PREFIX: u8 = b'z';
@@ -63,6 +65,22 @@ impl DataKey {
         out.extend_from_slice(&self.0);
         number::write_u64_desc(ts.into_inner(), &mut out);
         out
+    }
+
+    /// Whether the key belongs to a branch table, whose base may have it although the store does not.
+    pub(crate) fn is_of_branch(&self) -> bool {
+        // The first group of eight bytes is stored as it is. The bounds of a range need not be valid keys.
+        self.0.get(1..).is_some_and(|key| branch::split_keyspace(key).1.starts_with(branch::KEYS_START))
+    }
+
+    /// Whether a version of this key has a value, which the marker of a branch table is not.
+    pub(crate) fn exists_in(&self, write: &Write) -> bool {
+        write.write_type == WriteType::Put
+            && !write.short_value.as_ref().is_some_and(|value| self.is_marker(value))
+    }
+
+    pub(crate) fn is_marker(&self, value: &[u8]) -> bool {
+        value == branch::MARKER && self.is_of_branch()
     }
 
     /// The user key.

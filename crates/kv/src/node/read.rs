@@ -140,6 +140,7 @@ impl<'n> Reader<'n> {
             cached: None,
             parts: Default::default(),
             traffic: None,
+            overlay: None,
             omitted: options.omitted.clone(),
         })
     }

@@ -11,7 +11,7 @@ use super::held::HeldLocks;
 use super::lock::{LockOptions, LockWait, Locked, Mode};
 use super::statement_locks::Need;
 use crate::buffer::{Presumption, Writes};
-use crate::{Remedy, TxnError};
+use crate::{Remedy, TxnError, branch};
 
 /// The key limit of a batch is the spill threshold divided by this.
 const THRESHOLD_BYTES_PER_KEY: usize = 256;
@@ -181,7 +181,9 @@ impl Transaction {
         }
         let LockOptions { wait, return_values, only_if_exists } = progress.options;
         let is_plain = wait != LockWait::SkipLocked && !return_values && !only_if_exists;
-        if are_new && is_plain && fresh.len() == keys.len() && self.may_reserve() {
+        // A store reserves a key that it does not have, but the base of a branch table may have it.
+        let has_no_base = || keys.iter().all(|key| branch::table_of(key).is_none());
+        if are_new && is_plain && fresh.len() == keys.len() && self.may_reserve() && has_no_base() {
             let number = *progress.reservation.get_or_insert_with(|| self.ranges.next_reservation());
             if self.reserve(&keys, number).await? {
                 return Ok(());

@@ -457,6 +457,7 @@ impl TwoPhase {
                 }
                 return Ok(OnePhase::TooWide(batches));
             };
+            let stored = self.stored(&batch.items).await?;
             let asked = Instant::now();
             let command = |max_commit_ts| Commit {
                 path: CommitPath::OnePhase { or_async: None },
@@ -465,9 +466,10 @@ impl TwoPhase {
                 across_regions: self.cluster.config.one_phase_commit == OnePhaseCommit::AcrossRegions,
                 min_commit_ts: floor.at_least.into_inner(),
                 max_commit_ts,
-                ..self.prewrite_command(&batch.items)
+                ..self.prewrite_command(&stored)
             };
             let sent = self.send_to_commit(&batch.region, backoff, CommitAt::Above(floor), command).await?;
+            drop(stored);
             let Sent::Answer(outcome) = sent else {
                 batches = self.fewest_batches(backoff).await?;
                 continue;

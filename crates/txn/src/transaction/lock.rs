@@ -34,7 +34,7 @@ use crate::cluster::{Cluster, Sent};
 use crate::grouping::{Batch, Done};
 use crate::key_error::KeyFailure;
 use crate::metering::record_request;
-use crate::{ConflictReason, Remedy, TxnError};
+use crate::{ConflictReason, Isolation, Remedy, TxnError, branch};
 
 /// A call that skips locked keys keeps its locks after a conflict only from this size on. Smaller ones take jobs from a
 /// queue, where a changed row belongs to another worker.
@@ -228,12 +228,31 @@ impl Transaction {
         {
             return self.check_conflict().map(|()| Locked::default());
         }
-        let locked = on_heap(|| self.lock_sorted(keys, options, mode)).await;
+        let is_conditional = options.only_if_exists && self.is_pessimistic();
+        let locked = match is_conditional && keys.iter().any(|key| branch::table_of(key).is_some()) {
+            true => on_heap(|| self.lock_existing_in_branch(keys, options, mode)).await,
+            false => on_heap(|| self.lock_sorted(keys, options, mode)).await,
+        };
         // The transaction may have seen that the key is missing. Then the error is that it has lost the range.
         if matches!(&locked, Err(TxnError::KeyExists { key }) if self.ranges.has_claim_on(key.as_bytes())) {
             on_heap(|| self.confirm_ranges_now()).await?;
         }
         locked
+    }
+
+    /// A store would leave out the keys that only the base of a branch table has. So all keys are locked if there are
+    /// such, and the exclusive locks of those that do not exist are released.
+    async fn lock_existing_in_branch(
+        &mut self,
+        keys: Vec<Bytes>,
+        mut options: LockOptions,
+        mode: Mode,
+    ) -> Result<Locked, TxnError> {
+        options.only_if_exists = branch::base_values(&self.snapshot, keys.clone()).await?.is_empty();
+        let fresh = keys.iter().map(|key| Key::new(&key[..])).filter(|key| !self.holds_lock(key)).collect();
+        let locked = on_heap(|| self.lock_sorted(keys, options, mode)).await?;
+        self.release_vacant(fresh).await;
+        Ok(locked)
     }
 
     /// Takes an exclusive lock if a store in this process grants it at once. Otherwise the caller asks again, with all
@@ -264,8 +283,16 @@ impl Transaction {
         let outcome = store.execute(Command::Lock(lock)).now_or_never()?;
         record_request(None, asked.elapsed());
         let Ok(Ok(Output::Locked(mut locked))) = outcome else { return None };
-        let (exists, conflict_ts) =
+        let (mut exists, conflict_ts) =
             locked.pop().map(|locked| (locked.exists, TimeStamp::new(locked.conflict_ts)))?;
+        if exists == Some(false) && branch::table_of(key).is_some() {
+            let locked_at = StartTs(self.for_update_ts.max(conflict_ts));
+            exists = Some(self.snapshot_at(locked_at, Isolation::ReadCommitted).try_get(key)?.is_some());
+            // The caller's request finds the lock, reports the duplicate and releases it.
+            if exists == Some(true) && self.is_presumed_absent(key).ok()? {
+                return None;
+            }
+        }
         tidewater_meter::record(|usage| usage.keys_locked += 1);
         if self.primary.is_none() {
             self.take_primary(key, Held { exists, sure: true, conflict_ts });

@@ -10,13 +10,13 @@ use tidewater_proto::kvrpcpb::{LockInfo, Op};
 use tokio::time::Instant;
 
 use super::lock::{LockOptions, LockWait, millis};
-use crate::TxnError;
 use crate::backoff::{Backoff, Pause};
 use crate::cluster::{Cluster, Sent};
 use crate::error::start;
 use crate::grouping::{Batch, Done};
 use crate::key_error::{key, locks_of};
 use crate::resolver::Met;
+use crate::{TxnError, branch};
 
 /// After so many abandoned locks in a row the next one is probably abandoned too, and is not waited for in the store.
 pub(super) const ABANDONED_LOCKS_MIN: usize = 2;
@@ -119,7 +119,15 @@ impl Request {
                 return Ok(Done::Again(batch.items));
             };
             let locks = match *outcome {
-                Ok(locked) => {
+                Ok(mut locked) => {
+                    // Only keys that no base has are locked on condition that they exist.
+                    if !self.options.only_if_exists
+                        && wanted.iter().any(|own| branch::table_of(&own.key).is_some())
+                    {
+                        let (ts, returns_values) = (self.for_update_ts, self.options.return_values);
+                        branch::complete_locks(&self.cluster, ts, returns_values, &wanted, &mut locked)
+                            .await?;
+                    }
                     tidewater_meter::record(|usage| usage.keys_locked += locked.len() as u64);
                     let got = wanted.iter().zip(locked).map(|(wanted, locked)| Got::of(&wanted.key, locked));
                     return Ok(Done::Answer(got.chain(skipped.into_iter().map(Got::Skipped)).collect()));

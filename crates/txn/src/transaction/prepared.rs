@@ -276,13 +276,14 @@ impl TwoPhase {
     /// Puts the writes into their locks, and raises their time to live. Fails as rolled back if a lock is gone.
     fn amend(&self, lock_ttl: u64) -> BoxFuture<'_, Result<(), TxnError>> {
         let amend = move |batch: Batch<Mutation>, mut backoff: Backoff| async move {
-            let command = || Commit {
-                path: CommitPath::Amend,
-                ttl_ms: lock_ttl,
-                ..self.prewrite_command(&batch.items)
+            let stored = match self.stored(&batch.items).await {
+                Ok(stored) => stored,
+                Err(error) => return (Err(error), backoff),
             };
+            let command =
+                || Commit { path: CommitPath::Amend, ttl_ms: lock_ttl, ..self.prewrite_command(&stored) };
             let result = match self.cluster.send(&batch.region, &mut backoff, command).await {
-                Ok(Sent::RegionChanged) => Ok(Done::Again(batch.items)),
+                Ok(Sent::RegionChanged) => Ok(Done::Again(batch.items.clone())),
                 Ok(Sent::Answer(outcome)) => match *outcome {
                     Ok(_) => Ok(Done::Answer(())),
                     Err(Refusal::Keys(mut errors)) => refuse(errors.pop(), self.start).map(Done::Answer),

@@ -1,5 +1,6 @@
 //! The first phase: every key is checked and locked, region by region.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use tidewater_codec::{CommitTs, TimeStamp, large_value, row::RowView};
@@ -22,7 +23,7 @@ use crate::error::start;
 use crate::grouping::{Batch, Done, Keyed};
 use crate::key_error::{key, locks_of, rolled_back};
 use crate::resolver::{Met, is_pessimistic};
-use crate::{ConflictReason, TxnError};
+use crate::{ConflictReason, TxnError, branch};
 
 /// A lock of an optimistic commit lives at least this long, and longer the more there is to write.
 const OPTIMISTIC_TTL_MIN: Duration = Duration::from_secs(3);
@@ -40,6 +41,9 @@ pub(super) struct Floor {
     pub(super) at_least: CommitTs,
     fetched: Instant,
 }
+
+/// Mutations as a store receives them. No deletion from a branch table can be sent without becoming a marker.
+pub(super) struct Stored<'m>(Cow<'m, [Mutation]>);
 
 impl TwoPhase {
     /// Fetches a lower bound.
@@ -77,9 +81,10 @@ impl TwoPhase {
         backoff: &mut Backoff,
     ) -> Result<Done<Option<u64>, Mutation>, TxnError> {
         let mut waiting = self.waiting(backoff);
+        let stored = self.stored(&batch.items).await?;
         loop {
             let asked = Instant::now();
-            let command = || self.prewrite_command(&batch.items);
+            let command = || self.prewrite_command(&stored);
             let sent = match floor {
                 Some(floor) => {
                     let command = |latest| self.made_async(command(), floor, latest);
@@ -87,7 +92,7 @@ impl TwoPhase {
                 }
                 None => self.cluster.send(&batch.region, backoff, command).await?,
             };
-            let Sent::Answer(outcome) = sent else { return Ok(Done::Again(batch.items)) };
+            let Sent::Answer(outcome) = sent else { return Ok(Done::Again(batch.items.clone())) };
             let locks = match *outcome {
                 Ok(prewritten) => {
                     return Ok(Done::Answer(
@@ -109,6 +114,7 @@ impl TwoPhase {
             |each: &Mutation| Mutation { op: kvrpcpb::Op::Lock, value: Default::default(), ..each.clone() };
         let primary: Vec<_> =
             self.mutations.iter().filter(|each| each.key == self.primary).map(keys_only).collect();
+        let primary = self.stored(&primary).await?;
         let command =
             || Commit { path: CommitPath::Amend, min_commit_ts: 0, ..self.prewrite_command(&primary) };
         match self.cluster.send_to_key(&self.primary, &mut backoff, command).await? {
@@ -187,7 +193,15 @@ impl TwoPhase {
         self.kind == TxnKind::Optimistic && (yields || lock.lock_version > self.start.into_inner())
     }
 
-    pub(super) fn prewrite_command(&self, mutations: &[Mutation]) -> Commit {
+    /// Prepares mutations for [`Self::prewrite_command`].
+    pub(super) async fn stored<'m>(&self, mutations: &'m [Mutation]) -> Result<Stored<'m>, TxnError> {
+        Ok(Stored(match mutations.iter().any(|mutation| branch::table_of(&mutation.key).is_some()) {
+            true => Cow::Owned(branch::stored_mutations(&self.cluster, mutations).await?),
+            false => Cow::Borrowed(mutations),
+        }))
+    }
+
+    pub(super) fn prewrite_command(&self, Stored(mutations): &Stored<'_>) -> Commit {
         let disk_full_opt = match self.on_full_disk {
             true => kvrpcpb::DiskFullOpt::AllowedOnAlmostFull,
             false => kvrpcpb::DiskFullOpt::NotAllowedOnFull,

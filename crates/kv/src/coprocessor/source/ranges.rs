@@ -30,6 +30,9 @@ const CACHED_RANGES_MAX: usize = 512;
 impl ReadView {
     /// Reads one key, through the row cache if the request may use it.
     fn get(&self, getter: &mut PointGetter<'_>, raw_key: &[u8]) -> Result<Option<Bytes>, CommandError> {
+        if let Some(value) = self.overlay.as_ref().and_then(|overlay| overlay.get(raw_key)) {
+            return Ok(Some(value.clone()));
+        }
         let Some((cache, ticket)) = &self.hot_rows else { return getter.get(raw_key) };
         let read = |key: &DataKey| getter.read(key, raw_key).map(|found| (found.value, found.newest));
         cache.read_through(DataKey::from_raw(raw_key), self.read_ts, self.fill_cache.then_some(*ticket), read)

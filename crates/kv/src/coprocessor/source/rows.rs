@@ -41,11 +41,13 @@ impl RowSource {
             cursor.leave_keys_out();
         }
         let mut builders = self.outputs.builders(all, rows);
-        let (mut count, mut bytes) = (0, 0);
+        let (mut count, mut bytes, mut buffer) = (0, 0, Vec::new());
+        let overlay = cursor.view().overlay.clone().filter(|_| self.outputs.has_table_id());
         loop {
             let wanted = self.step.unwrap_or(rows).min(rows - count);
             let read = cursor.read(wanted, |key, value| {
                 bytes += value.len();
+                let key = overlay.as_ref().map_or(key, |overlay| overlay.branch_key(key, &mut buffer));
                 decoder.decode(key, value, &mut builders)
             })?;
             count += read;

@@ -12,8 +12,8 @@ pub struct Options {
     release: bool,
     /// For the player: `--seeds A..B`, `--workload W`, `--replicated`, `--single`, `--standalone`, `--steps N`,
     /// `--clients N`, `--without KINDS`, `--sabotage FAULT`, `--bug BUG`, `--disable-shortcuts NAMES`,
-    /// `--predicates`, `--large`, `--range-bug BUG`, `--trace [messages]`, `--jobs N`, `--no-shrink`,
-    /// `--keep-going`. Or a measurement: `counts`, or `growth [--nodes 3,9]`.
+    /// `--predicates`, `--large`, `--views`, `--branches`, `--migrations`, `--scenario-bug BUG`, `--trace [messages]`,
+    /// `--jobs N`, `--no-shrink`, `--keep-going`. Or a measurement: `counts`, or `growth [--nodes 3,9]`.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     player: Vec<String>,
 }

@@ -6,6 +6,7 @@ use anyhow::Context;
 use clap::{Args, Command, FromArgMatches, value_parser};
 use tidewater_daemon::internal::{MemoryOptions, SERVER_MEMORY_MIN};
 use tidewater_demo::Shop;
+use tidewater_demo::internal::TOUR;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
@@ -84,6 +85,7 @@ async fn run_shop(
     let shop = async {
         eprintln!("\nLoading a sample shop with {orders} orders...");
         let shop = Shop::create(sql, orders).await.context("cannot load the sample data")?;
+        eprintln!("\nStatements to try in the shell:\n\n{TOUR}");
         eprintln!(
             "The demo workload is running. One of its queries needs an index, and some wait for locks."
         );

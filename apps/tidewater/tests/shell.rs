@@ -104,6 +104,9 @@ async fn the_demo_takes_orders_and_removes_its_data() {
         assert!(tokio::time::Instant::now() < deadline, "no order arrived");
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
+    let tour = shell(&["-P", &demo.port.to_string(), "shop"], tidewater_demo::internal::TOUR).unwrap();
+    assert!(tour.contains("table:sales") && tour.contains("orders\tsame\t0\t0\t10\n"), "{tour}");
+    assert!(tour.ends_with("\n500\n"), "{tour}");
     assert!(demo.stop());
     assert_eq!(folder.path().read_dir().unwrap().count(), 0);
 }

@@ -21,6 +21,13 @@ use std::net::SocketAddr;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder};
 
+/// Items for Tidewater's own programs, without a compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    /// Statements to try on the sample, with comments.
+    pub const TOUR: &str = include_str!("tour.sql");
+}
+
 /// The sample is small, so its slow query takes less than the usual threshold.
 const SLOW_MILLISECONDS: u32 = 20;
 

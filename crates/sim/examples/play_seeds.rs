@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use tidewater_sim::{
-    Failure, Growth, Incident, Options, RangeBug, Report, Sabotage, Scenario, ScenarioFailure, Standalone,
+    Failure, Growth, Incident, Options, ScenarioBug, Report, Sabotage, Scenario, ScenarioFailure, Standalone,
     StandaloneBug, StandaloneFailure, Subject, Topology, Tracing, Workload, run, shrink, transaction_costs,
 };
 use tidewater_types::internal::Shortcuts;
@@ -40,9 +40,18 @@ struct Arguments {
     /// Only the workload of large transactions.
     #[arg(long, group = "subject", conflicts_with_all = ["workload", "sabotage", "bug", "disable_shortcuts"])]
     large: bool,
-    /// A planted bug of these two workloads, by its name.
-    #[arg(long, requires = "subject", value_parser = parse_range_bug)]
-    range_bug: Option<RangeBug>,
+    /// Only the workload of materialized views.
+    #[arg(long, group = "subject", conflicts_with_all = ["workload", "sabotage", "bug", "disable_shortcuts"])]
+    views: bool,
+    /// Only the workload of branches.
+    #[arg(long, group = "subject", conflicts_with_all = ["workload", "sabotage", "bug", "disable_shortcuts"])]
+    branches: bool,
+    /// Only the workload of transactional DDL.
+    #[arg(long, group = "subject", conflicts_with_all = ["workload", "sabotage", "bug", "disable_shortcuts"])]
+    migrations: bool,
+    /// A planted bug of these five workloads, by its name.
+    #[arg(long, requires = "subject", value_parser = parse_scenario_bug)]
+    scenario_bug: Option<ScenarioBug>,
     /// Only clusters with replicated regions and a replicated placement driver.
     #[arg(long, conflicts_with = "single")]
     replicated: bool,
@@ -155,8 +164,8 @@ fn parse_bug(name: &str) -> Result<StandaloneBug, String> {
     StandaloneBug::parse(name).ok_or_else(|| format!("there are {:?}", StandaloneBug::ALL))
 }
 
-fn parse_range_bug(name: &str) -> Result<RangeBug, String> {
-    RangeBug::parse(name).ok_or_else(|| format!("there are {:?}", RangeBug::ALL))
+fn parse_scenario_bug(name: &str) -> Result<ScenarioBug, String> {
+    ScenarioBug::parse(name).ok_or_else(|| format!("there are {:?}", ScenarioBug::ALL))
 }
 
 fn parse_shortcuts(names: &str) -> Result<Shortcuts, String> {
@@ -234,9 +243,17 @@ impl Arguments {
     /// All runs, the workloads of a seed one after the other.
     fn runs(&self) -> Vec<Run> {
         let is_any = !(self.single || self.replicated || self.standalone);
+        let subjects = [
+            (self.predicates, Subject::Predicates),
+            (self.large, Subject::LargeTransactions),
+            (self.views, Subject::Views),
+            (self.branches, Subject::Branches),
+            (self.migrations, Subject::Migrations),
+        ];
+        let has_subject = subjects.iter().any(|(is_chosen, _)| *is_chosen);
         let workloads = match self.workload {
             Some(workload) => vec![workload],
-            None if self.predicates || self.large => Vec::new(),
+            None if has_subject => Vec::new(),
             None => Workload::ALL.to_vec(),
         };
         let mut runs = Vec::new();
@@ -258,10 +275,8 @@ impl Arguments {
                     runs.push(Run::Standalone(run));
                 }
             }
-            for (is_chosen, subject) in
-                [(self.predicates, Subject::Predicates), (self.large, Subject::LargeTransactions)]
-            {
-                if is_chosen || !(self.predicates || self.large) {
+            for (is_chosen, subject) in subjects            {
+                if is_chosen || !has_subject {
                     runs.extend(self.scenarios(subject, seed));
                 }
             }
@@ -290,7 +305,7 @@ impl Arguments {
                 let mut run = Scenario::new(subject, seed, topology);
                 run.steps = self.steps.unwrap_or(run.steps);
                 run.clients = self.clients.unwrap_or(run.clients);
-                (run.spared, run.tracing, run.bug) = (self.without.clone(), self.tracing(), self.range_bug);
+                (run.spared, run.tracing, run.bug) = (self.without.clone(), self.tracing(), self.scenario_bug);
                 runs.push(Run::Scenario(run));
             }
         }

@@ -20,9 +20,10 @@
 //! seen), `check` (whether that can be); `sabotage` (faults of our own, to see the checkers find them); [`shrink`] (a
 //! smaller run that fails, too). `columnar` adds columnar replicas and MPP to every third seed of a SQL workload.
 //! [`Standalone`] runs the SQL workloads on a single process, configured as `tidewater serve` is. `features` chooses
-//! the shortcuts and the optional parts of a workload from the seed. [`Scenario`] checks range locks and large
-//! transactions in every topology; `range_lock` decodes the commands of range locks. `nodes` puts a store, a PD member
-//! and a client into one process. `measure` runs clusters without faults, to count what transactions cost.
+//! the shortcuts and the optional parts of a workload from the seed. [`Scenario`] checks range locks, large
+//! transactions, materialized views, branches and transactional DDL in every topology; `range_lock` decodes the
+//! commands of range locks. `nodes` puts a store, a PD member and a client into one process. `measure` runs clusters
+//! without faults, to count what transactions cost.
 //!
 //! ```
 //! use tidewater_sim::{Options, Workload, run};
@@ -86,7 +87,7 @@ pub use features::FIRST_VARIED_SEED;
 pub use incident::Incident;
 pub use journal::Tracing;
 pub use measure::{Growth, MeasureError, transaction_costs};
-pub use sabotage::{Habitat, RangeBug, Sabotage};
+pub use sabotage::{Habitat, ScenarioBug, Sabotage};
 pub use scenario::{Scenario, ScenarioFailure, Subject, Topology};
 pub use shrink::shrink;
 pub use standalone::{Standalone, StandaloneBug, StandaloneFailure, StandaloneReport};

@@ -4,13 +4,13 @@
 //! the crate in question has a hidden option for it, which no configuration file can set.
 
 mod messages;
-mod ranges;
+mod scenarios;
 
 use tidewater_kv::Flaws;
 
 pub(crate) use messages::Meddler;
-pub use ranges::RangeBug;
-pub(crate) use ranges::RangeMeddler;
+pub use scenarios::ScenarioBug;
+pub(crate) use scenarios::ScenarioMeddler;
 
 /// What is broken on purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -18,11 +18,11 @@ use crate::check::Finding;
 use crate::features::cluster_shortcuts;
 use crate::history::{History, Outcome};
 use crate::journal::Journal;
-use crate::sql::{LargeRun, PredicateRun, SqlServer, calm_database, connect, failed_at_end, say};
+use crate::sql::{Feature, FeatureRun, LargeRun, PredicateRun, SqlServer, calm_database, connect, failed_at_end, say};
 use crate::standalone::Server;
 use crate::workload::{large, predicates};
 use crate::world::World;
-use crate::{Failure, Incident, Options, RangeBug, Report, SqlTable, Standalone, Tracing, Workload};
+use crate::{Failure, Incident, Options, ScenarioBug, Report, SqlTable, Standalone, Tracing, Workload};
 
 const FAULT_INTERVAL_MILLIS: std::ops::Range<u64> = 10..300;
 
@@ -60,6 +60,12 @@ pub enum Subject {
     Predicates,
     /// Transactions spill, and servers crash during their commits. The run fails if a result differs from a model.
     LargeTransactions,
+    /// Tables with materialized views change. The run fails if a view or a rewritten query differs from the query.
+    Views,
+    /// Branches and their parent change beside garbage collection. The run fails if a branch differs from a model.
+    Branches,
+    /// Transactions with DDL replace columns, indexes and tables. The run fails if one is visible in part.
+    Migrations,
 }
 
 impl Subject {
@@ -68,6 +74,9 @@ impl Subject {
         match self {
             Self::Predicates => "predicates",
             Self::LargeTransactions => "large",
+            Self::Views => "views",
+            Self::Branches => "branches",
+            Self::Migrations => "migrations",
         }
     }
 }
@@ -91,7 +100,7 @@ pub struct Scenario {
     /// What is printed during the run.
     pub tracing: Tracing,
     /// A planted bug.
-    pub bug: Option<RangeBug>,
+    pub bug: Option<ScenarioBug>,
 }
 
 /// A scenario that failed. Its text includes the command that reproduces it.
@@ -122,7 +131,7 @@ impl Scenario {
         let mut command =
             self.options().command_with(&format!("--{} --{}", self.subject.name(), self.topology.name()));
         if let Some(bug) = self.bug {
-            command += &format!(" --range-bug {bug:?}");
+            command += &format!(" --scenario-bug {bug:?}");
         }
         command
     }
@@ -141,13 +150,13 @@ impl Scenario {
 
     fn shortcuts(&self, usual: Shortcuts) -> Shortcuts {
         match self.subject {
-            Subject::Predicates => usual,
             Subject::LargeTransactions => usual.without(Shortcut::WritesInMemory),
+            _ => usual,
         }
     }
 
     async fn play(&self, options: &Options) -> Result<Report, Box<Failure>> {
-        if self.bug == Some(RangeBug::DropAtLeaderChange) && !options.replicated {
+        if self.bug == Some(ScenarioBug::DropAtLeaderChange) && !options.replicated {
             return Err(Box::new(Failure {
                 options: options.clone(),
                 finding: "this planted bug requires replicas".to_owned(),
@@ -171,7 +180,7 @@ impl Scenario {
         let verdict = crate::supervise(async {
             server.start();
             run.create_table().await;
-            server.range_meddler.plant(self.bug);
+            server.scenario_meddler.plant(self.bug);
             let inject = |fault: Fault, rng: &mut SmallRng| match fault {
                 Fault::Split => run.split(rng),
                 Fault::LeaderTransfer => false,
@@ -195,13 +204,13 @@ impl Scenario {
         let verdict = crate::supervise(async {
             world.start().await;
             let follower = match self.subject {
-                Subject::Predicates => None,
                 Subject::LargeTransactions => {
                     Some(Follower::start(world.calm_client(), history.clone()).await)
                 }
+                _ => None,
             };
             run.create_table().await;
-            world.stores.range_meddler.plant(self.bug);
+            world.stores.scenario_meddler.plant(self.bug);
             let inject = |fault: Fault, rng: &mut SmallRng| match fault {
                 Fault::Split => run.split(rng),
                 Fault::LeaderTransfer => {
@@ -293,6 +302,7 @@ struct Clients {
 enum Run {
     Predicates(Arc<PredicateRun>),
     Large(Arc<LargeRun>),
+    Feature(Arc<FeatureRun>),
 }
 
 impl Clients {
@@ -300,6 +310,9 @@ impl Clients {
         let run = match subject {
             Subject::Predicates => Run::Predicates(PredicateRun::new(servers.clone(), history)),
             Subject::LargeTransactions => Run::Large(LargeRun::new(servers.clone(), history)),
+            Subject::Views => Run::Feature(FeatureRun::new(Feature::Views, servers.clone(), history)),
+            Subject::Branches => Run::Feature(FeatureRun::new(Feature::Branches, servers.clone(), history)),
+            Subject::Migrations => Run::Feature(FeatureRun::new(Feature::Migrations, servers.clone(), history)),
         };
         Self { servers, run }
     }
@@ -308,6 +321,7 @@ impl Clients {
         match &self.run {
             Run::Predicates(run) => run.create_table().await,
             Run::Large(run) => run.create_table().await,
+            Run::Feature(run) => run.create_tables().await,
         }
     }
 
@@ -315,6 +329,7 @@ impl Clients {
         match &self.run {
             Run::Predicates(run) => run.start_clients(options),
             Run::Large(run) => run.start_clients(options),
+            Run::Feature(run) => run.start_clients(options),
         }
     }
 
@@ -323,6 +338,7 @@ impl Clients {
         let sql = match &self.run {
             Run::Predicates(run) => predicates::split(run.draw_group(rng), rng),
             Run::Large(_) => large::split(rng),
+            Run::Feature(run) => run.split(rng),
         };
         let running = self.servers.iter().find_map(|server| Some((server, server.running()?.0)));
         let Some((server, database)) = running else { return false };
@@ -339,6 +355,7 @@ impl Clients {
         match &self.run {
             Run::Predicates(run) => run.check(database).await,
             Run::Large(run) => run.check(database).await,
+            Run::Feature(run) => run.check(database).await,
         }
     }
 
@@ -346,6 +363,7 @@ impl Clients {
         match &self.run {
             Run::Predicates(run) => run.count(outcome),
             Run::Large(run) => run.count(outcome),
+            Run::Feature(run) => run.count(outcome),
         }
     }
 }

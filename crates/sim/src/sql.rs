@@ -6,6 +6,7 @@
 
 mod connection;
 mod ddl;
+mod features;
 mod large;
 mod predicates;
 mod run;
@@ -36,6 +37,7 @@ use crate::network::Place;
 use crate::nodes::{pd_route, store_route};
 use crate::store::Stores;
 
+pub(crate) use features::{Feature, FeatureRun};
 pub(crate) use large::LargeRun;
 pub(crate) use predicates::PredicateRun;
 pub(crate) use run::{SqlRun, failed_at_end};

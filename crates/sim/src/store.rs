@@ -37,7 +37,7 @@ use crate::network::{Network, Place};
 use crate::nodes::pd_route;
 use crate::pd::Pds;
 use crate::range_lock;
-use crate::sabotage::{Meddler, RangeMeddler, Sabotage};
+use crate::sabotage::{Meddler, ScenarioMeddler, Sabotage};
 
 /// How often stores report, and so get orders to move regions.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
@@ -91,7 +91,7 @@ pub(crate) struct Stores {
     pub(crate) shortcuts: Shortcuts,
     sabotage: Option<Sabotage>,
     meddler: Meddler,
-    pub(crate) range_meddler: RangeMeddler,
+    pub(crate) scenario_meddler: ScenarioMeddler,
     pub(crate) gate: Gate,
     /// The ranges of dropped tables whose destruction has begun. It goes from store to store, not through Raft.
     pub(crate) destroyed: Mutex<Vec<Range<Bytes>>>,
@@ -135,7 +135,7 @@ impl Stores {
             shortcuts,
             sabotage,
             meddler: Meddler::new(sabotage),
-            range_meddler: RangeMeddler::default(),
+            scenario_meddler: ScenarioMeddler::default(),
             gate: Gate::default(),
             destroyed: Mutex::default(),
             replicated,
@@ -434,7 +434,7 @@ impl Line {
 impl StoreService for Line {
     async fn call(&self, mut request: StoreRequest) -> Result<StoreResponse, TransportError> {
         self.must_live().await;
-        let Stores { network, meddler, range_meddler, gate, .. } = &*self.stores;
+        let Stores { network, meddler, scenario_meddler, gate, .. } = &*self.stores;
         gate.pass(&request).await;
         network.pass(self.from, self.host.place).await?;
         meddler.request(&mut request);
@@ -442,7 +442,7 @@ impl StoreService for Line {
         let (node, life) = running.ok_or(TransportError::Closed)?;
         self.stores.note_arrival(&request);
         meddler.arrival(&mut request, &node);
-        range_meddler.arrival(&mut request, &node).await;
+        scenario_meddler.arrival(&mut request, &node).await;
         let service: Arc<dyn StoreService> = match self.host.mpp() {
             Some(mpp) => mpp,
             None => node,

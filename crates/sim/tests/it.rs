@@ -1,5 +1,7 @@
 //! Seeds of every workload, and the faults of our own. `cargo xtask sim` plays more.
 
+#[path = "it/features.rs"]
+mod features;
 #[path = "it/large.rs"]
 mod large;
 #[path = "it/predicates.rs"]

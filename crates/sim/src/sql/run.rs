@@ -25,7 +25,7 @@ use crate::workload::{SqlTable, Workload, documents, row};
 
 /// Garbage is collected as often as can be, and many a transaction is older than the versions that are kept for nobody
 /// in particular.
-const GC_SETTINGS: [&str; 2] =
+pub(super) const GC_SETTINGS: [&str; 2] =
     ["SET GLOBAL tidb_gc_life_time = '1s'", "SET GLOBAL tidb_gc_run_interval = '10s'"];
 
 /// How long the queued DDL jobs may take in total after the clients and the incidents have stopped.

@@ -22,7 +22,7 @@ use crate::history::History;
 use crate::journal::Journal;
 use crate::life::Life;
 use crate::network::Place;
-use crate::sabotage::RangeMeddler;
+use crate::sabotage::ScenarioMeddler;
 use crate::store::{brief, encode};
 
 const WAY: (Place, Place) = (Place::Sql(0), Place::Store(0));
@@ -39,7 +39,7 @@ pub(super) struct Link {
     pub(super) node: Arc<OnceLock<Weak<Node>>>,
     pub(super) life: Life,
     pub(super) bug: Option<StandaloneBug>,
-    pub(super) range_meddler: Arc<RangeMeddler>,
+    pub(super) scenario_meddler: Arc<ScenarioMeddler>,
     pub(super) rng: Mutex<SmallRng>,
     pub(super) history: Arc<History>,
     pub(super) journal: Arc<Journal>,
@@ -89,7 +89,7 @@ impl Link {
         if let Some(bug) = self.bug() {
             bug.alter_commit(commit, last_region);
         }
-        self.range_meddler.alter_commit(commit);
+        self.scenario_meddler.alter_commit(commit);
         let paths =
             [last_region.map(|_| Path::CommitAcrossRegions), keeps_values.then_some(Path::KeptLargeValue)];
         paths.into_iter().flatten().collect()
@@ -104,7 +104,7 @@ impl Link {
         }
         self.journal.message(WAY, COMMAND_NAMES[command_index(request)], &encode(request), || brief(request));
         if let Some(node) = self.node.get().and_then(Weak::upgrade) {
-            self.range_meddler.arrival(request, &node).await;
+            self.scenario_meddler.arrival(request, &node).await;
         }
     }
 

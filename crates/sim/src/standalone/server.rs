@@ -28,7 +28,7 @@ use crate::incident::{
 };
 use crate::journal::Journal;
 use crate::life::{Death, Life};
-use crate::sabotage::RangeMeddler;
+use crate::sabotage::ScenarioMeddler;
 use crate::sql::{self, SqlServer};
 use crate::storage::SimStorage;
 use crate::store::{GC_POLL_INTERVAL, HEARTBEAT_INTERVAL, SQL_REGION_KEYS_MAX};
@@ -44,7 +44,7 @@ const CALM: Duration = Duration::from_secs(3);
 
 pub(crate) struct Server {
     run: Standalone,
-    pub(crate) range_meddler: Arc<RangeMeddler>,
+    pub(crate) scenario_meddler: Arc<ScenarioMeddler>,
     columnar: Option<Columnar>,
     clock: Arc<SimClock>,
     disk: Arc<Disk>,
@@ -81,7 +81,7 @@ impl Server {
         );
         Arc::new(Self {
             run: run.clone(),
-            range_meddler: Arc::default(),
+            scenario_meddler: Arc::default(),
             columnar: Columnar::of(&run.options),
             clock: Arc::new(SimClock::new(&mut SmallRng::seed_from_u64(seed ^ 0xc10c))),
             disk,
@@ -170,7 +170,7 @@ impl Server {
         let node = Arc::new(OnceLock::new());
         let (bug, history, journal) = (self.run.bug, self.history.clone(), self.journal.clone());
         let (link_node, rng) = (node.clone(), Mutex::new(SmallRng::seed_from_u64(seed)));
-        let range_meddler = self.range_meddler.clone();
+        let scenario_meddler = self.scenario_meddler.clone();
 
         let mut setup = Setup::default();
         setup.shortcuts = self.run.shortcuts;
@@ -179,7 +179,7 @@ impl Server {
         setup.pd.schedule.split_merge_interval = MERGE_INTERVAL;
         setup.txn = sql::txn_config(seed);
         setup.wrap_store = Some(Box::new(move |store| {
-            Arc::new(Link { store, node: link_node, life, bug, range_meddler, rng, history, journal })
+            Arc::new(Link { store, node: link_node, life, bug, scenario_meddler, rng, history, journal })
         }));
         setup.adjust_sql = Some(Box::new(|options| {
             options.sleeper = None;

@@ -35,8 +35,8 @@ fn a_delete_that_leaves_no_marker_on_a_branch_is_found() {
 }
 
 #[test]
-fn a_migration_that_commits_only_its_schema_is_found() {
-    find(Subject::Migrations, ScenarioBug::CommitSchemaWithoutRows);
+fn a_migration_that_commits_only_its_rows_is_found() {
+    find(Subject::Migrations, ScenarioBug::CommitWithoutDefinition);
 }
 
 fn short(subject: Subject, seed: u64, topology: Topology) -> Scenario {

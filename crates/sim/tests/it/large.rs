@@ -1,6 +1,6 @@
 //! Transactions that spill, against a model.
 
-use tidewater_sim::{Incident, RangeBug, Report, Scenario, Subject, Topology};
+use tidewater_sim::{Incident, ScenarioBug, Report, Scenario, Subject, Topology};
 
 use super::stride;
 
@@ -36,7 +36,7 @@ fn a_committed_range_that_is_rolled_back_is_found() {
     let found = (0..BUG_SEEDS).find_map(|seed| {
         let mut run = short(seed, Topology::Standalone);
         run.spared = Incident::ALL.into_iter().filter(|incident| *incident != Incident::Split).collect();
-        run.bug = Some(RangeBug::RollBackAtResolution);
+        run.bug = Some(ScenarioBug::RollBackAtResolution);
         run.run().err()
     });
     let mut healthy = found.expect("the checker finds the bug").run;

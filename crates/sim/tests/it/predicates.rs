@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use tidewater_sim::{Incident, RangeBug, Report, Scenario, Subject, Topology};
+use tidewater_sim::{Incident, ScenarioBug, Report, Scenario, Subject, Topology};
 
 use super::stride;
 
@@ -42,7 +42,7 @@ fn no_transaction_beside_its_store_has_a_phantom() {
 }
 
 /// Requires a run that has a phantom with the bug, and passes without it. `cause` is the only kind of incident.
-fn find(bug: RangeBug, topology: Topology, cause: Incident) {
+fn find(bug: ScenarioBug, topology: Topology, cause: Incident) {
     let found = (0..BUG_SEEDS).find_map(|seed| {
         let mut run = short(seed, topology);
         run.spared = Incident::ALL.into_iter().filter(|incident| *incident != cause).collect();
@@ -59,17 +59,17 @@ fn find(bug: RangeBug, topology: Topology, cause: Incident) {
 
 #[test]
 fn a_range_that_a_standalone_server_drops_at_a_split_is_found() {
-    find(RangeBug::DropAtSplit, Topology::Standalone, Incident::Split);
+    find(ScenarioBug::DropAtSplit, Topology::Standalone, Incident::Split);
 }
 
 #[test]
 fn a_range_that_a_cluster_drops_at_a_split_is_found() {
-    find(RangeBug::DropAtSplit, Topology::Single, Incident::Split);
+    find(ScenarioBug::DropAtSplit, Topology::Single, Incident::Split);
 }
 
 #[test]
 fn a_range_that_is_dropped_at_a_leader_change_is_found() {
-    find(RangeBug::DropAtLeaderChange, Topology::Replicated, Incident::Operator);
+    find(ScenarioBug::DropAtLeaderChange, Topology::Replicated, Incident::Operator);
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn equal_seeds_give_equal_histories() {
 #[test]
 fn a_leader_change_bug_is_refused_without_replicas() {
     let mut run = short(0, Topology::Standalone);
-    run.bug = Some(RangeBug::DropAtLeaderChange);
+    run.bug = Some(ScenarioBug::DropAtLeaderChange);
     let failure = run.run().expect_err("a standalone server has no leaders");
     assert!(failure.finding().contains("requires replicas"), "{failure}");
     assert!(failure.to_string().contains("--predicates --standalone --steps 7"), "{failure}");

@@ -1,9 +1,13 @@
-//! Planted bugs in the handling of key ranges.
+//! The planted bugs that scenarios must find.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
-use tidewater_codec::Key;
+use tidewater_catalog::TableInfo;
+use tidewater_codec::{Key, feed};
+use tidewater_proto::internal::branch::MARKER;
+use tidewater_proto::kvrpcpb::Op;
 use tidewater_kv::Node;
 use tidewater_proto::internal::command::Commit;
 use tidewater_proto::internal::rangelockpb::request::Command;
@@ -11,35 +15,79 @@ use tidewater_proto::{StoreRequest, StoreService, coprocessor, metapb};
 
 use crate::range_lock;
 
-/// A bug in the handling of key ranges. A transaction that loses its range locks commits as if it still held them.
+/// A bug that a [`Scenario`](crate::Scenario) must find.
+///
+/// A transaction that loses its range locks commits as if it still held them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum RangeBug {
-    /// The locks are lost when their region splits.
+pub enum ScenarioBug {
+    /// Range locks are lost when their region splits.
     DropAtSplit,
-    /// The locks are lost when their region gets another leader. This requires replicas.
+    /// Range locks are lost when their region gets another leader. This requires replicas.
     DropAtLeaderChange,
     /// A store that is to commit the locks of a large transaction in a range rolls them back.
     RollBackAtResolution,
+    /// The change feed of a materialized view omits the first half of each interval.
+    SkipViewChanges,
+    /// A branch commits a deletion without its marker, so that the parent's row returns.
+    OmitDeleteMarkers,
+    /// A migration commits its rows, but not the new definition of table `t`.
+    CommitWithoutDefinition,
 }
 
-impl RangeBug {
+impl ScenarioBug {
     /// All bugs.
-    pub const ALL: &[Self] = &[Self::DropAtSplit, Self::DropAtLeaderChange, Self::RollBackAtResolution];
+    pub const ALL: &[Self] = &[Self::DropAtSplit, Self::DropAtLeaderChange, Self::RollBackAtResolution, Self::SkipViewChanges, Self::OmitDeleteMarkers, Self::CommitWithoutDefinition];
 
     /// Finds a bug by its name, in any letter case.
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|bug| format!("{bug:?}").eq_ignore_ascii_case(name))
     }
+
+    /// Returns what the store does instead of writing this value.
+    fn instead_of(self, value: &[u8]) -> Option<Op> {
+        match self {
+            Self::OmitDeleteMarkers if value == MARKER => Some(Op::Del),
+            Self::CommitWithoutDefinition => {
+                let table: TableInfo = serde_json::from_slice(value).ok()?;
+                (table.name.matches("t")).then_some(Op::Lock)
+            }
+            _ => None,
+        }
+    }
+
+    fn alter_request(self, request: &mut StoreRequest) {
+        range_lock::with_prewrite(request, |prewrite| {
+            for mutation in &mut prewrite.mutations {
+                if let Some(op) = self.instead_of(&mutation.value) {
+                    (mutation.op, mutation.value) = (op.into(), Bytes::new());
+                }
+            }
+        });
+        match (self, request) {
+            (Self::RollBackAtResolution, StoreRequest::ResolveLock(request)) if request.keys.is_empty() => {
+                request.commit_version = 0;
+            }
+            (Self::SkipViewChanges, StoreRequest::Coprocessor(request)) if request.tp == feed::Request::TYPE => {
+                if let Ok(mut changes) = feed::Request::decode(&request.data)
+                    && changes.consumer.starts_with(b"materialized-view-")
+                {
+                    changes.after = changes.after.into_inner().midpoint(request.start_ts).into();
+                    request.data = changes.encode().into();
+                }
+            }
+            _ => {}
+        }
+    }
 }
 
-/// Applies a [`RangeBug`] to the requests that arrive at the stores. It does nothing until one is planted.
+/// Applies a [`ScenarioBug`] to the requests that arrive at the stores. It does nothing until one is planted.
 #[derive(Default)]
-pub(crate) struct RangeMeddler(Mutex<State>);
+pub(crate) struct ScenarioMeddler(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    bug: Option<RangeBug>,
+    bug: Option<ScenarioBug>,
     /// By region ID.
     regions: BTreeMap<u64, Observed>,
     /// The start timestamps of the transactions whose locks were dropped.
@@ -53,15 +101,21 @@ struct Observed {
     lockers: BTreeSet<u64>,
 }
 
-impl RangeMeddler {
-    pub(crate) fn plant(&self, bug: Option<RangeBug>) {
+impl ScenarioMeddler {
+    pub(crate) fn plant(&self, bug: Option<ScenarioBug>) {
         self.0.lock().bug = bug;
     }
 
     /// Does to a typed commit what [`Self::arrival`] does to its message.
     pub(crate) fn alter_commit(&self, commit: &mut Commit) {
-        if self.0.lock().victims.contains(&commit.start_ts) {
+        let state = self.0.lock();
+        if state.victims.contains(&commit.start_ts) {
             commit.ranges.iter_mut().for_each(Vec::clear);
+        }
+        for mutation in &mut commit.mutations {
+            if let Some(op) = state.bug.and_then(|bug| bug.instead_of(&mutation.value)) {
+                (mutation.op, mutation.value) = (op, Bytes::new());
+            }
         }
     }
 
@@ -78,11 +132,7 @@ impl State {
     /// Returns the transactions whose locks the store must drop before it executes the request.
     fn arrival(&mut self, request: &mut StoreRequest, node: &Node) -> BTreeSet<u64> {
         let Some(bug) = self.bug else { return BTreeSet::new() };
-        if let (RangeBug::RollBackAtResolution, StoreRequest::ResolveLock(request)) = (bug, &mut *request)
-            && request.keys.is_empty()
-        {
-            request.commit_version = 0;
-        }
+        bug.alter_request(request);
         let dropped = self.observe(bug, node);
         self.victims.extend(&dropped);
 
@@ -107,15 +157,15 @@ impl State {
     }
 
     /// Records the regions that a store serves, and returns the lockers of those that triggered the bug.
-    fn observe(&mut self, bug: RangeBug, node: &Node) -> BTreeSet<u64> {
+    fn observe(&mut self, bug: ScenarioBug, node: &Node) -> BTreeSet<u64> {
         let (store_id, mut dropped) = (node.store_id(), BTreeSet::new());
         for region in node.served_regions() {
             let mut lockers = BTreeSet::new();
             if let Some(before) = self.regions.remove(&region.id) {
                 let is_triggered = match bug {
-                    RangeBug::DropAtSplit => has_shrunk(&before.region, &region),
-                    RangeBug::DropAtLeaderChange => before.store_id != store_id,
-                    RangeBug::RollBackAtResolution => false,
+                    ScenarioBug::DropAtSplit => has_shrunk(&before.region, &region),
+                    ScenarioBug::DropAtLeaderChange => before.store_id != store_id,
+                    _ => false,
                 };
                 match is_triggered {
                     true => dropped.extend(before.lockers),

@@ -25,6 +25,8 @@ use crate::world::World;
 use crate::{Failure, Incident, Options, ScenarioBug, Report, SqlTable, Standalone, Tracing, Workload};
 
 const FAULT_INTERVAL_MILLIS: std::ops::Range<u64> = 10..300;
+/// Exceeds the time for which a crashed SQL node holds back garbage collection.
+const LEAP_MILLIS: i64 = 15 * 60 * 1_000;
 
 /// The processes that make up a simulated database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -184,6 +186,10 @@ impl Scenario {
             let inject = |fault: Fault, rng: &mut SmallRng| match fault {
                 Fault::Split => run.split(rng),
                 Fault::LeaderTransfer => false,
+                Fault::Leap => {
+                    server.clock.jump(LEAP_MILLIS);
+                    true
+                }
                 Fault::Any => Incident::draw(rng)
                     .is_some_and(|incident| !self.spared.contains(&incident) && server.inject(incident, rng)),
             };
@@ -217,6 +223,10 @@ impl Scenario {
                     world.hand_over(rng);
                     options.replicated
                 }
+                Fault::Leap => {
+                    (0..world.pds.count()).for_each(|index| world.pds.clock(index).jump(LEAP_MILLIS));
+                    true
+                }
                 Fault::Any => {
                     let before = world.incidents;
                     world.befall(rng, &self.spared);
@@ -248,6 +258,7 @@ impl Scenario {
     ) -> u64 {
         let clients = run.start_clients(options);
         let (mut rng, mut incidents) = (SmallRng::seed_from_u64(self.seed ^ 0xbad), 0);
+        let needs_leaps = self.subject == Subject::Branches;
         while clients.iter().any(|client| !client.is_finished()) {
             sleep(Duration::from_millis(rng.random_range(FAULT_INTERVAL_MILLIS))).await;
             // Drawn in any case, so that sparing one kind does not change the others.
@@ -256,9 +267,13 @@ impl Scenario {
                 0..=1 if !self.spared.contains(&Incident::Split) => Fault::Split,
                 2..=3 if !self.spared.contains(&Incident::Operator) => Fault::LeaderTransfer,
                 4..=5 => Fault::Any,
+                6 if needs_leaps && !self.spared.contains(&Incident::ClockJump) && fate.random_bool(0.3) => Fault::Leap,
                 _ => continue,
             };
             incidents += u64::from(inject(fault, &mut fate));
+        }
+        if needs_leaps {
+            inject(Fault::Leap, &mut rng);
         }
         incidents
     }
@@ -372,6 +387,8 @@ impl Clients {
 enum Fault {
     Split,
     LeaderTransfer,
+    /// The clock of timestamps jumps so far ahead that garbage collection can pass all existing branches.
+    Leap,
     /// One of the incidents of the other workloads.
     Any,
 }

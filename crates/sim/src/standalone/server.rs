@@ -46,7 +46,7 @@ pub(crate) struct Server {
     run: Standalone,
     pub(crate) scenario_meddler: Arc<ScenarioMeddler>,
     columnar: Option<Columnar>,
-    clock: Arc<SimClock>,
+    pub(crate) clock: Arc<SimClock>,
     disk: Arc<Disk>,
     history: Arc<History>,
     journal: Arc<Journal>,

@@ -18,8 +18,8 @@ const PAST: &str = "fuzz_past";
 const COLLECTED: u16 = 9006;
 /// Separates a moment from the commits around it.
 const MOMENT: Duration = Duration::from_millis(20);
-/// Exceeds the shortest lifetime of versions.
-const LIFETIME: Duration = Duration::from_secs(2);
+/// Versions live for a minute, whatever `tidb_gc_life_time` is.
+const LIFETIME: Duration = Duration::from_secs(62);
 /// Includes a round of garbage collection, which removes the rows of dropped tables and indexes.
 const ROUND: Duration = Duration::from_secs(12);
 

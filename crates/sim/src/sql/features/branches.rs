@@ -15,8 +15,10 @@ use crate::history::Outcome;
 const BALANCE: i64 = 100;
 /// Each worker counts its steps in the row with its number plus this.
 const FIRST_COUNTER: usize = 100;
-/// Exceeds the lifetime of versions.
-const LIFETIME: Duration = Duration::from_millis(1_200);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const BRANCHES_ABOVE_SAFE_POINT: &str = "SELECT schema_name FROM information_schema.branches \
+    WHERE DATE_FORMAT(branch_time, '%Y%m%d-%H:%i:%s') >= \
+    (SELECT IFNULL(MAX(variable_value), '') FROM mysql.tidb WHERE variable_name = 'tikv_gc_safe_point')";
 
 #[derive(Clone)]
 pub(super) struct Branch {
@@ -66,14 +68,18 @@ pub(super) async fn step(client: &mut Client, step: usize) -> Result<(), Outcome
     }
     client.run.branches.lock().insert(client.worker, branch.clone());
     if client.rng.random_bool(0.4) {
-        sleep(LIFETIME).await;
         client.say("OPTIMIZE TABLE t").await?;
     }
     compare(client, &branch).await
 }
 
+/// Garbage collection must pass the branch points, and must leave the branches intact.
 pub(super) async fn check(client: &mut Client) -> Result<(), Outcome> {
-    sleep(LIFETIME).await;
+    client.say("SET time_zone = '+00:00'").await?;
+    while !client.say(BRANCHES_ABOVE_SAFE_POINT).await?.is_empty() {
+        sleep(POLL_INTERVAL).await;
+        client.say("OPTIMIZE TABLE t").await?;
+    }
     client.say("OPTIMIZE TABLE t").await?;
     let parent = read(client, "test", "PRIMARY").await?;
     client.expect("the total of the parent", total(&parent), BALANCE * ROWS as i64);

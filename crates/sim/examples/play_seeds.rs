@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use tidewater_sim::{
-    Failure, Growth, Incident, Options, ScenarioBug, Report, Sabotage, Scenario, ScenarioFailure, Standalone,
+    Failure, Growth, Incident, Options, Report, Sabotage, Scenario, ScenarioBug, ScenarioFailure, Standalone,
     StandaloneBug, StandaloneFailure, Subject, Topology, Tracing, Workload, run, shrink, transaction_costs,
 };
 use tidewater_types::internal::Shortcuts;
@@ -275,7 +275,7 @@ impl Arguments {
                     runs.push(Run::Standalone(run));
                 }
             }
-            for (is_chosen, subject) in subjects            {
+            for (is_chosen, subject) in subjects {
                 if is_chosen || !has_subject {
                     runs.extend(self.scenarios(subject, seed));
                 }
@@ -305,7 +305,8 @@ impl Arguments {
                 let mut run = Scenario::new(subject, seed, topology);
                 run.steps = self.steps.unwrap_or(run.steps);
                 run.clients = self.clients.unwrap_or(run.clients);
-                (run.spared, run.tracing, run.bug) = (self.without.clone(), self.tracing(), self.scenario_bug);
+                (run.spared, run.tracing, run.bug) =
+                    (self.without.clone(), self.tracing(), self.scenario_bug);
                 runs.push(Run::Scenario(run));
             }
         }

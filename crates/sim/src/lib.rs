@@ -87,7 +87,7 @@ pub use features::FIRST_VARIED_SEED;
 pub use incident::Incident;
 pub use journal::Tracing;
 pub use measure::{Growth, MeasureError, transaction_costs};
-pub use sabotage::{Habitat, ScenarioBug, Sabotage};
+pub use sabotage::{Habitat, Sabotage, ScenarioBug};
 pub use scenario::{Scenario, ScenarioFailure, Subject, Topology};
 pub use shrink::shrink;
 pub use standalone::{Standalone, StandaloneBug, StandaloneFailure, StandaloneReport};

@@ -18,11 +18,13 @@ use crate::check::Finding;
 use crate::features::cluster_shortcuts;
 use crate::history::{History, Outcome};
 use crate::journal::Journal;
-use crate::sql::{Feature, FeatureRun, LargeRun, PredicateRun, SqlServer, calm_database, connect, failed_at_end, say};
+use crate::sql::{
+    Feature, FeatureRun, LargeRun, PredicateRun, SqlServer, calm_database, connect, failed_at_end, say,
+};
 use crate::standalone::Server;
 use crate::workload::{large, predicates};
 use crate::world::World;
-use crate::{Failure, Incident, Options, ScenarioBug, Report, SqlTable, Standalone, Tracing, Workload};
+use crate::{Failure, Incident, Options, Report, ScenarioBug, SqlTable, Standalone, Tracing, Workload};
 
 const FAULT_INTERVAL_MILLIS: std::ops::Range<u64> = 10..300;
 /// Exceeds the time for which a crashed SQL node holds back garbage collection.
@@ -267,7 +269,9 @@ impl Scenario {
                 0..=1 if !self.spared.contains(&Incident::Split) => Fault::Split,
                 2..=3 if !self.spared.contains(&Incident::Operator) => Fault::LeaderTransfer,
                 4..=5 => Fault::Any,
-                6 if needs_leaps && !self.spared.contains(&Incident::ClockJump) && fate.random_bool(0.3) => Fault::Leap,
+                6 if needs_leaps && !self.spared.contains(&Incident::ClockJump) && fate.random_bool(0.3) => {
+                    Fault::Leap
+                }
                 _ => continue,
             };
             incidents += u64::from(inject(fault, &mut fate));
@@ -327,7 +331,9 @@ impl Clients {
             Subject::LargeTransactions => Run::Large(LargeRun::new(servers.clone(), history)),
             Subject::Views => Run::Feature(FeatureRun::new(Feature::Views, servers.clone(), history)),
             Subject::Branches => Run::Feature(FeatureRun::new(Feature::Branches, servers.clone(), history)),
-            Subject::Migrations => Run::Feature(FeatureRun::new(Feature::Migrations, servers.clone(), history)),
+            Subject::Migrations => {
+                Run::Feature(FeatureRun::new(Feature::Migrations, servers.clone(), history))
+            }
         };
         Self { servers, run }
     }

@@ -37,7 +37,7 @@ use crate::network::{Network, Place};
 use crate::nodes::pd_route;
 use crate::pd::Pds;
 use crate::range_lock;
-use crate::sabotage::{Meddler, ScenarioMeddler, Sabotage};
+use crate::sabotage::{Meddler, Sabotage, ScenarioMeddler};
 
 /// How often stores report, and so get orders to move regions.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_catalog::TableInfo;
 use tidewater_codec::{Key, feed};
-use tidewater_proto::internal::branch::MARKER;
-use tidewater_proto::kvrpcpb::Op;
 use tidewater_kv::Node;
+use tidewater_proto::internal::branch::MARKER;
 use tidewater_proto::internal::command::Commit;
 use tidewater_proto::internal::rangelockpb::request::Command;
+use tidewater_proto::kvrpcpb::Op;
 use tidewater_proto::{StoreRequest, StoreService, coprocessor, metapb};
 
 use crate::range_lock;
@@ -37,7 +37,14 @@ pub enum ScenarioBug {
 
 impl ScenarioBug {
     /// All bugs.
-    pub const ALL: &[Self] = &[Self::DropAtSplit, Self::DropAtLeaderChange, Self::RollBackAtResolution, Self::SkipViewChanges, Self::OmitDeleteMarkers, Self::CommitWithoutDefinition];
+    pub const ALL: &[Self] = &[
+        Self::DropAtSplit,
+        Self::DropAtLeaderChange,
+        Self::RollBackAtResolution,
+        Self::SkipViewChanges,
+        Self::OmitDeleteMarkers,
+        Self::CommitWithoutDefinition,
+    ];
 
     /// Finds a bug by its name, in any letter case.
     pub fn parse(name: &str) -> Option<Self> {
@@ -68,7 +75,9 @@ impl ScenarioBug {
             (Self::RollBackAtResolution, StoreRequest::ResolveLock(request)) if request.keys.is_empty() => {
                 request.commit_version = 0;
             }
-            (Self::SkipViewChanges, StoreRequest::Coprocessor(request)) if request.tp == feed::Request::TYPE => {
+            (Self::SkipViewChanges, StoreRequest::Coprocessor(request))
+                if request.tp == feed::Request::TYPE =>
+            {
                 if let Ok(mut changes) = feed::Request::decode(&request.data)
                     && changes.consumer.starts_with(b"materialized-view-")
                 {

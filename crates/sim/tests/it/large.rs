@@ -1,6 +1,6 @@
 //! Transactions that spill, against a model.
 
-use tidewater_sim::{Incident, ScenarioBug, Report, Scenario, Subject, Topology};
+use tidewater_sim::{Incident, Report, Scenario, ScenarioBug, Subject, Topology};
 
 use super::stride;
 

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use tidewater_sim::{Incident, ScenarioBug, Report, Scenario, Subject, Topology};
+use tidewater_sim::{Incident, Report, Scenario, ScenarioBug, Subject, Topology};
 
 use super::stride;
 

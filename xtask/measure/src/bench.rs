@@ -116,6 +116,8 @@ enum What {
     Mpp,
     /// sysbench writes with and without a columnar replica, and the latency of point selects beside a scan.
     Htap,
+    /// Dashboard queries from a materialized view beside writers, against DuckDB; and what the view costs writers.
+    Views,
     /// A high-priority resource group beside 32 low-priority scans, and the rate of a group over two SQL nodes.
     Groups,
     /// Nearest-neighbor searches per second over `--rows` vectors, beside pgvector.
@@ -165,6 +167,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         What::Growth => analytics::run("growth", &options, &program()?),
         What::Mpp => analytics::run("mpp", &options, &program()?),
         What::Htap => analytics::run("htap", &options, &program()?),
+        What::Views => analytics::run("views", &options, &program()?),
         What::Groups => analytics::run("groups", &options, &program()?),
         What::Vectors => analytics::run("vectors", &options, &program()?),
         What::Files => analytics::run("files", &options, &program()?),

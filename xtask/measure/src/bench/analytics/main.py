@@ -11,6 +11,7 @@ import groups
 import htap
 import mpp
 import phases
+import views
 from options import Options, parse
 from suites import Clicks, Tpcds, Tpch
 
@@ -36,6 +37,8 @@ def run(options: Options, folder: Path) -> list[str]:
             return []
         case "files":
             return files.run(tpch, options, folder)
+        case "views":
+            return views.run(options, folder)
         case "mpp":
             return mpp.run(tpch, options, folder)
         case "growth":

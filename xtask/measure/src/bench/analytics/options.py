@@ -4,7 +4,7 @@ import argparse
 from dataclasses import dataclass
 from pathlib import Path
 
-BENCHMARKS = ("tpch", "tpcds", "clicks", "growth", "mpp", "htap", "groups", "vectors", "files", "encryption")
+BENCHMARKS = ("tpch", "tpcds", "clicks", "growth", "mpp", "htap", "groups", "vectors", "files", "views", "encryption")
 PHASES = ("rest", "size", "writes", "restart", "plans")
 
 
@@ -64,8 +64,8 @@ def parse() -> Options:
     add("--memory-mib", type=positive, help="memory limit of both systems (growth: 4096)")
     add("--no-replicas", action="store_true", help="do not request columnar replicas")
     parser.add_argument_group("mpp").add_argument("--stores", type=numbers, default=[1, 2, 4], help="default: 1,2,4")
-    add = parser.add_argument_group("htap, groups, encryption").add_argument
-    add("--seconds", type=positive, default=10, help="of each sysbench run")
+    add = parser.add_argument_group("htap, groups, views, encryption").add_argument
+    add("--seconds", type=positive, default=10, help="of each timed run")
     add("--turns", type=positive, default=1, help="how often the compared runs alternate")
     add("--tables", type=positive, default=4)
     add("--rows", type=positive, default=100_000, help="of each table, also for vectors")
@@ -79,6 +79,6 @@ def parse() -> Options:
         parser.error("mpp does not take --phases")
     if options.benchmark == "files" and (options.phases or options.queries or options.explain or options.memory_mib):
         parser.error("files takes only --runs, --timeout, --set and --data")
-    if options.benchmark in ("htap", "groups", "vectors", "encryption") and (options.data or options.phases):
+    if options.benchmark in ("htap", "groups", "vectors", "views", "encryption") and (options.data or options.phases):
         parser.error(f"{options.benchmark} takes neither --data nor --phases")
     return options

@@ -19,7 +19,7 @@ ROW_ID = "_tidb_rowid"
 
 @dataclass(frozen=True)
 class Update:
-    """A change of one row. No query reads the column, so results remain comparable with DuckDB's."""
+    """A change of one row. Results remain comparable with DuckDB's if no query reads the column."""
 
     table: str
     key: tuple[str, ...]

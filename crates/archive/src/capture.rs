@@ -1,6 +1,6 @@
 //! Writes one segment.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use futures::FutureExt;
@@ -11,7 +11,7 @@ use tidewater_codec::feed::{Change, binlog_range};
 use tidewater_codec::physical_key::{index_range, table_range};
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
 use tidewater_ddl::SchemaImage;
-use tidewater_txn::internal::{is_tikv, owned_ranges};
+use tidewater_txn::internal::{branch, is_tikv, owned_ranges};
 use tidewater_txn::{TxnClient, TxnError};
 
 use crate::archive::{Archive, DataObject, Manifest};
@@ -37,6 +37,9 @@ pub(crate) fn whole_cluster() -> Vec<Range<Key>> {
     .complement()
 }
 
+/// The ranges of new branch tables, by the timestamps at which they were cloned.
+type Clones = BTreeMap<u64, Vec<Range<Key>>>;
+
 pub(crate) struct Capture<'a> {
     pub client: &'a TxnClient,
     pub archive: &'a Archive,
@@ -56,8 +59,33 @@ impl Capture<'_> {
 
     /// Writes a log segment. The caller holds back garbage collection.
     pub(crate) async fn log(&self, feed: &KeyFeed) -> Result<()> {
-        let objects = self.copy_changes(feed, &Ranges::default()).await?;
-        self.commit(Manifest { objects, ..Manifest::default() }).await
+        let mut writer = Writer::new(self);
+        let clones = self.copy_changes(feed, &Ranges::default(), &mut writer).await?;
+        if !clones.is_empty() {
+            return self.log_with_clones(feed, clones).boxed().await;
+        }
+        self.commit(Manifest { objects: writer.finish().await?, ..Manifest::default() }).await
+    }
+
+    /// The rows of a clone were never committed to it, so they are copied. The objects of one segment are restored in
+    /// any order, so a segment ends at each clone, before the changes of those rows.
+    async fn log_with_clones(&self, feed: &KeyFeed, mut clones: Clones) -> Result<()> {
+        clones.entry(self.segment.until).or_default();
+        let (mut after, known) = (self.segment.after, self.archive.chain().await?);
+        for (until, tables) in clones {
+            let segment = Segment { after: std::mem::replace(&mut after, until), until, kind: Kind::Log };
+            // An earlier attempt has written it.
+            if known.0.contains(&segment) {
+                continue;
+            }
+            let (part, tables) = (Capture { segment, ..*self }, Ranges::from_iter(tables));
+            let mut objects = part.copy_snapshot(tables.as_slice()).await?;
+            let mut writer = Writer::new(&part);
+            part.copy_changes(feed, &tables, &mut writer).await?;
+            objects.extend(writer.finish().await?);
+            part.commit(Manifest { objects, ..Manifest::default() }).await?;
+        }
+        Ok(())
     }
 
     async fn commit(&self, mut manifest: Manifest) -> Result<()> {
@@ -88,7 +116,10 @@ impl Capture<'_> {
             manifest.objects = self.copy_snapshot(manifest.replaced.as_slice()).await?;
             let mut feed = KeyFeed::new(self.client.clone(), "incremental-backup", ranges);
             feed.acknowledge(TimeStamp::new(self.segment.after));
-            manifest.objects.extend(self.copy_changes(&feed, &manifest.replaced).await?);
+            let mut writer = Writer::new(self);
+            // The clones that this finds are no longer in the schema, or not in the scope.
+            self.copy_changes(&feed, &manifest.replaced, &mut writer).await?;
+            manifest.objects.extend(writer.finish().await?);
         }
         if !scope.is_everything() {
             let mut writer = Writer::new(self);
@@ -131,18 +162,28 @@ impl Capture<'_> {
         writer.finish().await
     }
 
-    async fn copy_changes(&self, feed: &KeyFeed, skipped: &Ranges) -> Result<Vec<DataObject>> {
+    /// Returns the branch tables that were created in the segment, whose changes are not all of their contents.
+    async fn copy_changes(
+        &self,
+        feed: &KeyFeed,
+        skipped: &Ranges,
+        writer: &mut Writer<'_>,
+    ) -> Result<Clones> {
         let mut interval = feed.read(self.segment.after.into(), self.segment.until.into()).await?;
-        let mut writer = Writer::new(self);
+        let mut clones = Clones::new();
         while let Some(page) = interval.next_page().await? {
-            page.changes()?
-                .iter()
-                .filter(|change| !skipped.contains(change.key))
-                .for_each(|change| writer.add(change));
+            for change in page.changes()?.iter().filter(|change| !skipped.contains(change.key)) {
+                match branch::table_of(change.key).filter(|_| branch::is_record(change.key)) {
+                    Some(table) => {
+                        clones.entry(change.commit_ts.into_inner()).or_default().push(table_range(table))
+                    }
+                    None => writer.add(change),
+                }
+            }
             // A page has all versions of its keys.
             writer.flush(OBJECT_BYTES).await?;
         }
-        writer.finish().await
+        Ok(clones)
     }
 }
 

@@ -13,7 +13,7 @@ use tidewater_resource::internal::memory::budget;
 use tidewater_txn::internal::Feature;
 use tidewater_txn::{CacheUse, CoprocessorRequest, RegionTask, ScanOrder, Snapshot, TxnClient, TxnError};
 
-use crate::FeedError;
+use crate::{FeedError, branch};
 
 const PARALLEL_REQUESTS_MAX: usize = 8;
 const PAGE_BYTES_MAX: u64 = 4 << 20;
@@ -96,7 +96,14 @@ impl Interval<'_> {
         while self.pages.is_empty() && !self.tasks.is_empty() {
             self.fetch().await?;
         }
-        Ok(self.pages.pop())
+        let Some(page) = self.pages.last_mut().filter(|page| branch::has_any(&page.0)) else {
+            return Ok(self.pages.pop());
+        };
+        let (first, rest) =
+            Box::pin(branch::convert(&self.until, page.0.clone(), self.feed.row_images)).await?;
+        page.0 = rest;
+        self.pages.pop_if(|page| page.0.is_empty());
+        Ok(Some(Page(first)))
     }
 
     async fn fetch(&mut self) -> Result<(), FeedError> {

@@ -14,6 +14,7 @@
 //! Raw keys; ranges destroyed by garbage collection; and backfills that commit in the past, which write new indexes
 //! and unpublished tables. A physical log built on [`KeyFeed`] must copy those when they become public.
 
+mod branch;
 mod ddl;
 mod error;
 mod event;

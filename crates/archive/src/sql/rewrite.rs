@@ -7,6 +7,7 @@ use tidewater_catalog::TableInfo;
 use tidewater_codec::physical_key::{decode_index_key, table_of, table_prefix, table_range};
 use tidewater_codec::{IndexId, Key, PhysicalTableId, TableId, index_value};
 use tidewater_ddl::Ddl;
+use tidewater_txn::internal::branch::is_record;
 
 use crate::error::{Result, invalid};
 use crate::plan::Write;
@@ -63,7 +64,7 @@ impl Rewriter {
         let Some(destination) = table_of(key).and_then(|id| self.0.get(&id)) else { return Ok(None) };
         let is_global = match decode_index_key(key) {
             Ok((_, index, _)) => destination.indexes.get(&index).copied(),
-            Err(_) => destination.has_rows.then_some(false),
+            Err(_) => (destination.has_rows && !is_record(key)).then_some(false),
         };
         let Some(is_global) = is_global else { return Ok(None) };
         if let Some(stored) = value.take_if(|_| is_global) {

@@ -96,10 +96,18 @@ impl Reader {
             Self::Transactions(client, at) => {
                 // A restore commits at new timestamps, so the binary log could not continue after it.
                 let binlog = tidewater_codec::feed::binlog_range();
-                let ranges = match client.snapshot(*at).scan(binlog.clone()).key_only().next().await? {
-                    Some(_) => vec![everything.start..binlog.start, binlog.end..everything.end],
-                    None => owned_ranges(client),
-                };
+                let mut ranges = owned_ranges(client);
+                // Nor could materialized views continue from their timestamps.
+                for omitted in [binlog, tidewater_txn::internal::refresh_state_range()] {
+                    let is_used =
+                        client.snapshot(*at).scan(omitted.clone()).key_only().next().await?.is_some();
+                    if let Some(around) =
+                        ranges.iter().rposition(|range| is_used && range.start <= omitted.start)
+                    {
+                        let end = std::mem::replace(&mut ranges[around].end, omitted.start);
+                        ranges.insert(around + 1, omitted.end..end);
+                    }
+                }
                 let tasks = client.split_ranges(&ranges).await?;
                 Ok(tasks.into_iter().flat_map(|task| task.ranges).collect())
             }

@@ -5,7 +5,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 use tidewater_codec::TimeStamp;
-use tidewater_types::TypeFlags;
+use tidewater_types::internal::portable_name;
+use tidewater_types::{TimeZone, TypeFlags};
 
 use crate::{CiName, Definer, InfoSchema, TableInfo};
 
@@ -71,12 +72,19 @@ impl MaterializedView {
     /// The primary key of a view that is refreshed incrementally.
     pub const KEY_COLUMN: &str = "_tidewater_key";
 
+    /// Returns the time zone in which the query runs.
+    pub fn time_zone(&self) -> Option<TimeZone> {
+        TimeZone::parse(self.settings.get("time_zone")?).ok()
+    }
+
     /// Returns a hash of the storage and columns of the source tables, or `None` if one is missing.
     ///
     /// While it stays the same, only committed writes can change the result of the query. Hashes may differ between
     /// releases, which costs a complete refresh.
     pub fn signature(&self, schema: &InfoSchema) -> Option<u64> {
         let mut hasher = DefaultHasher::new();
+        // SYSTEM can mean another zone on another node.
+        self.time_zone().as_ref().map(portable_name).hash(&mut hasher);
         for (database, table) in &self.sources {
             hash_table(schema.table(database.lower(), table.lower())?, &mut hasher);
         }

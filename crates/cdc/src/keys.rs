@@ -52,6 +52,12 @@ impl KeyFeed {
         Self { row_images: true, ..Self::new(client, "", ranges) }
     }
 
+    /// Sets whether changes include the values that they replaced, and omit index entries.
+    #[doc(hidden)]
+    pub fn set_row_images(&mut self, row_images: bool) {
+        self.row_images = row_images;
+    }
+
     /// Lets the stores drop the changes up to `checkpoint` from memory. Reading them again then takes a scan.
     pub fn acknowledge(&mut self, checkpoint: TimeStamp) {
         self.checkpoint = checkpoint;

@@ -97,6 +97,12 @@ impl BulkTarget {
         check_right(cx, &database, &name.name, right, verb)?;
         let table = base_table(&schema, &database, name)?;
         check_not_system(cx, &database, &table)?;
+        if schema.materialized_view(table.id).is_some() {
+            return Err(SqlError::with(
+                tidewater_types::ErrorCode::NonUpdatableTable,
+                &[&table.name, &"IMPORT"],
+            ));
+        }
         if table.id.is_temporary()
             || !table.is_base_table()
             || table.triggers.iter().any(|trigger| trigger.firing.ends_with("INSERT"))

@@ -190,7 +190,7 @@ async fn create_table_as(
     Ok(filled)
 }
 
-async fn publish_staged_table(
+pub(crate) async fn publish_staged_table(
     cx: &StatementContext,
     host: &mut dyn SchemaHost,
     database: &DbInfo,

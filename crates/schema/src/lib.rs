@@ -43,6 +43,7 @@ mod incompatible;
 mod jobs;
 mod lookup;
 mod maintain;
+mod materialized;
 mod options;
 mod placement;
 mod policy;
@@ -84,6 +85,10 @@ pub use ttl::{TtlHost, TtlScheduler, TypedValues};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::columnar::automatic::{Action, AutoColumnar, AutoColumnarState, Decision, Phase, Record};
+    pub use crate::materialized::{
+        FeedRequest, Maintainer, Moment, RefreshHost, RowStream, VisitChange, run_materialized_view,
+        schedule_text,
+    };
     pub use crate::program::variable_type;
 }
 

@@ -55,7 +55,12 @@ pub trait RefreshHost: Send {
     fn plan(&mut self, at: &Moment, query: &Statement) -> Result<Planned, SqlError>;
 
     /// Runs a query without checking privileges.
-    async fn query(&mut self, at: &Moment, query: &Statement, values: TypedValues) -> Result<RowStream, SqlError>;
+    async fn query(
+        &mut self,
+        at: &Moment,
+        query: &Statement,
+        values: TypedValues,
+    ) -> Result<RowStream, SqlError>;
 
     /// Returns the writer's pessimistic transaction, which begins if none is open.
     async fn meta(&mut self) -> Result<Meta<'_>, SqlError>;

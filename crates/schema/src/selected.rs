@@ -76,7 +76,7 @@ fn type_of_expression(expr: &ast::Expr, own: FieldType) -> FieldType {
     }
 }
 
-fn stored_type(shown: &FieldType) -> FieldType {
+pub(crate) fn stored_type(shown: &FieldType) -> FieldType {
     let mut own = shown.clone();
     own.flags.remove(
         TypeFlags::PRI_KEY | TypeFlags::UNIQUE_KEY | TypeFlags::MULTIPLE_KEY | TypeFlags::AUTO_INCREMENT,

@@ -33,6 +33,8 @@ pub(crate) struct SessionMetadata {
     pub(crate) early_locks: Option<Arc<LockSet>>,
     /// The table that `CREATE TABLE .. SELECT` is filling.
     pub(crate) staged: Option<(DbId, Arc<TableInfo>)>,
+    /// The materialized view whose rows the session writes.
+    pub(crate) refreshes: Option<tidewater_codec::TableId>,
     /// Replaces the session's schema while a query is planned for a snapshot older than its tables.
     pub(crate) snapshot_schema: Option<Arc<InfoSchema>>,
 }
@@ -69,6 +71,9 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
                 &*planned.plan.root,
                 PhysicalPlan::Insert(_) | PhysicalPlan::Update(_) | PhysicalPlan::Delete(_)
             );
+        if writes && planned.schema.has_materialized_views() {
+            crate::session::materialized_views::check_writes(&planned, transaction.metadata.refreshes)?;
+        }
         // This comes first, because the holder of LOCK TABLES may run DDL on its tables.
         if writes || env.db.locks.has_table_locks() {
             transaction.enter_tables_of(env, &planned).await?;

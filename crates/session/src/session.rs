@@ -7,6 +7,7 @@ pub(crate) mod evolution;
 mod import;
 mod lifecycle;
 mod login;
+pub(crate) mod materialized_views;
 mod plans;
 mod prepare;
 mod programs;

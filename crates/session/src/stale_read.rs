@@ -27,6 +27,10 @@ pub(crate) struct StaleRead {
 }
 
 impl StaleRead {
+    pub(crate) fn at(snapshot: Snapshot, schema: Arc<InfoSchema>) -> Self {
+        Self { snapshot, schema, is_as_of: false }
+    }
+
     pub(crate) fn schema(&self) -> &Arc<InfoSchema> {
         &self.schema
     }

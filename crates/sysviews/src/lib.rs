@@ -31,6 +31,7 @@ mod key_owners;
 mod key_strings;
 mod key_traffic;
 mod keyring;
+mod materialized_views;
 mod metrics;
 mod mpp;
 mod mysql;

@@ -13,7 +13,7 @@ use crate::{Columns, INFORMATION_SCHEMA, Row, Rows, Source, VirtualTable};
 
 const COLUMNS: Columns = columns! {
     TABLE_SCHEMA TABLE_NAME REFRESH_METHOD REFRESH_SCHEDULE QUERY_REWRITE STATE: Text(64),
-    REFRESH_TSO: UInt, REFRESH_TIME: Time, LAG_SECONDS: Double, FAST_REFRESHES COMPLETE_REFRESHES: UInt,
+    REFRESH_TSO: UInt, REFRESH_TIME: DateTime, LAG_SECONDS: Double, FAST_REFRESHES COMPLETE_REFRESHES: UInt,
     DEFINER: Text(288), REASON LAST_ERROR VIEW_DEFINITION: Long,
 };
 
@@ -36,8 +36,10 @@ async fn rows(source: Source) -> Result<Vec<Row>, SqlError> {
             (None, _) => "VALID",
         };
         let method = if view.fast_select.is_some() { "FAST" } else { "COMPLETE" };
-        let (schedule, rewrite) = (schedule_text(view.schedule), if view.allows_rewrite { "YES" } else { "NO" });
-        let mut row = Vec::from([database.as_str(), table.name.as_str(), method, &schedule, rewrite, health].map(text));
+        let (schedule, rewrite) =
+            (schedule_text(view.schedule), if view.allows_rewrite { "YES" } else { "NO" });
+        let mut row =
+            Vec::from([database.as_str(), table.name.as_str(), method, &schedule, rewrite, health].map(text));
         let then_ms = TimeStamp::from(state.timestamp).physical_ms();
         let lag = Datum::Double(now.physical_ms().saturating_sub(then_ms) as f64 / 1000.0);
         let times = [Datum::UInt(state.timestamp), source.time(then_ms.cast_signed() * 1000), lag];

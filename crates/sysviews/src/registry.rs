@@ -23,6 +23,7 @@ const FAMILIES: &[fn() -> Vec<VirtualTable>] = &[
     crate::columnar::tables,
     crate::auto_columnar::tables,
     crate::vector_indexes::tables,
+    crate::materialized_views::tables,
     crate::mpp::tables,
     crate::metrics::tables,
     crate::key_traffic::tables,

@@ -24,13 +24,15 @@ pub(super) async fn check(
     view: &MaterializedView,
 ) -> Result<(), SqlError> {
     let now = Moment::now(services).await?;
-    let state = refresh_state(&now.snapshot, id).await.map_err(from_ddl)?.filter(|state| state.timestamp != 0);
+    let state =
+        refresh_state(&now.snapshot, id).await.map_err(from_ddl)?.filter(|state| state.timestamp != 0);
     let Some((state, (database, table))) = state.zip(now.schema.located_table(id)) else {
         return Err(failure("The materialized view has no timestamp; refresh it first"));
     };
     let then = Moment::at(services, state.timestamp.into()).await?;
     let types: Vec<FieldType> = table.visible_columns().map(|column| column.field_type.clone()).collect();
-    let (definition, stored) = (parse(&view.select)?, query(ViewTable::new(database, table).select(types.len())));
+    let (definition, stored) =
+        (parse(&view.select)?, query(ViewTable::new(database, table).select(types.len())));
     host.open(id, view, None)?;
     host.plan(&then, &definition)?;
     let expected = Summary::of(host.query(&then, &definition, Vec::new()).await?, &types).await?;
@@ -93,6 +95,10 @@ impl Summary {
 
     fn matches(&self, other: &Self) -> bool {
         (self.rows, self.hash) == (other.rows, other.hash)
-            && self.floats.iter().zip(&other.floats).all(|((a, tolerance), (b, _))| (a - b).abs() <= *tolerance)
+            && self
+                .floats
+                .iter()
+                .zip(&other.floats)
+                .all(|((a, tolerance), (b, _))| (a - b).abs() <= *tolerance)
     }
 }

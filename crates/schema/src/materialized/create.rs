@@ -112,7 +112,8 @@ fn define(
     let mut types: Vec<FieldType> = planned.plan.output.iter().map(column_type).collect();
     match (create.options.is_fast != Some(false)).then(|| fast_shape(cx, host, &view.select)) {
         Some(Ok((shape, all_types))) => {
-            view.sources = shape.sources.iter().map(|own| (own.database.clone(), own.table.name.clone())).collect();
+            view.sources =
+                shape.sources.iter().map(|own| (own.database.clone(), own.table.name.clone())).collect();
             (view.fast_select, types) = (Some(query(shape.select).to_string()), all_types);
             view.schedule = RefreshSchedule::Continuous;
         }
@@ -130,14 +131,19 @@ fn define(
 }
 
 /// Returns the shape of a query with the types of its columns, or why it has none.
-fn fast_shape(cx: &StatementContext, host: &mut dyn SchemaHost, select: &str) -> Result<(Shape, Vec<FieldType>), String> {
+fn fast_shape(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    select: &str,
+) -> Result<(Shape, Vec<FieldType>), String> {
     if is_tikv(&cx.services.client) {
         return Err("TiKV stores have no change feed".to_owned());
     }
     if cx.eval.sql_mode.contains(SqlMode::PAD_CHAR_TO_FULL_LENGTH) {
         return Err("the SQL mode PAD_CHAR_TO_FULL_LENGTH is set".to_owned());
     }
-    let unplannable = |error: SqlError| format!("its parts cannot be evaluated separately: {}", error.message);
+    let unplannable =
+        |error: SqlError| format!("its parts cannot be evaluated separately: {}", error.message);
     let mut statement = parse(select).map_err(unplannable)?;
     // An appended key can need further items, depending on its type.
     let (shape, mut types) = loop {
@@ -154,8 +160,11 @@ fn fast_shape(cx: &StatementContext, host: &mut dyn SchemaHost, select: &str) ->
             *own = FieldType::new(TypeCode::LongBlob).with_collation(Collation::Binary);
         }
     }
-    let (planned, reads) = record(&cx.eval, || host.plan(&query(shape.scalar_expressions()), cx.eval.sql_mode));
-    if reads.dependencies().contains(Dependencies::DATE) || reads_date(&planned.map_err(unplannable)?.plan.root) {
+    let (planned, reads) =
+        record(&cx.eval, || host.plan(&query(shape.scalar_expressions()), cx.eval.sql_mode));
+    if reads.dependencies().contains(Dependencies::DATE)
+        || reads_date(&planned.map_err(unplannable)?.plan.root)
+    {
         return Err("it depends on the current date".to_owned());
     }
     Ok((shape, types))
@@ -178,11 +187,13 @@ fn build_table(
     let mut definition = String::new();
     if view.fast_select.is_some() {
         let key = MaterializedView::KEY_COLUMN;
-        definition = format!("({key} VARBINARY({KEY_BYTES_MAX}) NOT NULL INVISIBLE, PRIMARY KEY ({key}) CLUSTERED)");
+        definition =
+            format!("({key} VARBINARY({KEY_BYTES_MAX}) NOT NULL INVISIBLE, PRIMARY KEY ({key}) CLUSTERED)");
         // This only gives the key its position.
         columns.push(ColumnInfo::new(ColumnId(0), key, 0, FieldType::binary_string()));
     }
-    let Statement::CreateTable(mut create) = parse(&format!("CREATE TABLE t {definition} AS SELECT 1"))? else {
+    let Statement::CreateTable(mut create) = parse(&format!("CREATE TABLE t {definition} AS SELECT 1"))?
+    else {
         unreachable!("the statement creates a table")
     };
     create.name = name.clone();
@@ -209,11 +220,14 @@ pub(super) fn check_plan(planned: &Planned) -> Result<(), SqlError> {
     let traits = &planned.plan.traits;
     let refused = [
         (traits.takes_locks, "lock rows"),
-        (traits.calls_functions, "call stored functions or use sequences"),
+        (traits.calls_functions, "call stored functions"),
         (traits.reads_virtual_tables, "read system views or files"),
     ];
     refused.iter().find(|(is_used, _)| *is_used).map_or(Ok(()), |(_, what)| {
-        Err(SqlError::new(ErrorCode::NotSupportedYet, format!("The query of a materialized view cannot {what}")))
+        Err(SqlError::new(
+            ErrorCode::NotSupportedYet,
+            format!("The query of a materialized view cannot {what}"),
+        ))
     })
 }
 
@@ -225,7 +239,8 @@ pub(super) fn check_columns(table: &TableInfo, planned: &Planned, count: usize) 
     }
     for (column, field) in table.public_columns().zip(&planned.plan.output) {
         let (old, new) = (&column.field_type, &column_type(field));
-        let pads = |own: &FieldType| (own.code == TypeCode::String && own.is_binary_string()).then_some(own.length);
+        let pads =
+            |own: &FieldType| (own.code == TypeCode::String && own.is_binary_string()).then_some(own.length);
         let fits = match old.is_string() && new.is_string() {
             true => {
                 old.collation == new.collation
@@ -236,7 +251,9 @@ pub(super) fn check_columns(table: &TableInfo, planned: &Planned, count: usize) 
         };
         if !fits {
             let (name, old, new) = (&column.name, old.to_sql(), new.to_sql());
-            return Err(failure(format!("The type or collation of column '{name}' has changed ({old} to {new}); {ADVICE}")));
+            return Err(failure(format!(
+                "The type or collation of column '{name}' has changed ({old} to {new}); {ADVICE}"
+            )));
         }
     }
     Ok(())

@@ -101,7 +101,11 @@ impl FastView<'_> {
     }
 
     /// Returns `None` if no row of the tables has changed.
-    pub(super) async fn delta(&self, host: &mut dyn RefreshHost, times: [&Moment; 2]) -> Result<Option<Delta>, Stop> {
+    pub(super) async fn delta(
+        &self,
+        host: &mut dyn RefreshHost,
+        times: [&Moment; 2],
+    ) -> Result<Option<Delta>, Stop> {
         let mut budget = Budget(BYTES_MAX);
         let mut marks = self.changed_rows(host, times, &mut budget).await?;
         if marks.iter().all(Keyed::is_empty) {
@@ -134,10 +138,13 @@ impl FastView<'_> {
         for (at, source) in sources.iter().enumerate() {
             source.table.physical_tables().for_each(|place| places.entry(place).or_default().push(at));
         }
-        let layouts: Vec<_> =
-            sources.iter().map(|source| TableLayout::new(Arc::clone(&source.table), self.zone.clone())).collect();
+        let layouts: Vec<_> = sources
+            .iter()
+            .map(|source| TableLayout::new(Arc::clone(&source.table), self.zone.clone()))
+            .collect();
         let mut marks = vec![Keyed::new(); sources.len()];
-        let request = feed_request(self.table.info.id, sources.iter().map(|own| &own.table), times.map(Moment::ts));
+        let request =
+            feed_request(self.table.info.id, sources.iter().map(|own| &own.table), times.map(Moment::ts));
         let mut visit = |change: Change<'_>| -> Result<bool, SqlError> {
             let (place, handle) = physical_key::decode_row_key(change.key).map_err(failure)?;
             for &at in places.get(&place).into_iter().flatten() {
@@ -164,7 +171,8 @@ impl FastView<'_> {
             let keys: Vec<Row> = std::mem::take(&mut marks[at]).into_values().collect();
             let anchor = &self.shape.sources[*first];
             for batch in keys.chunks(BATCH_ROWS) {
-                let mut select = select_from(anchor.key.iter().map(|(expr, _)| expr.clone()), vec![join.clone()]);
+                let mut select =
+                    select_from(anchor.key.iter().map(|(expr, _)| expr.clone()), vec![join.clone()]);
                 let mut values = Values::default();
                 restrict(&mut select, values.among(&source.key, batch, false));
                 let statement = query(select);
@@ -192,8 +200,13 @@ impl FastView<'_> {
         marks: Vec<Keyed>,
         budget: &mut Budget,
     ) -> Result<[Keyed; 2], Stop> {
-        let mut marked: Vec<(&Source, Vec<Row>)> =
-            self.shape.sources.iter().zip(marks).map(|(own, keys)| (own, keys.into_values().collect())).collect();
+        let mut marked: Vec<(&Source, Vec<Row>)> = self
+            .shape
+            .sources
+            .iter()
+            .zip(marks)
+            .map(|(own, keys)| (own, keys.into_values().collect()))
+            .collect();
         let weight = |(source, keys): &(&Source, Vec<Row>)| {
             keys.len() * if source.key.len() > 1 { COMPOSITE_KEY_WEIGHT } else { 1 }
         };
@@ -253,7 +266,9 @@ impl FastView<'_> {
                 let new = match groups.merge(stored.get(key), removed.get(key), added.get(key))? {
                     Merged::Inconsistent => return Err(INCONSISTENT),
                     Merged::Empty => key.is_empty().then(|| groups.of_nothing()),
-                    Merged::Row(row, doubts) if self.has_extremes(host, now, &row, &doubts).await? => Some(row),
+                    Merged::Row(row, doubts) if self.has_extremes(host, now, &row, &doubts).await? => {
+                        Some(row)
+                    }
                     Merged::Row(row, _) | Merged::Outdated(row) => {
                         outdated.insert(key.to_vec(), row);
                         continue;
@@ -286,7 +301,10 @@ impl FastView<'_> {
             let (mut select, mut values) = self.restricted_to(&[row]);
             let exprs = groups.keys().filter_map(|key| self.shape.item(key)).chain([call.args[0].clone()]);
             (select.items, select.group_by) = (select_from(exprs, Vec::new()).items, Vec::new());
-            restrict(&mut select, binary(call.args[0].clone(), BinaryOp::Eq, values.add(&row[at], &self.types[at])));
+            restrict(
+                &mut select,
+                binary(call.args[0].clone(), BinaryOp::Eq, values.add(&row[at], &self.types[at])),
+            );
             let mut statement = query(select);
             if let Statement::Query(query) = &mut statement {
                 query.limit = Some(Limit { count: Expr::Literal(Literal::Int(1)), offset: None });
@@ -373,14 +391,20 @@ fn mark(marks: &mut Keyed, source: &Source, mut key: Row, budget: &mut Budget) -
 }
 
 /// The key of a changed row. With a key on a prefix, the old and the new row can differ in the rest of the column.
-fn keys_of(source: &Source, layout: &TableLayout, handle: &Handle, change: &Change<'_>) -> Result<Vec<Row>, SqlError> {
+fn keys_of(
+    source: &Source,
+    layout: &TableLayout,
+    handle: &Handle,
+    change: &Change<'_>,
+) -> Result<Vec<Row>, SqlError> {
     if let Handle::Int(id) = *handle {
         let is_unsigned = source.key[0].1.is_unsigned();
         return Ok(vec![vec![if is_unsigned { Datum::UInt(id.cast_unsigned()) } else { Datum::Int(id) }]]);
     }
     let offsets: Vec<usize> = key_columns(&source.table).iter().map(|column| column.offset).collect();
     let key = |value: &[u8]| -> Result<Row, SqlError> {
-        let row = layout.decode_columns(handle, value, |offset| offsets.contains(&offset)).map_err(from_table)?;
+        let row =
+            layout.decode_columns(handle, value, |offset| offsets.contains(&offset)).map_err(from_table)?;
         Ok(offsets.iter().map(|offset| row[*offset].clone()).collect())
     };
     change.old_value.into_iter().chain(change.value).map(key).collect()

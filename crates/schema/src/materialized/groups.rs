@@ -44,7 +44,8 @@ impl Groups<'_> {
 
     /// The result of an aggregation without `GROUP BY` over no rows.
     pub(super) fn of_nothing(&self) -> Row {
-        let value = |role: &Role| if matches!(role, Role::Rows | Role::Count) { Datum::Int(0) } else { Datum::Null };
+        let value =
+            |role: &Role| if matches!(role, Role::Rows | Role::Count) { Datum::Int(0) } else { Datum::Null };
         self.roles.iter().map(value).collect()
     }
 
@@ -67,7 +68,9 @@ impl Groups<'_> {
                     match self.roles[at] {
                         Role::Rows | Role::Count => row[at] = Datum::Int(count(&row[at]) - count(gone)),
                         Role::Sum { .. } => row[at] = sum(&row[at], decimal(gone).negate())?,
-                        Role::Min | Role::Max if !gone.is_null() && !self.precedes(at, &stored[at], gone)? => {
+                        Role::Min | Role::Max
+                            if !gone.is_null() && !self.precedes(at, &stored[at], gone)? =>
+                        {
                             let new = added.map_or(&Datum::Null, |added| &added[at]);
                             if *new != stored[at] && !self.precedes(at, new, &stored[at])? {
                                 doubts.push(at);
@@ -105,7 +108,9 @@ impl Groups<'_> {
     fn finish(&self, row: &mut Row) -> Result<(), SqlError> {
         for (at, role) in self.roles.iter().enumerate() {
             match *role {
-                Role::Sum { count: of } | Role::Avg { count: of, .. } if count(&row[of]) == 0 => row[at] = Datum::Null,
+                Role::Sum { count: of } | Role::Avg { count: of, .. } if count(&row[of]) == 0 => {
+                    row[at] = Datum::Null
+                }
                 Role::Avg { sum, count: of } => {
                     let (total, rows) = (decimal(&row[sum]), Decimal::from_i64(count(&row[of])));
                     let scale = self.types[at].decimals.clamp(0, MAX_SCALE.into());
@@ -173,10 +178,16 @@ mod tests {
         let types = [FieldType::int(), FieldType::int(), FieldType::decimal(20, 0), FieldType::int()];
         let roles = [Role::Rows, Role::Count, Role::Sum { count: 1 }, Role::Min];
         let groups = Groups { roles: &roles, types: &types, zone: &TimeZone::utc() };
-        let bags: [&[Option<i64>]; 6] = [&[], &[None], &[Some(1)], &[Some(2)], &[Some(-1), None], &[Some(1), Some(3)]];
-        for (kept, removed, added) in bags.iter().flat_map(|a| bags.iter().flat_map(move |b| bags.map(|c| (*a, *b, c)))) {
+        let bags: [&[Option<i64>]; 6] =
+            [&[], &[None], &[Some(1)], &[Some(2)], &[Some(-1), None], &[Some(1), Some(3)]];
+        for (kept, removed, added) in
+            bags.iter().flat_map(|a| bags.iter().flat_map(move |b| bags.map(|c| (*a, *b, c))))
+        {
             let [old, new] = [removed, added].map(|part| aggregates(&[kept, part].concat()));
-            match groups.merge(old.as_ref(), aggregates(removed).as_ref(), aggregates(added).as_ref()).unwrap() {
+            match groups
+                .merge(old.as_ref(), aggregates(removed).as_ref(), aggregates(added).as_ref())
+                .unwrap()
+            {
                 Merged::Row(row, doubts) if doubts.is_empty() => assert_eq!(Some(row), new),
                 Merged::Row(row, _) => assert_eq!(row[..3], new.unwrap()[..3]),
                 other => assert_eq!((other, new), (Merged::Empty, None)),

@@ -61,7 +61,8 @@ impl Maintainer {
     ) -> BoxFuture<'a, Option<Duration>> {
         Box::pin(async move {
             let schema = services.schema();
-            let view = schema.materialized_view(id).filter(|view| view.schedule != RefreshSchedule::OnDemand)?;
+            let view =
+                schema.materialized_view(id).filter(|view| view.schedule != RefreshSchedule::OnDemand)?;
             let backoff = self.backoff.filter(|(.., version)| *version == schema.version());
             if backoff.is_some_and(|(since, wait, _)| since.elapsed() < wait) {
                 return Some(PAUSE_MAX);
@@ -120,7 +121,8 @@ pub(super) async fn refresh(
     if view.format != MaterializedView::FORMAT {
         return Err(failure("The materialized view was created by a later release"));
     }
-    let staged = if let Method::Staged(home, table) = method { Some((home.id, Arc::clone(table))) } else { None };
+    let staged =
+        if let Method::Staged(home, table) = method { Some((home.id, Arc::clone(table))) } else { None };
     host.open(id, view, staged)?;
     let mut tries = 0;
     let error = loop {
@@ -170,11 +172,16 @@ impl Refresh<'_> {
             Ok(has_changed) => state.fast_refreshes += u64::from(has_changed),
             Err(Stop::Failed(error)) if error.code != COLLECTED => return Err(error),
             Err(stop) => {
-                let reason = if let Stop::NeedsCompleteRefresh(reason) = stop { reason } else { "it has fallen behind" };
+                let reason = if let Stop::NeedsCompleteRefresh(reason) = stop {
+                    reason
+                } else {
+                    "it has fallen behind"
+                };
                 if self.view.schedule == RefreshSchedule::Continuous {
                     tracing::info!(table_id = self.id.0, reason, "complete refresh of a materialized view");
                     // The stores keep the changes after the new snapshot only if the subscription precedes it.
-                    let request = feed_request(self.id, sources(self.view, &now.schema).iter(), [now.ts(); 2]);
+                    let request =
+                        feed_request(self.id, sources(self.view, &now.schema).iter(), [now.ts(); 2]);
                     host.changes(request, &mut |_| Ok(true)).await?;
                     now = Moment::now(self.services).await?;
                 }
@@ -189,8 +196,14 @@ impl Refresh<'_> {
     }
 
     /// Returns whether the tables have changed.
-    async fn incrementally(&self, host: &mut dyn RefreshHost, now: &Moment, state: &RefreshState) -> Result<bool, Stop> {
-        const REDEFINED: Stop = Stop::NeedsCompleteRefresh("the definition or storage of a table has changed");
+    async fn incrementally(
+        &self,
+        host: &mut dyn RefreshHost,
+        now: &Moment,
+        state: &RefreshState,
+    ) -> Result<bool, Stop> {
+        const REDEFINED: Stop =
+            Stop::NeedsCompleteRefresh("the definition or storage of a table has changed");
         if !matches!(self.method, Method::Cheapest) || state.signature.is_none() {
             return Err(Stop::NeedsCompleteRefresh("it is new, or a complete refresh was requested"));
         }
@@ -198,7 +211,8 @@ impl Refresh<'_> {
         let then = Moment::at(self.services, then).await?;
         state.rows_at(self.view.signature(&then.schema)).ok_or(REDEFINED)?;
         let Prepared { table, types, zone, shape, .. } = self.prepare(host, now)?;
-        let view = FastView { shape: shape.as_ref().ok_or(REDEFINED)?, table: &table, types: &types, zone: &zone };
+        let view =
+            FastView { shape: shape.as_ref().ok_or(REDEFINED)?, table: &table, types: &types, zone: &zone };
         let Some(delta) = view.delta(host, [&then, now]).await? else { return Ok(false) };
         write(host, &table, delta).await?;
         Ok(true)
@@ -211,7 +225,8 @@ impl Refresh<'_> {
         let mut rows = host.query(now, &statement, Vec::new()).await?;
         while let Some(mut batch) = rows.try_next().await? {
             if let Some(view) = &fast {
-                batch = batch.into_iter().map(|row| view.keyed(row).map(with_key)).collect::<Result<_, _>>()?;
+                batch =
+                    batch.into_iter().map(|row| view.keyed(row).map(with_key)).collect::<Result<_, _>>()?;
             }
             table.replace(host, &batch).await?;
         }
@@ -241,7 +256,10 @@ impl Refresh<'_> {
                 host.plan(now, &statement)?;
             }
         }
-        let zone = self.view.time_zone().ok_or_else(|| failure("The time zone of the materialized view is unknown"))?;
+        let zone = self
+            .view
+            .time_zone()
+            .ok_or_else(|| failure("The time zone of the materialized view is unknown"))?;
         Ok(Prepared { table, types, zone, shape, statement })
     }
 }
@@ -257,7 +275,8 @@ struct Prepared {
 }
 
 async fn write(host: &mut dyn RefreshHost, table: &ViewTable, delta: Delta) -> Result<(), SqlError> {
-    let deleted: Vec<&[u8]> = delta.iter().filter(|(_, row)| row.is_none()).map(|(key, _)| &key[..]).collect();
+    let deleted: Vec<&[u8]> =
+        delta.iter().filter(|(_, row)| row.is_none()).map(|(key, _)| &key[..]).collect();
     for keys in deleted.chunks(BATCH_ROWS) {
         table.delete(host, Some(keys)).await?;
     }

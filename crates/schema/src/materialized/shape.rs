@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use tidewater_catalog::{CiName, ColumnInfo, InfoSchema, ROW_ID_NAME, TableInfo};
 use tidewater_parser::ast::{
-    AggregateCall, AggregateFunction as Function, BinaryOp, ColumnName, Expr, JoinConstraint, JoinKind, Literal,
-    Select, SelectItem, Statement, TableFactor, TableRef,
+    AggregateCall, AggregateFunction as Function, BinaryOp, ColumnName, Expr, JoinConstraint, JoinKind,
+    Literal, Select, SelectItem, Statement, TableFactor, TableRef,
 };
 use tidewater_types::{EvalType, FieldType, deeper};
 
@@ -45,13 +45,20 @@ pub(super) enum Role {
     /// `COUNT(*)`.
     Rows,
     Count,
-    Sum { count: usize },
-    Avg { sum: usize, count: usize },
+    Sum {
+        count: usize,
+    },
+    Avg {
+        sum: usize,
+        count: usize,
+    },
     Min,
     Max,
     /// The lower bound of the bytes of a string key. If it equals the upper one, the group has only one spelling.
     LowSpelling,
-    HighSpelling { low: usize },
+    HighSpelling {
+        low: usize,
+    },
     /// An aggregate that is rounded, so that it cannot be computed from parts.
     Recomputed,
 }
@@ -73,7 +80,12 @@ impl Shape {
             return Err("it uses * together with USING, NATURAL or another *".to_owned());
         }
         let select = &shape.select;
-        shape.items().chain(&select.selection).chain(&select.group_by).chain(&shape.conditions).try_for_each(check)?;
+        shape
+            .items()
+            .chain(&select.selection)
+            .chain(&select.group_by)
+            .chain(&shape.conditions)
+            .try_for_each(check)?;
         let aggregates = shape.items().any(|expr| contains(expr, &|part| matches!(part, Expr::Aggregate(_))));
         if aggregates || !select.group_by.is_empty() {
             shape.assign_roles(types)?;
@@ -143,7 +155,8 @@ impl Shape {
     }
 
     fn assign_roles(&mut self, types: &[FieldType]) -> Result<(), String> {
-        let keys = self.select.group_by.iter().map(|key| self.group_key(key)).collect::<Result<Vec<_>, _>>()?;
+        let keys =
+            self.select.group_by.iter().map(|key| self.group_key(key)).collect::<Result<Vec<_>, _>>()?;
         for key in &keys {
             self.position(key.clone());
         }
@@ -180,7 +193,8 @@ impl Shape {
 
     /// Adds a bound of spellings. If the user selected the same aggregate, it has to stay exact.
     fn spelling(&mut self, expr: Expr, role: Role) -> usize {
-        let at = self.position_where(expr, |own| own.name().is_some_and(|name| name.starts_with(HIDDEN_PREFIX)));
+        let at =
+            self.position_where(expr, |own| own.name().is_some_and(|name| name.starts_with(HIDDEN_PREFIX)));
         self.roles.resize(self.select.items.len(), role);
         self.roles[at] = role;
         at
@@ -200,7 +214,8 @@ impl Shape {
             Function::Max => Role::Max,
             Function::Sum | Function::Avg => {
                 // A quotient has more digits than the sum shows.
-                let is_rounded = kind != Some(EvalType::Decimal) || call.args.iter().any(|arg| contains(arg, &divides));
+                let is_rounded =
+                    kind != Some(EvalType::Decimal) || call.args.iter().any(|arg| contains(arg, &divides));
                 let sum = self.position(aggregate(Function::Sum, arg.clone()));
                 let count = self.position(aggregate(Function::Count, arg));
                 match call.function {
@@ -218,7 +233,8 @@ impl Shape {
         let position = match key {
             Expr::Literal(Literal::Int(number)) => usize::try_from(*number - 1).ok(),
             Expr::Column(column) if column.table.is_none() => {
-                let is_named = |own: &SelectItem| own.name().is_some_and(|name| column.name.eq_ignore_case(&name));
+                let is_named =
+                    |own: &SelectItem| own.name().is_some_and(|name| column.name.eq_ignore_case(&name));
                 let found = self.select.items.iter().position(is_named);
                 let is_column = self.sources.iter().any(|source| source.has(column));
                 let is_other = |expr: Expr| self.canonical(&expr) != self.canonical(key);
@@ -243,7 +259,8 @@ impl Shape {
 
     fn position_where(&mut self, expr: Expr, is_eligible: fn(&SelectItem) -> bool) -> usize {
         let (wanted, count) = (self.canonical(&expr), self.select.items.len());
-        let is_wanted = |(own, item): (&Expr, &SelectItem)| is_eligible(item) && self.canonical(own) == wanted;
+        let is_wanted =
+            |(own, item): (&Expr, &SelectItem)| is_eligible(item) && self.canonical(own) == wanted;
         let found = self.items().zip(&self.select.items).position(is_wanted);
         found.unwrap_or_else(|| {
             self.select.items.push(item(expr, Some(format!("{HIDDEN_PREFIX}{}", count + 1))));
@@ -275,7 +292,8 @@ impl Source {
         let is_ordinary = |table: &TableInfo| {
             table.is_base_table() && !table.id.is_temporary() && schema.materialized_view(table.id).is_none()
         };
-        let Some((database, table)) = found.filter(|table| is_ordinary(table)).and_then(|own| schema.located_table(own.id))
+        let Some((database, table)) =
+            found.filter(|table| is_ordinary(table)).and_then(|own| schema.located_table(own.id))
         else {
             return Err(format!("'{name}' is not an ordinary table"));
         };
@@ -305,7 +323,13 @@ impl Source {
         if key.is_empty() {
             key.push((column(ROW_ID_NAME), FieldType::int()));
         }
-        Ok(Self { database: database.clone(), table: Arc::clone(table), alias: alias.lower(), key, outer: None })
+        Ok(Self {
+            database: database.clone(),
+            table: Arc::clone(table),
+            alias: alias.lower(),
+            key,
+            outer: None,
+        })
     }
 
     fn has(&self, column: &ColumnName) -> bool {
@@ -321,7 +345,8 @@ pub(super) fn key_columns(table: &TableInfo) -> Vec<&ColumnInfo> {
 }
 
 fn single_select(statement: &Statement) -> Result<&Select, String> {
-    let found = if let Statement::Query(query) = statement { query.as_select().zip(Some(query)) } else { None };
+    let found =
+        if let Statement::Query(query) = statement { query.as_select().zip(Some(query)) } else { None };
     let Some((select, query)) = found else { return Err("it is not a single SELECT".to_owned()) };
     let clauses = [
         (query.with.is_some(), "WITH"),
@@ -332,7 +357,10 @@ fn single_select(statement: &Statement) -> Result<&Select, String> {
         (select.having.is_some(), "HAVING"),
         (!select.windows.is_empty(), "WINDOW"),
     ];
-    clauses.iter().find(|(is_used, _)| *is_used).map_or(Ok(select), |(_, clause)| Err(format!("it uses {clause}")))
+    clauses
+        .iter()
+        .find(|(is_used, _)| *is_used)
+        .map_or(Ok(select), |(_, clause)| Err(format!("it uses {clause}")))
 }
 
 /// Fails unless an expression depends only on the row.
@@ -363,12 +391,20 @@ fn divides(expr: &Expr) -> bool {
 
 fn aggregate(function: Function, arg: Option<Expr>) -> Expr {
     let args = Vec::from_iter(arg);
-    Expr::Aggregate(Box::new(AggregateCall { function, distinct: false, args, order_by: Vec::new(), separator: None }))
+    Expr::Aggregate(Box::new(AggregateCall {
+        function,
+        distinct: false,
+        args,
+        order_by: Vec::new(),
+        separator: None,
+    }))
 }
 
 /// `CAST(value AS BINARY)`, as the parser builds it.
 fn as_binary(value: Expr) -> Expr {
-    let Ok(Statement::Do(mut exprs)) = parse("DO CAST(0 AS BINARY)") else { unreachable!("the statement is valid") };
+    let Ok(Statement::Do(mut exprs)) = parse("DO CAST(0 AS BINARY)") else {
+        unreachable!("the statement is valid")
+    };
     let mut cast = exprs.remove(0);
     *cast.children_mut()[0] = value;
     cast

@@ -81,13 +81,18 @@ impl ViewTable {
 
     /// The condition for the rows with these primary keys.
     pub(super) fn has_keys(values: &mut Values, keys: &[&[u8]]) -> Expr {
-        let column = (Expr::Column(ColumnName::bare(MaterializedView::KEY_COLUMN)), FieldType::binary_string());
+        let column =
+            (Expr::Column(ColumnName::bare(MaterializedView::KEY_COLUMN)), FieldType::binary_string());
         let rows: Vec<Row> = keys.iter().map(|key| vec![Datum::Bytes(key.to_vec())]).collect();
         values.among(&[column], &rows, false)
     }
 
     /// Deletes the rows with these keys, or all rows.
-    pub(super) async fn delete(&self, host: &mut dyn RefreshHost, keys: Option<&[&[u8]]>) -> Result<(), SqlError> {
+    pub(super) async fn delete(
+        &self,
+        host: &mut dyn RefreshHost,
+        keys: Option<&[&[u8]]>,
+    ) -> Result<(), SqlError> {
         let (mut statement, mut values) = (parse("DELETE FROM t")?, Values::default());
         if let Statement::Delete(delete) = &mut statement {
             delete.from = self.select(0).from;
@@ -109,7 +114,9 @@ impl ViewTable {
                 ignore: false,
                 table: self.name.clone(),
                 partitions: Vec::new(),
-                columns: Some(self.info.public_columns().map(|own| ColumnName::bare(own.name.as_str())).collect()),
+                columns: Some(
+                    self.info.public_columns().map(|own| ColumnName::bare(own.name.as_str())).collect(),
+                ),
                 source: InsertSource::Values(batch.iter().map(&mut exprs).collect()),
                 row_alias: None,
                 on_duplicate: Vec::new(),

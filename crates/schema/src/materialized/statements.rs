@@ -33,7 +33,9 @@ pub fn run_materialized_view<'a>(
     Box::pin(async move {
         let name = &command.name;
         let (right, verb) = match &command.action {
-            Action::Create(clauses) => return create(cx, host, refresher, name, clauses, sql).await.map(|()| None),
+            Action::Create(clauses) => {
+                return create(cx, host, refresher, name, clauses, sql).await.map(|()| None);
+            }
             Action::Drop { .. } => (Rights::DROP, "DROP"),
             Action::ShowCreate => (Rights::SHOW_VIEW, "SHOW VIEW"),
             Action::Check => (Rights::SELECT, "SELECT"),
@@ -63,10 +65,14 @@ pub fn run_materialized_view<'a>(
                 let method = if is_complete { Method::Complete } else { Method::Cheapest };
                 refresh_now(cx, refresher, table.id, view, method).await?
             }
-            Action::Alter(options) if options.is_fast.is_none_or(|is_fast| is_fast == view.fast_select.is_some()) => {
+            Action::Alter(options)
+                if options.is_fast.is_none_or(|is_fast| is_fast == view.fast_select.is_some()) =>
+            {
                 check_timing(view, options)?;
                 let change = move |view: &mut MaterializedView| apply_options(view, options);
-                alter_materialized_view(&cx.services.ddl, database.id, table.id, change).await.map_err(from_ddl)?
+                alter_materialized_view(&cx.services.ddl, database.id, table.id, change)
+                    .await
+                    .map_err(from_ddl)?
             }
             _ => return Err(unsupported("changing the refresh method of a materialized view")),
         }
@@ -82,14 +88,23 @@ pub(super) async fn refresh_now(
     view: &MaterializedView,
     method: Method<'_>,
 ) -> Result<(), SqlError> {
-    cx.interrupt.interruptible(Box::pin(refresh(&cx.services, host, id, view, method))).await.map_err(from_exec)?
+    cx.interrupt
+        .interruptible(Box::pin(refresh(&cx.services, host, id, view, method)))
+        .await
+        .map_err(from_exec)?
 }
 
-pub(super) fn check_timing(view: &MaterializedView, options: MaterializedViewOptions) -> Result<(), SqlError> {
+pub(super) fn check_timing(
+    view: &MaterializedView,
+    options: MaterializedViewOptions,
+) -> Result<(), SqlError> {
     match &view.reason {
         _ if view.fast_select.is_some() || options.timing != Some(RefreshTiming::Continuous) => Ok(()),
         Some(reason) => Err(not_incremental(reason)),
-        None => Err(SqlError::new(ErrorCode::NotSupportedYet, "A complete refresh cannot be CONTINUOUS; use EVERY")),
+        None => Err(SqlError::new(
+            ErrorCode::NotSupportedYet,
+            "A complete refresh cannot be CONTINUOUS; use EVERY",
+        )),
     }
 }
 
@@ -110,7 +125,8 @@ pub fn schedule_text(schedule: RefreshSchedule) -> String {
         RefreshSchedule::OnDemand => "ON DEMAND".to_owned(),
         RefreshSchedule::Every(secs) => {
             let mut units = [(86_400, "DAY"), (3600, "HOUR"), (60, "MINUTE")].into_iter();
-            let (unit_secs, unit) = units.find(|(unit_secs, _)| secs % unit_secs == 0).unwrap_or((1, "SECOND"));
+            let (unit_secs, unit) =
+                units.find(|(unit_secs, _)| secs % unit_secs == 0).unwrap_or((1, "SECOND"));
             format!("EVERY {} {unit}", secs / unit_secs)
         }
     }
@@ -118,7 +134,8 @@ pub fn schedule_text(schedule: RefreshSchedule) -> String {
 
 fn show_create(table: &Arc<TableInfo>, view: &MaterializedView) -> ResultTable {
     let quoted = |name: &str| quote_identifier(name, '`');
-    let definer = view.definer.as_ref().map(|own| format!("DEFINER={}@{} ", quoted(&own.user), quoted(&own.host)));
+    let definer =
+        view.definer.as_ref().map(|own| format!("DEFINER={}@{} ", quoted(&own.user), quoted(&own.host)));
     let columns: Vec<String> = table.visible_columns().map(|column| quoted(column.name.as_str())).collect();
     let statement = format!(
         "CREATE {}MATERIALIZED VIEW {} ({}) REFRESH {} {} {} QUERY REWRITE AS {}",
@@ -130,7 +147,8 @@ fn show_create(table: &Arc<TableInfo>, view: &MaterializedView) -> ResultTable {
         if view.allows_rewrite { "ENABLE" } else { "DISABLE" },
         view.select
     );
-    let names = ["Materialized View", "Create Materialized View", "sql_mode", "time_zone", "collation_connection"];
+    let names =
+        ["Materialized View", "Create Materialized View", "sql_mode", "time_zone", "collation_connection"];
     let settings = names[2..].iter().map(|name| text(view.settings.get(*name).cloned().unwrap_or_default()));
     let row = [text(table.name.as_str()), text(statement)].into_iter().chain(settings).collect();
     ResultTable::of_text(&names, vec![row])

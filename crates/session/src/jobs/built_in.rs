@@ -18,6 +18,7 @@ use crate::database::Database;
 use crate::error::{from_ddl, from_txn};
 use crate::extensions::resource_groups::in_background;
 use crate::programs::EventScheduler;
+use crate::session::materialized_views::Scheduler;
 use crate::session::{analyze, ttl};
 
 pub(crate) fn start(database: &Arc<Database>) {
@@ -100,6 +101,17 @@ pub(crate) fn start(database: &Arc<Database>) {
         },
         scope: EveryNode,
         run: |db, replicas| replicas.round(&db.services).boxed(),
+    }
+    .start(database, here);
+    Job::<Scheduler> {
+        name: "materialized_views",
+        schedule: Schedule::OnSchemaChange {
+            changes: database.ddl().schema_changes(),
+            pause: Scheduler::pause,
+            retry: Scheduler::INTERVAL,
+        },
+        scope: Owner,
+        run: |db, views| views.round(db).boxed(),
     }
     .start(database, here);
     Job::<()> {

@@ -283,6 +283,11 @@ impl Session {
             self.guard(&equivalent).await?;
             return on_heap(|| super::import::begin(self, import)).await;
         }
+        if let Command::MaterializedView(command) = command {
+            self.guard(&super::materialized_views::equivalent(command)).await?;
+            let table = on_heap(|| super::materialized_views::run(self, command, sql)).await?;
+            return Ok(self.computed_result(table));
+        }
         // The same limits apply as to any statement that uses no table. TRACE is checked as its statement.
         if !matches!(command, Command::Trace { .. }) {
             self.guard(&Statement::Do(Vec::new())).await?;

@@ -60,17 +60,29 @@ pub(super) async fn run(
         on_heap(|| session.transaction.commit(&session.env)).await?;
     }
     let (cx, mut refresher) = (session.env.context(&session.transaction), Host::new(&session.env.db));
-    tidewater_schema::internal::run_materialized_view(&cx, &mut schema::Host(session), &mut refresher, command, sql)
-        .await
+    tidewater_schema::internal::run_materialized_view(
+        &cx,
+        &mut schema::Host(session),
+        &mut refresher,
+        command,
+        sql,
+    )
+    .await
 }
 
 /// Refuses a write to a view, unless the session `refreshes` it. Such a session writes to nothing else, which could
 /// happen after a rename.
 pub(crate) fn check_writes(planned: &Planned, refreshes: Option<TableId>) -> Result<(), SqlError> {
-    for written in planned.plan.tables.iter().filter(|own| !matches!(own.access, TableAccess::Select | TableAccess::Lock))
+    for written in planned
+        .plan
+        .tables
+        .iter()
+        .filter(|own| !matches!(own.access, TableAccess::Select | TableAccess::Lock))
     {
         let Some(table) = planned.schema.table(&written.database, &written.table) else { continue };
-        if refreshes.map_or_else(|| planned.schema.materialized_view(table.id).is_some(), |own| own != table.id) {
+        if refreshes
+            .map_or_else(|| planned.schema.materialized_view(table.id).is_some(), |own| own != table.id)
+        {
             let verb = written.access.name().to_uppercase();
             return Err(SqlError::with(ErrorCode::NonUpdatableTable, &[&table.name, &verb]));
         }
@@ -96,9 +108,11 @@ impl Scheduler {
         let schema = db.schema();
         for (_, table, view) in schema.materialized_views() {
             let task = self.tasks.entry(table.id).or_default();
-            if view.schedule != RefreshSchedule::OnDemand && task.as_ref().is_none_or(JoinHandle::is_finished) {
+            if view.schedule != RefreshSchedule::OnDemand && task.as_ref().is_none_or(JoinHandle::is_finished)
+            {
                 let runtime = db.services.compute.clone().unwrap_or_else(Handle::current);
-                *task = Some(runtime.spawn(TimeSliced::new(Box::pin(maintain(Arc::downgrade(db), table.id)))));
+                *task =
+                    Some(runtime.spawn(TimeSliced::new(Box::pin(maintain(Arc::downgrade(db), table.id)))));
             }
         }
         let is_dropped = |id: &TableId, task: &Option<JoinHandle<()>>| {
@@ -114,7 +128,10 @@ impl Scheduler {
 }
 
 async fn discard_states(db: &Database) -> Result<(), SqlError> {
-    db.ddl().with_meta(|meta| Box::pin(async move { meta.discard_refresh_states().await })).await.map_err(from_ddl)
+    db.ddl()
+        .with_meta(|meta| Box::pin(async move { meta.discard_refresh_states().await }))
+        .await
+        .map_err(from_ddl)
 }
 
 async fn maintain(database: Weak<Database>, id: TableId) {
@@ -202,16 +219,23 @@ impl RefreshHost for Host {
         let (accounts, definer) = (self.database.accounts(), self.sessions().view.definer.clone());
         let account = definer.map(|own| tidewater_checks::definer_account(&accounts, &own)).transpose()?;
         let (reader, context) = self.read_at(at, Vec::new());
-        reader.env.active_roles = account.as_ref().map(|own| accounts.default_roles_of(own)).unwrap_or_default();
+        reader.env.active_roles =
+            account.as_ref().map(|own| accounts.default_roles_of(own)).unwrap_or_default();
         (reader.env.options.account, reader.env.internal) = (account, false);
         let planned = reader.plan_statement(query, &context);
         (reader.env.internal, reader.env.statement.session_info) = (true, None);
         Ok(planned?.base)
     }
 
-    async fn query(&mut self, at: &Moment, query: &ast::Statement, values: TypedValues) -> Result<RowStream, SqlError> {
+    async fn query(
+        &mut self,
+        at: &Moment,
+        query: &ast::Statement,
+        values: TypedValues,
+    ) -> Result<RowStream, SqlError> {
         let (reader, context) = self.read_at(at, values);
-        let run = reader.run_by_newest_schema(&context, |session, context| session.plan_statement(query, context));
+        let run =
+            reader.run_by_newest_schema(&context, |session, context| session.plan_statement(query, context));
         let rows = Box::pin(run).await?;
         let types: Vec<_> = rows.fields().iter().map(|field| field.field_type.clone()).collect();
         let convert = move |chunk: Chunk| (0..chunk.num_rows()).map(|row| chunk.row(row, &types)).collect();

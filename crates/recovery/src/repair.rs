@@ -6,9 +6,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tidewater_catalog::{CiName, DbInfo, quote_identifier};
-use tidewater_codec::{Handle, Key, meta_key, physical_key};
+use tidewater_codec::{Handle, Key, PhysicalTableId, meta_key, physical_key};
 use tidewater_embedded::{Connection, Database, Error, KeyValueStore, OpenOptions};
 use tidewater_kv::{DiskWatch, FolderDisk};
+use tidewater_txn::internal::branch::{is_branch, physical_id};
 use tidewater_txn::{Transaction, TxnError, TxnKind, TxnOptions};
 
 use crate::schema::{Schema, Table, with_prefix};
@@ -76,7 +77,9 @@ pub(crate) async fn tables(
     let database = Database::open_with(options(path)).await?;
     let mut connection = database.connect()?;
     for table in schema.tables.values().filter(|table| table.info.is_base_table()) {
-        if table.info.all_physical_tables().into_iter().any(|part| is_lost(&physical_key::table_range(part)))
+        // A branch table also lacks what its base has lost.
+        let is_affected = |part| is_branch(part) || is_lost(&physical_key::table_range(part));
+        if table.info.all_physical_tables().into_iter().any(is_affected)
             && let Err(error) = repair_table(&mut connection, schema, table, Mode::Repair, report).await
         {
             report.add(
@@ -151,8 +154,13 @@ async fn report_undefined_tables(
 /// were raised.
 pub(crate) async fn raise_counters(txn: &mut Transaction, schema: &Schema) -> Result<usize, TxnError> {
     let mut raised = BTreeSet::new();
-    let last = last_key(txn, with_prefix(&[physical_key::TABLE_PREFIX])).await?;
-    let mut ids = Vec::from_iter(last.and_then(|key| physical_key::table_of(key.as_bytes())).map(|id| id.0));
+    let (all, mut ids) = (with_prefix(&[physical_key::TABLE_PREFIX]), Vec::new());
+    // The IDs of branch tables come from the same counter, but sort after all others.
+    let first_branch = physical_id(0);
+    for keys in [all.start.clone()..physical_key::table_prefix(first_branch), all] {
+        let last = last_key(txn, keys).await?;
+        ids.extend(last.and_then(|key| physical_key::table_of(key.as_bytes())).map(|id| id.0));
+    }
     ids.extend(schema.databases.keys().map(|id| id.0));
     for Table { database, info, .. } in schema.tables.values() {
         ids.extend(info.all_physical_tables().iter().map(|part| part.0).chain([database.0, info.id.0]));
@@ -169,7 +177,10 @@ pub(crate) async fn raise_counters(txn: &mut Transaction, schema: &Schema) -> Re
         }
     }
     raised.extend(raise(txn, meta_key::schema_version(), 1).await?);
-    raised.extend(raise(txn, meta_key::next_global_id(), ids.into_iter().max().unwrap_or(0)).await?);
+    let counted = |id| if is_branch(PhysicalTableId(id)) { id - first_branch.0 } else { id };
+    raised.extend(
+        raise(txn, meta_key::next_global_id(), ids.into_iter().map(counted).max().unwrap_or(0)).await?,
+    );
     Ok(raised.len())
 }
 

@@ -8,6 +8,7 @@ use tidewater_catalog::{ForeignKeyInfo, SchemaState, quote_identifier};
 use tidewater_codec::{meta_key, physical_key};
 use tidewater_embedded::{Connection, Error, OpenError};
 use tidewater_session::{Database, DatabaseOptions, Extensions, NewDatabase, SessionOptions, TableSplit};
+use tidewater_txn::internal::branch::is_branch;
 use tidewater_txn::{TxnClient, TxnKind, TxnOptions};
 use tidewater_types::clock::{SystemClock, WallClock};
 
@@ -49,8 +50,10 @@ async fn run(client: TxnClient, plan: Option<&StoresPlan>, mode: Mode) -> Result
 
     let is_lost = |range| plan.is_none_or(|plan| plan.losses(&[encode_range(&range)]).next().is_some());
     let is_affected = |table: &Table| {
+        // A branch table also lacks what its base has lost.
         let mut parts = table.info.all_physical_tables().into_iter();
-        is_lost(metadata_range()) || parts.any(|part| is_lost(physical_key::table_range(part)))
+        is_lost(metadata_range())
+            || parts.any(|part| is_branch(part) || is_lost(physical_key::table_range(part)))
     };
     let database = open_sql(client).await?;
     let session = database.session(SessionOptions { user: "root".to_owned(), ..SessionOptions::default() });

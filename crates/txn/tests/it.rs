@@ -4,6 +4,8 @@
 mod async_commit;
 #[path = "it/bank.rs"]
 mod bank;
+#[path = "it/branches.rs"]
+mod branches;
 #[path = "it/cluster.rs"]
 mod cluster;
 #[path = "it/fake_raw.rs"]

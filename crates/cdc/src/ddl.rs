@@ -5,6 +5,7 @@
 
 mod alter;
 mod checks;
+pub(crate) mod journal;
 mod partitions;
 mod portable;
 mod programs;

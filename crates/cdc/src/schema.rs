@@ -1,33 +1,43 @@
 //! The schema at the stream's position.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidewater_catalog::{CiName, InfoSchema, TableInfo};
 use tidewater_codec::{CommitTs, PhysicalTableId, StartTs, TableId, TimeStamp};
+use tidewater_ddl::internal::{has_journal, read_journal};
 use tidewater_ddl::{Meta, SchemaCache};
 use tidewater_txn::{Transaction, TxnClient, TxnKind, TxnOptions};
 
-use crate::ddl::{Difference, Step};
+use crate::ddl::{Difference, Step, journal};
 use crate::{FeedError, Table};
 
 pub(crate) struct Schema {
     cache: SchemaCache,
     tables: BTreeMap<PhysicalTableId, Arc<Table>>,
+    /// The storage whose rows were all returned with the schema change at this timestamp.
+    copied: (CommitTs, BTreeSet<PhysicalTableId>),
 }
 
 impl Schema {
     pub(crate) async fn load(client: &TxnClient, ts: TimeStamp) -> Result<Self, FeedError> {
         let cache = SchemaCache::load(&mut begin_at(client, ts).await?, |_| {}).await?;
-        let (current, mut schema) = (cache.get(), Self { cache, tables: BTreeMap::new() });
+        let (current, mut schema) =
+            (cache.get(), Self { cache, tables: BTreeMap::new(), copied: (CommitTs(ts), BTreeSet::new()) });
         for table in current.databases().flat_map(|database| current.tables(database.name.lower())) {
             schema.add(&current, table.id);
         }
         Ok(schema)
     }
 
-    pub(crate) fn table(&self, id: PhysicalTableId) -> Option<&Arc<Table>> {
-        self.tables.get(&id)
+    /// Returns the table of a row that committed at `commit_ts`, unless the stream omits the row.
+    pub(crate) fn table(&self, id: PhysicalTableId, commit_ts: CommitTs) -> Option<&Arc<Table>> {
+        self.tables.get(&id).filter(|_| commit_ts != self.copied.0 || !self.copied.1.contains(&id))
+    }
+
+    /// Whether the schema change at `commit_ts` committed together with rows that need its definitions.
+    pub(crate) async fn precedes_rows(client: &TxnClient, commit_ts: CommitTs) -> Result<bool, FeedError> {
+        Ok(has_journal(&mut begin_at(client, commit_ts.0).await?).await?)
     }
 
     /// Moves to the version that committed at `commit_ts`, and returns what takes a replica there.
@@ -39,6 +49,9 @@ impl Schema {
         let (old, mut txn) = (self.cache.get(), begin_at(client, commit_ts.0).await?);
         let mut changed = self.cache.advance(&mut txn).await?;
         let new = self.cache.get();
+        if new.version() == old.version() {
+            return Ok(Vec::new());
+        }
         for database in old.databases().filter(|database| new.database_by_id(database.id).is_none()) {
             changed.extend(old.tables(database.name.lower()).map(|table| table.id));
         }
@@ -47,9 +60,15 @@ impl Schema {
         let is_rebuilding =
             changed.iter().filter_map(|id| old.table_by_id(*id)).any(|table| table.change_log.is_some());
         let jobs = if is_rebuilding { Meta::new(&mut txn).jobs().await? } else { Vec::new() };
-        let steps =
+        let entries = read_journal(&mut txn).await?;
+        let steps = if entries.is_empty() {
             Difference { old: &old, new: &new, changed: &changed, jobs: &jobs, commit_ts, steps: Vec::new() }
-                .steps();
+                .steps()
+        } else {
+            let (steps, copied) = journal::replay(&old, &new, &entries, commit_ts);
+            self.copied = (commit_ts, copied);
+            steps
+        };
         for physical in
             changed.iter().filter_map(|id| old.table_by_id(*id)).flat_map(|table| table.physical_tables())
         {

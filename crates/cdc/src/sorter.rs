@@ -62,6 +62,8 @@ pub(crate) struct Sorter {
     runs: Vec<Run>,
     /// The next record of each unfinished run.
     heads: Heads,
+    /// The commit timestamps of the schema changes among the records that were pushed.
+    pub schema_changes: Vec<CommitTs>,
 }
 
 struct Run {
@@ -82,6 +84,7 @@ impl Sorter {
             memory_bytes_max: if cfg!(test) { 1024 } else { budget().share(64, 4 << 20, 64 << 20) as usize },
             runs: Vec::new(),
             heads: BinaryHeap::new(),
+            schema_changes: Vec::new(),
         }
     }
 
@@ -98,6 +101,7 @@ impl Sorter {
         while !page.is_empty() {
             let record = Record::split_from(&mut page)?;
             self.memory_bytes += record.bytes.len() + size_of::<Record>();
+            self.schema_changes.extend(record.is_schema.then_some(record.commit_ts));
             self.memory.push(record);
         }
         if self.memory_bytes > self.memory_bytes_max { self.spill() } else { Ok(()) }

@@ -1,7 +1,7 @@
 //! Assembles sorted key changes into transactions of rows. Each row is decoded with the schema at its commit timestamp,
 //! so it reads as a query at that timestamp would see it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -35,6 +35,8 @@ pub struct ChangeStream {
     until: Option<TimeStamp>,
     records: Sorter,
     unique: UniqueUpdates,
+    /// The pending schema changes that must be processed before the rows with the same commit timestamp.
+    early_changes: BTreeSet<CommitTs>,
     /// The transaction whose records are being read, and the phase that they have reached.
     current: Option<(CommitTs, StartTs, Phase)>,
     has_begun: bool,
@@ -94,6 +96,7 @@ impl ChangeStream {
                 until: None,
                 records: Sorter::new(spill_directory.clone()),
                 unique: UniqueUpdates::new(Sorter::new(spill_directory)),
+                early_changes: BTreeSet::new(),
                 current: None,
                 has_begun: false,
                 steps: VecDeque::new(),
@@ -154,7 +157,10 @@ impl ChangeStream {
         if self.copying.is_some() || !self.steps.is_empty() {
             return Ok(false);
         }
-        let next = self.records.peek().filter(|record| !record.is_schema);
+        let next = self
+            .records
+            .peek()
+            .filter(|record| !record.is_schema && !self.early_changes.contains(&record.commit_ts));
         let next = next.map(|record| (record.commit_ts, record.start_ts, record.phase));
         if let Some((commit_ts, start_ts, phase)) = self.current.filter(|current| Some(*current) != next) {
             if phase == Phase::Update {
@@ -191,6 +197,10 @@ impl ChangeStream {
                         self.copying = Some((copy, scan, 0));
                     }
                 }
+            } else if let Some(commit_ts) =
+                self.records.peek().and_then(|next| self.early_changes.take(&next.commit_ts))
+            {
+                self.steps = self.schema.advance(&self.client, commit_ts).await?.into();
             } else if let Some(version) = self.records.pop()? {
                 self.steps = self.schema.advance(&self.client, version.commit_ts).await?.into();
             } else if let Some(until) = self.until.take() {
@@ -210,6 +220,11 @@ impl ChangeStream {
             while let Some(page) = interval.next_page().await? {
                 self.records.push(page.0)?;
                 self.usage.set(&self.records, &self.unique);
+            }
+            for commit_ts in std::mem::take(&mut self.records.schema_changes) {
+                if Schema::precedes_rows(&self.client, commit_ts).await? {
+                    self.early_changes.insert(commit_ts);
+                }
             }
             self.until = Some(until);
             Ok(())
@@ -238,7 +253,9 @@ impl ChangeStream {
     fn add_record(&mut self, record: &Record, origin: Origin) -> Result<(), FeedError> {
         let change = Change::read(&mut &record.bytes[..])?;
         // Other keys belong to system tables, or to copies that no query can see.
-        let Some(table) = physical_key::table_of(change.key).and_then(|id| self.schema.table(id)) else {
+        let Some(table) =
+            physical_key::table_of(change.key).and_then(|id| self.schema.table(id, record.commit_ts))
+        else {
             return Ok(());
         };
         if is_invisible(table, &change)? {

@@ -88,6 +88,32 @@ pub fn plan_alter(
     table: &TableInfo,
     actions: &[AlterAction],
 ) -> Result<Vec<AlterStep>, DdlError> {
+    plan_steps(ctx, database, table, actions, group::may_fail_too_late)
+}
+
+/// Like [`plan_alter`], but no step changes stored rows or index entries in place: the table is copied instead.
+pub fn plan_alter_in_transaction(
+    ctx: &AlterContext<'_>,
+    database: &DbInfo,
+    table: &TableInfo,
+    actions: &[AlterAction],
+) -> Result<Vec<AlterStep>, DdlError> {
+    if algorithm::requested(actions)?.1 == "NONE" {
+        let advice = "remove the clause, or run the statement outside the transaction";
+        return Err(DdlError::Rejected(crate::transaction::not_transactional("LOCK=NONE", advice)));
+    }
+    plan_steps(ctx, database, table, actions, |table, steps| {
+        steps.iter().any(|step| step.change().is_some() && group::may_fail(table, step))
+    })
+}
+
+fn plan_steps(
+    ctx: &AlterContext<'_>,
+    database: &DbInfo,
+    table: &TableInfo,
+    actions: &[AlterAction],
+    needs_copy: fn(&TableInfo, &[Planned]) -> bool,
+) -> Result<Vec<AlterStep>, DdlError> {
     if actions.iter().any(|action| is_on_partitions(action) && !replaces_partitioning(action))
         && has_several_changes(actions)
     {
@@ -103,7 +129,7 @@ pub fn plan_alter(
     }
     planner.steps = group::removals_last(table, std::mem::take(&mut planner.steps));
     // A temporary table has no rows that a job would see.
-    let needs_copy = !table.id.is_temporary() && group::may_fail_too_late(table, &planner.steps);
+    let needs_copy = !table.id.is_temporary() && needs_copy(table, &planner.steps);
     if planner.table.searches_handle() || needs_copy {
         planner.rebuild();
     }

@@ -10,6 +10,7 @@
 
 mod backdated;
 mod copier;
+mod locked;
 pub(crate) mod numbering;
 mod rebuild;
 
@@ -32,6 +33,7 @@ use crate::error::{DdlError, outdated, reject};
 use crate::meta::Meta;
 use crate::worker::{Ddl, begin, begin_unless, may_retry};
 
+pub(crate) use locked::copy_locked;
 pub(crate) use rebuild::{complete_copy, copy_beside_writers};
 
 /// Rows of one batch.

@@ -35,6 +35,15 @@ impl Dropped {
     /// Reads what a finished job removed. Fails if garbage collection has passed it.
     pub fn by<'a>(ddl: &'a Ddl, job: &'a Job) -> BoxFuture<'a, Result<Self, DdlError>> {
         Box::pin(async move {
+            let version = job.schema_version;
+            if ddl.with_meta(move |meta| Box::pin(meta.has_journal(version))).await? {
+                // Earlier statements of the transaction may have changed the rows without leaving their definition.
+                let message = format!(
+                    "Table '{}' was removed by transactional DDL and cannot be recovered",
+                    job.table_name
+                );
+                return Err(reject(ErrorCode::NotSupportedYet, message));
+            }
             // The job's last transaction started at this time.
             let start_ts = Some(StartTs::new(job.finish_ts));
             let options = TxnOptions { kind: TxnKind::Optimistic, start_ts, ..TxnOptions::default() };

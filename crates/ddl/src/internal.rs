@@ -1,6 +1,10 @@
 //! Items for other Tidewater crates. They are not part of the stable API.
 
+pub use crate::alter::plan_alter_in_transaction;
 pub use crate::define::{catalog_text, column_expression_text, row_bytes};
 pub use crate::members::versions::node_versions;
 pub use crate::meta::automatic_replicas::{Automatic, AutomaticReplicas, Revision, choose_columnar_replicas};
+pub use crate::meta::journal::{JournalStep, has_journal, read_journal};
 pub use crate::meta::materialized_views::{alter_materialized_view, refresh_state};
+pub use crate::transaction::locks::until_deadlock;
+pub use crate::transaction::{Checkpoint, PrivateSchema, SchemaTransaction, not_transactional};

@@ -168,7 +168,12 @@ impl<'d> JobLocks<'d> {
         } else if required.leaves_closed {
             return Ok(self.request.clone());
         } else {
-            Some(Request { id: meta.now(), kind: RequestKind::Barrier, tables: [job.table_id].into() })
+            Some(Request {
+                id: meta.now(),
+                kind: RequestKind::Barrier,
+                tables: [job.table_id].into(),
+                owner: None,
+            })
         };
         if self.ddl.is_one_of_several() {
             meta.put_lock_request(self.job, request.as_ref()).await?;
@@ -200,7 +205,7 @@ impl<'d> JobLocks<'d> {
     ) -> Result<(), DdlError> {
         let ddl = self.ddl;
         let id = ddl.client.current_timestamp().await?.into_inner();
-        let request = Request { id, kind, tables: required.tables.clone() };
+        let request = Request { id, kind, tables: required.tables.clone(), owner: None };
         let node = ddl.is_one_of_several().then(|| ddl.node());
         // The client may be told of the failure while the rollback waits, so it has to survive a restart.
         let failed = Some(job).filter(|job| job.state == JobState::Rollingback);

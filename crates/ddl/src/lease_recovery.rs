@@ -38,7 +38,7 @@ impl Ddl {
 
     /// Waits until [`has_lease`](Self::has_lease), or fails with [`DdlError::OutOfDate`].
     pub async fn await_lease(&self) -> Result<(), DdlError> {
-        self.await_schema(tidewater_codec::StartTs(TimeStamp::new(0))).await
+        self.await_lease_until(tidewater_codec::StartTs(TimeStamp::new(0))).await
     }
 
     pub(crate) async fn recover_lease(&self) -> Result<(), DdlError> {

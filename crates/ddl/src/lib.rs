@@ -15,6 +15,8 @@
 //!   visible on every node.
 //! * **One node carries out jobs**: each of its steps conflicts with a change of owners.
 //! * **No job ends the worker**, and none holds up another that has nothing to do with it.
+//! * **A client's transaction runs its own jobs**, under exclusive locks, and commits them as one version
+//!   (`transaction`).
 //! * **Dropped data goes later**: ranges are noted and removed once no snapshot needs them ([`DeleteRange`]).
 //!
 //! # What it does not do yet
@@ -55,6 +57,7 @@ mod steps;
 mod table_leases;
 mod table_locks;
 mod table_versions;
+mod transaction;
 mod worker;
 
 pub use alter::{AlterContext, AlterStep, AlteredCopy, check_new_name, plan_alter, plan_copy};

@@ -227,6 +227,14 @@ impl Ddl {
     /// Waits until rows as of this time may be read by the loaded schema: where there are several nodes, the lease has
     /// to reach so far, so that others are at most one version ahead. The error says that it was not renewed in time.
     pub async fn await_schema(&self, read: StartTs) -> Result<(), DdlError> {
+        self.await_lease_until(read).await?;
+        if self.locks.has_owned_requests() {
+            self.load_if_committed(read).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn await_lease_until(&self, read: StartTs) -> Result<(), DdlError> {
         let Some(members) = &self.members else { return Ok(()) };
         if members.covering(Duration::ZERO, read.0).is_some() {
             return Ok(());
@@ -402,6 +410,7 @@ impl Ddl {
                     due = Instant::now() + RETRY_PAUSE;
                 }
             }
+            self.remove_abandoned_requests().await;
             let has_grants = async { while releases.changed().await.is_ok() && self.is_recorded(members) {} };
             tokio::select! {
                 biased;

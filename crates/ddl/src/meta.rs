@@ -4,8 +4,9 @@ pub(crate) mod automatic_replicas;
 mod columnar;
 mod counter_owner;
 mod image;
+pub(crate) mod journal;
 pub(crate) mod materialized_views;
-mod pending;
+pub(crate) mod pending;
 mod policies;
 mod programs;
 mod resource_groups;
@@ -88,6 +89,9 @@ pub(crate) struct StoredDiff {
     /// The tables whose columnar replica was added, changed or removed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) replicas: Vec<TableId>,
+    /// Present if a client's transaction made the version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) journal: Option<journal::JournalHead>,
 }
 
 /// Counters of changes beside the schema that every SQL node keeps a copy of.
@@ -146,12 +150,22 @@ pub struct Meta<'t> {
     changed_replicas: Vec<TableId>,
     /// The written tables that need a columnar replica for a vector index.
     vector_tables: Vec<TableId>,
+    /// Replaces the stored counter in [`Self::take_ids`].
+    pub(crate) reserved_ids: Option<std::ops::Range<i64>>,
+    journal: Option<journal::JournalHead>,
 }
 
 impl<'t> Meta<'t> {
     /// Looks through `txn`.
     pub fn new(txn: &'t mut Transaction) -> Self {
-        Self { txn, topics: 0, changed_replicas: Vec::new(), vector_tables: Vec::new() }
+        Self {
+            txn,
+            topics: 0,
+            changed_replicas: Vec::new(),
+            vector_tables: Vec::new(),
+            reserved_ids: None,
+            journal: None,
+        }
     }
 
     pub(crate) fn signal(&mut self, topic: Topic) {
@@ -162,6 +176,10 @@ impl<'t> Meta<'t> {
         self.txn
     }
 
+    pub(crate) fn txn_mut(&mut self) -> &mut Transaction {
+        self.txn
+    }
+
     /// The transaction's start as the time of a change.
     pub fn now(&self) -> u64 {
         self.txn.start_ts().into_inner()
@@ -169,6 +187,14 @@ impl<'t> Meta<'t> {
 
     /// Takes `count` ids; gives the first.
     pub async fn take_ids(&mut self, count: i64) -> Result<i64, DdlError> {
+        if let Some(reserved) = &mut self.reserved_ids {
+            assert!(
+                reserved.end - reserved.start >= count,
+                "a job takes no more IDs than were reserved for it"
+            );
+            reserved.start += count;
+            return Ok(reserved.start - count);
+        }
         let last = self.add(meta_key::next_global_id(), count).await?;
         Ok(last - count + 1)
     }
@@ -182,7 +208,11 @@ impl<'t> Meta<'t> {
     pub async fn bump(&mut self, mut diff: SchemaDiff) -> Result<i64, DdlError> {
         diff.version = self.add(meta_key::schema_version(), 1).await?;
         self.add_implied_replicas().await?;
-        let stored = StoredDiff { diff, replicas: std::mem::take(&mut self.changed_replicas) };
+        let stored = StoredDiff {
+            diff,
+            journal: self.journal.take(),
+            replicas: std::mem::take(&mut self.changed_replicas),
+        };
         self.put_json(meta_key::schema_diff(stored.diff.version), &stored)?;
         self.signal(Topic::News);
         Ok(stored.diff.version)

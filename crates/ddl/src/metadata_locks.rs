@@ -14,6 +14,7 @@
 //! Hot path: while no request is installed, a transaction takes only its own mutex and that of its shard. The lock
 //! order is requests, shard, holder.
 
+mod owned;
 mod request;
 #[cfg(test)]
 mod tests;
@@ -30,7 +31,7 @@ use tokio::sync::watch;
 
 use crate::table_versions::can_coexist;
 use request::Installed;
-pub(crate) use request::{Request, RequestKind};
+pub(crate) use request::{Owner, Request, RequestKind};
 
 const SHARDS: u64 = 64;
 
@@ -39,6 +40,8 @@ pub struct MetadataLocks {
     shards: Vec<Mutex<Vec<Arc<Holder>>>>,
     requests: Mutex<Requests>,
     has_requests: AtomicBool,
+    /// Whether one of the requests is that of a transaction.
+    has_owned: AtomicBool,
     /// Signaled when a lock that a request waits for is released.
     released: watch::Sender<()>,
     /// Signaled when the requests or the schema change.
@@ -77,7 +80,7 @@ pub enum LockMode {
     Write,
 }
 
-/// Why [`LockSet::acquire`] took no locks. In both cases the statement must be planned again.
+/// Why [`LockSet::acquire`] took no locks. Except after a deadlock, the statement must be planned again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LockConflict {
@@ -85,6 +88,8 @@ pub enum LockConflict {
     Changed,
     /// DDL has closed this table. Wait for [`MetadataLocks::changes`].
     Closed(TableId),
+    /// The transaction that has closed a table may be waiting for this one, which must roll back.
+    Deadlock,
 }
 
 /// A granted lock, for monitoring.
@@ -139,6 +144,7 @@ impl MetadataLocks {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             requests: Mutex::default(),
             has_requests: AtomicBool::new(false),
+            has_owned: AtomicBool::new(false),
             released: watch::Sender::new(()),
             changed: watch::Sender::new(()),
             last_private_version: AtomicI64::new(0),
@@ -165,7 +171,7 @@ impl MetadataLocks {
         let mut held = Vec::new();
         self.for_each_holder(|holder, state| {
             held.extend(state.locks.iter().map(|lock| {
-                let blocked = requests.by_job.iter().filter(|(_, one)| one.waits_for(holder.scope, lock));
+                let blocked = requests.by_job.iter().filter(|(_, one)| one.waits_for(holder, lock));
                 HeldLock {
                     connection: holder.connection,
                     since_micros: holder.since_micros,
@@ -185,7 +191,11 @@ impl MetadataLocks {
         self.derive(schema, tables.into_iter().filter_map(|table| Some((home(table.id)?, table))))
     }
 
-    /// The result has a unique negative version, because plans are cached by schema version.
+    /// Returns a unique negative version for a derived schema, because plans are cached by schema version.
+    pub(crate) fn private_version(&self) -> i64 {
+        self.last_private_version.fetch_sub(1, Ordering::Relaxed) - 1
+    }
+
     fn derive(
         &self,
         schema: &InfoSchema,
@@ -195,7 +205,7 @@ impl MetadataLocks {
         for (database, table) in tables {
             builder.put_table(database, table);
         }
-        Arc::new(builder.build(self.last_private_version.fetch_sub(1, Ordering::Relaxed) - 1))
+        Arc::new(builder.build(self.private_version()))
     }
 
     pub(crate) fn releases(&self) -> watch::Receiver<()> {
@@ -229,10 +239,16 @@ impl MetadataLocks {
             return;
         }
         let previous = requests.by_job.remove(&job);
+        if previous.as_ref().is_some_and(|previous| previous.request.owner.is_some()) {
+            // Jobs may be waiting for its tables.
+            self.released.send_replace(());
+        }
         if let Some(request) = request {
             requests.epoch += 1;
             requests.by_job.insert(job, Installed::new(request.clone(), requests.epoch, previous));
         }
+        self.has_owned
+            .store(requests.by_job.values().any(|one| one.request.owner.is_some()), Ordering::SeqCst);
         self.has_requests.store(!requests.by_job.is_empty(), Ordering::SeqCst);
         self.changed.send_replace(());
     }
@@ -244,10 +260,13 @@ impl MetadataLocks {
     /// Grants what can be granted, and returns the ids of all granted requests.
     pub(crate) fn grant(&self) -> Vec<u64> {
         let mut requests = self.requests.lock();
-        for installed in requests.by_job.values_mut().filter(|installed| !installed.is_granted) {
-            let mut is_blocked = false;
+        let reserved: Vec<_> =
+            requests.by_job.values().map(|one| requests.is_reserved(&one.request)).collect();
+        for (installed, mut is_blocked) in
+            requests.by_job.values_mut().zip(reserved).filter(|(one, _)| !one.is_granted)
+        {
             self.for_each_holder(|holder, state| {
-                is_blocked |= state.locks.iter().any(|lock| installed.waits_for(holder.scope, lock));
+                is_blocked |= state.locks.iter().any(|lock| installed.waits_for(holder, lock));
             });
             installed.is_granted = !is_blocked;
         }
@@ -310,8 +329,14 @@ impl LockSet {
         let mut state = self.holder.state.lock();
         if self.holder.scope == LockScope::Transaction {
             for (table, _) in wanted.iter().filter(|(table, _)| !state.holds(table)) {
-                if !requests.by_job.values_mut().all(|installed| installed.admit(table.id, &state.locks)) {
-                    return Err(LockConflict::Closed(table.id));
+                let admits = |one: &mut Installed| {
+                    one.request.is_of(self.holder.connection) || one.admit(table.id, &state.locks)
+                };
+                if !requests.by_job.values_mut().all(admits) {
+                    return Err(match requests.risks_deadlock(&self.holder, &state.locks, table.id) {
+                        true => LockConflict::Deadlock,
+                        false => LockConflict::Closed(table.id),
+                    });
                 }
             }
         }
@@ -369,8 +394,7 @@ impl LockSet {
         if !self.node.has_requests.load(Ordering::SeqCst) {
             return;
         }
-        let was_waiting =
-            |one: &Installed| released.iter().any(|lock| one.waits_for(self.holder.scope, lock));
+        let was_waiting = |one: &Installed| released.iter().any(|lock| one.waits_for(&self.holder, lock));
         if self.node.requests.lock().by_job.values().any(was_waiting) {
             self.node.released.send_replace(());
         }

@@ -310,7 +310,7 @@ fn job_not_found(id: i64) -> DdlError {
     reject(ErrorCode::DdlJobNotFound, format!("DDL Job:{id} not found"))
 }
 
-fn adds_vector_index(kind: &JobKind) -> bool {
+pub(crate) fn adds_vector_index(kind: &JobKind) -> bool {
     match kind {
         JobKind::CreateTable { table } => table.indices.iter().any(|index| index.vector_metric().is_some()),
         JobKind::AddIndex { index } => index.vector_metric().is_some(),

@@ -411,6 +411,10 @@ impl Reach {
         }
     }
 
+    pub(crate) fn has_any(&self, tables: &std::collections::BTreeSet<TableId>) -> bool {
+        self.tables.iter().any(|table| tables.contains(table))
+    }
+
     pub(crate) fn meets(&self, other: &Self) -> bool {
         // Jobs on databases have no table; their table's id is 0.
         let same_table = |id: &TableId| id.0 != 0 && other.tables.contains(id);

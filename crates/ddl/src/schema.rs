@@ -42,6 +42,8 @@ struct Dated {
     /// When it was read. The next version may have come before the next snapshot was read, but not the one after it:
     /// who makes that one waits for this node.
     read_at: StartTs,
+    /// Whether it committed together with rows, which the previous snapshot cannot read.
+    has_rows: bool,
     schema: Arc<InfoSchema>,
 }
 
@@ -55,7 +57,7 @@ impl SchemaCache {
 
     pub(crate) async fn load_with(txn: &mut Transaction, extend: Box<Extend>) -> Result<Self, DdlError> {
         let schema = read_all(txn, &*extend).await?;
-        let kept = VecDeque::from([Dated { read_at: txn.start_ts(), schema }]);
+        let kept = VecDeque::from([Dated { read_at: txn.start_ts(), has_rows: false, schema }]);
         Ok(Self {
             kept: RwLock::new(kept),
             past: Mutex::default(),
@@ -73,7 +75,8 @@ impl SchemaCache {
     /// The snapshot that was the newest at a time, if it is kept.
     pub fn at(&self, ts: StartTs) -> Option<Arc<InfoSchema>> {
         let kept = self.kept.read();
-        kept.iter().rev().find(|dated| dated.read_at <= ts).map(|dated| Arc::clone(&dated.schema))
+        let position = kept.iter().rposition(|dated| dated.read_at <= ts)?;
+        kept.get(position + 1).is_none_or(|next| !next.has_rows).then(|| Arc::clone(&kept[position].schema))
     }
 
     /// What `txn`, whose time is past, sees of the schema.
@@ -105,12 +108,13 @@ impl SchemaCache {
         if version <= old.version() {
             return Ok(None);
         }
-        let mut changed = Vec::new();
+        let (mut changed, mut has_rows) = (Vec::new(), false);
         let mut builder = InfoSchemaBuilder::from_schema(&old);
         for version in old.version() + 1..=version {
-            let Some(StoredDiff { diff, replicas }) = meta.stored_diff(version).await? else {
+            let Some(StoredDiff { diff, journal, replicas }) = meta.stored_diff(version).await? else {
                 return Err(DdlError::Corrupt { what: format!("schema version {version} has no diff") });
             };
+            has_rows |= journal.is_some();
             for table in replicas {
                 builder.set_columnar_replica(table, meta.columnar_replica(table).await?);
             }
@@ -138,7 +142,7 @@ impl SchemaCache {
             }
         }
         let schema = Arc::new(builder.build(version));
-        Ok(Some(Newer { dated: Dated { read_at: txn.start_ts(), schema }, changed }))
+        Ok(Some(Newer { dated: Dated { read_at: txn.start_ts(), has_rows, schema }, changed }))
     }
 
     /// Makes this the newest snapshot, unless a still newer one came first. Gives the tables that have changed.

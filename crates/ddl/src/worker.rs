@@ -50,6 +50,8 @@ pub struct Ddl {
     pub(crate) backfill_meters: std::sync::OnceLock<Box<dyn Fn() -> Option<Meter> + Send + Sync>>,
     /// The unpublished tables that sessions of this node are filling.
     pub(crate) staged: Mutex<BTreeSet<TableId>>,
+    /// The IDs of the lock requests that transactions of this node still need.
+    pub(crate) owned_requests: Mutex<BTreeSet<i64>>,
     /// Sessions that wait for the end of a job, by the job's id.
     pub(crate) waiting: Mutex<HashMap<i64, oneshot::Sender<Job>>>,
     /// On a node that is alone: the jobs that may be in the queue. Unknown until the queue was read whole.
@@ -101,6 +103,7 @@ impl Ddl {
                 backfills: Semaphore::new(BACKFILLS_MAX),
                 backfill_meters: Default::default(),
                 staged: Mutex::default(),
+                owned_requests: Mutex::default(),
                 waiting: Mutex::default(),
                 unfinished: Mutex::default(),
                 cancellations: Mutex::default(),
@@ -143,7 +146,9 @@ impl Ddl {
     /// more, what is stored as of then.
     pub async fn schema_at(&self, ts: StartTs) -> Result<Arc<InfoSchema>, DdlError> {
         // Out of touch we do not know what has become of the schema since.
+        // A transaction that holds tables for DDL may have committed, too.
         if self.is_in_touch(ts)
+            && !self.locks.has_owned_requests()
             && let Some(schema) = self.schema.at(ts)
         {
             return Ok(schema);

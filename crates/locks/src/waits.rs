@@ -1,6 +1,6 @@
 //! Sessions that wait for table locks and metadata locks, and what other sessions can see of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidewater_catalog::{Job, TableInfo};
 use tidewater_codec::TableId;
+use tidewater_ddl::internal::SchemaTransaction;
 use tidewater_ddl::{HeldLock, JobOptions, LockMode};
 use tidewater_statement::Interrupt;
 use tidewater_statement::error::{SCHEMA_CHANGED, from_ddl, from_exec};
@@ -72,6 +73,18 @@ impl LockWaiter {
         options.on_lock_wait = Some(&show);
         options.lock_wait_timeout = Some(self.timeout);
         self.node.ddl.run_with(job, options, self.interrupt.query_killed()).await.map_err(from_ddl)
+    }
+
+    /// Waits until a transaction has locked tables for its schema changes.
+    #[doc(hidden)]
+    pub async fn lock_for_ddl(
+        &self,
+        changes: &mut SchemaTransaction,
+        tables: &BTreeSet<TableId>,
+    ) -> Result<(), SqlError> {
+        let shown = ShownWait(self.clone());
+        shown.show(&Vec::from_iter(tables.iter().copied()), None);
+        self.limited(changes.lock(tables)).await?.map_err(from_ddl)
     }
 
     /// A column or index that is half added or half dropped would mislead the planning of an ALTER TABLE. Waits for

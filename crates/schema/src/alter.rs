@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{DbInfo, InfoSchema, JobKind, TableInfo};
 use tidewater_codec::DbId;
+use tidewater_ddl::internal::plan_alter_in_transaction;
 use tidewater_ddl::{AlterContext, AlterStep, foreign_keys, plan_alter};
 use tidewater_parser::ast::{self, ObjectName};
 use tidewater_statement::StatementContext;
@@ -31,7 +32,7 @@ pub(crate) async fn alter_table(
     if let Some(ok) = Box::pin(alter_temporary_table(cx, host, &alter.table, &alter.actions)).await? {
         return Ok(ok);
     }
-    let schema = cx.services.schema();
+    let schema = cx.schema();
     let database = writable_database(cx, &schema, alter.table.schema.as_deref())?;
     let table = base_table(&schema, &database, &alter.table)?;
     check_right(cx, &database, table.name.lower(), Rights::ALTER, "ALTER")?;
@@ -123,7 +124,7 @@ async fn alter_index_once(
     actions: &[ast::AlterAction],
     sql: &str,
 ) -> Result<Outcome, SqlError> {
-    let schema = cx.services.schema();
+    let schema = cx.schema();
     let database = writable_database(cx, &schema, table.schema.as_deref())?;
     let table = base_table(&schema, &database, table)?;
     check_right(cx, &database, table.name.lower(), Rights::INDEX, "INDEX")?;
@@ -146,7 +147,8 @@ fn plan_steps(
         database_id: &|name| schema.database(name).map(|database| database.id),
         table: &|name| exchanged_table(cx, host, schema, name),
     };
-    plan_alter(&context, database, table, actions).map_err(from_ddl)
+    let plan = if cx.private_schema.is_some() { plan_alter_in_transaction } else { plan_alter };
+    plan(&context, database, table, actions).map_err(from_ddl)
 }
 
 fn check_foreign_keys(

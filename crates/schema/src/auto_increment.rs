@@ -48,7 +48,7 @@ pub(crate) async fn number_behind_rows(
     column: &CiName,
     sql: &str,
 ) -> Result<(), SqlError> {
-    let schema = cx.services.schema();
+    let schema = cx.schema();
     // The same statement may have renamed the table.
     let Some((home, current)) = schema.located_table(table.id) else { return Ok(()) };
     let last = last_number(host, &schema, [home, &current.name, column]).await?;
@@ -68,7 +68,7 @@ pub(crate) async fn number_back(
     next: u64,
     sql: &str,
 ) -> Result<bool, SqlError> {
-    let schema = cx.services.schema();
+    let schema = cx.schema();
     let Some((home, table)) = schema.located_table(table.id) else { return Ok(false) };
     let (Some(database), Some(column)) = (schema.database(home.as_str()), table.auto_increment_column())
     else {
@@ -78,6 +78,17 @@ pub(crate) async fn number_back(
     let has_own_counter = table.is_clustered() || table.counts_apart();
     if !has_own_counter || table.id.is_temporary() || table.auto_random().is_some() {
         return Ok(false);
+    }
+    if host.schema_changes().is_some() {
+        // The transaction has locked the table, and stores the counter when it commits.
+        let last = last_number(host, &schema, [home, &table.name, &column.name]).await?;
+        let last = last.max(next.saturating_sub(1));
+        let job = JobKind::RebaseAutoIncrement { next: last.saturating_add(1) };
+        run_job(cx, host, job, database, Some(table), sql).await?;
+        if let Some(changes) = host.schema_changes() {
+            changes.restart_counter(table, last);
+        }
+        return Ok(true);
     }
     let counter = cx.services.auto_ids.counter(database.id, table.id, AutoIdKind::of_column(table));
     if counter.reserved().await.map_err(from_table)? < next.max(1) {

@@ -17,7 +17,7 @@ pub(crate) async fn verify_check(
     table: TableId,
     check: &CheckInfo,
 ) -> Result<(), SqlError> {
-    let schema = cx.services.schema();
+    let schema = cx.schema();
     // Earlier steps of the statement may have renamed the table; one that is gone has no rows.
     let Some((database, table)) = schema.located_table(table) else { return Ok(()) };
     let [database, table] = [database, &table.name].map(|name| quote_identifier(name.as_str(), '`'));
@@ -65,7 +65,7 @@ pub(crate) async fn verify_foreign_key(
     table: TableId,
     key: &ForeignKeyInfo,
 ) -> Result<(), SqlError> {
-    verify_foreign_key_in(host, cx.services.schema(), table, key).await
+    verify_foreign_key_in(host, cx.schema(), table, key).await
 }
 
 pub(crate) async fn verify_foreign_key_in(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{ColumnInfo, DbInfo, JobKind, TableInfo};
 use tidewater_ddl::define::{build_table_like, build_table_with};
+use tidewater_ddl::internal::not_transactional;
 use tidewater_ddl::{JobOptions, StagedTable, foreign_keys};
 use tidewater_parser::ast::{self, ObjectName, Temporary};
 use tidewater_statement::error::{from_ddl, sql_error, wrong_object};
@@ -23,6 +24,7 @@ use crate::selected::selected_column;
 use crate::temporary::{
     COPY, add_temporary_table, check_definition, drop_temporary_table, unsupported_on_temporary,
 };
+use crate::transactional::RUN_OUTSIDE;
 
 pub(crate) async fn create_table(
     cx: &StatementContext,
@@ -31,7 +33,7 @@ pub(crate) async fn create_table(
     sql: &str,
 ) -> Result<Outcome, SqlError> {
     check_definition(create)?;
-    let schema = cx.services.schema();
+    let schema = cx.schema();
     let database = writable_database(cx, &schema, create.name.schema.as_deref())?;
     let is_local = create.scope() == Temporary::Local;
     if let Some(like) = &create.like {
@@ -75,6 +77,13 @@ pub(crate) async fn create_table(
             }
             if create.temporary && like.partition.is_some() {
                 return Err(SqlError::with(ErrorCode::PartitionNoTemporary, &[]));
+            }
+            let has_replica = schema.columnar_replica(like.id).is_some_and(|replica| !replica.is_automatic);
+            if has_replica && !is_local && cx.private_schema.is_some() {
+                return Err(not_transactional(
+                    "CREATE TABLE ... LIKE a table with a columnar replica",
+                    RUN_OUTSIDE,
+                ));
             }
             model = Some(like.id);
             build_table_like(&like, &create.name.name)
@@ -175,14 +184,15 @@ async fn create_table_as(
         return filled;
     }
     place_new_table(cx, &mut table, create, database)?;
-    foreign_keys::check_new_table_with(
-        cx.vars.hot.foreign_key_checks.into(),
-        &cx.services.schema(),
-        database,
-        &table,
-    )
-    .map_err(from_ddl)?;
+    foreign_keys::check_new_table_with(cx.vars.hot.foreign_key_checks.into(), &cx.schema(), database, &table)
+        .map_err(from_ddl)?;
     number_table(cx, &mut table, create.scope()).await?;
+    if cx.private_schema.is_some() {
+        let kind = JobKind::CreateTable { table: Box::new(table.clone()) };
+        run_job(cx, host, kind, database, Some(&table), sql).await?;
+        let created = Fill::Staged(database.id, Arc::new(table));
+        return fill_new_table(host, create, query, &planned, &target, created).await;
+    }
     let _staged = StagedTable::create(&cx.services.ddl, database.id, &table).await.map_err(from_ddl)?;
     let staged = Fill::Staged(database.id, Arc::new(TableInfo { name: name.into(), ..table.clone() }));
     let filled = fill_new_table(host, create, query, &planned, &target, staged).await?;

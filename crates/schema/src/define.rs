@@ -81,7 +81,7 @@ pub fn define<'a>(
         {
             return Ok(Outcome::default());
         }
-        let before = cx.services.schema();
+        let before = cx.schema();
         let outcome = match statement {
             // These repeat only a part of their work after a concurrent change.
             Statement::DropTable(drop) => on_heap(|| drop_table(cx, host, drop, sql)).await,

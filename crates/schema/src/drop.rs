@@ -101,7 +101,7 @@ pub(crate) async fn drop_view(
 
 /// Before any of the tables is dropped: whether others refer to one of them.
 fn check_references(cx: &StatementContext, names: &[ObjectName]) -> Result<(), SqlError> {
-    let schema = cx.services.schema();
+    let schema = cx.schema();
     let mut dropped = Vec::new();
     for name in names {
         let database = cx.database_name(name.schema.as_deref())?;
@@ -130,7 +130,7 @@ fn object_to_drop(
     name: &ObjectName,
     views: bool,
 ) -> Result<Option<Located>, SqlError> {
-    let schema = cx.services.schema();
+    let schema = cx.schema();
     let home = cx.database_name(name.schema.as_deref())?;
     if is_virtual_database(&home) {
         return Err(cx.privileges.database_denied(&home));
@@ -221,7 +221,7 @@ pub(crate) async fn truncate_table(
     if truncate_temporary_table(cx, host, name)? {
         return Ok(Outcome::default());
     }
-    let schema = cx.services.schema();
+    let schema = cx.schema();
     let home = cx.database_name(name.schema.as_deref())?;
     if !is_virtual_database(&home)
         && !schema.table(&home, &name.name).is_some_and(|table| table.is_base_table())

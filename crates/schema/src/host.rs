@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use tidewater_catalog::{DbInfo, Definer, InfoSchema, Job, ProgramInfo, TableInfo};
 use tidewater_codec::{DbId, TableId};
 use tidewater_ddl::JobOptions;
+use tidewater_ddl::internal::SchemaTransaction;
 use tidewater_parser::ast::{self, Statement};
 use tidewater_statement::Planned;
 use tidewater_types::{Datum, FieldType, SqlError, SqlMode};
@@ -27,6 +28,12 @@ pub trait SchemaHost: Send + Sync {
     /// Commits if the session holds metadata locks, waits for other sessions' LOCK TABLES on the job's table, and runs
     /// the job subject to KILL and `lock_wait_timeout`.
     async fn run_job(&mut self, job: Job, options: JobOptions<'_>) -> Result<Job, SqlError>;
+
+    /// Returns the schema changes of the session's transaction, if [`Self::run_job`] adds to them instead.
+    #[doc(hidden)]
+    fn schema_changes(&mut self) -> Option<&mut SchemaTransaction> {
+        None
+    }
 
     /// If a job has left a column or index of the table half built, waits for it and returns a retryable error.
     async fn wait_for_background_job(&self, table: &TableInfo) -> Result<(), SqlError>;
@@ -80,7 +87,8 @@ pub enum TemporaryChange<'a> {
 pub enum Fill {
     /// A new temporary table. The rows belong to the session's current transaction.
     Temporary,
-    /// An unpublished table that only this INSERT may see. The transaction is then committed or rolled back.
+    /// An unpublished table that only this INSERT may see. The transaction is then committed or rolled back,
+    /// unless it has created the table itself.
     Staged(DbId, Arc<TableInfo>),
     /// The new form of a temporary table. The transaction is then committed or rolled back.
     Copy {

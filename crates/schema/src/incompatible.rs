@@ -18,7 +18,7 @@ pub(crate) fn warn_of_incompatibilities(cx: &StatementContext, before: &InfoSche
     if !cx.services.variables.is_on("log_bin") {
         return;
     }
-    let after = cx.services.schema();
+    let after = cx.schema();
     let home = |name: &ObjectName| cx.database_name(name.schema.as_deref()).unwrap_or_default();
     let table = |old: &ObjectName, new: &ObjectName| {
         let [known, found] = [(before, old), (&*after, new)].map(|(schema, name)| {

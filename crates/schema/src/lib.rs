@@ -60,6 +60,7 @@ mod sequence;
 mod temporary;
 #[cfg(test)]
 mod testing;
+mod transactional;
 mod ttl;
 mod view;
 mod view_text;
@@ -90,6 +91,7 @@ pub mod internal {
         schedule_text,
     };
     pub use crate::program::variable_type;
+    pub use crate::transactional::{check_transactional, commits_implicitly};
 }
 
 /// Runs the examples of the README as documentation tests.

@@ -24,7 +24,7 @@ pub(crate) async fn split_new_table(
     if table.is_temporary() {
         return Ok(());
     }
-    let schema = cx.services.schema();
+    let schema = cx.schema();
     // Another statement may have dropped it already.
     let Some(info) = schema.table_by_id(table) else { return Ok(()) };
     let mut keys: Vec<Key> = info.physical_tables().map(physical_key::table_prefix).collect();

@@ -70,7 +70,7 @@ pub(crate) async fn create_program(
     create: &ProgramDefinition,
     sql: &str,
 ) -> Result<(), SqlError> {
-    let (schema, kind) = (cx.services.schema(), kind_of(create.kind));
+    let (schema, kind) = (cx.schema(), kind_of(create.kind));
     let database = writable_database(cx, &schema, create.name.schema.as_deref())?;
     let table = create
         .firing
@@ -118,7 +118,7 @@ pub(crate) async fn alter_program(
     alter: &ProgramDefinition,
     sql: &str,
 ) -> Result<(), SqlError> {
-    let (schema, kind) = (cx.services.schema(), kind_of(alter.kind));
+    let (schema, kind) = (cx.schema(), kind_of(alter.kind));
     let home = &cx.database_name(alter.name.schema.as_deref())?;
     let old = schema
         .stored_program(home, kind, &alter.name.name)
@@ -158,7 +158,7 @@ pub(crate) async fn drop_program(
     drop: &ast::DropProgram,
     sql: &str,
 ) -> Result<(), SqlError> {
-    let (schema, kind) = (cx.services.schema(), kind_of(drop.kind));
+    let (schema, kind) = (cx.schema(), kind_of(drop.kind));
     let home = cx.database_name(drop.name.schema.as_deref())?;
     let (Some(database), (table, Some(old))) =
         (schema.database(&home), find(&schema, &home, kind, &drop.name.name))

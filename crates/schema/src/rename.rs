@@ -20,7 +20,7 @@ pub(crate) async fn rename_table(
     rename: &ast::RenameTable,
     sql: &str,
 ) -> Result<Outcome, SqlError> {
-    let schema = cx.services.schema();
+    let schema = cx.schema();
     let mut renames: Vec<TableRename> = Vec::new();
     let mut first = None;
     for (from, to) in &rename.renames {

@@ -24,7 +24,7 @@ pub(crate) async fn create_view(
     create: &ast::CreateView,
     sql: &str,
 ) -> Result<Outcome, SqlError> {
-    let schema = cx.services.schema();
+    let schema = cx.schema();
     let database = writable_database(cx, &schema, create.name.schema.as_deref())?;
     check_right(cx, &database, &create.name.name, Rights::CREATE_VIEW, "CREATE VIEW")?;
     let old = user_table(&schema, database.name.lower(), &create.name.name);

@@ -100,7 +100,9 @@ impl Environment {
     /// Takes the snapshot that a utility statement works with.
     pub(crate) fn context(&mut self, transaction: &TransactionState) -> StatementContext {
         let eval = self.statement(transaction, self.statement.arguments.clone()).eval;
-        self.context_with(eval)
+        let mut context = self.context_with(eval);
+        context.private_schema = transaction.schema_changes().map(|changes| Arc::clone(changes.schema()));
+        context
     }
 
     pub(crate) fn context_with(&self, eval: EvalContext) -> StatementContext {

@@ -8,8 +8,9 @@
 use std::sync::Arc;
 
 use tidewater_catalog::{InfoSchema, TableInfo};
-use tidewater_codec::DbId;
-use tidewater_ddl::{LockConflict, LockScope, LockSet};
+use tidewater_codec::{DbId, Key, StartTs, TableId};
+use tidewater_ddl::internal::until_deadlock;
+use tidewater_ddl::{Ddl, LockConflict, LockScope, LockSet};
 use tidewater_locks::{
     StatementWait, TableUse, has_newer_tables, require_readable, snapshot_versions, tables_of,
 };
@@ -84,7 +85,8 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
             return Ok(planned);
         }
         let stored = transaction.temporary.below(Arc::clone(&planned.schema));
-        let tables = tables_of(&planned, env.vars.hot.foreign_key_checks.then_some(&*stored));
+        let tables = transaction
+            .shared_tables(tables_of(&planned, env.vars.hot.foreign_key_checks.then_some(&*stored)));
         if tables.is_empty() {
             return Ok(planned);
         }
@@ -107,7 +109,12 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
                 return Ok(planned);
             }
             (Ok(()), _) => return Ok(plan_read(session, context, planned, plan)?),
-            (Err(LockConflict::Closed(_)), Some(wait)) => on_heap(|| wait.until_changed()).await?,
+            (Err(LockConflict::Closed(table)), Some(wait)) => {
+                let locker = transaction.current.as_ref().filter(|open| !open.txn.is_readonly());
+                let locker = locker.map(|open| open.txn.start_ts());
+                on_heap(|| wait_for_table(env.db.ddl(), wait, table, locker)).await?
+            }
+            (Err(LockConflict::Deadlock), _) => return Err(deadlock()),
             // Try once more after subscribing, so that no change is missed.
             (Err(LockConflict::Closed(table)), None) => {
                 wait = Some(lock_waiter(env).for_table(table, &tables))
@@ -116,6 +123,26 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
         }
         context.eval.warnings.rewind(warnings);
     }
+}
+
+/// Waits for the next change of the locks. `locker` is the waiting transaction, if it may hold row locks.
+async fn wait_for_table(
+    ddl: &Ddl,
+    wait: &mut StatementWait,
+    table: TableId,
+    locker: Option<StartTs>,
+) -> Result<(), DmlError> {
+    let Some(start) = locker else { return Ok(wait.until_changed().await?) };
+    tokio::select! {
+        biased;
+        changed = wait.until_changed() => Ok(changed?),
+        () = until_deadlock(ddl, table, start) => Err(deadlock()),
+    }
+}
+
+/// The error for a deadlock that involves a lock on a table.
+pub(crate) fn deadlock() -> DmlError {
+    TxnError::Deadlock { key: Key::default(), holder: StartTs::new(0), chain: Vec::new() }.into()
 }
 
 pub(crate) fn new_locks(env: &Environment, scope: LockScope) -> LockSet {
@@ -161,7 +188,8 @@ fn plan_read<S: DmlSession + ?Sized>(
     let Some(then) = open.view_schema().filter(|then| !Arc::ptr_eq(then, &planned.schema)) else {
         return Ok(planned);
     };
-    let versions = snapshot_versions(&planned, then, |table| open.is_dirty(table))?;
+    let versions =
+        snapshot_versions(&planned, &open.with_changes(Arc::clone(then)), |table| open.is_dirty(table))?;
     if versions.is_empty() {
         return Ok(planned);
     }

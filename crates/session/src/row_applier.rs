@@ -80,7 +80,7 @@ impl RowApplier {
     /// Commits the transaction.
     pub fn commit(&mut self) -> BoxFuture<'_, Result<(), SqlError>> {
         let (env, transaction) = self.session.state();
-        Box::pin(transaction.commit(env))
+        Box::pin(transaction.commit_explicitly(env))
     }
 
     /// Discards the transaction, if there is one.

@@ -4,18 +4,17 @@ use std::time::Duration;
 
 use tidewater_accounts::Rights;
 use tidewater_checks::planned_parts;
-use tidewater_codec::{Key, StartTs};
 use tidewater_locks::{
     Admission, Claim, LockRequest, LockWaiter, Tables, check_locked_tables, unclaimed_tables,
 };
 use tidewater_parser::ast::{self, LockTables, TableLockKind};
 use tidewater_planner::TableAccess;
 use tidewater_statement::Planned;
-use tidewater_txn::TxnError;
 use tidewater_types::{ErrorCode, SqlError, Warning, on_heap};
 
 use crate::dml::DmlSession;
 use crate::environment::Environment;
+use crate::metadata_locks::deadlock;
 use crate::result::OkResult;
 use crate::transaction::TransactionState;
 
@@ -79,8 +78,11 @@ fn lock_wait_timeout(env: &Environment) -> Duration {
 
 impl TransactionState {
     pub(crate) async fn unlock_tables(&mut self, env: &Environment) -> Result<OkResult, SqlError> {
+        if self.table_locks.locked_tables().is_some() {
+            self.check_may_end(env, "UNLOCK TABLES")?;
+        }
         if let Some(_held) = self.table_locks.unlock_all() {
-            self.commit(env).await?;
+            self.commit_explicitly(env).await?;
         }
         Ok(env.ok())
     }
@@ -115,9 +117,7 @@ impl TransactionState {
         });
         let entered = self.enter_tables(env, &wanted).await;
         if entered.as_ref().is_err_and(|error| error.is(ErrorCode::LockDeadlock)) {
-            let deadlock =
-                TxnError::Deadlock { key: Key::default(), holder: StartTs::new(0), chain: Vec::new() };
-            return Err(on_heap(|| self.fail_statement(env, deadlock.into())).await);
+            return Err(on_heap(|| self.fail_statement(env, deadlock())).await);
         }
         if let Some((claim, open)) = entered?.zip(self.current.as_mut()) {
             open.claims.push(claim);

@@ -131,9 +131,9 @@ impl TemporaryTables {
 }
 
 impl TransactionState {
-    /// The newest schema, with the session's own tables.
+    /// The newest schema, with the session's own tables and uncommitted schema changes.
     pub(crate) fn newest_schema(&self, env: &Environment) -> Arc<InfoSchema> {
-        self.temporary.over(env.db.schema())
+        self.temporary.over(self.with_changes(env.db.schema()))
     }
 
     /// The counter of a table. Those of temporary tables count for one session.
@@ -144,6 +144,9 @@ impl TransactionState {
         table: &TableInfo,
         kind: AutoIdKind,
     ) -> Arc<AutoId> {
+        if let Some(counter) = self.schema_changes().and_then(|changes| changes.counter(table.id, kind)) {
+            return counter;
+        }
         let ids = env.db.auto_ids();
         if !table.id.is_temporary() {
             let counter = ids.counter(database, table.id, kind);

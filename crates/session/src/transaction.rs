@@ -7,6 +7,7 @@
 //! start: it is what its commit checks.
 
 mod last_commit;
+mod schema_changes;
 mod spill;
 mod xa;
 
@@ -18,6 +19,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tidewater_catalog::{InfoSchema, TableInfo};
 use tidewater_codec::{CommitTs, StartTs, TableId, TimeStamp};
+use tidewater_ddl::internal::Checkpoint;
 use tidewater_ddl::{LockScope, LockSet};
 use tidewater_executor::{ExecError, begin_long_computation};
 use tidewater_locks::{Claim, SessionLocks};
@@ -108,8 +110,10 @@ pub(crate) struct OpenTransaction {
     first_schema: Arc<InfoSchema>,
     /// It reads as of a past time, with the schema of that time.
     is_stale: bool,
-    /// Each with the number of metadata locks held when it was set.
-    savepoints: Vec<(String, Stage, usize)>,
+    /// Each with the number of metadata locks held when it was set, and the schema changes until then.
+    savepoints: Vec<(String, Stage, usize, Checkpoint)>,
+    /// Present from its first DDL statement on.
+    schema_changes: Option<schema_changes::SchemaChanges>,
     /// Keep LOCK TABLES waiting for the tables that it writes.
     pub(crate) claims: Vec<Claim>,
 }
@@ -175,7 +179,10 @@ impl OpenTransaction {
 
     /// The last step before the transaction becomes durable.
     fn guard_schema(&mut self, db: &Arc<Database>, process: &Arc<Process>, latest: CommitTs) {
-        let (touched, process) = (self.touched.values().cloned().collect(), Arc::clone(process));
+        let is_shared =
+            |table: &&Arc<TableInfo>| self.private_schema().is_none_or(|own| !own.contains(table.id));
+        let (touched, process) =
+            (self.touched.values().filter(is_shared).cloned().collect(), Arc::clone(process));
         let gate =
             SchemaGate { db: Arc::clone(db), touched, locks: Arc::downgrade(&self.locks), process, latest };
         self.txn.set_commit_gate(Arc::new(gate));
@@ -229,7 +236,10 @@ impl CommitGate for SchemaGate {
         if self.process.is_connection_killed() {
             return Err(Refusal::Interrupted);
         }
-        if !are_unchanged(self.touched.iter(), &locks.schema(self.db.schema())) {
+        // In this order, because a node loads a transaction's schema changes before it forgets their locks.
+        if locks.is_excluded_from(self.touched.iter().map(|table| table.id))
+            || !are_unchanged(self.touched.iter(), &locks.schema(self.db.schema()))
+        {
             return Err(Refusal::Changed(SCHEMA_CHANGED.to_owned()));
         }
         if commit > self.latest {
@@ -394,7 +404,7 @@ impl TransactionState {
         let fixed = self.past_schema(env).or(self.metadata.snapshot_schema.as_ref());
         self.temporary.over(match (fixed, self.metadata_locks()) {
             (Some(schema), _) => Arc::clone(schema),
-            (None, Some(locks)) => locks.schema(env.db.schema()),
+            (None, Some(locks)) => self.with_changes(locks.schema(env.db.schema())),
             (None, None) => env.db.schema(),
         })
     }
@@ -430,7 +440,7 @@ impl TransactionState {
         }
         // Others read their snapshot, by the schema of that.
         let Some(open) = self.current.as_deref().filter(|open| open.is_pessimistic()) else { return Ok(()) };
-        let current = open.locks.schema(env.db.schema());
+        let current = open.with_changes(open.locks.schema(env.db.schema()));
         if open.has_unchanged_tables(&current) && planned.fits(&current) {
             return Ok(());
         }
@@ -585,6 +595,7 @@ impl TransactionState {
                 writer_schema: schema,
                 is_stale: false,
                 savepoints: Vec::new(),
+                schema_changes: None,
                 claims: Vec::new(),
             }));
         }
@@ -623,7 +634,11 @@ impl TransactionState {
             let ts = env.db.services.current_ts().await?;
             return Ok(self.open(env).await?.txn.snapshot_at(StartTs(ts), ReadIsolation::Snapshot));
         }
-        if reads == Reads::OneKey && env.db.shortcuts.has(Shortcut::LatestReads) {
+        // Only a timestamp shows whether the rows are newer than a transaction's schema changes.
+        if reads == Reads::OneKey
+            && env.db.shortcuts.has(Shortcut::LatestReads)
+            && !env.db.ddl().metadata_locks().has_owned_requests()
+        {
             return Ok(env.db.client().snapshot(Snapshot::LATEST));
         }
         let ts = env.db.services.current_ts().await?;
@@ -671,6 +686,7 @@ impl TransactionState {
             is_stale: true,
             view: Some(View { snapshot, schema }),
             savepoints: Vec::new(),
+            schema_changes: None,
             claims: Vec::new(),
         }));
         self.refresh_status(env);
@@ -721,13 +737,18 @@ impl TransactionState {
     }
 
     /// Commits what is open; the session is then outside of any transaction.
-    pub(crate) async fn commit(&mut self, env: &Environment) -> Result<(), SqlError> {
+    pub(crate) async fn commit_explicitly(&mut self, env: &Environment) -> Result<(), SqlError> {
         self.require_no_branch()?;
         self.end_explicit();
         let Some(mut open) = self.current.take() else {
             self.refresh_status(env);
             return Ok(());
         };
+        if open.schema_changes.is_some() {
+            let result = on_heap(|| open.commit_with_schema(env)).await;
+            self.refresh_status(env);
+            return result;
+        }
         let result = open.commit(&env.db, &env.process).await;
         self.refresh_status(env);
         result.map_err(|error| open.reported(error.into(), &env.vars.hot.time_zone))
@@ -757,24 +778,25 @@ impl TransactionState {
         let Some(open) = &mut self.current else { return };
         // MySQL: a savepoint of the same name is replaced. Its stage stays open below, which does no harm.
         open.savepoints.retain(|(known, ..)| !known.eq_ignore_ascii_case(name));
-        let stage = open.txn.savepoint();
-        open.savepoints.push((name.to_owned(), stage, open.locks.count()));
+        let (stage, schema) = (open.txn.savepoint(), open.schema_checkpoint());
+        open.savepoints.push((name.to_owned(), stage, open.locks.count(), schema));
     }
 
-    pub(crate) async fn rollback_to_savepoint(&mut self, name: &str) -> bool {
+    pub(crate) async fn rollback_to_savepoint(&mut self, env: &Environment, name: &str) -> bool {
         let Some(open) = &mut self.current else { return false };
         let Some(position) = open.savepoints.iter().position(|(known, ..)| known.eq_ignore_ascii_case(name))
         else {
             return false;
         };
-        let (name, stage, lock_count) = open.savepoints[position].clone();
+        let (name, stage, lock_count, schema) = open.savepoints[position].clone();
         open.savepoints.truncate(position);
+        open.restore_schema(&env.db, schema.clone());
         tidewater_txn::internal::undo_and_release(&mut open.txn, stage).await;
         // mysqldump relies on this to release each table after reading it. Row locks stay, and so do their tables.
         open.locks.release_after(lock_count, |table| open.touched.contains_key(&table));
         // The savepoint itself stays.
         let stage = open.txn.savepoint();
-        open.savepoints.push((name, stage, lock_count));
+        open.savepoints.push((name, stage, lock_count, schema));
         true
     }
 
@@ -784,7 +806,7 @@ impl TransactionState {
         else {
             return false;
         };
-        let (_, stage, _) = open.savepoints[position].clone();
+        let stage = open.savepoints[position].1;
         open.savepoints.truncate(position);
         open.txn.release(stage);
         true

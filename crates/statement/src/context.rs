@@ -4,6 +4,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidewater_catalog::InfoSchema;
+use tidewater_ddl::internal::PrivateSchema;
 use tidewater_expr::EvalContext;
 use tidewater_sysvars::SessionVariables;
 use tidewater_types::ConvertContext;
@@ -31,6 +33,9 @@ pub struct StatementContext {
     pub interrupt: Interrupt,
     /// Whether the server itself runs the statement.
     pub internal: bool,
+    /// The uncommitted schema changes of the session's transaction, once it has begun any.
+    #[doc(hidden)]
+    pub private_schema: Option<Arc<PrivateSchema>>,
 }
 
 impl StatementContext {
@@ -43,7 +48,16 @@ impl StatementContext {
         eval: EvalContext,
         interrupt: Interrupt,
     ) -> Self {
-        Self { services, names, vars, warnings, eval, interrupt, internal: false }
+        Self { services, names, vars, warnings, eval, interrupt, internal: false, private_schema: None }
+    }
+
+    /// Returns the newest schema with the changes of the session's transaction, but without its temporary tables.
+    #[doc(hidden)]
+    pub fn schema(&self) -> Arc<InfoSchema> {
+        match &self.private_schema {
+            Some(private) => private.over(self.services.schema()),
+            None => self.services.schema(),
+        }
     }
 
     /// Returns `CONNECTION_ID()`.

@@ -124,6 +124,8 @@ pub struct Hot {
     pub checks_in_place: bool,
     /// `tidewater_range_locks`.
     pub range_locks: bool,
+    /// `tidewater_transactional_ddl`.
+    pub transactional_ddl: bool,
     /// `tidb_enable_1pc`.
     pub one_phase_commit: bool,
     /// `tidb_enable_async_commit`.
@@ -216,6 +218,7 @@ impl Hot {
             lookup_batch_rows: 20_000,
             checks_in_place: false,
             range_locks: true,
+            transactional_ddl: false,
             one_phase_commit: true,
             async_commit: true,
             protocol: Protocol::default(),
@@ -315,6 +318,7 @@ impl Hot {
             "tidb_index_lookup_size" => self.lookup_batch_rows = text.parse().unwrap_or(20_000),
             "tidb_constraint_check_in_place" => self.checks_in_place = on,
             "tidewater_range_locks" => self.range_locks = on,
+            "tidewater_transactional_ddl" => self.transactional_ddl = on,
             "tidb_enable_1pc" => self.one_phase_commit = on,
             "tidb_enable_async_commit" => self.async_commit = on,
             "timestamp" => {

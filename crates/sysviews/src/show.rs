@@ -45,7 +45,7 @@ pub fn show<'a>(
     statement: &'a Show,
 ) -> BoxFuture<'a, Result<Table, SqlError>> {
     Box::pin(async move {
-        let source = Source::new(node, cx, cx.services.schema());
+        let source = Source::new(node, cx, cx.schema());
         let mut table = compute(cx, session, &source, &statement.kind).await?;
         if let (ShowKind::Databases | ShowKind::Tables { .. }, Some(ShowFilter::Like(pattern))) =
             (&statement.kind, &statement.filter)

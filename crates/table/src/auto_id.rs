@@ -296,6 +296,12 @@ impl AutoId {
         (range.next, range.last, range.known) = (used.saturating_add(1), last, true);
     }
 
+    /// Returns the last value that an [unshared](AutoIds::unshared) counter has generated or skipped.
+    #[doc(hidden)]
+    pub fn last_used(&self) -> u64 {
+        self.range.lock().next.saturating_sub(1)
+    }
+
     /// The largest value that any node has taken.
     pub async fn reserved(&self) -> Result<u64, TableError> {
         let mut txn =

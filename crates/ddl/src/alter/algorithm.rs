@@ -59,7 +59,7 @@ pub(super) fn check(
 }
 
 /// The last ALGORITHM and the last LOCK of the statement.
-fn requested(actions: &[AlterAction]) -> Result<(&str, &str), DdlError> {
+pub(super) fn requested(actions: &[AlterAction]) -> Result<(&str, &str), DdlError> {
     let (mut algorithm, mut lock) = ("DEFAULT", "DEFAULT");
     for action in actions {
         let AlterAction::Online(online) = action else { continue };

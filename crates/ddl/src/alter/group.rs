@@ -83,7 +83,7 @@ fn destroys_values(table: &TableInfo, kind: &JobKind) -> bool {
     }
 }
 
-fn may_fail(table: &TableInfo, step: &Planned) -> bool {
+pub(super) fn may_fail(table: &TableInfo, step: &Planned) -> bool {
     match (step, step.change()) {
         // An unknown column is one that the statement adds.
         (_, Some(JobKind::ModifyColumn { column, .. })) => {

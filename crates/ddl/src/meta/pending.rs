@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tidewater_catalog::TableInfo;
-use tidewater_codec::{TableId, meta_key, physical_key};
+use tidewater_codec::{Key, TableId, meta_key, physical_key};
 use tidewater_types::ErrorCode;
 
 use super::{Meta, QUEUE, job_key, parse};
@@ -17,14 +17,21 @@ const LOCK_REQUESTS: &[u8] = b"TidewaterDDLLockRequests";
 /// Tables that are being filled, by id.
 pub(super) const STAGED_TABLES: &[u8] = b"TidewaterStagedTables";
 
+pub(crate) fn lock_requests_key() -> Key {
+    meta_key::hash_key(LOCK_REQUESTS, b"")
+}
+
+pub(crate) fn staged_table_key(id: TableId) -> Key {
+    job_key(STAGED_TABLES, id.0)
+}
+
 impl Meta<'_> {
-    /// The lock requests by job. A request ends with its job, even if that did not withdraw it.
+    /// The lock requests by ID. That of a job has the job's ID and ends with it, even if it was not withdrawn.
     pub(crate) async fn lock_requests(&mut self) -> Result<BTreeMap<i64, Request>, DdlError> {
-        let stored: Option<BTreeMap<i64, Request>> =
-            self.get_json(&meta_key::hash_key(LOCK_REQUESTS, b"")).await?;
+        let stored: Option<BTreeMap<i64, Request>> = self.get_json(&lock_requests_key()).await?;
         let mut requests = BTreeMap::new();
         for (job, request) in stored.unwrap_or_default() {
-            if self.txn.get(&job_key(QUEUE, job)).await?.is_some() {
+            if request.owner.is_some() || self.txn.get(&job_key(QUEUE, job)).await?.is_some() {
                 requests.insert(job, request);
             }
         }
@@ -40,7 +47,7 @@ impl Meta<'_> {
         requests.remove(&job);
         requests.extend(request.map(|request| (job, request.clone())));
         self.signal(Topic::News);
-        self.put_json(meta_key::hash_key(LOCK_REQUESTS, b""), &requests)
+        self.put_json(lock_requests_key(), &requests)
     }
 
     pub(crate) async fn staged_tables(&mut self) -> Result<Vec<StagedRecord>, DdlError> {

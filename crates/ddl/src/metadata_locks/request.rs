@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use tidewater_codec::TableId;
 
-use super::{Lock, LockScope};
+use super::{Holder, Lock, LockScope};
 
 /// What a job asks of every node. A job has at most one request at a time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,6 +14,29 @@ pub(crate) struct Request {
     pub(crate) id: u64,
     pub(crate) kind: RequestKind,
     pub(crate) tables: BTreeSet<TableId>,
+    /// Present if the request is that of a transaction, which may have several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<Owner>,
+}
+
+/// A transaction that changes the schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Owner {
+    pub(crate) node: i64,
+    pub(crate) connection: u64,
+    pub(crate) start_ts: u64,
+}
+
+impl Request {
+    pub(super) fn is_of(&self, connection: u64) -> bool {
+        self.owner.is_some_and(|owner| owner.connection == connection)
+    }
+
+    /// Whether two requests of different connections or jobs name the same table.
+    pub(crate) fn conflicts_with(&self, other: &Self) -> bool {
+        self.owner.is_none_or(|owner| !other.is_of(owner.connection))
+            && !self.tables.is_disjoint(&other.tables)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,13 +82,13 @@ impl Installed {
         self.request.kind == RequestKind::Drain && self.related.contains(&table)
     }
 
-    pub(super) fn waits_for(&self, scope: LockScope, lock: &Lock) -> bool {
+    pub(super) fn waits_for(&self, holder: &Holder, lock: &Lock) -> bool {
         let table = lock.table.id;
         match self.request.kind {
-            _ if self.is_granted => false,
+            _ if self.is_granted || self.request.is_of(holder.connection) => false,
             RequestKind::Barrier => lock.epoch < self.epoch && self.request.tables.contains(&table),
             RequestKind::Exclusive | RequestKind::Drain => {
-                scope == LockScope::Transaction
+                holder.scope == LockScope::Transaction
                     && (self.closes(table) || (self.drains(table) && lock.epoch >= self.related_since))
             }
         }

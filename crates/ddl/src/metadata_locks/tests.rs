@@ -24,7 +24,7 @@ fn transaction(node: &Arc<MetadataLocks>, table: TableId) -> Result<LockSet, Loc
 }
 
 fn request(node: &MetadataLocks, id: u64, kind: RequestKind) {
-    node.install(1, Some(&Request { id, kind, tables: [ORDERS].into() }));
+    node.install(1, Some(&Request { id, kind, tables: [ORDERS].into(), owner: None }));
 }
 
 #[test]

@@ -49,7 +49,7 @@ impl Session {
             on_heap(|| binlog::synchronize(env, transaction)).await?;
         }
         if statement.commits_implicitly() {
-            on_heap(|| transaction.commit(env)).await?;
+            on_heap(|| transaction.commit_before(env, statement)).await?;
         }
         if let Some(open) = transaction.with_omitted_values().filter(|_| may_read_without_plan(statement)) {
             open.load_omitted_values(None).await?;
@@ -357,7 +357,7 @@ impl Session {
         checks::check_settings(self, statement)?;
         // A transaction that wrote before the server became read-only does not become durable after it.
         if matches!(statement, Statement::Commit(_))
-            && self.transaction.current.as_ref().is_some_and(|open| !open.txn.is_readonly())
+            && self.transaction.current.as_ref().is_some_and(|open| open.has_changes())
             && let Err(error) = checks::check_writable(self)
         {
             on_heap(|| self.transaction.rollback(&self.env)).await;

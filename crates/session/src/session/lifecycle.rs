@@ -52,7 +52,7 @@ impl<'a> From<&'a Command> for Work<'a> {
 }
 
 /// Whether a statement commits something, and is thus worth completing after its client has disconnected.
-fn has_lasting_effect(statement: &Statement, commits_alone: bool) -> bool {
+fn has_lasting_effect(statement: &Statement, commits_alone: bool, keeps_ddl: bool) -> bool {
     match statement {
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Call(_) => {
             commits_alone
@@ -61,7 +61,7 @@ fn has_lasting_effect(statement: &Statement, commits_alone: bool) -> bool {
         Statement::Commit(_) => true,
         // Their waits for locks would hold up other sessions.
         Statement::LockTables(_) | Statement::Flush(_) => false,
-        _ => statement.commits_implicitly(),
+        _ => statement.commits_implicitly() && !keeps_ddl,
     }
 }
 
@@ -195,8 +195,9 @@ impl Session {
                     request.add_memory_wait(wait);
                 }
                 let commits_alone = self.env.vars.hot.autocommit && !self.transaction.explicit;
-                let is_lasting =
-                    statement.is_some_and(|statement| has_lasting_effect(statement, commits_alone));
+                let is_lasting = statement.is_some_and(|statement| {
+                    has_lasting_effect(statement, commits_alone, self.transaction.keeps_ddl(&self.env))
+                });
                 self.env.process.outlives_client.store(is_lasting, Ordering::Relaxed);
                 if !statement.is_some_and(keeps_diagnostics) {
                     self.env.statement.warnings = WarningList::new(self.env.vars.hot.notes);

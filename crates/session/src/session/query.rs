@@ -295,12 +295,17 @@ impl Session {
 
     /// The result of a lookup by a unique key.
     fn single_row(&self, planned: &Planned, chunks: Vec<Chunk>) -> Result<RecordSet, SqlError> {
+        // A read without a timestamp may also have seen rows that committed with schema changes that are not loaded yet.
+        let may_follow_commit = || {
+            self.env.statement.execution.start_ts == 0
+                && self.env.db.ddl().metadata_locks().has_owned_requests()
+        };
         // It may have waited for a leader while others changed the table, and reads what is newest.
         if planned.plan.traits.reads_one_key
             && self.env.db.ddl().is_one_of_several()
             && self.env.statement.stale_read.is_none()
             && !self.transaction.is_active(&self.env)
-            && !planned.fits(&self.env.db.schema())
+            && (may_follow_commit() || !planned.fits(&self.env.db.schema()))
         {
             return Err(tidb_error(8028, SCHEMA_CHANGED));
         }

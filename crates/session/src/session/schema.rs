@@ -6,10 +6,11 @@ use async_trait::async_trait;
 use tidewater_catalog::{Definer, InfoSchema, Job, ProgramInfo, TableInfo};
 use tidewater_codec::StartTs;
 use tidewater_ddl::JobOptions;
-use tidewater_locks::{Mode, Tables};
+use tidewater_ddl::internal::SchemaTransaction;
+use tidewater_locks::{Mode, Tables, tables_of};
 use tidewater_parser::ast::{Expr, Statement};
 use tidewater_schema::{Fill, Outcome, SchemaHost, TableLock, TableRegions, TemporaryChange};
-use tidewater_statement::error::{from_exec, from_plan};
+use tidewater_statement::error::{SCHEMA_CHANGED, from_ddl, from_exec, from_plan, tidb_error};
 use tidewater_statement::{Planned, StatementContext};
 use tidewater_types::{Datum, FieldType, SqlError, SqlMode, on_heap};
 
@@ -39,7 +40,10 @@ impl Host<'_> {
             _ => {}
         }
         let Outcome { affected_rows, last_insert_id, info, dropped_current_database, .. } = loop {
-            let outcome = tidewater_schema::define(cx, &mut self, statement, sql).await;
+            let outcome = match statement.commits_implicitly() && self.0.transaction.keeps_ddl(&self.0.env) {
+                true => on_heap(|| self.define_in_transaction(cx, statement, sql)).await,
+                false => tidewater_schema::define(cx, &mut self, statement, sql).await,
+            };
             // The query of a new table is planned before anything is created.
             let reads_files = outcome.is_err() && matches!(statement, Statement::CreateTable(_));
             if !reads_files || !crate::files::examine_wanted(&mut self.0.env, &self.0.transaction).await? {
@@ -56,6 +60,28 @@ impl Host<'_> {
             env.process.update(|info| info.db = None);
         }
         Ok(OkResult { affected_rows, last_insert_id, info, ..env.ok() })
+    }
+
+    /// Runs a statement atomically. Whenever it needs another table, it is undone and run again under that lock.
+    async fn define_in_transaction(
+        &mut self,
+        cx: &StatementContext,
+        statement: &Statement,
+        sql: &str,
+    ) -> Result<Outcome, SqlError> {
+        let (mut cx, warnings) = (cx.clone(), cx.eval.warnings.count());
+        loop {
+            let checkpoint = self.0.transaction.begin_ddl(&self.0.env).await?;
+            cx.private_schema =
+                self.0.transaction.schema_changes().map(|changes| Arc::clone(changes.schema()));
+            let outcome = tidewater_schema::define(&cx, self, statement, sql).await;
+            let wanted = self.0.transaction.end_ddl(&self.0.env, outcome.is_err().then_some(checkpoint));
+            if outcome.is_ok() || wanted.is_empty() {
+                return outcome;
+            }
+            cx.eval.warnings.rewind(warnings);
+            self.0.transaction.lock_for_ddl(&self.0.env, &wanted).await?;
+        }
     }
 }
 
@@ -75,6 +101,14 @@ impl SchemaHost for Host<'_> {
 
     async fn run_job(&mut self, job: Job, options: JobOptions<'_>) -> Result<Job, SqlError> {
         let session = &mut *self.0;
+        if let Some(changes) = session.transaction.schema_changes() {
+            // The failed statement is undone as a whole.
+            if options.is_undo {
+                return Ok(job);
+            }
+            changes.require(options.later_tables.iter().copied()).map_err(from_ddl)?;
+            return on_heap(|| session.transaction.run_job(&session.env, job)).await;
+        }
         if session.transaction.metadata_locks().is_some() {
             // The job would wait for this session's own transaction.
             on_heap(|| session.transaction.commit(&session.env)).await?;
@@ -88,7 +122,14 @@ impl SchemaHost for Host<'_> {
         lock_waiter(&session.env).run_job(job, options).await
     }
 
+    fn schema_changes(&mut self) -> Option<&mut SchemaTransaction> {
+        self.0.transaction.schema_changes_mut()
+    }
+
     async fn wait_for_background_job(&self, table: &TableInfo) -> Result<(), SqlError> {
+        if let Some(changes) = self.0.transaction.schema_changes() {
+            return changes.require([table.id]).map_err(from_ddl);
+        }
         lock_waiter(&self.0.env).for_background_job(table).await
     }
 
@@ -115,13 +156,23 @@ impl SchemaHost for Host<'_> {
         let arguments = self.0.env.statement.arguments.clone();
         let mut context = self.0.env.statement(&self.0.transaction, arguments);
         context.eval.sql_mode = mode;
-        Ok(self.0.plan_statement(query, &context)?.base)
+        let planned = self.0.plan_statement(query, &context)?.base;
+        let Session { env, transaction, .. } = &mut *self.0;
+        if transaction.schema_changes().is_some() {
+            // A new view must still have its tables when the transaction commits, or replicas could not create it.
+            let tables = transaction.shared_tables(tables_of(&planned, None));
+            let locked = transaction.lock_set(env).acquire(&tables, || env.db.schema());
+            locked.map_err(|_| tidb_error(8028, SCHEMA_CHANGED))?;
+        }
+        Ok(planned)
     }
 
     async fn fill(&mut self, insert: &Statement, target: Fill) -> Result<Outcome, SqlError> {
         let session = &mut *self.0;
-        let (commits, mut saved_mode) = (!matches!(target, Fill::Temporary), None);
+        let commits = !matches!(target, Fill::Temporary) && session.transaction.schema_changes().is_none();
+        let mut saved_mode = None;
         match target {
+            Fill::Staged(..) if !commits => {}
             Fill::Staged(database, table) => session.transaction.metadata.staged = Some((database, table)),
             Fill::Copy { keeps_zeros: true } => {
                 let mode = saved_mode.insert(session.env.vars.by_name("sql_mode").to_owned());

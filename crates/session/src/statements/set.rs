@@ -375,7 +375,9 @@ async fn store_session(
 ) -> Result<(), SqlError> {
     match id.definition().name {
         // MySQL: switching autocommit on commits what is open.
-        "autocommit" if value == "ON" && !env.vars.hot.autocommit => transaction.commit(env).await?,
+        "autocommit" if value == "ON" && !env.vars.hot.autocommit => {
+            transaction.commit_for(env, "SET autocommit").await?
+        }
         "tidb_snapshot" => transaction.name_snapshot(env, value).await?,
         "last_insert_id" => env.statement.last_insert_id = value.parse().unwrap_or(0),
         "rand_seed1" => env.random.choose_seeds(value.parse().ok(), None),

@@ -12,7 +12,7 @@ use crate::transaction::{NextTransaction, TransactionState};
 /// BEGIN: the transaction itself is opened by its first statement, unless its snapshot is wanted at once.
 pub(crate) async fn run_begin(session: &mut dyn Evaluator, begin: &Begin) -> Result<OkResult, SqlError> {
     let (env, transaction) = session.state();
-    transaction.commit(env).await?;
+    transaction.commit_for(env, "BEGIN").await?;
     transaction.table_locks.unlock_tables();
     if let Some(time) = &begin.as_of {
         let (time, _) = session.evaluate_expr(time).await?;
@@ -42,7 +42,7 @@ pub(crate) async fn run_commit(
 ) -> Result<OkResult, SqlError> {
     let (env, transaction) = session.state();
     let settings = transaction.chained_settings();
-    transaction.commit(env).await?;
+    transaction.commit_explicitly(env).await?;
     complete(session, completion, settings).await
 }
 
@@ -96,7 +96,7 @@ pub(crate) async fn run_rollback_to(
     name: &str,
 ) -> Result<OkResult, SqlError> {
     transaction.require_usable()?;
-    if transaction.rollback_to_savepoint(name).await { Ok(env.ok()) } else { Err(no_savepoint(name)) }
+    if transaction.rollback_to_savepoint(env, name).await { Ok(env.ok()) } else { Err(no_savepoint(name)) }
 }
 
 pub(crate) fn run_release(

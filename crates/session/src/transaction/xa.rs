@@ -154,7 +154,7 @@ impl TransactionState {
             }
             (XaCommand::CommitOnePhase(xid), Some(State::Idle)) if is_own(xid) => {
                 self.detach(env, writable).await?;
-                on_heap(|| self.commit(env)).await?;
+                on_heap(|| self.commit_explicitly(env)).await?;
             }
             (XaCommand::Commit(xid) | XaCommand::CommitOnePhase(xid), Some(State::RollbackOnly))
                 if is_own(xid) =>

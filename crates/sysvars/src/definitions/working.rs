@@ -235,6 +235,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("tidewater_opt_search_groups", Both, Int(0, BIG), "100000"),
     var("tidewater_opt_search_time", Both, Int(0, BIG), "1000"),
     var("tidewater_strict_queries", Both, Bool, "OFF"),
+    var("tidewater_transactional_ddl", Session, Bool, "OFF"),
     var("tidewater_ordered_auto_increment", Global, Bool, "OFF"),
     var("tidewater_range_locks", Both, Bool, "ON"),
     var("tidewater_recording", Global, Bool, "ON"),

@@ -120,7 +120,7 @@ pub(super) async fn create_table(
     let next = next.get(&table.id).copied().unwrap_or(0);
     let options = ShowCreateOptions { next_auto_increment: next, ..options_of(cx) };
     let context = convert_context(&cx.eval);
-    let table = printable_table(&cx.services.schema(), &database, &table);
+    let table = printable_table(&cx.schema(), &database, &table);
     let show =
         if cx.services.variables.is_encrypted() { show_create_encrypted_table } else { show_create_table_of };
     Ok(Table::of_text(
@@ -135,7 +135,7 @@ fn options_of(cx: &StatementContext) -> ShowCreateOptions {
 }
 
 pub(super) fn create_sequence(cx: &StatementContext, name: &ObjectName) -> Result<Table, SqlError> {
-    let (database, table) = cx.known_table(&cx.services.schema(), name)?;
+    let (database, table) = cx.known_table(&cx.schema(), name)?;
     let sql = tidewater_catalog::show_create_sequence(&table)
         .ok_or_else(|| wrong_object(format!("'{database}.{}' is not SEQUENCE", table.name)))?;
     Ok(Table::of_text(&["Sequence", "Create Sequence"], vec![vec![text(table.name.as_str()), text(sql)]]))
@@ -144,12 +144,12 @@ pub(super) fn create_sequence(cx: &StatementContext, name: &ObjectName) -> Resul
 pub(super) fn create_view(cx: &StatementContext, name: &ObjectName) -> Result<Table, SqlError> {
     let (home, privileges) = (cx.database_name(name.schema.as_deref())?, &cx.privileges);
     privileges.check_table(&home, &name.name, Rights::SELECT, "SELECT")?;
-    let (database, table) = cx.known_table(&cx.services.schema(), name)?;
+    let (database, table) = cx.known_table(&cx.schema(), name)?;
     if !table.is_view() {
         return Err(wrong_object(format!("'{database}.{}' is not VIEW", table.name)));
     }
     privileges.check_table(&home, &name.name, Rights::SHOW_VIEW, "SHOW VIEW")?;
-    let table = printable_table(&cx.services.schema(), &database, &table);
+    let table = printable_table(&cx.schema(), &database, &table);
     // The text is UTF-8 whatever the client that created the view used, and dumps reload it in this character set.
     let charset = Some(table.default_collation().charset()).filter(|charset| charset.is_utf8());
     Ok(Table::of_text(

@@ -1,4 +1,4 @@
-//! Advice on indexes, statements and statistics: `RECOMMEND INDEX`, `RECOMMEND REWRITE` and `RECOMMEND MAINTENANCE`.
+//! The `RECOMMEND` statements: advice on indexes, statements, materialized views and statistics.
 //!
 //! Sits above `tuning` and below `session`. [`recommend()`] runs the statements; [`advise`] is the search alone.
 //!
@@ -12,6 +12,7 @@
 //! # Tour
 //! `workload` collects statements, `candidates` derives indexes from their plans, and `search` selects among them.
 //! `maintenance` finds unused indexes and stale statistics. `rewrite` finds what keeps a statement from using an index.
+//! `views` proposes materialized views for repeated aggregates.
 
 mod candidates;
 mod maintenance;
@@ -19,6 +20,7 @@ mod options;
 mod recommend;
 mod rewrite;
 mod search;
+mod views;
 mod workload;
 
 pub use candidates::ProposedIndex;

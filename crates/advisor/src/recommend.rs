@@ -11,7 +11,7 @@ use tidewater_types::{Datum, FieldType, SqlError};
 
 use crate::candidates::index_size;
 use crate::workload::{self, elapsed, warn};
-use crate::{Options, Query, Recommendation, advise, maintenance, rewrite};
+use crate::{Options, Query, Recommendation, advise, maintenance, rewrite, views};
 
 const IMPACTED_QUERIES_MAX: usize = 3;
 
@@ -28,6 +28,9 @@ pub fn recommend<'a>(
             }
             Recommend::Rewrite { sql, options, .. } => {
                 rewrite::table(cx, input, sql.as_deref(), options).await
+            }
+            Recommend::MaterializedView { sql, options, .. } => {
+                views::table(cx, input, sql.as_deref(), options).await
             }
             Recommend::ShowOptions => Ok(Options::default().table()),
             Recommend::Maintenance => maintenance::table(cx, input.session.statistics()).await,

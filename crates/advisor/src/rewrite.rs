@@ -12,17 +12,16 @@ mod dates;
 mod new_index;
 mod offset;
 mod search;
-mod syntax;
+pub(crate) mod syntax;
 
 use tidewater_accounts::Rights;
 use tidewater_executor::begin_long_computation;
 use tidewater_statement::error::{from_exec, from_plan};
 use tidewater_statement::{ResultTable, Row, StatementContext, optional, text, text_type};
 use tidewater_tuning::PlanInput;
-use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
+use tidewater_types::{Datum, FieldType, SqlError};
 
 use self::conditions::Fix;
-use crate::Options;
 use crate::recommend::rounded;
 use crate::workload::{self, Sample, elapsed, warn};
 
@@ -55,20 +54,8 @@ pub(crate) async fn table(
     sql: Option<&str>,
     given: &[(String, String)],
 ) -> Result<ResultTable, SqlError> {
-    let (database, options) = options(given, sql.is_some())?;
     let start_micros = cx.services.clock.now_micros();
-    let samples = match sql {
-        Some(sql) => {
-            let database = database.as_deref().or(cx.current_db.as_deref());
-            let queries = workload::given(cx, input, sql, database, &options)?;
-            if queries.iter().any(|query| query.parameters > 0) {
-                let message = "RECOMMEND REWRITE needs values in place of '?', because their types matter";
-                return Err(SqlError::new(ErrorCode::WrongArguments, message));
-            }
-            queries.into_iter().map(|query| Sample { query, plan_digest: None, last_micros: None }).collect()
-        }
-        None => workload::samples(cx, input, &options).await?,
-    };
+    let (samples, options) = workload::with_values(cx, input, "REWRITE", sql, given).await?;
     let mut rows = Vec::new();
     for sample in &samples {
         cx.interrupt.check().map_err(from_exec)?;
@@ -115,24 +102,6 @@ pub(crate) async fn table(
         ("last_seen", FieldType::datetime(0)),
     ];
     Ok(ResultTable::new(&columns, rows))
-}
-
-/// Returns the option `db` and the others.
-fn options(given: &[(String, String)], has_statements: bool) -> Result<(Option<String>, Options), SqlError> {
-    let (mut database, mut limits) = (None, Vec::new());
-    for (name, value) in given {
-        match name.as_str() {
-            "db" if has_statements => database = Some(value.clone()),
-            "max_num_query" | "timeout" => limits.push((name.clone(), value.clone())),
-            _ => {
-                let message = format!(
-                    "Invalid RECOMMEND REWRITE option {name}: expected max_num_query, timeout or, after FOR, db"
-                );
-                return Err(SqlError::new(ErrorCode::WrongArguments, message));
-            }
-        }
-    }
-    Ok((database, Options::parse(&limits)?))
 }
 
 /// The planner has no statistics on an expression, and would expect any index on it to help.

@@ -193,17 +193,52 @@ pub(crate) struct Sample {
     pub query: Query,
     pub plan_digest: Option<String>,
     pub last_micros: Option<i64>,
+    /// How often the statement has run with that plan.
+    pub executions: Option<u64>,
+}
+
+/// The statements and options of `RECOMMEND subject`, for advice that needs their values.
+pub(crate) async fn with_values(
+    cx: &StatementContext,
+    input: &PlanInput<'_>,
+    subject: &str,
+    sql: Option<&str>,
+    options: &[(String, String)],
+) -> Result<(Vec<Sample>, Options), SqlError> {
+    let (mut database, mut limits) = (cx.current_db.as_deref(), Vec::new());
+    for (name, value) in options {
+        match name.as_str() {
+            "db" if sql.is_some() => database = Some(value.as_str()),
+            "max_num_query" | "timeout" => limits.push((name.clone(), value.clone())),
+            _ => {
+                let message = format!(
+                    "Invalid RECOMMEND {subject} option {name}: expected max_num_query, timeout or, after FOR, db"
+                );
+                return Err(SqlError::new(ErrorCode::WrongArguments, message));
+            }
+        }
+    }
+    let options = Options::parse(&limits)?;
+    let Some(sql) = sql else { return Ok((samples(cx, input, &options).await?, options)) };
+    let queries = given(cx, input, sql, database, &options)?;
+    if queries.iter().any(|query| query.parameters > 0) {
+        let message = format!("RECOMMEND {subject} needs values in place of '?', because their types matter");
+        return Err(SqlError::new(ErrorCode::WrongArguments, message));
+    }
+    let sample = |query| Sample { query, plan_digest: None, last_micros: None, executions: None };
+    Ok((queries.into_iter().map(sample).collect(), options))
 }
 
 /// Like [`recorded`], but one execution for each plan: a digest does not tell `5` from `'5'`, nor one page from another.
-pub(crate) async fn samples(
+async fn samples(
     cx: &StatementContext,
     input: &PlanInput<'_>,
     options: &Options,
 ) -> Result<Vec<Sample>, SqlError> {
     let sql = format!(
-        "SELECT IFNULL(schema_name, ''), digest, digest_text, plan_digest, query_sample_text, seconds, latest \
-         FROM (SELECT schema_name, digest, digest_text, plan_digest, query_sample_text, \
+        "SELECT IFNULL(schema_name, ''), digest, digest_text, plan_digest, query_sample_text, seconds, latest, \
+         runs FROM (SELECT schema_name, digest, digest_text, plan_digest, query_sample_text, \
+           SUM(exec_count) OVER w AS runs, \
            SUM(1e-9 * sum_latency) OVER w AS seconds, FLOOR(UNIX_TIMESTAMP(MAX(last_seen) OVER w)) AS latest, \
            ROW_NUMBER() OVER (w ORDER BY max_processed_keys DESC, last_seen DESC) AS place \
            FROM information_schema.cluster_statements_summary_history \
@@ -216,7 +251,7 @@ pub(crate) async fn samples(
     let (rows, _) = read_cluster(cx, &sql).await?;
     begin_long_computation();
     let (start_micros, mut samples, mut skipped) = (cx.services.clock.now_micros(), Vec::new(), 0);
-    for [database, digest, digest_text, plan_digest, text, seconds, latest] in rows {
+    for [database, digest, digest_text, plan_digest, text, seconds, latest, runs] in rows {
         if is_late(cx, start_micros, options)? {
             break;
         }
@@ -229,6 +264,7 @@ pub(crate) async fn samples(
                     query: Query { digest, digest_text, seconds: seconds.parse().ok(), ..query },
                     plan_digest: Some(plan_digest),
                     last_micros: latest.parse::<i64>().ok().map(|secs| secs * 1_000_000),
+                    executions: runs.parse().ok(),
                 });
             }
             _ => skipped += 1,

@@ -107,6 +107,9 @@ pub fn plan_from_view(
     views: &[TableId],
     cx: &PlanContext<'_>,
 ) -> Option<ViewPlan> {
+    if views.is_empty() {
+        return None;
+    }
     let ast::Statement::Query(query) = &*crate::query_blocks::place_hints(statement) else { return None };
     let quiet = EvalContext { warnings: Default::default(), ..cx.eval.clone() };
     let cx = &PlanContext { eval: &quiet, vars: cx.vars.clone(), ..*cx };

@@ -87,8 +87,8 @@ pub use ttl::{TtlHost, TtlScheduler, TypedValues};
 pub mod internal {
     pub use crate::columnar::automatic::{Action, AutoColumnar, AutoColumnarState, Decision, Phase, Record};
     pub use crate::materialized::{
-        FeedRequest, Maintainer, Moment, RefreshHost, RowStream, VisitChange, run_materialized_view,
-        schedule_text,
+        FeedRequest, Maintainer, Moment, RefreshHost, RowStream, VisitChange, proposed_view,
+        run_materialized_view, schedule_text,
     };
     pub use crate::program::variable_type;
     pub use crate::transactional::{check_transactional, commits_implicitly};

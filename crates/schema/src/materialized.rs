@@ -32,6 +32,7 @@ use tidewater_statement::{Planned, Row, Services};
 use tidewater_txn::Snapshot;
 use tidewater_types::SqlError;
 
+pub use self::create::proposed_view;
 pub use self::refresh::Maintainer;
 pub use self::statements::{run_materialized_view, schedule_text};
 use crate::TypedValues;

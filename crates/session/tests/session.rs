@@ -114,6 +114,8 @@ mod text_plans;
 mod tuning;
 #[path = "session/upgrade.rs"]
 mod upgrade;
+#[path = "session/view_rewrite.rs"]
+mod view_rewrite;
 #[path = "session/views.rs"]
 mod views;
 #[path = "session/workers.rs"]

@@ -25,7 +25,7 @@ pub fn plan_on_view(
         return None;
     }
     input.with_context(&on_tables.schema, |cx| {
-        let views = Some(readable_views(&on_tables.plan, &cx)).filter(|views| !views.is_empty())?;
+        let views = readable_views(&on_tables.plan, &cx);
         plan_from_view(statement, &on_tables.plan, &views, &cx)
             .filter(|own| own.cost() < cost_max)
             .map(Box::new)

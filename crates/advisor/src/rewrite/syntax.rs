@@ -14,7 +14,7 @@ const CLOCK_FUNCTIONS: &str = "curdate now unix_timestamp utc_date utc_timestamp
 
 /// What a condition asks of its subject.
 #[derive(Clone, Copy)]
-pub(super) enum Test<'e> {
+pub(crate) enum Test<'e> {
     Compare(BinaryOp, &'e Expr),
     Between(&'e Expr, &'e Expr),
     In(&'e [Expr]),
@@ -91,7 +91,7 @@ pub(super) fn parsed(sql: &str) -> Option<Expr> {
 }
 
 /// The column names in an expression, outside of its subqueries.
-pub(super) fn columns(expr: &Expr) -> Vec<&ColumnName> {
+pub(crate) fn columns(expr: &Expr) -> Vec<&ColumnName> {
     let (mut names, mut pending) = (Vec::new(), vec![expr]);
     while let Some(expr) = pending.pop() {
         if let Expr::Column(name) = expr {

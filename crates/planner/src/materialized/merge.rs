@@ -195,7 +195,11 @@ impl Merger<'_, '_> {
 
     fn extreme(&mut self, function: Function, arg: &Expr) -> Option<Expr> {
         let own = arg.field_type_ref();
-        if own.eval_type() == EvalType::Json || own.code == TypeCode::Geometry || own.is_vector() {
+        // The least and greatest spelling of a key are only bounds.
+        let is_bound =
+            spelled(&self.rows.resolved(arg)).is_some_and(|text| self.view.values.column_of(text).is_some());
+        if is_bound || own.eval_type() == EvalType::Json || own.code == TypeCode::Geometry || own.is_vector()
+        {
             return None;
         }
         let stored = self.stored(function, arg).or_else(|| self.view.value(&self.rows.resolved(arg)))?;
@@ -240,16 +244,10 @@ impl Merger<'_, '_> {
 
     /// The view's column with the least or greatest spelling of a key.
     fn spelling(&self, function: Function, key: &Expr) -> Option<Expr> {
-        let is_spelling = |arg: &Expr| {
-            // BINARY(n) truncates and pads.
-            arg.as_call("cast").is_some_and(|cast| {
-                cast.field_type.is_binary_string()
-                    && cast.field_type.code != TypeCode::String
-                    && same(&cast.args[0], key)
-            })
-        };
         let mut all = self.view.aggregates.iter();
-        let (_, column) = all.find(|(own, _)| own.function == function && is_spelling(&own.args[0]))?;
+        let (_, column) = all.find(|(own, _)| {
+            own.function == function && spelled(&own.args[0]).is_some_and(|text| same(text, key))
+        })?;
         Some(Expr::Column(column.clone()))
     }
 
@@ -328,6 +326,14 @@ impl Merger<'_, '_> {
     fn call<const N: usize>(&self, name: &str, args: [Expr; N]) -> Option<Expr> {
         call(name, args.into(), self.binder.cx.eval).ok()
     }
+}
+
+/// The text of which an expression gives all bytes. BINARY(n) would truncate and pad it.
+fn spelled(expr: &Expr) -> Option<&Expr> {
+    let cast = expr.as_call("cast")?;
+    cast.args
+        .first()
+        .filter(|_| cast.field_type.is_binary_string() && cast.field_type.code != TypeCode::String)
 }
 
 fn null(like: &FieldType) -> Expr {

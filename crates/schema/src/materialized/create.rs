@@ -103,19 +103,16 @@ fn define(
     if let Some(name) = names.iter().find(|name| name.to_lowercase().starts_with(HIDDEN_PREFIX)) {
         return Err(SqlError::with(ErrorCode::WrongColumnName, &[name]));
     }
-    let mut view = MaterializedView::default();
-    (view.format, view.select, view.allows_rewrite) = (MaterializedView::FORMAT, select, true);
-    view.settings = SETTINGS.map(|name| (name.to_owned(), cx.vars.by_name(name).to_owned())).into();
+    let mut view = new_view(cx, select);
     if cx.privileges.account.is_some() || create.definer.is_some() {
         view.definer = Some(chosen_definer(cx, host, create.definer.as_ref())?);
     }
     let mut types: Vec<FieldType> = planned.plan.output.iter().map(column_type).collect();
-    match (create.options.is_fast != Some(false)).then(|| fast_shape(cx, host, &view.select)) {
+    let plan = &mut |query: &Statement| host.plan(query, cx.eval.sql_mode);
+    match (create.options.is_fast != Some(false)).then(|| fast_shape(cx, plan, &view.select)) {
         Some(Ok((shape, all_types))) => {
-            view.sources =
-                shape.sources.iter().map(|own| (own.database.clone(), own.table.name.clone())).collect();
-            (view.fast_select, types) = (Some(query(shape.select).to_string()), all_types);
-            view.schedule = RefreshSchedule::Continuous;
+            make_incremental(&mut view, shape);
+            types = all_types;
         }
         Some(Err(reason)) if create.options.is_fast.is_some() => return Err(not_incremental(&reason)),
         Some(Err(reason)) => view.reason = Some(reason),
@@ -130,10 +127,39 @@ fn define(
     Ok((view, types.into_iter().enumerate().map(column).collect()))
 }
 
+/// Plans a query in the session.
+type PlanQuery<'a> = dyn FnMut(&Statement) -> Result<Planned, SqlError> + 'a;
+
+/// Returns the record and the column types that a view would get, if it can be refreshed incrementally. The tables of
+/// `select` must be qualified.
+pub fn proposed_view(
+    cx: &StatementContext,
+    plan: &mut PlanQuery<'_>,
+    select: &str,
+) -> Option<(MaterializedView, Vec<FieldType>)> {
+    let (shape, types) = fast_shape(cx, plan, select).ok()?;
+    let mut view = new_view(cx, select.to_owned());
+    make_incremental(&mut view, shape);
+    Some((view, types))
+}
+
+fn new_view(cx: &StatementContext, select: String) -> MaterializedView {
+    let mut view = MaterializedView::default();
+    (view.format, view.select, view.allows_rewrite) = (MaterializedView::FORMAT, select, true);
+    view.settings = SETTINGS.map(|name| (name.to_owned(), cx.vars.by_name(name).to_owned())).into();
+    view
+}
+
+fn make_incremental(view: &mut MaterializedView, shape: Shape) {
+    view.sources = shape.sources.iter().map(|own| (own.database.clone(), own.table.name.clone())).collect();
+    view.fast_select = Some(query(shape.select).to_string());
+    view.schedule = RefreshSchedule::Continuous;
+}
+
 /// Returns the shape of a query with the types of its columns, or why it has none.
 fn fast_shape(
     cx: &StatementContext,
-    host: &mut dyn SchemaHost,
+    plan: &mut PlanQuery<'_>,
     select: &str,
 ) -> Result<(Shape, Vec<FieldType>), String> {
     if is_tikv(&cx.services.client) {
@@ -147,7 +173,7 @@ fn fast_shape(
     let mut statement = parse(select).map_err(unplannable)?;
     // An appended key can need further items, depending on its type.
     let (shape, mut types) = loop {
-        let planned = host.plan(&statement, cx.eval.sql_mode).map_err(unplannable)?;
+        let planned = plan(&statement).map_err(unplannable)?;
         let types: Vec<FieldType> = planned.plan.output.iter().map(column_type).collect();
         let shape = Shape::of(&statement, &types, &planned.schema)?;
         if shape.select.items.len() == types.len() {
@@ -160,8 +186,7 @@ fn fast_shape(
             *own = FieldType::new(TypeCode::LongBlob).with_collation(Collation::Binary);
         }
     }
-    let (planned, reads) =
-        record(&cx.eval, || host.plan(&query(shape.scalar_expressions()), cx.eval.sql_mode));
+    let (planned, reads) = record(&cx.eval, || plan(&query(shape.scalar_expressions())));
     if reads.dependencies().contains(Dependencies::DATE)
         || reads_date(&planned.map_err(unplannable)?.plan.root)
     {

@@ -46,7 +46,9 @@ async fn rows(session: &mut Session, sql: &str) -> Vec<Vec<String>> {
 }
 
 async fn counter(session: &mut Session, name: &str) -> u64 {
-    rows(session, &format!("SHOW SESSION STATUS LIKE 'Materialized_view_{name}'")).await[0][1].parse().unwrap()
+    rows(session, &format!("SHOW SESSION STATUS LIKE 'Materialized_view_{name}'")).await[0][1]
+        .parse()
+        .unwrap()
 }
 
 async fn result(session: &mut Session, mode: &str, sql: &str) -> (Vec<ResultField>, Vec<Vec<String>>) {
@@ -114,7 +116,8 @@ async fn views_give_the_result_of_the_snapshot_under_random_writes() {
 }
 
 async fn create_small_view(session: &mut Session) {
-    let script = "CREATE TABLE t (id INT PRIMARY KEY, name VARCHAR(9) COLLATE utf8mb4_general_ci, n INT, f DOUBLE);
+    let script =
+        "CREATE TABLE t (id INT PRIMARY KEY, name VARCHAR(9) COLLATE utf8mb4_general_ci, n INT, f DOUBLE);
         INSERT INTO t VALUES (1, 'a', 1, 0.1), (2, 'a', 2, 0.2), (3, 'b', 3, 0.3), (4, 'B', 4, 0.4);
         CREATE MATERIALIZED VIEW v REFRESH FAST AS
             SELECT name, SUM(n) s, MIN(n) m, SUM(f) f, SUM(n / 3) q FROM t WHERE n < 99 GROUP BY name;
@@ -152,6 +155,7 @@ async fn a_view_answers_only_what_it_can_answer_exactly() {
         "SELECT SUM(n) FROM t WHERE n < 3",
         "SELECT SUM(n) FROM t WHERE n < 99 AND BINARY name = 'b'",
         "SELECT HEX(name), SUM(n) FROM t WHERE n < 99 GROUP BY 1",
+        "SELECT MIN(CAST(name AS BINARY)) FROM t WHERE n < 99",
         "SELECT SUM(f) FROM t WHERE n < 99",
         "SELECT SUM(n / 3) FROM t WHERE n < 99",
         "SELECT SUM(DISTINCT n) FROM t WHERE n < 99",
@@ -206,7 +210,9 @@ async fn a_recommended_view_answers_its_query_by_cost() {
             SELECT i, i % 5, CONCAT('s', i % 3), i FROM s;
         ANALYZE TABLE t";
     session.query(script).await.unwrap();
-    let query = |shop| format!("SELECT k AS kind, SUM(n) / COUNT(*) FROM t WHERE shop = 's{shop}' GROUP BY kind ORDER BY 1");
+    let query = |shop| {
+        format!("SELECT k AS kind, SUM(n) / COUNT(*) FROM t WHERE shop = 's{shop}' GROUP BY kind ORDER BY 1")
+    };
     let mut expected = Vec::new();
     for shop in 0..3 {
         expected.push(rows(session, &query(shop)).await);
@@ -214,8 +220,12 @@ async fn a_recommended_view_answers_its_query_by_cost() {
         rows(session, "SELECT COUNT(DISTINCT n) FROM t").await;
     }
     rows(session, "SELECT MAX(n) FROM t").await;
-    assert!(rows(&mut crate::harness::login(&database, "nobody"), "RECOMMEND MATERIALIZED VIEW").await.is_empty());
-    let [advice] = &rows(session, "RECOMMEND MATERIALIZED VIEW").await[..] else { panic!("expected one view") };
+    assert!(
+        rows(&mut crate::harness::login(&database, "nobody"), "RECOMMEND MATERIALIZED VIEW").await.is_empty()
+    );
+    let [advice] = &rows(session, "RECOMMEND MATERIALIZED VIEW").await[..] else {
+        panic!("expected one view")
+    };
     rows(session, &advice[2]).await;
     for (shop, expected) in expected.iter().enumerate() {
         assert_eq!(rows(session, &query(shop as i32)).await, *expected);

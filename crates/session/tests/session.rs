@@ -110,6 +110,8 @@ mod table_locks;
 mod tables;
 #[path = "session/text_plans.rs"]
 mod text_plans;
+#[path = "session/transactional_ddl.rs"]
+mod transactional_ddl;
 #[path = "session/tuning.rs"]
 mod tuning;
 #[path = "session/upgrade.rs"]

@@ -32,7 +32,7 @@ const CHANGES: [&str; 12] = [
 ];
 
 /// Runs a test with one server as both nodes, and then with two nodes, each of them as the DDL owner.
-fn on_each_topology(test: impl AsyncFn(&Arc<Database>, &Arc<Database>)) {
+pub(crate) fn on_each_topology(test: impl AsyncFn(&Arc<Database>, &Arc<Database>)) {
     for owner in [None, Some(0), Some(1)] {
         simulate(1, async {
             let cluster = Cluster::new(1, calm()).await;
@@ -49,12 +49,12 @@ fn on_each_topology(test: impl AsyncFn(&Arc<Database>, &Arc<Database>)) {
     }
 }
 
-async fn ok(session: &mut Session, sql: &str) {
+pub(crate) async fn ok(session: &mut Session, sql: &str) {
     run(session, sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
 }
 
 /// Starts a statement and returns its connection id once it waits for a metadata lock.
-async fn blocked(database: &Arc<Database>, sql: &str) -> (u64, JoinHandle<u16>) {
+pub(crate) async fn blocked(database: &Arc<Database>, sql: &str) -> (u64, JoinHandle<u16>) {
     let (mut session, statement) = (root(database), sql.to_owned());
     let process = Arc::clone(session.process());
     let task = tokio::spawn(async move { code(&mut session, &statement).await });

@@ -25,6 +25,10 @@ fn columnar_commands_parse() {
     let ColumnarCommand::SetTable(_, setting) = set else { panic!() };
     assert_eq!((setting.count, setting.location_labels.join(",").as_str()), (2, "zone,rack"));
     assert!(matches!(columnar("alter schema set tiflash replica 0"), ColumnarCommand::SetDatabase(None, _)));
+    let ColumnarCommand::SetTable(_, reset) = columnar("alter table t set columnar replica default") else {
+        panic!()
+    };
+    assert!(reset.is_default && !setting.is_default);
     let compact = columnar("alter table t compact partition a, b tiflash replica");
     assert!(matches!(compact, ColumnarCommand::Compact(_, partitions) if partitions.len() == 2));
     for sql in ["alter table compact add a int", "alter database character set utf8mb4"] {

@@ -19,6 +19,7 @@ use tidewater_ddl::internal::{AutomaticReplicas, Revision};
 use tidewater_observe::internal::{SHORT_RANGE_ROWS_MAX, Scans, TableScans};
 use tidewater_statement::Services;
 use tidewater_statement::error::from_ddl;
+use tidewater_txn::internal::branch::is_branch;
 use tidewater_types::SqlError;
 
 use self::policy::{Disk, Facts, Records, Replica, SECOND, Settings};
@@ -151,7 +152,7 @@ fn is_eligible(schema: &InfoSchema, table: TableId) -> bool {
         table.is_base_table()
             && !table.id.is_temporary()
             && !database.matches(SYSTEM_DATABASE)
-            && schema.database(database.lower()).is_some_and(|database| schema.branch(database.id).is_none())
+            && !table.physical_tables().any(is_branch)
     })
 }
 

@@ -19,6 +19,8 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
     servers
         .iter()
         .try_for_each(|server| prepare(server, options.scale).and_then(|()| server.wait_until_idle()))?;
+    // Otherwise the server would build replicas by itself.
+    servers[0].sql("tpch", "ALTER DATABASE SET TIFLASH REPLICA 0")?;
     let texts = texts()?;
     let all =
         |server: &Server| texts.iter().map(|text| fastest(server, text)).collect::<anyhow::Result<Vec<_>>>();

@@ -5,6 +5,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+import automatic
 import encryption
 import files
 import groups
@@ -44,7 +45,10 @@ def run(options: Options, folder: Path) -> list[str]:
         case "growth":
             return phases.growth(tpch, options, folder)
         case name:
-            return phases.run({"tpch": tpch, "tpcds": Tpcds(), "clicks": Clicks()}[name], options, folder)[1]
+            suite = {"tpch": tpch, "tpcds": Tpcds(), "clicks": Clicks()}[name]
+            if options.automatic:
+                return automatic.run(suite, options, folder, options.automatic)
+            return phases.run(suite, options, folder)[1]
 
 
 def main() -> None:

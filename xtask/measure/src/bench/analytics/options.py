@@ -23,6 +23,7 @@ class Options:
     memory_mib: int | None
     duckdb_in_memory: bool
     no_replicas: bool
+    automatic: int | None
     settings: list[str]
     explain: Path | None
     stores: list[int]
@@ -63,6 +64,12 @@ def parse() -> Options:
     add("--rate", type=positive, default=1000, help="updates per second in the writes phase (default: 1000)")
     add("--memory-mib", type=positive, help="memory limit of both systems (growth: 4096)")
     add("--no-replicas", action="store_true", help="do not request columnar replicas")
+    add(
+        "--automatic",
+        type=positive,
+        metavar="SECONDS",
+        help="run the queries for this long without any tuning statement, then compare with replicas defined by hand",
+    )
     parser.add_argument_group("mpp").add_argument("--stores", type=numbers, default=[1, 2, 4], help="default: 1,2,4")
     add = parser.add_argument_group("htap, groups, views, encryption").add_argument
     add("--seconds", type=positive, default=10, help="of each timed run")
@@ -75,6 +82,10 @@ def parse() -> Options:
         parser.error(f"unknown phases: {', '.join(sorted(unknown))}")
     if "plans" in options.phases and (options.benchmark != "tpcds" or options.data):
         parser.error("the plans phase replaces the statistics, and runs only for tpcds without --data")
+    if options.automatic and (options.benchmark not in ("tpch", "tpcds", "clicks") or options.data):
+        parser.error("--automatic runs only for tpch, tpcds and clicks, without --data")
+    if options.automatic and (options.no_replicas or options.memory_mib or set(options.phases) - {"rest", "writes"}):
+        parser.error("--automatic takes neither --no-replicas nor --memory-mib, and only the phases rest and writes")
     if options.benchmark == "mpp" and options.phases:
         parser.error("mpp does not take --phases")
     if options.benchmark == "files" and (options.phases or options.queries or options.explain or options.memory_mib):

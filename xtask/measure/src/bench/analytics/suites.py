@@ -67,8 +67,16 @@ class Suite(ABC):
         return rewritten(query, (r"\bSELECT\b", "SELECT SQL_NO_CACHE"))
 
     def load(self, duck: Duck, client: Client) -> None:
-        # Automatic statistics would replace those collected below.
+        """Loads and analyzes the tables, and keeps the server from changing their statistics and replicas."""
         client.run("SET GLOBAL tidb_enable_auto_analyze = OFF")
+        # Release 0.1.1 lacks the variable.
+        if client.run("SHOW VARIABLES LIKE 'tidewater_auto_columnar'"):
+            client.run("SET GLOBAL tidewater_auto_columnar = OFF")
+        self.load_rows(duck, client)
+        for table in client.tables():
+            client.run(f"ANALYZE TABLE {table} {self.analyze_options}")
+
+    def load_rows(self, duck: Duck, client: Client) -> None:
         client.run(f"CREATE DATABASE {self.name} COLLATE utf8mb4_bin")
         client.run(f"USE {self.name}")
         for statement in [*self.schema(duck), *self.indexes()]:
@@ -78,8 +86,6 @@ class Suite(ABC):
                 file = f"{folder}/rows.parquet"
                 duck.execute(f"COPY {table} TO ? (FORMAT parquet)", [file])
                 client.run(f"IMPORT INTO {table} FROM LOCAL %s FORMAT 'parquet'", file)
-        for table in client.tables():
-            client.run(f"ANALYZE TABLE {table} {self.analyze_options}")
 
 
 class Tpch(Suite):

@@ -72,7 +72,8 @@ impl<R: Serialize + DeserializeOwned + PartialEq + Send + Sync> AutomaticReplica
     }
 
     /// Applies a revision atomically, and returns it. It takes no lock and waits for no other node. `revise` is called
-    /// again after a conflict. If a table is gone, the error [`is_outdated`](crate::is_outdated).
+    /// again after a conflict. If a table is gone or the cluster version is too low, the error
+    /// [`is_outdated`](crate::is_outdated).
     pub async fn revise(ddl: &Ddl, revise: Revise<'_, R>) -> Result<Revision<R>, DdlError> {
         let mut tries = 0;
         loop {
@@ -88,6 +89,9 @@ impl<R: Serialize + DeserializeOwned + PartialEq + Send + Sync> AutomaticReplica
         let mut txn = begin(&ddl.client).await?;
         let mut meta = Meta::new(&mut txn);
         let old = Self::read_from(&mut meta).await?;
+        if !old.is_permitted {
+            return Err(outdated());
+        }
         let new = revise(&old)?;
         for table in old.records.keys().filter(|table| !new.records.contains_key(table)) {
             meta.txn.delete(job_key(RECORDS, table.0))?;
@@ -103,7 +107,7 @@ impl<R: Serialize + DeserializeOwned + PartialEq + Send + Sync> AutomaticReplica
             meta.set_columnar_replica(*table, None)?;
         }
         for &(database, table) in &new.added {
-            assert!(old.is_permitted && !old.replicas.contains_key(&table) && !old.declined.contains(&table));
+            assert!(!old.replicas.contains_key(&table) && !old.declined.contains(&table));
             meta.table(database, table).await?.ok_or_else(outdated)?;
             let mut replica = ColumnarReplica::new(1);
             replica.is_automatic = true;

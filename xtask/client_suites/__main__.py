@@ -8,7 +8,7 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-from . import alembic_suite, php, ruby, servers
+from . import alembic_suite, migration_tools, php, ruby, servers
 from .comparison import (
     DIFFERENCES,
     FAILED,
@@ -31,6 +31,8 @@ SUITES = {
     "alembic": alembic_suite.SUITE,
     "activerecord": ruby.ACTIVE_RECORD,
 }
+# These tests need transactional DDL, so MySQL has no results to compare with.
+MIGRATIONS = "migrations"
 SERVERS = ("mysql", "tidewater")
 
 
@@ -49,13 +51,20 @@ def main() -> None:
     except re.error as error:
         parser.error(f"invalid --filter: {error}")
 
+    is_partial = options.filter or options.reuse or options.rerun_failed
+    if MIGRATIONS in options.names and is_partial:
+        parser.error(f"{MIGRATIONS} always runs all its tests, and stores no results")
+
     known = known_differences(DIFFERENCES.read_text(), REASONS.read_text())
     packages = Packages(options.directory / "packages")
     failed = []
-    for name in options.names or SUITES:
+    for name in options.names or (SUITES if is_partial else [*SUITES, MIGRATIONS]):
         try:
-            run_suite(name, options, packages)
-            messages = compare(name, options, known.get(name, set()))
+            if name != MIGRATIONS:
+                run_suite(name, options, packages)
+                messages = compare(name, options, known.get(name, set()))
+            else:
+                messages = migration_tools.run(options.program, options.mysqld, packages)
         except (RuntimeError, subprocess.SubprocessError) as error:
             messages = [str(error)]
         for message in messages:

@@ -59,6 +59,18 @@ class Packages:
                 _extract(archive, partial)
         return target
 
+    def maven(self, name: str, project: Path, *properties: str) -> Path:
+        """Copies the dependencies of a Maven project into a directory for the class path."""
+        target = self.directory / name
+        if not target.exists():
+            with _filling(target) as (downloads, partial):
+                # Maven writes into the directory of the project.
+                shutil.copy(project, downloads / "pom.xml")
+                goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+                options = [f"-D{option}" for option in (f"outputDirectory={partial}", *properties)]
+                _run("mvn", "--batch-mode", "--quiet", goal, *options, cwd=downloads)
+        return target
+
     @cached_property
     def _apt(self) -> list[str]:
         """Returns an `apt-get` command with its own package lists, since a system usually lists no source packages."""

@@ -11,7 +11,7 @@ use crate::{command, system};
 #[derive(Args)]
 pub struct Options {
     /// The suites to run, instead of all.
-    #[arg(value_parser = ["mysqli", "pdo", "sequel", "alembic", "activerecord"])]
+    #[arg(value_parser = ["mysqli", "pdo", "sequel", "alembic", "activerecord", "migrations"])]
     names: Vec<String>,
     /// The `tidewater` program to test, instead of a fresh release build.
     #[arg(long)]

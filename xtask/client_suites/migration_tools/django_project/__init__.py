@@ -1,0 +1,1 @@
+"""A Django application that is also its own database backend."""

@@ -54,6 +54,8 @@ pub struct SchemaTransaction {
     schema: Arc<PrivateSchema>,
     counters: Counters,
     jobs: Vec<AppliedJob>,
+    /// Counts the jobs that were begun, including one that has failed.
+    jobs_begun: usize,
     /// Whether a copy may be in the store that no commit has published.
     has_staged_rows: bool,
 }
@@ -62,6 +64,7 @@ pub struct SchemaTransaction {
 #[derive(Clone, Default)]
 pub struct Checkpoint {
     jobs: usize,
+    jobs_begun: usize,
     tables: PrivateTables,
     counters: SavedCounters,
 }
@@ -100,6 +103,7 @@ impl SchemaTransaction {
             schema: Arc::new(PrivateSchema::new(&ddl.locks)),
             counters: Counters::default(),
             jobs: Vec::new(),
+            jobs_begun: 0,
             has_staged_rows: false,
         }
     }
@@ -116,11 +120,20 @@ impl SchemaTransaction {
 
     /// Returns the current state.
     pub fn checkpoint(&mut self) -> Checkpoint {
-        Checkpoint { jobs: self.jobs.len(), tables: self.schema.tables(), counters: self.counters.save() }
+        Checkpoint {
+            jobs: self.jobs.len(),
+            jobs_begun: self.jobs_begun,
+            tables: self.schema.tables(),
+            counters: self.counters.save(),
+        }
     }
 
     /// Discards the changes after a checkpoint. Locks are kept.
     pub fn restore(&mut self, checkpoint: Checkpoint) {
+        // A trigger can return to a savepoint while its statement is using a counter.
+        if std::mem::replace(&mut self.jobs_begun, checkpoint.jobs_begun) == checkpoint.jobs_begun {
+            return;
+        }
         self.jobs.truncate(checkpoint.jobs);
         self.schema.replace(checkpoint.tables);
         self.counters = checkpoint.counters.into();
@@ -179,6 +192,7 @@ impl SchemaTransaction {
                     .map_err(|error| DdlError::Rejected(error.into()))?;
             }
             self.require([job.table_id])?;
+            self.jobs_begun += 1;
             let count = ids_needed(old.as_deref(), &job.kind);
             job.id = ddl.take_ids(1 + count).await?;
             let ids = job.id + 1..job.id + 1 + count as i64;

@@ -75,3 +75,45 @@ fn a_transaction_keeps_its_version_until_the_lock_is_revoked() {
     let outdated = set.acquire(&[(schema(1).table_by_id(ORDERS).unwrap(), LockMode::Read)], || schema(2));
     assert_eq!(outdated, Err(LockConflict::Changed));
 }
+
+fn owned(id: u64, connection: u64, table: TableId) -> Request {
+    let owner = Some(Owner { node: 0, connection, start_ts: connection });
+    Request { id, kind: RequestKind::Exclusive, tables: [table].into(), owner }
+}
+
+#[test]
+fn an_owned_request_ignores_the_locks_of_its_owner_and_holds_back_jobs() {
+    let node = MetadataLocks::new();
+    let own = transaction(&node, ORDERS).unwrap();
+    assert!(node.install_unless_contended(2, &owned(6, 1, ORDERS)));
+    assert!(!node.install_unless_contended(3, &owned(8, 2, ORDERS)));
+    assert_eq!(node.grant(), [6]);
+    drop(own);
+    request(&node, 7, RequestKind::Barrier);
+    assert_eq!(node.grant(), [6]);
+    let releases = node.releases();
+    node.install(2, None);
+    assert!(releases.has_changed().unwrap() && !node.has_owned_requests());
+    assert_eq!(node.grant(), [7]);
+}
+
+#[test]
+fn a_transaction_whose_lock_was_revoked_is_excluded_from_a_locked_table() {
+    let node = MetadataLocks::new();
+    let set = transaction(&node, ORDERS).unwrap();
+    assert!(node.install_unless_contended(2, &owned(6, 2, ORDERS)));
+    assert!(!set.is_excluded_from([ORDERS].into_iter()));
+    node.revoke_outdated(&schema(1));
+    assert!(set.is_excluded_from([ORDERS].into_iter()) && !set.is_excluded_from([STOCK].into_iter()));
+}
+
+#[test]
+fn a_transaction_does_not_wait_for_one_that_waits_for_it() {
+    let node = MetadataLocks::new();
+    let set = transaction(&node, STOCK).unwrap();
+    assert!(node.install_unless_contended(2, &owned(6, 2, ORDERS)));
+    assert_eq!(node.grant(), [6]);
+    assert_eq!(lock(&set, ORDERS), Err(LockConflict::Closed(ORDERS)));
+    assert!(node.install_unless_contended(3, &owned(7, 2, STOCK)));
+    assert_eq!(lock(&set, ORDERS), Err(LockConflict::Deadlock));
+}

@@ -48,7 +48,7 @@ impl Counters {
     }
 
     pub(super) fn restart(&mut self, table: &TableInfo, last: u64) {
-        self.collect();
+        self.retire();
         let (_, stored) = self.saved.get_mut(&table.id).expect("a job has taken over the counters");
         *stored = match table.counts_apart() {
             true => StoredCounters { auto_increment: last, ..*stored },
@@ -86,7 +86,7 @@ impl Counters {
     }
 
     pub(super) fn write(&mut self, meta: &mut Meta<'_>) -> Result<(), DdlError> {
-        self.collect();
+        self.retire();
         self.saved
             .iter()
             .try_for_each(|(table, (database, stored))| meta.put_counters(*database, *table, *stored))
@@ -96,9 +96,15 @@ impl Counters {
         self.saved.remove(&table);
     }
 
+    /// Makes the next statement continue from the saved values, which are about to change.
+    fn retire(&mut self) {
+        self.collect();
+        self.in_use.get_mut().clear();
+    }
+
     fn collect(&mut self) {
-        for ((table, kind), counter) in std::mem::take(self.in_use.get_mut()) {
-            let Some((_, stored)) = self.saved.get_mut(&table) else { continue };
+        for ((table, kind), counter) in self.in_use.get_mut() {
+            let Some((_, stored)) = self.saved.get_mut(table) else { continue };
             let value = match kind {
                 AutoIdKind::AutoIncrement => &mut stored.auto_increment,
                 AutoIdKind::AutoIncrementWithRowIds | AutoIdKind::RowId => &mut stored.row_id,

@@ -22,6 +22,7 @@
 
 mod analyze;
 mod auto;
+mod copy;
 mod dump;
 mod extended;
 mod jobs;
@@ -36,6 +37,12 @@ pub use extended::alter_extended_stats;
 pub use jobs::{AnalyzeJob, analyze_status};
 pub use locks::alter_stats;
 pub use statistics::Statistics;
+
+/// For other crates of the workspace. These items can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::copy::copy_statistics;
+}
 
 /// Runs the examples of the README as documentation tests.
 #[cfg(doctest)]

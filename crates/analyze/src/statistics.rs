@@ -187,7 +187,7 @@ impl Statistics {
     }
 
     /// Plans by a table's statistics from now on, and by the stored ones of the partitions that they count.
-    async fn take_stats(
+    pub(crate) async fn take_stats(
         &self,
         services: &Services,
         table: TableId,
@@ -239,7 +239,7 @@ impl Statistics {
     }
 
     /// Keeps to `tidb_stats_cache_mem_quota`.
-    fn fit_statistics(&self, services: &Services) {
+    pub(crate) fn fit_statistics(&self, services: &Services) {
         let quota =
             services.global_variable("tidb_stats_cache_mem_quota").and_then(|quota| quota.parse().ok());
         self.shrink_to(quota.unwrap_or(0));

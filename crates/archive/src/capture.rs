@@ -6,6 +6,7 @@ use std::ops::Range;
 use futures::FutureExt;
 use tidewater_backup::internal::without_credentials;
 use tidewater_backup::{KeyspaceEntry, holding_gc};
+use tidewater_catalog::internal::Branch;
 use tidewater_cdc::KeyFeed;
 use tidewater_codec::feed::{Change, binlog_range};
 use tidewater_codec::physical_key::{index_range, table_range};
@@ -29,12 +30,8 @@ const TASKS_MAX: usize = 256;
 /// All keys but those that belong to one cluster's history.
 pub(crate) fn whole_cluster() -> Vec<Range<Key>> {
     let task = TxnClient::log_backup_key();
-    Ranges::from_iter([
-        binlog_range(),
-        tidewater_txn::internal::refresh_state_range(),
-        task.clone()..task.next(),
-    ])
-    .complement()
+    let local = [binlog_range(), tidewater_txn::internal::refresh_state_range(), task.clone()..task.next()];
+    Ranges::from_iter(local.into_iter().chain(Branch::local_ranges())).complement()
 }
 
 /// The ranges of new branch tables, by the timestamps at which they were cloned.

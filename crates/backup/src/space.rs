@@ -137,6 +137,9 @@ impl Pages {
                 // The task can hold credentials, and a restored cluster must not continue it.
                 let log_backup = TxnClient::log_backup_key();
                 page.retain(|(key, _)| *key != log_backup);
+                // A scan returns all rows of a branch, so it is restored as an ordinary database.
+                let of_branches = tidewater_catalog::internal::Branch::local_ranges();
+                page.retain(|(key, _)| !of_branches.iter().any(|range| range.contains(key)));
                 page.into_iter().map(|(key, value)| (key.into_bytes().into(), value)).collect()
             }),
             Self::Raw(entries) => {

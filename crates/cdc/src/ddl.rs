@@ -66,10 +66,14 @@ impl Difference<'_> {
             .filter(|database| !is_system(&database.name))
             .for_each(|database| self.database(database));
         let (mut dropped, mut created, mut kept) = (Vec::new(), Vec::new(), Vec::new());
+        // The reset of a branch drops a database and creates another of the same name.
+        let is_kept = |name: &CiName| {
+            old.database(name.lower()).is_some_and(|database| new.database_by_id(database.id).is_some())
+        };
         for id in self.changed {
             match (captured(old, *id), captured(new, *id)) {
                 (Some(before), Some(after)) => kept.push((before, after)),
-                (Some(before), None) if new.database(before.0.lower()).is_some() => dropped.push(before),
+                (Some(before), None) if is_kept(before.0) => dropped.push(before),
                 (None, Some(after)) => created.push(after),
                 _ => {}
             }
@@ -121,9 +125,9 @@ impl Difference<'_> {
             )
             .uses_database = false;
         }
-        let [before, after] =
+        let [old, new] =
             [self.old, self.new].map(|schema| schema.programs(name.lower()).cloned().collect::<Vec<_>>());
-        self.programs(name, "", &before, &after);
+        self.programs(name, "", if before.is_some() { &old[..] } else { &[] }, &new);
     }
 
     /// Renames in one statement. A cycle is broken by a temporary name.

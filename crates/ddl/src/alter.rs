@@ -39,7 +39,7 @@ use partition::{is_on_partitions, replaces_partitioning};
 
 pub(crate) use column::{depends, position_offset, set_implicit_origin_default};
 pub(crate) use partition::check_exchange;
-pub use rebuild::{AlteredCopy, plan_copy};
+pub use rebuild::{AlteredCopy, plan_copy, plan_detach};
 
 /// Most of ALTER TABLE works on one table; RENAME needs the target's database, and EXCHANGE PARTITION another table.
 pub struct AlterContext<'a> {

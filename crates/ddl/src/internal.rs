@@ -1,6 +1,10 @@
 //! Items for other Tidewater crates. They are not part of the stable API.
 
 pub use crate::alter::plan_alter_in_transaction;
+pub use crate::alter::plan_detach;
+pub use crate::branches::{
+    BranchChange, ClonedTable, DatabaseClone, Source, change_branch, current_pins, has_base, refuse_on_branch,
+};
 pub use crate::define::{catalog_text, column_expression_text, row_bytes};
 pub use crate::members::versions::node_versions;
 pub use crate::meta::automatic_replicas::{Automatic, AutomaticReplicas, Revision, choose_columnar_replicas};

@@ -1,6 +1,7 @@
 //! A client's wait for its DDL job: the lock wait timeout, cancellation, and jobs that finish in the background.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidewater_catalog::{Job, JobError, JobKind, JobState};
@@ -8,6 +9,7 @@ use tidewater_codec::{StartTs, TableId};
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::time::{Instant, sleep};
 
+use crate::branches::DatabaseClone;
 use crate::error::DdlError;
 use crate::metadata_locks::Request;
 use crate::prepared::on_tables;
@@ -36,6 +38,9 @@ pub struct JobOptions<'a> {
     pub later_tables: &'a [TableId],
     /// The job publishes a [`StagedTable`](crate::StagedTable).
     pub is_staged: bool,
+    /// A job that creates a database fills it with this clone. One that drops a database replaces it with the clone.
+    #[doc(hidden)]
+    pub database_clone: Option<Arc<DatabaseClone>>,
     /// Called periodically with the tables whose locks the job waits for, or with none.
     pub on_lock_wait: Option<WaitObserver<'a>>,
 }

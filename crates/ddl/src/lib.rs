@@ -27,6 +27,7 @@
 
 mod alter;
 mod backfill;
+mod branches;
 mod codes;
 pub mod define;
 mod error;

@@ -1,6 +1,7 @@
 //! The schema in storage: TiDB's meta keys, seen through a transaction.
 
 pub(crate) mod automatic_replicas;
+mod branches;
 mod columnar;
 mod counter_owner;
 mod image;
@@ -245,6 +246,9 @@ impl<'t> Meta<'t> {
     /// Removes a database and everything below it.
     pub async fn drop_database(&mut self, id: DbId) -> Result<(), DdlError> {
         self.txn.delete(meta_key::database(id))?;
+        if self.branch(id).await?.is_some() {
+            self.set_branch(id, None)?;
+        }
         for table in self.tables(id).await? {
             self.txn.delete(update_times::key(table.id))?;
             self.take_columnar_replica(table.id).await?;
@@ -271,6 +275,10 @@ impl<'t> Meta<'t> {
 
     /// Writes a table.
     pub fn put_table(&mut self, database: DbId, table: &TableInfo) -> Result<(), DdlError> {
+        // The stores would build column files from the branch's own keys alone.
+        if table.indices.iter().any(|index| index.vector_metric().is_some()) && crate::branches::has_base(table) {
+            return Err(crate::branches::refuse_on_branch("vector indexes", table));
+        }
         self.vector_tables.extend(table.vector_indexes().next().map(|_| table.id));
         self.put_json(meta_key::table(database, table.id), table)
     }

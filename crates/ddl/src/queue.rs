@@ -172,6 +172,7 @@ impl Ddl {
 
     fn enqueue<'a>(&'a self, job: &'a Job, options: &JobOptions<'a>) -> BoxFuture<'a, Result<(), DdlError>> {
         let JobOptions { planned, is_staged, later_tables, .. } = *options;
+        let database_clone = options.database_clone.clone();
         Box::pin(async move {
             let id = job.id;
             if self.members.is_none() {
@@ -180,8 +181,12 @@ impl Ddl {
             let queued = self.with_meta(|meta| {
                 let (mut job, plan) =
                     (job.clone(), Plan { planned_ts: planned, later_tables: later_tables.to_vec() });
+                let database_clone = database_clone.clone();
                 Box::pin(async move {
                     job.start_ts = meta.now();
+                    if let Some(clone) = database_clone {
+                        meta.queue_clone(job.id, &clone)?;
+                    }
                     if is_staged {
                         meta.confirm_staged_table(crate::staged_tables::published_by(&job)).await?;
                     }

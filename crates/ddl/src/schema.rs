@@ -123,6 +123,7 @@ impl SchemaCache {
                     Some(database) => builder.put_database(database),
                     None => builder.drop_database(id),
                 };
+                builder.set_branch(id, meta.branch(id).await?);
             }
             for (database, kind, name) in diff.programs {
                 let program = meta.program(database, kind, &name).await?;
@@ -185,7 +186,7 @@ async fn read_all(txn: &mut Transaction, extend: &Extend) -> Result<Arc<InfoSche
     }
     for database in meta.databases().await? {
         let id = database.id;
-        builder.put_database(database);
+        builder.put_database(database).set_branch(id, meta.branch(id).await?);
         for program in meta.programs(id).await? {
             builder.set_program(id, (program.kind, program.name.clone()), Some(program));
         }

@@ -33,7 +33,7 @@ pub(crate) async fn apply(
     materialized_view::check(schema, job)?;
     let kind = job.kind.clone();
     match kind {
-        JobKind::CreateDatabase { database } => database::create(meta, schema, &database).await,
+        JobKind::CreateDatabase { database } => database::create(meta, schema, job.id, &database).await,
         JobKind::DropDatabase => database::drop(meta, schema, job).await,
         JobKind::AlterDatabase { charset, collation } => {
             database::alter(meta, job, |database| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{DbInfo, InfoSchema, JobKind, TableInfo};
 use tidewater_codec::DbId;
-use tidewater_ddl::internal::plan_alter_in_transaction;
+use tidewater_ddl::internal::{has_base, plan_alter_in_transaction, refuse_on_branch};
 use tidewater_ddl::{AlterContext, AlterStep, foreign_keys, plan_alter};
 use tidewater_parser::ast::{self, ObjectName};
 use tidewater_statement::StatementContext;
@@ -52,6 +52,12 @@ pub(crate) async fn alter_table(
     }
 
     let steps = plan_steps(cx, host, &schema, &database, &table, &alter.actions)?;
+    // Either table could have a columnar replica.
+    if let [AlterStep::Job(JobKind::ExchangePartition { table_id, .. })] = &steps[..]
+        && let Some(based) = schema.table_by_id(*table_id).into_iter().chain([&table]).find(|own| has_base(own))
+    {
+        return Err(from_ddl(refuse_on_branch("EXCHANGE PARTITION", based)));
+    }
     tidewater_ddl::check_new_name(&schema, &table, &steps).map_err(from_ddl)?;
     if let [AlterStep::Job(JobKind::ExchangePartition { partition, table_id, validates: true, .. })] =
         &steps[..]

@@ -1,11 +1,14 @@
 //! The garbage collection worker: old versions below the safe point, and the data of dropped tables. And what keeps it
 //! from taking what the sessions of this node read: every node claims that, whoever collects.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tidewater_catalog::TableInfo;
-use tidewater_codec::{Key, StartTs, TimeStamp, physical_key};
+use tidewater_codec::{Key, PhysicalTableId, StartTs, TableId, TimeStamp, physical_key};
+use tidewater_ddl::internal::current_pins;
 use tidewater_ddl::{DeleteRange, StagedTable};
 use tidewater_statement::Services;
 use tidewater_statement::error::{from_ddl, from_txn};
@@ -16,6 +19,9 @@ use tokio::time::Instant;
 
 /// Shortest time between two rounds.
 const INTERVAL_SECS_MIN: u64 = 10;
+
+/// The number of tables whose statistics one statement deletes.
+const STATISTICS_BATCH: usize = 256;
 
 /// How long a node that is closed tries to give its claim up.
 const DISCLAIM_PATIENCE: Duration = Duration::from_secs(2);
@@ -77,6 +83,8 @@ pub(crate) async fn optimize_table(services: &Services, table: &TableInfo) -> Re
 }
 
 async fn wanted_safe_point(services: &Services) -> Result<StartTs, SqlError> {
+    // The stores read the pins too, but cannot resolve the locks that a failed node has left on them.
+    current_pins(&services.ddl).await.map_err(from_ddl)?;
     // The last renewal could hold the safe point back by another minute.
     claim_versions(services).await.map_err(|error| from_txn(&error))?;
     let life_secs =
@@ -91,21 +99,72 @@ async fn round(services: &Services) -> Result<Vec<DeleteRange>, SqlError> {
     let safe_point = services.client.collect_garbage(wanted).await.map_err(|error| from_txn(&error))?;
     metrics::gauge!("tidewater_gc_safe_point_timestamp_seconds").set(safe_point.0.physical_ms() as f64 / 1e3);
     StagedTable::discard_abandoned(&services.ddl).await.map_err(from_ddl)?;
-    let mut destroyed = Vec::new();
+    // Read after the safe point has risen, so that no later branch can need what was dropped before it.
+    let mut pins = current_pins(&services.ddl).await.map_err(from_ddl)?;
     // What was dropped as of the safe point: nobody reads as of then any more.
-    for (key, range) in services.ddl.dropped_at(safe_point).await.map_err(from_ddl)? {
-        let doomed = Key::new(range.start.clone())..Key::new(range.end.clone());
-        services.client.destroy_range(doomed).await.map_err(|error| from_txn(&error))?;
-        services
-            .ddl
-            .with_meta(move |meta| {
-                let key = key.clone();
-                Box::pin(async move { meta.forget_delete_range(key) })
-            })
-            .await
-            .map_err(from_ddl)?;
-        metrics::counter!("tidewater_gc_ranges_destroyed_total").increment(1);
-        destroyed.push(range);
+    let mut waiting = services.ddl.dropped_at(safe_point).await.map_err(from_ddl)?;
+    let (mut destroyed, mut released) = (Vec::new(), BTreeSet::new());
+    // Destroying the table of a branch releases its pin, which may have kept another range.
+    loop {
+        let pin_count = pins.len();
+        for (key, range) in std::mem::take(&mut waiting) {
+            let doomed = Key::new(range.start.clone())..Key::new(range.end.clone());
+            let table = physical_key::table_of(&range.start);
+            if pins.iter().any(|pin| Some(pin.base) == table && pin.needs(&doomed)) {
+                waiting.push((key, range));
+                continue;
+            }
+            let whole = table.filter(|table| physical_key::table_range(*table) == doomed);
+            let own = pins.iter().position(|pin| Some(pin.holder) == whole).map(|at| pins.swap_remove(at));
+            destroy(services, key, doomed, own.as_ref().map(|pin| pin.holder)).await?;
+            released.extend(own.map(|pin| pin.table));
+            destroyed.push(range);
+        }
+        if pins.len() == pin_count {
+            break;
+        }
     }
+    forget_statistics(services, released).await?;
     Ok(destroyed)
+}
+
+/// Removes a range, and then its record together with the pin that its table held.
+async fn destroy(
+    services: &Services,
+    record: Key,
+    range: Range<Key>,
+    holder: Option<PhysicalTableId>,
+) -> Result<(), SqlError> {
+    services.client.destroy_range(range).await.map_err(|error| from_txn(&error))?;
+    services
+        .ddl
+        .with_meta(move |meta| {
+            let record = record.clone();
+            Box::pin(async move {
+                holder.map_or(Ok(()), |holder| meta.remove_pin(holder))?;
+                meta.forget_delete_range(record)
+            })
+        })
+        .await
+        .map_err(from_ddl)?;
+    metrics::counter!("tidewater_gc_ranges_destroyed_total").increment(1);
+    Ok(())
+}
+
+/// Each clone copies statistics, which would otherwise pile up where branches are short-lived.
+async fn forget_statistics(services: &Services, tables: BTreeSet<TableId>) -> Result<(), SqlError> {
+    let schema = services.schema();
+    let gone: Vec<String> =
+        tables.iter().filter(|id| schema.table_by_id(**id).is_none()).map(TableId::to_string).collect();
+    if gone.is_empty() {
+        return Ok(());
+    }
+    let mut session = services.system_sql()?;
+    for ids in gone.chunks(STATISTICS_BATCH) {
+        for table in ["table_stats", "partition_stats", "stats_groups"] {
+            let sql = format!("DELETE FROM mysql.{table} WHERE table_id IN ({})", ids.join(", "));
+            session.execute(&sql, &[]).await?;
+        }
+    }
+    services.notify(|notices| notices.statistics += 1).await
 }

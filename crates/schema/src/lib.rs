@@ -25,6 +25,7 @@
 mod admin;
 mod alter;
 mod auto_increment;
+mod branch;
 mod built_in;
 mod bulk_target;
 mod charsets;
@@ -85,6 +86,7 @@ pub use ttl::{TtlHost, TtlScheduler, TypedValues};
 /// For other crates of the workspace. These items can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::branch::{BranchOutcome, drop_expired_branches, run_branch, until_next_expiry};
     pub use crate::columnar::automatic::{Action, AutoColumnar, AutoColumnarState, Decision, Phase, Record};
     pub use crate::materialized::{
         FeedRequest, Maintainer, Moment, RefreshHost, RowStream, VisitChange, proposed_view,

@@ -2,6 +2,7 @@
 
 pub(crate) mod analyze;
 pub(crate) mod buffers;
+mod branch;
 mod dispatch;
 pub(crate) mod evolution;
 mod import;

@@ -106,7 +106,7 @@ impl TransactionState {
         env.db.past_snapshot(ts).await
     }
 
-    fn past_named(&self, env: &Environment, text: &str) -> Result<StartTs, SqlError> {
+    pub(crate) fn past_named(&self, env: &Environment, text: &str) -> Result<StartTs, SqlError> {
         if text.is_empty() {
             return Ok(StartTs::default());
         }

@@ -36,6 +36,8 @@ const SHOW: &str = "show cluster version";
 
 const CANNOT_FINALIZE: ErrorDefinition =
     ErrorDefinition::new(1105, b"HY000", "Cannot finalize the upgrade: %s");
+const NOT_FINALIZED: ErrorDefinition =
+    ErrorDefinition::new(1235, b"42000", "%s require cluster version %s; run ADMIN FINALIZE UPGRADE");
 const DATA_TOO_NEW: ErrorDefinition =
     ErrorDefinition::new(1105, b"HY000", "The data requires cluster version %s: %s");
 
@@ -86,6 +88,13 @@ pub(crate) async fn refresh(db: &Database) -> Result<SqlVersions, SqlError> {
     let has_older_nodes = is_cluster && (active < TARGET || versions.objection().is_some());
     db.has_older_nodes.store(has_older_nodes, Ordering::Relaxed);
     Ok(versions)
+}
+
+/// Fails unless the cluster version allows the stored records of a feature, which is named in the plural.
+pub(crate) async fn require_finalized(db: &Database, feature: &str) -> Result<(), SqlError> {
+    let versions = refresh(db).await?;
+    let is_allowed = versions.active >= TARGET && versions.objection().is_none();
+    if is_allowed { Ok(()) } else { Err(NOT_FINALIZED.with(&[&feature, &TARGET])) }
 }
 
 /// Takes the first step for a new database. Returns false if older nodes prevent it.

@@ -15,6 +15,7 @@
 
 mod auto_columnar;
 mod blockers;
+mod branches;
 mod cells;
 mod cluster;
 mod columnar;

@@ -24,6 +24,7 @@ const FAMILIES: &[fn() -> Vec<VirtualTable>] = &[
     crate::auto_columnar::tables,
     crate::vector_indexes::tables,
     crate::materialized_views::tables,
+    crate::branches::tables,
     crate::mpp::tables,
     crate::metrics::tables,
     crate::key_traffic::tables,

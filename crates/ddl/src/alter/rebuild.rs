@@ -109,6 +109,19 @@ pub fn plan_copy(
     Ok(AlteredCopy { table, notes: notes.collect() })
 }
 
+/// Plans the copy of an unchanged table into storage of its own.
+pub fn plan_detach(
+    ctx: &AlterContext<'_>,
+    database: &DbInfo,
+    table: &TableInfo,
+) -> Result<JobKind, DdlError> {
+    let mut planner = Planner::after(ctx, database, table, &[])?;
+    planner.rebuild();
+    let mut table = planner.rebuilt(table)?;
+    table.indices.iter_mut().for_each(|index| index.backfill_state = Some(0));
+    Ok(JobKind::RebuildTable { table: Box::new(table), rules: planner.column_change(), changes: Vec::new() })
+}
+
 fn is_part_of_rebuild(kind: &JobKind) -> bool {
     matches!(
         kind,

@@ -63,6 +63,9 @@ impl Ddl {
             let old = meta.columnar_replica(id).await?;
             let mut new = old.clone();
             change(&table, &mut new)?;
+            if new.is_some() && crate::branches::has_base(&table) {
+                return Err(crate::branches::refuse_on_branch("columnar replicas", &table));
+            }
             if new != old {
                 meta.set_columnar_replica(id, new.as_ref())?;
             }

@@ -10,6 +10,7 @@ use crate::runner::{Changes, Outcome};
 pub(super) async fn create(
     meta: &mut Meta<'_>,
     schema: &InfoSchema,
+    job: i64,
     database: &DbInfo,
 ) -> Result<Changes, DdlError> {
     if schema.database(database.name.lower()).is_some_and(|old| !old.is_virtual) {
@@ -19,7 +20,10 @@ pub(super) async fn create(
         ));
     }
     meta.put_database(database)?;
-    Ok(changed(database.id))
+    let mut changes = changed(database.id);
+    Box::pin(meta.publish_clone(job, &mut changes.diff)).await?;
+    changes.diff.databases.dedup();
+    Ok(changes)
 }
 
 pub(super) async fn alter(
@@ -41,6 +45,8 @@ pub(super) async fn drop(meta: &mut Meta<'_>, schema: &InfoSchema, job: &Job) ->
         changes.forget_counters.push(table.id);
     }
     meta.drop_database(job.schema_id).await?;
+    // The reset of a branch puts a new clone in its place.
+    Box::pin(meta.publish_clone(job.id, &mut changes.diff)).await?;
     Ok(changes)
 }
 

@@ -115,6 +115,17 @@ pub(crate) fn start(database: &Arc<Database>) {
     }
     .start(database, here);
     Job::<()> {
+        name: "branch_expiry",
+        schedule: Schedule::OnSchemaChange {
+            changes: database.ddl().schema_changes(),
+            pause: tidewater_schema::internal::until_next_expiry,
+            retry: Duration::from_secs(5),
+        },
+        scope: Owner,
+        run: |db, _| tidewater_schema::internal::drop_expired_branches(&db.services),
+    }
+    .start(database, here);
+    Job::<()> {
         name: "recorders",
         schedule: Schedule::Every(tidewater_observe::TICK_INTERVAL),
         scope: EveryNode,

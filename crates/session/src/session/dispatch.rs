@@ -313,6 +313,15 @@ impl Session {
                 tidewater_schema::flashback(cx, &mut schema::Host(self), command, sql).await?;
                 return Ok(StatementResult::Ok(self.env.ok()));
             }
+            (Command::Branch(command), _) => {
+                if !super::branch::is_diff(command) {
+                    self.guard(&Statement::AlterDatabase(AlterDatabase { name: None, options: Vec::new() }))
+                        .await?;
+                }
+                self.env.statement.arguments = arguments.values;
+                let table = on_heap(|| super::branch::run(self, cx, command, sql)).await?;
+                return Ok(self.computed_result(table));
+            }
             (Command::Recommend(request), _) => {
                 let input = PlanInput::new(self, &cx.eval, &[]);
                 on_heap(|| tidewater_advisor::recommend(cx, &input, request)).await?

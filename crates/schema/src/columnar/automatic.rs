@@ -151,7 +151,6 @@ fn is_eligible(schema: &InfoSchema, table: TableId) -> bool {
     schema.located_table(table).is_some_and(|(database, table)| {
         table.is_base_table()
             && !table.id.is_temporary()
-            && !tidewater_ddl::internal::has_base(table)
             && !database.matches(SYSTEM_DATABASE)
             && !table.physical_tables().any(is_branch)
     })

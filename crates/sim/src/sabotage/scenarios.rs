@@ -31,6 +31,8 @@ pub enum ScenarioBug {
     SkipViewChanges,
     /// A branch commits a deletion without its marker, so that the parent's row returns.
     OmitDeleteMarkers,
+    /// Garbage collection removes the versions that branches have pinned.
+    IgnorePins,
     /// A migration commits its rows, but not the new definition of table `t`.
     CommitWithoutDefinition,
 }
@@ -43,6 +45,7 @@ impl ScenarioBug {
         Self::RollBackAtResolution,
         Self::SkipViewChanges,
         Self::OmitDeleteMarkers,
+        Self::IgnorePins,
         Self::CommitWithoutDefinition,
     ];
 
@@ -142,6 +145,9 @@ impl State {
     fn arrival(&mut self, request: &mut StoreRequest, node: &Node) -> BTreeSet<u64> {
         let Some(bug) = self.bug else { return BTreeSet::new() };
         bug.alter_request(request);
+        if bug == ScenarioBug::IgnorePins {
+            tidewater_kv::internal::ignore_pins(node);
+        }
         let dropped = self.observe(bug, node);
         self.victims.extend(&dropped);
 

@@ -35,6 +35,11 @@ fn a_delete_that_leaves_no_marker_on_a_branch_is_found() {
 }
 
 #[test]
+fn garbage_collection_below_a_branch_is_found() {
+    find(Subject::Branches, ScenarioBug::IgnorePins);
+}
+
+#[test]
 fn a_migration_that_commits_only_its_rows_is_found() {
     find(Subject::Migrations, ScenarioBug::CommitWithoutDefinition);
 }

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 use super::{ACKNOWLEDGED, Client, ROWS, first_rows};
 use crate::history::Outcome;
 
+const NOT_A_BRANCH: u16 = 1347;
 const BALANCE: i64 = 100;
 /// Each worker counts its steps in the row with its number plus this.
 const FIRST_COUNTER: usize = 100;
@@ -45,7 +46,11 @@ pub(super) async fn step(client: &mut Client, step: usize) -> Result<(), Outcome
             adopt(client, old.name, step).await?
         }
         (Some(old), 6) => {
-            client.insist(&format!("ALTER TABLE {}.t FORCE", old.name)).await?;
+            let detach = format!("ALTER DATABASE {} DETACH", old.name);
+            if client.say_tolerating(&detach, &[NOT_A_BRANCH]).await.is_err() {
+                // This waits for an interrupted rebuild, during which a clone would be refused.
+                client.insist(&format!("ALTER TABLE {}.t FORCE", old.name)).await?;
+            }
             Branch { can_reset: false, ..old }
         }
         (Some(old), 7) => {

@@ -15,11 +15,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidewater_archive::{Location, RestorePlan};
 use tidewater_backup::BackupOptions;
-use tidewater_codec::{Key, StartTs};
+use tidewater_cdc::KeyFeed;
+use tidewater_cdc::internal::RecentRows;
+use tidewater_codec::{Key, StartTs, physical_key};
 use tidewater_embedded::{Database, KeyValueStore, OpenOptions};
 use tidewater_session::{Extensions, Session, SessionOptions};
 use tidewater_statement::datum_text;
 use tidewater_txn::TxnClient;
+use tidewater_txn::internal::branch;
 use tidewater_types::SqlError;
 
 const SHOP: &str = "CREATE DATABASE shop; USE shop;
@@ -154,6 +157,54 @@ async fn twenty_times_amid_writes_and_schema_changes_equal_their_snapshots() {
             expected
         );
         fixture.run(&format!("INSERT INTO r{number} (v) VALUES (1); ADMIN CHECK TABLE r{number}")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_has_the_rows_of_branches() {
+    let mut fixture = Fixture::new().await;
+    fixture.run("BACKUP LOGS TO $archive FLUSH_INTERVAL = 300").await;
+    let mut times = Vec::new();
+    for sql in [
+        "CREATE DATABASE b CLONE shop",
+        "DELETE FROM b.t WHERE id = 1; UPDATE b.t SET v = 20 WHERE id = 2; DELETE FROM shop.t",
+        "CREATE DATABASE c CLONE b; UPDATE c.t SET v = v + 1",
+        "FLUSH BACKUP LOGS; DELETE FROM b.t WHERE id = 3",
+    ] {
+        fixture.run(sql).await;
+        times.push(now(fixture.database.client()).await);
+    }
+    fixture.run("STOP BACKUP LOGS").await;
+    for (time, expected) in times.into_iter().zip(["1,2,3", "20,3", "20,3", "20"]) {
+        fixture.assert_restores(time).await;
+        fixture.run(&format!("RESTORE DATABASE b AS b{time} FROM $archive RESTORED_TS = {time}")).await;
+        assert_eq!(
+            fixture.run(&format!("SELECT GROUP_CONCAT(v ORDER BY id) FROM b{time}.t")).await,
+            [expected]
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_feed_takes_old_rows_from_the_base_of_a_branch() {
+    let mut fixture = Fixture::local().await;
+    fixture.run("CREATE DATABASE b CLONE shop; DELETE FROM b.t WHERE id = 3").await;
+    let client = fixture.database.client().clone();
+    let stored = snapshot(&client, now(&client).await).await;
+    let table = stored.keys().find_map(|key| branch::table_of(key.as_bytes())).unwrap();
+    KeyFeed::new(client.clone(), "test", vec![physical_key::row_range(table)]).subscribe().await.unwrap();
+    let after = now(&client).await;
+    fixture
+        .run("DELETE FROM b.t WHERE id = 1; UPDATE b.t SET v = 0; INSERT INTO b.t VALUES (3, 0, '')")
+        .await;
+    let until = now(&client).await;
+
+    let rows = RecentRows::read(client.clone(), vec![table], after.into(), until.into()).await.unwrap();
+    for (found, time) in [(rows.removed, after), (rows.added, until)] {
+        let scan = client.snapshot(StartTs::new(time)).scan(physical_key::row_range(table));
+        let found =
+            found.into_iter().map(|(place, value)| (physical_key::row_key(table, &place.handle), value));
+        assert_eq!(Vec::from_iter(found), scan.collect(usize::MAX).await.unwrap());
     }
 }
 

@@ -89,6 +89,7 @@ impl Fixture {
         plan.restore_cluster(&target.client, false, &|_| {}).await.unwrap();
         let mut expected = snapshot(self.database.client(), time).await;
         expected.remove(&TxnClient::log_backup_key());
+        expected.retain(|key, _| !tidewater_txn::internal::refresh_state_range().contains(key));
         let found = snapshot(&target.client, now(&target.client).await).await;
         assert_eq!(
             expected.keys().chain(found.keys()).find(|key| expected.get(*key) != found.get(*key)),
@@ -433,4 +434,17 @@ async fn a_copy_leaves_the_constraints_and_triggers_to_its_original() {
     fixture.run("RENAME TABLE orders TO damaged; RESTORE TABLE orders FROM $archive").await;
     fixture.refuse("INSERT INTO orders VALUES (-1, 1)", "'orders_chk_1'").await;
     fixture.refuse("INSERT INTO orders VALUES (2, 99)", "`orders_ibfk_1`").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_materialized_view_is_restored_without_its_timestamp() {
+    let mut fixture = Fixture::new().await;
+    fixture.run("CREATE MATERIALIZED VIEW total REFRESH FAST ON DEMAND AS SELECT SUM(v) FROM t").await;
+    fixture.run("DELETE FROM t WHERE v = 1").await;
+    let time = fixture.backup("BACKUP DATABASE * TO $archive").await;
+    fixture.assert_restores(time).await;
+    fixture.run("DROP DATABASE shop; RESTORE DATABASE shop FROM $archive; USE shop").await;
+    let status = "SELECT total.*, state FROM total, information_schema.materialized_views";
+    assert_eq!(fixture.run(status).await, ["6", "PENDING"]);
+    assert_eq!(fixture.run(&format!("REFRESH MATERIALIZED VIEW total; {status}")).await, ["5", "VALID"]);
 }

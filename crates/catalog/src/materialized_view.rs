@@ -106,7 +106,7 @@ fn hash_table(table: &TableInfo, hasher: &mut DefaultHasher) {
     for column in table.public_columns() {
         let own = &column.field_type;
         (column.id.0, column.name.lower(), &column.generated_expr).hash(hasher);
-        let flags = own.flags & (TypeFlags::UNSIGNED | TypeFlags::ZEROFILL);
+        let flags = own.flags & (TypeFlags::NOT_NULL | TypeFlags::UNSIGNED | TypeFlags::ZEROFILL);
         (own.code as u8, flags.bits(), own.length, own.decimals, &own.elements[..]).hash(hasher);
         (own.collation.name(), own.collation.version()).hash(hasher);
     }

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use tidewater_parser::ast::{
     ColumnarCommand, Command, ExplainTarget, GrantLevel, HandlerStatement, InsertSource, MaintainVerb,
-    PluginCommand, ProgramKind, ShowKind, Statement, TableRef, XaCommand,
+    MaterializedViewAction, PluginCommand, ProgramKind, ShowKind, Statement, TableRef, XaCommand,
 };
 
 macro_rules! kinds {
@@ -78,6 +78,13 @@ impl StatementKind {
             Command::Import(_) => Self::Import,
             Command::ShowReplicas => Self::ShowReplicas,
             Command::Columnar(ColumnarCommand::SetDatabase(..)) => Self::AlterDb,
+            Command::MaterializedView(command) => match command.action {
+                MaterializedViewAction::Create(_) => Self::CreateView,
+                MaterializedViewAction::Drop { .. } => Self::DropView,
+                MaterializedViewAction::ShowCreate => Self::ShowCreateTable,
+                MaterializedViewAction::Check => Self::AdminCommands,
+                _ => Self::AlterTable,
+            },
             Command::Columnar(_) => Self::AlterTable,
             Command::Xa(XaCommand::Commit(_) | XaCommand::CommitOnePhase(_)) => Self::XaCommit,
             Command::Xa(XaCommand::End(_) | XaCommand::Suspend(_)) => Self::XaEnd,

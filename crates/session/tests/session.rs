@@ -54,6 +54,8 @@ mod load_data;
 mod long_statements;
 #[path = "session/lookups.rs"]
 mod lookups;
+#[path = "session/materialized_views.rs"]
+mod materialized_views;
 #[path = "session/metadata_locks.rs"]
 mod metadata_locks;
 #[path = "session/named_locks.rs"]

@@ -26,7 +26,7 @@ use tokio::task::JoinHandle;
 use super::{Session, schema};
 use crate::context::{Arguments, Statement};
 use crate::database::Database;
-use crate::error::{from_ddl, from_txn, unsupported};
+use crate::error::{from_ddl, from_txn};
 use crate::extensions::resource_groups::in_background;
 use crate::prepared::Parameter;
 use crate::stale_read::StaleRead;
@@ -49,9 +49,7 @@ pub(super) async fn run(
         return Err(SqlError::with(ErrorCode::LockOrActiveTransaction, &[]));
     }
     if matches!(command.action, Action::Create(_)) {
-        if session.env.db.may_have_older_nodes() {
-            return Err(unsupported("materialized views before ADMIN FINALIZE UPGRADE"));
-        }
+        crate::upgrade::require_finalized(&session.env.db, "Materialized views").await?;
         // A refresh could not read this session's registered tables.
         session.env.statement.execution.files = Some(Box::default());
     }

@@ -132,3 +132,102 @@ async fn compaction_returns_the_space_of_a_region_that_was_clean_before() {
         assert_eq!(on_disk > BODY_LEN as u64, op == kvrpcpb::Op::Put, "{on_disk} bytes");
     }
 }
+
+/// Commits one mutation of any key at `ts + 1`, or rolls it back.
+async fn mutate(store: &Store, key: &Key, ts: u64, op: kvrpcpb::Op, value: Bytes, commits: bool) {
+    let (key, context) = (Bytes::copy_from_slice(key.as_bytes()), Some(store.context(key.as_bytes())));
+    let mutations = vec![kvrpcpb::Mutation { key: key.clone(), value, ..mutation(op, "k", "") }];
+    let request = kvrpcpb::PrewriteRequest { mutations, primary_lock: key.clone(), ..prewrite(ts, &[("k", "")]) };
+    assert_eq!(store.prewrite(request).await.errors, []);
+    let (keys, start_version) = (vec![key], ts);
+    if commits {
+        let request = kvrpcpb::CommitRequest { context, start_version, keys, commit_version: ts + 1 };
+        assert_eq!(call!(store, Commit, request).error, None);
+    } else {
+        let request = kvrpcpb::BatchRollbackRequest { context, start_version, keys };
+        assert_eq!(call!(store, BatchRollback, request).error, None);
+    }
+}
+
+fn count_records(store: &Store, key: &Key) -> usize {
+    let prefix = [b"z", key.encode().as_bytes()].concat();
+    let mut records = store.node.engine().snapshot().iterator(Cf::Write, IteratorOptions::default());
+    let (mut is_valid, mut count) = (records.seek(&prefix).unwrap(), 0);
+    while is_valid && records.key().starts_with(&prefix) {
+        count += 1;
+        is_valid = records.next().unwrap();
+    }
+    count
+}
+
+#[tokio::test]
+async fn collection_keeps_exactly_what_the_pins_and_the_safe_point_see() {
+    use kvrpcpb::Op;
+    let [key, unpinned] = [7, 8].map(|table| row_key(PhysicalTableId(table), &Handle::Int(1)));
+    for seed in 0..20_u64 {
+        let (store, mut draws) = (Store::memory().await, 0..);
+        let mut random = |count: u64| xxh3_64(&(seed << 32 | draws.next().unwrap()).to_le_bytes()) % count;
+        // Each put or deletion with its commit timestamp. A put has a number and the byte of its large value.
+        let mut history: Vec<(u64, Option<(i64, u8)>)> = vec![(0, None)];
+        let (mut pins, mut ts, mut body) = (Vec::<(i64, u64)>::new(), 0, 0);
+        for step in 1..=60 {
+            ts += 10;
+            match random(10) {
+                0..=2 => {
+                    // An unchanged large value is shared with the version before.
+                    body += random(2) as u8;
+                    mutate(&store, &key, ts, Op::Put, row(step, &vec![body; BODY_LEN]), true).await;
+                    mutate(&store, &unpinned, ts, Op::Put, row(step, b"short"), true).await;
+                    history.push((ts + 1, Some((step, body))));
+                }
+                3 => {
+                    mutate(&store, &key, ts, Op::Del, Bytes::new(), true).await;
+                    history.push((ts + 1, None));
+                    body += 1;
+                }
+                4 => mutate(&store, &key, ts, Op::Put, row(0, b"undone"), false).await,
+                5 => mutate(&store, &key, ts, Op::Lock, Bytes::new(), true).await,
+                6 | 7 => {
+                    // This may be the very timestamp of the last commit.
+                    let (holder, base) = (PhysicalTableId(step), PhysicalTableId(7));
+                    let pin = Pin { format: 1, table: TableId(step), holder, base, ts: ts - 9, indexes: Vec::new() };
+                    mutate(&store, &Pin::key(holder), ts, Op::Put, serde_json::to_vec(&pin).unwrap().into(), true).await;
+                    pins.push((step, pin.ts));
+                }
+                8 if !pins.is_empty() => {
+                    let (holder, _) = pins.remove(random(pins.len() as u64) as usize);
+                    mutate(&store, &Pin::key(PhysicalTableId(holder)), ts, Op::Del, Bytes::new(), true).await;
+                }
+                _ => {}
+            }
+            if (seed, step) == (0, 59) {
+                // More records than one command deletes.
+                for _ in 0..2100 {
+                    ts += 10;
+                    mutate(&store, &key, ts, Op::Lock, Bytes::new(), true).await;
+                }
+            }
+            if step % 20 != 0 && random(8) != 0 {
+                continue;
+            }
+            // A pin at the next step is not below this safe point.
+            collect(&store, ts + 1, "").await;
+            let mut seen = Vec::new();
+            for version in pins.iter().map(|(_, ts)| *ts).chain([ts + 1]) {
+                let (commit_ts, value) = *history.iter().rfind(|(commit_ts, _)| *commit_ts <= version).unwrap();
+                let context = Some(store.context(key.as_bytes()));
+                let request = kvrpcpb::GetRequest { context, key: key.as_bytes().to_vec().into(), version };
+                let expected = value.map(|(number, body)| row(number, &vec![body; BODY_LEN]));
+                let found = call!(store, Get, request).value;
+                assert!(found == expected.unwrap_or_default(), "seed {seed}, step {step}, read at {version}");
+                let hides_value = seen.last().is_some_and(|(_, last): &(u64, Option<(i64, u8)>)| last.is_some());
+                seen.extend((value.is_some() || hides_value).then_some((commit_ts, value)));
+            }
+            seen.dedup();
+            let bodies = BTreeSet::from_iter(seen.iter().filter_map(|(_, value)| value.map(|(_, body)| body)));
+            let stored = (count_records(&store, &key), stored_bytes(&store, Cf::Default) / BODY_LEN);
+            assert_eq!(stored, (seen.len(), bodies.len()), "seed {seed}, step {step}");
+            assert!(count_records(&store, &unpinned) <= 1);
+        }
+    }
+}

@@ -29,6 +29,33 @@ def test_all_fixtures_share_one_database(tidewater_connection, tidewater_engine,
     assert cursor.fetchall() == ((0,), (1,), (2,))
 
 
+@pytest.fixture(scope="module")
+def shop(tidewater_template, tidewater_template_url):
+    tidewater_template.cursor().execute("CREATE TABLE item (id INT PRIMARY KEY AUTO_INCREMENT, name TEXT)")
+    engine = sa.create_engine(tidewater_template_url)
+    with engine.begin() as connection:
+        connection.execute(sa.text("INSERT INTO item (name) VALUES ('first'), ('second')"))
+    engine.dispose()
+    # The connections that tests forget to close.
+    return []
+
+
+@pytest.mark.parametrize("repetition", [1, 2, 3])
+def test_each_test_gets_a_branch_of_the_template(
+    shop, tidewater_database, tidewater_connection, tidewater_socket, repetition
+):
+    cursor = tidewater_connection.cursor()
+    cursor.execute("CREATE TABLE own (n INT)")
+    cursor.execute("INSERT INTO item (name) VALUES ('third')")
+    cursor.execute("SELECT id FROM item ORDER BY id")
+    assert cursor.fetchall() == ((1,), (2,), (3,))
+    tidewater_connection.commit()
+    shop.append(tidewater_database.connect())
+    shop[-1].cursor().execute("DELETE FROM item WHERE id = 1")
+    shop.append(pymysql.connect(unix_socket=tidewater_socket, user="root", database="test"))
+    shop[-1].query("DELETE FROM item WHERE id = 2")
+
+
 def test_a_project_loads_only_what_it_uses(run_python, tmp_path):
     (tmp_path / "test_project.py").write_text(
         """

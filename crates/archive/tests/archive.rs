@@ -90,6 +90,8 @@ impl Fixture {
         let mut expected = snapshot(self.database.client(), time).await;
         expected.remove(&TxnClient::log_backup_key());
         expected.retain(|key, _| !tidewater_txn::internal::refresh_state_range().contains(key));
+        let of_branches = tidewater_catalog::internal::Branch::local_ranges();
+        expected.retain(|key, _| !of_branches.iter().any(|range| range.contains(key)));
         let found = snapshot(&target.client, now(&target.client).await).await;
         assert_eq!(
             expected.keys().chain(found.keys()).find(|key| expected.get(*key) != found.get(*key)),
@@ -447,4 +449,35 @@ async fn a_materialized_view_is_restored_without_its_timestamp() {
     let status = "SELECT total.*, state FROM total, information_schema.materialized_views";
     assert_eq!(fixture.run(status).await, ["6", "PENDING"]);
     assert_eq!(fixture.run(&format!("REFRESH MATERIALIZED VIEW total; {status}")).await, ["5", "VALID"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_kind_of_backup_holds_all_rows_of_a_branch() {
+    let mut fixture = Fixture::new().await;
+    fixture.run("CREATE DATABASE early CLONE shop; DELETE FROM early.t WHERE id = 1; UPDATE shop.t SET v = v * 10").await;
+    let mut points = Vec::new();
+    for (sql, name, expected) in [
+        ("BACKUP DATABASE * TO $archive", "early", "2 3"),
+        ("CREATE DATABASE b CLONE early; DELETE FROM b.t WHERE id = 2", "", ""),
+        ("BACKUP DATABASE * TO $archive INCREMENTAL", "b", "3"),
+        ("BACKUP LOGS TO $archive; CREATE DATABASE c CLONE shop EXPIRE AFTER 1 DAY", "c", "10 20 30"),
+        ("DELETE FROM c.t WHERE id = 2; UPDATE c.t SET v = 0 WHERE id = 3; DELETE FROM shop.t WHERE id = 1", "c", "10 0"),
+        ("ALTER DATABASE c RESET", "c", "20 30"),
+        ("DROP DATABASE shop; ALTER DATABASE b DETACH", "b", "3"),
+    ] {
+        let time = if sql.starts_with("BACKUP DATABASE") {
+            fixture.backup(sql).await
+        } else {
+            fixture.run(sql).await;
+            now(fixture.database.client()).await
+        };
+        points.extend((!name.is_empty()).then_some((time, name, expected)));
+    }
+    fixture.run("STOP BACKUP LOGS").await;
+    for (time, name, expected) in points {
+        fixture.assert_restores(time).await;
+        fixture.run(&format!("RESTORE DATABASE {name} AS copy FROM $archive RESTORED_TS = {time}")).await;
+        assert_eq!(fixture.run("SELECT v FROM copy.t ORDER BY id").await.join(" "), expected, "{name} at {time}");
+        fixture.run("DROP DATABASE copy").await;
+    }
 }

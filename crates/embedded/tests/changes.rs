@@ -79,3 +79,36 @@ async fn long_values_of_the_past_are_complete() {
     stream.next().await.unwrap();
     assert!(drain(&mut database.changes(Some(start.into())).await.unwrap()).await == live);
 }
+
+#[tokio::test]
+async fn a_branch_appears_as_a_copy_and_its_reset_as_another() {
+    let database = Database::open_with(OpenOptions::default()).await.unwrap();
+    let mut connection = database.connect().unwrap();
+    for sql in [
+        "CREATE TABLE test.t (id INT PRIMARY KEY, v INT)",
+        "CREATE PROCEDURE test.p() DO 1",
+        "INSERT INTO test.t VALUES (1, 10), (2, 20)",
+    ] {
+        connection.execute(sql, ()).await.unwrap();
+    }
+    let mut stream = database.changes(None).await.unwrap();
+    let copy = "CREATE DATABASE; CREATE; CREATE TABLE; t () -> (1,10); t () -> (2,20)";
+    for (sql, expected) in [
+        ("CREATE DATABASE b CLONE test", copy),
+        ("UPDATE b.t SET v = 11 WHERE id = 1", "t (1,10) -> (1,11)"),
+        ("DELETE FROM b.t WHERE id = 2", "t (2,20) -> ()"),
+        ("ALTER DATABASE b RESET", &format!("DROP DATABASE; {copy}")),
+        ("ALTER DATABASE b EXPIRE AFTER 1 DAY", ""),
+        ("ALTER DATABASE b DETACH", ""),
+        ("DELETE FROM b.t WHERE id = 1", "t (1,10) -> ()"),
+    ] {
+        connection.execute(sql, ()).await.unwrap();
+        let events = drain(&mut stream).await;
+        let verbs = ["CREATE DATABASE", "CREATE TABLE", "DROP DATABASE", "CREATE", "DROP", "ALTER", "TRUNCATE"];
+        let summary = events.lines().map(str::trim).filter_map(|line| match line.starts_with("t (") {
+            true => Some(line),
+            false => verbs.into_iter().find(|verb| line.starts_with(verb)),
+        });
+        assert_eq!(summary.collect::<Vec<_>>().join("; "), expected, "{sql}:\n{events}");
+    }
+}

@@ -134,6 +134,10 @@ async fn prepare(
     if is_virtual || parent.eq_ignore_ascii_case(SYSTEM_DATABASE) {
         return Err(unsupported("cloning a system database"));
     }
+    // The stores look for pins outside any keyspace.
+    if cx.services.client.config().keyspace.is_some() {
+        return Err(unsupported("branches in a keyspace"));
+    }
     let ts = match as_of {
         Some(ts) => ts,
         None => StartTs(cx.services.current_ts().await?),

@@ -12,6 +12,8 @@ mod auto_columnar;
 mod auto_increment;
 #[path = "session/blockers.rs"]
 mod blockers;
+#[path = "session/branches.rs"]
+mod branches;
 #[path = "session/cached_tables.rs"]
 mod cached_tables;
 #[path = "session/causes.rs"]

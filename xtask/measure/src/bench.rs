@@ -6,6 +6,7 @@
 //! take turns.
 
 mod analytics;
+mod branches;
 mod children;
 mod idle;
 mod ladder;
@@ -100,6 +101,8 @@ enum What {
     Audit,
     /// The same for a WebAssembly statement hook, the example `require_where`.
     Plugin,
+    /// Time and disk space of cloning the sysbench tables, and sysbench on the branch relative to its parent.
+    Branches,
     /// Transactions per second that insert children of one parent row.
     Children,
     /// Throughput, p99, memory and disk over `--seconds`, on five times as much data as the cache holds, with plots.
@@ -184,6 +187,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         What::Audit => recording::run_audit(&options, &program()?),
         What::Plugin => recording::run_plugin(&options, &program()?),
         What::Steady => steady::run(&options, &program()?),
+        What::Branches => branches::run(&options, &program()?),
         What::Children => children::run(&options, &program()?),
         What::TpchRows => tpch_queries::run(&options, &program()?),
         What::Plans if options.program.is_some() => {

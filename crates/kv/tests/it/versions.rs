@@ -2,10 +2,13 @@
 
 #![expect(deprecated, reason = "the store must understand the hint of release 0.1.1")]
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidewater_codec::ColumnId;
+use tidewater_catalog::internal::Pin;
+use tidewater_codec::physical_key::row_key;
+use tidewater_codec::{ColumnId, Handle, Key, PhysicalTableId, TableId};
 use tidewater_codec::large_value::{LEN_MIN, PLACEHOLDER, hint};
 use tidewater_codec::row::{RowEncoder, RowView};
 use tidewater_kv::{Cf, IteratorOptions, NodeConfig, RocksEngine};

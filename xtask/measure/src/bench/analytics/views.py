@@ -98,7 +98,7 @@ def sample(query: Callable[[], Rows], seconds: int) -> list[float]:
 
 
 def counters(client: Client) -> tuple[int, int]:
-    values = dict(client.run("SHOW SESSION STATUS LIKE 'Materialized_view%'"))
+    values: dict[str, str] = dict(client.run("SHOW SESSION STATUS LIKE 'Materialized_view%'"))
     return int(values["Materialized_view_rewrites"]), int(values["Materialized_view_changes_added"])
 
 

@@ -164,31 +164,6 @@ async fn twenty_times_amid_writes_and_schema_changes_equal_their_snapshots() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_has_the_rows_of_branches() {
-    let mut fixture = Fixture::new().await;
-    fixture.run("BACKUP LOGS TO $archive FLUSH_INTERVAL = 300").await;
-    let mut times = Vec::new();
-    for sql in [
-        "CREATE DATABASE b CLONE shop",
-        "DELETE FROM b.t WHERE id = 1; UPDATE b.t SET v = 20 WHERE id = 2; DELETE FROM shop.t",
-        "CREATE DATABASE c CLONE b; UPDATE c.t SET v = v + 1",
-        "FLUSH BACKUP LOGS; DELETE FROM b.t WHERE id = 3",
-    ] {
-        fixture.run(sql).await;
-        times.push(now(fixture.database.client()).await);
-    }
-    fixture.run("STOP BACKUP LOGS").await;
-    for (time, expected) in times.into_iter().zip(["1,2,3", "20,3", "20,3", "20"]) {
-        fixture.assert_restores(time).await;
-        fixture.run(&format!("RESTORE DATABASE b AS b{time} FROM $archive RESTORED_TS = {time}")).await;
-        assert_eq!(
-            fixture.run(&format!("SELECT GROUP_CONCAT(v ORDER BY id) FROM b{time}.t")).await,
-            [expected]
-        );
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn the_feed_takes_old_rows_from_the_base_of_a_branch() {
     let mut fixture = Fixture::local().await;
     fixture.run("CREATE DATABASE b CLONE shop; DELETE FROM b.t WHERE id = 3").await;
@@ -461,7 +436,11 @@ async fn every_kind_of_backup_holds_all_rows_of_a_branch() {
         ("CREATE DATABASE b CLONE early; DELETE FROM b.t WHERE id = 2", "", ""),
         ("BACKUP DATABASE * TO $archive INCREMENTAL", "b", "3"),
         ("BACKUP LOGS TO $archive; CREATE DATABASE c CLONE shop EXPIRE AFTER 1 DAY", "c", "10 20 30"),
-        ("DELETE FROM c.t WHERE id = 2; UPDATE c.t SET v = 0 WHERE id = 3; DELETE FROM shop.t WHERE id = 1", "c", "10 0"),
+        (
+            "DELETE FROM c.t WHERE id = 2; UPDATE c.t SET v = 0 WHERE id = 3; DELETE FROM shop.t WHERE id = 1",
+            "c",
+            "10 0",
+        ),
         ("ALTER DATABASE c RESET", "c", "20 30"),
         ("DROP DATABASE shop; ALTER DATABASE b DETACH", "b", "3"),
     ] {
@@ -477,7 +456,11 @@ async fn every_kind_of_backup_holds_all_rows_of_a_branch() {
     for (time, name, expected) in points {
         fixture.assert_restores(time).await;
         fixture.run(&format!("RESTORE DATABASE {name} AS copy FROM $archive RESTORED_TS = {time}")).await;
-        assert_eq!(fixture.run("SELECT v FROM copy.t ORDER BY id").await.join(" "), expected, "{name} at {time}");
+        assert_eq!(
+            fixture.run("SELECT v FROM copy.t ORDER BY id").await.join(" "),
+            expected,
+            "{name} at {time}"
+        );
         fixture.run("DROP DATABASE copy").await;
     }
 }

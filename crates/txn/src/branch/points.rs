@@ -157,13 +157,17 @@ impl LocalReader<'_> {
         let mut page_len = if by_handle { PAGE_CHANGES_WHOLE } else { PAGE_CHANGES_FIRST };
         while start < end {
             let (mut changes, mut bytes, mut is_full) = (Vec::new(), 0, false);
-            self.snapshot.read_stored_locally(&[keys(&start, &end, direction)], |_, key, entry| {
-                let Ok(value) = entry.into_value() else { return false };
-                bytes += key.len() + value.len();
-                changes.push((key.to_vec(), value));
-                is_full = changes.len() >= page_len || bytes >= PAGE_BYTES_MAX;
-                !is_full
-            })?;
+            let by_handle = by_handle && page_len == PAGE_CHANGES_WHOLE;
+            self.snapshot.read_stored_locally(
+                &[keys(&start, &end, direction, by_handle)],
+                |_, key, entry| {
+                    let Ok(value) = entry.into_value() else { return false };
+                    bytes += key.len() + value.len();
+                    changes.push((key.to_vec(), value));
+                    is_full = changes.len() >= page_len || bytes >= PAGE_BYTES_MAX;
+                    !is_full
+                },
+            )?;
             // The base is read as far as the changes are known.
             let (lower, upper) = match (changes.last().filter(|_| is_full), direction) {
                 (None, _) => (std::mem::take(&mut start), std::mem::take(&mut end)),
@@ -175,7 +179,6 @@ impl LocalReader<'_> {
                     (last.clone(), std::mem::replace(&mut end, last.clone()))
                 }
             };
-            let by_handle = by_handle && !is_full && page_len == PAGE_CHANGES_WHOLE;
             if !self.merge(&lower, &upper, (direction, by_handle), changes, visit)? {
                 break;
             }
@@ -197,8 +200,7 @@ impl LocalReader<'_> {
         if let Some(base) = self.base {
             let (start, end) = (moved(start, self.table, base.table), moved(end, self.table, base.table));
             let (start, end, mut key) = (start.as_bytes(), end.as_bytes(), Vec::new());
-            let part = if by_handle { Keys::Handles(start, end) } else { keys(start, end, direction) };
-            base.snapshot.read_locally(&[part], |_, in_base, entry| {
+            base.snapshot.read_locally(&[keys(start, end, direction, by_handle)], |_, in_base, entry| {
                 debug_assert_eq!(physical_key::table_of(in_base), Some(base.table));
                 in_base.clone_into(&mut key);
                 set_table(&mut key, self.table);
@@ -218,8 +220,9 @@ impl LocalReader<'_> {
     }
 }
 
-fn keys<'k>(start: &'k [u8], end: &'k [u8], direction: Direction) -> Keys<'k> {
+fn keys<'k>(start: &'k [u8], end: &'k [u8], direction: Direction, by_handle: bool) -> Keys<'k> {
     match direction {
+        Direction::Forward if by_handle => Keys::Handles(start, end),
         Direction::Forward => Keys::Ascending(start, end),
         Direction::Backward => Keys::Descending(start, end),
     }

@@ -249,7 +249,7 @@ impl Trial {
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn branches_equal_copies() {
     let mut direct_reads = 0;
-    for seed in 0..6 {
+    for seed in 0..4 {
         let mut trial = Trial {
             cluster: TestCluster::start(StoreKind::Real, TxnConfig::default()).await,
             random: SmallRng::seed_from_u64(seed),

@@ -44,7 +44,7 @@ pub(super) async fn run(
     command: &MaterializedViewCommand,
     sql: &str,
 ) -> Result<Option<ResultTable>, SqlError> {
-    // The sessions of a refresh would wait for these locks.
+    // A refresh runs in other sessions, which do not hold these locks.
     if session.transaction.table_locks.locked_tables().is_some() && command.action != Action::ShowCreate {
         return Err(SqlError::with(ErrorCode::LockOrActiveTransaction, &[]));
     }

@@ -67,6 +67,8 @@ class Connection:
         self._session = owner._native.session(database, bool(found_rows), bool(multi_statements))
         # A database is closed when nothing refers to it.
         self._owner: Database | None = owner
+        if owner._connections is not None:
+            owner._connections.append(weakref.ref(self))
         self._multi_statements = multi_statements
         # The error of a later statement of a text. Unless its cursor reaches it, the next call raises it.
         self._unreported: Exception | None = None

@@ -49,6 +49,8 @@ class Database:
         self.path = _directory(path)
         self._process = os.getpid()
         self._socket_directories: list[str] = []
+        # For the pytest plugin, which closes those that a test has left open.
+        self._connections: list[weakref.ref[Connection]] | None = None
         with _lock:
             if _find(self.path) is not None:
                 message = f"The database in {self.path} is already open in this process; use it, or connect(path)"

@@ -78,14 +78,16 @@ pub(super) async fn of_table(
     let (snapshot, schema) = present(cx).await?;
     let (database, branch) = find(cx, &schema, &home)?;
     let table = base_table(&schema, &database, name)?;
-    if comparable(&branch, &table).is_none_or(|old| old.storage.is_empty()) {
+    let Some(cloned) = comparable(&branch, &table).filter(|old| !old.storage.is_empty()) else {
         let message = format!(
             "Cannot compare table '{}' with the parent: it was created, truncated, rebuilt or repartitioned in the \
              branch",
             table.name
         );
         return Err(sql_error(ErrorCode::NotSupportedYet, message));
-    }
+    };
+    // The old rows are the parent's. They may have been masked in the branch before the account got access to it.
+    cx.privileges.check_table(branch.parent.lower(), cloned.name.lower(), Rights::SELECT, "SELECT")?;
     let (mut rows, mut bytes, mut left) = (Vec::new(), 0, limit.unwrap_or(u64::MAX));
     let mut add = |change: RowChange| {
         if left == 0 || bytes > RESULT_BYTES_MAX {
@@ -135,7 +137,8 @@ async fn visit(
     visitor: &mut (dyn FnMut(RowChange) -> ControlFlow<()> + Send),
 ) -> Result<(), SqlError> {
     let layout = table_layout(table, &cx.eval.time_zone);
-    let (physical_tables, width): (Vec<_>, _) = (table.physical_tables().collect(), table.public_columns().count());
+    let (physical_tables, width): (Vec<_>, _) =
+        (table.physical_tables().collect(), table.public_columns().count());
     let scan = async move {
         for physical in physical_tables {
             let mut scan = changes(snapshot, physical_key::row_range(physical));
@@ -145,7 +148,8 @@ async fn visit(
                 let decode = |value: Option<&[u8]>| {
                     let row = value.map(|value| layout.decode_row(&handle, value)).transpose();
                     // The public columns come first.
-                    row.map(|row| row.map(|row| row.into_iter().take(width).collect::<Row>())).map_err(from_table)
+                    row.map(|row| row.map(|row| row.into_iter().take(width).collect::<Row>()))
+                        .map_err(from_table)
                 };
                 let stored = [change.base.as_deref(), change.value.as_deref()];
                 let (old, new) = (decode(stored[0])?, decode(stored[1])?);

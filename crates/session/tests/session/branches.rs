@@ -33,7 +33,9 @@ fn garbage_collection_passes_a_branch_and_removes_its_base_after_it() {
         must(&mut session, PARENT).await;
         must(&mut session, "SET GLOBAL tidb_gc_life_time = '2m'; CREATE TABLE other (n INT)").await;
         must(&mut session, "INSERT INTO other VALUES (1); ANALYZE TABLE a.t").await;
-        let range = |database, table| physical_key::table_range(services.schema().table(database, table).unwrap().whole());
+        let range = |database, table| {
+            physical_key::table_range(services.schema().table(database, table).unwrap().whole())
+        };
         let (base, other) = (range("a", "t"), range("test", "other"));
         let before = Some(StartTs(services.current_ts().await.unwrap()));
         must(&mut session, "CREATE DATABASE b CLONE a; UPDATE b.t SET v = 21 WHERE id = 2").await;
@@ -124,7 +126,8 @@ async fn a_clone_requires_privileges_on_both_databases_and_lends_none() {
         CREATE USER ann; GRANT CREATE ON test.* TO ann; CREATE DATABASE hidden CLONE a";
     run(&mut admin, setup).await.unwrap();
     let mut ann = account(&database, "ann");
-    for grant in ["CREATE ON b.*", "SELECT ON a.t", "SELECT ON a.*", "SHOW VIEW ON a.*", "CREATE VIEW ON b.*"] {
+    for grant in ["CREATE ON b.*", "SELECT ON a.t", "SELECT ON a.*", "SHOW VIEW ON a.*", "CREATE VIEW ON b.*"]
+    {
         assert_eq!(code(&mut ann, "CREATE DATABASE b CLONE a").await, 1044, "before {grant}");
         run(&mut admin, &format!("GRANT {grant} TO ann")).await.unwrap();
     }
@@ -144,6 +147,9 @@ async fn a_clone_requires_privileges_on_both_databases_and_lends_none() {
     run(&mut admin, "GRANT SELECT, ALTER ON b.* TO ann").await.unwrap();
     assert_eq!(code(&mut ann, "ALTER DATABASE b EXPIRE AFTER 1 SECOND").await, 1044, "an expiry is a DROP");
     assert_eq!(code(&mut ann, "SELECT * FROM b.leak").await, 1356);
+    assert_eq!(code(&mut ann, "DIFF TABLE b.t").await, 0);
+    run(&mut admin, "REVOKE SELECT ON a.* FROM ann; REVOKE SELECT ON a.t FROM ann").await.unwrap();
+    assert_eq!(code(&mut ann, "DIFF TABLE b.t").await, 1142, "the old rows are the parent's");
     run(&mut admin, "SET GLOBAL read_only = ON").await.unwrap();
     assert_eq!(code(&mut ann, "ALTER DATABASE b DETACH").await, 1290);
     run(&mut ann, "DIFF DATABASE b").await.unwrap();

@@ -64,13 +64,20 @@ def tidewater_database(request: pytest.FixtureRequest) -> Iterator[Database]:
         cursor = connection.cursor()
         cursor.execute(f"SET lock_wait_timeout = {_LOCK_WAIT_SECONDS}")
         cursor.execute(f"CREATE DATABASE test CLONE {_TEMPLATE}")
+        opened: list[weakref.ref[Connection]] = []
+        database._connections = opened
         yield database
+        database._connections = None
         # The open transaction of a forgotten connection would keep the branch from being dropped.
         cursor.execute("SELECT id FROM information_schema.processlist WHERE NOT db <=> %s", (_TEMPLATE,))
         for (other,) in cursor.fetchall():
             # It may have ended since.
             with contextlib.suppress(Error):
                 cursor.execute("KILL %s", (other,))
+        # A killed connection of this process ends only when it is next used or closed.
+        for reference in opened:
+            if (forgotten := reference()) is not None and not forgotten.open:
+                forgotten.close()
         cursor.execute("DROP DATABASE IF EXISTS test")
 
 

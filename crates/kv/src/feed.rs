@@ -6,7 +6,7 @@
 //! of a running transaction above the timestamp, as any reader does, so a long commit does not stop the feed.
 //!
 //! The commits come from the [`window`] that follows the apply stream, or from a scan where it is incomplete.
-//! A request that names no consumer subscribes to nothing, and fails instead of scanning.
+//! A request that names no consumer subscribes to nothing, and fails instead of scanning or returning a backlog.
 
 mod page;
 mod window;
@@ -29,6 +29,9 @@ use crate::region::Region;
 
 /// How long a request waits for writes in progress before it reports their locks.
 const WRITER_WAIT_MAX: Duration = Duration::from_millis(100);
+/// A request without a consumer comes from a query that has another way to its result. It is refused before the
+/// values of more changes than this are read.
+const RECENT_RECORDS_MAX: usize = 16_384;
 
 #[derive(Clone)]
 pub(crate) struct ChangeFeed {
@@ -128,12 +131,15 @@ impl ChangeFeed {
             let snapshot = self.resolve(start, end, selection.until, &passable)?;
             let (lower, upper) = data_range(start, end);
             let recent = self.window.view(selection);
-            let resume = match recent.records(&lower, &upper) {
+            let is_wanted = |records: &Vec<_>| selection.may_scan || records.len() <= RECENT_RECORDS_MAX;
+            let resume = match recent.records(&lower, &upper).filter(is_wanted) {
                 Some(records) => page.add_records(&snapshot, &records)?,
                 None if selection.may_scan => page.scan(&snapshot, lower, upper)?,
                 None => {
-                    let other_error =
-                        format!("the changes after timestamp {} are not in memory", selection.after);
+                    let other_error = format!(
+                        "the changes after timestamp {} are too many or not in memory",
+                        selection.after
+                    );
                     return Ok(wire::Response { other_error, ..Default::default() });
                 }
             };

@@ -18,7 +18,7 @@ mod merge;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidewater_catalog::internal::MaterializedView;
+use tidewater_catalog::internal::{MaterializedView, RefreshSchedule};
 use tidewater_catalog::{InfoSchema, TableInfo};
 use tidewater_codec::TableId;
 use tidewater_expr::internal::{Dependencies, record};
@@ -100,7 +100,8 @@ pub fn readable_views(on_tables: &Plan, cx: &PlanContext<'_>) -> Vec<TableId> {
     views.filter(|(_, _, view)| is_readable(view)).map(|(_, table, _)| table.id).collect()
 }
 
-/// Returns the cheapest plan of a query on one of the [`readable_views`]. Planning adds no warnings.
+/// Returns the cheapest plan of a query on one of the [`readable_views`], preferring continuous ones. Planning adds
+/// no warnings.
 pub fn plan_from_view(
     statement: &ast::Statement,
     on_tables: &Plan,
@@ -127,7 +128,13 @@ pub fn plan_from_view(
         own.len() == types.len() && own.iter().zip(&types).all(|(own, wanted)| is_same_form(own, wanted))
     };
     let plans = views.iter().filter_map(|view| query.plan_on(binder, *view)).filter(fits);
-    plans.min_by(|one, other| one.cost().total_cmp(&other.cost()))
+    // A view that is refreshed less often is less likely to answer when the plan runs.
+    let lags = |own: &ViewPlan| {
+        cx.info_schema
+            .materialized_view(own.view)
+            .is_none_or(|view| view.schedule != RefreshSchedule::Continuous)
+    };
+    plans.min_by(|one, other| lags(one).cmp(&lags(other)).then(one.cost().total_cmp(&other.cost())))
 }
 
 impl ViewPlan {

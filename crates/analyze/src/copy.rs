@@ -33,7 +33,9 @@ pub fn copy_statistics<'a>(
                 let mut stats = TableStats { version, ..TableStats::clone(&original) };
                 (stats.partition_rows, stats.partitions) = Default::default();
                 for pin in &cloned.pins {
-                    stats.partition_rows.extend(original.partition_rows.get(&pin.base).map(|rows| (pin.holder, *rows)));
+                    stats
+                        .partition_rows
+                        .extend(original.partition_rows.get(&pin.base).map(|rows| (pin.holder, *rows)));
                     if let Some(partition) = original.partitions.get(&pin.base) {
                         PartitionRecords::of(services, id)?.put(pin.holder, partition, None).await?;
                     }
@@ -52,7 +54,12 @@ pub fn copy_statistics<'a>(
             }
             if !rows.is_empty() {
                 has_any = true;
-                session.execute(&format!("REPLACE INTO mysql.table_stats VALUES {}", rows.join(", ")), &parameters).await?;
+                session
+                    .execute(
+                        &format!("REPLACE INTO mysql.table_stats VALUES {}", rows.join(", ")),
+                        &parameters,
+                    )
+                    .await?;
             }
             for (id, stats) in copies {
                 statistics.take_stats(services, id, stats).await?;

@@ -276,7 +276,9 @@ impl<'t> Meta<'t> {
     /// Writes a table.
     pub fn put_table(&mut self, database: DbId, table: &TableInfo) -> Result<(), DdlError> {
         // The stores would build column files from the branch's own keys alone.
-        if table.indices.iter().any(|index| index.vector_metric().is_some()) && crate::branches::has_base(table) {
+        if table.indices.iter().any(|index| index.vector_metric().is_some())
+            && crate::branches::has_base(table)
+        {
             return Err(crate::branches::refuse_on_branch("vector indexes", table));
         }
         self.vector_tables.extend(table.vector_indexes().next().map(|_| table.id));

@@ -104,7 +104,8 @@ async fn a_branch_appears_as_a_copy_and_its_reset_as_another() {
     ] {
         connection.execute(sql, ()).await.unwrap();
         let events = drain(&mut stream).await;
-        let verbs = ["CREATE DATABASE", "CREATE TABLE", "DROP DATABASE", "CREATE", "DROP", "ALTER", "TRUNCATE"];
+        let verbs =
+            ["CREATE DATABASE", "CREATE TABLE", "DROP DATABASE", "CREATE", "DROP", "ALTER", "TRUNCATE"];
         let summary = events.lines().map(str::trim).filter_map(|line| match line.starts_with("t (") {
             true => Some(line),
             false => verbs.into_iter().find(|verb| line.starts_with(verb)),

@@ -54,7 +54,8 @@ pub(crate) async fn alter_table(
     let steps = plan_steps(cx, host, &schema, &database, &table, &alter.actions)?;
     // Either table could have a columnar replica.
     if let [AlterStep::Job(JobKind::ExchangePartition { table_id, .. })] = &steps[..]
-        && let Some(based) = schema.table_by_id(*table_id).into_iter().chain([&table]).find(|own| has_base(own))
+        && let Some(based) =
+            schema.table_by_id(*table_id).into_iter().chain([&table]).find(|own| has_base(own))
     {
         return Err(from_ddl(refuse_on_branch("EXCHANGE PARTITION", based)));
     }

@@ -55,14 +55,18 @@ pub fn run_branch<'a>(
                 BranchCommand::Reset(name, _) => reset(cx, host, name, as_of, sql).await,
                 BranchCommand::Detach(name) => detach(cx, host, name, sql).await.map(done),
                 BranchCommand::Expire(name, lifetime) => set_expiry(cx, name, *lifetime).await.map(done),
-                BranchCommand::DiffDatabase(name) => diff::of_database(cx, name).await.map(BranchOutcome::Rows),
+                BranchCommand::DiffDatabase(name) => {
+                    diff::of_database(cx, name).await.map(BranchOutcome::Rows)
+                }
                 BranchCommand::DiffTable(name, limit) => {
                     diff::of_table(cx, name, *limit).await.map(BranchOutcome::Rows)
                 }
                 _ => Err(unsupported("this command")),
             };
             match outcome {
-                Err(error) if plans.again(&error) => _ = cx.services.ddl.load_latest().await.map_err(from_ddl)?,
+                Err(error) if plans.again(&error) => {
+                    _ = cx.services.ddl.load_latest().await.map_err(from_ddl)?
+                }
                 outcome => return outcome,
             }
         }
@@ -143,7 +147,8 @@ async fn prepare(
         None => StartTs(cx.services.current_ts().await?),
     };
     let ddl = &cx.services.ddl;
-    let source = Source::read(ddl, parent, ts).await.map_err(from_ddl)?.ok_or_else(|| unknown_database(parent))?;
+    let source =
+        Source::read(ddl, parent, ts).await.map_err(from_ddl)?.ok_or_else(|| unknown_database(parent))?;
     adapt::check_rights(cx, &source, name)?;
     check_policies(cx, source.database.placement_policy.iter())?;
     source.tables().try_for_each(|table| check_policies(cx, table.placement_policies()))?;
@@ -167,7 +172,12 @@ async fn publish(
 }
 
 /// Also accepts an ordinary database into which tables of a branch were renamed or recovered.
-async fn detach(cx: &StatementContext, host: &mut dyn SchemaHost, name: &str, sql: &str) -> Result<(), SqlError> {
+async fn detach(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    name: &str,
+    sql: &str,
+) -> Result<(), SqlError> {
     cx.privileges.check_database(&name.to_lowercase(), Rights::ALTER)?;
     let (ddl, schema) = (&cx.services.ddl, cx.services.schema());
     let database = writable_database(cx, &schema, Some(name))?;
@@ -208,7 +218,11 @@ async fn set_expiry(cx: &StatementContext, name: &str, lifetime: Option<Duration
     change_branch(&cx.services.ddl, database.id, change).await.map_err(from_ddl)
 }
 
-fn find(cx: &StatementContext, schema: &InfoSchema, name: &str) -> Result<(Arc<DbInfo>, Arc<Branch>), SqlError> {
+fn find(
+    cx: &StatementContext,
+    schema: &InfoSchema,
+    name: &str,
+) -> Result<(Arc<DbInfo>, Arc<Branch>), SqlError> {
     let database = writable_database(cx, schema, Some(name))?;
     let branch = schema.branch(database.id).cloned().ok_or_else(|| not_a_branch(&database))?;
     Ok((database, branch))

@@ -19,7 +19,8 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
 
 fn rows(source: &Source) -> Vec<Row> {
     let time = |ts: u64| source.precise_time(TimeStamp::new(ts).physical_ms().cast_signed() * 1000);
-    let visible = source.schema.branches().filter(|(own, _)| source.privileges.sees_database(own.name.lower()));
+    let visible =
+        source.schema.branches().filter(|(own, _)| source.privileges.sees_database(own.name.lower()));
     let rows = visible.map(|(database, branch)| {
         let shared = source.schema.tables(database.name.lower()).filter(|table| has_base(table)).count();
         vec![

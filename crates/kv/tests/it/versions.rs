@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidewater_catalog::internal::Pin;
-use tidewater_codec::physical_key::row_key;
-use tidewater_codec::{ColumnId, Handle, Key, PhysicalTableId, TableId};
 use tidewater_codec::large_value::{LEN_MIN, PLACEHOLDER, hint};
+use tidewater_codec::physical_key::row_key;
 use tidewater_codec::row::{RowEncoder, RowView};
+use tidewater_codec::{ColumnId, Handle, Key, PhysicalTableId, TableId};
 use tidewater_kv::{Cf, IteratorOptions, NodeConfig, RocksEngine};
 use tidewater_proto::{COMPACTION_SOURCE, kvrpcpb};
 use tidewater_types::{Datum, FieldType};
@@ -140,7 +140,8 @@ async fn compaction_returns_the_space_of_a_region_that_was_clean_before() {
 async fn mutate(store: &Store, key: &Key, ts: u64, op: kvrpcpb::Op, value: Bytes, commits: bool) {
     let (key, context) = (Bytes::copy_from_slice(key.as_bytes()), Some(store.context(key.as_bytes())));
     let mutations = vec![kvrpcpb::Mutation { key: key.clone(), value, ..mutation(op, "k", "") }];
-    let request = kvrpcpb::PrewriteRequest { mutations, primary_lock: key.clone(), ..prewrite(ts, &[("k", "")]) };
+    let request =
+        kvrpcpb::PrewriteRequest { mutations, primary_lock: key.clone(), ..prewrite(ts, &[("k", "")]) };
     assert_eq!(store.prewrite(request).await.errors, []);
     let (keys, start_version) = (vec![key], ts);
     if commits {
@@ -193,8 +194,23 @@ async fn collection_keeps_exactly_what_the_pins_and_the_safe_point_see() {
                 6 | 7 => {
                     // This may be the very timestamp of the last commit.
                     let (holder, base) = (PhysicalTableId(step), PhysicalTableId(7));
-                    let pin = Pin { format: 1, table: TableId(step), holder, base, ts: ts - 9, indexes: Vec::new() };
-                    mutate(&store, &Pin::key(holder), ts, Op::Put, serde_json::to_vec(&pin).unwrap().into(), true).await;
+                    let pin = Pin {
+                        format: 1,
+                        table: TableId(step),
+                        holder,
+                        base,
+                        ts: ts - 9,
+                        indexes: Vec::new(),
+                    };
+                    mutate(
+                        &store,
+                        &Pin::key(holder),
+                        ts,
+                        Op::Put,
+                        serde_json::to_vec(&pin).unwrap().into(),
+                        true,
+                    )
+                    .await;
                     pins.push((step, pin.ts));
                 }
                 8 if !pins.is_empty() => {
@@ -217,17 +233,20 @@ async fn collection_keeps_exactly_what_the_pins_and_the_safe_point_see() {
             collect(&store, ts + 1, "").await;
             let mut seen = Vec::new();
             for version in pins.iter().map(|(_, ts)| *ts).chain([ts + 1]) {
-                let (commit_ts, value) = *history.iter().rfind(|(commit_ts, _)| *commit_ts <= version).unwrap();
+                let (commit_ts, value) =
+                    *history.iter().rfind(|(commit_ts, _)| *commit_ts <= version).unwrap();
                 let context = Some(store.context(key.as_bytes()));
                 let request = kvrpcpb::GetRequest { context, key: key.as_bytes().to_vec().into(), version };
                 let expected = value.map(|(number, body)| row(number, &vec![body; BODY_LEN]));
                 let found = call!(store, Get, request).value;
                 assert!(found == expected.unwrap_or_default(), "seed {seed}, step {step}, read at {version}");
-                let hides_value = seen.last().is_some_and(|(_, last): &(u64, Option<(i64, u8)>)| last.is_some());
+                let hides_value =
+                    seen.last().is_some_and(|(_, last): &(u64, Option<(i64, u8)>)| last.is_some());
                 seen.extend((value.is_some() || hides_value).then_some((commit_ts, value)));
             }
             seen.dedup();
-            let bodies = BTreeSet::from_iter(seen.iter().filter_map(|(_, value)| value.map(|(_, body)| body)));
+            let bodies =
+                BTreeSet::from_iter(seen.iter().filter_map(|(_, value)| value.map(|(_, body)| body)));
             let stored = (count_records(&store, &key), stored_bytes(&store, Cf::Default) / BODY_LEN);
             assert_eq!(stored, (seen.len(), bodies.len()), "seed {seed}, step {step}");
             assert!(count_records(&store, &unpinned) <= 1);

@@ -22,13 +22,21 @@ fn branch_commands_parse_beside_the_other_statements_on_databases() {
     let tidewater_parser::ast::BranchCommand::Clone(clone) = *branch else { panic!() };
     assert_eq!((clone.if_not_exists, clone.name.as_str(), clone.parent.as_str()), (true, "clone", "expire"));
     assert_eq!((clone.as_of.is_some(), clone.lifetime.map(|time| time.as_secs())), (true, Some(7200)));
-    for sql in ["alter database b reset", "alter schema b detach", "alter database b expire never", "diff table t"] {
+    for sql in
+        ["alter database b reset", "alter schema b detach", "alter database b expire never", "diff table t"]
+    {
         assert!(matches!(command(sql), Ok(Command::Branch(_))), "{sql}");
     }
-    for sql in ["create database clone", "alter database reset charset utf8mb4", "alter database charset utf8mb4"] {
+    for sql in
+        ["create database clone", "alter database reset charset utf8mb4", "alter database charset utf8mb4"]
+    {
         assert!(matches!(command(sql), Ok(Command::Statement(_))), "{sql}");
     }
-    for sql in ["create database b clone", "create database b clone a charset utf8", "alter database b expire after 1"] {
+    for sql in [
+        "create database b clone",
+        "create database b clone a charset utf8",
+        "alter database b expire after 1",
+    ] {
         assert_eq!(command(sql), Err(1064), "{sql}");
     }
 }

@@ -28,7 +28,10 @@ pub(super) fn check_alive(services: &Services, database: &DbInfo, branch: &Branc
     if !has_expired(services, branch) {
         return Ok(());
     }
-    Err(sql_error(ErrorCode::UnknownError, format!("Branch '{}' has expired and is being dropped", database.name)))
+    Err(sql_error(
+        ErrorCode::UnknownError,
+        format!("Branch '{}' has expired and is being dropped", database.name),
+    ))
 }
 
 fn has_expired(services: &Services, branch: &Branch) -> bool {
@@ -50,7 +53,8 @@ pub fn drop_expired_branches(services: &Services) -> BoxFuture<'_, Result<(), Sq
         let expired: Vec<DbInfo> = expired.map(|(database, _)| DbInfo::clone(database)).collect();
         let mut result = Ok(());
         for database in expired {
-            let sql = format!("/* expired */ DROP DATABASE {}", quote_identifier(database.name.as_str(), '`'));
+            let sql =
+                format!("/* expired */ DROP DATABASE {}", quote_identifier(database.name.as_str(), '`'));
             let mut options = JobOptions::default();
             options.lock_wait_timeout = Some(LOCK_WAIT_TIMEOUT);
             let job = Job::new(JobKind::DropDatabase, &database, None, sql);

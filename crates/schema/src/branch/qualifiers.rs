@@ -49,7 +49,8 @@ impl Qualifiers {
         let may_be_table = matches!(self.parent.lower(), "new" | "old") || !uses.iter().all(is_qualifier);
 
         let prefix = format!("{}.", self.parent.lower());
-        let names_parent = |token: &Token| sql[token.range.clone()].to_lowercase().replace('`', "").contains(&prefix);
+        let names_parent =
+            |token: &Token| sql[token.range.clone()].to_lowercase().replace('`', "").contains(&prefix);
         let is_dynamic = tokens.iter().any(|token| token.name.eq_ignore_ascii_case("PREPARE"));
         let mut is_complete =
             !is_dynamic || !tokens.iter().filter(|token| token.kind == TokenKind::String).any(names_parent);
@@ -60,7 +61,8 @@ impl Qualifiers {
             let is_database = !may_be_table
                 || is_period(at + 3)
                 || kind(at + 3) == Some(TokenKind::LeftParen)
-                || (is_object && (!self.columns.contains(&name) || BEFORE_OBJECT.iter().copied().any(follows)));
+                || (is_object
+                    && (!self.columns.contains(&name) || BEFORE_OBJECT.iter().copied().any(follows)));
             if is_database {
                 sql.replace_range(tokens[at].range.clone(), &self.quoted_branch);
             } else if is_object {
@@ -80,7 +82,11 @@ mod tests {
         let [objects, columns] = [["t", "a", "both"], ["c", "a", "both"]].map(|names| names.map(CiName::new));
         let qualifiers = Qualifiers::new(&"a".into(), &"b`1".into(), objects.iter(), columns.iter());
         for (before, after, is_complete) in [
-            ("INSERT INTO A . later VALUES ('a.t') -- a.t", "INSERT INTO # . later VALUES ('a.t') -- a.t", true),
+            (
+                "INSERT INTO A . later VALUES ('a.t') -- a.t",
+                "INSERT INTO # . later VALUES ('a.t') -- a.t",
+                true,
+            ),
             ("select `a`.`t`.`c`, a.f(1) from `a`.`t`", "select #.`t`.`c`, #.f(1) from #.`t`", true),
             ("SELECT a.c FROM a.t AS a", "SELECT a.c FROM #.t AS a", true),
             ("SELECT a.a.c, x.a.c FROM a.a, x.a", "SELECT #.a.c, x.a.c FROM #.a, x.a", true),

@@ -47,7 +47,9 @@ pub(super) async fn run(
         BranchOutcome::Cloned(clone) => {
             let statistics = &session.env.db.stats;
             // The branch exists, so the statement has succeeded.
-            if let Err(error) = tidewater_analyze::internal::copy_statistics(&cx.services, statistics, &clone).await {
+            if let Err(error) =
+                tidewater_analyze::internal::copy_statistics(&cx.services, statistics, &clone).await
+            {
                 let message = format!("The statistics were not copied: {}", error.message);
                 cx.warnings.push(Warning::new(ErrorCode::UnknownError, message));
             }

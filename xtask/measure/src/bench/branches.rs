@@ -37,7 +37,8 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
                     // The last value of an option counts.
                     let mut client = sysbench.command(&server, workload, clients);
                     let report = command::output(client.arg(format!("--mysql-db={database}")).arg("run"))?;
-                    let figures = parse(&report).with_context(|| format!("cannot read sysbench's report:\n{report}"))?;
+                    let figures = parse(&report)
+                        .with_context(|| format!("cannot read sysbench's report:\n{report}"))?;
                     *rate += figures.transactions_per_second / f64::from(options.turns);
                 }
             }

@@ -14,16 +14,18 @@ use futures::TryStreamExt;
 use tidewater_catalog::TableInfo;
 use tidewater_codec::feed::Change;
 use tidewater_codec::{Handle, TableId, TimeStamp, physical_key};
-use tidewater_parser::ast::{BinaryOp, Expr, Limit, Literal, Select, Statement};
+use tidewater_parser::ast::{BinaryOp, Expr, Limit, Literal, Select, Statement, UnaryOp};
 use tidewater_statement::Row;
 use tidewater_statement::error::from_table;
 use tidewater_table::TableLayout;
-use tidewater_types::internal::local_part;
-use tidewater_types::{Datum, FieldType, SqlError, TimeZone};
+use tidewater_types::internal::{local_part, passes};
+use tidewater_types::{Datum, FieldType, SqlError, Time, TimeZone, TypeCode};
 
 use super::groups::{Groups, Merged};
 use super::shape::{Shape, Source, key_columns};
-use super::sql::{BATCH_ROWS, Values, ViewTable, binary, encode_key, failure, query, restrict, select_from};
+use super::sql::{
+    BATCH_ROWS, Values, ViewTable, binary, cast, encode_key, failure, query, restrict, select_from,
+};
 use super::{FeedRequest, Moment, RefreshHost};
 
 /// The memory for the keys and rows of one refresh. A larger change causes a complete refresh.
@@ -174,7 +176,7 @@ impl FastView<'_> {
                 let mut select =
                     select_from(anchor.key.iter().map(|(expr, _)| expr.clone()), vec![join.clone()]);
                 let mut values = Values::default();
-                restrict(&mut select, values.among(&source.key, batch, false));
+                restrict(&mut select, self.is_marked(&mut values, source, batch));
                 let statement = query(select);
                 for time in times {
                     let mut rows = host.query(time, &statement, values.0.clone()).await?;
@@ -219,9 +221,10 @@ impl FastView<'_> {
         for (position, (source, keys)) in marked.iter().enumerate() {
             for batch in keys.chunks(BATCH_ROWS) {
                 let (mut select, mut values) = (self.shape.with_identity(), Values::default());
-                restrict(&mut select, values.among(&source.key, batch, false));
+                restrict(&mut select, self.is_marked(&mut values, source, batch));
                 for (earlier, keys) in &marked[..position] {
-                    restrict(&mut select, values.among(&earlier.key, keys, true));
+                    let expr = Box::new(self.is_marked(&mut values, earlier, keys));
+                    restrict(&mut select, Expr::Unary { op: UnaryOp::Not, expr });
                 }
                 let statement = query(select);
                 for (time, result) in times.into_iter().zip(&mut results) {
@@ -233,6 +236,33 @@ impl FastView<'_> {
             }
         }
         Ok(results)
+    }
+
+    /// The condition for the rows of a source with these keys.
+    fn is_marked(&self, values: &mut Values, source: &Source, keys: &[Row]) -> Expr {
+        let (mut columns, mut bounds) = (source.key.clone(), Vec::new());
+        for (at, (expr, own)) in columns.iter_mut().enumerate() {
+            let times = || {
+                keys.iter().filter_map(|key| if let Datum::Time(time) = key[at] { Some(time) } else { None })
+            };
+            if own.code != TypeCode::Timestamp || times().all(|time| passes(self.zone, time).is_none()) {
+                continue;
+            }
+            // Through an index, an equality finds only the first pass of a repeated hour. A range finds both.
+            *own = FieldType::datetime(6);
+            let mut bound = |micros: Option<Option<i64>>, margin: i64| {
+                let time = Time::from_micros_since_epoch(micros?? + margin)?;
+                Some(Box::new(values.add(&Datum::Time(time), own)))
+            };
+            let micros = || times().map(|time| time.micros_since_epoch());
+            if let (Some(low), Some(high)) =
+                (bound(micros().min(), -1_000_000), bound(micros().max(), 1_000_000))
+            {
+                bounds.push(Expr::Between { expr: Box::new(expr.clone()), low, high, negated: false });
+            }
+            *expr = cast(expr.clone(), "DATETIME(6)");
+        }
+        bounds.into_iter().fold(values.among(&columns, keys), |all, bound| binary(all, BinaryOp::And, bound))
     }
 
     fn collect(&self, result: &mut Keyed, row: Row, budget: &mut Budget) -> Result<(), Stop> {
@@ -350,7 +380,7 @@ impl FastView<'_> {
             let known: Vec<Row> =
                 rows.iter().filter(|row| !row[at].is_null()).map(|row| vec![row[at].clone()]).collect();
             let is_null = Expr::IsNull { expr: Box::new(expr.clone()), negated: false };
-            let is_known = values.among(&[(expr, self.types[at].clone())], &known, false);
+            let is_known = values.among(&[(expr, self.types[at].clone())], &known);
             let condition = match known.len() {
                 0 => is_null,
                 count if count == rows.len() => is_known,

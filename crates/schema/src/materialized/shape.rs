@@ -11,7 +11,7 @@ use tidewater_parser::ast::{
 };
 use tidewater_types::{EvalType, FieldType, deeper};
 
-use super::sql::{is_plain_integer, item, parse, select_from};
+use super::sql::{cast, is_plain_integer, item, select_from};
 
 /// The prefix of the columns that a view adds to those of its query.
 pub(super) const HIDDEN_PREFIX: &str = "_tidewater_";
@@ -183,7 +183,7 @@ impl Shape {
         }
         for (at, own) in types.iter().enumerate() {
             if let (Role::Key, true, Some(key)) = (self.roles[at], own.is_text(), self.item(at)) {
-                let bytes = as_binary(key);
+                let bytes = cast(key, "BINARY");
                 let low = self.spelling(aggregate(Function::Min, Some(bytes.clone())), Role::LowSpelling);
                 self.spelling(aggregate(Function::Max, Some(bytes)), Role::HighSpelling { low });
             }
@@ -398,14 +398,4 @@ fn aggregate(function: Function, arg: Option<Expr>) -> Expr {
         order_by: Vec::new(),
         separator: None,
     }))
-}
-
-/// `CAST(value AS BINARY)`, as the parser builds it.
-fn as_binary(value: Expr) -> Expr {
-    let Ok(Statement::Do(mut exprs)) = parse("DO CAST(0 AS BINARY)") else {
-        unreachable!("the statement is valid")
-    };
-    let mut cast = exprs.remove(0);
-    *cast.children_mut()[0] = value;
-    cast
 }

@@ -45,14 +45,14 @@ impl Values {
     }
 
     /// `(columns) IN (rows)`.
-    pub(super) fn among(&mut self, columns: &[(Expr, FieldType)], rows: &[Row], negated: bool) -> Expr {
+    pub(super) fn among(&mut self, columns: &[(Expr, FieldType)], rows: &[Row]) -> Expr {
         let tuple = |mut items: Vec<Expr>| if items.len() == 1 { items.remove(0) } else { Expr::Row(items) };
         let list = rows
             .iter()
             .map(|row| tuple(row.iter().zip(columns).map(|(value, (_, own))| self.add(value, own)).collect()))
             .collect();
         let expr = Box::new(tuple(columns.iter().map(|(expr, _)| expr.clone()).collect()));
-        Expr::InList { expr, list, negated }
+        Expr::InList { expr, list, negated: false }
     }
 }
 
@@ -84,7 +84,7 @@ impl ViewTable {
         let column =
             (Expr::Column(ColumnName::bare(MaterializedView::KEY_COLUMN)), FieldType::binary_string());
         let rows: Vec<Row> = keys.iter().map(|key| vec![Datum::Bytes(key.to_vec())]).collect();
-        values.among(&[column], &rows, false)
+        values.among(&[column], &rows)
     }
 
     /// Deletes the rows with these keys, or all rows.
@@ -158,6 +158,16 @@ pub(super) fn select_from(exprs: impl IntoIterator<Item = Expr>, from: Vec<Table
 
 pub(super) fn binary(left: Expr, op: BinaryOp, right: Expr) -> Expr {
     Expr::Binary { left: Box::new(left), op, right: Box::new(right) }
+}
+
+/// `CAST(value AS target)`, as the parser builds it.
+pub(super) fn cast(value: Expr, target: &str) -> Expr {
+    let Ok(Statement::Do(mut exprs)) = parse(&format!("DO CAST(0 AS {target})")) else {
+        unreachable!("callers name a valid type")
+    };
+    let mut cast = exprs.remove(0);
+    *cast.children_mut()[0] = value;
+    cast
 }
 
 /// Adds a condition to `WHERE`.

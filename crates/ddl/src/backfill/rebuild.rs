@@ -64,8 +64,11 @@ struct Source {
 /// Copies all rows, and those that change meanwhile until few are left.
 pub(crate) async fn copy_beside_writers(ddl: &Ddl, job: &mut Job) -> Result<(), DdlError> {
     let rebuild = Rebuild::of(ddl, job)?;
-    let rows = Rows { layout: layout(&rebuild.old)?, ranges: rebuild.kept.clone() };
-    batches(ddl, job, rows, |batch| Box::pin(batch.copy_first(Arc::clone(&rebuild)))).await?;
+    // A job that resumes in the log has copied all rows. Those of a branch sort after the log.
+    if job.backfill_position.as_deref().and_then(physical_key::table_of) != Some(rebuild.log) {
+        let rows = Rows { layout: layout(&rebuild.old)?, ranges: rebuild.kept.clone() };
+        batches(ddl, job, rows, |batch| Box::pin(batch.copy_first(Arc::clone(&rebuild)))).await?;
+    }
     let mut before = usize::MAX;
     for _ in 0..ROUNDS_MAX {
         let entries = replay(ddl, job, &rebuild, Replay::BesideWriters).await?;
@@ -88,7 +91,6 @@ pub(crate) async fn complete_copy(ddl: &Ddl, job: &mut Job) -> Result<(), DdlErr
 /// One round over the log. Gives the number of its entries.
 async fn replay(ddl: &Ddl, job: &mut Job, rebuild: &Arc<Rebuild>, how: Replay) -> Result<usize, DdlError> {
     let range = change_log::entries(rebuild.log);
-    // The log lies behind all rows: a job that is taken up again at this position copies none of them twice.
     (job.backfill_position, job.backfill_done) = (Some(range.start.clone().into_bytes()), false);
     let entries = AtomicUsize::new(0);
     batches(ddl, job, Rows { layout: layout(&rebuild.old)?, ranges: vec![range] }, |batch| {
@@ -107,7 +109,6 @@ impl Rebuild {
         else {
             return Err(crate::error::outdated());
         };
-        assert!(old.physical_tables().all(|place| place < log), "the log lies before some rows");
         let mut new = TableInfo::clone(&planned);
         crate::steps::renumber_retyped(&old, &mut new);
         let kept = match (&changes[..], &old.partition) {

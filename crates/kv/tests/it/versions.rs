@@ -140,8 +140,14 @@ async fn compaction_returns_the_space_of_a_region_that_was_clean_before() {
 async fn mutate(store: &Store, key: &Key, ts: u64, op: kvrpcpb::Op, value: Bytes, commits: bool) {
     let (key, context) = (Bytes::copy_from_slice(key.as_bytes()), Some(store.context(key.as_bytes())));
     let mutations = vec![kvrpcpb::Mutation { key: key.clone(), value, ..mutation(op, "k", "") }];
-    let request =
-        kvrpcpb::PrewriteRequest { mutations, primary_lock: key.clone(), ..prewrite(ts, &[("k", "")]) };
+    // Only with the hint does the store separate large values.
+    let context = context.map(|context| kvrpcpb::Context { request_source: hint(&[BODY]), ..context });
+    let request = kvrpcpb::PrewriteRequest {
+        context: context.clone(),
+        mutations,
+        primary_lock: key.clone(),
+        ..prewrite(ts, &[("k", "")])
+    };
     assert_eq!(store.prewrite(request).await.errors, []);
     let (keys, start_version) = (vec![key], ts);
     if commits {

@@ -88,6 +88,11 @@ impl Adapter<'_> {
         }
         // A default can name a sequence.
         for column in table.columns.iter_mut().filter(|column| column.default_is_expr) {
+            if let Some((home, _)) =
+                column.default_sequence.as_deref_mut().filter(|own| own.0 == *self.parent)
+            {
+                *home = self.branch.clone();
+            }
             if let Some(default) = &mut column.default_value {
                 self.text(&name, default, SqlMode::empty());
             }

@@ -32,8 +32,6 @@ use super::{FeedRequest, Moment, RefreshHost};
 const BYTES_MAX: usize = 64 << 20;
 /// The keys of the tables other than the most changed one, which every query of a refresh lists.
 const EXCLUDED_KEYS_MAX: usize = 20_000;
-/// A list of composite keys is searched linearly, so each counts as this many.
-const COMPOSITE_KEY_WEIGHT: usize = 4;
 /// In a larger group, a search for another row with a deleted extreme precedes the computation of the group.
 const SEARCHED_ROWS_MIN: i64 = 1000;
 /// Queries that are answered from a view need the changes since the timestamp that it has in their snapshot.
@@ -172,7 +170,7 @@ impl FastView<'_> {
             let Some((join, first)) = &source.outer else { continue };
             let keys: Vec<Row> = std::mem::take(&mut marks[at]).into_values().collect();
             let anchor = &self.shape.sources[*first];
-            for batch in keys.chunks(BATCH_ROWS) {
+            for batch in keys.chunks(BATCH_ROWS / key_weight(source)) {
                 let mut select =
                     select_from(anchor.key.iter().map(|(expr, _)| expr.clone()), vec![join.clone()]);
                 let mut values = Values::default();
@@ -209,9 +207,7 @@ impl FastView<'_> {
             .zip(marks)
             .map(|(own, keys)| (own, keys.into_values().collect()))
             .collect();
-        let weight = |(source, keys): &(&Source, Vec<Row>)| {
-            keys.len() * if source.key.len() > 1 { COMPOSITE_KEY_WEIGHT } else { 1 }
-        };
+        let weight = |(source, keys): &(&Source, Vec<Row>)| keys.len() * key_weight(source);
         marked.retain(|(_, keys)| !keys.is_empty());
         marked.sort_by_key(weight);
         if marked.iter().rev().skip(1).map(weight).sum::<usize>() > EXCLUDED_KEYS_MAX {
@@ -219,7 +215,7 @@ impl FastView<'_> {
         }
         let mut results = [Keyed::new(), Keyed::new()];
         for (position, (source, keys)) in marked.iter().enumerate() {
-            for batch in keys.chunks(BATCH_ROWS) {
+            for batch in keys.chunks(BATCH_ROWS / key_weight(source)) {
                 let (mut select, mut values) = (self.shape.with_identity(), Values::default());
                 restrict(&mut select, self.is_marked(&mut values, source, batch));
                 for (earlier, keys) in &marked[..position] {
@@ -401,6 +397,11 @@ impl Budget {
         self.0 = self.0.saturating_sub(key.len() + values + 2 * size_of::<(Vec<u8>, Row)>());
         self.0 > 0
     }
+}
+
+/// A list of composite keys is searched linearly, so it has to be shorter.
+fn key_weight(source: &Source) -> usize {
+    if source.key.len() > 1 { 8 } else { 1 }
 }
 
 /// Adds a key unless an equal one is marked. Returns false if memory has run out.

@@ -371,7 +371,7 @@ fn check(expr: &Expr) -> Result<(), String> {
         Expr::Window(_) => Err("it uses a window function".to_owned()),
         Expr::Match { .. } | Expr::Default(_) | Expr::Values(_) => Err(format!("it uses {expr}")),
         Expr::Function(call) if call.schema.is_some() || !is_pure(&call.name) => {
-            Err(format!("{}() does not depend on its arguments alone", call.name.to_uppercase()))
+            Err(format!("{}() is not known to be deterministic", call.name.to_uppercase()))
         }
         _ => expr.children().into_iter().try_for_each(|child| deeper(|| check(child))),
     }

@@ -261,7 +261,8 @@ async fn the_change_stream_takes_a_replica_to_the_same_state() {
         "DELETE FROM t WHERE id = 2; CREATE UNIQUE INDEX by_v ON t (v); UPDATE t SET c = 7 WHERE id = 1",
         "UPDATE t SET v = 3 WHERE id = 3; ALTER TABLE t ADD CHECK (v > 0)",
         // A copy that the replica can repeat.
-        "ALTER TABLE t MODIFY c VARCHAR(5), RENAME COLUMN v TO w; UPDATE t SET c = 'x' WHERE id = 4",
+        "ALTER TABLE t MODIFY c VARCHAR(5), RENAME COLUMN id TO k; ALTER TABLE t RENAME COLUMN k TO id;
+         UPDATE t SET c = 'x' WHERE id = 4",
         "CREATE TABLE u SELECT id, c FROM t; DROP TABLE t; RENAME TABLE u TO t; INSERT INTO t VALUES (9, 'y');
          INSERT INTO log VALUES (3); TRUNCATE log; INSERT INTO log VALUES (4)",
         "DROP TABLE log; CREATE TABLE log (a INT, b INT); SAVEPOINT s; DROP TABLE t; ROLLBACK TO s;

@@ -13,6 +13,9 @@ use tokio::time::Instant;
 use crate::cluster::PausedClock;
 use crate::environment::Client;
 
+/// Of each feature, in the full suite. Otherwise two run, and further ones only until the feature has been exercised.
+const SCRIPTS_MAX: u64 = 8;
+
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn views_and_rewritten_queries_equal_plain_queries() {
     check(Feature::Views).await;
@@ -30,9 +33,12 @@ async fn migrations_commit_or_roll_back_as_a_whole() {
 
 async fn check(feature: Feature) {
     let first: u64 = std::env::var("TIDEWATER_SEED").map_or(0, |seed| seed.parse().expect("a number"));
-    let count = if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { 8 } else { 2 };
+    let count = if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { SCRIPTS_MAX } else { 2 };
     let mut report = FeatureReport::default();
-    for seed in first..first + count {
+    for seed in first..first + SCRIPTS_MAX {
+        if seed >= first + count && report.is_conclusive(feature) {
+            break;
+        }
         let clock = Arc::new(PausedClock(Instant::now()));
         let mut store = NodeConfig { clock: clock.clone(), ..NodeConfig::default() };
         let mut setup = Setup::default();

@@ -10,7 +10,7 @@ use tidewater_catalog::InfoSchema;
 use tidewater_codec::{StartTs, TimeStamp};
 use tidewater_parser::ast;
 use tidewater_txn::{ReplicaRead, Snapshot};
-use tidewater_types::{ErrorCode, SqlError, Time};
+use tidewater_types::{Datum, ErrorCode, SqlError, Time};
 
 use crate::database::Database;
 use crate::environment::Environment;
@@ -112,7 +112,7 @@ impl TransactionState {
         }
         let bits = match text.parse::<u64>() {
             Ok(bits) => Some(bits),
-            Err(_) => Time::parse(text, 3, env.vars.hot.sql_mode)
+            Err(_) => Time::parse(text, 6, env.vars.hot.sql_mode)
                 .ok()
                 .and_then(|parsed| env.vars.hot.time_zone.utc_micros(parsed.time).ok())
                 .map(|micros| TimeStamp::compose(micros as u64 / 1000, 0).into_inner()),
@@ -123,6 +123,14 @@ impl TransactionState {
                 format!("Variable 'tidb_snapshot' can't be set to the value of '{text}'"),
             )
         })
+    }
+}
+
+/// The text of a value that may name a snapshot. A time keeps its fraction of a second.
+pub(crate) fn exact_text(value: &Datum) -> String {
+    match value {
+        Datum::Time(time) => time.to_string(),
+        other => tidewater_statement::datum_text(other),
     }
 }
 
@@ -154,7 +162,7 @@ pub(crate) async fn choose_as_of(
             return Err(refused("as of timestamp cannot be NULL"));
         }
         let (env, transaction) = session.state();
-        let ts = transaction.past_named(env, &tidewater_statement::datum_text(&value))?;
+        let ts = transaction.past_named(env, &exact_text(&value))?;
         if !is_everywhere || chosen.is_some_and(|other| other != ts) {
             return Err(refused("can not set different time in the as of"));
         }

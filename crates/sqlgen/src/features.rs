@@ -137,6 +137,7 @@ async fn run_and_shrink<S: Step>(
             && let Some(found) =
                 run_until_failure(&mut candidate, connections, &mut FeatureReport::default()).await
             && found.difference.between == failure.difference.between
+            && found.difference.second.as_ref().err() == failure.difference.second.as_ref().err()
         {
             (*steps, failure) = (candidate, found);
         }

@@ -2,7 +2,7 @@
 
 use tidewater_parser::ast::BranchCommand;
 use tidewater_schema::internal::{BranchOutcome, run_branch};
-use tidewater_statement::{ResultTable, StatementContext, datum_text};
+use tidewater_statement::{ResultTable, StatementContext};
 use tidewater_txn::internal::Feature;
 use tidewater_types::{ErrorCode, SqlError, Warning, on_heap};
 
@@ -31,7 +31,7 @@ pub(super) async fn run(
         if value.is_null() {
             return Err(SqlError::with(ErrorCode::AsOf, &[&"as of timestamp cannot be NULL"]));
         }
-        let ts = session.transaction.past_named(&session.env, &datum_text(&value))?;
+        let ts = session.transaction.past_named(&session.env, &crate::stale_read::exact_text(&value))?;
         past = Some(session.transaction.stale_snapshot(&session.env, ts).await?);
     }
     if !is_diff(command) {

@@ -139,7 +139,7 @@ async fn checked_system(
         SetValue::Default => env.db.services.variables.get(id).to_string(),
         SetValue::Expr(expr) => {
             let datum = variable_value(session, expr).await?;
-            let text = tidewater_statement::datum_text(&datum);
+            let text = crate::stale_read::exact_text(&datum);
             check_set_value(session, definition, &datum, &text)?;
             let checked = variables::check(definition, &datum, &text)?;
             let (env, _) = session.state();

@@ -18,7 +18,7 @@ pub(crate) async fn run_begin(session: &mut dyn Evaluator, begin: &Begin) -> Res
         let (time, _) = session.evaluate_expr(time).await?;
         let (env, transaction) = session.state();
 
-        transaction.begin_stale_transaction(env, &tidewater_statement::datum_text(&time)).await?;
+        transaction.begin_stale_transaction(env, &crate::stale_read::exact_text(&time)).await?;
         return Ok(env.ok());
     }
     if let Some(read_only) = begin.read_only {

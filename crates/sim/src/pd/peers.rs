@@ -105,6 +105,10 @@ impl PdPeer for PeerWire {
         self.carry("describe", Vec::new(), async |member| member.describe().await).await
     }
 
+    async fn supported_versions(&self) -> Result<String, TransportError> {
+        self.carry("versions", Vec::new(), async |member| member.supported_versions().await).await
+    }
+
     async fn greet(&self, greeting: Greeting) -> Result<Option<Greeting>, TransportError> {
         if self.pds.ignores_generations.load(Ordering::Relaxed) {
             return Ok(None);

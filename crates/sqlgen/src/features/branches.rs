@@ -40,7 +40,7 @@ pub(super) enum BranchStep {
 
 pub(super) fn script(random: &mut impl Rng) -> Vec<BranchStep> {
     use BranchStep::{Collect, Compare, Detach, Remember, Reset, Statement, Use};
-    let tables = Tables::any(random);
+    let tables = Tables::any(random, 2);
     let mut steps = Vec::from_iter(tables.setup(random).into_iter().map(Statement));
     let mut databases = vec![0];
     for round in 0..ROUNDS {

@@ -26,7 +26,7 @@ pub(super) enum MigrationStep {
 
 pub(super) fn script(random: &mut impl Rng) -> Vec<MigrationStep> {
     use MigrationStep::*;
-    let tables = Tables::any(random);
+    let tables = Tables::any(random, 2);
     let mut steps = Vec::from_iter(tables.setup(random).into_iter().map(Statement));
     for number in 0..MIGRATIONS {
         steps.push(Begin);

@@ -33,7 +33,7 @@ const fn of(class: Class, definition: &'static str, values: &'static [&'static s
 pub(super) struct Tables(pub(super) Vec<Table>);
 
 impl Tables {
-    pub(super) fn any(random: &mut impl Rng) -> Self {
+    pub(super) fn any(random: &mut impl Rng, count: usize) -> Self {
         let table = |number| {
             let mut table = Table::any(random, number);
             if chance(random, 60) {
@@ -50,7 +50,7 @@ impl Tables {
             table.keys.extend(["KEY by_parent (parent)", "body MEDIUMTEXT"].map(str::to_owned));
             table
         };
-        Self((0..2).map(table).collect())
+        Self((0..count).map(table).collect())
     }
 
     pub(super) fn setup(&self, random: &mut impl Rng) -> Vec<String> {

@@ -24,10 +24,13 @@ pub(super) struct ViewQuery {
 impl ViewQuery {
     pub(super) fn any(random: &mut impl Rng, tables: &Tables) -> Self {
         let first = pick(random, &tables.0);
+        let mut last = first.number;
         let (mut from, mut scope) = (format!("t{} a", first.number), columns(first, "a"));
         for (left, right) in [("a", "b"), ("b", "c")].into_iter().take(*pick(random, &[0, 0, 0, 1, 1, 1, 2]))
         {
-            let (table, join) = (pick(random, &tables.0), pick(random, &JOINS));
+            // A view that has a table twice answers no query.
+            last = (last + usize::from(chance(random, 85))) % tables.0.len();
+            let (table, join) = (&tables.0[last], pick(random, &JOINS));
             let (key, other) = pick(random, &[("parent", "id"), ("id", "parent"), ("parent", "parent")]);
             from += &format!(" {join} t{} {right} ON {left}.{key} = {right}.{other}", table.number);
             scope.extend(columns(table, right));

@@ -41,12 +41,12 @@ pub(super) enum ViewStep {
 
 pub(super) fn script(random: &mut impl Rng) -> Vec<ViewStep> {
     use ViewStep::{Check, Create, Pause, Query, SchemaChange, Statement};
-    let tables = Tables::any(random);
+    let tables = Tables::any(random, 3);
     let mut steps = Vec::from_iter(tables.setup(random).into_iter().map(SchemaChange));
     let mut queries = Vec::new();
     for number in 0..VIEWS {
         let (query, options) =
-            (ViewQuery::any(random, &tables), *pick(random, &["", "", "REFRESH ON DEMAND"]));
+            (ViewQuery::any(random, &tables), *pick(random, &["", "", "", "REFRESH ON DEMAND"]));
         // Each is repeated, so that its plan is cached.
         queries.extend([query.clone(), query.variant(random), query.variant(random)]);
         steps.push(Create { number, options, query });

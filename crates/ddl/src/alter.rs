@@ -131,6 +131,13 @@ fn plan_steps(
     // A temporary table has no rows that a job would see.
     let needs_copy = !table.id.is_temporary() && needs_copy(table, &planner.steps);
     if planner.table.searches_handle() || needs_copy {
+        // A copy that only a transaction needs must give the definition that the online change gives.
+        if !(planner.rebuilds
+            || planner.table.searches_handle()
+            || group::may_fail_too_late(table, &planner.steps))
+        {
+            planner.clusters = None;
+        }
         planner.rebuild();
     }
     if planner.rebuilds {

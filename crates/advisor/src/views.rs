@@ -15,7 +15,6 @@ use tidewater_planner::internal::{plan_from_view, readable_views};
 use tidewater_planner::{self as planner, Plan, PlanContext};
 use tidewater_statement::error::{from_exec, from_plan};
 use tidewater_statement::{Planned, ResultTable, Row, StatementContext, text, text_type};
-use tidewater_stats::{StatsProvider, TableStats};
 use tidewater_tuning::PlanInput;
 use tidewater_types::{Datum, FieldType, SqlError};
 
@@ -158,8 +157,7 @@ impl<'s> Proposal<'s> {
     }
 
     fn try_to_serve(&mut self, sample: &'s Sample, on_tables: &Plan, cx: &PlanContext<'_>) -> bool {
-        let stats = WithView(cx.stats, Arc::new(TableStats::pseudo_with_rows(self.rows)));
-        let cx = PlanContext { info_schema: &self.schema, stats: &stats, vars: cx.vars.clone(), ..*cx };
+        let cx = PlanContext { info_schema: &self.schema, vars: cx.vars.clone(), ..*cx };
         let mut views = readable_views(on_tables, &cx);
         views.retain(|view| *view == PROPOSED);
         let ratio = speedup(&sample.query.statement, on_tables, &views, &cx);
@@ -187,22 +185,5 @@ impl<'s> Proposal<'s> {
             seconds.map_or(Datum::Null, |seconds| Datum::Double(rounded(seconds))),
             text(&first.query.digest_text),
         ]
-    }
-}
-
-/// The statistics of the stored tables and of a proposed view.
-struct WithView<'a>(&'a dyn StatsProvider, Arc<TableStats>);
-
-impl StatsProvider for WithView<'_> {
-    fn table_stats(&self, table: TableId) -> Arc<TableStats> {
-        if table == PROPOSED { Arc::clone(&self.1) } else { self.0.table_stats(table) }
-    }
-
-    fn is_unchanged(&self, table: TableId) -> bool {
-        table != PROPOSED && self.0.is_unchanged(table)
-    }
-
-    fn written_rows(&self, table: TableId) -> u64 {
-        if table == PROPOSED { 0 } else { self.0.written_rows(table) }
     }
 }

@@ -25,11 +25,13 @@ use tidewater_expr::internal::{Dependencies, record};
 use tidewater_expr::{AggregateCall, AggregateFunction as Function, ColumnRef, EvalContext, Expr};
 use tidewater_parser::{ParserOptions, ast, parse_one};
 use tidewater_plan::{PhysicalPlan, ScanColumn, TableSource, With};
+use tidewater_stats::TableStats;
 use tidewater_types::{Collation, TypeCode, deeper};
 
 use self::block::{Block, Stored};
 use crate::binder::Binder;
 use crate::equality::{is_same_form, keeps_groups_whole};
+use crate::estimate::Estimator;
 use crate::expr_tools::has_parameter;
 use crate::logical::Logical;
 use crate::optimizer::base;
@@ -222,11 +224,9 @@ impl View {
         let bound = inner.bind_query(query).ok()?;
         binder.set_next_column_id(inner.next_column_id());
         let items: Vec<ColumnRef> = bound.columns.into_iter().map(|own| own.column).collect();
-        let Logical::Projection { child, exprs, schema } = normalize(bound.plan, &ids(&items), &eval).ok()?
-        else {
-            return None;
-        };
-        let (rows, grouping) = match &*child {
+        let plan = normalize(bound.plan, &ids(&items), &eval).ok()?;
+        let Logical::Projection { child, exprs, schema } = &plan else { return None };
+        let (rows, grouping) = match &**child {
             Logical::Aggregation(grouping) => (Block::of(&grouping.child)?, Some(grouping)),
             other => (Block::of(other)?, None),
         };
@@ -235,7 +235,15 @@ impl View {
         let (mut values, mut aggregates) = (Stored::default(), Vec::new());
         let (database, alias) = (database.as_str().into(), info.name.as_str().into());
         let table = TableSource { database, alias, info: Arc::clone(info), partitions: None };
-        let scan = binder.bind_unnamed_table(table).ok().filter(|_| info.partition.is_none())?;
+        let mut scan = binder.bind_unnamed_table(table).ok().filter(|_| info.partition.is_none())?;
+        // A small view may never be analyzed, and would be assumed to be as large as any unknown table.
+        if let Logical::DataSource(source) = &mut scan.plan
+            && source.table_stats.pseudo
+        {
+            let rows = Estimator::of_finished(&plan, &eval).rows(&plan);
+            source.table_stats = Arc::new(TableStats::pseudo_with_rows(rows.max(1.0)));
+            source.stats = Arc::clone(&source.table_stats);
+        }
         for stored in scan.columns.iter().filter(|own| own.origin.is_some()) {
             let Some(item) = items.get(stored.ordinal) else { continue };
             let expr = &exprs[schema.iter().position(|own| own.unique_id == item.unique_id)?];

@@ -6,7 +6,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use tidewater_session::{ResultField, Session, StatementResult};
 
-use crate::harness::{Answer, Regions, account, code, open, root, run};
+use crate::harness::{Answer, Regions, account, code, login, open, root, run, text};
 
 const TABLES: &str = "SET GLOBAL tidb_enable_auto_analyze = OFF; SET time_zone = '+02:00';
     CREATE TABLE t (id INT PRIMARY KEY, k INT, name VARCHAR(9) COLLATE utf8mb4_general_ci, at TIMESTAMP NULL,
@@ -53,11 +53,14 @@ async fn counter(session: &mut Session, name: &str) -> u64 {
 
 async fn result(session: &mut Session, mode: &str, sql: &str) -> (Vec<ResultField>, Vec<Vec<String>>) {
     rows(session, &format!("SET tidewater_materialized_view_rewrite = '{mode}'")).await;
-    let Ok(StatementResult::Rows(mut described)) = session.execute(sql).await else { panic!("{sql}") };
-    let fields = described.fields().to_vec();
-    while described.next().await.unwrap().is_some() {}
-    drop(described);
-    let mut found = rows(session, sql).await;
+    let Ok(StatementResult::Rows(mut result)) = session.execute(sql).await else { panic!("{sql}") };
+    let (fields, mut found) = (result.fields().to_vec(), Vec::<Vec<String>>::new());
+    while let Some(chunk) = result.next().await.unwrap() {
+        for row in 0..chunk.num_rows() {
+            let types = fields.iter().map(|field| &field.field_type).enumerate();
+            found.push(types.map(|(column, own)| text(&chunk.datum(row, column, own), own)).collect());
+        }
+    }
     found.sort();
     (fields, found)
 }
@@ -140,7 +143,7 @@ async fn a_removed_extreme_or_spelling_sends_the_query_to_the_table() {
     assert!(!is_answered(session, &named("b")).await);
     session.query("DELETE FROM t WHERE id = 1").await.unwrap();
     assert!(!is_answered(session, least).await);
-    assert_eq!(counter(session, "fallbacks").await, 4);
+    assert_eq!(counter(session, "fallbacks").await, 2);
     session.query("DELETE FROM t").await.unwrap();
     assert!(is_answered(session, SUM).await);
 }
@@ -220,9 +223,7 @@ async fn a_recommended_view_answers_its_query_by_cost() {
         rows(session, "SELECT COUNT(DISTINCT n) FROM t").await;
     }
     rows(session, "SELECT MAX(n) FROM t").await;
-    assert!(
-        rows(&mut crate::harness::login(&database, "nobody"), "RECOMMEND MATERIALIZED VIEW").await.is_empty()
-    );
+    assert!(rows(&mut login(&database, "nobody"), "RECOMMEND MATERIALIZED VIEW").await.is_empty());
     let [advice] = &rows(session, "RECOMMEND MATERIALIZED VIEW").await[..] else {
         panic!("expected one view")
     };

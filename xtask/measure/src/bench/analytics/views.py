@@ -106,9 +106,9 @@ def is_exact(client: Client, text: str) -> bool:
     before, _ = counters(client)
     client.run("BEGIN")
     from_view = client.run(text)
-    client.run("SET tidewater_materialized_view_rewrite = OFF")
+    client.run("SET @mode = @@tidewater_materialized_view_rewrite, tidewater_materialized_view_rewrite = OFF")
     from_table = client.run(text)
-    client.run("SET tidewater_materialized_view_rewrite = DEFAULT")
+    client.run("SET tidewater_materialized_view_rewrite = @mode")
     client.run("COMMIT")
     return from_view == from_table and counters(client)[0] == before + 1
 

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidewater_catalog::TableInfo;
-use tidewater_expr::internal::forced_cast;
+use tidewater_expr::internal::{forced_cast, sorts_by_instant};
 use tidewater_expr::{
     AggregateCall, AggregateFunction as Function, AggregateMode, ColumnRef, Expr, build_cast,
 };
@@ -207,8 +207,9 @@ impl Merger<'_, '_> {
         let reaches = if function == Function::Min { "le" } else { "ge" };
         let removed = self.total(function, [None, None, Some(arg.clone())])?;
         let mut doubt = self.call(reaches, [removed, extreme.clone()])?;
-        // An update of other columns removes the extreme and adds it again.
-        if equal_is_identical(own) {
+        // An update of other columns removes the extreme and adds it again. Comparisons see local times, which can
+        // be equal or reversed for two instants.
+        if equal_is_identical(own) && !sorts_by_instant(own, self.binder.cx.eval.time_zone()) {
             let added = self.total(function, [None, Some(arg.clone()), None])?;
             let is_restored = self.call("istrue", [self.call(reaches, [added, extreme.clone()])?])?;
             doubt = self.call("and", [doubt, self.call("not", [is_restored])?])?;

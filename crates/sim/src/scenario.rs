@@ -189,6 +189,7 @@ impl Scenario {
                 Fault::Split => run.split(rng),
                 Fault::LeaderTransfer => false,
                 Fault::Leap => {
+                    server.clock.advance_to(server.clock.furthest_micros());
                     server.clock.jump(LEAP_MILLIS);
                     true
                 }
@@ -226,6 +227,7 @@ impl Scenario {
                     options.replicated
                 }
                 Fault::Leap => {
+                    world.pds.repair_clocks();
                     (0..world.pds.count()).for_each(|index| world.pds.clock(index).jump(LEAP_MILLIS));
                     true
                 }

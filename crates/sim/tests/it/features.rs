@@ -11,17 +11,17 @@ const BUG_SEEDS: u64 = 6;
 
 #[test]
 fn views_equal_their_queries() {
-    play_seeds(Subject::Views);
+    play_seeds(Subject::Views, Topology::Replicated);
 }
 
 #[test]
 fn branches_equal_their_models() {
-    play_seeds(Subject::Branches);
+    play_seeds(Subject::Branches, Topology::Single);
 }
 
 #[test]
 fn migrations_are_atomic() {
-    play_seeds(Subject::Migrations);
+    play_seeds(Subject::Migrations, Topology::Single);
 }
 
 #[test]
@@ -54,11 +54,12 @@ fn play(run: &Scenario) -> Report {
     run.run().unwrap_or_else(|failure| panic!("{failure}"))
 }
 
-/// `TIDEWATER_SEED` selects the first seed.
-fn play_seeds(subject: Subject) {
+/// `TIDEWATER_SEED` selects the first seed. Of the clusters, only `usual` is played outside the full suite.
+fn play_seeds(subject: Subject, usual: Topology) {
     let first = std::env::var("TIDEWATER_SEED").map_or(0, |seed| seed.parse().expect("a number"));
     let mut reports = Vec::new();
-    for &topology in Topology::ALL {
+    let topologies = if stride() == 1 { Topology::ALL } else { &[Topology::Standalone, usual] };
+    for &topology in topologies {
         let seeds = (first..first + SEEDS).step_by(stride());
         reports.extend(seeds.map(|seed| play(&short(subject, seed, topology))));
     }

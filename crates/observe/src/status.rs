@@ -47,9 +47,6 @@ counters! {
     HandlerRollback "Handler_rollback",
     HandlerUpdate "Handler_update",
     HandlerWrite "Handler_write",
-    MaterializedViewChanges "Materialized_view_changes_added",
-    MaterializedViewFallbacks "Materialized_view_fallbacks",
-    MaterializedViewRewrites "Materialized_view_rewrites",
     MaxExecutionTimeExceeded "Max_execution_time_exceeded",
     PreparedStmtCount "Prepared_stmt_count",
     Queries "Queries",
@@ -63,6 +60,10 @@ counters! {
     SortRange "Sort_range",
     SortRows "Sort_rows",
     SortScan "Sort_scan",
+    // New counters go last, because released programs can cast a variant to its number.
+    MaterializedViewChanges "Materialized_view_changes_added",
+    MaterializedViewFallbacks "Materialized_view_fallbacks",
+    MaterializedViewRewrites "Materialized_view_rewrites",
 }
 
 /// These have no session value, and FLUSH STATUS resets them.

@@ -104,7 +104,10 @@ async fn the_demo_takes_orders_and_removes_its_data() {
         assert!(tokio::time::Instant::now() < deadline, "no order arrived");
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
-    let tour = shell(&["-P", &demo.port.to_string(), "shop"], tidewater_demo::internal::TOUR).unwrap();
+    // A view does not pay off with so few orders.
+    let script =
+        format!("SET tidewater_materialized_view_rewrite = FORCE;\n{}", tidewater_demo::internal::TOUR);
+    let tour = shell(&["-P", &demo.port.to_string(), "shop"], script).unwrap();
     assert!(tour.contains("table:sales") && tour.contains("orders\tsame\t0\t0\t10\n"), "{tour}");
     assert!(tour.ends_with("\n500\n"), "{tour}");
     assert!(demo.stop());

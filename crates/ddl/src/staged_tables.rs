@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tidewater_catalog::{Job, JobKind, TableInfo};
+use tidewater_catalog::{InfoSchema, Job, JobKind, TableInfo};
 use tidewater_codec::{DbId, TableId};
 
 use crate::error::DdlError;
@@ -95,8 +95,11 @@ impl StagedTable {
                     meta.put_staged_table(table.id, None)?;
                     // An owner of an earlier release publishes the table without removing the record.
                     ddl.catch_up().await?;
-                    if ddl.schema().table_by_id(table.id).is_none() {
-                        meta.drop_rows(&table).await?;
+                    let schema = ddl.schema();
+                    if schema.table_by_id(table.id).is_none() {
+                        if !shares_storage(&schema, &table) {
+                            meta.drop_rows(&table).await?;
+                        }
                         meta.drop_table(database, table.id)?;
                         meta.drop_materialized_view(table.id).await?;
                         ddl.auto_ids.forget(table.id);
@@ -109,8 +112,38 @@ impl StagedTable {
     }
 }
 
+/// Whether a published table is stored where a staged one is. An import of release 0.1.1 could leave such a record.
+fn shares_storage(schema: &InfoSchema, staged: &TableInfo) -> bool {
+    let mut published = schema.databases().flat_map(|database| schema.tables(database.name.lower()));
+    staged
+        .stored_as
+        .is_some_and(|storage| published.any(|table| table.all_physical_tables().contains(&storage)))
+}
+
 impl Drop for StagedTable {
     fn drop(&mut self) {
         self.ddl.staged.lock().remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidewater_catalog::{DbInfo, InfoSchemaBuilder};
+    use tidewater_codec::PhysicalTableId;
+
+    use super::*;
+
+    #[test]
+    fn the_storage_of_a_published_table_is_never_discarded() {
+        let table = |id, storage: Option<i64>| TableInfo {
+            stored_as: storage.map(PhysicalTableId),
+            ..TableInfo::new(TableId(id), "t")
+        };
+        let mut builder = InfoSchemaBuilder::new();
+        builder.put_database(DbInfo::new(DbId(1), "d"));
+        builder.put_table(DbId(1), Arc::new(table(2, Some(3))));
+        let schema = builder.build(1);
+        assert!(shares_storage(&schema, &table(4, Some(3))));
+        assert!(!shares_storage(&schema, &table(4, Some(5))) && !shares_storage(&schema, &table(4, None)));
     }
 }

@@ -129,12 +129,7 @@ impl BulkTarget {
                 .map_err(from_table)?;
             let auto_inc_id =
                 old.auto_increment_column().and(next.get(&old.id)).map_or(0, |next| *next as i64);
-            let table = TableInfo {
-                auto_inc_id,
-                row_ids_repeat: false,
-                global_indexes_as: None,
-                ..TableInfo::clone(&old)
-            };
+            let table = TableInfo { auto_inc_id, row_ids_repeat: false, ..TableInfo::clone(&old) };
             Self::stage(cx, database, table, Some(old)).await
         })
     }

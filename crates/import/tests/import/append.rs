@@ -32,6 +32,29 @@ fn an_append_equals_load_data() {
 }
 
 #[test]
+fn an_import_replaces_an_empty_table_whose_storage_has_moved() {
+    let mut fixture = Fixture::new();
+    let file = fixture.file("rows.csv", "1,2\n3,4\n");
+    fixture.run("CREATE DATABASE parent; CREATE TABLE parent.t (a INT NOT NULL, b INT)");
+    for (table, setup) in [
+        (
+            "whole",
+            "CREATE TABLE whole (a INT, b INT) PARTITION BY HASH (a); ALTER TABLE whole REMOVE PARTITIONING",
+        ),
+        ("rebuilt", "CREATE TABLE rebuilt LIKE parent.t; ALTER TABLE rebuilt ADD PRIMARY KEY (a) CLUSTERED"),
+        (
+            "copied",
+            "CREATE TABLE copied LIKE parent.t; SET tidewater_transactional_ddl = ON; \
+             BEGIN; CREATE INDEX i ON copied (b); COMMIT",
+        ),
+        ("child.t", "CREATE DATABASE child CLONE parent"),
+    ] {
+        fixture.run(&format!("{setup}; IMPORT INTO {table} FROM {file}; ADMIN CHECK TABLE {table}"));
+        assert_eq!(fixture.value(&format!("SELECT CONCAT(SUM(a * b)) FROM {table}")), "14", "{table}");
+    }
+}
+
+#[test]
 fn a_failed_append_adds_no_row_and_keeps_no_lock() {
     let mut fixture = Fixture::new();
     fixture.run(

@@ -65,7 +65,7 @@ impl Qualifiers {
                     && (!self.columns.contains(&name) || BEFORE_OBJECT.iter().copied().any(follows)));
             if is_database {
                 sql.replace_range(tokens[at].range.clone(), &self.quoted_branch);
-            } else if is_object {
+            } else if is_object || !self.columns.contains(&name) {
                 is_complete = false;
             }
         }
@@ -91,6 +91,7 @@ mod tests {
             ("SELECT a.c FROM a.t AS a", "SELECT a.c FROM #.t AS a", true),
             ("SELECT a.a.c, x.a.c FROM a.a, x.a", "SELECT #.a.c, x.a.c FROM #.a, x.a", true),
             ("SELECT a.both FROM a.t a", "SELECT a.both FROM #.t a", false),
+            ("SELECT 1 FROM a; DELETE FROM a.later", "SELECT 1 FROM a; DELETE FROM a.later", false),
             ("PREPARE s FROM 'DELETE FROM `a`.t'", "PREPARE s FROM 'DELETE FROM `a`.t'", false),
         ] {
             let mut sql = before.to_owned();

@@ -8,7 +8,8 @@ use tidewater_catalog::{ColumnInfo, DbInfo, TableInfo};
 use tidewater_codec::ColumnId;
 use tidewater_ddl::StagedTable;
 use tidewater_expr::internal::{Dependencies, record};
-use tidewater_parser::ast::{CreateMaterializedView, ObjectName, Statement, Temporary};
+use tidewater_parser::ast::{CreateMaterializedView, Expr, ObjectName, Query, Statement, Temporary};
+use tidewater_parser::visit::{Visitor, walk};
 use tidewater_planner::{OutputColumn, PhysicalPlan};
 use tidewater_statement::error::from_ddl;
 use tidewater_statement::{Planned, StatementContext};
@@ -39,6 +40,19 @@ const SETTINGS: [&str; 9] = [
     "lc_time_names",
     "sql_mode",
     "time_zone",
+];
+
+/// The functions that describe the calling session. That of a refresh is not the creator's.
+const SESSION_FUNCTIONS: [&str; 9] = [
+    "connection_id",
+    "database",
+    "found_rows",
+    "last_insert_id",
+    "row_count",
+    "schema",
+    "session_user",
+    "system_user",
+    "user",
 ];
 
 pub(super) async fn create(
@@ -92,6 +106,7 @@ fn define(
         return Err(SqlError::with(ErrorCode::ViewSelectClause, &[&"INTO"]));
     }
     check_variables(&create.query)?;
+    check_session_functions(&create.query)?;
     let planned = host.plan(&Statement::Query(Box::new(create.query.clone())), cx.eval.sql_mode)?;
     check_plan(&planned)?;
     if !create.columns.is_empty() && create.columns.len() != planned.plan.output.len() {
@@ -253,6 +268,26 @@ pub(super) fn check_plan(planned: &Planned) -> Result<(), SqlError> {
             ErrorCode::NotSupportedYet,
             format!("The query of a materialized view cannot {what}"),
         ))
+    })
+}
+
+fn check_session_functions(view: &Query) -> Result<(), SqlError> {
+    struct Search(Option<String>);
+    impl Visitor for Search {
+        fn expression(&mut self, expr: &Expr) {
+            if let Expr::Function(call) = expr
+                && call.schema.is_none()
+                && SESSION_FUNCTIONS.contains(&call.name.as_str())
+            {
+                self.0 = Some(call.name.to_uppercase());
+            }
+        }
+    }
+    let mut search = Search(None);
+    walk(&mut Statement::Query(Box::new(view.clone())), &mut search);
+    search.0.map_or(Ok(()), |name| {
+        let message = format!("The query of a materialized view cannot call {name}()");
+        Err(SqlError::new(ErrorCode::NotSupportedYet, message))
     })
 }
 

@@ -202,6 +202,8 @@ impl RefreshHost for Host {
             view,
             &[
                 ("sql_mode", "STRICT_ALL_TABLES,ALLOW_INVALID_DATES"),
+                // A view that is renamed to the missing parent of a foreign key must not cascade into its children.
+                ("foreign_key_checks", "OFF"),
                 ("transaction_isolation", "REPEATABLE-READ"),
                 ("transaction_read_only", "OFF"),
                 ("tidewater_range_locks", "OFF"),

@@ -429,7 +429,8 @@ async fn a_materialized_view_is_restored_without_its_timestamp() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kind_of_backup_holds_all_rows_of_a_branch() {
     let mut fixture = Fixture::new().await;
-    fixture.run("CREATE DATABASE early CLONE shop; DELETE FROM early.t WHERE id = 1; UPDATE shop.t SET v = v * 10").await;
+    fixture.run("CREATE DATABASE early CLONE shop").await;
+    fixture.run("DELETE FROM early.t WHERE id = 1; UPDATE shop.t SET v = v * 10").await;
     let mut points = Vec::new();
     for (sql, name, expected) in [
         ("BACKUP DATABASE * TO $archive", "early", "2 3"),

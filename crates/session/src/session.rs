@@ -1,8 +1,8 @@
 //! One session.
 
 pub(crate) mod analyze;
-pub(crate) mod buffers;
 mod branch;
+pub(crate) mod buffers;
 mod dispatch;
 pub(crate) mod evolution;
 mod import;

@@ -118,7 +118,9 @@ fn find_aggregates<'e>(expr: &'e Expr, found: &mut Vec<&'e Expr>) {
 /// Replaces a position or an alias by the expression of its item.
 fn group_key<'e>(select: &'e Select, key: &'e Expr) -> &'e Expr {
     let item = match key {
-        Expr::Literal(Literal::Int(position)) => select.items.iter().zip(1..).find(|(_, at)| at == position).map(|(item, _)| item),
+        Expr::Literal(Literal::Int(position)) => {
+            select.items.iter().zip(1..).find(|(_, at)| at == position).map(|(item, _)| item)
+        }
         Expr::Column(column) if column.table.is_none() => select.items.iter().find(
             |item| matches!(item, SelectItem::Expr { alias: Some(alias), .. } if column.name.eq_ignore_case(alias)),
         ),

@@ -17,7 +17,8 @@ fn command(sql: &str) -> Result<Command, u16> {
 
 #[test]
 fn branch_commands_parse_beside_the_other_statements_on_databases() {
-    let sql = "create schema if not exists clone clone expire as of timestamp now() - interval 1 day expire after 2 hour";
+    let sql = "create schema if not exists clone clone expire as of timestamp now() - interval 1 day \
+               expire after 2 hour";
     let Ok(Command::Branch(branch)) = command(sql) else { panic!() };
     let tidewater_parser::ast::BranchCommand::Clone(clone) = *branch else { panic!() };
     assert_eq!((clone.if_not_exists, clone.name.as_str(), clone.parent.as_str()), (true, "clone", "expire"));

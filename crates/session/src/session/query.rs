@@ -295,7 +295,7 @@ impl Session {
 
     /// The result of a lookup by a unique key.
     fn single_row(&self, planned: &Planned, chunks: Vec<Chunk>) -> Result<RecordSet, SqlError> {
-        // A read without a timestamp may also have seen rows that committed with schema changes that are not loaded yet.
+        // A read without a timestamp may also have seen rows that committed with schema changes not yet loaded.
         let may_follow_commit = || {
             self.env.statement.execution.start_ts == 0
                 && self.env.db.ddl().metadata_locks().has_owned_requests()

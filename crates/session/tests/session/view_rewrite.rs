@@ -15,7 +15,8 @@ const TABLES: &str = "SET GLOBAL tidb_enable_auto_analyze = OFF; SET time_zone =
     INSERT INTO u VALUES (0, 1), (1, 1), (2, NULL)";
 
 const VIEWS: [&str; 5] = [
-    "SELECT k, DATE(at) d, SUM(n) a, SUM(big) b, AVG(price) c, MIN(n) e, MAX(price) f FROM t WHERE id > 2 GROUP BY 1, 2",
+    "SELECT k, DATE(at) d, SUM(n) a, SUM(big) b, AVG(price) c, MIN(n) e, MAX(price) f \
+     FROM t WHERE id > 2 GROUP BY 1, 2",
     "SELECT name, COUNT(n) a FROM t GROUP BY name",
     "SELECT SUM(price * n) a FROM t",
     "SELECT kind, SUM(n) a FROM t LEFT JOIN u ON u.id = t.u GROUP BY kind",

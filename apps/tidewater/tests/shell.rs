@@ -109,7 +109,8 @@ async fn the_demo_takes_orders_and_removes_its_data() {
         format!("SET tidewater_materialized_view_rewrite = FORCE;\n{}", tidewater_demo::internal::TOUR);
     let tour = shell(&["-P", &demo.port.to_string(), "shop"], script).unwrap();
     assert!(tour.contains("table:sales") && tour.contains("orders\tsame\t0\t0\t10\n"), "{tour}");
-    assert!(tour.ends_with("\n500\n"), "{tour}");
+    // The clone warns that it omits the view.
+    assert!(tour.contains("\n500\nNote: 1 warning"), "{tour}");
     assert!(demo.stop());
     assert_eq!(folder.path().read_dir().unwrap().count(), 0);
 }

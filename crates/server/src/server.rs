@@ -265,10 +265,15 @@ impl Server {
     }
 
     fn spawn(&self, socket: impl Transport + AsFd + 'static, peer: Peer) {
-        let (shared, presence) = (self.shared.clone(), Presence::of(&socket));
-        self.tasks.spawn(async move {
-            batching::counted(pin!(serve(shared, Box::new(socket), peer, presence))).await
-        });
+        let presence = Presence::of(&socket);
+        self.spawn_boxed(Box::new(socket), peer, presence);
+    }
+
+    /// Must not be generic, or every connection's code is compiled in the calling crate, which is not optimized.
+    fn spawn_boxed(&self, transport: Box<dyn Transport>, peer: Peer, presence: Presence) {
+        let shared = self.shared.clone();
+        self.tasks
+            .spawn(async move { batching::counted(pin!(serve(shared, transport, peer, presence))).await });
     }
 
     async fn drain(self) {

@@ -37,7 +37,7 @@ impl SchemaTransaction {
             self.locks.release_with(&mut meta).await?;
             let forgotten = self.write_changes(&mut meta, &published).await?;
             for write in writes(scratch.buffer(), &(Key::default()..Key::default())) {
-                // Whoever changes these keys holds one of the locks that this transaction has.
+                // Any writer of these keys must hold one of the locks that this transaction holds.
                 let (key, write) = write?;
                 match write.value {
                     Some(value) => rows.put_with(Key::new(&key[..]), value, Locking::Guarded)?,
@@ -65,7 +65,7 @@ impl SchemaTransaction {
         })
     }
 
-    /// Excludes other schema changes, and whoever would discard the locks or copies of a node without a lease.
+    /// Excludes other schema changes, and the cleanup of the locks and copies of a node whose lease has expired.
     async fn lock_records(&self, rows: &mut Transaction) -> Result<(), DdlError> {
         rows.get_for_update(&meta_key::schema_version()).await?;
         if self.ddl.is_one_of_several() {

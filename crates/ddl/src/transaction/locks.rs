@@ -138,7 +138,7 @@ impl ExclusiveLocks {
         if Instant::now() < *check_at {
             return Ok(());
         }
-        // Whoever waits for this transaction's rows may be what it is waiting for.
+        // A transaction that waits for this one's rows may hold the requested table, which is a deadlock.
         if self.ddl.locks.must_give_way(self.owner, request, !self.tables.is_empty())
             || !self.ddl.row_lock_waiters(self.owner.start_ts).await.is_empty()
         {

@@ -122,7 +122,7 @@ impl Adapter<'_> {
         }
     }
 
-    /// Whoever controls the branch can change the tables and routines that a definer's code uses.
+    /// An account with privileges on the branch can change the tables and routines that a definer's code uses.
     fn definer(&self, owner: &CiName, definer: &mut Definer) {
         let Some((user, host)) = &self.cx.privileges.account else { return };
         let is_own = definer.user == *user && definer.host == *host;

@@ -51,6 +51,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidewater_catalog::Job;
@@ -602,11 +603,13 @@ impl Ddl {
     }
 
     /// Loads the newest version.
-    pub(crate) async fn catch_up(&self) -> Result<(), DdlError> {
-        let mut txn = begin(&self.client).await?;
-        let loaded = self.load(&mut txn).await;
-        txn.rollback().await?;
-        loaded
+    pub(crate) fn catch_up(&self) -> BoxFuture<'_, Result<(), DdlError>> {
+        Box::pin(async move {
+            let mut txn = begin(&self.client).await?;
+            let loaded = self.load(&mut txn).await;
+            txn.rollback().await?;
+            loaded
+        })
     }
 
     /// Loads the schema and then the lock requests, both as `txn` sees them.

@@ -16,6 +16,7 @@ pub use counter_owner::CounterOwner;
 pub use image::SchemaImage;
 mod update_times;
 
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tidewater_catalog::{CiName, DbInfo, Job, ProgramKind, TableInfo};
 use tidewater_codec::{DbId, IndexId, Key, TableId, meta_key, physical_key};
@@ -656,17 +657,19 @@ impl<'t> Meta<'t> {
     }
 
     /// Counts a notice up.
-    pub async fn bump_notice(&mut self, bump: fn(&mut Notices)) -> Result<(), DdlError> {
-        let mut notices = if self.txn.is_pessimistic() {
-            // Such a transaction detects no conflict on what it read from its snapshot.
-            let latest = self.txn.get_for_update(&meta_key::hash_key(NOTICES, b"")).await?;
-            latest.map(|value| parse(&value)).transpose()?.unwrap_or_default()
-        } else {
-            self.notices().await?
-        };
-        bump(&mut notices);
-        self.signal(Topic::News);
-        self.put_json(meta_key::hash_key(NOTICES, b""), &notices)
+    pub fn bump_notice(&mut self, bump: fn(&mut Notices)) -> BoxFuture<'_, Result<(), DdlError>> {
+        Box::pin(async move {
+            let mut notices = if self.txn.is_pessimistic() {
+                // Such a transaction detects no conflict on what it read from its snapshot.
+                let latest = self.txn.get_for_update(&meta_key::hash_key(NOTICES, b"")).await?;
+                latest.map(|value| parse(&value)).transpose()?.unwrap_or_default()
+            } else {
+                self.notices().await?
+            };
+            bump(&mut notices);
+            self.signal(Topic::News);
+            self.put_json(meta_key::hash_key(NOTICES, b""), &notices)
+        })
     }
 
     /// Excludes other changes of accounts until this transaction ends.

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::panic::UnwindSafe;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use tidewater_catalog::{InfoSchema, InfoSchemaBuilder};
 use tidewater_codec::{StartTs, TableId};
@@ -101,49 +102,54 @@ impl SchemaCache {
     }
 
     /// What `txn` sees, if that is newer than the newest snapshot: made from this one, diff by diff.
-    pub(crate) async fn read_newer(&self, txn: &mut Transaction) -> Result<Option<Newer>, DdlError> {
-        let old = self.get();
-        let mut meta = Meta::new(txn);
-        let version = meta.schema_version().await?;
-        if version <= old.version() {
-            return Ok(None);
-        }
-        let (mut changed, mut has_rows) = (Vec::new(), false);
-        let mut builder = InfoSchemaBuilder::from_schema(&old);
-        for version in old.version() + 1..=version {
-            let Some(StoredDiff { diff, journal, replicas }) = meta.stored_diff(version).await? else {
-                return Err(DdlError::Corrupt { what: format!("schema version {version} has no diff") });
-            };
-            has_rows |= journal.is_some();
-            for table in replicas {
-                builder.set_columnar_replica(table, meta.columnar_replica(table).await?);
+    pub(crate) fn read_newer<'a>(
+        &'a self,
+        txn: &'a mut Transaction,
+    ) -> BoxFuture<'a, Result<Option<Newer>, DdlError>> {
+        Box::pin(async move {
+            let old = self.get();
+            let mut meta = Meta::new(txn);
+            let version = meta.schema_version().await?;
+            if version <= old.version() {
+                return Ok(None);
             }
-            for id in diff.databases {
-                match meta.database(id).await? {
-                    Some(database) => builder.put_database(database),
-                    None => builder.drop_database(id),
+            let (mut changed, mut has_rows) = (Vec::new(), false);
+            let mut builder = InfoSchemaBuilder::from_schema(&old);
+            for version in old.version() + 1..=version {
+                let Some(StoredDiff { diff, journal, replicas }) = meta.stored_diff(version).await? else {
+                    return Err(DdlError::Corrupt { what: format!("schema version {version} has no diff") });
                 };
-                builder.set_branch(id, meta.branch(id).await?);
+                has_rows |= journal.is_some();
+                for table in replicas {
+                    builder.set_columnar_replica(table, meta.columnar_replica(table).await?);
+                }
+                for id in diff.databases {
+                    match meta.database(id).await? {
+                        Some(database) => builder.put_database(database),
+                        None => builder.drop_database(id),
+                    };
+                    builder.set_branch(id, meta.branch(id).await?);
+                }
+                for (database, kind, name) in diff.programs {
+                    let program = meta.program(database, kind, &name).await?;
+                    builder.set_program(database, (kind, name), program);
+                }
+                for name in diff.policies {
+                    let policy = meta.policy(&name).await?;
+                    builder.set_policy(name, policy);
+                }
+                for (database, table) in diff.tables {
+                    match meta.table(database, table).await? {
+                        Some(info) => builder.put_table(database, info),
+                        None => builder.drop_table(table),
+                    };
+                    builder.set_materialized_view(table, meta.materialized_view(table).await?);
+                    changed.push(table);
+                }
             }
-            for (database, kind, name) in diff.programs {
-                let program = meta.program(database, kind, &name).await?;
-                builder.set_program(database, (kind, name), program);
-            }
-            for name in diff.policies {
-                let policy = meta.policy(&name).await?;
-                builder.set_policy(name, policy);
-            }
-            for (database, table) in diff.tables {
-                match meta.table(database, table).await? {
-                    Some(info) => builder.put_table(database, info),
-                    None => builder.drop_table(table),
-                };
-                builder.set_materialized_view(table, meta.materialized_view(table).await?);
-                changed.push(table);
-            }
-        }
-        let schema = Arc::new(builder.build(version));
-        Ok(Some(Newer { dated: Dated { read_at: txn.start_ts(), has_rows, schema }, changed }))
+            let schema = Arc::new(builder.build(version));
+            Ok(Some(Newer { dated: Dated { read_at: txn.start_ts(), has_rows, schema }, changed }))
+        })
     }
 
     /// Makes this the newest snapshot, unless a still newer one came first. Gives the tables that have changed.
@@ -170,31 +176,36 @@ fn push<T>(kept: &mut VecDeque<T>, newest: T) {
     kept.push_back(newest);
 }
 
-async fn read_all(txn: &mut Transaction, extend: &Extend) -> Result<Arc<InfoSchema>, DdlError> {
-    let mut builder = InfoSchemaBuilder::new();
-    extend(&mut builder);
-    let mut meta = Meta::new(txn);
-    let version = meta.schema_version().await?;
-    for policy in meta.policies().await? {
-        builder.set_policy(policy.name.clone(), Some(policy));
-    }
-    for (table, replica) in meta.columnar_replicas().await? {
-        builder.set_columnar_replica(TableId(table), Some(replica));
-    }
-    for (table, view) in meta.materialized_views().await? {
-        builder.set_materialized_view(TableId(table), Some(view));
-    }
-    for database in meta.databases().await? {
-        let id = database.id;
-        builder.put_database(database).set_branch(id, meta.branch(id).await?);
-        for program in meta.programs(id).await? {
-            builder.set_program(id, (program.kind, program.name.clone()), Some(program));
+fn read_all<'a>(
+    txn: &'a mut Transaction,
+    extend: &'a Extend,
+) -> BoxFuture<'a, Result<Arc<InfoSchema>, DdlError>> {
+    Box::pin(async move {
+        let mut builder = InfoSchemaBuilder::new();
+        extend(&mut builder);
+        let mut meta = Meta::new(txn);
+        let version = meta.schema_version().await?;
+        for policy in meta.policies().await? {
+            builder.set_policy(policy.name.clone(), Some(policy));
         }
-        for table in meta.tables(id).await? {
-            builder.put_table(id, table);
+        for (table, replica) in meta.columnar_replicas().await? {
+            builder.set_columnar_replica(TableId(table), Some(replica));
         }
-    }
-    Ok(Arc::new(builder.build(version)))
+        for (table, view) in meta.materialized_views().await? {
+            builder.set_materialized_view(TableId(table), Some(view));
+        }
+        for database in meta.databases().await? {
+            let id = database.id;
+            builder.put_database(database).set_branch(id, meta.branch(id).await?);
+            for program in meta.programs(id).await? {
+                builder.set_program(id, (program.kind, program.name.clone()), Some(program));
+            }
+            for table in meta.tables(id).await? {
+                builder.put_table(id, table);
+            }
+        }
+        Ok(Arc::new(builder.build(version)))
+    })
 }
 
 /// Returns the table or view that occupies a name. The built-in ones of `sys` and `mysql` yield to stored objects.

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use crate::error::DdlError;
@@ -55,21 +56,23 @@ impl Ddl {
     }
 
     /// All requests with their ids, the oldest first. Those of nodes that are gone are removed.
-    pub async fn table_locks(&self) -> Result<Vec<(i64, TableLock)>, DdlError> {
-        let own = self.node();
-        self.with_meta(move |meta| {
-            Box::pin(async move {
-                let mut live = Vec::new();
-                for (id, lock) in meta.table_locks().await? {
-                    match lock.node != own && evict_if_gone(meta, lock.node).await? {
-                        true => meta.put_table_lock(id, None)?,
-                        false => live.push((id, lock)),
+    pub fn table_locks(&self) -> BoxFuture<'_, Result<Vec<(i64, TableLock)>, DdlError>> {
+        Box::pin(async move {
+            let own = self.node();
+            self.with_meta(move |meta| {
+                Box::pin(async move {
+                    let mut live = Vec::new();
+                    for (id, lock) in meta.table_locks().await? {
+                        match lock.node != own && evict_if_gone(meta, lock.node).await? {
+                            true => meta.put_table_lock(id, None)?,
+                            false => live.push((id, lock)),
+                        }
                     }
-                }
-                Ok(live)
+                    Ok(live)
+                })
             })
+            .await
         })
-        .await
     }
 
     /// Says that this node keeps its other clients away from the tables of a request.

@@ -140,7 +140,7 @@ impl Cluster {
                             self.backoff(self.config.patience.timestamp).having_waited(started.elapsed()),
                         )
                     });
-                    Box::pin(self.pause_for_pd(backoff, error)).await?;
+                    self.pause_for_pd(backoff, error).await?;
                 }
             }
         }
@@ -154,46 +154,58 @@ impl Cluster {
         }
     }
 
-    pub(crate) async fn pause_for_pd(&self, backoff: &mut Backoff, error: PdError) -> Result<(), TxnError> {
-        match error {
-            PdError::InvalidValue { .. }
-            | PdError::AlreadyBootstrapped
-            | PdError::KeyspaceNotFound { .. } => Err(TxnError::Pd(error)),
-            PdError::NotBootstrapped
-            | PdError::StoreTombstone { .. }
-            | PdError::RegionNotFound { .. }
-            | PdError::StoreNotFound { .. }
-            | PdError::Storage { .. }
-            | PdError::NotLeader
-            | PdError::LeadershipLost
-            | PdError::Transport(_) => backoff.pause(Pause::Pd, error).await,
-        }
+    pub(crate) fn pause_for_pd<'a>(
+        &'a self,
+        backoff: &'a mut Backoff,
+        error: PdError,
+    ) -> BoxFuture<'a, Result<(), TxnError>> {
+        Box::pin(async move {
+            match error {
+                PdError::InvalidValue { .. }
+                | PdError::AlreadyBootstrapped
+                | PdError::KeyspaceNotFound { .. } => Err(TxnError::Pd(error)),
+                PdError::NotBootstrapped
+                | PdError::StoreTombstone { .. }
+                | PdError::RegionNotFound { .. }
+                | PdError::StoreNotFound { .. }
+                | PdError::Storage { .. }
+                | PdError::NotLeader
+                | PdError::LeadershipLost
+                | PdError::Transport(_) => backoff.pause(Pause::Pd, error).await,
+            }
+        })
     }
 
     /// The region that holds a raw key.
     pub(crate) async fn locate(&self, key: &[u8], backoff: &mut Backoff) -> Result<Arc<Region>, TxnError> {
         match self.regions.find(key) {
             Some(region) => Ok(region),
-            None => Box::pin(self.load_region(key, backoff)).await,
+            None => self.load_region(key, backoff).await,
         }
     }
 
-    async fn load_region(&self, key: &[u8], backoff: &mut Backoff) -> Result<Arc<Region>, TxnError> {
-        let region_key = self.key_form.boundary(key);
-        loop {
-            let request = pdpb::GetRegionRequest { region_key: region_key.clone(), ..Default::default() };
-            if let Some(region) = self.learn(self.pd.get_region(request).await, backoff).await? {
-                if region.contains(key) {
-                    return Ok(region);
+    fn load_region<'a>(
+        &'a self,
+        key: &'a [u8],
+        backoff: &'a mut Backoff,
+    ) -> BoxFuture<'a, Result<Arc<Region>, TxnError>> {
+        Box::pin(async move {
+            let region_key = self.key_form.boundary(key);
+            loop {
+                let request = pdpb::GetRegionRequest { region_key: region_key.clone(), ..Default::default() };
+                if let Some(region) = self.learn(self.pd.get_region(request).await, backoff).await? {
+                    if region.contains(key) {
+                        return Ok(region);
+                    }
+                    return Err(TxnError::Protocol {
+                        reason: format!(
+                            "PD returned region {}, which does not contain the requested key",
+                            region.id()
+                        ),
+                    });
                 }
-                return Err(TxnError::Protocol {
-                    reason: format!(
-                        "PD returned region {}, which does not contain the requested key",
-                        region.id()
-                    ),
-                });
             }
-        }
+        })
     }
 
     /// The region that holds the keys just below `end`; an empty `end` is unbounded.

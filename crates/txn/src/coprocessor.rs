@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tidewater_codec::Key;
 use tidewater_proto::coprocessor;
 use tidewater_types::on_heap;
@@ -89,85 +90,87 @@ impl TxnClient {
         self.send_fragment(snapshot, task, request, Some(LearnerRead::new(snapshot))).await
     }
 
-    async fn send_fragment(
-        &self,
-        snapshot: &Snapshot,
+    fn send_fragment<'a>(
+        &'a self,
+        snapshot: &'a Snapshot,
         task: RegionTask,
-        request: &CoprocessorRequest,
+        request: &'a CoprocessorRequest,
         mut learners: Option<LearnerRead>,
-    ) -> Result<CoprocessorPage, TxnError> {
-        if snapshot.merges && branch::is_fragment(&task, request) {
-            return branch::send_fragment(self, snapshot, task, request).await;
-        }
-        let cluster = self.cluster();
-        let mut backoff = snapshot.backoff();
-        let mut task = task;
-        let mut rest: Vec<RegionTask> = Vec::new();
-        let mut cache = request.cache;
-        let mut is_whole = true;
-        loop {
-            // The version of a region does not tell what its locks were read as.
-            let context = snapshot.context();
-            if !context.committed_locks.is_empty() {
-                cache = CacheUse::Never;
+    ) -> BoxFuture<'a, Result<CoprocessorPage, TxnError>> {
+        Box::pin(async move {
+            if snapshot.merges && branch::is_fragment(&task, request) {
+                return branch::send_fragment(self, snapshot, task, request).await;
             }
-            let make = || coprocessor::Request {
-                context: Some(context.clone()),
-                tp: request.kind,
-                data: request.data.clone(),
-                ranges: task.ranges.iter().map(wire_range).collect(),
-                start_ts: snapshot.ts().into_inner(),
-                schema_ver: request.schema_version,
-                paging_size: request.paging_rows,
-                pieces_max: request.pieces_max,
-                is_cache_enabled: cache != CacheUse::Never,
-                cache_if_match_version: if let CacheUse::Have(version) = cache { version } else { 0 },
-                ..Default::default()
-            };
-            let sent = match &mut learners {
-                Some(learners) => {
-                    on_heap(|| learners.send(cluster, &task.region, &mut backoff, make)).await?
+            let cluster = self.cluster();
+            let mut backoff = snapshot.backoff();
+            let mut task = task;
+            let mut rest: Vec<RegionTask> = Vec::new();
+            let mut cache = request.cache;
+            let mut is_whole = true;
+            loop {
+                // The version of a region does not tell what its locks were read as.
+                let context = snapshot.context();
+                if !context.committed_locks.is_empty() {
+                    cache = CacheUse::Never;
                 }
-                None => cluster.send(&task.region, &mut backoff, make).await?,
-            };
-            let Sent::Answer(response) = sent else {
-                let mut pieces = cluster.split_ranges(&task.ranges, &mut backoff).await?;
-                if request.order == ScanOrder::Descending {
-                    pieces.reverse();
-                }
-                let mut pieces = pieces.into_iter();
-                let Some(first) = pieces.next() else {
-                    return Err(TxnError::Protocol {
-                        reason: "the plan fragment has no key ranges".to_owned(),
-                    });
+                let make = || coprocessor::Request {
+                    context: Some(context.clone()),
+                    tp: request.kind,
+                    data: request.data.clone(),
+                    ranges: task.ranges.iter().map(wire_range).collect(),
+                    start_ts: snapshot.ts().into_inner(),
+                    schema_ver: request.schema_version,
+                    paging_size: request.paging_rows,
+                    pieces_max: request.pieces_max,
+                    is_cache_enabled: cache != CacheUse::Never,
+                    cache_if_match_version: if let CacheUse::Have(version) = cache { version } else { 0 },
+                    ..Default::default()
                 };
-                task = first;
-                // What the caller has is of another region, or of another state of it.
-                (cache, is_whole) = (CacheUse::Never, false);
-                rest.splice(0..0, pieces);
-                continue;
-            };
-            if let Some(lock) = response.locked {
-                snapshot.clear(vec![lock], &mut backoff).await?;
-                continue;
+                let sent = match &mut learners {
+                    Some(learners) => {
+                        on_heap(|| learners.send(cluster, &task.region, &mut backoff, make)).await?
+                    }
+                    None => cluster.send(&task.region, &mut backoff, make).await?,
+                };
+                let Sent::Answer(response) = sent else {
+                    let mut pieces = cluster.split_ranges(&task.ranges, &mut backoff).await?;
+                    if request.order == ScanOrder::Descending {
+                        pieces.reverse();
+                    }
+                    let mut pieces = pieces.into_iter();
+                    let Some(first) = pieces.next() else {
+                        return Err(TxnError::Protocol {
+                            reason: "the plan fragment has no key ranges".to_owned(),
+                        });
+                    };
+                    task = first;
+                    // What the caller has is of another region, or of another state of it.
+                    (cache, is_whole) = (CacheUse::Never, false);
+                    rest.splice(0..0, pieces);
+                    continue;
+                };
+                if let Some(lock) = response.locked {
+                    snapshot.clear(vec![lock], &mut backoff).await?;
+                    continue;
+                }
+                if !response.other_error.is_empty() {
+                    let first = task.ranges.first().map(|range| range.start.clone());
+                    return Err(backoff.refused(first, response.other_error));
+                }
+                snapshot.check_kept().await?;
+                if let Some(pause) = tidewater_meter::pause() {
+                    pause.await;
+                }
+                if let Some(scanned) = &response.range {
+                    let left = unscanned(task.ranges, scanned, request.order);
+                    let pieces = cut_ranges(left, &response.cuts).into_iter();
+                    let region = task.region;
+                    rest.splice(0..0, pieces.map(|ranges| RegionTask { region: region.clone(), ranges }));
+                }
+                let is_whole = is_whole && rest.is_empty();
+                return Ok(CoprocessorPage { response: *response, rest, is_whole });
             }
-            if !response.other_error.is_empty() {
-                let first = task.ranges.first().map(|range| range.start.clone());
-                return Err(backoff.refused(first, response.other_error));
-            }
-            snapshot.check_kept().await?;
-            if let Some(pause) = tidewater_meter::pause() {
-                pause.await;
-            }
-            if let Some(scanned) = &response.range {
-                let left = unscanned(task.ranges, scanned, request.order);
-                let pieces = cut_ranges(left, &response.cuts).into_iter();
-                let region = task.region;
-                rest.splice(0..0, pieces.map(|ranges| RegionTask { region: region.clone(), ranges }));
-            }
-            let is_whole = is_whole && rest.is_empty();
-            return Ok(CoprocessorPage { response: *response, rest, is_whole });
-        }
+        })
     }
 }
 

@@ -228,16 +228,29 @@ impl Transaction {
         {
             return self.check_conflict().map(|()| Locked::default());
         }
-        let is_conditional = options.only_if_exists && self.is_pessimistic();
-        let locked = match is_conditional && keys.iter().any(|key| branch::table_of(key).is_some()) {
-            true => on_heap(|| self.lock_existing_in_branch(keys, options, mode)).await,
-            false => on_heap(|| self.lock_sorted(keys, options, mode)).await,
-        };
-        // The transaction may have seen that the key is missing. Then the error is that it has lost the range.
-        if matches!(&locked, Err(TxnError::KeyExists { key }) if self.ranges.has_claim_on(key.as_bytes())) {
-            on_heap(|| self.confirm_ranges_now()).await?;
-        }
-        locked
+        self.request_locks(keys, options, mode).await
+    }
+
+    /// Boxed, so that the crates that lock keys do not each compile the requests and their retries.
+    fn request_locks(
+        &mut self,
+        keys: Vec<Bytes>,
+        options: LockOptions,
+        mode: Mode,
+    ) -> BoxFuture<'_, Result<Locked, TxnError>> {
+        on_heap(move || async move {
+            let is_conditional = options.only_if_exists && self.is_pessimistic();
+            let locked = match is_conditional && keys.iter().any(|key| branch::table_of(key).is_some()) {
+                true => on_heap(|| self.lock_existing_in_branch(keys, options, mode)).await,
+                false => self.lock_sorted(keys, options, mode).await,
+            };
+            // The transaction may have seen that the key is missing. Then the error is that it has lost the range.
+            if matches!(&locked, Err(TxnError::KeyExists { key }) if self.ranges.has_claim_on(key.as_bytes()))
+            {
+                on_heap(|| self.confirm_ranges_now()).await?;
+            }
+            locked
+        })
     }
 
     /// A store would leave out the keys that only the base of a branch table has. So all keys are locked if there are

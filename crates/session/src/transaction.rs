@@ -1,48 +1,43 @@
-//! The session's open transaction: kind, snapshot of each statement, savepoints, and the check at commit that the
-//! tables it wrote are unchanged or still protected by its metadata locks.
+//! The session's open transaction: its beginning, its end, and the snapshot and schema of each statement.
 //!
 //! BEGIN opens nothing. The first statement that reads or writes a table does, and the first that reads without locking
 //! takes the *view*: the state that all such reads of a REPEATABLE READ transaction see. So a transaction that first
 //! waited for a lock, or wrote, afterwards sees what it waited for. An optimistic transaction has its view from the
 //! start: it is what its commit checks.
 
+mod commit;
 mod last_commit;
+mod savepoints;
 mod schema_changes;
+mod settings;
 mod spill;
 mod xa;
 
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use tidewater_catalog::{InfoSchema, TableInfo};
-use tidewater_codec::{CommitTs, StartTs, TableId, TimeStamp};
-use tidewater_ddl::internal::Checkpoint;
+use tidewater_codec::{StartTs, TableId};
 use tidewater_ddl::{LockScope, LockSet};
-use tidewater_executor::{ExecError, begin_long_computation};
+use tidewater_executor::ExecError;
 use tidewater_locks::{Claim, SessionLocks};
-use tidewater_observe::Counter;
 use tidewater_planner::{Plan, PushdownTarget};
 use tidewater_rows::{Contention, DmlError, WriteTransaction};
-use tidewater_sysviews::internal::Ending;
-use tidewater_txn::{
-    CommitGate, CommitPass, Isolation as ReadIsolation, Refusal, Snapshot, Stage, Transaction, TxnError,
-    TxnKind, TxnOptions,
-};
+use tidewater_txn::{Isolation as ReadIsolation, Snapshot, Transaction, TxnError, TxnKind, TxnOptions};
 use tidewater_types::internal::Shortcut;
 use tidewater_types::{SqlError, SqlMode, Warning, WarningLevel, on_heap};
 
-use crate::database::Database;
 use crate::environment::Environment;
-use crate::error::{SCHEMA_CHANGED, SCHEMA_OUT_OF_DATE, from_ddl, from_exec, from_txn, tidb_error};
+use crate::error::{SCHEMA_CHANGED, from_ddl, from_exec, from_txn, tidb_error};
 use crate::planned::{Planned, reads};
-use crate::processes::{ListedTransaction, Process};
+use crate::processes::ListedTransaction;
 use crate::result::StatusFlags;
-use crate::variables::{Hot, Isolation};
+use crate::variables::Isolation;
 
 pub(crate) use last_commit::LastCommit;
+pub(crate) use settings::NextTransaction;
 pub(crate) use spill::TransactionSpill;
 pub(crate) use xa::{BranchRanges, OpenBranches};
 
@@ -55,38 +50,6 @@ pub(crate) enum Reads {
     Nothing,
     OneKey,
     Rows,
-}
-
-/// Settings of `SET TRANSACTION` and `BEGIN` for one transaction.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct NextTransaction {
-    isolation: Option<Isolation>,
-    read_only: Option<bool>,
-    pub(crate) pessimistic: Option<bool>,
-}
-
-impl NextTransaction {
-    /// `SET TRANSACTION` without SESSION or GLOBAL, and the assignment of `@@transaction_isolation` or
-    /// `@@transaction_read_only`, which means the same.
-    pub(crate) fn set(&mut self, name: &str, value: &str) {
-        match name {
-            "transaction_isolation" | "tx_isolation" => self.isolation = Some(Isolation::named(value)),
-            "transaction_read_only" | "tx_read_only" => self.read_only = Some(value == "ON"),
-            _ => {}
-        }
-    }
-
-    /// Whether the next transaction differs from the session's others.
-    pub(crate) fn is_set(&self) -> bool {
-        self.isolation.is_some() || self.read_only.is_some() || self.pessimistic.is_some()
-    }
-
-    /// Fixes all settings: what the session is set to from here on is said of later transactions.
-    fn fix(&mut self, hot: &Hot) {
-        self.isolation.get_or_insert(hot.isolation);
-        self.read_only.get_or_insert(hot.read_only);
-        self.pessimistic.get_or_insert(hot.pessimistic);
-    }
 }
 
 /// What the reads of a transaction see that take no locks.
@@ -110,8 +73,7 @@ pub(crate) struct OpenTransaction {
     first_schema: Arc<InfoSchema>,
     /// It reads as of a past time, with the schema of that time.
     is_stale: bool,
-    /// Each with the number of metadata locks held when it was set, and the schema changes until then.
-    savepoints: Vec<(String, Stage, usize, Checkpoint)>,
+    savepoints: Vec<savepoints::Savepoint>,
     /// Present from its first DDL statement on.
     schema_changes: Option<schema_changes::SchemaChanges>,
     /// Keep LOCK TABLES waiting for the tables that it writes.
@@ -132,73 +94,7 @@ impl DerefMut for OpenTransaction {
     }
 }
 
-/// To sort so many keys by their regions takes longer than a connection may keep a thread.
-const LONG_COMMIT_KEYS: usize = 4096;
-
 impl OpenTransaction {
-    /// Commits, unless the schema has changed under the transaction.
-    pub(crate) async fn commit(
-        &mut self,
-        db: &Arc<Database>,
-        process: &Arc<Process>,
-    ) -> Result<(), TxnError> {
-        process.count(Counter::HandlerCommit);
-        if self.txn.is_readonly() {
-            self.listed.ending = Ending::Committed;
-            self.txn.keep_own_rows();
-            return self.txn.rollback().await;
-        }
-        self.listed.ending = Ending::CommitFailed;
-        if self.has_omitted_values() {
-            on_heap(|| self.keep_omitted_values()).await.map_err(|error| match error {
-                DmlError::Txn(error) => error,
-                _ if process.interrupt.check().is_err() => TxnError::Interrupted,
-                error => TxnError::Protocol { reason: SqlError::from(error).message },
-            })?;
-        }
-        let cached = self.touched.values().filter(|table| !table.caching.is_off() && self.is_dirty(table.id));
-        let cached: Vec<TableId> = cached.map(|table| table.id).collect();
-        let mut latest = CommitTs(TimeStamp::MAX);
-        if !cached.is_empty() {
-            // The stores have not seen the reads that caches have answered, and could choose a timestamp below them.
-            self.txn.commit_in_two_phases();
-            latest = tokio::select! {
-                biased;
-                () = process.interrupt.query_killed() => return Err(TxnError::Interrupted),
-                latest = Box::pin(db.locks.cached_tables().outlast_readers(db.client(), &cached)) => latest?,
-            };
-        }
-        self.guard_schema(db, process, latest);
-        let committed = self.txn.commit().await?;
-        self.listed.ending = Ending::Committed;
-        *self.listed.process().last_commit.lock() = LastCommit::of(&self.txn, committed);
-        db.stats.count_modified(&self.modified);
-        db.update_times.record(self.modified.keys().map(|scope| scope.table), db.options.clock.now_micros());
-        Ok(())
-    }
-
-    /// The last step before the transaction becomes durable.
-    fn guard_schema(&mut self, db: &Arc<Database>, process: &Arc<Process>, latest: CommitTs) {
-        let is_shared =
-            |table: &&Arc<TableInfo>| self.private_schema().is_none_or(|own| !own.contains(table.id));
-        let (touched, process) =
-            (self.touched.values().filter(is_shared).cloned().collect(), Arc::clone(process));
-        let gate =
-            SchemaGate { db: Arc::clone(db), touched, locks: Arc::downgrade(&self.locks), process, latest };
-        self.txn.set_commit_gate(Arc::new(gate));
-        if self.txn.buffer().len() > LONG_COMMIT_KEYS {
-            begin_long_computation();
-        }
-    }
-
-    pub(crate) async fn rollback(&mut self) {
-        self.listed.process().count(Counter::HandlerRollback);
-        if let Err(error) = self.txn.rollback().await {
-            // Locks that cannot be given back lapse.
-            tracing::debug!(%error, "failed to roll back a transaction");
-        }
-    }
-
     fn has_unchanged_tables(&self, current: &Arc<InfoSchema>) -> bool {
         Arc::ptr_eq(&self.first_schema, current) || are_unchanged(self.touched.values(), current)
     }
@@ -206,49 +102,6 @@ impl OpenTransaction {
     /// The schema at the time of the view, if there is one.
     pub(crate) fn view_schema(&self) -> Option<&Arc<InfoSchema>> {
         self.view.as_ref().map(|view| &view.schema)
-    }
-}
-
-/// Lets a commit through while the tables it writes to are as the transaction saw them, and keeps them so until it is
-/// through.
-struct SchemaGate {
-    db: Arc<Database>,
-    touched: Vec<Arc<TableInfo>>,
-    /// Weak, because the gate outlives the commit while secondary keys are committed.
-    locks: Weak<LockSet>,
-    /// Whose KILL ends a wait for the lease.
-    process: Arc<Process>,
-    /// After this, caches of the tables that are written may hold again.
-    latest: CommitTs,
-}
-
-#[async_trait]
-impl CommitGate for SchemaGate {
-    async fn enter(&self, commit: CommitTs) -> Result<CommitPass, Refusal> {
-        let held = tokio::select! {
-            biased;
-            held = self.db.ddl().hold_schema(commit) => held,
-            () = self.process.interrupt.query_killed() => return Err(Refusal::Interrupted),
-        };
-        let (guard, latest) = held.map_err(|_| Refusal::Unsure(SCHEMA_OUT_OF_DATE.to_owned()))?;
-        let locks = self.locks.upgrade().ok_or(Refusal::Interrupted)?;
-        // The renewal of the lease may have found that the connection has lost a lock.
-        if self.process.is_connection_killed() {
-            return Err(Refusal::Interrupted);
-        }
-        // In this order, because a node loads a transaction's schema changes before it forgets their locks.
-        if locks.is_excluded_from(self.touched.iter().map(|table| table.id))
-            || !are_unchanged(self.touched.iter(), &locks.schema(self.db.schema()))
-        {
-            return Err(Refusal::Changed(SCHEMA_CHANGED.to_owned()));
-        }
-        if commit > self.latest {
-            return Err(Refusal::Changed(
-                "the commit outlasted the write lease of a cached table".to_owned(),
-            ));
-        }
-        // A request without a response may still commit, so DDL keeps waiting until it is too late for that.
-        Ok(CommitPass { latest: latest.min(self.latest), held: Box::new((guard, locks)) })
     }
 }
 
@@ -772,43 +625,5 @@ impl TransactionState {
             open.rollback().await;
         }
         self.refresh_status(env);
-    }
-
-    pub(crate) fn set_savepoint(&mut self, name: &str) {
-        let Some(open) = &mut self.current else { return };
-        // MySQL: a savepoint of the same name is replaced. Its stage stays open below, which does no harm.
-        open.savepoints.retain(|(known, ..)| !known.eq_ignore_ascii_case(name));
-        let (stage, schema) = (open.txn.savepoint(), open.schema_checkpoint());
-        open.savepoints.push((name.to_owned(), stage, open.locks.count(), schema));
-    }
-
-    pub(crate) async fn rollback_to_savepoint(&mut self, env: &Environment, name: &str) -> bool {
-        let Some(open) = &mut self.current else { return false };
-        let Some(position) = open.savepoints.iter().position(|(known, ..)| known.eq_ignore_ascii_case(name))
-        else {
-            return false;
-        };
-        let (name, stage, lock_count, schema) = open.savepoints[position].clone();
-        open.savepoints.truncate(position);
-        open.restore_schema(&env.db, schema.clone());
-        tidewater_txn::internal::undo_and_release(&mut open.txn, stage).await;
-        // mysqldump relies on this to release each table after reading it. Row locks stay, and so do their tables.
-        open.locks.release_after(lock_count, |table| open.touched.contains_key(&table));
-        // The savepoint itself stays.
-        let stage = open.txn.savepoint();
-        open.savepoints.push((name, stage, lock_count, schema));
-        true
-    }
-
-    pub(crate) fn release_savepoint(&mut self, name: &str) -> bool {
-        let Some(open) = &mut self.current else { return false };
-        let Some(position) = open.savepoints.iter().position(|(known, ..)| known.eq_ignore_ascii_case(name))
-        else {
-            return false;
-        };
-        let stage = open.savepoints[position].1;
-        open.savepoints.truncate(position);
-        open.txn.release(stage);
-        true
     }
 }

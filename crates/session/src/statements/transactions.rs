@@ -84,8 +84,7 @@ pub(crate) async fn run_savepoint(
     name: &str,
 ) -> Result<OkResult, SqlError> {
     if transaction.is_active(env) || !env.vars.hot.autocommit {
-        transaction.open(env).await?;
-        transaction.set_savepoint(name);
+        transaction.open(env).await?.set_savepoint(name);
     }
     Ok(env.ok())
 }
@@ -96,7 +95,8 @@ pub(crate) async fn run_rollback_to(
     name: &str,
 ) -> Result<OkResult, SqlError> {
     transaction.require_usable()?;
-    if transaction.rollback_to_savepoint(env, name).await { Ok(env.ok()) } else { Err(no_savepoint(name)) }
+    let open = transaction.current.as_deref_mut().ok_or_else(|| no_savepoint(name))?;
+    if open.rollback_to_savepoint(&env.db, name).await { Ok(env.ok()) } else { Err(no_savepoint(name)) }
 }
 
 pub(crate) fn run_release(
@@ -105,7 +105,8 @@ pub(crate) fn run_release(
     name: &str,
 ) -> Result<OkResult, SqlError> {
     transaction.require_usable()?;
-    if transaction.release_savepoint(name) { Ok(env.ok()) } else { Err(no_savepoint(name)) }
+    let open = transaction.current.as_deref_mut().ok_or_else(|| no_savepoint(name))?;
+    if open.release_savepoint(name) { Ok(env.ok()) } else { Err(no_savepoint(name)) }
 }
 
 fn no_savepoint(name: &str) -> SqlError {

@@ -140,6 +140,9 @@ fn object_to_drop(
     };
     check_right(cx, database, table.name.lower(), Rights::DROP, "DROP")?;
     check_not_system(cx, database, table)?;
+    if schema.materialized_view(table.id).is_some() {
+        return Ok(Some((Arc::clone(database), Arc::clone(table))));
+    }
     if views && !table.is_view() {
         return Err(wrong_object(format!("'{}.{}' is not VIEW", database.name, table.name)));
     }
@@ -193,7 +196,7 @@ async fn drop_objects(
                 }
                 break;
             };
-            let kind = if views { JobKind::DropView } else { JobKind::DropTable };
+            let kind = if table.is_view() { JobKind::DropView } else { JobKind::DropTable };
             let mut options = tidewater_ddl::JobOptions::default();
             (options.planned, options.later_tables) = (Some(table.update_ts), &later_tables[..]);
             let dropped = run_job_with(cx, host, kind, &database, Some(&table), options, sql).await;

@@ -89,7 +89,7 @@ pub mod internal {
     pub use crate::branch::{BranchOutcome, drop_expired_branches, run_branch, until_next_expiry};
     pub use crate::columnar::automatic::{Action, AutoColumnar, AutoColumnarState, Decision, Phase, Record};
     pub use crate::materialized::{
-        FeedRequest, Maintainer, Moment, RefreshHost, RowStream, VisitChange, proposed_view,
+        FeedRequest, Maintainer, Moment, RefreshHost, RowStream, VisitChange, create_text, proposed_view,
         run_materialized_view, schedule_text,
     };
     pub use crate::program::variable_type;

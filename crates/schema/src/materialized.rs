@@ -34,7 +34,7 @@ use tidewater_types::SqlError;
 
 pub use self::create::proposed_view;
 pub use self::refresh::Maintainer;
-pub use self::statements::{run_materialized_view, schedule_text};
+pub use self::statements::{create_text, run_materialized_view, schedule_text};
 use crate::TypedValues;
 
 /// The result of a query, in batches.

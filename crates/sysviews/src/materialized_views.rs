@@ -1,6 +1,7 @@
 //! `information_schema.materialized_views`: how each view is refreshed, and how current it is.
 
 use tidewater_accounts::Rights;
+use tidewater_catalog::{DbInfo, InfoSchema, TableInfo};
 use tidewater_codec::{StartTs, TimeStamp};
 use tidewater_ddl::internal::refresh_state;
 use tidewater_schema::internal::schedule_text;
@@ -19,6 +20,37 @@ const COLUMNS: Columns = columns! {
 
 pub(crate) fn tables() -> Vec<VirtualTable> {
     vec![VirtualTable::new(INFORMATION_SCHEMA, "MATERIALIZED_VIEWS", COLUMNS, Rows::fetched(rows))]
+}
+
+/// Clients see a materialized view as a view, so that dumps save its definition instead of its rows.
+pub(crate) fn is_listed_as_view(schema: &InfoSchema, table: &TableInfo) -> bool {
+    table.is_view() || schema.materialized_view(table.id).is_some()
+}
+
+/// Returns the `TABLE_TYPE` of a table.
+pub(crate) fn type_name(schema: &InfoSchema, table: &TableInfo) -> &'static str {
+    if schema.materialized_view(table.id).is_some() { "VIEW" } else { table.type_name() }
+}
+
+/// Returns the row of a materialized view in `information_schema.views`.
+pub(crate) fn views_row(source: &Source, database: &DbInfo, table: &TableInfo) -> Option<Row> {
+    let view = source.schema.materialized_view(table.id)?;
+    let may_see = source.privileges.has_table(database.name.lower(), table.name.lower(), Rights::SHOW_VIEW);
+    let definer = view.definer.as_ref().map(|own| format!("{}@{}", own.user, own.host));
+    let cells = [
+        "def",
+        database.name.as_str(),
+        table.name.as_str(),
+        if may_see { view.select.as_str() } else { "" },
+        "NONE",
+        "NO",
+        definer.as_deref().unwrap_or("@"),
+        "DEFINER",
+        // A dump loads the statement, which is in UTF-8, with this character set.
+        "utf8mb4",
+        view.settings.get("collation_connection").map_or("utf8mb4_bin", String::as_str),
+    ];
+    Some(cells.map(text).into())
 }
 
 async fn rows(source: Source) -> Result<Vec<Row>, SqlError> {

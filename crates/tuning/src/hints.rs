@@ -101,13 +101,25 @@ impl HintedVariables {
         if !is_hintable || !matches!(definition.scope, Scope::Both | Scope::Session) {
             return Err(tidb_error(3637, format!("Variable '{name}' cannot be set using SET_VAR hint.")));
         }
+        self.set_for_statement(vars, warnings, id, text)
+    }
+
+    /// Checks a value, and sets a variable to it until the statement ends.
+    #[doc(hidden)]
+    pub fn set_for_statement(
+        &mut self,
+        vars: &mut SessionVariables,
+        warnings: &WarningList,
+        id: VariableId,
+        text: &str,
+    ) -> Result<(), SqlError> {
         let value = match (text.parse::<i64>(), text.parse::<u64>(), text.parse::<f64>()) {
             (Ok(value), ..) => Datum::Int(value),
             (_, Ok(value), _) => Datum::UInt(value),
             (.., Ok(value)) => Datum::Double(value),
             _ => Datum::Bytes(text.as_bytes().to_vec()),
         };
-        let checked = sysvars::check(definition, &value, text)?;
+        let checked = sysvars::check(id.definition(), &value, text)?;
         if let Some(message) = checked.truncated {
             warnings.push(Warning::new(ErrorCode::TruncatedWrongValue, message));
         }

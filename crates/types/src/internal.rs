@@ -10,3 +10,16 @@ pub use crate::time_zone::instants::{
 };
 
 pub use shortcuts::{Shortcut, Shortcuts, UnknownShortcut};
+
+/// The session variables that can change the values that a query computes from given rows.
+pub const EVALUATION_SETTINGS: [&str; 9] = [
+    "block_encryption_mode",
+    "collation_connection",
+    "default_collation_for_utf8mb4",
+    "default_week_format",
+    "div_precision_increment",
+    "group_concat_max_len",
+    "lc_time_names",
+    "sql_mode",
+    "time_zone",
+];

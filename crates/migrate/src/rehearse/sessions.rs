@@ -4,28 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidewater_types::SqlMode;
+use tidewater_types::internal::EVALUATION_SETTINGS;
 
 use super::objects::Objects;
 use super::screen;
 use super::shape::{Shape, VOLATILE};
 use super::tokens::{Dialect, Kind, Text, Token};
 
-/// The system variables that change results. No other is ever set, since some would lift the limits of the replay.
-const VARIABLES: [&str; 15] = [
-    "block_encryption_mode",
+/// With [`EVALUATION_SETTINGS`], the system variables that change results. No other is ever set, since some would lift
+/// the limits of the replay.
+const OTHER_VARIABLES: [&str; 6] = [
     "character_set_client",
     "character_set_connection",
     "character_set_results",
-    "collation_connection",
     "cte_max_recursion_depth",
-    "default_collation_for_utf8mb4",
-    "default_week_format",
-    "div_precision_increment",
-    "group_concat_max_len",
-    "lc_time_names",
-    "sql_mode",
     "sql_select_limit",
-    "time_zone",
     "windowing_use_high_precision",
 ];
 const GLOBAL_SCOPES: [&str; 3] = ["global", "persist", "persist_only"];
@@ -252,7 +245,9 @@ fn assignments(text: &Text) -> Vec<(String, Vec<u8>)> {
                 if name.kind == Kind::UserVariable {
                     let sql = [b"SET ", source(&tokens[..1]), b" = ", source(value)].concat();
                     found.push((format!("@{}", name.text), sql));
-                } else if VARIABLES.contains(&variable) && (!is_global || name.kind == Kind::SystemVariable) {
+                } else if (EVALUATION_SETTINGS.contains(&variable) || OTHER_VARIABLES.contains(&variable))
+                    && (!is_global || name.kind == Kind::SystemVariable)
+                {
                     let sql = [b"SET SESSION ", variable.as_bytes(), b" = ", source(value)].concat();
                     found.push((variable.to_owned(), sql));
                 }

@@ -1,6 +1,6 @@
 //! Statements on materialized views.
 
-use super::{Ident, ObjectName, Query, UserName};
+use super::{Ident, IndexDef, ObjectName, Query, UserName};
 
 /// A statement on a materialized view.
 #[derive(Clone, Debug, PartialEq)]
@@ -46,8 +46,12 @@ pub struct CreateMaterializedView {
     pub definer: Option<UserName>,
     /// The names of the columns, if they are listed.
     pub columns: Vec<Ident>,
-    /// The clauses before `AS`.
+    /// The indexes that follow them. None is unique.
+    pub indexes: Vec<IndexDef>,
+    /// The `REFRESH` and `QUERY REWRITE` clauses.
     pub options: MaterializedViewOptions,
+    /// `SETTINGS`: the variables in which the view differs from the session, with their values.
+    pub settings: Vec<(&'static str, String)>,
     /// The query.
     pub query: Query,
 }

@@ -1,8 +1,10 @@
 //! Statements on materialized views.
 
+use tidewater_types::internal::EVALUATION_SETTINGS;
+
 use crate::ast::{
-    CreateMaterializedView, MaterializedViewAction as Action, MaterializedViewCommand,
-    MaterializedViewOptions, RefreshTiming,
+    CreateMaterializedView, Ident, IndexDef, IndexKind, MaterializedViewAction as Action,
+    MaterializedViewCommand, MaterializedViewOptions, RefreshTiming, TableConstraint,
 };
 use crate::cursor::{Cursor, Result};
 use crate::lexer::Kind;
@@ -28,16 +30,21 @@ impl Cursor<'_> {
         let name = self.object_name()?;
         let action = match verb {
             "CREATE" => {
-                let columns =
-                    if self.is(Kind::LeftParen) { self.parenthesised(Self::ident)? } else { Vec::new() };
+                let (columns, indexes) = self.materialized_view_elements()?;
                 let options = self.materialized_view_options()?;
+                let settings = match self.eat_word("SETTINGS") {
+                    true => self.parenthesised(Self::materialized_view_setting)?,
+                    false => Vec::new(),
+                };
                 self.expect_word("AS")?;
                 let query = self.query()?;
                 Action::Create(Box::new(CreateMaterializedView {
                     if_not_exists,
                     definer,
                     columns,
+                    indexes,
                     options,
+                    settings,
                     query,
                 }))
             }
@@ -52,6 +59,34 @@ impl Cursor<'_> {
             _ => Action::Check,
         };
         Ok(Some(MaterializedViewCommand { name, action }))
+    }
+
+    fn materialized_view_elements(&mut self) -> Result<(Vec<Ident>, Vec<IndexDef>)> {
+        let (mut columns, mut indexes) = (Vec::new(), Vec::new());
+        if self.is(Kind::LeftParen) {
+            self.parenthesised(|cursor| {
+                match cursor.optional_constraint()? {
+                    None => columns.push(cursor.ident()?),
+                    Some(TableConstraint::Index(index))
+                        if !matches!(index.kind, IndexKind::Primary | IndexKind::Unique) =>
+                    {
+                        indexes.push(index)
+                    }
+                    Some(_) => return cursor.unsupported("constraints of a materialized view"),
+                }
+                Ok(())
+            })?;
+        }
+        Ok((columns, indexes))
+    }
+
+    fn materialized_view_setting(&mut self) -> Result<(&'static str, String)> {
+        let given = self.ident()?;
+        let Some(name) = EVALUATION_SETTINGS.into_iter().find(|name| given.eq_ignore_case(name)) else {
+            return self.unsupported(format!("{given} as a setting of a materialized view"));
+        };
+        self.expect(Kind::Eq)?;
+        Ok((name, self.string()?))
     }
 
     fn materialized_view_options(&mut self) -> Result<MaterializedViewOptions> {

@@ -8,12 +8,16 @@ use tidewater_catalog::{ColumnInfo, DbInfo, TableInfo};
 use tidewater_codec::ColumnId;
 use tidewater_ddl::StagedTable;
 use tidewater_expr::internal::{Dependencies, record};
-use tidewater_parser::ast::{CreateMaterializedView, Expr, ObjectName, Query, Statement, Temporary};
+use tidewater_parser::ast::{
+    CreateMaterializedView, Expr, IndexDef, Literal, ObjectName, Query, SelectItem, Statement,
+    TableConstraint, Temporary,
+};
 use tidewater_parser::visit::{Visitor, walk};
 use tidewater_planner::{OutputColumn, PhysicalPlan};
-use tidewater_statement::error::from_ddl;
+use tidewater_statement::error::{from_ddl, unsupported};
 use tidewater_statement::{Planned, StatementContext};
 use tidewater_txn::internal::is_tikv;
+use tidewater_types::internal::EVALUATION_SETTINGS;
 use tidewater_types::{Collation, ErrorCode, FieldType, SqlError, SqlMode, TypeCode, TypeFlags, deeper};
 
 use super::RefreshHost;
@@ -28,19 +32,6 @@ use crate::lookup::{check_right, writable_database};
 use crate::program::chosen_definer;
 use crate::selected::stored_type;
 use crate::view_text::{Definition, check_name, check_variables, view_definition};
-
-/// The session variables that affect the result of a query.
-const SETTINGS: [&str; 9] = [
-    "block_encryption_mode",
-    "collation_connection",
-    "default_collation_for_utf8mb4",
-    "default_week_format",
-    "div_precision_increment",
-    "group_concat_max_len",
-    "lc_time_names",
-    "sql_mode",
-    "time_zone",
-];
 
 /// The functions that describe the calling session. That of a refresh is not the creator's.
 const SESSION_FUNCTIONS: [&str; 9] = [
@@ -77,7 +68,7 @@ pub(super) async fn create(
         return Ok(());
     }
     let (view, columns) = define(cx, host, &database, create)?;
-    let mut table = build_table(cx, &database, name, &view, columns)?;
+    let mut table = build_table(cx, &database, name, &view, columns, &create.indexes)?;
     number_table(cx, &mut table, Temporary::No).await?;
     let (ddl, id, table) = (&cx.services.ddl, table.id, Arc::new(table));
     let _staged = StagedTable::create(ddl, database.id, &table).await.map_err(from_ddl)?;
@@ -109,6 +100,15 @@ fn define(
     check_session_functions(&create.query)?;
     let planned = host.plan(&Statement::Query(Box::new(create.query.clone())), cx.eval.sql_mode)?;
     check_plan(&planned)?;
+    // The statements of a dump have settings.
+    if !create.settings.is_empty()
+        && let Some(view) = planned.tables().find(|table| is_placeholder(table))
+    {
+        let name = &view.name;
+        return Err(failure(format!(
+            "View '{name}' is still the placeholder of a dump; create the materialized view after it"
+        )));
+    }
     if !create.columns.is_empty() && create.columns.len() != planned.plan.output.len() {
         return Err(SqlError::with(ErrorCode::ViewWrongList, &[]));
     }
@@ -142,6 +142,17 @@ fn define(
     Ok((view, types.into_iter().enumerate().map(column).collect()))
 }
 
+/// Whether a view is `SELECT 1 AS a, 1 AS b`, which `mysqldump` creates for each view before it defines any.
+fn is_placeholder(table: &TableInfo) -> bool {
+    let Some(Ok(Statement::Query(query))) = table.view.as_ref().map(|view| parse(&view.select)) else {
+        return false;
+    };
+    let is_dummy = |item: &SelectItem| {
+        matches!(item, SelectItem::Expr { expr: Expr::Literal(Literal::Int(1) | Literal::Null), .. })
+    };
+    query.as_select().is_some_and(|select| select.from.is_empty() && select.items.iter().all(is_dummy))
+}
+
 /// Plans a query in the session.
 type PlanQuery<'a> = dyn FnMut(&Statement) -> Result<Planned, SqlError> + 'a;
 
@@ -161,7 +172,8 @@ pub fn proposed_view(
 fn new_view(cx: &StatementContext, select: String) -> MaterializedView {
     let mut view = MaterializedView::default();
     (view.format, view.select, view.allows_rewrite) = (MaterializedView::FORMAT, select, true);
-    view.settings = SETTINGS.map(|name| (name.to_owned(), cx.vars.by_name(name).to_owned())).into();
+    view.settings =
+        EVALUATION_SETTINGS.map(|name| (name.to_owned(), cx.vars.by_name(name).to_owned())).into();
     view
 }
 
@@ -223,6 +235,7 @@ fn build_table(
     name: &ObjectName,
     view: &MaterializedView,
     mut columns: Vec<ColumnInfo>,
+    indexes: &[IndexDef],
 ) -> Result<TableInfo, SqlError> {
     let mut definition = String::new();
     if view.fast_select.is_some() {
@@ -237,7 +250,11 @@ fn build_table(
         unreachable!("the statement creates a table")
     };
     create.name = name.clone();
+    create.constraints.extend(indexes.iter().cloned().map(TableConstraint::Index));
     let mut table = define_table(cx, database, &create, &columns)?;
+    if table.columns.iter().any(|column| column.hidden) || indexes.iter().any(IndexDef::is_vector) {
+        return Err(unsupported("indexes on expressions in CREATE MATERIALIZED VIEW"));
+    }
     table.placement_policy.clone_from(&database.placement_policy);
     Ok(table)
 }

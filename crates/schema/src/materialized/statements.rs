@@ -1,15 +1,14 @@
 //! The statements on materialized views.
 
-use std::sync::Arc;
-
 use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_catalog::internal::{MaterializedView, RefreshSchedule};
-use tidewater_catalog::{JobKind, TableInfo, quote_identifier};
+use tidewater_catalog::{JobKind, TableInfo, quote_identifier, show_create_table};
 use tidewater_codec::TableId;
 use tidewater_ddl::internal::alter_materialized_view;
 use tidewater_parser::ast::{
-    MaterializedViewAction as Action, MaterializedViewCommand, MaterializedViewOptions, RefreshTiming,
+    IndexKind, MaterializedViewAction as Action, MaterializedViewCommand, MaterializedViewOptions,
+    RefreshTiming, Statement, TableConstraint,
 };
 use tidewater_statement::error::{from_ddl, from_exec, no_such_table, unsupported, wrong_object};
 use tidewater_statement::{ResultTable, StatementContext, text};
@@ -19,6 +18,7 @@ use super::RefreshHost;
 use super::check::check;
 use super::create::{create, not_incremental};
 use super::refresh::{Method, refresh};
+use super::sql::parse;
 use crate::host::SchemaHost;
 use crate::jobs::run_job;
 
@@ -56,7 +56,11 @@ pub fn run_materialized_view<'a>(
         };
         match command.action {
             Action::Drop { .. } => run_job(cx, host, JobKind::DropTable, database, Some(table), sql).await?,
-            Action::ShowCreate => return Ok(Some(show_create(table, view))),
+            Action::ShowCreate => {
+                let row = vec![text(table.name.as_str()), text(create_text(table, view)?)];
+                let names = ["Materialized View", "Create Materialized View"];
+                return Ok(Some(ResultTable::of_text(&names, vec![row])));
+            }
             Action::Check => {
                 let checked = check(&cx.services, refresher, table.id, view);
                 cx.interrupt.interruptible(Box::pin(checked)).await.map_err(from_exec)??
@@ -132,24 +136,35 @@ pub fn schedule_text(schedule: RefreshSchedule) -> String {
     }
 }
 
-fn show_create(table: &Arc<TableInfo>, view: &MaterializedView) -> ResultTable {
+/// Returns the statement that creates a view with its settings and indexes. A dump encloses it in a version comment,
+/// so it contains no comment itself.
+pub fn create_text(table: &TableInfo, view: &MaterializedView) -> Result<String, SqlError> {
     let quoted = |name: &str| quote_identifier(name, '`');
     let definer =
         view.definer.as_ref().map(|own| format!("DEFINER={}@{} ", quoted(&own.user), quoted(&own.host)));
-    let columns: Vec<String> = table.visible_columns().map(|column| quoted(column.name.as_str())).collect();
-    let statement = format!(
-        "CREATE {}MATERIALIZED VIEW {} ({}) REFRESH {} {} {} QUERY REWRITE AS {}",
+    let mut elements: Vec<String> =
+        table.visible_columns().map(|column| quoted(column.name.as_str())).collect();
+    let as_table = show_create_table(table, Default::default(), &Default::default());
+    if table.public_indices().any(|index| !index.primary)
+        && let Statement::CreateTable(create) = parse(&as_table)?
+    {
+        elements.extend(create.constraints.iter().filter_map(|constraint| match constraint {
+            TableConstraint::Index(index) if index.kind != IndexKind::Primary && !index.is_vector() => {
+                Some(index.to_string())
+            }
+            _ => None,
+        }));
+    }
+    let setting = |(name, value): (&String, &String)| format!("{name}={}", quote_identifier(value, '\''));
+    Ok(format!(
+        "CREATE {}MATERIALIZED VIEW {} ({}) REFRESH {} {} {} QUERY REWRITE SETTINGS ({}) AS {}",
         definer.unwrap_or_default(),
         quoted(table.name.as_str()),
-        columns.join(","),
+        elements.join(","),
         if view.fast_select.is_some() { "FAST" } else { "COMPLETE" },
         schedule_text(view.schedule),
         if view.allows_rewrite { "ENABLE" } else { "DISABLE" },
+        view.settings.iter().map(setting).collect::<Vec<_>>().join(","),
         view.select
-    );
-    let names =
-        ["Materialized View", "Create Materialized View", "sql_mode", "time_zone", "collation_connection"];
-    let settings = names[2..].iter().map(|name| text(view.settings.get(*name).cloned().unwrap_or_default()));
-    let row = [text(table.name.as_str()), text(statement)].into_iter().chain(settings).collect();
-    ResultTable::of_text(&names, vec![row])
+    ))
 }

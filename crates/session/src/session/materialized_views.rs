@@ -19,7 +19,7 @@ use tidewater_planner::TableAccess;
 use tidewater_schema::TypedValues;
 use tidewater_schema::internal::{FeedRequest, Maintainer, Moment, RefreshHost, RowStream, VisitChange};
 use tidewater_statement::{Planned, ResultTable, Services};
-use tidewater_types::{ErrorCode, SqlError, on_heap};
+use tidewater_types::{Datum, ErrorCode, SqlError, on_heap};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
@@ -56,6 +56,15 @@ pub(super) async fn run(
     if equivalent(command).commits_implicitly() {
         session.transaction.refuse_writes_in_stale_read()?;
         on_heap(|| session.transaction.commit(&session.env)).await?;
+    }
+    if let Action::Create(create) = &command.action {
+        for (name, value) in &create.settings {
+            let id = tidewater_sysvars::find(name).expect("the parser accepts only known settings");
+            let datum = Datum::Bytes(value.clone().into_bytes());
+            tidewater_checks::check_set_value(session, id.definition(), &datum, value)?;
+            let (vars, statement) = (&mut session.env.vars, &mut session.env.statement);
+            statement.hinted.set_for_statement(vars, &statement.warnings, id, value)?;
+        }
     }
     let (cx, mut refresher) = (session.env.context(&session.transaction), Host::new(&session.env.db));
     tidewater_schema::internal::run_materialized_view(

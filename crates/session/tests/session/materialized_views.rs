@@ -142,3 +142,41 @@ fn a_view_is_refreshed_with_the_privileges_of_its_definer() {
         assert_eq!(values(&mut reader, seen).await, "1 VALID NULL NULL");
     });
 }
+
+/// The statements are those that `mysqldump` sends and writes.
+#[test]
+fn a_dump_restores_a_view_with_its_settings_and_indexes() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let node = cluster.sql(1).await;
+        let (mut maker, mut loader) = (node.session(), node.session());
+        let setup = "SET time_zone = '+05:00', div_precision_increment = 2, lc_time_names = 'de_DE';
+            CREATE TABLE t (at TIMESTAMP, n INT); INSERT INTO t VALUES ('2020-01-01 01:00:00', 1);
+            CREATE MATERIALIZED VIEW v AS SELECT DATE(at) AS day, AVG(n) FROM t WHERE n <> '*/' GROUP BY 1;
+            CREATE INDEX by_day ON v (day DESC) INVISIBLE";
+        must(&mut maker, setup).await;
+        assert_eq!(values(&mut loader, "SHOW FULL TABLES").await, "t BASE TABLE v VIEW");
+        let listed =
+            "SELECT check_option, security_type FROM information_schema.views WHERE table_name = 'v'";
+        assert_eq!(values(&mut loader, listed).await, "NONE DEFINER");
+        let dumped = sorted(&mut loader, "SHOW CREATE TABLE v").await;
+        let create = format!("/*!50001 {} */", dumped[0][1]);
+        assert!(create.contains("`by_day`"), "{create}");
+        must(&mut loader, "DROP VIEW v").await;
+        must(&mut loader, &create).await;
+        assert_eq!(sorted(&mut loader, "SHOW CREATE TABLE v").await, dumped);
+        let read = "INSERT INTO t SELECT at, 2 FROM t; REFRESH MATERIALIZED VIEW v;
+            SELECT v.*, @@div_precision_increment FROM v";
+        assert_eq!(values(&mut loader, read).await, "2020-01-01 1.50 4");
+
+        must(&mut loader, "CREATE VIEW later AS SELECT 1 AS n").await;
+        for (clauses, error) in [
+            ("SETTINGS (time_zone = '+00:00') AS SELECT n FROM later", 1105),
+            ("SETTINGS (time_zone = 'nowhere') AS SELECT n FROM t", 1298),
+            ("SETTINGS (sql_log_bin = 'OFF') AS SELECT n FROM t", 1235),
+            ("(n, UNIQUE KEY (n)) AS SELECT n FROM t", 1235),
+        ] {
+            assert_eq!(code(&mut loader, &format!("CREATE MATERIALIZED VIEW w {clauses}")).await, error);
+        }
+    });
+}

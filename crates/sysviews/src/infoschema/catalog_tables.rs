@@ -11,6 +11,7 @@ use tidewater_stats::StatsProvider;
 use tidewater_types::{Datum, SqlError, TimeZone};
 
 use super::{Located, Row, Source, optional, text, visible_tables};
+use crate::materialized_views::{is_listed_as_view, type_name, views_row};
 
 pub(super) fn schemata(source: &Source) -> Vec<Row> {
     let is_encrypted = source.node.services.variables.is_encrypted();
@@ -55,7 +56,7 @@ pub(crate) async fn table_rows(source: &Source, only: Option<DbId>) -> Result<Ve
     };
     let is_encrypted = source.node.services.variables.is_encrypted();
     let rows = tables.into_iter().map(|(database, table)| {
-        let stored = table.is_base_table();
+        let (stored, is_view) = (table.is_base_table(), is_listed_as_view(&source.schema, table));
         let number = |value: u64| if stored { Datum::UInt(value) } else { Datum::Null };
 
         let rows = source.node.statistics.row_count(table.id).unwrap_or(0);
@@ -65,8 +66,8 @@ pub(crate) async fn table_rows(source: &Source, only: Option<DbId>) -> Result<Ve
             text("def"),
             text(database.name.as_str()),
             text(table.name.as_str()),
-            text(table.type_name()),
-            if table.is_view() { Datum::Null } else { text("InnoDB") },
+            text(type_name(&source.schema, table)),
+            if is_view { Datum::Null } else { text("InnoDB") },
             number(10),
             if stored { text("Dynamic") } else { Datum::Null },
             number(rows),
@@ -79,10 +80,10 @@ pub(crate) async fn table_rows(source: &Source, only: Option<DbId>) -> Result<Ve
             table_time(table.update_ts, &source.time_zone),
             updated.map_or(Datum::Null, Datum::Time),
             Datum::Null,
-            if table.is_view() { Datum::Null } else { text(table.default_collation().name()) },
+            if is_view { Datum::Null } else { text(table.default_collation().name()) },
             Datum::Null,
-            if table.is_view() { Datum::Null } else { text(create_options(table, is_encrypted && stored)) },
-            text(if table.is_view() { "VIEW" } else { table.comment.as_str() }),
+            if is_view { Datum::Null } else { text(create_options(table, is_encrypted && stored)) },
+            text(if is_view { "VIEW" } else { table.comment.as_str() }),
             Datum::Int(if table.partition.is_some() { table.id.0 } else { table.whole().0 }),
             optional(sharding(table)),
             optional(handle_kind(table)),
@@ -190,7 +191,7 @@ pub(super) fn views(source: &Source, tables: &[Located<'_>]) -> Vec<Row> {
     tables
         .iter()
         .filter_map(|(database, table)| {
-            let view = table.view.as_ref()?;
+            let Some(view) = &table.view else { return views_row(source, database, table) };
             let printable =
                 tidewater_portable::printable_table(&source.schema, database.name.as_str(), table);
             Some(vec![

@@ -14,6 +14,7 @@ use tidewater_types::{FieldType, SqlError};
 use super::{Table, text_type};
 use crate::Source;
 use crate::cells::text;
+use crate::materialized_views::{is_listed_as_view, type_name};
 
 pub(super) fn databases(source: &Source) -> Table {
     let rows = source
@@ -40,7 +41,7 @@ pub(super) fn tables(
         .map(|table| {
             let mut row = vec![text(table.name.as_str())];
             if full {
-                row.push(text(table.type_name()));
+                row.push(text(type_name(&source.schema, table)));
             }
             row
         })
@@ -108,7 +109,7 @@ pub(super) async fn create_table(
         privileges.check_table(&home, &name.name, Rights::SELECT, "SHOW")?;
     }
     let (database, table) = cx.known_table(schema, name)?;
-    if table.is_view() {
+    if is_listed_as_view(schema, &table) {
         return create_view(cx, name);
     }
     if table.sequence.is_some() {
@@ -144,19 +145,24 @@ pub(super) fn create_sequence(cx: &StatementContext, name: &ObjectName) -> Resul
 pub(super) fn create_view(cx: &StatementContext, name: &ObjectName) -> Result<Table, SqlError> {
     let (home, privileges) = (cx.database_name(name.schema.as_deref())?, &cx.privileges);
     privileges.check_table(&home, &name.name, Rights::SELECT, "SELECT")?;
-    let (database, table) = cx.known_table(&cx.schema(), name)?;
-    if !table.is_view() {
+    let schema = cx.schema();
+    let (database, table) = cx.known_table(&schema, name)?;
+    if !is_listed_as_view(&schema, &table) {
         return Err(wrong_object(format!("'{database}.{}' is not VIEW", table.name)));
     }
     privileges.check_table(&home, &name.name, Rights::SHOW_VIEW, "SHOW VIEW")?;
-    let table = printable_table(&cx.schema(), &database, &table);
+    let table = printable_table(&schema, &database, &table);
+    let statement = match schema.materialized_view(table.id) {
+        Some(view) => tidewater_schema::internal::create_text(&table, view)?,
+        None => show_create_view(&table, options_of(cx)),
+    };
     // The text is UTF-8 whatever the client that created the view used, and dumps reload it in this character set.
     let charset = Some(table.default_collation().charset()).filter(|charset| charset.is_utf8());
     Ok(Table::of_text(
         &["View", "Create View", "character_set_client", "collation_connection"],
         vec![vec![
             text(table.name.as_str()),
-            text(show_create_view(&table, options_of(cx))),
+            text(statement),
             text(charset.map_or("utf8mb4", |charset| charset.name())),
             text(table.default_collation().name()),
         ]],

@@ -4,23 +4,27 @@
 //! needed, but readers fetch ahead and do not tell where they stopped. Such a scan is therefore read in *slices*: each
 //! is an ordinary reader over the next few keys, no more than the rows that are still wanted. The scan that finds
 //! the first keys also returns their values, so these slices need no further request.
+//!
+//! If few rows match, slices grow. One with more keys than rows are wanted is a *trial*: if it reaches the limit, it is
+//! discarded and read again in halves.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
 use tidewater_codec::large_value::may_be_omitted;
 use tidewater_codec::{Key, RowPlace};
-use tidewater_executor::{BoxedOperator, ExecError, Limit, Operator};
+use tidewater_executor::{BoxedOperator, ExecError, Limit, Operator, RuntimeFilter, SortOrder};
 use tidewater_plan::PhysicalPlan;
 use tidewater_txn::Scan;
 use tidewater_types::{Datum, FieldType};
 
 use crate::build::{lookup_ranges, range_reader};
 use crate::by_key::reads_by_key;
-use crate::context::ReadContext;
+use crate::context::{DirtyPage, ReadContext};
 use crate::error::ReadError;
 use crate::key_ranges::KeyRanges;
 use crate::reader::{index_scan_ranges, planned_ranges, rows_wanted};
@@ -30,6 +34,9 @@ use crate::scan::Pairs;
 const EXACT_KEYS_MAX: u64 = 64;
 /// Later slices have at least this fraction of the keys so far, which bounds their number when few rows match.
 const SLICE_GROWTH_DIVISOR: u64 = 8;
+/// The rows of a trial stay in memory, as do the places that its keys lead to.
+const TRIAL_ROWS_MAX: u64 = 1024;
+const TRIAL_KEYS_MAX: u64 = 16 << 10;
 /// Keys are fetched ahead by this many, for the slices that follow rejected rows.
 const KEYS_AHEAD: u32 = 7;
 
@@ -41,14 +48,43 @@ pub trait ScanLocker: Send + Sync {
     fn note_rows(&self, rows: &[RowPlace]);
 }
 
-/// The reader of a table or index scan; `None` for any other node. `keys` are those of an index join, and `wanted` the
-/// rows after which the operators above may stop.
+/// How many rows of a scan the operators above it take.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Wanted {
+    /// There is no limit.
+    #[default]
+    All,
+    /// A join skips the scan if its other input is empty.
+    AllOrNone,
+    /// They may stop after this many, but a filter or a join can ask for more.
+    AtLeast(u64),
+    /// A limit takes this many, including the transaction's own rows.
+    Exactly(u64),
+}
+
+impl Wanted {
+    /// The same limit, below an operator that may reject rows.
+    #[must_use]
+    pub fn filtered(self) -> Self {
+        self.rows().map_or(self, Self::AtLeast)
+    }
+
+    /// The rows after which the scan may end.
+    pub fn rows(self) -> Option<u64> {
+        match self {
+            Self::All | Self::AllOrNone => None,
+            Self::AtLeast(rows) | Self::Exactly(rows) => Some(rows),
+        }
+    }
+}
+
+/// The reader of a table or index scan; `None` for any other node. `keys` are those of an index join.
 pub fn locking_reader(
     ctx: &ReadContext,
     plan: &PhysicalPlan,
     keys: Option<&[Vec<Datum>]>,
     locker: Arc<dyn ScanLocker>,
-    wanted: Option<u64>,
+    above: Wanted,
 ) -> Result<Option<BoxedOperator>, ExecError> {
     let Some(ranges) = scanned_ranges(ctx, plan, keys)? else { return Ok(None) };
     let (own_limit, page, desc) = match plan {
@@ -61,9 +97,15 @@ pub fn locking_reader(
         _ => return Ok(None),
     };
     let paged = page.map(|(offset, count)| offset.saturating_add(count));
-    let Some(wanted) = paged.or(wanted).or(own_limit) else {
-        locker.note_ranges(&ranges);
-        return range_reader(ctx, plan, (ranges, None), keys.is_some(), Some(locker));
+    let Some(wanted) = paged.or(above.rows()).or(own_limit) else {
+        if above != Wanted::AllOrNone {
+            locker.note_ranges(&ranges);
+            return range_reader(ctx, plan, (ranges, None), keys.is_some(), Some(locker));
+        }
+        let reader =
+            range_reader(ctx, plan, (ranges.clone(), None), keys.is_some(), Some(Arc::clone(&locker)))?;
+        let unreported = Some((locker, ranges));
+        return Ok(reader.map(|reader| Box::new(WholeReader { reader, unreported }) as BoxedOperator));
     };
     let mut plan = plan.clone();
     if let PhysicalPlan::IndexLookUp(node) = &mut plan {
@@ -73,14 +115,26 @@ pub fn locking_reader(
     if desc {
         ranges.make_contiguous().reverse();
     }
+    if above == Wanted::Exactly(wanted) && returns_every_key(&plan) {
+        end_at_own_rows(ctx, &mut ranges, desc, wanted)?;
+    }
     let (schema, exec) = (plan.field_types(), &ctx.exec);
     // A page of keys is not limited in bytes.
     let may_be_large = matches!(&plan, PhysicalPlan::TableReader(node)
         if node.table.info.columns.iter().any(|column| may_be_omitted(&column.field_type)));
     let has_values = !may_be_large && reads_by_key(ctx, usize::try_from(wanted).unwrap_or(usize::MAX));
     let slices = Slices { snapshot: ctx.snapshot.clone(), ranges, desc, keys: None, has_values, scanned: 0 };
-    let reader =
-        Box::new(SlicedReader { ctx: ctx.clone(), plan, schema, locker, slices, wanted, current: None });
+    let reader = Box::new(SlicedReader {
+        ctx: ctx.clone(),
+        plan,
+        schema,
+        locker,
+        slices,
+        wanted,
+        trial_keys_max: TRIAL_KEYS_MAX,
+        tried: VecDeque::new(),
+        current: None,
+    });
     Ok(Some(match page {
         Some((offset, count)) => Box::new(Limit::new(exec, reader, offset, count)),
         None => reader,
@@ -108,6 +162,82 @@ pub fn scanned_ranges(
     }
 }
 
+/// Whether each key in the ranges of a scan yields one row.
+fn returns_every_key(plan: &PhysicalPlan) -> bool {
+    match plan {
+        PhysicalPlan::TableReader(node) => node.cop.is_empty(),
+        PhysicalPlan::IndexReader(node) => node.cop.is_empty(),
+        PhysicalPlan::IndexLookUp(node) => {
+            node.index_cop.is_empty() && node.table_cop.is_empty() && node.index_scan.index.is_ordered()
+        }
+        _ => false,
+    }
+}
+
+/// Ends ranges, which are in the order of the scan, where the transaction's own rows alone fill a limit.
+fn end_at_own_rows(
+    ctx: &ReadContext,
+    ranges: &mut VecDeque<Range<Key>>,
+    desc: bool,
+    limit: u64,
+) -> Result<(), ReadError> {
+    let Some(dirty) = ctx.dirty.as_ref().filter(|_| (1..=TRIAL_ROWS_MAX).contains(&limit)) else {
+        return Ok(());
+    };
+    let (order, mut left) = (if desc { SortOrder::Descending } else { SortOrder::Ascending }, limit as usize);
+    for at in 0..ranges.len() {
+        let (DirtyPage::Full(own) | DirtyPage::Last(own)) = dirty.try_page(&ranges[at], order, left)?;
+        if let Some((key, _)) = own.get(left - 1) {
+            let key = Key::new(&key[..]);
+            if desc {
+                ranges[at].start = key;
+            } else {
+                ranges[at].end = key.next();
+            }
+            ranges.truncate(at + 1);
+            break;
+        }
+        left -= own.len();
+    }
+    Ok(())
+}
+
+/// Reports all ranges of a scan when its first row is requested. Until then, nothing depends on them.
+struct WholeReader {
+    reader: BoxedOperator,
+    unreported: Option<(Arc<dyn ScanLocker>, KeyRanges)>,
+}
+
+#[async_trait]
+impl Operator for WholeReader {
+    fn schema(&self) -> &[FieldType] {
+        self.reader.schema()
+    }
+
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        self.reader.push_filter(column, filter);
+    }
+
+    fn expect_rows(&mut self, rows: u64) {
+        self.reader.expect_rows(rows);
+    }
+
+    async fn open(&mut self) -> Result<(), ExecError> {
+        self.reader.open().await
+    }
+
+    async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
+        if let Some((locker, ranges)) = self.unreported.take() {
+            locker.note_ranges(&ranges);
+        }
+        self.reader.next().await
+    }
+
+    async fn close(&mut self) {
+        self.reader.close().await;
+    }
+}
+
 struct SlicedReader {
     ctx: ReadContext,
     plan: PhysicalPlan,
@@ -116,7 +246,25 @@ struct SlicedReader {
     slices: Slices,
     /// The rows that are certain to be taken. After them, a filter above may ask for one more at a time.
     wanted: u64,
+    /// It is halved by each trial that reaches the limit.
+    trial_keys_max: u64,
+    /// The remaining output of the last trial.
+    tried: VecDeque<Chunk>,
     current: Option<BoxedOperator>,
+}
+
+/// The rows that a trial has fetched through an index.
+#[derive(Default)]
+struct TrialRows(Mutex<Vec<RowPlace>>);
+
+impl ScanLocker for TrialRows {
+    fn note_ranges(&self, _: &[Range<Key>]) {
+        unreachable!("the reader of a slice reports only rows");
+    }
+
+    fn note_rows(&self, rows: &[RowPlace]) {
+        self.0.lock().extend_from_slice(rows);
+    }
 }
 
 /// Cuts ranges after a number of existing keys.
@@ -133,14 +281,13 @@ struct Slices {
 }
 
 impl Slices {
-    /// Returns ascending ranges, or none at the end.
-    async fn next(&mut self, wanted: u64) -> Result<(KeyRanges, Option<Pairs>), ReadError> {
+    /// Returns ascending ranges with up to `count` keys, or none at the end.
+    async fn next(&mut self, count: u64) -> Result<(KeyRanges, Option<Pairs>), ReadError> {
         if self.has_values && self.scanned >= EXACT_KEYS_MAX {
             (self.has_values, self.keys) = (false, None);
         }
         let mut pairs = self.has_values.then(Pairs::new);
-        let least = if self.scanned < EXACT_KEYS_MAX { 1 } else { self.scanned / SLICE_GROWTH_DIVISOR };
-        let (mut left, mut slice) = (wanted.max(least), KeyRanges::new());
+        let (mut left, mut slice) = (count, KeyRanges::new());
         while let Some(range) = self.ranges.front_mut() {
             let keys = self.keys.get_or_insert_with(|| {
                 let keys = if self.desc {
@@ -173,6 +320,72 @@ impl Slices {
         }
         Ok((slice, pairs))
     }
+
+    /// Makes the last slice the next to be cut.
+    fn put_back(&mut self, mut slice: KeyRanges) {
+        if !self.desc {
+            slice.reverse();
+        }
+        self.keys = None;
+        self.ranges.retain(|range| range.start < range.end);
+        slice.into_iter().for_each(|range| self.ranges.push_front(range));
+    }
+}
+
+impl SlicedReader {
+    /// Starts to read the next slice. Returns false at the end.
+    async fn advance(&mut self) -> Result<bool, ExecError> {
+        let scanned = self.slices.scanned;
+        let mut grown = if scanned < EXACT_KEYS_MAX { 1 } else { scanned / SLICE_GROWTH_DIVISOR };
+        // Beyond the rows that are certain to be taken, any row may be the last. Trials would find them one by one.
+        let may_try = (1..=TRIAL_ROWS_MAX).contains(&self.wanted);
+        if may_try {
+            grown = grown.min(self.trial_keys_max);
+        }
+        let (slice, pairs) = self.slices.next(grown.max(self.wanted)).await?;
+        if slice.is_empty() {
+            return Ok(false);
+        }
+        if may_try && grown > self.wanted {
+            if let Some(rejected) = Box::pin(self.try_slice(slice)).await? {
+                self.slices.put_back(rejected);
+                (self.slices.scanned, self.trial_keys_max) = (scanned, grown / 2);
+            }
+            return Ok(true);
+        }
+        self.locker.note_ranges(&slice);
+        self.current =
+            range_reader(&self.ctx, &self.plan, (slice, pairs), false, Some(Arc::clone(&self.locker)))?;
+        if let Some(reader) = &mut self.current {
+            reader.open().await?;
+        }
+        Ok(true)
+    }
+
+    /// Reads and reports a slice if the limit needs all of it, and otherwise returns it.
+    async fn try_slice(&mut self, slice: KeyRanges) -> Result<Option<KeyRanges>, ExecError> {
+        let fetched = Arc::new(TrialRows::default());
+        let locker: Arc<dyn ScanLocker> = fetched.clone();
+        self.current = range_reader(&self.ctx, &self.plan, (slice.clone(), None), false, Some(locker))?;
+        let (mut chunks, mut rows) = (VecDeque::new(), 0);
+        if let Some(reader) = &mut self.current {
+            reader.open().await?;
+            while rows < self.wanted
+                && let Some(chunk) = reader.next().await?
+            {
+                rows += chunk.num_rows() as u64;
+                chunks.push_back(chunk);
+            }
+        }
+        self.close().await;
+        if rows >= self.wanted {
+            return Ok(Some(slice));
+        }
+        self.locker.note_ranges(&slice);
+        self.locker.note_rows(&fetched.0.lock());
+        self.tried = chunks;
+        Ok(None)
+    }
 }
 
 #[async_trait]
@@ -188,22 +401,17 @@ impl Operator for SlicedReader {
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         loop {
             self.ctx.exec.kill.check()?;
-            if let Some(reader) = &mut self.current
-                && let Some(chunk) = reader.next().await?
-            {
+            let chunk = match &mut self.current {
+                Some(reader) => reader.next().await?,
+                None => self.tried.pop_front(),
+            };
+            if let Some(chunk) = chunk {
                 self.wanted = self.wanted.saturating_sub(chunk.num_rows() as u64);
                 return Ok(Some(chunk));
             }
             self.close().await;
-            let (slice, pairs) = self.slices.next(self.wanted).await?;
-            if slice.is_empty() {
+            if !self.advance().await? {
                 return Ok(None);
-            }
-            self.locker.note_ranges(&slice);
-            self.current =
-                range_reader(&self.ctx, &self.plan, (slice, pairs), false, Some(Arc::clone(&self.locker)))?;
-            if let Some(reader) = &mut self.current {
-                reader.open().await?;
             }
         }
     }

@@ -271,7 +271,7 @@ impl LockList {
         let mut drivers = std::iter::successors(Some(plan), |node| {
             node.children().into_iter().next().map(|child| &**child)
         });
-        drivers.find_map(|node| self.reads.get(node)).is_some_and(|lock| lock.wanted.is_some())
+        drivers.find_map(|node| self.reads.get(node)).is_some_and(|lock| lock.wanted.rows().is_some())
     }
 
     /// Notes the whole ranges of all scans in a plan that runs without [`Self::scan_reader`].
@@ -300,12 +300,14 @@ impl LockList {
 
     /// The context for a point read that takes other locks than `read` would give it.
     pub fn point_context(self: &Arc<Self>, read: &ReadContext, plan: &PhysicalPlan) -> Option<ReadContext> {
-        let kind = self.reads.get(plan).map(|lock| lock.kind).or_else(|| self.points.get(plan));
+        let lock = self.reads.get(plan);
+        let kind = lock.map(|lock| lock.kind).or_else(|| self.points.get(plan));
         let kind = kind.filter(|_| read.locker.is_some())?;
         let mut read = read.clone();
         read.lock_points = Some(kind.wait);
         if kind.shared {
-            read.locker = Some(Arc::new(SharedLocker(Arc::clone(self))));
+            let skips_rows = self.shares_by_ranges && lock.is_some_and(|lock| lock.is_covered);
+            read.locker = Some(Arc::new(SharedLocker { list: Arc::clone(self), skips_rows }));
         }
         Some(read)
     }
@@ -362,16 +364,23 @@ impl KeyLocker for LockList {
     }
 }
 
-struct SharedLocker(Arc<LockList>);
+struct SharedLocker {
+    list: Arc<LockList>,
+    /// As in InnoDB, a covering index is locked without its rows.
+    skips_rows: bool,
+}
 
 #[async_trait]
 impl KeyLocker for SharedLocker {
-    async fn lock(&self, keys: Vec<Key>, wait: LockWait) -> Result<Vec<Key>, TxnError> {
-        self.0.add(keys, LockKind { shared: true, wait }, |noted| &mut noted.found).await
+    async fn lock(&self, mut keys: Vec<Key>, wait: LockWait) -> Result<Vec<Key>, TxnError> {
+        if self.skips_rows {
+            keys.retain(|key| physical_key::decode_row_key_ref(key.as_bytes()).is_err());
+        }
+        self.list.add(keys, LockKind { shared: true, wait }, |noted| &mut noted.found).await
     }
 
     async fn lock_missing(&self, keys: Vec<Key>, wait: LockWait) -> Result<(), TxnError> {
-        self.0.add_missing(keys, LockKind { shared: true, wait });
+        self.list.add_missing(keys, LockKind { shared: true, wait });
         Ok(())
     }
 }

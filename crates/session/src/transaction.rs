@@ -413,8 +413,12 @@ impl TransactionState {
             env.db.transaction_spill.enable(&mut txn);
             txn.borrow_rows(Arc::clone(&self.temporary.rows));
             txn.use_fair_locking();
-            if hot.range_locks && env.db.options.protocol.target == PushdownTarget::Tidewater {
-                tidewater_txn::internal::use_range_locks(&mut txn);
+            match env.db.options.protocol.target {
+                PushdownTarget::Tidewater if hot.range_locks => {
+                    tidewater_txn::internal::use_range_locks(&mut txn)
+                }
+                PushdownTarget::Tidewater => tidewater_txn::internal::announce_at_commit(&mut txn),
+                PushdownTarget::Tikv => {}
             }
             if !hot.one_phase_commit {
                 txn.disable_one_phase_commit();

@@ -246,6 +246,11 @@ pub fn use_range_locks(txn: &mut Transaction) {
     txn.ranges.is_enabled = true;
 }
 
+/// Makes a transaction without [`use_range_locks`] announce such writes before it commits in several requests.
+pub fn announce_at_commit(txn: &mut Transaction) {
+    txn.ranges.announces_at_commit = true;
+}
+
 /// Whether [`use_range_locks`] was called, and no store has refused a range lock since.
 #[inline]
 pub fn uses_range_locks(txn: &Transaction) -> bool {

@@ -10,7 +10,7 @@ use tidewater_types::Collation;
 use super::column_scan::{drops_unmatched, is_filtered_key};
 use super::distribution::join_task;
 use super::reader::{Node, Task};
-use super::{Optimizer, Required, base, bind, bind_all, cost};
+use super::{Optimizer, Required, base, bind, bind_all, cost, table_of};
 use crate::PlanError;
 use crate::cost_factors::Priced;
 use crate::expr_tools::call;
@@ -19,6 +19,9 @@ use crate::hints::{JoinHint, JoinMethod, SubqueryHint};
 use crate::logical::{Join, Logical, make_nullable};
 
 const METHODS: [JoinMethod; 3] = [JoinMethod::Hash, JoinMethod::Merge, JoinMethod::Index];
+
+/// A locking statement with more outer rows chooses its join method by cost.
+const LOCKED_LOOKUPS_MAX: f64 = 10_000.0;
 
 /// What a join's conditions come to: keys over each side, and the rest.
 pub(crate) struct JoinConditions {
@@ -32,6 +35,15 @@ pub(super) struct HashedInput {
     pub(super) task: Task,
     /// The share of its rows that runtime filters leave.
     pub(super) share: f64,
+}
+
+/// Whether an index join is taken whatever it costs, as MySQL does. Any other method would also lock the inner rows
+/// that have no match, and the gaps between them.
+fn locks_few_keys(join: &Join, lookups: &Task) -> bool {
+    let Node::Root(plan) = &lookups.node else { return false };
+    let PhysicalPlan::IndexJoin(node) = &**plan else { return false };
+    let inner = if node.outer_is_left { &join.right } else { &join.left };
+    table_of(inner).is_some_and(|source| source.locks_ranges) && node.outer.rows() <= LOCKED_LOOKUPS_MAX
 }
 
 fn conflict_warning(join: &Join) -> &'static str {
@@ -99,8 +111,11 @@ impl Optimizer<'_> {
         if by_merge && (is_large || is_favored || !by_hash) {
             found.extend(self.merge_join(plan, join)?);
         }
-        if by_index {
-            found.extend(self.index_join(plan, join, required)?);
+        if by_index && let Some(lookups) = self.index_join(plan, join, required)? {
+            if locks_few_keys(join, &lookups) {
+                return Ok(lookups);
+            }
+            found.push(lookups);
         }
         found.into_iter().min_by(|one, other| one.cost.total_cmp(&other.cost)).map_or_else(
             || {

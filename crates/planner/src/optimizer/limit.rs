@@ -5,13 +5,15 @@ use std::sync::Arc;
 use tidewater_plan::*;
 
 use super::reader::{Node, Task};
-use super::{Optimizer, Required, base, bind_items, can_order, cost};
+use super::{Optimizer, Required, base, bind_items, can_order, cost, union};
 use crate::PlanError;
 use crate::cost_factors::Priced;
-use crate::logical::Logical;
+use crate::logical::{DataSource, Logical};
 
 /// The longest beginning of an order that an index is asked for.
 const PRESORTED_MAX: usize = 3;
+/// The most partitions that each get a reader of their own.
+const ORDERED_PARTITIONS_MAX: usize = 128;
 
 impl Optimizer<'_> {
     pub(crate) fn limit(
@@ -75,6 +77,11 @@ impl Optimizer<'_> {
                 ordered = Some(task);
             }
         }
+        if ordered.is_none()
+            && let Some(firsts) = self.first_of_each_partition(child, by, wanted)?
+        {
+            return Ok(self.top_n_over(firsts, by, offset, count));
+        }
         let input = self.best(child, &Required::none())?;
         let mut best = self.top_n_over(input, by, offset, count);
         if let Some((cost, input, presorted)) = self.presorted(child, by, wanted)?
@@ -86,6 +93,46 @@ impl Optimizer<'_> {
             );
         }
         Ok(ordered.filter(|ordered| ordered.cost <= best.cost).unwrap_or(best))
+    }
+
+    /// Partitions have no common order. A statement that locks what it scans reads only the first rows of each, if an
+    /// index has the order there.
+    fn first_of_each_partition(
+        &mut self,
+        child: &Logical,
+        by: &[SortItem],
+        wanted: u64,
+    ) -> Result<Option<Task>, PlanError> {
+        let Logical::DataSource(source) = child else { return Ok(None) };
+        let (Some(partitions), Some(order)) = (&source.table.partitions, Required::ordered(by)) else {
+            return Ok(None);
+        };
+        if !source.locks_ranges || !source.storage.allows_rows || source.is_sample || self.choices.is_some() {
+            return Ok(None);
+        }
+        let positions: Vec<usize> = match &partitions.left {
+            PartitionsLeft::These(left) => left.to_vec(),
+            PartitionsLeft::All | PartitionsLeft::Deferred(_) => {
+                (0..source.table.info.partitions().len()).filter(|at| partitions.includes(*at)).collect()
+            }
+        };
+        if !(2..=ORDERED_PARTITIONS_MAX).contains(&positions.len()) {
+            return Ok(None);
+        }
+        let (order, mut operands) = (order.taking(Some(wanted as f64)), Vec::new());
+        for position in positions {
+            let mut one = DataSource::clone(source);
+            let (named, left) = (Some([position].into()), PartitionsLeft::These([position].into()));
+            one.table.partitions =
+                Some(Arc::new(Partitions { named, left, ..Partitions::clone(partitions) }));
+            let task = self.best_access(&one, &order)?;
+            if has_sort(&task) {
+                return Ok(None);
+            }
+            let first = self.limit_task(task, 0, wanted);
+            operands.push(self.with_exact_columns(first, child));
+        }
+        Ok(Some(union(operands, &child.schema())))
     }
 
     /// A top-N that looks at all rows of a task, first on the stores if it is a reader.

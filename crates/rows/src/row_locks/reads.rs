@@ -9,11 +9,12 @@
 
 use std::sync::{Arc, OnceLock};
 
-use tidewater_planner::{JoinKind, LockWait, PhysicalPlan, TableSource};
+use tidewater_distsql::internal::Wanted;
+use tidewater_planner::{JoinKind, LockWait, PhysicalPlan, PointAccess, ScanColumn, TableSource};
 use tidewater_statement::Planned;
 use tidewater_sysvars::Isolation;
 
-use super::{LockKind, address};
+use super::{LockKind, address, plan_scans};
 
 /// By the address of the plan node, in its order.
 #[derive(Clone, Default)]
@@ -23,8 +24,9 @@ pub(crate) struct ReadLocks(Option<Arc<[ReadLock]>>);
 pub(super) struct ReadLock {
     pub(super) node: usize,
     pub(super) kind: LockKind,
-    /// The rows after which a limit may stop reading.
-    pub(super) wanted: Option<u64>,
+    pub(super) wanted: Wanted,
+    /// It is a point read through an index that has all the columns that it returns.
+    pub(super) is_covered: bool,
     /// It locks single rows too, which an optimistic statement cannot do.
     locks_rows: bool,
 }
@@ -34,7 +36,7 @@ pub(super) struct ReadLock {
 struct Above<'p> {
     /// Later entries take precedence.
     targets: Vec<(&'p TableSource, LockKind)>,
-    wanted: Option<u64>,
+    wanted: Wanted,
 }
 
 impl ReadLocks {
@@ -65,7 +67,7 @@ impl ReadLocks {
         };
         let implied = (is_serializable || changed.is_some()).then_some(LockKind::SHARED);
         let targets = changed.into_iter().flatten().map(|table| (table, LockKind::EXCLUSIVE)).collect();
-        let (mut reads, mut stack) = (Vec::new(), vec![(root, Above { targets, wanted: None })]);
+        let (mut reads, mut stack) = (Vec::new(), vec![(root, Above { targets, wanted: Wanted::All })]);
         while let Some((node, mut above)) = stack.pop() {
             let (table, is_point) = match node {
                 PhysicalPlan::PointGet(read) if read.lock.is_none() => (&read.table, true),
@@ -94,12 +96,30 @@ impl ReadLocks {
                 node: address(node),
                 kind,
                 wanted: above.wanted,
+                is_covered: is_covered(node),
                 locks_rows,
             }));
         }
         reads.sort_by_key(|read| read.node);
         Self(Some(reads.into()))
     }
+}
+
+fn is_covered(node: &PhysicalPlan) -> bool {
+    let (table, access, columns) = match node {
+        PhysicalPlan::PointGet(read) => (&read.table.info, &read.access, &read.columns),
+        PhysicalPlan::BatchPointGet(read) => (&read.table.info, &read.access, &read.columns),
+        _ => return false,
+    };
+    let PointAccess::Index(index) = access else { return false };
+    let handle = if table.is_clustered() { table.primary_key_columns() } else { Vec::new() };
+    columns.iter().all(|column| match column {
+        ScanColumn::Column(offset) => {
+            index.columns.iter().any(|part| part.offset == *offset && !part.is_prefix())
+                || handle.iter().any(|own| own.offset == *offset && table.entries_keep(index, own))
+        }
+        ScanColumn::RowId | ScanColumn::Partition => true,
+    })
 }
 
 impl Above<'_> {
@@ -117,22 +137,28 @@ impl Above<'_> {
             _ => false,
         };
         let wanted = match parent {
-            PhysicalPlan::Limit(limit) => Some(limit.offset.saturating_add(limit.count)),
-            PhysicalPlan::TopN(top) if top.presorted > 0 => Some(top.offset.saturating_add(top.count)),
-            PhysicalPlan::Selection(_)
-            | PhysicalPlan::Projection(_)
-            | PhysicalPlan::UnionScan(_)
-            | PhysicalPlan::SelectLock(_)
-            | PhysicalPlan::UnionAll(_) => self.wanted,
-            PhysicalPlan::IndexJoin(_) | PhysicalPlan::Apply(_) if position == 0 => self.wanted,
+            PhysicalPlan::Limit(limit) => Wanted::Exactly(limit.offset.saturating_add(limit.count)),
+            PhysicalPlan::TopN(top) if top.presorted > 0 => {
+                Wanted::AtLeast(top.offset.saturating_add(top.count))
+            }
+            PhysicalPlan::Projection(_) | PhysicalPlan::UnionScan(_) => self.wanted,
+            PhysicalPlan::Selection(_) | PhysicalPlan::SelectLock(_) | PhysicalPlan::UnionAll(_) => {
+                self.wanted.filtered()
+            }
+            PhysicalPlan::IndexJoin(_) | PhysicalPlan::Apply(_) if position == 0 => self.wanted.filtered(),
             // The first row decides whether any exists.
             PhysicalPlan::Apply(apply)
                 if is_semi(apply.kind) && apply.conditions.is_empty() && apply.null_aware_keys.is_empty() =>
             {
-                Some(1)
+                Wanted::AtLeast(1)
             }
-            _ => None,
+            PhysicalPlan::HashJoin(_) => Wanted::AllOrNone,
+            _ => Wanted::All,
         };
+        // Only a union scan returns the transaction's own rows.
+        let adds_own_rows = matches!(parent, PhysicalPlan::UnionScan(_))
+            || parent.children().get(position).is_some_and(|child| !plan_scans(child));
+        let wanted = if adds_own_rows { wanted } else { wanted.filtered() };
         Self { targets: if is_subquery { Vec::new() } else { self.targets.clone() }, wanted }
     }
 }

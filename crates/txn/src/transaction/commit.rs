@@ -273,6 +273,9 @@ impl Transaction {
         floor: Option<Floor>,
         mut backoff: Backoff,
     ) -> Result<CommitTs, TxnError> {
+        if batches.len() > 1 && self.ranges.announces_at_commit && self.is_pessimistic() {
+            on_heap(|| self.announce(&two_phase.mutations)).await?;
+        }
         if batches.len() > 1 && self.heart_beat.is_none() {
             let primary = two_phase.primary.clone();
             self.heart_beat =
@@ -509,7 +512,7 @@ impl TwoPhase {
                 }
             };
             // This does not: after our commit the next transaction may have locked the key.
-            Box::pin(self.clear_way(locks, &mut waiting, asked, backoff)).await?;
+            Box::pin(self.clear_way(locks, &mut waiting, asked, None, backoff)).await?;
         }
     }
 

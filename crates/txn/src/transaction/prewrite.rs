@@ -34,6 +34,9 @@ const OPTIMISTIC_TTL_PER_ROOT_MIB: Duration = Duration::from_secs(6);
 const OPTIMIST_WAITED_FOR: Duration = Duration::from_millis(500);
 const OPTIMIST_WAITED_FOR_PER_KEY: Duration = Duration::from_millis(1);
 
+/// How long a commit waits for a shared lock or a range lock while readers may be waiting for its other keys.
+const READERS_BLOCKED_MAX: Duration = Duration::from_secs(1);
+
 /// Where a commit may lie whose timestamp the stores choose.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Floor {
@@ -82,6 +85,7 @@ impl TwoPhase {
     ) -> Result<Done<Option<u64>, Mutation>, TxnError> {
         let mut waiting = self.waiting(backoff);
         let stored = self.stored(&batch.items).await?;
+        let mut gives_way_at = None;
         loop {
             let asked = Instant::now();
             let command = || self.prewrite_command(&stored);
@@ -102,8 +106,24 @@ impl TwoPhase {
                 Err(refusal) => locks_of(refusal, self.start)
                     .map_err(|error| backoff.locate_refusal(error, batch.items.first().map(Keyed::key)))?,
             };
-            self.clear_way(locks, &mut waiting, asked, backoff).await?;
+            if batch.items.len() < self.mutations.len() && (floor.is_some() || self.blocks_readers()) {
+                gives_way_at.get_or_insert(asked + READERS_BLOCKED_MAX);
+            }
+            self.clear_way(locks, &mut waiting, asked, gives_way_at, backoff).await?;
         }
+    }
+
+    /// Whether readers may be unable to pass the locks of a two-phase commit. They pass by pushing its primary, which
+    /// a small optimistic commit may not have locked yet.
+    fn blocks_readers(&self) -> bool {
+        self.refuses_pushes()
+            || (self.kind == TxnKind::Optimistic && self.mutations.len() as u64 == self.key_count)
+    }
+
+    /// Every push by a reader would need another confirmation, during which the next reader pushes. So readers wait for
+    /// a small commit with shared locks, as they do for an async commit.
+    fn refuses_pushes(&self) -> bool {
+        self.has_claims() && self.key_count <= self.cluster.config.async_commit_keys_max as u64
     }
 
     /// Makes readers wait for the primary instead of pushing it. No commit timestamp may have been taken yet: a late
@@ -137,11 +157,15 @@ impl TwoPhase {
     /// Commits hold some locks while they wait for others, and no store sees all of a circle of such waits. So nobody
     /// waits for long who may be in one: an optimistic commit waits for older transactions only, and a pessimistic one,
     /// which never gives way, soon rolls the optimistic one back.
+    ///
+    /// The waits of readers are not tracked either. A commit that may be blocking the reads of a transaction whose
+    /// shared lock or range lock it waits for therefore fails at `gives_way_at`.
     pub(super) async fn clear_way(
         &self,
         mut locks: Vec<LockInfo>,
         waiting: &mut Waiting,
         asked: Instant,
+        gives_way_at: Option<Instant>,
         backoff: &mut Backoff,
     ) -> Result<(), TxnError> {
         // TiKV hides the time to live from a pessimistic prewrite, which would roll back every holder at once.
@@ -152,17 +176,15 @@ impl TwoPhase {
         // A lock without a time to live is settled as if it had lapsed.
         locks.iter_mut().filter(|lock| self.has_waited_enough_for(lock)).for_each(|lock| lock.lock_ttl = 0);
         let cleared = match self.cluster.resolve_locks(locks, Met::ByWrite, backoff).await?.wait {
-            Some((lock, _)) if self.is_bound_to_conflict_with(&lock) => Err(TxnError::WriteConflict {
-                key: key(&lock.key),
-                start: self.start,
-                conflict_start: start(lock.lock_version),
-                conflict_commit: CommitTs::new(0),
-                reason: ConflictReason::Optimistic,
-            }),
+            Some((lock, _)) if self.is_bound_to_conflict_with(&lock) => Err(self.giving_way_to(&lock)),
             Some((lock, remaining)) if lock.lock_type == kvrpcpb::Op::SharedPessimisticLock as i32 => {
-                match Box::pin(await_admission(self, &lock.key, backoff)).await {
-                    Ok(()) => waiting.wait(&lock, remaining, asked).await,
-                    Err(error) => Err(error),
+                if gives_way_at.is_some_and(|limit| asked >= limit) {
+                    Err(self.giving_way_to(&lock))
+                } else {
+                    match Box::pin(await_admission(self, &lock.key, backoff)).await {
+                        Ok(()) => waiting.wait(&lock, remaining, asked).await,
+                        Err(error) => Err(error),
+                    }
                 }
             }
             Some((lock, remaining)) => waiting.wait(&lock, remaining, asked).await,
@@ -171,6 +193,7 @@ impl TwoPhase {
         if matches!(
             cleared,
             Err(TxnError::WriteConflict { .. }
+                | TxnError::RolledBack { .. }
                 | TxnError::LockWaitTimeout { .. }
                 | TxnError::Deadlock { .. })
         ) {
@@ -179,6 +202,22 @@ impl TwoPhase {
             backoff.lost_answers += 1;
         }
         cleared
+    }
+
+    fn giving_way_to(&self, lock: &LockInfo) -> TxnError {
+        match self.kind {
+            TxnKind::Optimistic => TxnError::WriteConflict {
+                key: key(&lock.key),
+                start: self.start,
+                conflict_start: start(lock.lock_version),
+                conflict_commit: CommitTs::new(0),
+                reason: ConflictReason::Optimistic,
+            },
+            // It had announced the write, but the store has lost that.
+            TxnKind::Pessimistic => {
+                rolled_back(self.start, "another transaction has locked a key that it writes")
+            }
+        }
     }
 
     fn has_waited_enough_for(&self, lock: &LockInfo) -> bool {
@@ -206,10 +245,6 @@ impl TwoPhase {
             true => kvrpcpb::DiskFullOpt::AllowedOnAlmostFull,
             false => kvrpcpb::DiskFullOpt::NotAllowedOnFull,
         };
-        // Every push by a reader would need another confirmation, during which the next reader pushes. So readers wait
-        // for a small commit with shared locks, as they do for an async commit.
-        let refuses_pushes =
-            self.has_claims() && self.key_count <= self.cluster.config.async_commit_keys_max as u64;
         let is_ours = !self.cluster.is_tikv();
         let large_values = (is_ours && (self.bytes >= large_value::LEN_MIN || !self.kept_columns.is_empty()))
             .then(|| LargeValues {
@@ -231,7 +266,7 @@ impl TwoPhase {
             min_commit_ts: self.start.0.max(self.for_update_ts).next().into_inner(),
             ttl_ms: millis(self.begun.elapsed() + self.ttl()),
             txn_size: self.key_count,
-            path: CommitPath::TwoPhase { refuses_pushes },
+            path: CommitPath::TwoPhase { refuses_pushes: self.refuses_pushes() },
             large_values,
             is_guarded: is_ours,
             is_strict: is_ours && self.policy.is_strict,

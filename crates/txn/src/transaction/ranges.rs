@@ -19,8 +19,11 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
 use tidewater_proto::coprocessor::KeyRange;
+use tidewater_proto::internal::command::Mutation;
 use tidewater_proto::internal::rangelockpb::request::Command;
 use tidewater_proto::internal::rangelockpb::{self, Claim, Intention, Mode};
+use tidewater_proto::kvrpcpb::Op;
+use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use tidewater_types::on_heap;
 
 use self::claims::Claims;
@@ -42,6 +45,8 @@ const CLAIMS_BYTES_MIN: usize = 4096;
 #[derive(Default)]
 pub(crate) struct RangeLocks {
     pub(crate) is_enabled: bool,
+    /// For a transaction that takes no range locks, on stores where others may.
+    pub(crate) announces_at_commit: bool,
     claims: Claims,
     /// Present from the first request that may leave something in a store.
     holdings: Option<(Arc<Holdings>, HeartBeat)>,
@@ -122,6 +127,7 @@ impl Transaction {
         let had_strays = std::mem::replace(&mut self.ranges.has_stray_intentions, true);
         let mut request = self.range_request(wait);
         request.holdings = Some(self.holdings());
+        request.backoff.interrupt.clone_from(&self.interrupt);
         let (keys, deletes): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
         let intend = |batch: Range<usize>| {
             let writes =
@@ -131,6 +137,20 @@ impl Transaction {
         request.send_keys(&keys, &intend).await?;
         self.ranges.has_stray_intentions = had_strays;
         Ok(())
+    }
+
+    /// Announces the writes of a commit that have no lock. It then waits for range locks before it has prewritten any
+    /// key, and so without blocking the reads of their holders.
+    pub(super) async fn announce(&mut self, mutations: &[Mutation]) -> Result<(), TxnError> {
+        let unlocked = mutations.iter().filter(|each| {
+            each.check != PessimisticAction::DoPessimisticCheck
+                && matches!(each.op, Op::Put | Op::Insert | Op::Del)
+        });
+        let writes: Vec<_> = unlocked.map(|each| (each.key.clone(), each.op == Op::Del)).collect();
+        if writes.is_empty() {
+            return Ok(());
+        }
+        self.intend(writes, LockWait::Default).await
     }
 
     pub(super) fn may_reserve(&self) -> bool {

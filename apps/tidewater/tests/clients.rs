@@ -67,6 +67,9 @@ async fn values_of_all_types_come_back_in_both_protocols() {
     conn.query_drop("INSERT INTO v VALUES (-128, 65535, -8388608, 2147483647, 18446744073709551615, 1.5, -2.25e100, '-1234567890123456789012345.12345', '0001-01-01', '9999-12-31 23:59:59.999999', '-838:59:59.000', 2155, 'äöü', x'00ff', 'text', b'1000000001', 'y', 'u,w')")
         .await
         .expect("the extreme values");
+    let zeros: Option<(String, String, String)> =
+        conn.query_first("SELECT -0e0, CAST(-0e0 AS FLOAT), 0e0").await.expect("signed zeros");
+    assert_eq!(zeros, Some(("-0".into(), "-0".into(), "0".into())));
     let text: Vec<Option<String>> = {
         let row: mysql_async::Row = conn
             .query_first("SELECT a, b, c, d, e, f, g, h, i, j, k, l, m, HEX(n), o, p + 0, q, r FROM v")

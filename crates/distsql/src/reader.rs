@@ -5,6 +5,7 @@ use tidewater_catalog::IndexInfo;
 use tidewater_chunk::Chunk;
 use tidewater_codec::{Handle, Key, PhysicalTableId, physical_key};
 use tidewater_executor::{ExecError, Operator, RuntimeFilter};
+use tidewater_plan::internal::add_other_passes;
 use tidewater_plan::{CopNode, CopOp, IndexReader, IndexScan, KeyRange, Ranges, TableReader, TableSource};
 use tidewater_types::FieldType;
 
@@ -182,7 +183,12 @@ pub(crate) fn planned_ranges(
     index: Option<&IndexInfo>,
     ranges: &Ranges,
 ) -> Result<KeyRanges, ExecError> {
-    let values = ranges.resolve(&ctx.exec.eval).map_err(ExecError::leaf)?;
+    let mut values = ranges.resolve(&ctx.exec.eval).map_err(ExecError::leaf)?;
+    if let Ranges::Dynamic(dynamic) = ranges {
+        let (columns, conditions) = (&dynamic.columns, &dynamic.conditions);
+        let unique_columns = index.map_or(Some(columns.len()), |own| own.unique.then_some(own.columns.len()));
+        add_other_passes(values.to_mut(), columns, conditions, unique_columns, &ctx.exec.eval);
+    }
     Ok(encode_ranges(ctx, table, index, &stored_in(table, ctx)?, &values)?)
 }
 

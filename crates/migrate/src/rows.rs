@@ -53,8 +53,6 @@ struct KeptRow {
 struct Comparison<'a> {
     chunk: &'a Chunk<'a>,
     columns: Vec<&'a Column>,
-    /// The first column in which the source has a negative zero, and its row.
-    negative_zero: RefCell<Option<String>>,
 }
 
 /// Compares the tables on pairs of connections, each of which has begun its snapshot.
@@ -82,15 +80,12 @@ pub(crate) async fn compare(
                 !is_accepted
             };
             let columns = table.columns.iter().filter(is_compared).collect();
-            let comparison = Comparison { chunk: &chunk, columns, negative_zero: RefCell::default() };
+            let comparison = Comparison { chunk: &chunk, columns };
             let room = FINDINGS_PER_TABLE_MAX
                 .saturating_sub(*counts.borrow().get(table.name.as_str()).unwrap_or(&0));
             let (rows, findings) =
                 comparison.run(source, target, room).await.map_err(|error| chunk.failure(error))?;
             bar.inc(rows);
-            if let Some(place) = comparison.negative_zero.into_inner() {
-                report.borrow_mut().warn(format!("{place} is -0, which the target returns as 0"));
-            }
             for finding in findings {
                 *counts.borrow_mut().entry(&table.name).or_default() += 1;
                 report.borrow_mut().error(finding);
@@ -155,16 +150,10 @@ impl Comparison<'_> {
     }
 
     async fn checksums(&self, server: &mut Server, selection: Selection) -> Result<Vec<Checksum>> {
-        let (mut sums, is_source) = (vec![Checksum::default(); 1 << BUCKET_BITS], server.is_source);
-        self.scan(server, selection, |bucket, _, hashes, cells| {
+        let mut sums = vec![Checksum::default(); 1 << BUCKET_BITS];
+        self.scan(server, selection, |bucket, _, hashes, _| {
             sums[bucket].rows += 1;
             sums[bucket].sum = sums[bucket].sum.wrapping_add(combine(hashes.iter().copied()));
-            let is_negative_zero =
-                |cell: &&Cell<'_>| cell.transfer == Transfer::Real && cell.value == Some(b"-0");
-            if is_source && let Some(cell) = cells.iter().find(is_negative_zero) {
-                let place = || self.chunk.table.place(cells, cell.column);
-                self.negative_zero.borrow_mut().get_or_insert_with(place);
-            }
         })
         .await?;
         Ok(sums)

@@ -14,7 +14,6 @@ pub(crate) const SETTINGS: &str = "SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_I
 /// A connection whose errors name the server.
 pub(crate) struct Server {
     pub(crate) connection: Connection,
-    pub(crate) is_source: bool,
     /// Whether databases and tables whose names differ in case are different objects.
     pub(crate) has_case_sensitive_names: bool,
     label: String,
@@ -48,8 +47,7 @@ impl Server {
         let label = format!("{role} {options}");
         let connection = Connection::open(options).await.map_err(|error| failure(&label, error))?;
         let time_limit = if connection.is_mariadb() { "max_statement_time" } else { "max_execution_time" };
-        let mut server =
-            Self { connection, is_source: role == "source", has_case_sensitive_names: false, label };
+        let mut server = Self { connection, has_case_sensitive_names: false, label };
         server.run(&format!("{SETTINGS}, {time_limit} = 0")).await?;
         server.run("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await?;
         server.run("SET sql_quote_show_create = 1").await?;

@@ -38,6 +38,12 @@ pub use ranges::{DynamicRanges, RangeColumn, Ranges};
 pub use target::PushdownTarget;
 pub use tidewater_stats::KeyRange;
 
+/// Items for Tidewater's other crates. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::ranges::repeated_hour::{add_other_passes, may_match_two_passes};
+}
+
 /// Runs the examples of the README as documentation tests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

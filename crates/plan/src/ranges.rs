@@ -8,6 +8,7 @@ mod condition;
 mod derive;
 mod interval;
 mod members;
+pub(crate) mod repeated_hour;
 mod shape;
 
 use std::borrow::Cow;

@@ -11,7 +11,7 @@ mod computed;
 mod pages;
 
 use tidewater_codec::{ColumnId, TableId};
-use tidewater_expr::internal::Reads;
+use tidewater_expr::internal::{Reads, ends_with_offset};
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_parser::ast;
 use tidewater_plan::{InsertSource, PhysicalPlan, ScanColumn, WriteTable};
@@ -72,6 +72,7 @@ enum Guard {
     Integer,
     Date,
     DateTime { fsp: u8 },
+    NoOffset,
     Equal(Datum),
 }
 
@@ -288,6 +289,9 @@ impl ValueDependence {
 
     /// Guards the parameters of a comparison, or replaces all of them by their values.
     pub(crate) fn compare(&mut self, args: &mut [Expr], cx: &PlanContext<'_>) {
+        if self.origin == ParameterOrigin::Bound {
+            self.guard_offsets(args, cx);
+        }
         let [column, values @ ..] = args else { return };
         // A bound value has its own type, but years of two digits, foreign characters and bytes that are compared with
         // text are treated as in a literal.
@@ -310,13 +314,31 @@ impl ValueDependence {
         if let Some(guards) = values.iter().map(guard).collect::<Option<Vec<_>>>() {
             return self.guards.extend(guards.into_iter().filter(|(_, guard)| !matches!(guard, Guard::Any)));
         }
-        for arg in values {
-            if let Expr::Parameter { index, .. } = *arg
-                && let Some((value, field_type)) = cx.eval.params.get(index).zip(cx.param_types.get(index))
-            {
-                self.pin(index, cx.eval);
-                *arg = Expr::Literal { value: value.clone(), field_type: field_type.clone() };
+        values.iter_mut().for_each(|arg| self.inline(arg, cx));
+    }
+
+    /// Beside a TIMESTAMP, a string with a UTC offset selects one pass of a repeated hour only if it is a literal.
+    fn guard_offsets(&mut self, args: &mut [Expr], cx: &PlanContext<'_>) {
+        let is_timestamp = |arg: &Expr| arg.field_type_ref().code == TypeCode::Timestamp;
+        if !args.iter().any(is_timestamp) || cx.eval.time_zone().has_one_offset() {
+            return;
+        }
+        for arg in args.iter_mut().filter(|arg| arg.field_type_ref().is_string()) {
+            let Expr::Parameter { index, .. } = *arg else { continue };
+            match cx.eval.params.get(index) {
+                Some(value) if Guard::NoOffset.admits(value) => self.guards.push((index, Guard::NoOffset)),
+                _ => self.inline(arg, cx),
             }
+        }
+    }
+
+    /// Replaces a parameter by its value, and restricts the plan to that.
+    fn inline(&mut self, arg: &mut Expr, cx: &PlanContext<'_>) {
+        if let Expr::Parameter { index, .. } = *arg
+            && let Some((value, field_type)) = cx.eval.params.get(index).zip(cx.param_types.get(index))
+        {
+            self.pin(index, cx.eval);
+            *arg = Expr::Literal { value: value.clone(), field_type: field_type.clone() };
         }
     }
 
@@ -424,6 +446,7 @@ impl Guard {
             (Self::Any, _) => true,
             (Self::Equal(own), _) => own == value,
             (Self::Integer, _) => is_whole(value),
+            (Self::NoOffset, _) => !matches!(value, Datum::Bytes(text) if ends_with_offset(text)),
             (Self::Ascii, Datum::Bytes(text)) => text.is_ascii(),
             (Self::Charset(charset), Datum::Bytes(text)) => charset.accepts(text).is_ok(),
             (Self::Date, Datum::Bytes(text)) => is_ordinary_time(text, 10),

@@ -11,7 +11,6 @@ use tidewater_codec::{
 };
 use tidewater_types::{
     Collation, ConvertContext, ConvertError, Datum, FieldType, SqlMode, TimeZone, TypeCode, Warning,
-    convert_from,
 };
 
 use crate::defaults::implicit_default;
@@ -24,6 +23,7 @@ mod entry;
 mod several;
 
 pub use converter::RowConverter;
+use converter::convert_column;
 pub use entry::IndexEntry;
 
 /// Largest row in bytes: TiDB's largest `txn-entry-size-limit`, above what `max_allowed_packet` lets in by default.
@@ -216,7 +216,7 @@ impl TableLayout {
             context.warnings.push(ConvertError::Truncated.to_sql_error(&context.column, context.row).into());
             return Ok(implicit_default(&column.field_type));
         }
-        let value = convert_from(&value, Some(&old.field_type), &column.field_type, context)
+        let value = convert_column(&value, &old.field_type, &column.field_type, context)
             .map_err(|source| TableError::Conversion { column: old.name.to_string(), source })?;
         Ok(moved(&value, &column.field_type, &context.time_zone, &self.time_zone))
     }

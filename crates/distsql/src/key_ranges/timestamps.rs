@@ -9,8 +9,8 @@
 //! ts <= '02:30'       ◄─────────────────────┤       ├─────────────────────────┤
 //! ```
 //!
-//! An equality is a lookup of one instant, as in MySQL: the first pass, unless the value is itself a TIMESTAMP. Beside
-//! a range of the same column it covers both passes, so that `ts > x OR ts = x AND id > y` leaves no hole.
+//! A point is one instant; `tidewater_plan` gives an equality with a local time a point for each pass. Beside a range
+//! of the same column any point covers both passes, so that `ts > x OR ts = x AND id > y` leaves no hole.
 
 use tidewater_plan::KeyRange;
 use tidewater_types::internal::{Passes, passes};

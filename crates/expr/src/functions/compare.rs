@@ -6,6 +6,7 @@ use arrow::array::{Array, BooleanArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, JsonRef, SqlMode, Time, TypeCode};
 
+use super::offset_literal::repeated_instant;
 use super::refine::refined;
 use crate::cast::cast_datum;
 use crate::context::EvalContext;
@@ -157,7 +158,8 @@ fn align_year_with_date(i: &mut Inference<'_>, year: usize, date: usize) -> Resu
 
 /// An operand of BETWEEN or IN, converted in advance if `other` is a date: an invalid one is the zero date there.
 pub(super) fn beside_date(operand: &Expr, other: &Expr, ctx: &EvalContext) -> Expr {
-    match is_string_or_member(operand.field_type_ref()) && other.field_type_ref().is_time() {
+    let is_converted = is_string_or_member(operand.field_type_ref()) && other.field_type_ref().is_time();
+    match is_converted && repeated_instant(operand, other, ctx).is_none() {
         true => compared_as_date(operand.clone(), ctx),
         false => operand.clone(),
     }

@@ -4,6 +4,7 @@ use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit, TypeCode};
 
 use super::compare::{beside_date, compare_type, times_beside_dates, times_between};
 use super::in_list::common_compare_type;
+use super::offset_literal::{self, repeated_instant};
 use super::refine::refined_list;
 use crate::context::EvalContext;
 use crate::error::ExprError;
@@ -70,8 +71,10 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
         "eq" | "ne" | "lt" | "le" | "gt" | "ge" | "nulleq" if rows => {
             Some(compare_rows(name, &args[0], &args[1], ctx)?)
         }
+        "eq" | "ne" | "lt" | "le" | "gt" | "ge" | "nulleq" => offset_literal::rewrite(name, args, ctx)?,
         // Two digits are a year to `=`.
         "in" if rows
+            || args.iter().any(|item| repeated_instant(item, &args[0], ctx).is_some())
             || (args.len() >= 2 && (has_short_year(args) || common_compare_type(args).is_none())) =>
         {
             let equal = |item: &Expr| {

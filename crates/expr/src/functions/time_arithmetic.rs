@@ -252,6 +252,11 @@ pub(super) enum Moment {
     Duration(Duration),
 }
 
+fn looks_dated(text: &[u8]) -> bool {
+    let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    digits >= 12 || text.iter().skip(1).filter(|b| **b == b'-').count() >= 2
+}
+
 pub(super) fn moment(
     call: &CallContext<'_>,
     datum: &Datum,
@@ -263,9 +268,7 @@ pub(super) fn moment(
         Datum::Duration(duration) => Some(Moment::Duration(*duration)),
         other => {
             let text = text_of(other, &from);
-            let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
-            let dated = digits >= 12 || text.iter().skip(1).filter(|b| **b == b'-').count() >= 2;
-            if dated {
+            if looks_dated(&text) {
                 to_time(&Datum::Bytes(text), &FieldType::string(), &FieldType::datetime(6), call.eval)?
                     .map(Moment::Time)
             } else {
@@ -275,13 +278,41 @@ pub(super) fn moment(
     })
 }
 
-fn timediff(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let micros = match (moment(call, &args[0], 0)?, moment(call, &args[1], 1)?) {
-        (Some(Moment::Time(a)), Some(Moment::Time(b))) => {
-            let micros = |t: Time| t.day_number() * 86_400_000_000 + super::time::micros_of_day(t.packed());
-            micros(a) - micros(b)
+/// An operand of TIMEDIFF in microseconds, and whether it is a DATE, a DATETIME or a TIME. Text is read as a date if
+/// the other operand has a date type, and otherwise as a time, which may have a valid date before it.
+fn timediff_operand(
+    call: &CallContext<'_>,
+    args: &[Datum],
+    position: usize,
+) -> Result<Option<(TypeCode, i64)>, ExprError> {
+    let (datum, from) = (&args[position], call.arg_type(position));
+    let dated = |has_time: bool, time: Time| {
+        let micros = time.day_number() * 86_400_000_000 + super::time::micros_of_day(time.packed());
+        (if has_time { TypeCode::DateTime } else { TypeCode::Date }, micros)
+    };
+    let text = match datum {
+        Datum::Time(time) => return Ok(Some(dated(from.code != TypeCode::Date, *time))),
+        Datum::Duration(duration) => return Ok(Some((TypeCode::Duration, duration.micros()))),
+        other => text_of(other, &from),
+    };
+    let is_beside_date = args.iter().any(|arg| matches!(arg, Datum::Time(_)));
+    let has_time = (is_beside_date || looks_dated(&text))
+        && Time::parse(&String::from_utf8_lossy(&text), 6, lenient(call.eval)).is_ok_and(|own| own.has_time);
+    if !is_beside_date && !has_time {
+        let duration = to_duration(datum, &from, &FieldType::duration(6), call.eval)?;
+        return Ok(duration.map(|duration| (TypeCode::Duration, duration.micros())));
+    }
+    match to_time(&Datum::Bytes(text), &FieldType::string(), &FieldType::datetime(6), call.eval)? {
+        Some(time) if !is_beside_date && !time.has_zero_part() && !time.is_calendar_date() => {
+            call.eval.truncated("time", time.format(0).as_bytes()).map(|()| None)
         }
-        (Some(Moment::Duration(a)), Some(Moment::Duration(b))) => a.micros() - b.micros(),
+        time => Ok(time.map(|time| dated(has_time, time))),
+    }
+}
+
+fn timediff(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
+    let micros = match (timediff_operand(call, args, 0)?, timediff_operand(call, args, 1)?) {
+        (Some((kind, a)), Some((other_kind, b))) if kind == other_kind => a - b,
         _ => return Ok(Datum::Null),
     };
     let clamped = Duration::from_micros_clamped(micros);

@@ -11,6 +11,7 @@ use tidewater_stats::KeyRange;
 use tidewater_types::internal::{Passes, passes};
 use tidewater_types::{Datum, Duration, FieldType, Time, TypeCode};
 
+use crate::ranges::repeated_hour::add_other_passes;
 use crate::ranges::{RangeColumn, derive};
 
 /// Stands for the value of the expression that assigns rows.
@@ -81,7 +82,8 @@ impl Pruner {
 
     fn by_columns(&self, map: &PartitionMap, ctx: &EvalContext) -> Vec<bool> {
         let all = || vec![true; map.count()];
-        let ranges = derive(&self.columns, &self.conditions, ctx).ranges;
+        let mut ranges = derive(&self.columns, &self.conditions, ctx).ranges;
+        add_other_passes(&mut ranges, &self.columns, &self.conditions, None, ctx);
         if self.values.iter().all(|value| matches!(value, Expr::Column(_))) {
             return mark_ranges(map, &ranges, ctx);
         }

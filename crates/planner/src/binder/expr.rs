@@ -467,6 +467,14 @@ impl Binder<'_> {
         for (when, then) in &case.branches {
             let when = self.bind_expr(env, when)?;
             args.push(match &operand {
+                // MySQL compares the internal forms of a TIME and a date here, which are never equal.
+                Some(operand)
+                    if volatile.is_none()
+                        && operand.field_type_ref().code == TypeCode::Duration
+                        && when.field_type_ref().is_time() =>
+                {
+                    Expr::int(0)
+                }
                 Some(operand) if volatile.is_none() => {
                     // Unlike `=`, CASE and IN accept a string that is not a date.
                     let has_date = [operand, &when].iter().any(|side| side.field_type_ref().is_time());

@@ -3,6 +3,7 @@
 use tidewater_catalog::{HandleKind, IndexInfo};
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_plan::ScanColumn;
+use tidewater_plan::internal::{add_other_passes, may_match_two_passes};
 use tidewater_stats::KeyRange;
 use tidewater_types::FieldType;
 
@@ -164,7 +165,8 @@ impl Optimizer<'_> {
         if conditions.iter().filter(|condition| is_deferred(condition)).any(concerns_key) {
             return self.deferred_path(source, index, key, columns, unique, width);
         }
-        let derived = derive(&columns, conditions, self.eval);
+        let mut derived = derive(&columns, conditions, self.eval);
+        add_other_passes(&mut derived.ranges, &columns, conditions, unique.then_some(width), self.eval);
         let types: Vec<FieldType> = columns.iter().map(|column| column.field_type.clone()).collect();
         let rows =
             self.range_rows(source, index.as_ref(), &derived.ranges, &types, &derived.used, unique, width);
@@ -239,6 +241,11 @@ impl Optimizer<'_> {
             }
             None => (source_selectivity(source, &used, &self.estimator) * all).max(1.0),
         };
+        let has_two_keys = |(column, value): (&RangeColumn, &Expr)| {
+            !(is_unique && shape.equal_columns == width) && may_match_two_passes(column, value, self.eval)
+        };
+        let fixed_columns =
+            columns.iter().zip(&shape.values).position(has_two_keys).unwrap_or(shape.equal_columns);
         let points = is_unique.then(|| deferred_points(source, &shape, width)).flatten();
         Path {
             index,
@@ -252,7 +259,7 @@ impl Optimizer<'_> {
             range_count: derived.map_or(1.0, |derived| derived.ranges.len().max(1) as f64),
             is_full: !is_restricted,
             rows: if is_restricted { rows } else { all },
-            fixed_columns: shape.equal_columns,
+            fixed_columns,
             points,
             exact: shape.exact,
             is_restricted,

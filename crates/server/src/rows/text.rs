@@ -2,7 +2,7 @@
 
 use bytes::BufMut;
 use mysql_common::io::BufMutExt;
-use tidewater_types::{Datum, Duration, Time, number};
+use tidewater_types::{Datum, Duration, FieldType, Time, TypeFlags, number};
 
 use super::{
     Column, Values, put_bit, put_decimal, put_enum, put_json, put_number, put_set, put_short, put_vector,
@@ -36,6 +36,12 @@ fn write_value(column: &Column<'_>, row: usize, out: &mut Vec<u8>) {
     match &column.values {
         Values::Int(array) => put_number(out, field_type, |out| number::write_i64(array.value(row), out)),
         Values::UInt(array) => put_number(out, field_type, |out| number::write_u64(array.value(row), out)),
+        Values::Float(array) if shows_negative_zero(array.value(row).into(), field_type) => {
+            out.put_lenenc_str(b"-0")
+        }
+        Values::Double(array) if shows_negative_zero(array.value(row), field_type) => {
+            out.put_lenenc_str(b"-0")
+        }
         Values::Float(array) => {
             put_short(out, |out| field_type.write_text(&Datum::Float(array.value(row)), out))
         }
@@ -60,6 +66,14 @@ fn write_value(column: &Column<'_>, row: usize, out: &mut Vec<u8>) {
         Values::Enum(array) => put_enum(out, array.value(row), field_type),
         Values::Set(array) => put_set(out, array.value(row), field_type),
     }
+}
+
+/// Only results keep this sign. Conversions to text drop it, because indexes may have stored them.
+fn shows_negative_zero(value: f64, field_type: &FieldType) -> bool {
+    value == 0.0
+        && value.is_sign_negative()
+        && !(0..31).contains(&field_type.decimals)
+        && !field_type.flags.contains(TypeFlags::ZEROFILL)
 }
 
 /// A bit pattern that is no time can only come from a broken store; it shows as the zero date.

@@ -1,11 +1,43 @@
 //! Rows of a table in the form of its next description.
 
 use tidewater_catalog::{ColumnChange, TableInfo};
-use tidewater_types::{ConvertContext, ConvertError, Datum, Warning, convert_from};
+use tidewater_types::{
+    ConvertContext, ConvertError, Datum, EvalType, FieldType, TypeCode, Warning, convert_from,
+};
 
 use super::{TableLayout, change_context, moved};
 use crate::defaults::implicit_default;
 use crate::error::TableError;
+
+/// Converts a value of a column whose type changes. As in MySQL, some pairs of types differ from an assignment.
+pub(super) fn convert_column(
+    value: &Datum,
+    from: &FieldType,
+    to: &FieldType,
+    context: &ConvertContext,
+) -> Result<Datum, ConvertError> {
+    let is_number = matches!(from.eval_type(), EvalType::Int | EvalType::Decimal | EvalType::Real)
+        && !matches!(from.code, TypeCode::Bit | TypeCode::Enum | TypeCode::Set);
+    match (value, to.code) {
+        // The exact binary value, not the shortest decimal that identifies it.
+        (Datum::Float(value), TypeCode::NewDecimal) => {
+            convert_from(&Datum::Double((*value).into()), None, to, context)
+        }
+        // The digits of the number, not its bytes.
+        (Datum::UInt(_), TypeCode::String | TypeCode::VarChar | TypeCode::VarString)
+            if from.code == TypeCode::Bit =>
+        {
+            convert_from(value, None, to, context)
+        }
+        // A number is the name of a member before it is a position.
+        (_, TypeCode::Enum | TypeCode::Set) if is_number && !value.is_null() => {
+            let mut text = Vec::new();
+            from.write_text(value, &mut text);
+            convert_from(&Datum::Bytes(text), None, to, context)
+        }
+        _ => convert_from(value, Some(from), to, context),
+    }
+}
 
 /// Converts rows whose columns were added, dropped, moved or given other types.
 pub struct RowConverter {
@@ -49,13 +81,10 @@ impl RowConverter {
                 Some((value, from)) if from.code == to.code && from.is_time() && from.fsp() == to.fsp() => {
                     Ok(value.clone())
                 }
-                Some((value, from)) => convert_from(
-                    &moved(value, from, &old.time_zone, &context.time_zone),
-                    Some(from),
-                    to,
-                    context,
-                )
-                .map(|value| moved(&value, to, &context.time_zone, &new.time_zone)),
+                Some((value, from)) => {
+                    convert_column(&moved(value, from, &old.time_zone, &context.time_zone), from, to, context)
+                        .map(|value| moved(&value, to, &context.time_zone, &new.time_zone))
+                }
                 None if column.is_auto_increment() => convert_from(&Datum::UInt(number), None, to, context),
                 None => Ok(column.origin_default_datum(&new.convert_context())),
             });

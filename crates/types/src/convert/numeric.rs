@@ -116,7 +116,8 @@ pub(super) fn to_real(source: &Source<'_>, to: &FieldType) -> Stored {
     if to.length >= 0 && (0..=30).contains(&to.decimals) {
         let power = 10f64.powi(to.decimals);
         let rounded = (best * power).round_ties_even() / power;
-        best = if rounded.is_finite() { rounded } else { best };
+        // Adding zero removes the sign of a negative zero, as MySQL's rounding does.
+        best = if rounded.is_finite() { rounded + 0.0 } else { best };
         let limit = 10f64.powf(f64::from(to.length - to.decimals)) - 1.0 / power;
         best = best.clamp(-limit, limit);
     }

@@ -100,6 +100,30 @@ impl Fixture {
         );
     }
 
+    /// Restores the whole cluster, and opens it.
+    async fn restored(&self, time: u64) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let options = || OpenOptions { path: Some(directory.path().to_owned()), ..OpenOptions::default() };
+        let target = KeyValueStore::open(options()).await.unwrap();
+        let plan =
+            RestorePlan::open(&Location::parse(&self.url, None).unwrap(), Some(time.into())).await.unwrap();
+        plan.restore_cluster(&target.client, false, &|_| {}).await.unwrap();
+        drop(target);
+        let database = Database::open_with(options()).await.unwrap();
+        Self { session: database.session().unwrap(), database, directory, url: String::new() }
+    }
+
+    /// Returns the names and rows of a database's tables, after checking their indexes.
+    async fn contents(&mut self, database: &str) -> String {
+        let mut contents = Vec::new();
+        for table in self.run(&format!("SHOW TABLES FROM {database}")).await {
+            let name = format!("{database}.{table}");
+            let rows = self.run(&format!("ADMIN CHECK TABLE {name}; SELECT * FROM {name} ORDER BY 1")).await;
+            contents.push(format!("{table}: {}", rows.join(" ")));
+        }
+        contents.join(", ")
+    }
+
     fn files(&self, part_of_name: &str) -> Vec<PathBuf> {
         let mut files: Vec<_> = fs::read_dir(&self.url).unwrap().map(|entry| entry.unwrap().path()).collect();
         files.retain(|path| path.file_name().unwrap().to_string_lossy().contains(part_of_name));
@@ -464,4 +488,71 @@ async fn every_kind_of_backup_holds_all_rows_of_a_branch() {
         );
         fixture.run("DROP DATABASE copy").await;
     }
+}
+
+const MIGRATION: &str = "SET tidewater_transactional_ddl = ON; BEGIN; DELETE FROM t WHERE id = 1;
+    ALTER TABLE t DROP s, ADD w INT DEFAULT 7, ADD UNIQUE (v); UPDATE t SET w = 8 WHERE id = 3;
+    CREATE TABLE n SELECT id FROM t";
+const BEFORE_MIGRATION: &str = "t: 1 1 one 2 2 two 3 3 three";
+const AFTER_MIGRATION: &str = "n: 2 3, t: 2 2 7 3 3 8";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_during_a_migration_has_none_of_it_and_the_next_one_has_all() {
+    for scope in ["*", "shop"] {
+        let mut fixture = Fixture::local().await;
+        let mut migration = fixture.database.session().unwrap();
+        migration.query(&format!("USE shop; {MIGRATION}")).await.unwrap();
+        let during = fixture.backup(&format!("BACKUP DATABASE {scope} TO $archive")).await;
+        migration.execute("COMMIT").await.unwrap();
+        let after = fixture.backup(&format!("BACKUP DATABASE {scope} TO $archive INCREMENTAL")).await;
+        for (time, expected) in [(during, BEFORE_MIGRATION), (after, AFTER_MIGRATION)] {
+            fixture
+                .run(&format!("RESTORE DATABASE shop AS r{time} FROM $archive RESTORED_TS = {time}"))
+                .await;
+            assert_eq!(fixture.contents(&format!("r{time}")).await, expected, "{scope}");
+        }
+        if scope == "*" {
+            // The restored cluster has the abandoned copy of the table, which must not be in the way.
+            let mut restored = fixture.restored(during).await;
+            assert_eq!(restored.contents("shop").await, BEFORE_MIGRATION);
+            restored.run(&format!("USE shop; {MIGRATION}; COMMIT")).await;
+            assert_eq!(restored.contents("shop").await, AFTER_MIGRATION);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_time_has_all_or_none_of_a_migration_of_a_parent_or_its_branch() {
+    let mut fixture = Fixture::local().await;
+    let (client, mut migration) = (fixture.database.client().clone(), fixture.database.session().unwrap());
+    let (old, new) = (BEFORE_MIGRATION, AFTER_MIGRATION);
+    // The log begins after the first copy has been written.
+    migration.query(&format!("USE shop; {MIGRATION}")).await.unwrap();
+    fixture.run("BACKUP LOGS TO $archive; CREATE DATABASE b CLONE shop").await;
+    let mut points = vec![(now(&client).await, [old, old])];
+    for (sql, expected) in [
+        ("COMMIT".to_owned(), [new, old]),
+        (format!("USE b; {MIGRATION}; ROLLBACK; {MIGRATION}"), [new, old]),
+        ("COMMIT".to_owned(), [new, new]),
+        ("DELETE FROM b.n; ALTER DATABASE b RESET".to_owned(), [new, new]),
+        (
+            "BEGIN; DROP TABLE n; ALTER TABLE t DROP w; DELETE FROM t WHERE id = 2; COMMIT".to_owned(),
+            [new, "t: 3 3"],
+        ),
+    ] {
+        migration.query(&sql).await.unwrap();
+        points.push((now(&client).await, expected));
+    }
+    fixture.run("STOP BACKUP LOGS").await;
+    for &(time, expected) in &points {
+        fixture.assert_restores(time).await;
+        for (name, expected) in ["shop", "b"].into_iter().zip(expected) {
+            fixture.run(&format!("RESTORE DATABASE {name} AS copy FROM $archive RESTORED_TS = {time}")).await;
+            assert_eq!(fixture.contents("copy").await, expected, "{name} at {time}");
+            fixture.run("DROP DATABASE copy").await;
+        }
+    }
+    let mut restored = fixture.restored(points[5].0).await;
+    restored.run("DROP DATABASE shop; INSERT INTO b.t VALUES (2, 2); DELETE FROM b.t WHERE id = 3").await;
+    assert_eq!(restored.contents("b").await, "t: 2 2");
 }

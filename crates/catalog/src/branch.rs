@@ -51,16 +51,16 @@ pub struct BranchTable {
 pub struct Pin {
     /// The format of this record; see [`Branch::FORMAT`].
     pub format: u32,
-    /// The table of the branch.
-    pub table: TableId,
+    /// The table of the branch. It is unknown if the pin was lost and restored after the table was dropped.
+    pub table: Option<TableId>,
     /// Its physical table that holds the pin.
     pub holder: PhysicalTableId,
     /// The physical table that is pinned.
     pub base: PhysicalTableId,
     /// The newest version of each key at this timestamp is kept.
     pub ts: u64,
-    /// The indexes that the base had then.
-    pub indexes: Vec<IndexId>,
+    /// The indexes that the base had then. If the pin was lost and restored, they are unknown and all are kept.
+    pub indexes: Option<Vec<IndexId>>,
 }
 
 impl Branch {
@@ -97,8 +97,9 @@ impl Pin {
     /// Whether the range of a dropped table or index contains keys that the holder reads.
     pub fn needs(&self, dropped: &Range<Key>) -> bool {
         let overlaps = |range: Range<Key>| range.start < dropped.end && dropped.start < range.end;
+        let Some(indexes) = &self.indexes else { return overlaps(physical_key::table_range(self.base)) };
         overlaps(physical_key::row_range(self.base))
-            || self.indexes.iter().any(|index| overlaps(physical_key::index_range(self.base, *index)))
+            || indexes.iter().any(|index| overlaps(physical_key::index_range(self.base, *index)))
     }
 }
 
@@ -115,11 +116,13 @@ mod tests {
     #[test]
     fn a_pin_needs_the_rows_of_its_base_and_the_indexes_that_were_cloned() {
         let (base, holder) = (PhysicalTableId(7), PhysicalTableId(9));
-        let pin = Pin { format: 1, table: TableId(9), holder, base, ts: 1, indexes: vec![IndexId(2)] };
+        let pin =
+            Pin { format: 1, table: Some(TableId(9)), holder, base, ts: 1, indexes: Some(vec![IndexId(2)]) };
         assert!(pin.needs(&physical_key::table_range(base)));
         assert!(pin.needs(&physical_key::index_range(base, IndexId(2))));
         assert!(!pin.needs(&physical_key::index_range(base, IndexId(3))));
         assert!(!pin.needs(&physical_key::table_range(PhysicalTableId(8))));
+        assert!(Pin { indexes: None, ..pin }.needs(&physical_key::index_range(base, IndexId(3))));
         assert_eq!(Pin::decode(&serde_json::to_vec(&pin).unwrap()), Some(pin.clone()));
         assert_eq!(Pin::decode(&serde_json::to_vec(&Pin { format: 2, ..pin }).unwrap()), None);
     }

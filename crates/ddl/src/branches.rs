@@ -7,16 +7,16 @@
 //! Stores read the pins after they have learned a safe point. The step checks the safe point after the pins have
 //! committed. So a published branch has lost nothing, however long its job was delayed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tidewater_catalog::internal::{Branch, BranchTable, Pin};
 use tidewater_catalog::{Caching, CiName, DbInfo, ProgramInfo, TableInfo};
-use tidewater_codec::{DbId, Key, PhysicalTableId, StartTs, TableId, meta_key};
+use tidewater_codec::{DbId, Key, PhysicalTableId, StartTs, TableId, meta_key, physical_key};
 use tidewater_table::Sequences;
-use tidewater_txn::internal::branch::{is_branch, physical_id};
+use tidewater_txn::internal::branch::{Base, base_of, is_branch, physical_id};
 use tidewater_txn::{Snapshot, TxnKind, TxnOptions};
 use tidewater_types::ErrorCode;
 
@@ -263,7 +263,8 @@ fn clone_table(
         table.max_index_id += INDEX_ID_GAP;
         let indexes: Vec<_> = table.indices.iter().map(|index| index.id).collect();
         for (holder, base) in table.physical_tables().zip(origin.physical_tables()) {
-            pins.push(Pin { format: Branch::FORMAT, table: id, holder, base, ts, indexes: indexes.clone() });
+            let indexes = Some(indexes.clone());
+            pins.push(Pin { format: Branch::FORMAT, table: Some(id), holder, base, ts, indexes });
         }
     }
     ClonedTable { table, origin: origin.id, pins, counters }
@@ -300,12 +301,45 @@ pub fn change_branch(ddl: &Ddl, database: DbId, change: BranchChange) -> BoxFutu
     })
 }
 
-/// Returns the pins that are in force, after removing those of clones that failed or were cancelled.
-pub fn current_pins(ddl: &Ddl) -> BoxFuture<'_, Result<Vec<Pin>, DdlError>> {
-    Box::pin(ddl.with_meta(|meta| {
+/// Returns the pins that are in force, after removing those of clones that failed or were cancelled, and restoring
+/// those that a forced recovery or a salvage has lost.
+pub fn current_pins(ddl: &Arc<Ddl>) -> BoxFuture<'_, Result<Vec<Pin>, DdlError>> {
+    Box::pin(ddl.with_meta(move |meta| {
+        let ddl = Arc::clone(ddl);
         Box::pin(async move {
             meta.discard_failed_clones().await?;
-            meta.pins().await
+            let mut pins = meta.pins().await?;
+            // A clone that was published after this transaction began makes it conflict and start again.
+            for (holder, table) in unpinned_tables(&ddl, meta, &pins).await? {
+                let Some(Base { table: base, ts }) = base_of(&ddl.client, holder).await? else { continue };
+                let pin =
+                    Pin { format: Branch::FORMAT, table, holder, base, ts: ts.into_inner(), indexes: None };
+                meta.put_pin(&pin)?;
+                pins.push(pin);
+            }
+            Ok(pins)
         })
     }))
+}
+
+/// Returns the physical branch tables that have no pin, with their tables unless these have been dropped.
+async fn unpinned_tables(
+    ddl: &Ddl,
+    meta: &mut Meta<'_>,
+    pins: &[Pin],
+) -> Result<BTreeMap<PhysicalTableId, Option<TableId>>, DdlError> {
+    let mut found = BTreeMap::new();
+    for (_, dropped) in meta.delete_ranges().await? {
+        let is_whole =
+            |id: &PhysicalTableId| physical_key::table_prefix(*id).as_bytes() == &dropped.start[..];
+        found.extend(physical_key::table_of(&dropped.start).filter(is_whole).map(|id| (id, None)));
+    }
+    // An older schema could have a table that has been destroyed, whose pin would never be removed.
+    let schema = ddl.load_latest().await?;
+    for table in schema.databases().flat_map(|database| schema.tables(database.name.lower())) {
+        found.extend(table.physical_tables().filter(|id| is_branch(*id)).map(|id| (id, Some(table.id))));
+    }
+    found.retain(|id, _| is_branch(*id));
+    pins.iter().for_each(|pin| _ = found.remove(&pin.holder));
+    Ok(found)
 }

@@ -35,6 +35,7 @@ mod flashback;
 pub mod foreign_keys;
 #[doc(hidden)]
 pub mod internal;
+mod job_kinds;
 mod job_locks;
 mod job_metrics;
 mod job_wait;

@@ -18,6 +18,7 @@ mod update_times;
 
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use tidewater_catalog::internal::Branch;
 use tidewater_catalog::{CiName, DbInfo, Job, ProgramKind, TableInfo};
 use tidewater_codec::{DbId, IndexId, Key, TableId, meta_key, physical_key};
 use tidewater_txn::Transaction;
@@ -247,14 +248,18 @@ impl<'t> Meta<'t> {
     /// Removes a database and everything below it.
     pub async fn drop_database(&mut self, id: DbId) -> Result<(), DdlError> {
         self.txn.delete(meta_key::database(id))?;
-        if self.branch(id).await?.is_some() {
-            self.set_branch(id, None)?;
+        let mut records = vec![Branch::key(id)];
+        let tables: Vec<TableId> = self.tables(id).await?.iter().map(|table| table.id).collect();
+        for &table in &tables {
+            self.txn.delete(update_times::key(table))?;
+            records.extend(automatic_replicas::keys(table));
+            records.extend([columnar::key(table), materialized_views::definition_key(table)]);
         }
-        for table in self.tables(id).await? {
-            self.txn.delete(update_times::key(table.id))?;
-            self.take_columnar_replica(table.id).await?;
-            self.drop_materialized_view(table.id).await?;
-        }
+        // Few tables have any of these records, and one batch finds them all.
+        let stored = self.txn.batch_get(&records).await?;
+        self.changed_replicas
+            .extend(tables.into_iter().filter(|table| stored.contains_key(&columnar::key(*table))));
+        stored.into_keys().try_for_each(|key| self.txn.delete(key))?;
         for prefix in [meta_key::tables(id), programs::prefix(id)] {
             for (key, _) in self.txn.scan(prefix.clone()..prefix.prefix_next()).collect(usize::MAX).await? {
                 self.txn.delete(key)?;

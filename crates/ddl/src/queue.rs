@@ -5,13 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tidewater_catalog::{Job, JobKind};
+use tidewater_catalog::Job;
 use tidewater_txn::TxnError;
 use tidewater_txn::internal::Feature;
 use tidewater_types::ErrorCode;
 use tokio::sync::oneshot;
 
 use crate::error::{DdlError, job_failure, reject};
+use crate::job_kinds::JobTraits;
 use crate::job_wait::{JobOptions, JobWait};
 use crate::meta::{Meta, Plan};
 use crate::signals::Topic;
@@ -127,7 +128,7 @@ impl Ddl {
         options: JobOptions<'_>,
         cancelled: impl Future<Output = ()>,
     ) -> Result<Job, DdlError> {
-        if adds_vector_index(&job.kind) {
+        if JobTraits::of(&job.kind).adds_vector_index {
             Feature::VectorIndexes.require(&self.client).map_err(|error| DdlError::Rejected(error.into()))?;
         }
         // Before anything is written: what waits for the end is found by the id, which no other job may ever have.
@@ -313,16 +314,4 @@ pub(crate) async fn give_way(tries: u32) {
 
 fn job_not_found(id: i64) -> DdlError {
     reject(ErrorCode::DdlJobNotFound, format!("DDL Job:{id} not found"))
-}
-
-pub(crate) fn adds_vector_index(kind: &JobKind) -> bool {
-    match kind {
-        JobKind::CreateTable { table } => table.indices.iter().any(|index| index.vector_metric().is_some()),
-        JobKind::AddIndex { index } => index.vector_metric().is_some(),
-        JobKind::RebuildTable { changes, .. } => changes.iter().any(adds_vector_index),
-        JobKind::MultiSchemaChange { changes } => {
-            changes.iter().any(|change| adds_vector_index(&change.kind))
-        }
-        _ => false,
-    }
 }

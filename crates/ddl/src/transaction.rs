@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tidewater_catalog::{InfoSchema, Job, JobKind, JobState, TableInfo, TableSetting};
+use tidewater_catalog::{InfoSchema, Job, JobKind, JobState, TableInfo};
 use tidewater_codec::{DbId, TableId, meta_key, physical_key};
 use tidewater_table::{AutoId, AutoIdKind};
 use tidewater_txn::Transaction;
@@ -38,12 +38,16 @@ use self::locks::ExclusiveLocks;
 pub use self::private_schema::PrivateSchema;
 use self::private_schema::{PrivateTable, PrivateTables};
 use crate::error::{DdlError, outdated, reject};
+use crate::job_kinds::JobTraits;
 use crate::meta::Meta;
 use crate::meta::journal::JournalStep;
 use crate::runner::{Outcome, Work};
 use crate::staged_tables::StagedTable;
 use crate::worker::{Ddl, begin};
 use crate::{backfill, steps};
+
+/// The commit holds the definition after each step three times: decoded, and in the buffers of two transactions.
+const DEFINITION_COPIES: usize = 3;
 
 /// The uncommitted schema changes of one transaction. Dropping it discards them and releases its locks.
 pub struct SchemaTransaction {
@@ -79,6 +83,8 @@ struct AppliedJob {
     rows_copied: u64,
     /// Registered under the ID of the job.
     copy: Option<StagedTable>,
+    /// An estimate of the memory that it needs, which is highest during the commit.
+    memory_bytes: usize,
 }
 
 /// Returns the error for something that cannot be part of a transaction with schema changes.
@@ -116,6 +122,11 @@ impl SchemaTransaction {
     /// Whether there is no change to commit.
     pub fn is_empty(&self) -> bool {
         self.jobs.is_empty()
+    }
+
+    /// Returns an estimate of the memory that the changes need until their commit has ended.
+    pub fn memory_bytes(&self) -> usize {
+        self.jobs.iter().map(|applied| applied.memory_bytes).sum()
     }
 
     /// Returns the current state.
@@ -184,9 +195,10 @@ impl SchemaTransaction {
         Box::pin(async move {
             let (ddl, schema) = (Arc::clone(&self.ddl), self.schema.over(self.ddl.schema()));
             let old = schema.table_by_id(job.table_id).cloned();
-            check_kind(&job.kind)?;
+            let traits = JobTraits::of(&job.kind);
+            traits.not_transactional.map_or(Ok(()), |what| Err(unsupported(what)))?;
             old.as_ref().map_or(Ok(()), |table| check_table(&schema, table))?;
-            if crate::queue::adds_vector_index(&job.kind) {
+            if traits.adds_vector_index {
                 Feature::VectorIndexes
                     .require(&ddl.client)
                     .map_err(|error| DdlError::Rejected(error.into()))?;
@@ -197,8 +209,8 @@ impl SchemaTransaction {
             job.id = ddl.take_ids(1 + count).await?;
             let ids = job.id + 1..job.id + 1 + count as i64;
             let is_written = |physical| has_writes(rows.buffer(), &physical_key::row_range(physical));
-            let saw_writes = examines_rows(&job.kind)
-                && old.as_ref().is_some_and(|old| old.physical_tables().any(is_written));
+            let saw_writes =
+                traits.examines_rows && old.as_ref().is_some_and(|old| old.physical_tables().any(is_written));
 
             let mut scratch = begin(&ddl.client).await?;
             let mut tables = self.schema.tables();
@@ -214,7 +226,8 @@ impl SchemaTransaction {
             }
             self.counters.write(&mut meta)?;
 
-            let mut applied = AppliedJob { job: job.clone(), ids, saw_writes, rows_copied: 0, copy: None };
+            let mut applied =
+                AppliedJob { job: job.clone(), ids, saw_writes, rows_copied: 0, copy: None, memory_bytes: 0 };
             let mut run = Run::new(&mut meta, Arc::clone(&schema));
             run.begin(&applied);
             while let Progress::Continues { needs_copy } = run.step(&mut job).await? {
@@ -232,6 +245,7 @@ impl SchemaTransaction {
                 check_table(&schema, table)?;
             }
             self.require(changed.iter().copied())?;
+            applied.memory_bytes = size_of::<AppliedJob>() + DEFINITION_COPIES * job.query.len();
             for id in changed {
                 let Some((database, info)) = locate(&after, id) else {
                     self.counters.remove(id);
@@ -242,6 +256,9 @@ impl SchemaTransaction {
                     self.counters.read(&mut meta, database, id).await?;
                 }
                 let encoded = meta.txn().get(&meta_key::table(database, id)).await?.ok_or_else(outdated)?;
+                // The job and the private schema have the definition too.
+                let versions = 1 + journal.iter().filter(|step| step.tables().contains(&id)).count();
+                applied.memory_bytes += DEFINITION_COPIES * versions * encoded.len();
                 tables.insert(id, Some(PrivateTable { database, info: Arc::clone(info), encoded }));
             }
             self.schema.replace(tables);
@@ -336,63 +353,6 @@ fn ids_needed(old: Option<&TableInfo>, kind: &JobKind) -> usize {
         JobKind::RebuildTable { table, .. } => places + table.partitions().len() + 3,
         JobKind::MultiSchemaChange { changes } => places * changes.len(),
         _ => 2 * places,
-    }
-}
-
-/// Whether a job can succeed on some rows and fail on others. Replicas do not check foreign keys.
-fn examines_rows(kind: &JobKind) -> bool {
-    match kind {
-        JobKind::RebuildTable { .. } | JobKind::PutCheck { .. } => true,
-        JobKind::MultiSchemaChange { changes } => changes.iter().any(|change| examines_rows(&change.kind)),
-        _ => false,
-    }
-}
-
-fn check_kind(kind: &JobKind) -> Result<(), DdlError> {
-    match kind {
-        JobKind::CreateDatabase { .. }
-        | JobKind::DropDatabase
-        | JobKind::AlterDatabase { .. }
-        | JobKind::PlaceDatabase { .. } => Err(unsupported("A change of a database")),
-        JobKind::ChangePolicy { .. } => Err(unsupported("A change of a placement policy")),
-        JobKind::ChangeSetting { setting: TableSetting::Caching(_) } => Err(unsupported("A cached table")),
-        JobKind::AddPartitions { .. }
-        | JobKind::DropPartitions { .. }
-        | JobKind::TruncatePartitions { .. }
-        | JobKind::MoveRows { .. }
-        | JobKind::ExchangePartition { .. } => Err(unsupported("A partition operation")),
-        JobKind::RebuildTable { changes, .. } => changes.iter().try_for_each(check_kind),
-        JobKind::MultiSchemaChange { changes } => {
-            changes.iter().try_for_each(|change| check_kind(&change.kind))
-        }
-        JobKind::ChangeProgram { old, new, .. } => {
-            let kind = old.as_ref().map(|old| old.0).or(new.as_ref().map(|new| new.kind));
-            match kind {
-                Some(tidewater_catalog::ProgramKind::Trigger) => Ok(()),
-                _ => Err(unsupported("A change of a procedure, function or event")),
-            }
-        }
-        JobKind::CreateTable { .. }
-        | JobKind::CreateView { .. }
-        | JobKind::DropTable
-        | JobKind::DropView
-        | JobKind::TruncateTable { .. }
-        | JobKind::RenameTables { .. }
-        | JobKind::AddColumn { .. }
-        | JobKind::DropColumn { .. }
-        | JobKind::ModifyColumn { .. }
-        | JobKind::AddIndex { .. }
-        | JobKind::DropIndex { .. }
-        | JobKind::RenameIndex { .. }
-        | JobKind::AlterIndexVisibility { .. }
-        | JobKind::AlterTableComment { .. }
-        | JobKind::ChangeSetting { .. }
-        | JobKind::AlterTableCharset { .. }
-        | JobKind::RebaseAutoIncrement { .. }
-        | JobKind::AddForeignKey { .. }
-        | JobKind::DropForeignKey { .. }
-        | JobKind::PutCheck { .. }
-        | JobKind::DropCheck { .. } => Ok(()),
     }
 }
 

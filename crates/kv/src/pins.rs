@@ -3,8 +3,12 @@
 //! Pins are ordinary transactional keys, so they survive splits, restarts and the loss of PD. A store reads them from
 //! their region after it has learned a safe point. A clone writes its pins and then checks that the safe point has not
 //! passed its timestamp. So either the store sees the pin, or the clone fails.
+//!
+//! A forced recovery or a salvage can lose pins and keep their tables. Both need the store to be stopped. So after its
+//! start, a store also reads the records of the branch tables that have no pin, until it finds none with a base.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,6 +16,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_catalog::internal::Pin;
 use tidewater_codec::{EncodedKey, Key, PhysicalTableId, TimeStamp, physical_key};
+use tidewater_proto::internal::branch::{self, KEYS_END, KEYS_START};
 use tidewater_proto::{StoreRequest, StoreResponse, StoreService, errorpb, kvrpcpb, metapb, pdpb};
 
 use crate::error::CommandError;
@@ -43,6 +48,10 @@ impl Pins {
 
 /// Whether a reader at one of the `pins` sees a version that was replaced at `replaced`.
 pub(crate) fn is_pinned(pins: &[TimeStamp], version: TimeStamp, replaced: TimeStamp) -> bool {
+    debug_assert!(
+        pins.is_sorted() && version < replaced,
+        "pins ascend, and versions are visited newest first"
+    );
     pins.get(pins.partition_point(|pin| *pin < version)).is_some_and(|pin| *pin < replaced)
 }
 
@@ -50,6 +59,8 @@ pub(crate) fn is_pinned(pins: &[TimeStamp], version: TimeStamp, replaced: TimeSt
 pub(crate) struct PinReader {
     parts: Parts,
     known: Mutex<(TimeStamp, Arc<Pins>)>,
+    /// Whether a read has shown that every branch table has its pin.
+    is_complete: AtomicBool,
     /// A fault that simulations make.
     pub(crate) is_blind: AtomicBool,
 }
@@ -57,7 +68,12 @@ pub(crate) struct PinReader {
 impl PinReader {
     pub(crate) fn new(parts: &Parts) -> Self {
         let known = Mutex::new((TimeStamp::ZERO, Arc::default()));
-        Self { parts: parts.clone(), known, is_blind: AtomicBool::new(false) }
+        Self {
+            parts: parts.clone(),
+            known,
+            is_complete: AtomicBool::new(false),
+            is_blind: AtomicBool::new(false),
+        }
     }
 
     /// Returns the pins that a collection at `safe_point` must respect. After an error, a client tries again.
@@ -80,51 +96,100 @@ impl PinReader {
                 ..Default::default()
             }))
         })?);
-        *self.known.lock() = (safe_point, Arc::clone(&pins));
+        let mut known = self.known.lock();
+        if known.0 < safe_point {
+            *known = (safe_point, Arc::clone(&pins));
+        }
         Ok(pins)
     }
 
     async fn read(&self, node: &dyn StoreService) -> Result<Pins, String> {
-        let (mut pins, mut range) = (Pins::default(), Pin::range());
+        let (mut pins, mut holders, mut range) = (Pins::default(), BTreeSet::new(), Pin::range());
         while range.start < range.end {
-            let (region, leader) = self.locate(&range.start).await?;
-            let request = StoreRequest::Scan(kvrpcpb::ScanRequest {
-                context: Some(kvrpcpb::Context {
-                    region_id: region.id,
-                    region_epoch: region.region_epoch,
-                    peer: Some(leader),
-                    ..Default::default()
-                }),
-                start_key: Bytes::copy_from_slice(range.start.as_bytes()),
-                end_key: Bytes::copy_from_slice(range.end.as_bytes()),
-                limit: PINS_PER_REQUEST,
-                version: TimeStamp::MAX.into_inner(),
-                ..Default::default()
-            });
-            let StoreResponse::Scan(response) = self.call(node, leader.store_id, request).await? else {
-                return Err("unexpected response".to_owned());
-            };
-            if let Some(error) = response.region_error {
-                return Err(error.message);
-            }
-            if response.error.is_some() || response.pairs.iter().any(|pair| pair.error.is_some()) {
-                return Err("a transaction is changing them".to_owned());
-            }
-            for pair in &response.pairs {
-                let pin = Pin::decode(&pair.value).ok_or("a pin is damaged or has a newer format")?;
+            for pair in
+                self.next_page(node, &mut range, PINS_PER_REQUEST, kvrpcpb::IsolationLevel::Si).await?
+            {
+                let pin =
+                    Pin::decode(&pair.value).filter(|pin| Pin::key(pin.holder).as_bytes() == &pair.key[..]);
+                let pin = pin.ok_or("a pin is damaged or has a newer format")?;
                 pins.add(pin.base, TimeStamp::new(pin.ts));
+                holders.insert(pin.holder);
             }
-            range.start = match response.pairs.last() {
-                Some(last) if response.pairs.len() >= PINS_PER_REQUEST as usize => {
-                    Key::new(&last.key[..]).next()
-                }
-                _ if region.end_key.is_empty() => break,
-                _ => EncodedKey::from_encoded(&region.end_key[..])
-                    .decode()
-                    .map_err(|error| error.to_string())?,
-            };
+        }
+        if !self.is_complete.load(Ordering::Relaxed) {
+            let is_complete = self.add_lost(node, &holders, &mut pins).await?;
+            self.is_complete.store(is_complete, Ordering::Relaxed);
         }
         Ok(pins)
+    }
+
+    /// Adds the bases of the branch tables that are not among `holders`. Returns whether there were none.
+    async fn add_lost(
+        &self,
+        node: &dyn StoreService,
+        holders: &BTreeSet<PhysicalTableId>,
+        pins: &mut Pins,
+    ) -> Result<bool, String> {
+        let (mut is_complete, mut range) = (true, Key::new(KEYS_START)..Key::new(KEYS_END));
+        while range.start < range.end {
+            // The record is the first key of its table. The locks below the safe point have been resolved.
+            let Some(first) = self.next_page(node, &mut range, 1, kvrpcpb::IsolationLevel::Rc).await?.pop()
+            else {
+                continue;
+            };
+            let Some(table) = physical_key::table_of(&first.key) else { continue };
+            if branch::is_record(&first.key)
+                && !holders.contains(&table)
+                && let Some((base, ts)) = branch::decode_record(&first.value).flatten()
+            {
+                pins.add(PhysicalTableId(base), TimeStamp::new(ts));
+                is_complete = false;
+            }
+            range.start = physical_key::table_range(table).end;
+        }
+        Ok(is_complete)
+    }
+
+    /// Reads the newest pairs at the start of `range` from one region, and moves that start past them.
+    async fn next_page(
+        &self,
+        node: &dyn StoreService,
+        range: &mut Range<Key>,
+        limit: u32,
+        isolation: kvrpcpb::IsolationLevel,
+    ) -> Result<Vec<kvrpcpb::KvPair>, String> {
+        let (region, leader) = self.locate(&range.start).await?;
+        let request = StoreRequest::Scan(kvrpcpb::ScanRequest {
+            context: Some(kvrpcpb::Context {
+                region_id: region.id,
+                region_epoch: region.region_epoch,
+                peer: Some(leader),
+                isolation_level: isolation as i32,
+                ..Default::default()
+            }),
+            start_key: Bytes::copy_from_slice(range.start.as_bytes()),
+            end_key: Bytes::copy_from_slice(range.end.as_bytes()),
+            limit,
+            version: TimeStamp::MAX.into_inner(),
+            ..Default::default()
+        });
+        let StoreResponse::Scan(response) = self.call(node, leader.store_id, request).await? else {
+            return Err("unexpected response".to_owned());
+        };
+        if let Some(error) = response.region_error {
+            return Err(error.message);
+        }
+        if response.error.is_some() || response.pairs.iter().any(|pair| pair.error.is_some()) {
+            return Err("a transaction is changing them".to_owned());
+        }
+        let next = match response.pairs.last() {
+            Some(last) if response.pairs.len() >= limit as usize => Key::new(&last.key[..]).next(),
+            _ if region.end_key.is_empty() => range.end.clone(),
+            _ => EncodedKey::from_encoded(&region.end_key[..]).decode().map_err(|error| error.to_string())?,
+        };
+        debug_assert!(next > range.start, "each page advances the scan");
+        range.start = next;
+        Ok(response.pairs)
     }
 
     async fn locate(&self, key: &Key) -> Result<(metapb::Region, metapb::Peer), String> {

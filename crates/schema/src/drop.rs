@@ -160,9 +160,6 @@ async fn drop_objects(
     let mut names = names.to_vec();
     names.retain(|name| !(if_exists && keeps_built_in(cx, host, name)));
     let names = &names[..];
-    if cx.vars.hot.foreign_key_checks && !views {
-        check_references(cx, names)?;
-    }
     // MySQL drops all of the objects or none, so every name is checked first.
     let (mut missing, mut seen) = (Vec::new(), BTreeSet::new());
     for name in names {
@@ -174,6 +171,10 @@ async fn drop_objects(
         if !is_temporary && object_to_drop(cx, name, views)?.is_none() {
             missing.push(format!("{database}.{}", name.name.as_str()));
         }
+    }
+    // After the privileges, because the error names other tables.
+    if cx.vars.hot.foreign_key_checks && !views {
+        check_references(cx, names)?;
     }
     report_missing(cx, &missing, if_exists)?;
     let mut plans = Plans::default();

@@ -117,7 +117,7 @@ async fn round(services: &Services) -> Result<Vec<DeleteRange>, SqlError> {
             let whole = table.filter(|table| physical_key::table_range(*table) == doomed);
             let own = pins.iter().position(|pin| Some(pin.holder) == whole).map(|at| pins.swap_remove(at));
             destroy(services, key, doomed, own.as_ref().map(|pin| pin.holder)).await?;
-            released.extend(own.map(|pin| pin.table));
+            released.extend(own.and_then(|pin| pin.table));
             destroyed.push(range);
         }
         if pins.len() == pin_count {

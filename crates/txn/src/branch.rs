@@ -17,6 +17,8 @@
 //! * **A stored key never disappears.** A deletion is committed as a marker.
 //! * **The base is kept as long as the record exists**; the caller of [`put_base`] ensures that. So a read of the base
 //!   is valid whenever the reader's own snapshot is, however far the GC safe point has passed the base.
+//! * **Only this module writes markers and bases.** Applications could use these keys before branches existed, so all
+//!   other writes to them are accepted, and behave as in an ordinary table.
 //! * **The base needs no locks**, because it never changes. A transaction locks the key of the branch table.
 
 mod fragment;
@@ -32,7 +34,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use tidewater_codec::{Key, PhysicalTableId, StartTs, physical_key};
-use tidewater_proto::internal::branch::{self as wire, MARKER, TABLE_PREFIX_LEN};
+pub use tidewater_proto::internal::branch::is_record;
+use tidewater_proto::internal::branch::{
+    self as wire, MARKER, RECORD_SUFFIX, RECORD_WITHOUT_BASE, TABLE_PREFIX_LEN,
+};
 
 pub(crate) use self::fragment::{is_fragment, send_fragment};
 pub(crate) use self::points::{base_values, get, get_many, is_needed_for, read_locally};
@@ -40,13 +45,8 @@ pub(crate) use self::scan::Merge;
 pub use self::scan::{Change, Changes, changes};
 pub(crate) use self::writes::{complete_locks, stored_mutations};
 use crate::cluster::Cluster;
-use crate::{Isolation, Snapshot, Transaction, TxnClient, TxnError};
+use crate::{Isolation, Locking, Snapshot, Transaction, TxnClient, TxnError};
 
-/// It sorts before the rows and index entries of its table.
-const RECORD_SUFFIX: &[u8] = b"_b";
-const FORMAT: u8 = 1;
-/// A record with a base continues with its ID and timestamp, both big-endian.
-const RECORD_WITHOUT_BASE: &[u8] = &[FORMAT];
 /// A client's cache is emptied when it has this many records.
 const RECORDS_CACHED_MAX: usize = 1 << 16;
 /// The longest chain of bases that a read follows.
@@ -83,11 +83,6 @@ pub fn overlaps(start: &[u8], end: &[u8]) -> bool {
     (end.is_empty() || end > wire::KEYS_START) && start < wire::KEYS_END
 }
 
-/// Whether a key is the record of a branch table.
-pub fn is_record(key: &[u8]) -> bool {
-    wire::is_branch_key(key) && key[TABLE_PREFIX_LEN..] == *RECORD_SUFFIX
-}
-
 /// Whether a stored value stands for a deletion.
 pub fn is_marker(key: &[u8], value: &[u8]) -> bool {
     value == MARKER && wire::is_branch_key(key)
@@ -97,8 +92,27 @@ pub fn is_marker(key: &[u8], value: &[u8]) -> bool {
 /// destroyed.
 pub fn put_base(txn: &mut Transaction, table: PhysicalTableId, base: Base) -> Result<(), TxnError> {
     assert!(is_branch(table) && table != base.table, "table {table} cannot be a branch of {}", base.table);
+    assert!(base.ts <= txn.start_ts(), "the base of table {table} could still change");
     let (id, ts) = (base.table.0.to_be_bytes(), base.ts.into_inner().to_be_bytes());
-    txn.put(record_key(table), [RECORD_WITHOUT_BASE, &id, &ts].concat())
+    txn.put_unchecked(
+        record_key(table),
+        [RECORD_WITHOUT_BASE, &id, &ts].concat().into(),
+        Locking::WithStatement,
+    )
+}
+
+/// Fails if readers would take a caller's value for a marker or for the record of a table.
+#[inline]
+pub(crate) fn check_write(key: &Key, value: &[u8]) -> Result<(), TxnError> {
+    let is_reserved = (value == MARKER
+        && wire::split_keyspace(key.as_bytes()).1.starts_with(wire::KEYS_START))
+        || (is_record(key.as_bytes()) && value != RECORD_WITHOUT_BASE);
+    if is_reserved { Err(reserved(key)) } else { Ok(()) }
+}
+
+#[cold]
+fn reserved(key: &Key) -> TxnError {
+    TxnError::Protocol { reason: format!("this write to key {key} is reserved for branches of databases") }
 }
 
 /// Returns the base of a table. A branch table that was restored from a backup has none.
@@ -128,7 +142,8 @@ impl Records {
         if records.len() >= RECORDS_CACHED_MAX {
             records.clear();
         }
-        records.insert(table, base);
+        let known = records.insert(table, base);
+        debug_assert!(known.is_none_or(|known| known == base), "the base of table {table} has changed");
     }
 }
 
@@ -139,9 +154,14 @@ async fn load_base(cluster: &Arc<Cluster>, table: PhysicalTableId) -> Result<Opt
     let latest = Snapshot::new(Arc::clone(cluster), Snapshot::LATEST, Isolation::Snapshot).unmerged();
     // A missing record is not cached, because it may be about to be committed.
     let Some(record) = latest.get(&record_key(table)).await? else { return Ok(None) };
-    let base = decode(&record).ok_or_else(|| TxnError::Protocol {
-        reason: format!("the record of branch table {table} is damaged or from a later release"),
+    let base = wire::decode_record(&record).ok_or_else(|| TxnError::Protocol {
+        reason: format!(
+            "key {} is reserved for the record of a branch table, but its value is damaged, from a later release, or \
+             an application's",
+            record_key(table)
+        ),
     })?;
+    let base = base.map(|(table, ts)| Base { table: PhysicalTableId(table), ts: StartTs::new(ts) });
     cluster.branches.insert(table, base);
     Ok(base)
 }
@@ -150,21 +170,11 @@ fn record_key(table: PhysicalTableId) -> Key {
     Key::new([physical_key::table_prefix(table).as_bytes(), RECORD_SUFFIX].concat())
 }
 
-fn decode(record: &[u8]) -> Option<Option<Base>> {
-    match record.strip_prefix(RECORD_WITHOUT_BASE)?.as_chunks::<8>() {
-        ([], []) => Some(None),
-        ([table, ts], []) => Some(Some(Base {
-            table: PhysicalTableId(i64::from_be_bytes(*table)),
-            ts: StartTs::new(u64::from_be_bytes(*ts)),
-        })),
-        _ => None,
-    }
-}
-
 /// What a reader sees of a stored key of a branch table. The merged keys are complete, so the record among them names
 /// no base: a copy of them, such as a backup, is a table in its own right.
 fn visible(key: &[u8], value: Bytes) -> Option<Bytes> {
-    match is_record(key) {
+    debug_assert!(wire::is_branch_key(key), "only the keys of branch tables are merged");
+    match is_record(key) && wire::decode_record(&value).is_some() {
         true => Some(Bytes::from_static(RECORD_WITHOUT_BASE)),
         false => (value != MARKER).then_some(value),
     }
@@ -194,12 +204,14 @@ impl Layer {
     }
 
     fn new(snapshot: &Snapshot, base: Base) -> Option<Self> {
+        debug_assert!(base.ts != Snapshot::LATEST, "a base has a fixed timestamp");
         (snapshot.depth < DEPTH_MAX).then(|| Self { table: base.table, snapshot: snapshot.of_base(base.ts) })
     }
 }
 
 /// Replaces the table of a key.
 fn set_table(key: &mut [u8], table: PhysicalTableId) {
+    debug_assert!(physical_key::table_of(key).is_some(), "only the keys of tables have counterparts");
     key[1..TABLE_PREFIX_LEN].copy_from_slice(&(table.0.cast_unsigned() ^ 1 << 63).to_be_bytes());
 }
 

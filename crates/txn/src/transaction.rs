@@ -382,14 +382,24 @@ impl Transaction {
 
     /// Writes a value, saying when its key is locked.
     pub fn put_with(&mut self, key: Key, value: impl Into<Bytes>, locking: Locking) -> Result<(), TxnError> {
-        let (key, value) = self.fitting(key, value.into())?;
+        let value = value.into();
+        crate::branch::check_write(&key, &value)?;
+        self.put_unchecked(key, value, locking)
+    }
+
+    /// Like [`Self::put_with`], also for values that are reserved for branches.
+    #[inline]
+    pub(crate) fn put_unchecked(&mut self, key: Key, value: Bytes, locking: Locking) -> Result<(), TxnError> {
+        let (key, value) = self.fitting(key, value)?;
         self.buffer.write(key, Write { value: Some(value), presumption: Presumption::None, locking })
     }
 
     /// Writes a value to a key that must not exist. The check is made when the key is locked, or else at commit, and
     /// fails with [`TxnError::KeyExists`].
     pub fn insert(&mut self, key: Key, value: impl Into<Bytes>) -> Result<(), TxnError> {
-        let (key, value) = self.fitting(key, value.into())?;
+        let value = value.into();
+        crate::branch::check_write(&key, &value)?;
+        let (key, value) = self.fitting(key, value)?;
         let locking = Locking::WithStatement;
         self.has_inserted = true;
         self.buffer.write(key, Write { value: Some(value), presumption: Presumption::NotExists, locking })

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tidewater_catalog::ColumnarReplica;
-use tidewater_codec::{DbId, TableId};
+use tidewater_codec::{DbId, Key, TableId};
 
 use super::columnar::{Change, TRIES_MAX};
 use super::{Meta, SchemaDiff, job_key};
@@ -173,7 +173,7 @@ impl Meta<'_> {
         from: TableId,
         to: Option<TableId>,
     ) -> Result<(), DdlError> {
-        let keys = [DECLINED, RECORDS].map(|hash| job_key(hash, from.0));
+        let keys = keys(from);
         let stored = self.txn.batch_get(&keys).await?;
         for (hash, key) in [DECLINED, RECORDS].into_iter().zip(keys) {
             let Some(value) = stored.get(&key) else { continue };
@@ -184,4 +184,9 @@ impl Meta<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns the keys of a table in [`DECLINED`] and [`RECORDS`].
+pub(super) fn keys(table: TableId) -> [Key; 2] {
+    [DECLINED, RECORDS].map(|hash| job_key(hash, table.0))
 }

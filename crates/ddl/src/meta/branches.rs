@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tidewater_catalog::internal::{Branch, Pin};
 use tidewater_catalog::{DbInfo, ProgramInfo};
 use tidewater_codec::{DbId, Key, PhysicalTableId, StartTs, meta_key};
-use tidewater_txn::internal::branch::{Base, put_base};
+use tidewater_txn::internal::branch::{Base, is_branch, put_base};
 use tidewater_txn::{Isolation, TxnError};
 use tidewater_types::ErrorDefinition;
 
@@ -51,6 +51,11 @@ impl Meta<'_> {
         stored.iter().map(|(_, value)| Pin::decode(value).ok_or_else(unreadable)).collect()
     }
 
+    pub(crate) fn put_pin(&mut self, pin: &Pin) -> Result<(), DdlError> {
+        assert!(is_branch(pin.holder) && pin.holder != pin.base, "{pin:?} is not the pin of a branch table");
+        self.put_json(Pin::key(pin.holder), pin)
+    }
+
     /// Releases the pin of a physical table whose range has been destroyed.
     #[doc(hidden)]
     pub fn remove_pin(&mut self, holder: PhysicalTableId) -> Result<(), DdlError> {
@@ -60,7 +65,7 @@ impl Meta<'_> {
     /// Writes a clone and its pins, in the transaction that queues its job.
     pub(crate) fn queue_clone(&mut self, job: i64, clone: &DatabaseClone) -> Result<(), DdlError> {
         for pin in clone.tables.iter().flat_map(|table| &table.pins) {
-            self.put_json(Pin::key(pin.holder), pin)?;
+            self.put_pin(pin)?;
         }
         let database = Part::Database(Box::new((clone.database.clone(), clone.branch.clone())));
         let tables = clone.tables.iter().map(|table| Part::Table(Box::new(table.clone())));

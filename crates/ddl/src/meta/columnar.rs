@@ -4,7 +4,7 @@
 //! a job nor a metadata lock. It conflicts with any concurrent step of a job, because both write the version.
 
 use tidewater_catalog::{ColumnarReplica, TableInfo};
-use tidewater_codec::{DbId, TableId, meta_key};
+use tidewater_codec::{DbId, Key, TableId, meta_key};
 use tokio::sync::watch;
 
 use super::automatic_replicas::Automatic;
@@ -99,7 +99,7 @@ impl Meta<'_> {
         &mut self,
         table: TableId,
     ) -> Result<Option<ColumnarReplica>, DdlError> {
-        self.get_json(&job_key(REPLICAS, table.0)).await
+        self.get_json(&key(table)).await
     }
 
     pub(crate) async fn columnar_replicas(&mut self) -> Result<Vec<(i64, ColumnarReplica)>, DdlError> {
@@ -113,7 +113,7 @@ impl Meta<'_> {
         replica: Option<&ColumnarReplica>,
     ) -> Result<(), DdlError> {
         self.changed_replicas.push(table);
-        let key = job_key(REPLICAS, table.0);
+        let key = key(table);
         let Some(replica) = replica else { return Ok(self.txn.delete(key)?) };
         self.txn.put(meta_key::string_key(EVER_USED), b"1".to_vec())?;
         self.put_json(key, replica)
@@ -154,4 +154,8 @@ impl Meta<'_> {
         }
         Ok(replica)
     }
+}
+
+pub(super) fn key(table: TableId) -> Key {
+    job_key(REPLICAS, table.0)
 }

@@ -202,11 +202,11 @@ async fn collection_keeps_exactly_what_the_pins_and_the_safe_point_see() {
                     let (holder, base) = (PhysicalTableId(step), PhysicalTableId(7));
                     let pin = Pin {
                         format: 1,
-                        table: TableId(step),
+                        table: Some(TableId(step)),
                         holder,
                         base,
                         ts: ts - 9,
-                        indexes: Vec::new(),
+                        indexes: None,
                     };
                     mutate(
                         &store,

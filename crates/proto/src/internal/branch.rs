@@ -14,6 +14,12 @@ pub const KEYS_START: &[u8] = b"t\x80\x01";
 /// The first key after them.
 pub const KEYS_END: &[u8] = b"t\x80\x02";
 
+/// What follows the prefix of a table in the key of its *record*, which names its base. It sorts before the rows and
+/// index entries.
+pub const RECORD_SUFFIX: &[u8] = b"_b";
+/// The format number. A record with a base continues with its ID and timestamp, both big-endian.
+pub const RECORD_WITHOUT_BASE: &[u8] = &[1];
+
 const ID_BITS: u32 = 48;
 const KEYSPACE_PREFIX_LEN: usize = 4;
 
@@ -31,6 +37,21 @@ pub const fn is_branch(id: i64) -> bool {
 #[inline]
 pub fn is_branch_key(key: &[u8]) -> bool {
     key.len() >= TABLE_PREFIX_LEN && key.starts_with(KEYS_START)
+}
+
+/// Whether a key is the record of a branch table.
+#[inline]
+pub fn is_record(key: &[u8]) -> bool {
+    is_branch_key(key) && key[TABLE_PREFIX_LEN..] == *RECORD_SUFFIX
+}
+
+/// Returns the ID and timestamp of the base that a record names, if any. The outer `None` means that it is unreadable.
+pub fn decode_record(record: &[u8]) -> Option<Option<(i64, u64)>> {
+    match record.strip_prefix(RECORD_WITHOUT_BASE)?.as_chunks::<8>() {
+        ([], []) => Some(None),
+        ([table, ts], []) => Some(Some((i64::from_be_bytes(*table), u64::from_be_bytes(*ts)))),
+        _ => None,
+    }
 }
 
 /// Splits a key that a store has received into the prefix of its keyspace, which may be empty, and the rest.

@@ -77,12 +77,13 @@ impl AutoColumnar {
                 let delay = if self.settled.contains(&table) { REPORT_DELAY } else { FIRST_REPORT_DELAY };
                 has_passed(scans.first_micros, delay)
             });
-            if !is_supported(services) || has_older_nodes || (settings.is_enabled && !is_recording(services))
-            {
-                self.observed_since = None;
+            let is_possible = is_supported(services) && !has_older_nodes;
+            self.observed_since =
+                self.observed_since.or(Some(now)).filter(|_| is_possible && settings.is_recording);
+            if !is_possible {
                 return Ok(());
             }
-            let observed_since = *self.observed_since.get_or_insert(now);
+            let observed_since = self.observed_since.unwrap_or(now);
             let schema = services.schema();
             scans.retain(|table, scans| {
                 settings.is_enabled && is_of_interest(services, &schema, *table, scans)
@@ -107,15 +108,15 @@ impl AutoColumnar {
     /// Reads the state of all tables.
     pub fn state(services: &Services) -> BoxFuture<'_, Result<AutoColumnarState, SqlError>> {
         Box::pin(async move {
+            let settings = settings(services);
             let Stored { records, declined, is_permitted, .. } =
                 Stored::read(&services.ddl).await.map_err(from_ddl)?;
             let obstacles = [
                 (!is_supported(services), "the stores are TiKV"),
                 (!is_permitted, "the upgrade is not finalized"),
-                (!is_recording(services), "tidewater_recording is OFF"),
+                (!settings.is_recording, "tidewater_recording is OFF"),
             ];
-            let obstacle =
-                obstacles.into_iter().find(|(applies, _)| *applies && settings(services).is_enabled);
+            let obstacle = obstacles.into_iter().find(|(applies, _)| *applies && settings.is_enabled);
             Ok(AutoColumnarState { records, declined, obstacle: obstacle.map(|(_, reason)| reason) })
         })
     }
@@ -125,13 +126,10 @@ fn settings(services: &Services) -> Settings {
     let percent = |name| services.global_variable(name).and_then(|text| text.parse().ok()).unwrap_or(0);
     Settings {
         is_enabled: services.variables.is_on("tidewater_auto_columnar"),
+        is_recording: services.variables.recording().enabled,
         disk_percent: percent("tidewater_auto_columnar_disk_percent"),
         cpu_percent: percent("tidewater_auto_columnar_cpu_percent"),
     }
-}
-
-fn is_recording(services: &Services) -> bool {
-    services.variables.recording().enabled
 }
 
 fn automatic_replicas(schema: &InfoSchema) -> Vec<(TableId, bool)> {
@@ -228,22 +226,23 @@ fn replicas_of(schema: &InfoSchema, stored: &Stored, scans: &NewScans) -> BTreeM
     tables.filter_map(|table| Some((*table, replica(table)?))).collect()
 }
 
-/// Returns `None` unless all stores respond.
+/// Returns `None` if no store with column files responds.
 async fn measure_disk(services: &Services, schema: &InfoSchema, candidates: &[TableId]) -> Option<Disk> {
     let topology = &Topology::load(services).await.ok()?;
     let ask = |estimate: Vec<i64>| async move {
         let responses = ask_all(services, &topology.all, &Request { estimate, ..Request::default() }).await;
-        responses
-            .into_iter()
-            .map(|(store, response)| Some((store, response.ok()?)))
-            .collect::<Option<Vec<_>>>()
+        let responses = responses.into_iter().filter_map(|(store, response)| Some((store, response.ok()?)));
+        responses.collect::<Vec<_>>()
     };
     let physical = |table: TableId| -> Vec<i64> {
         schema.table_by_id(table).iter().flat_map(|table| table.physical_tables()).map(|id| id.0).collect()
     };
     let (mut sizes, mut free_min) = (BTreeMap::<i64, u64>::new(), u64::MAX);
-    for (store, response) in ask(Vec::new()).await? {
+    let responses = ask(Vec::new()).await;
+    let (is_partial, mut stores) = (responses.len() < topology.all.len(), 0);
+    for (store, response) in responses {
         if topology.holders().contains(&store) {
+            stores += 1;
             let used: u64 = response.tables.iter().map(|status| status.bytes).sum();
             free_min =
                 free_min.min(response.available_bytes.unwrap_or(MEMORY_STORE_BYTES.saturating_sub(used)));
@@ -253,13 +252,17 @@ async fn measure_disk(services: &Services, schema: &InfoSchema, candidates: &[Ta
                 .for_each(|status| *sizes.entry(status.table_id).or_default() += status.bytes);
         }
     }
-    let stores = topology.holders().len() as u64;
-    let mut disk = Disk { free_bytes: free_min.saturating_mul(stores), stores, ..Disk::default() };
+    let mut disk =
+        Disk { free_bytes: free_min.saturating_mul(stores), stores, is_partial, ..Disk::default() };
     for (table, _) in automatic_replicas(schema) {
         disk.table_bytes.insert(table, physical(table).iter().filter_map(|id| sizes.get(id)).sum());
     }
     for table in candidates.iter().take(ESTIMATES_MAX) {
-        disk.table_bytes.insert(*table, topology.required_bytes(&ask(physical(*table)).await?));
+        if !disk.is_partial {
+            let responses = ask(physical(*table)).await;
+            disk.is_partial = responses.len() < topology.all.len();
+            disk.table_bytes.insert(*table, topology.required_bytes(&responses));
+        }
     }
-    Some(disk)
+    (stores > 0).then_some(disk)
 }

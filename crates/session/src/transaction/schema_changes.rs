@@ -9,6 +9,7 @@ use std::sync::Arc;
 use tidewater_catalog::{InfoSchema, Job, JobKind};
 use tidewater_codec::TableId;
 use tidewater_ddl::internal::{Checkpoint, PrivateSchema, SchemaTransaction, not_transactional};
+use tidewater_executor::MemoryReservation;
 use tidewater_locks::{Mode, TableUse, Tables};
 use tidewater_parser::ast::Statement;
 use tidewater_schema::internal::{check_transactional, commits_implicitly};
@@ -24,6 +25,7 @@ pub(crate) struct SchemaChanges {
     pub(crate) ddl: Box<SchemaTransaction>,
     /// The DDL statements that have begun and not ended. One that was dropped may be half applied.
     unfinished: u32,
+    memory: MemoryReservation,
 }
 
 impl OpenTransaction {
@@ -52,6 +54,8 @@ impl OpenTransaction {
         let Some(changes) = &mut self.schema_changes else { return };
         let changed = changes.ddl.schema().ids();
         changes.ddl.restore(checkpoint);
+        // Only growth can fail.
+        drop(changes.memory.resize(changes.ddl.memory_bytes()));
         self.use_definitions(db, changed);
     }
 
@@ -197,6 +201,7 @@ impl TransactionState {
         let changes = open.schema_changes.get_or_insert_with(|| SchemaChanges {
             ddl: Box::new(SchemaTransaction::new(env.db.ddl(), env.process.id, &open.rows.txn)),
             unfinished: 0,
+            memory: env.process.memory.reservation(),
         });
         changes.unfinished += 1;
         changes.ddl.take_wanted();
@@ -244,6 +249,7 @@ impl TransactionState {
         let changes = open.schema_changes.as_mut().expect("a DDL statement has begun");
         let running = changes.ddl.run(job, &open.rows.txn);
         let job = env.process.interrupt.interruptible(running).await.map_err(from_exec)?.map_err(from_ddl)?;
+        changes.memory.resize(changes.ddl.memory_bytes()).map_err(from_exec)?;
         let changed = changes.ddl.schema().ids();
         open.use_definitions(&env.db, changed);
         if matches!(job.kind, JobKind::RebuildTable { .. }) {

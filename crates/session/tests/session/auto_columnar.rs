@@ -139,3 +139,18 @@ fn no_replica_is_built_before_the_upgrade_is_finalized() {
         assert!(values(&mut session, "SHOW WARNINGS").await.contains("the upgrade is not finalized"));
     });
 }
+
+#[test]
+fn the_disk_budget_holds_while_recording_is_off() {
+    simulate(1, async {
+        let [owner, _other] = start(&["t"]).await;
+        let mut session = owner.session();
+        reports(&mut session, &["t"], 4, 4).await;
+        wait_for(&mut session, STATES, "t TRIAL").await;
+        must(&mut session, "SET GLOBAL tidewater_recording = OFF").await;
+        sleep(Duration::from_secs(70)).await;
+        assert_eq!(values(&mut session, REPLICAS).await, "t");
+        must(&mut session, "SET GLOBAL tidewater_auto_columnar_disk_percent = 0").await;
+        wait_for(&mut session, REPLICAS, "").await;
+    });
+}

@@ -68,6 +68,37 @@ fn garbage_collection_passes_a_branch_and_removes_its_base_after_it() {
 }
 
 #[test]
+fn lost_pins_are_restored_before_anything_is_collected() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let node = cluster.sql(1).await;
+        let (mut session, services) = (node.session(), node.database.services());
+        must(&mut session, PARENT).await;
+        must(&mut session, "SET GLOBAL tidb_gc_life_time = '2m'").await;
+        must(
+            &mut session,
+            "CREATE DATABASE b CLONE a; DELETE FROM b.t WHERE id = 1; CREATE DATABASE c CLONE b",
+        )
+        .await;
+        must(&mut session, "UPDATE a.t SET v = 0; DROP INDEX v ON a.t; DROP DATABASE a; DROP DATABASE b")
+            .await;
+        cluster.client().destroy_range(Pin::range()).await.unwrap();
+        assert_eq!(count_keys(&cluster, Pin::range(), None).await, 0);
+        for (change, pins) in [("DO 0", 2), ("ALTER DATABASE c DETACH", 0)] {
+            must(&mut session, change).await;
+            sleep(Duration::from_secs(200)).await;
+            tidewater_schema::collect_garbage(services).await.unwrap();
+            assert_eq!(count_keys(&cluster, Pin::range(), None).await, pins);
+            assert_eq!(
+                values(&mut session, "ADMIN CHECK TABLE c.t; SELECT * FROM c.t ORDER BY id").await,
+                "2 20 3 30"
+            );
+        }
+        node.database.close().await;
+    });
+}
+
+#[test]
 fn a_reset_waits_for_transactions_and_leaves_no_pins_if_it_fails() {
     simulate(1, async {
         let cluster = Cluster::new(1, calm()).await;

@@ -274,3 +274,37 @@ async fn the_change_stream_takes_a_replica_to_the_same_state() {
         assert_eq!(dump(&mut replica).await, dump(&mut session).await, "{sql}");
     }
 }
+
+#[test]
+fn definitions_count_toward_the_memory_quota() {
+    on_each_topology(async |a, _| {
+        let mut session = migration(a, "SET tidb_mem_quota_query = 200000; SAVEPOINT first_one").await;
+        let columns = (0..40).map(|number| format!("c{number} INT")).collect::<Vec<_>>().join(", ");
+        let mut counts = Vec::new();
+        for _ in 0..2 {
+            ok(&mut session, "ROLLBACK TO first_one").await;
+            let mut count = 0;
+            while count < 100 && code(&mut session, &format!("CREATE TABLE n{count} ({columns})")).await == 0
+            {
+                count += 1;
+            }
+            assert_eq!(code(&mut session, &format!("CREATE TABLE n{count} ({columns})")).await, 8175);
+            counts.push(count);
+        }
+        assert!(counts[0] > 0 && counts[0] == counts[1], "{counts:?}");
+        ok(&mut session, "COMMIT").await;
+        assert_eq!(values(&mut session, "SHOW TABLES LIKE 'n%'").await.split(' ').count(), counts[1]);
+    });
+}
+
+#[test]
+fn a_denied_drop_names_no_foreign_key() {
+    on_each_topology(async |a, _| {
+        let setup = "CREATE TABLE child (id INT, FOREIGN KEY (id) REFERENCES t (id)); CREATE USER reader; \
+            GRANT SELECT ON t TO reader";
+        ok(&mut root(a), setup).await;
+        let mut reader = account(a, "reader");
+        assert_eq!(code(&mut reader, "DROP TABLE t").await, 1142);
+        assert_eq!(code(&mut reader, &format!("{BEGIN}; DROP TABLE t")).await, 1142);
+    });
+}

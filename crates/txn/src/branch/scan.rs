@@ -68,6 +68,10 @@ impl Merge {
             } else if let Some((key, value)) = in_base {
                 let mut key = key.into_bytes();
                 set_table(&mut key, self.table);
+                debug_assert!(
+                    page.back().is_none_or(|(last, _)| direction.order(last.as_bytes(), &key).is_lt()),
+                    "a merged scan returns each key once, in order"
+                );
                 page.push_back((Key::new(key), value));
             }
         }

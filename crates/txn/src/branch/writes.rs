@@ -11,7 +11,7 @@ use tidewater_proto::internal::command::{KeyToLock, LockedKey, Mutation};
 use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use tidewater_proto::kvrpcpb::{Assertion, Op};
 
-use super::{base_values, load_base, table_of};
+use super::{base_values, is_record, load_base, table_of};
 use crate::cluster::Cluster;
 use crate::{Isolation, Snapshot, TxnError};
 
@@ -30,7 +30,11 @@ pub(crate) fn stored_mutations<'m>(
         let (mut stored, mut inserted) = (mutations.to_vec(), Vec::new());
         for mutation in &mut stored {
             let Some(table) = table_of(&mutation.key) else { continue };
-            if mutation.op == Op::Del && load_base(cluster, table).await?.is_some() {
+            // An application must be able to delete a key that it stored in the place of a record.
+            if mutation.op == Op::Del
+                && !is_record(&mutation.key)
+                && load_base(cluster, table).await?.is_some()
+            {
                 (mutation.op, mutation.value) = (Op::Put, Bytes::from_static(MARKER));
             } else if matches!(mutation.op, Op::Insert | Op::CheckNotExists)
                 && mutation.check != PessimisticAction::DoPessimisticCheck

@@ -9,6 +9,7 @@ use prost::Message;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tidewater_codec::{Key, PhysicalTableId, StartTs, physical_key};
+use tidewater_proto::internal::branch::{KEYS_START, MARKER};
 use tidewater_proto::{Keys, tipb};
 use tidewater_txn::internal::branch::{self, Base, Change};
 use tidewater_txn::internal::{RangeMode, lock_ranges, use_range_locks};
@@ -316,6 +317,71 @@ async fn the_safe_point_applies_to_the_reader_and_not_to_the_base() {
     assert_eq!(cluster.client.collect_garbage(safe_point).await.unwrap(), safe_point);
     assert_eq!(now(&cluster).await.get(&row(FIRST, 1)).await.unwrap(), Some(value("base")));
     assert!(matches!(old.get(&row(FIRST, 1)).await, Err(TxnError::Collected { .. })));
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_store_keeps_the_base_of_a_table_that_has_lost_its_pin() {
+    let (cluster, second) = (small_branch().await, PhysicalTableId(FIRST.0 + 2));
+    for (round, table) in [FIRST, second].into_iter().enumerate() {
+        if table != FIRST {
+            clone_table(&cluster, ROOT, table).await;
+            cluster.client.split_regions([physical_key::table_prefix(table)]).await.unwrap();
+        }
+        let mut txn = cluster.optimistic().await;
+        txn.put(row(ROOT, 1), round.to_string()).unwrap();
+        txn.put(row(table, 2), "own").unwrap();
+        txn.commit().await.unwrap();
+        tokio::time::sleep(Duration::from_secs(900)).await;
+        cluster.client.collect_garbage(now(&cluster).await.ts()).await.unwrap();
+    }
+    assert_eq!(now(&cluster).await.get(&row(FIRST, 1)).await.unwrap(), Some(value("base")));
+    assert_eq!(now(&cluster).await.get(&row(second, 1)).await.unwrap(), Some(value("0")));
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn an_application_can_use_the_prefix_except_for_markers_and_records() {
+    let cluster = TestCluster::start(StoreKind::Real, TxnConfig::default()).await;
+    let (mut random, mut model) = (SmallRng::seed_from_u64(1), BTreeMap::<Key, Bytes>::new());
+    // Few different bytes, so that keys share tables and lie at their bounds.
+    let mut key = move || {
+        let tail = (0..random.random_range(0..9)).map(|_| [0, 0xff][random.random_range(0..2)]);
+        Key::new(KEYS_START.iter().copied().chain(tail).collect::<Vec<u8>>())
+    };
+    for step in 0..150 {
+        let (mut txn, written, deleted) = (cluster.optimistic().await, key(), key());
+        match model.insert(written.clone(), value(&step.to_string())) {
+            Some(_) => txn.put(written, step.to_string()).unwrap(),
+            None => txn.insert(written, step.to_string()).unwrap(),
+        }
+        model.remove(&deleted);
+        txn.delete(deleted).unwrap();
+        txn.commit().await.unwrap();
+        let (snapshot, mut bounds) = (now(&cluster).await, [key(), key()]);
+        bounds.sort();
+        let [start, end] = bounds;
+        assert_eq!(snapshot.get(&start).await.unwrap().as_ref(), model.get(&start));
+        let mut expected: Pairs = model
+            .range(start.clone()..end.clone())
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect();
+        assert_eq!(snapshot.scan(start.clone()..end.clone()).collect(usize::MAX).await.unwrap(), expected);
+        expected.reverse();
+        assert_eq!(snapshot.scan_reverse(start..end).collect(usize::MAX).await.unwrap(), expected);
+    }
+
+    let record = Key::new([physical_key::table_prefix(FIRST).as_bytes(), b"_b"].concat());
+    let mut txn = cluster.optimistic().await;
+    assert!(txn.put(row(FIRST, 1), MARKER).is_err() && txn.insert(record.clone(), "mine").is_err());
+    txn.put(row(ROOT, 1), MARKER).unwrap();
+    // Release 0.1.1 accepted any key. Its value can still be read, and moved elsewhere.
+    let moment = cluster.client.reserve_moment().await.unwrap();
+    assert!(cluster.client.backdate(vec![(record.clone(), b"mine".to_vec())], moment).await.unwrap());
+    let mut txn = cluster.optimistic().await;
+    assert_eq!(txn.get(&record).await.unwrap(), Some(value("mine")));
+    assert!(txn.get(&row(FIRST, 1)).await.is_err());
+    txn.delete(record).unwrap();
+    txn.commit().await.unwrap();
+    assert_eq!(now(&cluster).await.get(&row(FIRST, 1)).await.unwrap(), None);
 }
 
 #[tokio::test(crate = "testkit", start_paused = true)]

@@ -67,7 +67,7 @@ impl Replica {
     }
 }
 
-/// What the stores report, summed over all of them.
+/// What the stores report, summed over those that respond.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Disk {
     pub(super) free_bytes: u64,
@@ -75,6 +75,8 @@ pub(super) struct Disk {
     pub(super) table_bytes: BTreeMap<TableId, u64>,
     /// The number of stores that share a build.
     pub(super) stores: u64,
+    /// A store did not respond. The budget still holds for the others, but nothing is built.
+    pub(super) is_partial: bool,
 }
 
 /// Everything besides the records that a decision depends on.
@@ -86,13 +88,15 @@ pub(super) struct Facts<'a> {
     pub(super) settings: Settings,
     /// The tables that exist, and that have a record, new scans or an automatic replica.
     pub(super) tables: &'a BTreeMap<TableId, Replica>,
-    /// `None` if a store did not respond.
+    /// `None` if no store has responded.
     pub(super) disk: Option<&'a Disk>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Settings {
     pub(super) is_enabled: bool,
+    /// Without observations, nothing is built or judged, but the disk budget holds.
+    pub(super) is_recording: bool,
     pub(super) disk_percent: u64,
     pub(super) cpu_percent: u64,
 }
@@ -133,8 +137,8 @@ pub(super) fn candidates(records: &Records, facts: &Facts<'_>) -> Vec<TableId> {
         (record.phase == Phase::Waiting || (record.phase == Phase::Watching && is_repeated))
             && facts.now - record.last_micros <= SCANS_GAP_MAX
     };
-    let is_open =
-        |table: &TableId| facts.settings.is_enabled && facts.tables.get(table) == Some(&Replica::None);
+    let may_build = facts.settings.is_enabled && facts.settings.is_recording;
+    let is_open = |table: &TableId| may_build && facts.tables.get(table) == Some(&Replica::None);
     let mut found: Vec<_> =
         records.iter().filter(|(table, record)| is_open(table) && qualifies(record)).collect();
     found.sort_by_key(|(_, record)| Reverse(record.row_scans.micros));
@@ -148,33 +152,38 @@ pub(super) fn decide(records: &mut Records, facts: &Facts<'_>) -> Changes {
         if !facts.tables.get(table).is_some_and(|replica| replica.is_automatic()) {
             continue;
         }
-        record.bytes =
-            facts.disk.and_then(|disk| disk.table_bytes.get(table).copied()).unwrap_or(record.bytes);
+        let complete = facts.disk.filter(|disk| !disk.is_partial);
+        record.bytes = complete.and_then(|disk| disk.table_bytes.get(table).copied()).unwrap_or(record.bytes);
         if !facts.settings.is_enabled {
             record.note(facts.now, Action::Drop, "tidewater_auto_columnar is OFF".to_owned());
             record.restart(facts.now);
             changes.removed.push(*table);
-        } else if let Some(reason) = review(record, facts) {
+        } else if facts.settings.is_recording
+            && let Some(reason) = review(record, facts)
+        {
             drop_replica(record, facts.now, reason);
             changes.removed.push(*table);
         } else {
             kept.push((*table, record));
         }
     }
-    let mut used: u64 = kept.iter().map(|(_, record)| record.bytes).sum();
     let mut room = 0;
     if let Some(disk) = facts.disk {
+        let size =
+            |table: &TableId, record: &Record| disk.table_bytes.get(table).copied().unwrap_or(record.bytes);
+        let mut used: u64 = kept.iter().map(|(table, record)| size(table, record)).sum();
         // Files count as available space, so that the budget does not change when they are built or dropped.
         let files = facts.tables.iter().filter(|(_, replica)| replica.is_automatic());
         let files: u64 = files.filter_map(|(table, _)| disk.table_bytes.get(table)).sum();
         let budget = disk.free_bytes.saturating_add(files) / 100 * facts.settings.disk_percent;
         kept.sort_by_key(|(_, record)| record.last_micros);
         for (table, record) in kept {
-            if used > budget && record.bytes > 0 {
+            let bytes = size(&table, record);
+            if used > budget && bytes > 0 {
                 let reason = format!(
                     "the replicas take {used} bytes of a disk budget of {budget}, and this one was used least recently"
                 );
-                used -= record.bytes;
+                used -= bytes;
                 drop_replica(record, facts.now, reason);
                 changes.removed.push(table);
             }
@@ -335,8 +344,10 @@ fn start_builds(records: &mut Records, facts: &Facts<'_>, mut room: u64) -> Vec<
     let debt_max = CPU_PERIOD / 100 * facts.settings.cpu_percent as i64;
     for table in candidates(records, facts) {
         let record = records.get_mut(&table).expect("a candidate has a record");
-        let sizes =
-            facts.disk.map(|disk| (disk.table_bytes.get(&table).map(|bytes| (*bytes).max(1)), disk.stores));
+        let sizes = facts
+            .disk
+            .filter(|disk| !disk.is_partial)
+            .map(|disk| (disk.table_bytes.get(&table).map(|bytes| (*bytes).max(1)), disk.stores));
         let admitted = match sizes {
             _ if is_busy => Err("other replicas are being built"),
             None => Err("a store did not report its disk space"),

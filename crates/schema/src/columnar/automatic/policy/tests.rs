@@ -11,6 +11,7 @@ struct World {
     settings: Settings,
     capacity: u64,
     size: u64,
+    has_silent_store: bool,
     tables: BTreeMap<TableId, Replica>,
     ready_at: BTreeMap<TableId, i64>,
     records: Records,
@@ -21,9 +22,10 @@ impl World {
         Self {
             now: START,
             observed_since: START,
-            settings: Settings { is_enabled: true, disk_percent: 20, cpu_percent: 10 },
+            settings: Settings { is_enabled: true, is_recording: true, disk_percent: 20, cpu_percent: 10 },
             capacity: 100_000 * MB,
             size: 50 * MB,
+            has_silent_store: false,
             tables: (1..=tables).map(|id| (TableId(id), Replica::None)).collect(),
             ready_at: BTreeMap::new(),
             records: Records::new(),
@@ -57,6 +59,7 @@ impl World {
             free_bytes: self.capacity.saturating_sub(self.used()),
             table_bytes: self.tables.keys().map(|table| (*table, self.size)).collect(),
             stores: 1,
+            is_partial: self.has_silent_store,
         };
         let Self { now, observed_since, settings, .. } = *self;
         let facts = Facts { now, observed_since, settings, tables: &self.tables, disk: Some(&disk) };
@@ -192,4 +195,17 @@ fn random_histories_respect_users_and_budgets() {
         }
     }
     assert_eq!(seen.len(), 7, "the histories reach every phase: {seen:?}");
+}
+
+#[test]
+fn without_recording_or_a_store_nothing_is_built_but_the_disk_budget_holds() {
+    for (is_recording, has_silent_store) in [(false, false), (true, true)] {
+        let mut world = World::new(2);
+        (0..4).for_each(|_| _ = world.step(5 * SECOND, &[T], (400, Some(100))));
+        (world.settings.is_recording, world.has_silent_store) = (is_recording, has_silent_store);
+        world.run(MINUTE, 5 * SECOND, (400, Some(100)));
+        assert_eq!(Vec::from_iter(world.tables.values().copied()), [Replica::Available, Replica::None]);
+        world.capacity = 4 * world.size;
+        assert_eq!(world.step(MINUTE, &[], (0, None)), Changes { added: Vec::new(), removed: vec![T] });
+    }
 }

@@ -4,15 +4,17 @@
 //! fails or its node dies, the record leads garbage collection to the rows. Queuing the job rewrites the record and
 //! discarding the table deletes it, so only one of the two can succeed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use tidewater_catalog::{InfoSchema, Job, JobKind, TableInfo};
-use tidewater_codec::{DbId, TableId};
+use tidewater_codec::physical_key::table_prefix;
+use tidewater_codec::{DbId, Key, TableId};
 
 use crate::error::DdlError;
 use crate::members::is_gone;
-use crate::meta::Meta;
+use crate::meta::{DeleteRange, Meta};
 use crate::worker::Ddl;
 
 /// Keeps the rows of an unpublished table from being discarded, until it is dropped.
@@ -118,6 +120,28 @@ fn shares_storage(schema: &InfoSchema, staged: &TableInfo) -> bool {
     staged
         .stored_as
         .is_some_and(|storage| published.any(|table| table.all_physical_tables().contains(&storage)))
+}
+
+/// Withdraws the ranges that hold the rows of a published table. Release 0.1.1 could note one when it discarded a record
+/// that [`shares_storage`].
+pub(crate) async fn spare_published(ddl: &Ddl, ranges: &mut Vec<(Key, DeleteRange)>) -> Result<(), DdlError> {
+    let schema = ddl.load_latest().await?;
+    let tables = schema.databases().flat_map(|database| schema.tables(database.name.lower()));
+    let published: BTreeSet<Key> = tables
+        .filter_map(|table| table.stored_as.filter(|_| table.partition.is_none()))
+        .map(table_prefix)
+        .collect();
+    let spared: Vec<_> =
+        ranges.extract_if(.., |(_, range)| published.contains(&Key::new(&range.start[..]))).collect();
+    for (key, _) in spared {
+        tracing::warn!(%key, "canceled the removal of the rows of a table that exists");
+        ddl.with_meta(|meta| {
+            let key = key.clone();
+            Box::pin(async move { meta.forget_delete_range(key) })
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 impl Drop for StagedTable {

@@ -167,6 +167,9 @@ impl Ddl {
         let then: BTreeSet<Key> = then?.into_iter().map(|(key, _)| key).collect();
         let mut ranges = self.with_meta(|meta| Box::pin(async move { meta.delete_ranges().await })).await?;
         ranges.retain(|(key, _)| then.contains(key));
+        if !ranges.is_empty() {
+            crate::staged_tables::spare_published(self, &mut ranges).await?;
+        }
         Ok(ranges)
     }
 

@@ -98,6 +98,8 @@ mod simulation;
 mod slt;
 #[path = "session/spilled_writes.rs"]
 mod spilled_writes;
+#[path = "session/staged_tables.rs"]
+mod staged_tables;
 #[path = "session/standalone.rs"]
 mod standalone;
 #[path = "session/statistics.rs"]

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from . import hermitage, workload
 from .cluster import FAILURE_ERRORS, LOST_LOCK, ClusterLab
+from .migrations import migrations
 from .patterns import PATTERNS
 
 
@@ -22,6 +23,9 @@ def parse_options() -> argparse.Namespace:
     patterns.add_argument("--target", choices=["standalone", "cluster", "mysql"], default="standalone")
     patterns.add_argument("--faults", action="store_true", help="split and merge regions, move leaders, kill stores")
     patterns.add_argument("--no-range-locks", action="store_true", help="turn off tidewater_range_locks")
+    patterns.add_argument("--branch", action="store_true", help="continue each pattern on a clone of its database")
+    patterns.add_argument("--ddl", choices=["online", "transactional"], help="change the table meanwhile")
+    patterns.add_argument("--spill", action="store_true", help="move the writes of small transactions to files")
     patterns.add_argument("--filter", default="", metavar="REGEX", help="run only the patterns whose names match")
     patterns.add_argument("--seconds", type=float, default=1, help="the time for each pattern")
     options = parser.parse_args()
@@ -31,8 +35,10 @@ def parse_options() -> argparse.Namespace:
         return options
     if options.faults and options.target != "cluster":
         parser.error("--faults requires --target=cluster")
-    if options.no_range_locks and options.target == "mysql":
-        parser.error("--no-range-locks requires Tidewater")
+    if options.target == "mysql" and (options.no_range_locks or options.branch or options.ddl):
+        parser.error("--no-range-locks, --branch and --ddl require Tidewater")
+    if options.spill and options.target != "standalone":
+        parser.error("--spill requires --target=standalone")
     try:
         options.patterns = [pattern for pattern in PATTERNS if re.search(options.filter, pattern.name)]
     except re.error as error:
@@ -48,7 +54,8 @@ def run_patterns(lab: ClusterLab, options: argparse.Namespace) -> bool:
         nodes = lab.start_cluster()
         errors = FAILURE_ERRORS if options.faults else LOST_LOCK
     else:
-        nodes = [lab.mysql("mysql") if options.target == "mysql" else lab.tidewater("tidewater")]
+        flags = ["--disable-shortcuts=writes-in-memory"] if options.spill else []
+        nodes = [lab.mysql("mysql") if options.target == "mysql" else lab.tidewater("tidewater", *flags)]
     if options.no_range_locks:
         for node in nodes:
             node.sql("SET GLOBAL tidewater_range_locks = OFF")
@@ -59,7 +66,12 @@ def run_patterns(lab: ClusterLab, options: argparse.Namespace) -> bool:
     with lab.faults(started) if options.faults else nullcontext() as faults:
         for pattern in options.patterns:
             started.append(f"`{pattern.name}`")
-            result = workload.run(pattern, nodes, started[-1], options.seconds, errors)
+            with migrations(nodes[-1], started[-1], options.ddl) if options.ddl else nullcontext():
+                result = workload.run(pattern, nodes, started[-1], options.seconds, errors)
+            if options.branch and result.has_passed():
+                nodes[0].sql(f"CREATE DATABASE `{pattern.name}_branch` CLONE {started[-1]}")
+                started.append(f"`{pattern.name}_branch`")
+                result = workload.run(pattern, nodes, started[-1], options.seconds, errors, result.rounds)
             passed += result.has_passed()
             print(f"{pattern.name:30}{result}", flush=True)
     if faults is not None:

@@ -159,6 +159,37 @@ CHECK_THEN_INSERT = [
         count_is(2),
         settings=["SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE"],
     ),
+    Pattern(
+        "parent_by_unique_key",
+        [ITEMS, table("UNIQUE (g)", "teams")],
+        roles(
+            transaction(for_each("SELECT id FROM teams WHERE g = {g} FOR SHARE", INSERT)),
+            transaction("DELETE FROM teams WHERE id = {g}", "DELETE FROM t WHERE g = {g}"),
+        ),
+        count_is(0),
+        prepare=["REPLACE INTO teams VALUES ({g}, {g})"],
+    ),
+    Pattern(
+        "first_free_among_many",
+        [ITEMS],
+        transaction(
+            if_absent(
+                "SELECT id FROM t WHERE g = {g} AND note IS NULL ORDER BY n LIMIT 1 FOR UPDATE",
+                "INSERT INTO t (g, n) VALUES ({g}, 90 + {c})",
+            )
+        ),
+        count_is(1, "note IS NULL"),
+        prepare=["INSERT INTO t (g, n, note) VALUES " + ", ".join(f"({{g}}, {n}, 'taken')" for n in range(120))],
+    ),
+    Pattern(
+        "join_without_indexes",
+        ["CREATE TABLE t (g INT, n INT)", "CREATE TABLE bans (g INT)"],
+        roles(
+            transaction(if_absent("SELECT 1 FROM t JOIN bans USING (g) WHERE g = {g} FOR UPDATE", INSERT)),
+            transaction("INSERT INTO bans SELECT {g} FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM t WHERE g = {g})"),
+        ),
+        f"SELECT COUNT(*) = 0 OR ({COUNT}) = 1 FROM bans WHERE g = {{g}}",
+    ),
     Pattern("xa", [ITEMS], xa_transaction(if_absent(FIND, INSERT)), count_is(1)),
     Pattern("close_period", [ITEMS, COPIES], roles(transaction(CLOSE_PERIOD), POST, POST, POST), TOTAL_IS_FINAL),
     Pattern(
@@ -248,6 +279,18 @@ NUMBERING = [
         "descending_index",
         [table("n INT, KEY (g, n DESC)")],
         transaction(read("SELECT n FROM t WHERE g = {g} ORDER BY n DESC LIMIT 1 FOR UPDATE"), INSERT_NEXT),
+        NUMBERED,
+    ),
+    Pattern(
+        "max_over_partitions",
+        ["CREATE TABLE t (g INT, n INT, KEY (g, n)) PARTITION BY HASH (n) PARTITIONS 3"],
+        transaction(read("SELECT MAX(n) FROM t WHERE g = {g} FOR UPDATE"), INSERT_NEXT),
+        NUMBERED,
+    ),
+    Pattern(
+        "max_after_own_insert",
+        [ITEMS],
+        transaction(repeated(3, statements(read("SELECT MAX(n) FROM t WHERE g = {g} FOR UPDATE"), INSERT_NEXT))),
         NUMBERED,
     ),
     Pattern(

@@ -63,8 +63,13 @@ class Result:
         return verdict + "".join(f", {count} x {code}" for code, count in sorted(Counter(self.retries).items()))
 
 
-def run(pattern: Pattern, nodes: Sequence[Server], database: str, seconds: float, errors: frozenset[int]) -> Result:
-    """Spreads the clients over `nodes`. They retry after a deadlock or one of `errors`, and fail at any other."""
+def run(
+    pattern: Pattern, nodes: Sequence[Server], database: str, seconds: float, errors: frozenset[int], skipped: int = 0
+) -> Result:
+    """Spreads the clients over `nodes`. They retry after a deadlock or one of `errors`, and fail at any other.
+
+    The groups of the first `skipped` rounds are left out, because an earlier run has used them.
+    """
     result = Result()
     retried = {DEADLOCK} | errors | pattern.expected_errors
 
@@ -97,9 +102,9 @@ def run(pattern: Pattern, nodes: Sequence[Server], database: str, seconds: float
         groups: list[int] = []
         end = time.monotonic() + seconds
         try:
-            while result.rounds < ROUNDS_MIN or (time.monotonic() < end and result.rounds < GROUPS - 1):
+            while result.rounds < ROUNDS_MIN or (time.monotonic() < end and skipped + result.rounds < GROUPS - 1):
                 result.rounds += 1
-                groups.append(result.rounds * 3_889 % GROUPS)
+                groups.append((skipped + result.rounds) * 3_889 % GROUPS)
                 owner.values["g"] = groups[-1]
                 if pattern.prepare:
                     retry(owner, lambda client: client.run(*pattern.prepare))

@@ -265,14 +265,15 @@ impl RangeLocks {
     }
 
     /// Locks a span up to the first key that another transaction is writing or has locked. The caller has found no key
-    /// in the overlaps `checked`. `first_key_lock` and `may_keep` are asked under the mutex.
+    /// in the overlaps `checked`. `first_key_lock` and `may_keep`, which receives the end of the free part, are asked
+    /// under the mutex.
     pub(crate) fn grant(
         &self,
         holder: Holder,
         (span, mode): (&Span, Mode),
         checked: &Spans,
         first_key_lock: impl FnOnce() -> Option<DataKey>,
-        may_keep: impl FnOnce() -> bool,
+        may_keep: impl FnOnce(&DataKey) -> bool,
     ) -> Grant {
         let (state, start_ts) = (&mut *self.state.lock(), holder.start_ts);
         let mut blocked = None;
@@ -286,7 +287,7 @@ impl RangeLocks {
             blocked = written.into_iter().chain(first_key_lock()).min();
         }
         let end = blocked.as_ref().unwrap_or(&span.end);
-        if mode != Mode::Probe && span.start < *end && may_keep() {
+        if mode != Mode::Probe && span.start < *end && may_keep(end) {
             self.insert(state, span.start.clone()..end.clone(), mode, holder);
         }
         blocked.map_or(Grant::Whole, Grant::Until)

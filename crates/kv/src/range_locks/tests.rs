@@ -21,7 +21,7 @@ fn table() -> Arc<RangeLocks> {
 fn grant(locks: &RangeLocks, start_ts: u64, (start, end): (u8, u8), mode: Mode) -> Grant {
     let span = key(start)..key(end);
     let checked = locks.overlaps(&span, StartTs::new(start_ts), mode);
-    locks.grant(holder(start_ts), (&span, mode), &checked, || None, || true)
+    locks.grant(holder(start_ts), (&span, mode), &checked, || None, |_| true)
 }
 
 proptest! {
@@ -87,7 +87,7 @@ fn a_range_granted_after_a_check_is_noticed() {
     let (locks, span) = (table(), key(0)..key(9));
     let (generation, checked) = (locks.generation(), locks.overlaps(&span, StartTs::new(2), Mode::Shared));
     grant(&locks, 1, (2, 5), Mode::Exclusive);
-    assert_eq!(locks.grant(holder(2), (&span, Mode::Shared), &checked, || None, || true), Grant::Outdated);
+    assert_eq!(locks.grant(holder(2), (&span, Mode::Shared), &checked, || None, |_| true), Grant::Outdated);
     let admits =
         |byte| locks.admit_locks(generation, StartTs::new(2), Access::Write, [&key(byte)].into_iter(), || ());
     assert_eq!([admits(2), admits(5)], [false, true]);

@@ -44,8 +44,18 @@ enum Wanted {
     Write(Access),
 }
 
+/// What becomes of the part of a span before the key that blocks it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Partial {
+    Refused,
+    Kept,
+}
+
 impl RangeRequest<'_> {
     /// Locks spans in order, and then looks for writes that a read at `read_ts` has missed.
+    ///
+    /// InnoDB may scan a span in another direction, and would then not hold the keys before the one that blocks it. So
+    /// the first wait holds no part of its span. Later ones do, which keeps a stream of writers from starving a scan.
     pub(crate) async fn lock(
         &mut self,
         spans: &[Span],
@@ -54,12 +64,15 @@ impl RangeRequest<'_> {
     ) -> Result<Granted, CommandError> {
         let (ranges, start_ts) = (&self.scheduler.pessimistic.ranges, self.holder.start_ts);
         let lock_mode = if mode == Mode::Exclusive { LockMode::Exclusive } else { LockMode::Shared };
+        let mut partial = Partial::Refused;
         'all: loop {
             for span in spans {
                 let mut rest = span.clone();
-                while let Some(key) = self.extend(&rest, mode, lock_mode).await? {
+                while let Some(key) = self.extend(&rest, mode, lock_mode, partial).await? {
                     Box::pin(self.wait(&key, Wanted::Range(lock_mode))).await?;
-                    rest.start = key;
+                    if std::mem::replace(&mut partial, Partial::Kept) == Partial::Kept {
+                        rest.start = key;
+                    }
                 }
             }
             self.region.check_service().map_err(CommandError::Region)?;
@@ -159,6 +172,7 @@ impl RangeRequest<'_> {
         span: &Span,
         mode: Mode,
         lock_mode: LockMode,
+        partial: Partial,
     ) -> Result<Option<DataKey>, CommandError> {
         let (scheduler, start_ts) = (self.scheduler, self.holder.start_ts);
         let locks = &scheduler.pessimistic;
@@ -180,10 +194,9 @@ impl RangeRequest<'_> {
             }
             if !free.is_empty() {
                 let first_key_lock = || locks.first_blocking(&free, start_ts, lock_mode);
-                match locks
-                    .ranges
-                    .grant(self.holder, (&free, mode), &checked, first_key_lock, || self.region.may_lock())
-                {
+                let may_keep =
+                    |end: &DataKey| (partial == Partial::Kept || *end == span.end) && self.region.may_lock();
+                match locks.ranges.grant(self.holder, (&free, mode), &checked, first_key_lock, may_keep) {
                     Grant::Whole => {}
                     Grant::Until(key) => return Ok(Some(key)),
                     Grant::Outdated => continue,

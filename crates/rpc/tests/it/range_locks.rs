@@ -5,8 +5,8 @@ use std::time::Duration;
 use tidewater_codec::Key;
 use tidewater_proto::PdService;
 use tidewater_proto::internal::VersionRequest;
-use tidewater_txn::internal::{RangeMode, held_ranges, lock_ranges};
-use tidewater_txn::{LockWait, TxnOptions};
+use tidewater_txn::internal::{RangeMode, held_ranges, lock_ranges, use_range_locks};
+use tidewater_txn::{LockOptions, LockWait, Locking, TxnError, TxnKind, TxnOptions};
 
 use crate::replicated::{Replicated, quick};
 use crate::waiting::{TIMEOUT, attempts};
@@ -42,4 +42,37 @@ async fn ranges_follow_the_leader_once_the_upgrade_is_finalized() {
         }
     }
     panic!("the range was never passed on");
+}
+
+/// The new leader does not know of an announced write, and grants a range over it. The prewrite is checked all the same.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_was_announced_to_the_previous_leader_is_no_phantom() {
+    let cluster = Replicated::start(3, quick()).await;
+    cluster.wait_for_replicas(3).await;
+    let client = cluster.client();
+    let begin = async |lock_wait_timeout| {
+        let options = TxnOptions { kind: TxnKind::Pessimistic, lock_wait_timeout, ..Default::default() };
+        let mut txn = client.begin(options).await.unwrap();
+        use_range_locks(&mut txn);
+        txn
+    };
+    let (mut patient, mut hasty) = (begin(None).await, begin(Some(Duration::from_millis(50))).await);
+    for (writer, key) in [(&mut patient, "b"), (&mut hasty, "c")] {
+        let stage = writer.savepoint();
+        writer.put_with(Key::new(key), "v", Locking::Guarded).unwrap();
+        writer.lock_written_since(stage, LockOptions::default()).await.unwrap();
+    }
+    let (mut reader, range) = (begin(None).await, || vec![Key::new("a")..Key::new("d")]);
+    let refused = lock_ranges(&mut reader, range(), RangeMode::Shared, LockWait::NoWait).await;
+    assert!(matches!(refused, Err(TxnError::LockNotAvailable { .. })), "{refused:?}");
+
+    cluster.node(cluster.leading_store().await).hand_over(TIMEOUT).await;
+    lock_ranges(&mut reader, range(), RangeMode::Shared, LockWait::NoWait).await.unwrap();
+    let written = tokio::spawn(async move { patient.commit().await });
+    let timed_out = hasty.commit().await;
+    assert!(matches!(timed_out, Err(TxnError::LockWaitTimeout { .. })), "{timed_out:?}");
+    assert!(!written.is_finished());
+    reader.put(Key::new("k"), "v").unwrap();
+    let read_until = reader.commit().await.unwrap();
+    assert!(written.await.unwrap().unwrap() >= read_until);
 }

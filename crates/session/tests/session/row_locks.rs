@@ -113,6 +113,24 @@ async fn a_commit_that_waits_for_a_range_takes_part_in_deadlock_detection() {
     database.close().await;
 }
 
+/// Readers cannot pass the locks of an async commit, and their waits are not tracked.
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_commit_that_waits_for_a_range_does_not_block_the_reads_of_its_holder() {
+    let database = open(Regions::Many).await;
+    let case = "a: CREATE TABLE t (id INT KEY, k INT, KEY (k)); INSERT INTO t VALUES (1, 1), (2, 2)\n\
+                a: SPLIT TABLE t BY (0); SET tidewater_range_locks = OFF; BEGIN; UPDATE t SET k = 7 WHERE id = 1\n\
+                b: BEGIN; SELECT COUNT(*) FROM t WHERE k = 7 FOR UPDATE -> 0\n\
+                a: COMMIT -> waits\n\
+                b: SELECT k FROM t WHERE id = 1 -> 1\n\
+                b: COMMIT\n\
+                a: -> ok\n\
+                b: BEGIN; SELECT COUNT(*) FROM t WHERE k = 8 FOR UPDATE -> 0\n\
+                c: BEGIN OPTIMISTIC; UPDATE t SET k = 8 WHERE id = 2; COMMIT -> error 9007\n\
+                b: SELECT k FROM t ORDER BY id -> 7 2";
+    play(&database, case).await;
+    database.close().await;
+}
+
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn an_optimistic_serializable_commit_fails_after_a_phantom() {
     let database = open(Regions::Alone).await;

@@ -13,6 +13,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::iter::Peekable;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::Arc;
 
@@ -116,14 +117,44 @@ impl PagedMap {
     }
 
     pub(crate) fn insert(&mut self, key: &[u8], value: &[u8]) {
-        let pages = self.0.get_mut();
+        self.insert_all(&mut std::iter::once(key), value, |_| false);
+    }
+
+    /// Gives keys one value. An existing value stays if `keeps` says so. Ascending keys need one search for each page.
+    pub(crate) fn insert_all(
+        &mut self,
+        keys: &mut dyn Iterator<Item = &[u8]>,
+        value: &[u8],
+        keeps: fn(&[u8]) -> bool,
+    ) {
+        let (pages, mut keys) = (self.0.get_mut(), keys.peekable());
         let page_bytes = pages.space.page_bytes;
-        let upper = match pages.with_page(Included(key), |page| page.insert(key, value, page_bytes)) {
-            Some(upper) => upper.map(|upper| (upper.entry(0).0.into(), upper)),
-            None => Some((Box::default(), Page::of([(key, value)].into_iter()))),
-        };
-        if let Some((bound, page)) = upper {
-            pages.add(bound, page);
+        while let Some(&first) = keys.peek() {
+            if pages.bound(Included(first)).is_none() {
+                pages.add(Box::default(), Page::of(keys.next().map(|key| (key, value)).into_iter()));
+                continue;
+            }
+            let mut group = ascending_below(&mut keys, pages.bound_after(first));
+            let insert = |page: &mut Page| page.insert(&mut group, value, keeps, page_bytes);
+            if let Some(upper) = pages.with_page(Included(first), insert).expect("a page has the key's range")
+            {
+                pages.add(upper.entry(0).0.into(), upper);
+            }
+        }
+    }
+
+    /// Removes those keys whose values are chosen. Ascending keys need one search for each page.
+    pub(crate) fn remove_all(
+        &mut self,
+        keys: &mut dyn Iterator<Item = &[u8]>,
+        is_chosen: &dyn Fn(&[u8]) -> bool,
+    ) {
+        let (pages, mut keys) = (self.0.get_mut(), keys.peekable());
+        while let Some(&first) = keys.peek() {
+            let mut group = ascending_below(&mut keys, pages.bound_after(first));
+            pages.with_page(Included(first), |page| page.remove_keys(&mut group, is_chosen));
+            // Keys below the first page are left.
+            group.for_each(drop);
         }
     }
 
@@ -238,6 +269,19 @@ impl Drop for Pages {
             self.space.free(slot.stored.take());
         }
     }
+}
+
+/// Takes keys as long as they ascend and stay below `end`.
+fn ascending_below<'k>(
+    keys: &mut Peekable<impl Iterator<Item = &'k [u8]>>,
+    end: Option<Box<[u8]>>,
+) -> impl Iterator<Item = &'k [u8]> {
+    let mut previous = None;
+    std::iter::from_fn(move || {
+        let key = keys.next_if(|key| previous < Some(*key) && end.as_deref().is_none_or(|end| *key < end))?;
+        previous = Some(key);
+        previous
+    })
 }
 
 /// A value that starts with the tag of a statement.

@@ -43,6 +43,8 @@ const EARLY_DIVISOR: usize = 16;
 const REPORT_BYTES: usize = 64 << 10;
 /// A tiny threshold grows with the transaction up to this size, or tests with many rows would create as many files.
 const GROWN_THRESHOLD_MAX: usize = 256 << 10;
+/// The key limit of a batch of locks is the threshold divided by this.
+const THRESHOLD_BYTES_PER_KEY: usize = 256;
 
 const QUOTA_EXCEEDED: &str = "Out Of Quota For Local Temporary Space!";
 const FILE_FAILED: &str = "Temporary file write failure";
@@ -86,6 +88,11 @@ impl Spill {
     /// The memory that one write buffer or lock table may take before it spills.
     pub fn threshold(&self) -> usize {
         self.threshold.unwrap_or_else(|| self.budget.share(32, 2 << 20, 64 << 20) as usize)
+    }
+
+    /// The number of keys that a statement may collect before it locks them, from 1 to `keys_max`.
+    pub fn batch_keys(&self, keys_max: usize) -> usize {
+        (self.threshold() / THRESHOLD_BYTES_PER_KEY).clamp(1, keys_max)
     }
 
     /// The size of all files.

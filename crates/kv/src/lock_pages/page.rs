@@ -1,5 +1,6 @@
 //! A few kilobytes of sorted entries.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 
 /// The lengths of an entry's key and value precede it.
@@ -54,25 +55,81 @@ impl Page {
         self.starts.binary_search_by(|start| self.entry_at(*start).0.cmp(key))
     }
 
-    /// Returns the upper part if the page has outgrown `bytes_max`.
-    pub(super) fn insert(&mut self, key: &[u8], value: &[u8], bytes_max: usize) -> Option<Self> {
-        let at = self.find(key).inspect(|at| self.remove(*at..*at + 1)).unwrap_or_else(|next| next);
-        let (added, len) = (HEADER_BYTES + key.len() + value.len(), self.len());
-        if self.data.len() + added <= bytes_max {
+    /// Like [`Self::find`], for a key that is above the entries before `from`. It is often the very next.
+    fn find_from(&self, from: usize, key: &[u8]) -> Result<usize, usize> {
+        debug_assert!(from == 0 || self.entry(from - 1).0 < key, "the keys ascend");
+        match self.starts.get(from).map(|start| self.entry_at(*start).0.cmp(key)) {
+            None | Some(Ordering::Greater) => Err(from),
+            Some(Ordering::Equal) => Ok(from),
+            Some(Ordering::Less) => self.find(key),
+        }
+    }
+
+    /// Takes ascending keys and gives them a value. An existing value stays if `keeps` says so. It stops when the page
+    /// has outgrown `bytes_max`, and then returns the upper part.
+    pub(super) fn insert(
+        &mut self,
+        keys: &mut dyn Iterator<Item = &[u8]>,
+        value: &[u8],
+        keeps: fn(&[u8]) -> bool,
+        bytes_max: usize,
+    ) -> Option<Self> {
+        let mut from = 0;
+        for key in keys {
+            let at = match self.find_from(from, key) {
+                Ok(at) if keeps(self.entry(at).1) => {
+                    from = at + 1;
+                    continue;
+                }
+                found => found.inspect(|at| self.remove(*at..*at + 1)).unwrap_or_else(|next| next),
+            };
+            let (added, len) = (HEADER_BYTES + key.len() + value.len(), self.len());
+            let is_consecutive = from > 0 && at == from;
+            from = at + 1;
+            if self.data.len() + added <= bytes_max {
+                self.put(at, key, value);
+                continue;
+            }
+            let sizes = (0..len).map(|at| self.entry(at)).map(|(key, value)| key.len() + value.len());
+            let is_full = len > 0 && sizes.sum::<usize>() + len * HEADER_BYTES + added > bytes_max * 3 / 4;
+            // Ascending keys leave full pages behind.
+            if is_full && at == len {
+                return Some(Self::of([(key, value)].into_iter()));
+            }
             self.put(at, key, value);
-            return None;
+            let middle = match (is_full, is_consecutive) {
+                (false, _) => self.len(),
+                (true, true) => from,
+                (true, false) => self.len() / 2,
+            };
+            let upper = is_full.then(|| self.part(middle..self.len()));
+            *self = self.part(0..middle);
+            if upper.is_some() {
+                return upper;
+            }
         }
-        let sizes = (0..len).map(|at| self.entry(at)).map(|(key, value)| key.len() + value.len());
-        let is_full = len > 0 && sizes.sum::<usize>() + len * HEADER_BYTES + added > bytes_max * 3 / 4;
-        // Ascending keys leave full pages behind.
-        if is_full && at == len {
-            return Some(Self::of([(key, value)].into_iter()));
+        None
+    }
+
+    /// Removes those of some ascending keys whose values are chosen.
+    pub(super) fn remove_keys(
+        &mut self,
+        keys: &mut dyn Iterator<Item = &[u8]>,
+        is_chosen: &dyn Fn(&[u8]) -> bool,
+    ) {
+        // Adjacent entries are removed together.
+        let mut chosen = 0..0;
+        for key in keys {
+            match self.find_from(chosen.end, key).ok().filter(|at| is_chosen(self.entry(*at).1)) {
+                Some(at) if at == chosen.end => chosen.end += 1,
+                Some(at) => {
+                    let at = at - chosen.len();
+                    self.remove(std::mem::replace(&mut chosen, at..at + 1));
+                }
+                None => {}
+            }
         }
-        self.put(at, key, value);
-        let middle = if is_full { self.len() / 2 } else { self.len() };
-        let upper = is_full.then(|| self.part(middle..self.len()));
-        *self = self.part(0..middle);
-        upper
+        self.remove(chosen);
     }
 
     pub(super) fn remove(&mut self, positions: Range<usize>) {
@@ -87,9 +144,10 @@ impl Page {
     fn put(&mut self, at: usize, key: &[u8], value: &[u8]) {
         self.starts.insert(at, self.data.len() as u32);
         self.data.reserve(HEADER_BYTES + key.len() + value.len());
-        for part in [&(key.len() as u32).to_le_bytes()[..], &(value.len() as u32).to_le_bytes(), key, value] {
-            self.data.extend_from_slice(part);
-        }
+        self.data.extend_from_slice(&(key.len() as u32).to_le_bytes());
+        self.data.extend_from_slice(&(value.len() as u32).to_le_bytes());
+        self.data.extend_from_slice(key);
+        self.data.extend_from_slice(value);
         self.is_changed = true;
     }
 

@@ -29,7 +29,7 @@ proptest! {
         steps in prop::collection::vec((0..20u8, 0..300u16, prop_oneof![9 => 0..60usize, 1 => 200..700usize]), 1..600),
     ) {
         let space = small_space(&std::env::temp_dir());
-        let (mut map, mut model) = (PagedMap::new(&space), BTreeMap::new());
+        let (mut map, mut model) = (PagedMap::new(&space), BTreeMap::<Vec<u8>, Vec<u8>>::new());
         let pair = |key: &[u8], value: &[u8]| (key.to_vec(), value.to_vec());
         for (action, number, len) in steps {
             let [key, end] = [number, number + (len % 60) as u16].map(|key| key.to_be_bytes().to_vec());
@@ -43,6 +43,24 @@ proptest! {
                     model.retain(|other, _| !(&key..&end).contains(&other));
                 }
                 1..5 => prop_assert_eq!(map.remove(&key), model.remove(&key).is_some()),
+                5..9 => {
+                    // Ascending keys, with a repetition and a step back.
+                    let numbers = (number..number + (len % 60) as u16).step_by(1 + len % 3).chain([number; 2]);
+                    let keys: Vec<_> = numbers.map(|key| key.to_be_bytes().to_vec()).collect();
+                    let is_odd = |value: &[u8]| value.len() % 2 == 1;
+                    if action < 7 {
+                        map.remove_all(&mut keys.iter().map(Vec::as_slice), &is_odd);
+                        model.retain(|key, value| !(keys.contains(key) && is_odd(value)));
+                    } else {
+                        let value = vec![action; len % 20];
+                        map.insert_all(&mut keys.iter().map(Vec::as_slice), &value, is_odd);
+                        for key in keys {
+                            if !model.get(&key).is_some_and(|value| is_odd(value)) {
+                                model.insert(key, value.clone());
+                            }
+                        }
+                    }
+                }
                 _ => {
                     map.insert(&key, &vec![action; len]);
                     model.insert(key, vec![action; len]);

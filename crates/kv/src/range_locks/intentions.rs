@@ -88,12 +88,8 @@ impl Intentions {
         let new = || Own { holder, keys: PagedMap::new(space) };
         let own = self.by_owner.entry(holder.start_ts).or_insert_with(new);
         own.holder.ttl_ms = own.holder.ttl_ms.max(holder.ttl_ms);
-        let (value, had_reserved) = (reservation.to_le_bytes(), self.reservers.contains(&holder.start_ts));
-        for key in keys {
-            if !had_reserved || own.is_reserved(key) != Some(true) {
-                own.keys.insert(key.as_bytes(), if reservation == 0 { &[] } else { &value });
-            }
-        }
+        let value: &[u8] = if reservation == 0 { &[] } else { &reservation.to_le_bytes() };
+        own.keys.insert_all(&mut keys.map(DataKey::as_bytes), value, |value| !value.is_empty());
         if reservation != 0 {
             self.reservers.insert(holder.start_ts);
         }
@@ -102,11 +98,8 @@ impl Intentions {
     /// Removes keys; only those of one reservation if that is not zero. Returns whether the transaction had any.
     pub(super) fn withdraw(&mut self, start_ts: StartTs, keys: &[DataKey], reservation: u64) -> bool {
         let Some(own) = self.by_owner.get_mut(&start_ts) else { return false };
-        for key in keys.iter().map(DataKey::as_bytes) {
-            if reservation == 0 || own.keys.get(key, number) == Some(reservation) {
-                own.keys.remove(key);
-            }
-        }
+        let is_chosen = |value: &[u8]| reservation == 0 || number(value) == reservation;
+        own.keys.remove_all(&mut keys.iter().map(DataKey::as_bytes), &is_chosen);
         if own.keys.is_empty() {
             self.remove(start_ts);
         }

@@ -6,8 +6,6 @@ use tidewater_txn::Transaction;
 use tidewater_txn::internal::spill;
 use tokio::sync::Notify;
 
-/// The key limit of a page is the transaction's spill threshold divided by this.
-const THRESHOLD_BYTES_PER_KEY: usize = 256;
 const PAGE_KEYS_MAX: usize = 16 << 10;
 
 pub(super) struct Backlog {
@@ -24,8 +22,7 @@ impl Default for Backlog {
 
 impl Backlog {
     pub(super) fn of(txn: &Transaction) -> Self {
-        let keys =
-            spill(txn).map(|spill| (spill.threshold() / THRESHOLD_BYTES_PER_KEY).clamp(1, PAGE_KEYS_MAX));
+        let keys = spill(txn).map(|spill| spill.batch_keys(PAGE_KEYS_MAX));
         Self { page_keys: keys.unwrap_or(usize::MAX), ..Self::default() }
     }
 

@@ -13,8 +13,6 @@ use super::statement_locks::Need;
 use crate::buffer::{Presumption, Writes};
 use crate::{Remedy, TxnError, branch};
 
-/// The key limit of a batch is the spill threshold divided by this.
-const THRESHOLD_BYTES_PER_KEY: usize = 256;
 const BATCH_KEYS_MAX: usize = 1024;
 /// A pass over writes that sends nothing lets other tasks run after this many.
 const WRITES_BEFORE_YIELD: usize = 4096;
@@ -40,9 +38,7 @@ enum Pass {
 impl Transaction {
     /// The number of keys that are locked at a time. A statement with more is large.
     pub(super) fn batch_keys(&self) -> usize {
-        self.spill().map_or(usize::MAX, |spill| {
-            (spill.threshold() / THRESHOLD_BYTES_PER_KEY).clamp(1, BATCH_KEYS_MAX)
-        })
+        self.spill().map_or(usize::MAX, |spill| spill.batch_keys(BATCH_KEYS_MAX))
     }
 
     /// Locks existing keys, except those that a range of a large transaction covers. If they have changed, they are

@@ -13,7 +13,7 @@ use tidewater_executor::MemoryReservation;
 use tidewater_locks::{Mode, TableUse, Tables};
 use tidewater_parser::ast::Statement;
 use tidewater_schema::internal::{check_transactional, commits_implicitly};
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{ErrorCode, SqlError, on_heap};
 
 use super::{OpenTransaction, TransactionState};
 use crate::database::Database;
@@ -178,8 +178,9 @@ impl TransactionState {
     /// Begins a DDL statement. [`Self::end_ddl`] must follow.
     pub(crate) async fn begin_ddl(&mut self, env: &Environment) -> Result<Checkpoint, SqlError> {
         self.refuse_writes_in_stale_read()?;
-        if env.db.may_have_older_nodes() {
-            return Err(not_transactional("DDL during a rolling upgrade", "finalize the upgrade first"));
+        // Even a standalone server can return to release 0.1.1, which does not know the journal.
+        if self.schema_changes().is_none() || env.db.may_have_older_nodes() {
+            on_heap(|| crate::upgrade::require_finalized(&env.db, "Transactions with DDL")).await?;
         }
         if !env.db.services.variables.metadata_locks() {
             return Err(not_transactional("DDL without metadata locks", "turn tidb_enable_metadata_lock on"));

@@ -308,3 +308,14 @@ fn a_denied_drop_names_no_foreign_key() {
         assert_eq!(code(&mut reader, &format!("{BEGIN}; DROP TABLE t")).await, 1142);
     });
 }
+
+#[test]
+fn a_migration_requires_a_finalized_upgrade() {
+    on_each_topology(async |a, _| {
+        let ddl = &a.services().ddl;
+        ddl.with_meta(|meta| Box::pin(async move { meta.put_bootstrap_version(6) })).await.unwrap();
+        let mut session = migration(a, "DELETE FROM t").await;
+        assert_eq!(code(&mut session, "DROP TABLE t").await, 1235);
+        assert_eq!(values(&mut session, "ROLLBACK; SELECT COUNT(*) FROM t").await, "2");
+    });
+}

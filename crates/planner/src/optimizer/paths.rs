@@ -107,7 +107,8 @@ impl Optimizer<'_> {
             if key.is_empty() {
                 continue;
             }
-            paths.push(self.path(source, Some(index.clone()), key, index.unique));
+            let path = self.path(source, Some(index.clone()), key, index.unique);
+            paths.push(self.narrowed_by_handle(source, path, &table));
         }
         let wants_indexes = hints
             .only
@@ -123,6 +124,33 @@ impl Optimizer<'_> {
             );
         }
         paths
+    }
+
+    /// The entries of one value of an index are in the order of their handles. As in InnoDB, a statement that locks
+    /// them scans only those that the conditions on the primary key leave.
+    fn narrowed_by_handle(&self, source: &DataSource, path: Path, table: &Path) -> Path {
+        let Some(index) = path.index.as_ref().filter(|_| source.locks_ranges && table.is_restricted) else {
+            return path;
+        };
+        let width = index.columns.len();
+        let is_in_index = |scan: &ScanColumn| path.key.iter().any(|(own, _)| own == scan);
+        // Entries store an unsigned handle as a signed number. Alternatives would be estimated as primary keys.
+        if index.unique
+            || index.global
+            || index.has_prefix_column()
+            || (path.key.len(), path.fixed_columns) != (width, width)
+            || table.key.iter().any(|(scan, _)| is_in_index(scan))
+            || source.table.info.handle_column().is_some_and(|column| column.field_type.is_unsigned())
+            || source.conditions.iter().any(|condition| condition.as_call("or").is_some())
+        {
+            return path;
+        }
+        let longer = self.path(source, None, [&path.key[..], &table.key[..]].concat(), false);
+        if longer.fixed_columns < width {
+            return path;
+        }
+        let Path { ranges, range_count, exact, rows, .. } = longer;
+        Path { ranges, range_count, exact, rows: rows.min(path.rows), ..path }
     }
 
     /// The table's rows by handle.

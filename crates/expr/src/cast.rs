@@ -95,7 +95,10 @@ pub fn to_i64(value: &Datum, from: &FieldType, ctx: &EvalContext) -> Result<i64,
             Some(Datum::UInt(u)) => u as i64,
             Some(Datum::Int(i)) => i,
             Some(Datum::Double(d)) => f64_to_i64(d, ctx)?,
-            _ => to_i64(&json_text(v), &FieldType::string(), ctx)?,
+            _ => match v.as_ref().as_decimal() {
+                Some(decimal) => decimal_to_i64(decimal, ctx)?,
+                None => to_i64(&json_text(v), &FieldType::string(), ctx)?,
+            },
         },
     })
 }

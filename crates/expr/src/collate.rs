@@ -88,6 +88,20 @@ const FIRST_DECIDES: &[&str] = &[
     "trim_trailing",
 ];
 
+/// The arguments from which the result of a function takes its collation and coercibility. Counts have no part in
+/// that, and text that the function generates is as weak as a literal.
+pub(crate) fn claiming_arguments<'a>(function: &str, args: &'a [Expr]) -> &'a [Expr] {
+    let claiming = match function {
+        "left" | "repeat" | "right" | "substring" => 0..1,
+        "date_format" | "time_format" => 1..2,
+        "bin" | "bin_to_uuid" | "conv" | "dayname" | "format" | "hex" | "inet6_ntoa" | "inet_ntoa"
+        | "json_pretty" | "json_quote" | "json_type" | "json_unquote" | "json_value" | "md5"
+        | "monthname" | "oct" | "sha1" | "sha2" | "space" | "to_base64" => 0..0,
+        _ => return args,
+    };
+    args.get(claiming).unwrap_or(args)
+}
+
 /// A string and its claim.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Claim {
@@ -129,7 +143,9 @@ pub fn derive(operation: &str, args: &[Expr]) -> Result<(Collation, Coercibility
         return Ok((Collation::default(), Coercibility::Ignorable));
     };
     let joins = JOINING.contains(&operation);
-    let found = others.iter().try_fold(*first, |found, claim| join(found, *claim));
+    // A COLLATE clause also settles a conflict between the arguments before it.
+    let first = claims.iter().find(|claim| claim.coercibility == Coercibility::Explicit).unwrap_or(first);
+    let found = claims.iter().try_fold(*first, |found, claim| join(found, *claim));
     match found {
         Some(found)
             if (found.coercibility != Coercibility::None || joins || others.is_empty())

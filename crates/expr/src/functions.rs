@@ -59,6 +59,7 @@ pub use aes::is_encryption_mode;
 pub(crate) use arithmetic::{LastDigit, divide};
 pub use column_value::{build_column_value, to_column_value};
 pub use compare::times_beside_dates;
+pub(crate) use json::check_key as check_json_key;
 pub(crate) use logic::is_harmless;
 pub use offset_literal::ends_with_offset;
 pub(crate) use random::SeededRandom;

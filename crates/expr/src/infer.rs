@@ -137,6 +137,7 @@ fn string_claim(operation: &str, args: &[Expr], ctx: &EvalContext) -> (Collation
         let ft = expr.field_type_ref();
         ft.is_string() || matches!(ft.code, TypeCode::Enum | TypeCode::Set | TypeCode::Json)
     };
+    let args = collate::claiming_arguments(operation, args);
     if !args.iter().any(is_text) {
         return (ctx.collation(), Coercibility::Coercible);
     }

@@ -192,7 +192,10 @@ fn store(value: &Json, name: &str, to: &FieldType, ctx: &EvalContext) -> Result<
     };
     let value = match plain {
         Some(plain) if !to.is_string() => plain,
-        _ => Datum::Bytes(value.unquote().into_bytes()),
+        _ => Datum::Bytes(match value.as_opaque() {
+            Some((code, bytes)) if code.is_string() => bytes.to_vec(),
+            _ => value.unquote().into_bytes(),
+        }),
     };
     let exact = ConvertContext {
         sql_mode: ctx.sql_mode(),

@@ -256,7 +256,7 @@ fn convert_generally(
         }
         TypeCode::Float | TypeCode::Double => numeric::to_real(&source, to),
         TypeCode::NewDecimal => numeric::to_decimal(&source, to),
-        TypeCode::Year => numeric::to_year(&source),
+        TypeCode::Year => numeric::to_year(&source, ctx),
         TypeCode::Bit => member::to_bit(&source, to),
         TypeCode::Enum => member::to_enum(&source, to),
         TypeCode::Set => member::to_set(&source, to),

@@ -469,9 +469,11 @@ impl<'a> JsonRef<'a> {
         match self.as_str() {
             Some(text) => text.to_owned(),
             None => match self.json_type() {
-                JsonType::Date | JsonType::DateTime | JsonType::Timestamp | JsonType::Time => {
-                    self.to_string().trim_matches('"').to_owned()
-                }
+                JsonType::Date
+                | JsonType::DateTime
+                | JsonType::Timestamp
+                | JsonType::Time
+                | JsonType::Opaque => self.to_string().trim_matches('"').to_owned(),
                 _ => self.to_string(),
             },
         }

@@ -30,6 +30,7 @@ impl Aggregator for JsonAgg {
             let key = if self.object {
                 let keys = args[0].as_binary_opt::<i32>().filter(|keys| keys.is_valid(row));
                 let keys = keys.ok_or(ExprError::JsonNullKey)?;
+                crate::functions::check_json_key(keys.value(row))?;
                 String::from_utf8_lossy(keys.value(row)).into_owned()
             } else {
                 String::new()

@@ -492,20 +492,29 @@ fn strcmp(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
     Ok(kernels::ints(compared.collect()))
 }
 
+/// Whether all operands are integers or decimals, which lose digits when they are compared as doubles.
+pub(super) fn are_exact(operands: &[Expr]) -> bool {
+    let is_exact =
+        |own: &FieldType| own.is_integer() || matches!(own.code, TypeCode::NewDecimal | TypeCode::Null);
+    operands.iter().map(Expr::field_type_ref).all(is_exact)
+}
+
 fn infer_interval(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    i.cast_all(EvalType::Real);
+    i.cast_all(if are_exact(&i.args) { EvalType::Decimal } else { EvalType::Real });
     Ok(FieldType::int().not_null())
 }
 
 fn interval(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let number = |datum: &Datum| match datum {
-        Datum::Double(v) => Some(*v),
-        _ => None,
+    if args[0].is_null() {
+        return Ok(Datum::Int(-1));
+    }
+    let is_below = |bound: &&Datum| match (*bound, &args[0]) {
+        (Datum::Double(bound), Datum::Double(value)) => bound <= value,
+        (Datum::Decimal(bound), Datum::Decimal(value)) => bound <= value,
+        // NULL bounds count as smaller than anything.
+        _ => true,
     };
-    let Some(value) = number(&args[0]) else { return Ok(Datum::Int(-1)) };
-    // NULL bounds count as smaller than anything.
-    let below = args[1..].iter().take_while(|bound| number(bound).is_none_or(|bound| bound <= value)).count();
-    Ok(Datum::Int(below as i64))
+    Ok(Datum::Int(args[1..].iter().take_while(is_below).count() as i64))
 }
 
 /// A YEAR is compared with the year that it would store for a constant of two digits.

@@ -62,6 +62,10 @@ fn infer_collate(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     if collation == Collation::Binary && !i.arg(0).is_string() {
         i.args[0] = crate::infer::build_cast(i.args[0].clone(), FieldType::binary_string());
     }
+    // Numbers and times have no character set of their own, so they accept any collation.
+    if !i.arg(0).has_charset() && !matches!(i.arg(0).code, TypeCode::Null | TypeCode::Bit | TypeCode::Json) {
+        i.cast_as(0, crate::infer::text_type_of(i.arg(0), i.ctx).with_collation(collation));
+    }
     i.cast(0, EvalType::String);
     let field_type = i.arg(0).clone();
     let same = collation.charset() == field_type.charset()

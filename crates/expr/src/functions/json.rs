@@ -222,10 +222,22 @@ fn infer_memberof(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn infer_search(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     verify_documents(i, [0])?;
     (1..i.args.len()).for_each(|index| i.cast(index, EvalType::String));
+    // The strings of the document are compared like a `utf8mb4_bin` literal.
+    let own = Expr::literal(Datum::from(""), FieldType::string().with_collation(Collation::Utf8mb4Bin));
+    (i.collation, _) = crate::collate::derive("like", &[own, i.args[2].clone()])?;
     Ok(FieldType::json())
 }
 
 // ---- arguments
+
+/// Refuses a key that the binary format would truncate.
+pub(crate) fn check_key(key: &[u8]) -> Result<(), ExprError> {
+    if key.len() > usize::from(u16::MAX) {
+        Err(ExprError::refused(ErrorCode::JsonKeyTooBig, &[]))
+    } else {
+        Ok(())
+    }
+}
 
 /// A document argument; NULL is the kernels' business.
 pub(super) fn document(call: &CallContext<'_>, args: &[Datum], index: usize) -> Result<Json, ExprError> {
@@ -294,7 +306,9 @@ fn object(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
         if pair[0].is_null() {
             return Err(ExprError::JsonNullKey);
         }
-        members.push((text(&pair[0]), value(&pair[1])));
+        let key = text(&pair[0]);
+        check_key(key.as_bytes())?;
+        members.push((key, value(&pair[1])));
     }
     let members: Vec<(&str, JsonRef<'_>)> = members.iter().map(|(k, v)| (k.as_str(), v.as_ref())).collect();
     made(Json::object(&members))
@@ -330,7 +344,11 @@ fn edit(
     }
     let mut tree = document(call, args, 0)?.as_ref().to_value();
     for pair in args[1..].chunks_exact(2) {
-        change(&mut tree, &single_path(&pair[0])?, value(&pair[1]).as_ref().to_value())?;
+        let path = single_path(&pair[0])?;
+        if let Some(PathLeg::Key(key)) = path.legs().last() {
+            check_key(key.as_bytes())?;
+        }
+        change(&mut tree, &path, value(&pair[1]).as_ref().to_value())?;
     }
     Ok(Datum::Json(tree.to_json()))
 }
@@ -518,7 +536,7 @@ fn search(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     // A wildcard yields values without their paths. The address of a string identifies it within the document.
     let mut matches = HashMap::new();
     walk(json.as_ref(), &mut Vec::new(), &mut |text, legs| {
-        if like_text(text.as_bytes(), pattern.as_bytes(), escape.as_bytes()) {
+        if like_text(text.as_bytes(), pattern.as_bytes(), escape.as_bytes(), call.call.collation) {
             matches.insert(text.as_ptr(), JsonPath::from_legs(legs.to_vec()).to_string());
         }
     });

@@ -238,9 +238,8 @@ fn next_char(text: &[u8], collation: Collation) -> (&[u8], &[u8]) {
     text.split_at(len.min(text.len()))
 }
 
-/// LIKE of two texts, compared by bytes.
-pub(super) fn like_text(text: &[u8], pattern: &[u8], escape: &[u8]) -> bool {
-    let collation = Collation::Utf8mb4Bin;
+/// LIKE of two texts.
+pub(super) fn like_text(text: &[u8], pattern: &[u8], escape: &[u8], collation: Collation) -> bool {
     let escape = if escape.is_empty() { None } else { Some(escape) };
     Pattern::compile(pattern, escape, collation).matches(text, collation)
 }

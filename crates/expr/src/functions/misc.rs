@@ -7,6 +7,7 @@ use tidewater_chunk::{Chunk, ColumnBuilder};
 use tidewater_types::{Datum, EvalType, FieldType, MAX_PRECISION, TypeCode};
 
 use super::ip_address;
+use super::string::counts_bytes;
 use crate::Value;
 use crate::error::{COLUMN_BYTES_MAX, ExprError};
 use crate::expr::Expr;
@@ -223,7 +224,14 @@ fn infer_aton(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 /// Short forms fill with zeros in the middle: '127.1' is 127.0.0.1.
 fn inet_aton(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let text = as_text(&args[0]).unwrap_or_default();
-    let parts: Option<Vec<u64>> = text.split('.').map(|p| p.parse::<u8>().ok().map(u64::from)).collect();
+    // A part may be empty, except for the last.
+    let octet = |part: &str| {
+        part.chars().try_fold(0, |sum, digit| {
+            Some(sum * 10 + u64::from(digit.to_digit(10)?)).filter(|sum| *sum < 256)
+        })
+    };
+    let is_complete = text.ends_with(|last: char| last.is_ascii_digit());
+    let parts = text.split('.').map(octet).collect::<Option<Vec<u64>>>().filter(|_| is_complete);
     let address = match parts.as_deref() {
         Some([a]) => *a,
         Some([a, b]) => a << 24 | b,
@@ -272,8 +280,8 @@ fn infer_ntoa6(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     Ok(i.text(39))
 }
 
-fn inet6_ntoa(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let Datum::Bytes(bytes) = &args[0] else { return Ok(Datum::Null) };
+fn inet6_ntoa(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
+    let (Datum::Bytes(bytes), true) = (&args[0], counts_bytes(call, 0)) else { return Ok(Datum::Null) };
     Ok(ip_address::to_text(bytes).map_or(Datum::Null, |text| Datum::Bytes(text.into_bytes())))
 }
 

@@ -169,7 +169,15 @@ fn infer_weights(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     {
         i.args[0] = Expr::null();
     }
-    infer_unhex(i)
+    i.cast(0, EvalType::String);
+    i.collation = Collation::Binary;
+    // A character has up to eight weights of two bytes on each of three levels, and the levels have separators.
+    let (per_character, separators) = match i.arg(0).collation {
+        Collation::Binary => (1, 0),
+        collation if collation.sort_length() == 1 => (4, 0),
+        _ => (48, 4),
+    };
+    Ok(i.text(clamp_length(known_length(i.arg(0)) * per_character + separators)))
 }
 
 fn infer_encode(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
@@ -229,6 +237,14 @@ pub(super) fn bytes(datum: &Datum) -> &[u8] {
 /// An integer argument; unsigned ones beyond BIGINT count as the largest BIGINT.
 pub(super) fn int(datum: &Datum) -> i64 {
     as_int(datum).unwrap_or(0)
+}
+
+/// An integer argument that is a set of bits.
+fn bits(datum: &Datum) -> u64 {
+    match datum {
+        Datum::UInt(value) => *value,
+        other => int(other) as u64,
+    }
 }
 
 fn as_int(datum: &Datum) -> Option<i64> {
@@ -519,7 +535,7 @@ fn pad(
     join: impl Fn(&[u8], &[u8]) -> Vec<u8>,
 ) -> Result<Datum, ExprError> {
     let (text, filling) = (bytes(&args[0]), bytes(&args[2]));
-    let bytewise = counts_bytes(call, 0) || counts_bytes(call, 2);
+    let bytewise = counts_bytes(call, 0);
     let Ok(wanted) = usize::try_from(int(&args[1])) else { return Ok(Datum::Null) };
     let have = count_chars(text, bytewise);
     if wanted <= have {
@@ -542,7 +558,7 @@ fn pad(
 /// A position outside of the text leaves it as it is.
 fn insert(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let (text, new) = (bytes(&args[0]), bytes(&args[3]));
-    let bytewise = counts_bytes(call, 0) || counts_bytes(call, 3);
+    let bytewise = counts_bytes(call, 0);
     let have = count_chars(text, bytewise);
     let Some(start) =
         usize::try_from(int(&args[1])).ok().filter(|&position| position >= 1 && position <= have)
@@ -586,7 +602,7 @@ fn ord(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 fn char(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let mut out = Vec::new();
     for arg in args.iter().filter(|arg| !arg.is_null()) {
-        let number = int(arg) as u32;
+        let number = bits(arg) as u32;
         let skip = (number.leading_zeros() as usize / 8).min(3);
         out.extend_from_slice(&number.to_be_bytes()[skip..]);
     }
@@ -611,7 +627,7 @@ fn quote(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 
 /// MySQL's form: vowels are dropped before equal codes are joined, and the code is not cut to four places.
 fn soundex(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let text = String::from_utf8_lossy(bytes(&args[0])).to_uppercase();
+    let text = String::from_utf8_lossy(bytes(&args[0])).to_ascii_uppercase();
     let mut letters = text.chars().filter(|c| c.is_alphabetic());
     let Some(first) = letters.next() else { return Ok(Datum::Bytes(Vec::new())) };
     let mut code = String::from(first);
@@ -669,14 +685,14 @@ fn make_set(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     if args[0].is_null() {
         return Ok(Datum::Null);
     }
-    let bits = int(&args[0]) as u64;
+    let bits = bits(&args[0]);
     let chosen =
         args[1..].iter().take(64).enumerate().filter(|(bit, arg)| bits >> bit & 1 == 1 && !arg.is_null());
     Ok(Datum::Bytes(chosen.map(|(_, arg)| bytes(arg)).collect::<Vec<_>>().join(&b',')))
 }
 
 fn export_set(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let bits = int(&args[0]) as u64;
+    let bits = bits(&args[0]);
     let (on, off) = (bytes(&args[1]), bytes(&args[2]));
     let separator = args.get(3).map_or(&b","[..], bytes);
     let count = args.get(4).map_or(64, int);
@@ -687,7 +703,21 @@ fn export_set(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError
 }
 
 fn weight_string(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let mut key = Vec::new();
-    call.call.args[0].field_type_ref().collation.write_sort_key(bytes(&args[0]), &mut key);
-    Ok(Datum::Bytes(key))
+    Ok(Datum::Bytes(weights(call.call.args[0].field_type_ref().collation, bytes(&args[0]))))
+}
+
+/// The sort key, with each weight as wide as in MySQL.
+fn weights(collation: Collation, text: &[u8]) -> Vec<u8> {
+    let (charset, mut key) = (collation.charset(), Vec::new());
+    collation.write_sort_key(text, &mut key);
+    match (collation.is_bin(), charset.max_bytes()) {
+        (true, 1) => charset.encode(&key).into_owned(),
+        (false, 1) => key.into_iter().skip(1).step_by(2).collect(),
+        (true, max_bytes) if collation.pad_space() => {
+            let unused = if max_bytes == 4 { 1 } else { 2 };
+            let code = |character: char| u32::from(character).to_be_bytes().into_iter().skip(unused);
+            String::from_utf8_lossy(&key).chars().flat_map(code).collect()
+        }
+        _ => key,
+    }
 }

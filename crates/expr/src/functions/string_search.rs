@@ -3,6 +3,7 @@
 use arrow::array::Int64Builder;
 use tidewater_types::{Collation, Datum, EvalType, FieldType, TypeCode};
 
+use super::compare::are_exact;
 use super::string::{bytes, char_offset, count_chars, counts_bytes, int};
 use crate::error::ExprError;
 use crate::expr::Expr;
@@ -47,18 +48,23 @@ fn infer_substring_index(i: &mut Inference<'_>) -> Result<FieldType, ExprError> 
     Ok(i.text(i.arg(0).length))
 }
 
-/// FIELD compares as strings if all are, as integers if all are, else as doubles.
+/// FIELD compares as strings if all are, exactly if all are integers or decimals, else as doubles. Dates and
+/// times count as strings.
 fn infer_field(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let typed = |arg: &Expr, eval_type| {
         let field_type = arg.field_type_ref();
         field_type.code == TypeCode::Null || field_type.eval_type() == eval_type
     };
     let all = |eval_type| i.args.iter().all(|arg| typed(arg, eval_type));
-    if i.args.iter().all(|arg| typed(arg, EvalType::String) || arg.field_type_ref().has_charset()) {
+    let is_text = |arg: &Expr| {
+        [EvalType::String, EvalType::DateTime, EvalType::Duration].into_iter().any(|own| typed(arg, own))
+            || arg.field_type_ref().has_charset()
+    };
+    if i.args.iter().all(is_text) {
         i.cast_all(EvalType::String);
         i.derive_collation()?;
     } else if !all(EvalType::Int) {
-        i.cast_all(EvalType::Real);
+        i.cast_all(if are_exact(&i.args) { EvalType::Decimal } else { EvalType::Real });
     }
     Ok(FieldType::int().not_null())
 }
@@ -94,15 +100,22 @@ fn find_within(haystack: &[u8], needle: &[u8], collation: Collation) -> Option<u
         return memchr::memmem::find(&haystack.to_ascii_lowercase(), &needle.to_ascii_lowercase());
     }
     let is_boundary = |at: &usize| haystack.get(*at).is_none_or(|byte| byte & 0xc0 != 0x80);
-    (0..=haystack.len()).filter(is_boundary).find(|at| collation.starts_with(&haystack[*at..], needle))
-}
-
-fn bytewise(call: &CallContext<'_>) -> bool {
-    counts_bytes(call, 0) || counts_bytes(call, 1)
+    let matches = |at: &usize| {
+        let (rest, end) = (&haystack[*at..], at + needle.len());
+        if !collation.charset().is_utf8() || collation.charset().max_bytes() == 1 {
+            return collation.starts_with(rest, needle);
+        }
+        // MySQL compares only substrings with as many bytes as the needle, so it does not find 'e' in 'é'.
+        is_boundary(&end)
+            && rest.get(..needle.len()).is_some_and(|part| {
+                collation.starts_with(part, needle) && collation.starts_with(needle, part)
+            })
+    };
+    (0..=haystack.len()).filter(is_boundary).find(matches)
 }
 
 fn instr(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
-    let (haystacks, needles, bytewise) = (args[0].strings(), args[1].strings(), bytewise(call));
+    let (haystacks, needles, bytewise) = (args[0].strings(), args[1].strings(), counts_bytes(call, 0));
     let mut positions = Int64Builder::with_capacity(call.rows);
     for row in 0..call.rows {
         let texts = haystacks.get(row).zip(needles.get(row));
@@ -121,7 +134,7 @@ fn locate(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let Some(from) = usize::try_from(position).ok().and_then(|position| position.checked_sub(1)) else {
         return Ok(Datum::Int(0));
     };
-    Ok(Datum::Int(find(bytes(&args[1]), bytes(&args[0]), call.call.collation, from, bytewise(call))))
+    Ok(Datum::Int(find(bytes(&args[1]), bytes(&args[0]), call.call.collation, from, counts_bytes(call, 1))))
 }
 
 /// REPLACE distinguishes case whatever the collation.
@@ -153,7 +166,7 @@ fn replace(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 /// none.
 fn translate(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let [text, from, to] = [bytes(&args[0]), bytes(&args[1]), bytes(&args[2])];
-    if bytewise(call) {
+    if counts_bytes(call, 0) || counts_bytes(call, 1) {
         let mapped = |byte: u8| map_one(byte, from.iter().copied(), to.iter().copied());
         return Ok(Datum::Bytes(text.iter().copied().filter_map(mapped).collect()));
     }
@@ -174,7 +187,7 @@ fn map_one<T: PartialEq>(
 }
 
 /// Everything before the n-th delimiter; from the end for negative n.
-fn substring_index(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
+fn substring_index(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let (text, delimiter, count) = (bytes(&args[0]), bytes(&args[1]), int(&args[2]));
     if delimiter.is_empty() || count == 0 {
         return Ok(Datum::Bytes(Vec::new()));
@@ -182,6 +195,11 @@ fn substring_index(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErr
     let nth = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX) - 1;
     let part = if count > 0 {
         memchr::memmem::find_iter(text, delimiter).nth(nth).map_or(text, |at| &text[..at])
+    } else if delimiter.len() > 1 && call.field_type().charset().max_bytes() > 1 {
+        // MySQL scans multibyte text from the start, which matters if delimiters overlap.
+        let found = || memchr::memmem::find_iter(text, delimiter);
+        let at = found().count().checked_sub(nth + 1).and_then(|before| found().nth(before));
+        at.map_or(text, |at| &text[at + delimiter.len()..])
     } else {
         memchr::memmem::rfind_iter(text, delimiter).nth(nth).map_or(text, |at| &text[at + delimiter.len()..])
     };
@@ -192,6 +210,7 @@ fn field(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let equal = |a: &Datum, b: &Datum| match (a, b) {
         (Datum::Bytes(a), Datum::Bytes(b)) => call.call.collation.eq(a, b),
         (Datum::Int(a), Datum::UInt(b)) | (Datum::UInt(b), Datum::Int(a)) => u64::try_from(*a) == Ok(*b),
+        (Datum::Decimal(a), Datum::Decimal(b)) => a.cmp(b).is_eq(),
         (Datum::Null, _) | (_, Datum::Null) => false,
         (a, b) => a == b,
     };

@@ -6,10 +6,32 @@ use crate::ast::{
 };
 use crate::cursor::{Cursor, Result};
 use crate::lexer::Kind;
-use tidewater_types::{ErrorCode, SqlMode};
+use tidewater_types::{Charset, Collation, ErrorCode, SqlMode};
 
 /// The function that represents `value AT TIME ZONE '+00:00'` as the operand of a cast.
 pub(crate) const AT_UTC: &str = "timestamp_at_utc";
+
+/// A member of an ENUM or SET as it is written.
+enum Member {
+    Text(String),
+    /// A hexadecimal or bit literal, in the character set of the column.
+    Encoded(Vec<u8>),
+}
+
+impl Member {
+    /// The default of the table is unknown here. A column without a character set is taken to be UTF-8, or Latin-1 if
+    /// the bytes are not valid UTF-8.
+    fn into_name(self, charset: Option<Charset>) -> String {
+        match self {
+            Self::Text(name) => name,
+            Self::Encoded(bytes) => {
+                let decoded = charset.unwrap_or(Charset::Utf8mb4).decode(&bytes).ok();
+                let name = decoded.and_then(|text| String::from_utf8(text.into_owned()).ok());
+                name.unwrap_or_else(|| bytes.iter().copied().map(char::from).collect())
+            }
+        }
+    }
+}
 
 /// The types whose name is one word.
 const TYPES: &[(&str, TypeName)] = &[
@@ -115,8 +137,9 @@ impl Cursor<'_> {
         if data_type.name == TypeName::Double {
             self.eat_word("PRECISION");
         }
+        let mut members = Vec::new();
         match data_type.name {
-            TypeName::Enum | TypeName::Set => data_type.elements = self.parenthesised(Self::string_like)?,
+            TypeName::Enum | TypeName::Set => members = self.parenthesised(Self::member)?,
             TypeName::Decimal | TypeName::Float | TypeName::Double => {
                 if self.eat(Kind::LeftParen) {
                     data_type.length = Some(self.unsigned32()?);
@@ -174,7 +197,21 @@ impl Cursor<'_> {
             | TypeName::Set => self.text_attributes(&mut data_type)?,
             _ => {}
         }
+        let collation = data_type.collation.as_deref().and_then(Collation::from_name);
+        let charset =
+            data_type.charset.as_deref().and_then(Charset::from_name).or(collation.map(Collation::charset));
+        data_type.elements.extend(members.into_iter().map(|member| member.into_name(charset)));
         Ok(data_type)
+    }
+
+    fn member(&mut self) -> Result<Member> {
+        match crate::literal::simple(self.peek(), self.text, self.sql_mode) {
+            Some(Literal::Hex(bytes) | Literal::Bit(bytes)) => {
+                self.advance();
+                Ok(Member::Encoded(bytes.value))
+            }
+            _ => self.string().map(Member::Text),
+        }
     }
 
     fn text_attributes(&mut self, data_type: &mut DataType) -> Result<()> {

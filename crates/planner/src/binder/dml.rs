@@ -595,20 +595,22 @@ pub(super) fn as_sent<'e>(value: &'e ast::Expr, column: &ColumnInfo) -> std::bor
     }
 }
 
-/// A value on its way into a column. To one of numbers, a hexadecimal literal is a number and a quotient has all its
-/// digits.
+/// A value on its way into a column. A hexadecimal literal is a number to a numeric column, and a quotient has all its
+/// digits in a numeric or string column.
 pub(super) fn stored(mut value: Expr, column: &ColumnInfo) -> Expr {
-    if !takes_numbers(column) {
-        return value;
+    if takes_hidden_digits(column, value.field_type_ref()) {
+        keep_hidden_digits(&mut value);
     }
-    keep_hidden_digits(&mut value);
-    hex_as_number(value)
+    if takes_numbers(column) { hex_as_number(value) } else { value }
 }
 
 /// The same for the digits of what the query of an INSERT computes last.
 fn keep_selected_digits<'c>(query: &mut Bound, targets: impl Iterator<Item = &'c ColumnInfo>) {
     let Logical::Projection { exprs, schema, .. } = &mut query.plan else { return };
-    for (selected, _) in query.columns.iter_mut().zip(targets).filter(|(_, target)| takes_numbers(target)) {
+    for (selected, target) in query.columns.iter_mut().zip(targets) {
+        if !takes_hidden_digits(target, &selected.column.field_type) {
+            continue;
+        }
         let position = schema.iter().position(|own| own.unique_id == selected.column.unique_id);
         if let Some(at) = position.filter(|at| matches!(exprs[*at], Expr::Function(_))) {
             keep_hidden_digits(&mut exprs[at]);
@@ -616,6 +618,10 @@ fn keep_selected_digits<'c>(query: &mut Bound, targets: impl Iterator<Item = &'c
             selected.column.field_type = exprs[at].field_type();
         }
     }
+}
+
+fn takes_hidden_digits(column: &ColumnInfo, from: &tidewater_types::FieldType) -> bool {
+    takes_numbers(column) || (column.field_type.is_string() && from.code == TypeCode::NewDecimal)
 }
 
 fn takes_numbers(ColumnInfo { field_type, .. }: &ColumnInfo) -> bool {

@@ -295,10 +295,8 @@ impl Binder<'_> {
         null_aware: Vec<(Expr, Expr)>,
     ) -> Option<ColumnRef> {
         let may_be_unknown = !null_aware.is_empty();
-        let mark = kind.has_mark().then(|| {
-            let field_type = if may_be_unknown { FieldType::int() } else { FieldType::int().not_null() };
-            self.computed_column(field_type)
-        });
+        let mark =
+            kind.has_mark().then(|| self.computed_column(tidewater_expr::boolean_type(!may_be_unknown)));
         let outer_columns = env.plan.column_ids();
         let apply =
             self.subquery_hint == Some(SubqueryHint::Uncacheable) || refers_to(&inner, &outer_columns);

@@ -11,14 +11,30 @@ pub(super) fn to_enum(source: &Source<'_>, to: &FieldType) -> Stored {
         _ => Stored::wrong(Datum::UInt(0), ConvertError::Truncated),
     };
     if let Some(index) = number_without_name(source) {
-        return by_number(index.unwrap_or(0));
+        return by_number(index);
     }
-    let name = source.text();
+    let name = names(source, to);
     if let Some(index) = to.enum_index(&name).or_else(|| to.enum_index(without_padding(&name, to))) {
         return Stored::exact(Datum::UInt(index));
     }
-    let prefix = number::parse_u64(&name);
-    by_number(if prefix.truncated || prefix.overflow { 0 } else { prefix.value })
+    by_number(whole_number(&name).unwrap_or(0))
+}
+
+/// The text in which members are looked up. A binary string has the encoding of the column.
+fn names(source: &Source<'_>, to: &FieldType) -> Vec<u8> {
+    let text = source.text();
+    if source.field_type.is_some_and(FieldType::is_binary_string)
+        && let Ok(decoded) = to.charset().decode(&text)
+    {
+        return decoded.into_owned();
+    }
+    text
+}
+
+/// A string selects members by number only if it has no fraction or exponent.
+fn whole_number(text: &[u8]) -> Option<u64> {
+    let prefix = number::unsigned_prefix(text);
+    (!prefix.truncated && !prefix.overflow).then_some(prefix.value)
 }
 
 /// Trailing spaces are not part of a member's name, even under a NO PAD collation. Only binary strings keep them.
@@ -40,9 +56,9 @@ pub(super) fn to_set(source: &Source<'_>, to: &FieldType) -> Stored {
         _ => Stored::wrong(Datum::UInt(bits & all), ConvertError::Truncated),
     };
     if let Some(bits) = number_without_name(source) {
-        return bits.map_or_else(|| Stored::wrong(Datum::UInt(0), ConvertError::Truncated), by_number);
+        return by_number(bits);
     }
-    let text = source.text();
+    let text = names(source, to);
     let text = without_padding(&text, to);
     if text.is_empty() {
         return Stored::exact(Datum::UInt(0));
@@ -58,24 +74,22 @@ pub(super) fn to_set(source: &Source<'_>, to: &FieldType) -> Stored {
     if !unknown {
         return Stored::exact(Datum::UInt(bits));
     }
-    let prefix = number::parse_u64(text);
-    if !prefix.truncated && !prefix.overflow && bits == 0 {
-        return by_number(prefix.value);
+    match whole_number(text) {
+        Some(number) if bits == 0 && number & !all == 0 => Stored::exact(Datum::UInt(number)),
+        _ => Stored::wrong(Datum::UInt(bits), ConvertError::Truncated),
     }
-    Stored::wrong(Datum::UInt(bits), ConvertError::Truncated)
 }
 
-/// The value if it is a number and not the member of some ENUM or SET; Some(None) if it is negative or no integer fits.
-fn number_without_name(source: &Source<'_>) -> Option<Option<u64>> {
+/// The bits of a number that is not a member of an ENUM or SET. A fraction is truncated, as in MySQL.
+fn number_without_name(source: &Source<'_>) -> Option<u64> {
+    let saturated = |value: i128| value.clamp(i64::MIN.into(), u64::MAX.into()) as u64;
     match source.value {
-        Datum::Int(value) => Some(u64::try_from(*value).ok()),
+        Datum::Int(value) => Some(*value as u64),
         Datum::UInt(_) if source.member_name().is_some() => None,
-        Datum::UInt(value) => Some(Some(*value)),
-        Datum::Float(_) | Datum::Double(_) | Datum::Decimal(_) => {
-            let text = source.value.to_text();
-            let prefix = number::parse_u64(&text);
-            Some((!prefix.overflow).then_some(prefix.value))
-        }
+        Datum::UInt(value) => Some(*value),
+        Datum::Float(value) => Some(saturated(*value as i128)),
+        Datum::Double(value) => Some(saturated(*value as i128)),
+        Datum::Decimal(value) => Some(value.truncate(0).to_i128().map_or(u64::MAX, saturated)),
         _ => None,
     }
 }
@@ -87,11 +101,15 @@ pub(super) fn to_bit(source: &Source<'_>, to: &FieldType) -> Stored {
     let value = match source.value {
         Datum::Int(value) => Some(*value as u64),
         Datum::UInt(value) => Some(*value),
-        Datum::Bytes(bytes) if source.field_type.is_none_or(|from| from.code != TypeCode::Json) => {
-            let significant = &bytes[bytes.iter().take_while(|byte| **byte == 0).count()..];
-            (significant.len() <= 8)
-                .then(|| significant.iter().fold(0u64, |value, byte| value << 8 | u64::from(*byte)))
+        Datum::Float(real) if real.abs() < u64::MAX as f32 => number_without_name(source),
+        Datum::Double(real) if real.abs() < u64::MAX as f64 => number_without_name(source),
+        Datum::Decimal(value) if value.is_negative() => {
+            return Stored::wrong(Datum::UInt(0), ConvertError::OutOfRange);
         }
+        Datum::Bytes(bytes) if source.field_type.is_none_or(|from| from.code != TypeCode::Json) => {
+            big_endian(bytes)
+        }
+        Datum::Time(_) | Datum::Duration(_) => big_endian(&source.text()),
         other => {
             let text = other.to_text();
             let prefix = number::parse_u64(&text);
@@ -105,4 +123,9 @@ pub(super) fn to_bit(source: &Source<'_>, to: &FieldType) -> Stored {
         }
         _ => Stored::wrong(Datum::UInt(max), ConvertError::DataTooLong),
     }
+}
+
+fn big_endian(bytes: &[u8]) -> Option<u64> {
+    let significant = &bytes[bytes.iter().take_while(|byte| **byte == 0).count()..];
+    (significant.len() <= 8).then(|| significant.iter().fold(0, |value, byte| value << 8 | u64::from(*byte)))
 }

@@ -1,6 +1,6 @@
 //! To integers, floating-point numbers, decimals and years.
 
-use super::{ConvertError, Source, Stored, ValueKind};
+use super::{ConvertContext, ConvertError, Source, Stored, ValueKind};
 use crate::{Datum, Decimal, DecimalError, FieldType, JsonType, TypeCode, number};
 
 /// A number on its way into a column.
@@ -186,12 +186,17 @@ fn extreme(negative: bool) -> Decimal {
 }
 
 /// YEAR: 1901 to 2155 and 0; 1 to 69 are 2001 to 2069, 70 to 99 are 1970 to 1999; the text '0' is 2000.
-pub(super) fn to_year(source: &Source<'_>) -> Stored {
+pub(super) fn to_year(source: &Source<'_>, ctx: &ConvertContext) -> Stored {
     let (number, is_text, mut problem) = match (source.value, number_of(source)) {
         (Datum::Time(time), _) => (i128::from(time.year()), false, None),
+        (Datum::Duration(time), _) => {
+            let date = ctx.time_zone.local_time(ctx.now_micros).date().add_duration(*time);
+            (date.map_or(-1, |date| i128::from(date.year())), false, None)
+        }
         (_, Number::Int(value)) => (i128::from(value), false, None),
         (_, Number::UInt(value)) => (i128::from(value), false, None),
-        (_, Number::Real(value)) => (value.round_ties_even() as i128, false, None),
+        (_, Number::Real(value)) if !(0.0..=2155.0).contains(&value) => (-1, false, None),
+        (_, Number::Real(value)) => (value as i128, false, None),
         (_, Number::Decimal(value)) => (integer_part(value), false, None),
         (_, Number::Text(text)) => {
             let prefix = number::parse_i64(&text);
@@ -201,7 +206,7 @@ pub(super) fn to_year(source: &Source<'_>) -> Stored {
                 prefix.truncated.then_some(ConvertError::Truncated)
             };
             // '0000' is the zero year, '0' and '00' are 2000.
-            (i128::from(prefix.value), text.trim_ascii().len() < 4 && problem.is_none(), problem)
+            (i128::from(prefix.value), text.len() != 4 && starts_with_number(&text), problem)
         }
     };
     let year = match number {

@@ -18,7 +18,7 @@ pub(super) fn to_string(source: &Source<'_>, to: &FieldType) -> Stored {
     }
     if let Some(kept) = too_long(&bytes, to) {
         // Spaces at the end do not count, so that their loss is no error.
-        let only_spaces = to.is_text() && !to.is_blob() && bytes[kept..].iter().all(u8::is_ascii_whitespace);
+        let only_spaces = to.is_text() && bytes[kept..].iter().all(u8::is_ascii_whitespace);
         bytes.truncate(kept);
         match (only_spaces, to.code) {
             (true, TypeCode::String) => {}

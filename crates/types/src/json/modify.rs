@@ -59,7 +59,14 @@ impl JsonValue {
 
     /// JSON_REMOVE: takes away what is at a path, if there is anything.
     pub fn remove(&mut self, path: &JsonPath) -> Result<(), JsonError> {
-        let (last, parents) = single(path)?.split_last().ok_or(JsonError::RootPath)?;
+        let (mut last, mut parents) = single(path)?.split_last().ok_or(JsonError::RootPath)?;
+        // `[0]` of a value that is not an array is that value, so it is removed from its own parent.
+        while let (PathLeg::Index(index), Some(above)) = (last, parents.split_last())
+            && index.position(1).is_some()
+            && self.descend(parents).is_some_and(|parent| !matches!(parent, Self::Array(_)))
+        {
+            (last, parents) = above;
+        }
         match (last, self.descend(parents)) {
             (PathLeg::Key(key), Some(Self::Object(members))) => {
                 members.remove(key);

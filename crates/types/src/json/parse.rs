@@ -53,6 +53,9 @@ impl Parser<'_> {
                 return Err(self.error("Missing a name for object member."));
             }
             let key = self.string()?;
+            if key.len() > usize::from(u16::MAX) {
+                return Err(self.error("The name of an object member is too long."));
+            }
             self.skip_space();
             if !self.take(b':') {
                 return Err(self.error("Missing a colon after a name of object member."));

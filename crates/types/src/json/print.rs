@@ -115,6 +115,9 @@ fn write_end(count: usize, indent: Option<usize>, mark: u8, out: &mut Vec<u8>) {
 /// A double keeps its point, so that it stays one when it is parsed again.
 fn write_double(value: f64, out: &mut Vec<u8>) {
     let start = out.len();
+    if value == 0.0 && value.is_sign_negative() {
+        out.push(b'-');
+    }
     number::write_f64(value, out);
     if !out[start..].iter().any(|byte| matches!(byte, b'.' | b'e')) {
         out.extend_from_slice(b".0");

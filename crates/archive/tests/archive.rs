@@ -16,8 +16,8 @@ use bytes::Bytes;
 use tidewater_archive::{Location, RestorePlan};
 use tidewater_backup::BackupOptions;
 use tidewater_cdc::KeyFeed;
-use tidewater_cdc::internal::RecentRows;
-use tidewater_codec::{Key, StartTs, physical_key};
+use tidewater_cdc::internal::RecentCommits;
+use tidewater_codec::{Key, StartTs, TableId, physical_key};
 use tidewater_embedded::{Database, KeyValueStore, OpenOptions};
 use tidewater_session::{Extensions, Session, SessionOptions};
 use tidewater_statement::datum_text;
@@ -201,7 +201,9 @@ async fn the_feed_takes_old_rows_from_the_base_of_a_branch() {
         .await;
     let until = now(&client).await;
 
-    let rows = RecentRows::read(client.clone(), vec![table], after.into(), until.into()).await.unwrap();
+    let rows =
+        RecentCommits::default().read(client.clone(), TableId(0), vec![table], after.into(), until.into());
+    let rows = rows.await.unwrap();
     for (found, time) in [(rows.removed, after), (rows.added, until)] {
         let scan = client.snapshot(StartTs::new(time)).scan(physical_key::row_range(table));
         let found =

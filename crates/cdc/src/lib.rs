@@ -33,7 +33,7 @@ pub use stream::ChangeStream;
 /// Items for other Tidewater crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::recent::RecentRows;
+    pub use crate::recent::{RecentCommits, RecentRows};
 }
 
 /// Runs the examples of the README as documentation tests.

@@ -108,6 +108,8 @@ pub(crate) struct Binder<'a> {
     has_search_index: bool,
     /// Whether the plan may be used again.
     pub(crate) cacheable: bool,
+    /// The plan is reused only for the same values of the parameters, so it may contain them.
+    pub(crate) has_fixed_values: bool,
     /// Parameters that were taken for integers.
     pub(crate) whole_parameters: Vec<usize>,
     /// Set if the parameters stand for literals of a text statement.
@@ -200,6 +202,7 @@ impl<'a> Binder<'a> {
             columns: Default::default(),
             has_search_index: false,
             cacheable: true,
+            has_fixed_values: false,
             whole_parameters: Vec::new(),
             template: None,
             is_computing: false,

@@ -53,7 +53,8 @@ const FREE_SETTINGS: [&str; 2] = ["collation_connection", "group_concat_max_len"
 /// A plan that reads a materialized view.
 #[derive(Debug)]
 pub struct ViewPlan {
-    /// The whole plan. Its result has the columns of the plan on the tables, but does not describe them.
+    /// The whole plan. Its result has the columns of the plan on the tables, but does not describe them. It
+    /// contains the values of the parameters, even if it is `cacheable`.
     pub plan: Arc<Plan>,
     /// The view's table.
     pub view: TableId,
@@ -117,6 +118,7 @@ pub fn plan_from_view(
     let quiet = EvalContext { warnings: Default::default(), ..cx.eval.clone() };
     let cx = &PlanContext { eval: &quiet, vars: cx.vars.clone(), ..*cx };
     let binder = &mut Binder::new(cx);
+    binder.has_fixed_values = true;
     let (bound, order) = bind_outermost(binder, query).ok()?;
     if binder.variables.are_stale() || binder.nth_plan.is_some() {
         return None;

@@ -100,6 +100,7 @@ pub struct Database {
     /// Answers of stores that may be given again.
     pub(crate) results: Arc<ResultCache>,
     pub(crate) plans: Arc<NodePlans<Arc<[ResultField]>>>,
+    pub(crate) recent_commits: tidewater_cdc::internal::RecentCommits,
     pub(crate) views: Arc<sysviews::Node>,
     pub(crate) recorders: Arc<Recorders>,
     pub(crate) jobs: Jobs,
@@ -134,6 +135,7 @@ tidewater_types::internal::send_and_sync!(Database {
     locks,
     results,
     plans,
+    recent_commits,
     views,
     recorders,
     jobs,
@@ -216,6 +218,7 @@ impl Database {
                 results,
                 services,
                 plans: Arc::new(tidewater_tuning::internal::new_node_plans(result_fields, shortcuts)),
+                recent_commits: Default::default(),
                 views,
                 recorders,
                 jobs: Jobs::default(),

@@ -19,7 +19,7 @@ pub(crate) struct Planned {
     pub(crate) fields: Arc<[ResultField]>,
     pub(crate) fingerprint: u64,
     /// A plan on a materialized view, which is tried first.
-    pub(crate) on_view: Option<Box<ViewPlan>>,
+    pub(crate) on_view: Option<Arc<ViewPlan>>,
 }
 
 impl From<ChosenPlan<Arc<[ResultField]>>> for Planned {

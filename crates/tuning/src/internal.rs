@@ -6,7 +6,6 @@ use tidewater_types::internal::Shortcuts;
 use crate::NodePlans;
 pub use crate::conversions::{ComparedAs, Conversion, conversions, warn_of_conversions};
 pub use crate::file_tables::FileTables;
-pub use crate::materialized_views::plan_on_view;
 
 /// Like [`NodePlans::new`], with a choice of shortcuts, and with the plans in the memory budget.
 pub fn new_node_plans<A: Clone + Send + Sync + 'static>(
@@ -15,6 +14,7 @@ pub fn new_node_plans<A: Clone + Send + Sync + 'static>(
 ) -> NodePlans<A> {
     let mut plans = NodePlans::new(attach);
     plans.shared = plans.shared.registered();
+    plans.on_views = plans.on_views.registered();
     plans.shortcuts = shortcuts;
     plans
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tidewater_catalog::InfoSchema;
 use tidewater_parser::ParseError;
 use tidewater_parser::ast::{Command, Statement};
+use tidewater_planner::internal::ViewPlan;
 use tidewater_planner::{self as planner, Plan, PlanError};
 use tidewater_statement::Planned;
 use tidewater_sysvars::SessionVariables;
@@ -14,6 +15,7 @@ use tidewater_types::SqlMode;
 use tidewater_types::internal::{Shortcut, Shortcuts};
 use tokio::time::Instant;
 
+use crate::materialized_views::ViewPlans;
 use crate::plan_cache::{PlanCache, SharedPlans};
 use crate::templates::{Recognized, Template, Templates};
 use crate::{GlobalBindings, PlanInput, Regressions, SessionBindings, StatementKey, Watch};
@@ -31,6 +33,7 @@ pub struct PlanManager<A> {
 /// The plan state that the sessions of a node share.
 pub struct NodePlans<A> {
     pub(crate) shared: SharedPlans<A>,
+    pub(crate) on_views: ViewPlans,
     pub(crate) shortcuts: Shortcuts,
     templates: Templates,
     bindings: Arc<GlobalBindings>,
@@ -146,6 +149,19 @@ impl<A: Clone> PlanManager<A> {
         }
     }
 
+    /// Returns the plan on a materialized view to try before `on_tables`.
+    #[doc(hidden)]
+    pub fn plan_on_view(
+        &self,
+        input: &PlanInput<'_>,
+        statement: &Statement,
+        key: Option<StatementKey>,
+        on_tables: &Planned,
+    ) -> Option<Arc<ViewPlan>> {
+        let key = key.filter(|_| self.node.shortcuts.has(Shortcut::PlanCache));
+        self.node.on_views.choose(input, statement, key, on_tables)
+    }
+
     /// Returns the plan that describes the result of a template with unbound parameters, if it can be cached.
     pub fn describe(
         &self,
@@ -212,6 +228,7 @@ impl<A: Clone> NodePlans<A> {
     pub fn new(attach: fn(&Plan) -> A) -> Self {
         Self {
             shared: SharedPlans::default(),
+            on_views: ViewPlans::default(),
             shortcuts: Shortcuts::ALL,
             templates: Templates::default(),
             bindings: Arc::default(),

@@ -33,6 +33,7 @@ use crate::sized_cache::SizedCache;
 use crate::{ChosenPlan, NodePlans, PlanInput, PlanOrigin};
 use key::{Key, Probe};
 use variant::Variant;
+pub(crate) use variant::operator_bytes;
 
 const CAPACITY_BYTES: u64 = 64 << 20;
 /// An entry that has reached one of these limits gets no more variants.

@@ -40,7 +40,7 @@ pub(crate) struct CommitWindow {
 struct State {
     /// The checkpoint and the last request of each consumer.
     consumers: BTreeMap<Vec<u8>, (TimeStamp, Instant)>,
-    /// `write` records in the order of their arrival, with their highest commit timestamp.
+    /// `write` records in the order of their arrival, with the highest commit timestamp so far.
     batches: VecDeque<(TimeStamp, Arc<Pairs>)>,
     bytes: usize,
     floor: TimeStamp,
@@ -118,9 +118,8 @@ impl CommitWindow {
                 .filter(|(id, gap)| gap.until > after && !is_skipped(id))
                 .map(|(_, gap)| gap.clone()),
         );
-        view.batches.extend(
-            state.batches.iter().filter(|(newest, _)| *newest > after).map(|(_, batch)| batch.clone()),
-        );
+        let first = state.batches.partition_point(|(newest, _)| *newest <= after);
+        view.batches.extend(state.batches.range(first..).map(|(_, batch)| batch.clone()));
         view
     }
 
@@ -134,6 +133,7 @@ impl CommitWindow {
         records.for_each(|(key, value)| batch.push(key, value));
         let mut state = self.state.lock();
         state.bytes += batch.size() + BATCH_OVERHEAD_BYTES;
+        let newest = state.batches.back().map_or(newest, |(before, _)| newest.max(*before));
         state.batches.push_back((newest, Arc::new(batch)));
         while state.bytes > self.bytes_max
             && let Some(oldest) = state.pop()

@@ -106,7 +106,7 @@ impl Binder<'_> {
             };
             return Ok(Expr::Parameter { index, field_type });
         }
-        self.cacheable = false;
+        self.cacheable &= self.has_fixed_values;
         let value = self.cx.eval.params.get(index).cloned();
         let value = value.ok_or_else(|| PlanError::UndeclaredParameter(format!("parameter {index}")))?;
         let field_type = field_type.unwrap_or_else(|| type_of_datum(&value));

@@ -176,7 +176,7 @@ impl Binder<'_> {
             ast::Expr::Literal(ast::Literal::Int(value)) => u64::try_from(*value).map_err(|_| bad()),
             ast::Expr::Literal(ast::Literal::UInt(value)) => Ok(*value),
             ast::Expr::Parameter(index) => {
-                self.cacheable &= self.template.is_some();
+                self.cacheable &= self.template.is_some() || self.has_fixed_values;
                 // PREPARE has no values, and asks only for the columns of the result.
                 self.cx.eval.params.get(*index).map_or(Some(u64::MAX), limit_value).ok_or_else(bad)
             }

@@ -208,7 +208,7 @@ impl Session {
             && !self.env.statement.is_within_writer()
         {
             let input = PlanInput::new(self, &context.eval, &context.param_types);
-            planned.on_view = tidewater_tuning::internal::plan_on_view(&input, statement, &planned);
+            planned.on_view = self.plans.plan_on_view(&input, statement, context.key, &planned);
         }
         if self.env.process.meter.is_governed() {
             self.env.process.group.check_plan(planned.fingerprint)?;

@@ -9,17 +9,23 @@ use std::sync::Arc;
 use tidewater_catalog::InfoSchema;
 use tidewater_cdc::internal::RecentRows;
 use tidewater_chunk::MAX_CHUNK_ROWS;
-use tidewater_distsql::RowReader;
+use tidewater_codec::TimeStamp;
+use tidewater_distsql::internal::table_cache_beside;
+use tidewater_distsql::{CachedReads, RowReader};
 use tidewater_executor::{BoxedOperator, ExecError, Leaves, RunWriter, WorkingRows};
 use tidewater_expr::{Expr, filter_mask};
 use tidewater_observe::Counter;
 use tidewater_planner::internal::{ADDED_ROWS, Groups, REMOVED_ROWS, ViewPlan};
 use tidewater_txn::Snapshot;
+use tidewater_types::internal::Shortcut;
 
 use super::Session;
 use crate::context::Statement;
 use crate::leaves::Builder;
 use crate::planned::Planned;
+
+/// Each refresh outdates the cached rows of a view, so those of a larger one would only displace other results.
+const CACHED_ROWS_MAX: f64 = 10_000.0;
 
 /// Returns the operators of the query on the view, or `None` if it has to read the tables. In the first case, the
 /// statement reports the view's plan as its own.
@@ -32,13 +38,16 @@ pub(super) async fn build(
 ) -> Result<Option<BoxedOperator>, ExecError> {
     let mut operator = None;
     let pending = pending_changes(session, &planned.schema, view, snapshot).await;
-    let changes = pending.as_ref().map_or(0, |rows| rows.added.len() + rows.removed.len());
-    if let Some(pending) = pending {
+    let changes = pending.as_ref().map_or(0, |(_, rows)| rows.added.len() + rows.removed.len());
+    if let Some((refreshed, pending)) = pending {
         // The time of this plan says nothing about a regression of the other.
         let execution = &mut session.env.statement.execution;
         let (on_tables, watch) =
             (execution.plan.replace(Arc::clone(&view.plan.root)), execution.watch.take());
-        let builder = session.builder(&view.plan, snapshot.clone(), &planned.schema, context);
+        let mut builder = session.builder(&view.plan, snapshot.clone(), &planned.schema, context);
+        if context.uses_result_cache {
+            builder.leaves.read.cached = cached_reads(session, &planned.schema, view, refreshed);
+        }
         operator = match &view.groups {
             Some(groups) => merge(builder, groups, pending).await?,
             None => Some(builder.build(&view.plan.root)?),
@@ -67,14 +76,35 @@ pub(super) async fn build(
     Ok(operator)
 }
 
-/// Returns the changes that the view lacks, if they are known and its plan can add them. An error that concerns the
-/// tables too will recur when they are read.
+/// The rows of a view are the same in all snapshots that have the same refresh, so they can be read as those of a cached
+/// table. That saves passing the many old versions that frequent refreshes leave.
+fn cached_reads(
+    session: &Session,
+    schema: &InfoSchema,
+    view: &ViewPlan,
+    refreshed: TimeStamp,
+) -> Option<Arc<CachedReads>> {
+    let (db, traits, table) = (&session.env.db, &view.plan.traits, schema.table_by_id(view.view)?);
+    // Other tables would lose their direct reads and runtime filters.
+    let is_wanted = traits.stored_tables == [view.view]
+        && traits.rows_max <= CACHED_ROWS_MAX
+        && db.shortcuts.has(Shortcut::TableCache)
+        && session.env.statement.execution.analysis.is_none();
+    is_wanted.then(|| {
+        let state = [table.update_ts, refreshed.into_inner()];
+        let states = table.physical_tables().map(|place| (place, state)).collect();
+        Arc::new(CachedReads { cache: Arc::new(table_cache_beside(&db.results)), states })
+    })
+}
+
+/// Returns the timestamp of the view and the changes that it lacks, if they are known and its plan can add them. An
+/// error that concerns the tables too will recur when they are read.
 async fn pending_changes(
     session: &Session,
     schema: &InfoSchema,
     view: &ViewPlan,
     snapshot: &Snapshot,
-) -> Option<RecentRows> {
+) -> Option<(TimeStamp, RecentRows)> {
     // No lock protects the view's table, and an index of it is complete only at some times.
     let version = |schema: &InfoSchema| schema.table_by_id(view.view).map(|table| table.update_ts);
     let then = session.transaction.current.as_ref().and_then(|open| open.view_schema()).cloned();
@@ -86,11 +116,12 @@ async fn pending_changes(
     let signature = schema.materialized_view(view.view)?.signature(schema);
     let state = tidewater_ddl::internal::refresh_state(snapshot, view.view).await.ok()??;
     let tables = view.tables.iter().flat_map(|table| table.physical_tables()).collect();
-    let client = session.env.db.client().clone();
-    let rows = RecentRows::read(client, tables, state.rows_at(signature)?, snapshot.ts().0).await.ok()?;
+    let (db, refreshed) = (&session.env.db, state.rows_at(signature)?);
+    let rows = db.recent_commits.read(db.client().clone(), view.view, tables, refreshed, snapshot.ts().0);
+    let rows = rows.await.ok()?;
     let changing: Vec<_> = view.groups.iter().flat_map(|groups| groups.changing.physical_tables()).collect();
     let can_add = rows.added.iter().chain(&rows.removed).all(|(place, _)| changing.contains(&place.table));
-    can_add.then_some(rows)
+    can_add.then_some((refreshed, rows))
 }
 
 /// Computes the groups, and returns the operators that read them.

@@ -192,6 +192,31 @@ async fn a_view_answers_only_what_it_can_answer_exactly() {
     assert_eq!(rows(session, SUM).await, [["5"]]);
 }
 
+/// A node reuses the plan, the view's rows and the changes that it has read.
+#[tokio::test(start_paused = true)]
+async fn a_repeated_query_sees_its_own_values_and_snapshot() {
+    let database = open(Regions::One).await;
+    let (session, older) = (&mut root(&database), &mut root(&database));
+    create_small_view(session).await;
+    let named = |name: &str| format!("SELECT SUM(n) FROM t WHERE n < 99 AND name = {name}");
+    for round in 0..8 {
+        rows(session, "UPDATE t SET n = n + 1 WHERE id = 1").await;
+        older.query("COMMIT; BEGIN; SELECT * FROM t").await.unwrap();
+        rows(session, &format!("UPDATE t SET n = n + 2 WHERE id <= 2; SET @name = CHAR(97 + {round} % 2)"))
+            .await;
+        for name in ["'a'", "'b'", "CONVERT(@name USING utf8mb4) COLLATE utf8mb4_general_ci"] {
+            assert!(is_answered(session, &named(name)).await || !name.starts_with('\''));
+        }
+        assert!(is_answered(older, &named("'a'")).await);
+        assert!(is_answered(session, SUM).await);
+        assert!(!is_answered(session, "SELECT SUM(n) FROM t WHERE n < 5").await);
+        if round % 3 == 2 {
+            rows(session, "REFRESH MATERIALIZED VIEW v").await;
+            assert!(is_answered(session, SUM).await && is_answered(older, SUM).await);
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn privileges_are_those_of_the_tables() {
     let database = open(Regions::One).await;

@@ -201,7 +201,7 @@ fn matches_literal_plan(
     is_lookup || is_short || planner::fingerprint(&generic.root) == planner::fingerprint(&literal.root)
 }
 
-fn operator_bytes(plan: &PhysicalPlan) -> usize {
+pub(crate) fn operator_bytes(plan: &PhysicalPlan) -> usize {
     let children = plan.children().into_iter().map(|child| deeper(|| operator_bytes(child)));
     OPERATOR_BYTES + plan.schema().len() * COLUMN_BYTES + children.sum::<usize>()
 }

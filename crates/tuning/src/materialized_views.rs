@@ -3,7 +3,7 @@
 //! Whether a view contains the rows of a query depends on the values in its conditions. A plan on a view is therefore
 //! made for the values of one execution, and reused only for the same values, as a dashboard sends them.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use tidewater_codec::TableId;
@@ -50,6 +50,8 @@ struct Inputs {
 struct Entry {
     inputs: Inputs,
     reads: Reads,
+    /// The system variables that the planner has looked up, with their values.
+    variables: Vec<(String, String)>,
     /// The plan assumes that the transaction has not written to these tables.
     unwritten: Vec<TableId>,
     /// `None` if no view can answer the query.
@@ -128,18 +130,19 @@ impl ViewPlans {
         if let Some(known) = self.0.get(&key)
             && known.inputs == inputs
             && known.reads.hold_in(eval)
+            && known.variables.iter().all(|(name, value)| session.vars().by_name(name) == value)
             && !has_written(&known.unwritten)
         {
             return known.plan.clone();
         }
 
-        let (unwritten, reads_variables) = (RefCell::new(Vec::new()), Cell::new(false));
+        let (unwritten, variables) = (RefCell::new(Vec::new()), RefCell::new(Vec::new()));
         let dirty_tables = &|table| {
             unwritten.borrow_mut().push(table);
             session.has_own_rows(table)
         };
         let system_variable = &|scope, name: &str| {
-            reads_variables.set(true);
+            variables.borrow_mut().push((name.to_owned(), session.vars().by_name(name).to_owned()));
             session.system_variable(scope, name)
         };
         let (plan, reads) = record(eval, || {
@@ -150,7 +153,6 @@ impl ViewPlans {
         // A search that was killed has found no plan either.
         if plan.as_ref().is_none_or(|own| own.plan.cacheable)
             && reads.are_comparable()
-            && !reads_variables.get()
             && !has_written(&unwritten)
             && eval.check_killed().is_ok()
         {
@@ -158,7 +160,7 @@ impl ViewPlans {
                 operator_bytes(&own.plan.root) + statement.to_string().len() * BYTES_PER_TEXT_BYTE
             });
             let value_bytes: usize = key.texts.iter().map(|text| VALUE_BYTES + 4 * text.len()).sum();
-            let entry = Entry { inputs, reads, unwritten, plan: plan.clone() };
+            let entry = Entry { inputs, reads, variables: variables.take(), unwritten, plan: plan.clone() };
             self.0.insert(key, Arc::new(entry), ENTRY_BYTES + plan_bytes + value_bytes);
         }
         plan

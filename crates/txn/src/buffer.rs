@@ -14,6 +14,7 @@
 //! [`crate::spill`]. The entries in memory then override the spilled ones, and the methods that lend references panic
 //! rather than answer from a part of the writes.
 
+mod entry_key;
 mod search;
 mod view;
 mod writes;
@@ -32,12 +33,13 @@ pub use view::{BufferView, WrittenValues};
 pub use writes::Writes;
 pub(crate) use writes::{Overlay, live_value};
 
+use self::entry_key::EntryKey;
 use crate::TxnError;
 use crate::scan::Direction;
 use crate::spill::{Account, Layers, RunWriter, Spill, Tiers, contains};
 
 /// The memory of an entry besides its key and value: its part of a tree node, and the headers of two shared buffers.
-const ENTRY_BYTES: usize = 192;
+const ENTRY_BYTES: usize = 224;
 
 /// What a transaction does to a key, and how it is to be checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,7 +86,7 @@ pub struct Stage {
 /// An ordered buffer of writes with nested stages.
 #[derive(Debug, Default)]
 pub struct WriteBuffer {
-    entries: BTreeMap<Bytes, Tracked>,
+    entries: BTreeMap<EntryKey, Tracked>,
     /// Sizes of the keys and values in `entries`.
     bytes: usize,
     /// The changes of `entries` since the last spill. A key without a previous entry may have a spilled write.
@@ -214,13 +216,13 @@ impl WriteBuffer {
     pub fn view(&self) -> BufferView {
         let mut copy = self.copy.lock();
         let late = std::mem::take(&mut copy.late);
-        let write = |key: &Bytes| self.entries.get(key).map(|tracked| tracked.write.value.clone());
+        let write = |key: &Bytes| self.entries.get(&key[..]).map(|tracked| tracked.write.value.clone());
         if let Some(view) = &mut copy.view
             && (late.is_empty() || view.update(late, write))
         {
             return view.clone();
         }
-        let all = self.entries.iter().map(|(key, tracked)| (key.clone(), tracked.write.value.clone()));
+        let all = self.entries.iter().map(|(key, tracked)| (key.bytes.clone(), tracked.write.value.clone()));
         copy.view.insert(BufferView::new(all.collect(), self.layers().clone())).clone()
     }
 
@@ -261,7 +263,8 @@ impl WriteBuffer {
             self.spilled.roll_back(stage.id);
             // Only entries of `override_presumption` can have an earlier epoch.
             self.entries.retain(|_, tracked| tracked.logged_in < stage.id);
-            self.bytes = self.entries.iter().map(|(key, tracked)| write_bytes(key, &tracked.write)).sum();
+            self.bytes =
+                self.entries.iter().map(|(key, tracked)| write_bytes(&key.bytes, &tracked.write)).sum();
             self.writes_undone += (before - self.len()) as u64;
             *self.copy.get_mut() = Copied::default();
         }
@@ -304,14 +307,14 @@ impl WriteBuffer {
         end: &[u8],
     ) -> impl DoubleEndedIterator<Item = (&'a Bytes, &'a Write)> + use<'a> {
         self.assert_in_memory();
-        self.entries.range::<[u8], _>(bounds(start, end)).map(|(key, tracked)| (key, &tracked.write))
+        self.entries.range::<[u8], _>(bounds(start, end)).map(|(key, tracked)| (&key.bytes, &tracked.write))
     }
 
     /// The write of a key, in memory or spilled.
     #[inline]
     pub(crate) fn lookup(&self, key: &[u8]) -> Result<Option<Write>, TxnError> {
         // Rows often arrive in key order, and a key beyond the last is the most expensive to search for.
-        let may_be_in_memory = self.entries.last_key_value().is_some_and(|(last, _)| key <= &last[..]);
+        let may_be_in_memory = self.entries.last_key_value().is_some_and(|(last, _)| key <= &last.bytes[..]);
         match may_be_in_memory.then(|| self.entries.get(key)).flatten() {
             Some(tracked) => Ok(Some(tracked.write.clone())),
             None if self.has_spilled() => Ok(self.layers().get(key)?.map(|(write, _)| write)),
@@ -329,11 +332,12 @@ impl WriteBuffer {
         let (memory, layers) = if self.is_open(stage) && self.stages[stage.depth].spans_spill {
             let since = self.entries.iter().filter(|(_, tracked)| tracked.logged_in >= stage.id);
             (
-                since.map(|(key, tracked)| (key.clone(), tracked.write.clone())).collect(),
+                since.map(|(key, tracked)| (key.bytes.clone(), tracked.write.clone())).collect(),
                 self.layers().clone(),
             )
         } else {
-            let with_write = |key: Bytes| self.entries.get(&key).map(|tracked| (key, tracked.write.clone()));
+            let with_write =
+                |key: Bytes| self.entries.get(&key[..]).map(|tracked| (key, tracked.write.clone()));
             (self.logged_since(stage).into_iter().filter_map(with_write).collect(), Layers::default())
         };
         Writes::new(memory, layers, Range::default(), stage.id)
@@ -364,7 +368,7 @@ impl WriteBuffer {
     /// False if all writes lie below a range. This is much cheaper than a search.
     pub(crate) fn may_overlap(&self, range: &Range<Key>) -> bool {
         let start = range.start.as_bytes();
-        self.entries.last_key_value().is_some_and(|(last, _)| &last[..] >= start)
+        self.entries.last_key_value().is_some_and(|(last, _)| &last.bytes[..] >= start)
             || self.layers().reaches(start)
     }
 
@@ -383,19 +387,19 @@ impl WriteBuffer {
         let current = self.stages.last().map_or(0, |stage| stage.id);
         let added = write_bytes(&key, &write);
         self.copy.get_mut().outdate(&key, self.entries.len());
-        match self.entries.entry(key) {
+        match self.entries.entry(key.into()) {
             Entry::Occupied(mut entry) => {
-                self.bytes -= write_bytes(entry.key(), &entry.get().write);
+                self.bytes -= write_bytes(&entry.key().bytes, &entry.get().write);
                 write.presumption = entry.get().write.presumption;
                 let previous = entry.insert(Tracked { write, logged_in: current });
                 if current != 0 && previous.logged_in != current {
-                    let undo = Undo { key: entry.key().clone(), previous: Some(previous) };
+                    let undo = Undo { key: entry.key().bytes.clone(), previous: Some(previous) };
                     self.undo_bytes += undo.bytes();
                     self.undo.push(undo);
                 }
             }
             Entry::Vacant(entry) => {
-                let (key, layers) = (entry.key(), self.spilled.layers());
+                let (key, layers) = (&entry.key().bytes, self.spilled.layers());
                 // Entries of non-unique indexes arrive in random order, and need no search of the runs.
                 if layers.reaches(key) && (write.presumption != Presumption::None || layers.may_presume(key))
                 {
@@ -452,7 +456,7 @@ impl WriteBuffer {
         // The sort is stable, so the versions of a key stay newest first.
         older.sort_by_key(|(key, _)| *key);
         let mut older = older.into_iter().peekable();
-        for (key, tracked) in &self.entries {
+        for (EntryKey { bytes: key, .. }, tracked) in &self.entries {
             writer.next_key();
             writer.add(key, tracked.logged_in, &tracked.write)?;
             while let Some((_, tracked)) = older.next_if(|(older, _)| *older == key) {
@@ -518,7 +522,7 @@ impl WriteBuffer {
     ) -> impl DoubleEndedIterator<Item = (Bytes, Write)> + use<'a> {
         self.entries
             .range::<[u8], _>(bounds_of(range))
-            .map(|(key, tracked)| (key.clone(), tracked.write.clone()))
+            .map(|(key, tracked)| (key.bytes.clone(), tracked.write.clone()))
     }
 
     /// The keys in memory that were written since a stage was opened, in order.
@@ -528,7 +532,7 @@ impl WriteBuffer {
         }
         if self.stages[stage.depth].spans_spill {
             let since = self.entries.iter().filter(|(_, tracked)| tracked.logged_in >= stage.id);
-            return since.map(|(key, _)| key.clone()).collect();
+            return since.map(|(key, _)| key.bytes.clone()).collect();
         }
         let mut keys: Vec<_> =
             self.undo[self.stages[stage.depth].undo_start..].iter().map(|undo| undo.key.clone()).collect();
@@ -543,7 +547,7 @@ impl WriteBuffer {
 
     fn remove_ranges(&mut self, ranges: &[Range<Key>]) {
         let entries = ranges.iter().flat_map(|range| self.entries.range::<[u8], _>(bounds_of(range)));
-        for key in entries.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+        for key in entries.map(|(key, _)| key.bytes.clone()).collect::<Vec<_>>() {
             self.replace(key, None);
         }
         let stages = self.stage_ids();
@@ -555,15 +559,15 @@ impl WriteBuffer {
 
     fn replace(&mut self, key: Bytes, tracked: Option<Tracked>) {
         self.copy.get_mut().outdate(&key, self.entries.len());
-        if let Some(old) = self.entries.get(&key) {
+        if let Some(old) = self.entries.get(&key[..]) {
             self.bytes -= write_bytes(&key, &old.write);
         }
         match tracked {
             Some(tracked) => {
                 self.bytes += write_bytes(&key, &tracked.write);
-                self.entries.insert(key, tracked);
+                self.entries.insert(key.into(), tracked);
             }
-            None => drop(self.entries.remove(&key)),
+            None => drop(self.entries.remove(&key[..])),
         }
         assert!(self.bytes == 0 || !self.entries.is_empty(), "{} bytes of nothing", self.bytes);
     }

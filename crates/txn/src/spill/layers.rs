@@ -44,7 +44,7 @@ pub(crate) struct Layer {
 impl Layers {
     pub(crate) fn new(list: Vec<Arc<Layer>>) -> Self {
         let last_key = list.iter().map(|layer| layer.run.last_key()).max().unwrap_or_default();
-        let writes = list.iter().flat_map(|layer| &layer.tallies).map(|tally| tally.writes).sum();
+        let writes = list.iter().map(|layer| layer.writes()).sum();
         let bytes = list.iter().map(|layer| layer.bytes()).sum();
         Self { last_key: Bytes::copy_from_slice(last_key), list, writes, bytes }
     }
@@ -142,6 +142,10 @@ impl Layer {
 
     pub(crate) fn spill(&self) -> &Arc<Spill> {
         self.run.spill()
+    }
+
+    pub(super) fn writes(&self) -> usize {
+        self.tallies.iter().map(|tally| tally.writes).sum()
     }
 
     pub(super) fn bytes(&self) -> usize {

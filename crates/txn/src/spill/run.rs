@@ -30,6 +30,8 @@ const BLOCK_BYTES_MAX: usize = 8 << 10;
 const SEGMENT_BLOCKS_MAX: usize = 32;
 /// This many keys without a presumption end a span of [`Run::presumed`].
 const PRESUMPTION_GAP_KEYS: usize = 4096;
+/// What the reading of a page counts in [`Run::searches`].
+const PAGE_READ_SEARCHES: usize = 8;
 
 const HAS_VALUE: u8 = 1;
 /// The value has an extent of its own, so that a cursor holds it only while it is used.
@@ -50,6 +52,10 @@ pub(super) struct Run {
     recent: [Mutex<Option<(u64, Page)>>; 2],
     /// What this run adds to [`Spill::index_bytes`].
     index_bytes: AtomicUsize,
+    /// The last result of [`Self::segment_from`]. Keys often ascend, so it is tried first.
+    recent_segment: AtomicUsize,
+    /// See [`Self::searches`].
+    searches: AtomicUsize,
 }
 
 #[derive(Debug)]
@@ -73,6 +79,11 @@ impl Run {
 
     pub(super) fn last_key(&self) -> &[u8] {
         &self.segments[self.segments.len() - 1].last
+    }
+
+    /// The work that readers have had with this run, in units of about the cost of copying one write.
+    pub(super) fn searches(&self) -> usize {
+        self.searches.load(Relaxed)
     }
 
     /// False if no version of a key has a presumption.
@@ -162,7 +173,17 @@ impl Run {
 
     /// The first segment that does not end below a key.
     fn segment_from(&self, key: &[u8]) -> usize {
-        self.segments.partition_point(|segment| &segment.last[..] < key)
+        let is_before = |segment: &Segment| &segment.last[..] < key;
+        let recent = self.recent_segment.load(Relaxed);
+        if self.segments[..recent].last().is_none_or(is_before)
+            && !self.segments.get(recent).is_some_and(is_before)
+        {
+            return recent;
+        }
+        let found = self.segments.partition_point(is_before);
+        self.recent_segment.store(found, Relaxed);
+        self.searches.fetch_add(1, Relaxed);
+        found
     }
 
     fn seek_in(&self, segment: usize, start: &[u8]) -> Result<Option<Position>, TxnError> {
@@ -176,6 +197,7 @@ impl Run {
 
     /// Reads the block that `choose` picks from the directory of a segment. The caller selects a record.
     fn open(&self, segment: usize, choose: impl FnOnce(&Page) -> usize) -> Result<Position, TxnError> {
+        self.searches.fetch_add(1, Relaxed);
         let directory = match self.segments[segment].cached.get() {
             Some(directory) => directory.clone(),
             None => self.recent_page(PageKind::Directory, self.segments[segment].directory)?,
@@ -196,7 +218,10 @@ impl Run {
         let mut recent = self.recent[kind as usize].lock();
         match &*recent {
             Some((offset, page)) if *offset == extent.offset => Ok(page.clone()),
-            _ => Ok(recent.insert((extent.offset, Page::new(self.file.read(extent)?))).1.clone()),
+            _ => {
+                self.searches.fetch_add(PAGE_READ_SEARCHES, Relaxed);
+                Ok(recent.insert((extent.offset, Page::new(self.file.read(extent)?))).1.clone())
+            }
         }
     }
 
@@ -347,6 +372,8 @@ impl RunWriter {
             presumed: Vec::new(),
             recent: Default::default(),
             index_bytes: AtomicUsize::new(0),
+            recent_segment: AtomicUsize::new(0),
+            searches: AtomicUsize::new(0),
         };
         Ok(Self {
             run,

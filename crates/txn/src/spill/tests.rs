@@ -264,6 +264,25 @@ fn a_merge_spans_several_spills_and_starts_again_after_a_rollback() {
 }
 
 #[test]
+fn large_runs_are_merged_only_when_they_are_searched_or_many() {
+    for (is_searched, runs_max) in [(false, 32..=34), (true, 7..=16)] {
+        let ((mut buffer, _), mut most_runs) = (spilling(usize::MAX, u64::MAX), 0);
+        for run in 0..36 {
+            for row in 0..600 {
+                let number = row * 257 % 600 * 36 + run;
+                assert!(!is_searched || value(&buffer, number).is_none());
+                put(&mut buffer, number, &key(number)).unwrap();
+            }
+            buffer.spill_now().unwrap();
+            most_runs = most_runs.max(buffer.layers().iter().filter(|layer| layer.tier == 0).count());
+        }
+        assert!(runs_max.contains(&most_runs) && buffer.layers().iter().count() < 16, "{most_runs}");
+        let pairs = all(buffer.writes(&Range::default())).into_iter().map(|(key, write)| (key, write.value));
+        assert!(pairs.eq((0..36 * 600).map(|number| (key(number), Some(key(number))))));
+    }
+}
+
+#[test]
 fn the_index_of_a_run_is_a_small_part_of_it() {
     let (mut buffer, spill) = spilling(2 << 20, u64::MAX);
     (0..30_000).for_each(|number| put(&mut buffer, number, &[7; 100]).unwrap());

@@ -1,6 +1,9 @@
 //! Keeps the number of runs logarithmic by merging those of one tier into a run of the next.
 //!
 //! A merge advances by a bounded amount each time the buffer spills, so no write waits for gigabytes to be copied.
+//!
+//! A statement that only writes reads its runs in sequence, and gains nothing from a merge. So the first merge waits
+//! until searches have cost as much as it would, or the runs have become too many.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,8 +16,12 @@ use super::scan::Merger;
 use crate::TxnError;
 use crate::scan::Direction;
 
-/// The runs in one merge.
+/// The fewest runs in one merge.
 const FAN_IN: usize = 8;
+/// The most runs in one merge. So many are merged even if nobody searches them.
+const FAN_IN_MAX: usize = 32;
+/// Runs with fewer writes than this together are not worth their files.
+const DEFERRED_WRITES_MIN: usize = 4096;
 /// The bytes that each merge copies for a byte that is spilled. At [`FAN_IN`] it would only just keep up.
 const MERGE_PACE: usize = 2 * FAN_IN;
 
@@ -52,17 +59,18 @@ impl Tiers {
     pub(crate) fn merge(&mut self, stages: &[u64], spilled_bytes: usize) -> Result<(), TxnError> {
         for tier in 0..=self.layers.list.first().map_or(0, |oldest| oldest.tier) {
             let start = self.layers.list.partition_point(|layer| layer.tier > tier);
-            let inputs = start..start + FAN_IN;
-            if self.layers.list.get(inputs.end - 1).is_none_or(|layer| layer.tier != tier) {
-                continue;
-            }
+            let count = self.layers.list[start..].partition_point(|layer| layer.tier == tier);
+            let runs = &self.layers.list[start..start + count.min(FAN_IN_MAX)];
             let mut merge = match self.merges.iter().position(|merge| merge.inputs[0].tier == tier) {
                 Some(index) => self.merges.swap_remove(index),
-                None => Merge::new(&self.layers.list[inputs.clone()], stages)?,
+                None if is_worth_merging(runs) => Merge::new(runs, stages)?,
+                None => continue,
             };
             if merge.advance(spilled_bytes.saturating_mul(MERGE_PACE))? {
+                let inputs = start..start + merge.inputs.len();
+                let mut pairs = merge.inputs.iter().zip(&self.layers.list[inputs.clone()]);
                 assert!(
-                    Arc::ptr_eq(&merge.inputs[0], &self.layers.list[start]),
+                    pairs.all(|(input, listed)| Arc::ptr_eq(input, listed)),
                     "the oldest runs are merged"
                 );
                 let mut list = self.layers.list.clone();
@@ -106,6 +114,14 @@ impl Tiers {
         self.merges.retain(|merge| merge.inputs.iter().all(is_listed));
         self.layers = Layers::new(list);
     }
+}
+
+/// `runs` are the oldest of one tier.
+fn is_worth_merging(runs: &[Arc<Layer>]) -> bool {
+    let writes: usize = runs.iter().map(|layer| layer.writes()).sum();
+    let searches: usize = runs.iter().map(|layer| layer.run.searches()).sum();
+    runs.len() >= FAN_IN
+        && (runs[0].tier > 0 || runs.len() == FAN_IN_MAX || writes <= searches.max(DEFERRED_WRITES_MIN))
 }
 
 impl Merge {

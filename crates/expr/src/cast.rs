@@ -290,7 +290,8 @@ pub fn text_of(value: &Datum, from: &FieldType) -> Vec<u8> {
 }
 
 fn to_string(value: &Datum, from: &FieldType, to: &FieldType, ctx: &EvalContext) -> Result<Datum, ExprError> {
-    let mut text = text_of(value, from);
+    let text = text_of(value, from);
+    let mut text = crate::fixed_real::shortened(value, from, text.len()).unwrap_or(text);
     let has_other_bytes = || from.charset().is_wide() || to.charset().is_wide() || !text.is_ascii();
     if from.has_charset() && from.charset() != to.charset() && has_other_bytes() {
         let Some(converted) = in_charset(text, from.charset(), to.charset(), ctx) else {

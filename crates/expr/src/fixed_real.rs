@@ -4,13 +4,44 @@
 //! `decimals` and no `length`. Two such numbers are equal if they are so in these digits, which is why
 //! `price = 12.34` finds a FLOAT(7,2) and no FLOAT.
 
-use tidewater_types::{Datum, EvalType, FieldType, MAX_SCALE, TypeCode};
+use tidewater_types::{Datum, EvalType, FieldType, MAX_SCALE, TypeCode, TypeFlags};
 
 use crate::expr::Expr;
 use crate::infer::build_cast;
 
 /// The most digits that a DOUBLE(M,D) may be declared with.
 const LENGTH_MAX: i32 = 255;
+
+/// The characters to which MySQL limits a FLOAT and a DOUBLE without fixed digits when they become strings.
+const FLOAT_CHARS: usize = 12;
+const DOUBLE_CHARS: usize = 23;
+
+/// The length of the longest string that a value of this type converts to.
+pub(crate) fn text_length(field_type: &FieldType) -> i32 {
+    let digits = match field_type.decimals {
+        decimals if !is_fixed(&decimals) => 0,
+        _ if field_type.length >= 0 => field_type.length,
+        decimals => f64::MAX_10_EXP + 1 + decimals,
+    };
+    // The sign and the point.
+    (digits + 2).max(DOUBLE_CHARS as i32)
+}
+
+/// The value in scientific notation, if its usual text, of `length` characters, is too long for a string function.
+pub(crate) fn shortened(value: &Datum, field_type: &FieldType, length: usize) -> Option<Vec<u8>> {
+    if is_fixed(&field_type.decimals) || field_type.flags.contains(TypeFlags::ZEROFILL) {
+        return None;
+    }
+    let (real, digits) = match *value {
+        Datum::Float(real) if length > FLOAT_CHARS => (f64::from(real), f32::DIGITS as usize),
+        Datum::Double(real) if length > DOUBLE_CHARS => (real, f64::DIGITS as usize + 2),
+        _ => return None,
+    };
+    let rounded =
+        |digits: usize| format!("{real:.digits$e}").parse::<f64>().ok().filter(|real| real.is_finite());
+    let mut texts = (0..digits).rev().filter_map(rounded).map(|real| format!("{real:e}").into_bytes());
+    texts.find(|text| text.len() <= DOUBLE_CHARS)
+}
 
 /// The digits after the point of a value in arithmetic, if they are fixed.
 fn digits(field_type: &FieldType) -> Option<i32> {

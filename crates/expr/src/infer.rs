@@ -265,7 +265,7 @@ pub fn text_length(ft: &FieldType) -> i32 {
             ft.length.max(ft.decimals + 1) + 1 + i32::from(ft.decimals > 0)
         }
         TypeCode::Bit => (ft.length + 7) / 8,
-        TypeCode::Float | TypeCode::Double => 23,
+        TypeCode::Float | TypeCode::Double => crate::fixed_real::text_length(ft),
         TypeCode::Json => -1,
         // The display width says how few characters are shown, not how many.
         TypeCode::Tiny => ft.length.max(4),

@@ -628,7 +628,7 @@ fn quote(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 /// MySQL's form: vowels are dropped before equal codes are joined, and the code is not cut to four places.
 fn soundex(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let text = String::from_utf8_lossy(bytes(&args[0])).to_ascii_uppercase();
-    let mut letters = text.chars().filter(|c| c.is_alphabetic());
+    let mut letters = text.chars().filter(|c| c.is_ascii_alphabetic() || *c >= 'À');
     let Some(first) = letters.next() else { return Ok(Datum::Bytes(Vec::new())) };
     let mut code = String::from(first);
     let mut last = soundex_digit(first);

@@ -19,10 +19,6 @@ pub(super) fn convert_column(
     let is_number = matches!(from.eval_type(), EvalType::Int | EvalType::Decimal | EvalType::Real)
         && !matches!(from.code, TypeCode::Bit | TypeCode::Enum | TypeCode::Set);
     match (value, to.code) {
-        // The exact binary value, not the shortest decimal that identifies it.
-        (Datum::Float(value), TypeCode::NewDecimal) => {
-            convert_from(&Datum::Double((*value).into()), None, to, context)
-        }
         // The digits of the number, not its bytes.
         (Datum::UInt(_), TypeCode::String | TypeCode::VarChar | TypeCode::VarString)
             if from.code == TypeCode::Bit =>

@@ -138,7 +138,7 @@ pub(super) fn to_decimal(source: &Source<'_>, to: &FieldType) -> Stored {
         Number::Int(value) => (Decimal::from_i64(value), None),
         Number::UInt(value) => (Decimal::from_u64(value), None),
         Number::Decimal(value) => (value, None),
-        Number::Real(value) => match real_to_decimal(source.value, value) {
+        Number::Real(value) => match Decimal::from_f64(value) {
             Some(decimal) => (decimal, None),
             None => (extreme(value < 0.0), Some(ConvertError::OutOfRange)),
         },
@@ -171,13 +171,6 @@ pub(super) fn to_decimal(source: &Source<'_>, to: &FieldType) -> Stored {
     // Digits of a floating-point number that do not fit were never exact: only text and decimals lose something.
     let is_exact = !matches!(source.value, Datum::Float(_) | Datum::Double(_));
     Stored { value: Datum::Decimal(best), noted: lost && is_exact && problem.is_none(), problem }
-}
-
-fn real_to_decimal(datum: &Datum, value: f64) -> Option<Decimal> {
-    match datum {
-        Datum::Float(value) => Decimal::from_f32(*value),
-        _ => Decimal::from_f64(value),
-    }
 }
 
 fn extreme(negative: bool) -> Decimal {

@@ -370,7 +370,7 @@ impl Drop for Writer {
 }
 
 fn write_groups(engine: &dyn Engine, failure: &Failure, traffic: &Traffic, messages: &Receiver<Message>) {
-    let (mut group, mut watch) = (Vec::new(), Watch::default());
+    let (mut group, mut callers, mut watch) = (Vec::new(), Vec::new(), Watch::default());
     let mut group_sizes = None;
     let job_of = |message| if let Message::Write(job) = message { Some(job) } else { None };
     loop {
@@ -412,10 +412,12 @@ fn write_groups(engine: &dyn Engine, failure: &Failure, traffic: &Traffic, messa
                 WriteError::Unknown(error)
             }),
         };
+        // A thread that is woken often displaces this one, so all locks are released first.
         for job in group.drain(..) {
             (job.release)(Outcome::of(&result));
-            let _ = job.done.send(result.clone());
+            callers.push(job.done);
         }
+        callers.drain(..).for_each(|done| drop(done.send(result.clone())));
     }
 }
 

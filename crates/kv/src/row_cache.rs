@@ -38,6 +38,7 @@ use crate::{
     Cf, WriteBatch, WriteOp,
     apply::{ApplyObserver, RegionEvent},
     mvcc::{DataKey, WriteRef, data_range, split_ts},
+    range_locks::Span,
     replication::Outcome,
 };
 
@@ -211,6 +212,16 @@ impl RowCache {
                 let Slot { in_flight, epoch } = stripe.slots[slot];
                 Look::Unknown((in_flight == 0).then_some(Ticket { epoch }))
             }
+        }
+    }
+
+    /// The time of the last put or deletion in a span, if it is a single key that is cached and has no stored lock.
+    /// A statement that finds no row locks such a span right after it has read the key.
+    pub(crate) fn last_change_in(&self, span: &Span) -> Option<TimeStamp> {
+        let is_one_key = span.end == DataKey::from_raw(span.start.raw().next().as_bytes());
+        match is_one_key.then(|| self.look(&span.start))? {
+            Look::Known(newest) => Some(newest.commit_ts.0),
+            Look::Unknown(_) => None,
         }
     }
 

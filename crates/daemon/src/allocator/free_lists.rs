@@ -18,8 +18,7 @@ const LIST_BLOCKS_MAX: usize = 32;
 
 thread_local! {
     /// Has no destructor, so that it can be used at any time. A list has no room until `OWNER` exists.
-    static LISTS: [List; CLASSES] =
-        const { [const { List { head: Cell::new(std::ptr::null_mut()), room: Cell::new(0) } }; CLASSES] };
+    static LISTS: [List; CLASSES] = const { [const { List::closed() }; CLASSES] };
     static IS_STARTED: Cell<bool> = const { Cell::new(false) };
     static OWNER: Owner = const { Owner };
 }
@@ -48,23 +47,45 @@ impl SizeClass {
     }
 }
 
-/// Linked through the first word of each block.
+/// Owns `blocks[room..capacity]`. Links inside the blocks would make each allocation wait for a cache miss.
+///
+/// Most lists are nearly full, so the stack grows toward the counters, whose cache line it then shares.
+#[repr(C)]
 struct List {
-    head: Cell<*mut u8>,
-    room: Cell<usize>,
+    room: Cell<u32>,
+    capacity: Cell<u32>,
+    blocks: [Cell<*mut u8>; LIST_BLOCKS_MAX],
 }
 
 impl List {
+    const fn closed() -> Self {
+        let blocks = [const { Cell::new(std::ptr::null_mut()) }; LIST_BLOCKS_MAX];
+        Self { room: Cell::new(0), capacity: Cell::new(0), blocks }
+    }
+
+    fn set_capacity(&self, capacity: usize) {
+        debug_assert_eq!(self.room.get(), self.capacity.get(), "the list is empty");
+        self.room.set(capacity as u32);
+        self.capacity.set(capacity as u32);
+    }
+
     #[inline]
     fn pop(&self) -> Option<*mut u8> {
-        let block = self.head.get();
-        if block.is_null() {
+        let top = self.room.get();
+        if top == self.capacity.get() {
             return None;
         }
-        // SAFETY: the list owns the block, and `release` has written the link.
-        self.head.set(unsafe { block.cast::<*mut u8>().read() });
-        self.room.set(self.room.get() + 1);
-        Some(block)
+        self.room.set(top + 1);
+        Some(self.blocks[top as usize].get())
+    }
+
+    /// Returns false if the list is full.
+    #[inline]
+    fn push(&self, block: *mut u8) -> bool {
+        let Some(top) = self.room.get().checked_sub(1) else { return false };
+        self.room.set(top);
+        self.blocks[top as usize].set(block);
+        true
     }
 }
 
@@ -78,7 +99,9 @@ pub(super) fn allocate(class: SizeClass) -> *mut u8 {
 fn allocate_new(class: SizeClass) -> *mut u8 {
     // Registering the destructor may allocate, so the flag is set first.
     if !IS_STARTED.replace(true) && OWNER.try_with(|_| ()).is_ok() {
-        LISTS.with(|lists| (0..CLASSES).for_each(|index| lists[index].room.set(SizeClass(index).capacity())));
+        LISTS.with(|lists| {
+            (0..CLASSES).for_each(|index| lists[index].set_capacity(SizeClass(index).capacity()))
+        });
     }
     super::heaps::release_if_requested();
     // SAFETY: it accepts any size.
@@ -89,15 +112,12 @@ fn allocate_new(class: SizeClass) -> *mut u8 {
 /// The block must come from [`allocate`] with this class, on any thread, and must not be used afterwards.
 #[inline]
 pub(super) unsafe fn release(class: SizeClass, block: *mut u8) {
-    // SAFETY: the block is mimalloc's and unused. It is large enough, and aligned, for a pointer.
+    // SAFETY: the block is mimalloc's and unused.
     LISTS.with(|lists| unsafe {
         debug_assert!(mi_usable_size(block) >= class.bytes());
-        let list = &lists[class.0];
-        if list.room.get() == 0 {
-            return mi_free(block);
+        if !lists[class.0].push(block) {
+            mi_free(block);
         }
-        list.room.set(list.room.get() - 1);
-        block.cast::<*mut u8>().write(list.head.replace(block));
     });
 }
 
@@ -119,7 +139,7 @@ struct Owner;
 impl Drop for Owner {
     fn drop(&mut self) {
         empty();
-        LISTS.with(|lists| lists.iter().for_each(|list| list.room.set(0)));
+        LISTS.with(|lists| lists.iter().for_each(|list| list.set_capacity(0)));
     }
 }
 

@@ -49,8 +49,9 @@ pub(crate) struct MvccReader<'a> {
     writes: Option<Box<dyn EngineIterator>>,
     /// Keys of which the engine holds no lock and no version, in order.
     vacant: Vec<RangeInclusive<DataKey>>,
-    /// The last key that turned out to have no version. An insert asks about it more than once.
-    unwritten: Option<DataKey>,
+    /// The key whose newest record `writes` has just sought, with the timestamp of that record if there is one.
+    /// Commands ask about a key more than once.
+    sought: Option<(DataKey, Option<TimeStamp>)>,
     /// They answer for the keys in their range, instead of the row cache and lookups.
     cursors: Option<Box<RefCell<Cursors>>>,
 }
@@ -64,7 +65,7 @@ impl<'a> MvccReader<'a> {
             rows,
             writes: None,
             vacant: Vec::new(),
-            unwritten: None,
+            sought: None,
             cursors: None,
         }
     }
@@ -157,7 +158,8 @@ impl<'a> MvccReader<'a> {
             let Some((commit_ts, record)) = cursors.version(key, ts)? else { return Ok(None) };
             return Ok(Some((CommitTs(commit_ts), Write::decode(record)?)));
         }
-        if self.is_vacant(key) || self.unwritten.as_ref() == Some(key) {
+        let sought = self.sought.as_ref().filter(|(sought, _)| sought == key).map(|(_, newest)| *newest);
+        if self.is_vacant(key) || sought == Some(None) {
             return Ok(None);
         }
         let known = self.known(key);
@@ -175,11 +177,15 @@ impl<'a> MvccReader<'a> {
                 IteratorOptions { usage, fill_cache: true, ..IteratorOptions::default() },
             )
         });
-        let found = writes.seek(&key.with_ts(ts))?.then(|| split_ts(writes.key())).transpose()?;
-        let Some((_, commit_ts)) = found.filter(|(found, _)| *found == key.as_bytes()) else {
-            self.unwritten = ts.is_max().then(|| key.clone());
-            return Ok(None);
-        };
+        let mut found = sought.flatten().filter(|newest| *newest <= ts);
+        if found.is_none() {
+            self.sought = None;
+            let entry = writes.seek(&key.with_ts(ts))?.then(|| split_ts(writes.key())).transpose()?;
+            found = entry.filter(|(at, _)| *at == key.as_bytes()).map(|(_, commit_ts)| commit_ts);
+            self.sought = ts.is_max().then(|| (key.clone(), found));
+        }
+        let Some(commit_ts) = found else { return Ok(None) };
+        debug_assert_eq!(writes.key(), key.with_ts(commit_ts), "only this function moves the iterator");
         let write = Write::decode(writes.value())?;
         if let Some(newest) = known
             && ts.is_max()

@@ -90,15 +90,21 @@ impl RangeRequest<'_> {
                     }
                 },
             }
-            // Taken after the grant, so it shows every prewrite that the table no longer lists.
-            let snapshot = self.scheduler.engine.snapshot();
+            // Both are read after the grant, so they show every prewrite that the table no longer lists.
+            let (rows, mut snapshot) = (&self.scheduler.rows, None);
             for span in spans {
-                if let Some(key) = changes::first_foreign_lock(&snapshot, span, start_ts)? {
+                if let Some(changed_ts) = rows.last_change_in(span) {
+                    let conflict = (changed_ts > read_ts).then(|| (changed_ts, span.start.clone()));
+                    granted.conflict = granted.conflict.max(conflict);
+                    continue;
+                }
+                let snapshot = &*snapshot.get_or_insert_with(|| self.scheduler.engine.snapshot());
+                if let Some(key) = changes::first_foreign_lock(snapshot, span, start_ts)? {
                     Box::pin(self.wait(&key, Wanted::Range(lock_mode))).await?;
                     continue 'all;
                 }
                 granted.conflict =
-                    granted.conflict.max(changes::newest_change(&snapshot, span, read_ts).await?);
+                    granted.conflict.max(changes::newest_change(snapshot, span, read_ts).await?);
             }
             self.leave_queues();
             return Ok(granted);

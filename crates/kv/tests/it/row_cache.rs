@@ -9,7 +9,8 @@ use std::sync::{
 
 use tidewater_kv::{NodeConfig, RocksEngine};
 use tidewater_meter::Meter;
-use tidewater_proto::{DirectStore, Keys, kvrpcpb};
+use tidewater_proto::internal::rangelockpb;
+use tidewater_proto::{DirectStore, Keys, StoreService, coprocessor::KeyRange, kvrpcpb};
 
 use crate::support::*;
 
@@ -128,4 +129,62 @@ async fn a_hot_range_of_handles_is_read_without_the_engine() {
     // The lock of an insert stops the read, although its key is cached as absent.
     assert!(store.prewrite(prewrite(50, &[(&keys[7], "inserted")])).await.errors.is_empty());
     assert_eq!(read(Keys::Handles(start, end), 60).await, None);
+}
+
+#[tokio::test]
+async fn a_range_of_one_cached_key_is_checked_without_the_engine() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = Arc::new(RocksEngine::open(folder.path()).unwrap());
+    let store = Store::open(NodeConfig::default(), engine, Arc::default()).await;
+    // Returns the conflict unless the range is locked, and whether the engine was read.
+    let probe = async |end: &str, read_ts| {
+        let ranges = vec![KeyRange { start: bytes("k"), end: bytes(end) }];
+        let lock = rangelockpb::Lock { ranges, mode: rangelockpb::Mode::Probe.into(), read_ts };
+        let request = rangelockpb::Request {
+            context: Some(store.context(b"k")),
+            start_ts: 5,
+            command: Some(rangelockpb::request::Command::Lock(lock)),
+            ..Default::default()
+        };
+        let meter = Meter::default();
+        let response = meter.run(store.node.range_lock(request)).await.unwrap().unwrap();
+        (response.error.is_none().then_some(response.conflict_ts), meter.usage().engine_reads > 0)
+    };
+    assert_eq!(probe("k\0", 5).await, (Some(0), true));
+    store.get("k", 5).await;
+    // The lock family is read until a thread has found it empty.
+    for _ in 0..6000 {
+        if !probe("k\0", 5).await.1 {
+            break;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
+    assert_eq!(probe("k\0", 5).await, (Some(0), false));
+    let inserted = store.write(10, &[("k", "1")]).await;
+    let neighbor = store.write(20, &[("k\0", "2")]).await;
+    assert_eq!(probe("k\0", inserted - 1).await, (Some(inserted), false));
+    assert_eq!(probe("k\0", inserted).await, (Some(0), false));
+    assert_eq!(probe("k\0\0", inserted).await, (Some(neighbor), true));
+    assert!(store.prewrite(prewrite(30, &[("k", "3")])).await.errors.is_empty());
+    assert_eq!(probe("k\0", inserted).await.0, None);
+    assert_eq!(store.commit(&["k"], 30, 40).await, None);
+    assert_eq!(probe("k\0", inserted).await.0, Some(40));
+}
+
+#[tokio::test]
+async fn a_lock_seeks_a_key_that_is_not_cached_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = Arc::new(RocksEngine::open(folder.path()).unwrap());
+    let store = Store::open(NodeConfig::default(), engine, Arc::default()).await;
+    store.write(10, &[("a", "1"), ("b", "2"), ("d", "4"), ("e", "5"), ("f", "6")]).await;
+    let run = async |keys: &[&str], return_values| {
+        let request = kvrpcpb::PessimisticLockRequest { return_values, ..lock(20, 20, keys) };
+        let meter = Meter::default();
+        let response = meter.run(store.lock(request)).await;
+        (response.values, meter.usage().engine_reads)
+    };
+    let (_, reads_without_values) = run(&["e", "f", "g", "h"], false).await;
+    let (values, reads) = run(&["a", "b", "c", "d"], true).await;
+    assert_eq!(values, ["1", "2", "", "4"].map(bytes));
+    assert!((4..=reads_without_values).contains(&reads), "{reads} and {reads_without_values} reads");
 }

@@ -78,6 +78,8 @@ pub(crate) struct Changes {
     pub(crate) outcome: Option<Outcome>,
     /// Counters to be forgotten.
     pub(crate) forget_counters: Vec<TableId>,
+    /// A table that keeps its counters through a rebuild, and the last number that the copy has used.
+    pub(crate) release_counters: Option<(TableId, u64)>,
 }
 
 impl Ddl {
@@ -332,6 +334,9 @@ impl Ddl {
                 Err(error) => return Err(error.into()),
             }
         };
+        if let Some((table, used)) = changes.release_counters {
+            self.auto_ids.release(table, used).await;
+        }
         for table in changes.forget_counters {
             self.auto_ids.forget(table);
         }

@@ -101,6 +101,8 @@ pub(crate) struct Binder<'a> {
     to_be_grouped: Option<*const ast::Select>,
     /// Such blocks, once they are known.
     grouped_by_subqueries: Vec<*const ast::Select>,
+    /// The ORDER BY clauses of the subqueries and set operands being bound that have no LIMIT, and so no effect.
+    unused_orders: Vec<*const ast::OrderItem>,
     /// What the statement touches.
     pub(crate) tables: Vec<AccessedTable>,
     pub(crate) columns: std::collections::BTreeSet<(AccessedTable, Arc<str>)>,
@@ -198,6 +200,7 @@ impl<'a> Binder<'a> {
             common_tables: Vec::new(),
             to_be_grouped: None,
             grouped_by_subqueries: Vec::new(),
+            unused_orders: Vec::new(),
             tables: Vec::new(),
             columns: Default::default(),
             has_search_index: false,

@@ -191,6 +191,29 @@ impl AutoIds {
         }
     }
 
+    /// Returns the unused values above `used` that this node has reserved for a table, unless a later range was taken.
+    #[doc(hidden)]
+    pub fn release(&self, table: TableId, used: u64) -> futures::future::BoxFuture<'_, ()> {
+        Box::pin(async move {
+            for kind in KINDS {
+                let counter = self.tables.lock().get(&(table, kind)).cloned();
+                let Some(counter) = counter else { continue };
+                let _guard = counter.refill.lock().await;
+                // Running statements lose the range first, so none of them can take a value that is returned.
+                let range = {
+                    let mut range = counter.range.lock();
+                    let empty = Range { cache: range.cache, max: range.max, ..Range::UNKNOWN };
+                    std::mem::replace(&mut *range, empty)
+                };
+                let next = range.next.max(used.saturating_add(1));
+                if range.known && range.cache != IdCache::Ordered && next <= range.last {
+                    // A failure only leaves a gap.
+                    let _ = counter.give_back(Range { next, ..range }).await;
+                }
+            }
+        })
+    }
+
     /// The next AUTO_INCREMENT value of a table, as far as this node knows.
     pub fn peek(&self, table: TableId) -> Option<u64> {
         self.known_range(table).map(|range| range.next)

@@ -101,6 +101,7 @@ async fn replace(
     put(meta, job.schema_id, &mut new)?;
     job.schema_state = SchemaState::WriteOnly;
     let mut changes = Changes { forget_counters: vec![new.id], ..next(job.schema_id, new.id) };
+    changes.release_counters = (!is_numbered).then_some((new.id, last));
     for (from, to) in renamed {
         follow_column(meta, schema, job, from, &to, &mut changes).await?;
     }

@@ -260,9 +260,12 @@ pub(super) fn further_columns(
                 || renamed.into_iter().any(|own| own.eq_ignore_case(&name.name))
         }
     };
+    // USING and NATURAL show only one of two columns with the same name.
+    let has_join = select.from.iter().any(|table| !matches!(table, ast::TableRef::Table(_)));
+    let is_selected = |name: &ast::ColumnName| selects(select, name) && (name.table.is_none() || !has_join);
     let mut further: Vec<ast::ColumnName> = Vec::new();
     for name in names {
-        if !is_target(name) && !selects(select, name) && !further.contains(name) {
+        if !is_target(name) && !is_selected(name) && !further.contains(name) {
             further.push(name.clone());
         }
     }

@@ -54,6 +54,25 @@ impl Binder<'_> {
         bound
     }
 
+    /// Binds a subquery or an operand of a set operation. Without LIMIT, MySQL only resolves the names of its ORDER BY.
+    pub(super) fn bind_unordered_query(&mut self, query: &ast::Query) -> Result<Bound, PlanError> {
+        let around = self.unused_orders.len();
+        if query.limit.is_none() && !query.order_by.is_empty() {
+            self.unused_orders.push(query.order_by.as_ptr());
+        }
+        let bound = self.deeper(|binder| binder.bind_nested_query(query));
+        self.unused_orders.truncate(around);
+        bound
+    }
+
+    /// Binds an operand of a set operation.
+    pub(super) fn bind_operand(&mut self, body: &ast::QueryBody) -> Result<Bound, PlanError> {
+        match body {
+            ast::QueryBody::Query(query) => self.bind_unordered_query(query),
+            other => self.bind_body(other),
+        }
+    }
+
     pub(super) fn bind_query_with_tables(&mut self, query: &ast::Query) -> Result<Bound, PlanError> {
         let Some(with) = &query.with else { return self.bind_query_inside(query) };
         let in_sight = self.common_table_count();

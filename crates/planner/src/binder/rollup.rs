@@ -8,7 +8,8 @@ use tidewater_expr::{ColumnRef, Expr};
 use tidewater_parser::ast;
 use tidewater_types::{ErrorCode, FieldType, SqlError, TypeFlags};
 
-use super::{Binder, Env};
+use super::select_list::{Item, position_meant};
+use super::{Binder, Env, Scope};
 use crate::PlanError;
 use crate::expr_tools::same;
 use crate::logical::{Expand, Logical};
@@ -19,6 +20,24 @@ pub(crate) struct Rollup {
     pub(super) keys: Vec<(Expr, ColumnRef)>,
     /// How many keys the row's level keeps.
     pub(super) kept: ColumnRef,
+}
+
+/// The last of `keys` has the value of an earlier one, and is held by `column`. An item of the select list that only
+/// this key names shows that column: in `SELECT a, a AS b .. GROUP BY a, b`, `b` is NULL one level before `a` is.
+pub(super) fn show_repeated_key(keys: &[ast::Expr], items: &[Item<'_>], scope: &Scope, column: &ColumnRef) {
+    let named = |key: &ast::Expr| match (position_meant(key, items, scope), key) {
+        (Some(position), _) => usize::try_from(position).ok()?.checked_sub(1),
+        (None, ast::Expr::Column(name)) => {
+            items.iter().position(|item| item.ast() == Some(key) && name.name.eq_ignore_case(&item.name))
+        }
+        (None, _) => None,
+    };
+    if let [earlier @ .., key] = keys
+        && let Some(position) = named(key)
+        && earlier.iter().all(|other| named(other) != Some(position))
+    {
+        items[position].key.get_or_init(|| Expr::Column(column.clone()));
+    }
 }
 
 impl Binder<'_> {

@@ -14,7 +14,7 @@ use super::errors::{AGGREGATE_NOT_SELECTED, AGGREGATE_ORDERS_ROWS};
 use super::from::From;
 use super::grouping::Grouping;
 use super::query::at_position;
-use super::rollup::Rollup;
+use super::rollup::{Rollup, show_repeated_key};
 use super::select_list::{Item, ItemExpr, aliases_of, names_of, position_meant};
 use super::variables::carries_variables;
 use super::window::{find_windows, has_window, refused, sort_before_window};
@@ -194,8 +194,19 @@ impl Binder<'_> {
         if !aliases.is_empty() && order_by.iter().any(|item| has_subquery(&item.expr)) {
             env.aliases_of_subqueries = Some(self.alias_scope(&mut env.plan, &aliases).into());
         }
+        let is_order_unused = self.unused_orders.contains(&order_by.as_ptr())
+            || select.from.is_empty()
+            || grouping.as_ref().is_some_and(Grouping::is_single);
         let mut by = Vec::new();
         for (position, item) in order_by.iter().enumerate() {
+            if is_order_unused && has_subquery(&item.expr) {
+                // Its names must exist, but it must not run: it could fail.
+                let plan = env.plan.take();
+                env.alias_first = false;
+                self.bind_expr(&mut env, &item.expr)?;
+                env.plan = plan;
+                continue;
+            }
             let expr = match position_meant(&item.expr, &items, &env.scope) {
                 Some(at) => at_position(&exprs, at, "order clause")?.clone(),
                 None => {
@@ -206,8 +217,7 @@ impl Binder<'_> {
             };
             let expr = match &grouping {
                 Some(grouping) => {
-                    // One group has no order.
-                    if !grouping.is_single() {
+                    if !is_order_unused {
                         grouping.check(&expr, position + 1, "ORDER BY", &env.scope)?;
                         if has_subquery(&item.expr) {
                             grouping
@@ -241,7 +251,9 @@ impl Binder<'_> {
         // A subquery that is repeated in ORDER BY has a result column of its own there.
         let repeats_subquery = order_by.iter().any(|item| has_subquery(&item.expr))
             && items.iter().filter_map(Item::ast).any(has_subquery);
-        let checks_order = self.cx.eval.sql_mode().contains(SqlMode::ONLY_FULL_GROUP_BY) && !repeats_subquery;
+        let checks_order = self.cx.eval.sql_mode().contains(SqlMode::ONLY_FULL_GROUP_BY)
+            && !repeats_subquery
+            && !is_order_unused;
         self.last_ungrouped_scope = (!grouped).then_some(input);
         self.project(plan, exprs, columns, by, select.distinct, checks_order).map_err(|error| match error {
             PlanError::OrderNotSelected { position, .. }
@@ -346,7 +358,8 @@ impl Binder<'_> {
         let mut keys: Vec<Expr> = Vec::new();
         for key in &select.group_by {
             let key = self.bind_group_key(env, key, items)?;
-            if !keys.iter().any(|other| same(other, &key)) {
+            // A repeated key adds a level to a ROLLUP.
+            if select.rollup || !keys.iter().any(|other| same(other, &key)) {
                 keys.push(key);
             }
         }
@@ -362,16 +375,18 @@ impl Binder<'_> {
         env.plan = rows.plan;
         let mut aggregates: Vec<(AggregateCall, ColumnRef)> =
             calls.into_iter().zip(&uses).map(|(call, bound)| (call, bound.column.clone())).collect();
-        let shown: Vec<(Expr, ColumnRef)> = keys
-            .into_iter()
-            .map(|key| {
-                let column = match &key {
-                    Expr::Column(column) => column.clone(),
-                    other => self.column_for(other),
-                };
-                (key, column)
-            })
-            .collect();
+        let mut shown: Vec<(Expr, ColumnRef)> = Vec::new();
+        for (position, key) in keys.into_iter().enumerate() {
+            let is_repeated = select.rollup && shown.iter().any(|(other, _)| same(other, &key));
+            let column = match &key {
+                Expr::Column(column) if !is_repeated => column.clone(),
+                other => self.column_for(other),
+            };
+            if is_repeated {
+                show_repeated_key(&select.group_by[..=position], items, &env.scope, &column);
+            }
+            shown.push((key, column));
+        }
         let (mut group_by, mut kept) = (shown.clone(), None);
         let mut grouped: BTreeSet<u64> = shown.iter().map(|(_, column)| column.unique_id).collect();
         if select.rollup {

@@ -32,6 +32,7 @@ pub(super) struct Item<'s> {
     pub(super) name: Arc<str>,
     pub(super) has_alias: bool,
     /// Its value as a key of GROUP BY, if it has a subquery: bound again, it would not be recognized as that key.
+    /// The same holds for a key that ROLLUP repeats.
     pub(super) key: OnceCell<Expr>,
 }
 
@@ -103,7 +104,14 @@ impl Binder<'_> {
         let mut schema = plan.schema();
         let mut exprs: Vec<Expr> = schema.iter().cloned().map(Expr::Column).collect();
         let (width, mut scope) = (schema.len(), Scope::default());
-        for (name, expr) in aliases {
+        for (position, (name, expr)) in aliases.iter().enumerate() {
+            // MySQL stops searching at an expression of that name.
+            let hides = |(own, expr): &(Arc<str>, Expr)| {
+                own.eq_ignore_ascii_case(name) && !matches!(expr, Expr::Column(_))
+            };
+            if aliases[..position].iter().any(hides) {
+                continue;
+            }
             let column = match expr {
                 Expr::Column(column) => column.clone(),
                 // Read again it would differ from what is shown.

@@ -13,7 +13,7 @@ use crate::logical::{Aggregation, Generate, Logical};
 impl Binder<'_> {
     pub(super) fn bind_set_operation(&mut self, set: &ast::SetOperation) -> Result<Bound, PlanError> {
         set.rest.iter().try_for_each(|operand| self.check_inner_options(&operand.body))?;
-        let mut left = self.bind_body(&set.first)?;
+        let mut left = self.bind_operand(&set.first)?;
         let mut rest = set.rest.as_slice();
         while let [operand, others @ ..] = rest {
             if operand.operator == ast::SetOperator::Union {
@@ -22,7 +22,7 @@ impl Binder<'_> {
                 rest = &rest[count..];
                 continue;
             }
-            let right = self.bind_body(&operand.body)?;
+            let right = self.bind_operand(&operand.body)?;
             if operand.all {
                 left = self.by_count(left, right, operand.operator)?;
                 rest = others;
@@ -44,7 +44,7 @@ impl Binder<'_> {
         let distinct = rest.iter().rposition(|operand| !operand.all).map_or(0, |last| last + 1);
         let mut operands = vec![first];
         for (position, operand) in rest.iter().enumerate() {
-            operands.push(self.bind_body(&operand.body)?);
+            operands.push(self.bind_operand(&operand.body)?);
             if position + 1 == distinct {
                 let union = self.union_all(std::mem::take(&mut operands))?;
                 operands.push(self.distinct(union));

@@ -270,7 +270,7 @@ impl Binder<'_> {
         self.outer.extend(env.aliases_of_subqueries.clone().map(OuterBlock::plain));
         self.outer.push(OuterBlock::of(env));
         let around = self.calls_volatile.take();
-        let inner = self.deeper(|binder| binder.bind_nested_query(query));
+        let inner = self.bind_unordered_query(query);
         self.outer.truncate(levels);
         Self::take_in_aggregates(env);
         // An uncorrelated subquery of a condition runs once: `id = (.. ORDER BY RAND() LIMIT 1)` is one row.

@@ -25,6 +25,8 @@ pub(super) fn convert_column(
         {
             convert_from(value, None, to, context)
         }
+        // The empty value that stands for an invalid one is kept, even in strict mode.
+        (Datum::UInt(0), TypeCode::Enum) if from.code == TypeCode::Enum => Ok(Datum::UInt(0)),
         // A number is the name of a member before it is a position.
         (_, TypeCode::Enum | TypeCode::Set) if is_number && !value.is_null() => {
             let mut text = Vec::new();

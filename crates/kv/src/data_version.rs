@@ -19,7 +19,9 @@ use smallvec::SmallVec;
 use tidewater_codec::TimeStamp;
 
 use crate::apply::{ApplyObserver, RegionEvent};
+use crate::mvcc::split_ts;
 use crate::replication::Outcome;
+use crate::{Cf, WriteBatch, WriteOp};
 
 /// Advances the versions of the served regions that a change affects.
 pub(crate) struct DataVersions;
@@ -30,6 +32,7 @@ impl ApplyObserver for DataVersions {
     type Pending = WriteMarks;
 
     fn before(&self, event: &RegionEvent<'_>) -> Option<WriteMarks> {
+        debug_assert!(is_noted(event), "the timestamp of a record is noted before it is written");
         match event {
             RegionEvent::Write { served, .. }
             | RegionEvent::Ingest { served, .. }
@@ -58,6 +61,27 @@ impl ApplyObserver for DataVersions {
     }
 }
 
+/// Whether [`DataVersion::newest_record`] covers the records of a change.
+fn is_noted(event: &RegionEvent<'_>) -> bool {
+    let ts_of = |key: &[u8]| split_ts(key).ok().map(|(_, ts)| ts);
+    let (newest, served) = match event {
+        RegionEvent::Write { batch, served } => (record_keys(batch).filter_map(ts_of).max(), served),
+        RegionEvent::Ingest { records, served } => {
+            (records.iter().filter_map(|(key, _)| ts_of(key)).max(), served)
+        }
+        _ => return true,
+    };
+    served.iter().filter_map(|region| region.version.newest_record()).all(|noted| newest <= Some(noted))
+}
+
+/// The keys of the commits and rollbacks that a batch adds.
+pub(crate) fn record_keys(batch: &WriteBatch) -> impl Iterator<Item = &[u8]> {
+    batch.ops().iter().filter_map(|op| match op {
+        WriteOp::Put { cf: Cf::Write, key, .. } => Some(&key[..]),
+        WriteOp::Put { .. } | WriteOp::Delete { .. } => None,
+    })
+}
+
 /// Counts the writes of one region object.
 #[derive(Default)]
 pub(crate) struct DataVersion {
@@ -68,6 +92,8 @@ pub(crate) struct DataVersion {
     begun: AtomicU64,
     done: AtomicU64,
     newest_ts: AtomicU64,
+    /// Like `newest_ts`, without the writes that have no `write` record.
+    newest_record_ts: AtomicU64,
 }
 
 /// A write under way. Forgotten when nobody knows what became of it: nothing is kept of that region any more.
@@ -83,6 +109,12 @@ impl WriteMark {
 impl DataVersion {
     /// Records the greatest timestamp of a write before it is submitted, which saves decoding it when it is applied.
     pub(crate) fn note_timestamp(&self, newest_ts: TimeStamp) {
+        self.note_lock_timestamp(newest_ts);
+        self.newest_record_ts.fetch_max(newest_ts.into_inner(), Ordering::SeqCst);
+    }
+
+    /// [`Self::note_timestamp`] for a write that adds no commit and no rollback.
+    pub(crate) fn note_lock_timestamp(&self, newest_ts: TimeStamp) {
         self.newest_ts.fetch_max(newest_ts.into_inner(), Ordering::SeqCst);
     }
 
@@ -129,6 +161,12 @@ impl DataVersion {
         done == self.begun.load(Ordering::SeqCst)
     }
 
+    /// The timestamp that no commit or rollback in the region exceeds, if versions are given.
+    pub(crate) fn newest_record(&self) -> Option<TimeStamp> {
+        let base = self.base.load(Ordering::SeqCst);
+        (base != 0).then(|| TimeStamp::new(base.max(self.newest_record_ts.load(Ordering::SeqCst))))
+    }
+
     /// Whether a reader sees all that was ever committed here, and was stopped by every lock.
     pub(crate) fn stands_above(&self, read_ts: TimeStamp) -> bool {
         let newest = self.newest_ts.load(Ordering::SeqCst).max(self.base.load(Ordering::SeqCst));
@@ -144,6 +182,7 @@ mod tests {
     fn a_write_under_way_is_of_no_version_to_keep() {
         let version = Arc::new(DataVersion::default());
         assert_eq!((version.current(), version.is_quiet()), (None, true));
+        assert_eq!(version.newest_record(), None);
         assert!(version.may_settle() && !version.may_settle());
         version.settle(None);
         assert!(version.may_settle());
@@ -151,7 +190,9 @@ mod tests {
         assert_eq!(version.current(), Some(100));
         assert!(!version.stands_above(TimeStamp::new(100)));
         assert!(version.stands_above(TimeStamp::new(101)));
-        version.note_timestamp(TimeStamp::new(150));
+        version.note_timestamp(TimeStamp::new(120));
+        version.note_lock_timestamp(TimeStamp::new(150));
+        assert_eq!(version.newest_record(), Some(TimeStamp::new(120)));
         let write = version.begin();
         assert_eq!((version.current(), version.is_quiet()), (Some(101), false));
         write.done();

@@ -305,7 +305,7 @@ impl LockWaits {
             .count()
     }
 
-    fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.tickets.load(Ordering::SeqCst) == 0
     }
 

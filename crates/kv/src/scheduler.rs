@@ -7,10 +7,10 @@ mod sorted_runs;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
-use tidewater_codec::{StartTs, mvcc::LockType};
+use tidewater_codec::{StartTs, TimeStamp, mvcc::LockType};
 use tidewater_meter::{Span, Timer, current_tag};
 use tidewater_types::clock::WallClock;
-use tidewater_types::internal::Shortcuts;
+use tidewater_types::internal::{Shortcut, Shortcuts};
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::{
@@ -21,6 +21,7 @@ use crate::{
         pessimistic_lock::{LockedValue, PessimisticLock},
     },
     concurrency::ConcurrencyManager,
+    data_version::record_keys,
     error::CommandError,
     latch::{LatchGuard, Latches},
     lock_wait::{LockWaits, Requester, Ticket, Wake},
@@ -50,6 +51,7 @@ pub(crate) struct Scheduler {
     pub stream: Arc<ApplyStream>,
     pub raw_expiry: Arc<EarliestExpiry>,
     write_durations: metrics::Histogram,
+    shortcuts: Shortcuts,
 }
 
 tidewater_types::internal::send_and_sync!(Scheduler {
@@ -62,7 +64,8 @@ tidewater_types::internal::send_and_sync!(Scheduler {
     rows,
     stream,
     raw_expiry,
-    write_durations
+    write_durations,
+    shortcuts
 });
 
 impl Scheduler {
@@ -86,6 +89,7 @@ impl Scheduler {
             rows,
             stream,
             raw_expiry: Arc::default(),
+            shortcuts,
         })
     }
 
@@ -198,6 +202,14 @@ impl Scheduler {
         Ok(self.waits.enter(key.clone(), requester, exclusive, previous, &range_holders))
     }
 
+    /// Whether a snapshot that was taken before this call is known to have no commit or rollback in the region at or
+    /// after `ts`.
+    fn is_unchanged_since(&self, region: &Region, ts: TimeStamp) -> bool {
+        self.shortcuts.has(Shortcut::UnchangedRegions)
+            && region.version.newest_record().is_some_and(|newest| newest < ts)
+            && region.is_current()
+    }
+
     fn execute<C: WriteCommand>(&self, command: &C) -> Result<(MvccTxn, C::Answer), CommandError> {
         let mut context =
             CommandContext::new(&*self.engine, &self.pessimistic, &self.rows, &self.concurrency, &self.waits);
@@ -270,7 +282,10 @@ impl Scheduler {
         let (locks, waits) = (self.pessimistic.clone(), self.waits.clone());
         let region = regions[0].clone();
         let tag = current_tag().unwrap_or_default();
-        regions.iter().for_each(|region| region.version.note_timestamp(newest_ts));
+        match record_keys(&batch).next() {
+            Some(_) => regions.iter().for_each(|region| region.version.note_timestamp(newest_ts)),
+            None => regions.iter().for_each(|region| region.version.note_lock_timestamp(newest_ts)),
+        }
         let shares: SmallVec<[_; 2]> =
             regions.iter().cloned().zip(Written::by_region(&batch, regions)).collect();
         // A replicated write is announced when its log entry is applied.

@@ -465,7 +465,9 @@ fn map_case<I: ExactSizeIterator<Item = char>>(
 fn reverse(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let text = bytes(&args[0]);
     Ok(Datum::Bytes(match std::str::from_utf8(text) {
-        Ok(text) if !counts_bytes(call, 0) => text.chars().rev().collect::<String>().into_bytes(),
+        Ok(text) if !text.is_ascii() && !counts_bytes(call, 0) => {
+            text.chars().rev().collect::<String>().into_bytes()
+        }
         _ => text.iter().rev().copied().collect(),
     }))
 }

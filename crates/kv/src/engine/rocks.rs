@@ -45,7 +45,7 @@ use tidewater_types::internal::{Shortcut, Shortcuts};
 pub use self::offline::{KeySpan, Loss, OfflineStore, StoreProblem, StoreSurvey};
 pub use self::verify::VerifiedEngine;
 use self::{
-    ingest::Ingester,
+    ingest::{Ingester, Rewrites},
     journaled::Writer,
     memory::{BlockCache, Memtables},
     quarantine::Quarantine,
@@ -209,7 +209,15 @@ fn data_family(name: &str) -> Option<Cf> {
 
 fn options_of(family: &str, config: &RocksConfig, cache: &Cache) -> Options {
     if let Some(cf) = data_family(family) {
-        return family_options(cf, config, cache);
+        let mut options = family_options(cf, config, cache);
+        // Sorted runs have no tombstones, and are written without this check of each key.
+        match cf {
+            // The tombstones of a large transaction would rest in a level above its locks.
+            Cf::Lock => options.add_compact_on_deletion_collector_factory(1024, 512, 0.5),
+            // Compacts files with long runs of tombstones, which slow scans, and files that consist mostly of them.
+            Cf::Default | Cf::Write => options.add_compact_on_deletion_collector_factory(8192, 7680, 0.6),
+        }
+        return options;
     }
     let mut options = Options::default();
     options.set_write_buffer_size(journaled::MEMTABLE_BYTES);
@@ -250,13 +258,8 @@ fn family_options(cf: Cf, config: &RocksConfig, cache: &Cache) -> Options {
     if cf == Cf::Lock {
         // Locks live for milliseconds: keep their tombstones from piling up under readers.
         options.set_level_zero_file_num_compaction_trigger(1);
-        // Those of a large transaction would rest in a level above its locks.
-        options.add_compact_on_deletion_collector_factory(1024, 512, 0.5);
         // Most keys that are asked for have no lock. Without a size there is no filter.
         options.set_memtable_prefix_bloom_ratio(0.05);
-    } else {
-        // Compacts files with long runs of tombstones, which slow scans, and files that consist mostly of tombstones.
-        options.add_compact_on_deletion_collector_factory(8192, 7680, 0.6);
     }
     options.set_block_based_table_factory(&table);
     options
@@ -356,6 +359,7 @@ impl Engine for RocksEngine {
         if run.size() < ingest::FILE_BYTES_MIN {
             return self.write(WriteBatch::of_pairs(cf, run), Durability::Sync);
         }
+        self.db.rewrites.defer(&self.db);
         self.writer.ingest(|| {
             let added = self.ingester.ingest(&self.db, cf, run);
             self.writer.db.latest.release();
@@ -446,6 +450,7 @@ struct OpenDb {
     quarantine: Quarantine,
     deleted: DeletedRanges,
     collected: CollectedVersions,
+    rewrites: Rewrites,
     shortcuts: Shortcuts,
     // After `db`: the watermark covers the final manifest, and the lock is released last.
     watermark: RocksWatermark,
@@ -482,6 +487,7 @@ impl OpenDb {
             quarantine,
             deleted: DeletedRanges::default(),
             collected: CollectedVersions::default(),
+            rewrites: Rewrites::default(),
             shortcuts,
             watermark,
             _lock: directory_lock,

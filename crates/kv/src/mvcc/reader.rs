@@ -54,6 +54,8 @@ pub(crate) struct MvccReader<'a> {
     sought: Option<(DataKey, Option<TimeStamp>)>,
     /// They answer for the keys in their range, instead of the row cache and lookups.
     cursors: Option<Box<RefCell<Cursors>>>,
+    /// A transaction that began after all records of the keys.
+    unrecorded: Option<StartTs>,
 }
 
 impl<'a> MvccReader<'a> {
@@ -67,6 +69,7 @@ impl<'a> MvccReader<'a> {
             vacant: Vec::new(),
             sought: None,
             cursors: None,
+            unrecorded: None,
         }
     }
 
@@ -113,6 +116,11 @@ impl<'a> MvccReader<'a> {
     /// Prepares for questions about many keys in ascending order.
     pub(crate) fn read_ascending(&mut self, first: &DataKey, last: &DataKey) {
         self.cursors = Some(Box::new(RefCell::new(Cursors::new(&**self.snapshot(), first, last))));
+    }
+
+    /// States that all records of the keys are older than the start of a transaction.
+    pub(crate) fn assume_no_record_of(&mut self, start_ts: StartTs) {
+        self.unrecorded = Some(start_ts);
     }
 
     fn cursors_for(&self, key: &DataKey) -> Option<RefMut<'_, Cursors>> {
@@ -268,6 +276,9 @@ impl<'a> MvccReader<'a> {
         key: &DataKey,
         start_ts: StartTs,
     ) -> Result<CommitRecord, CommandError> {
+        if self.unrecorded == Some(start_ts) {
+            return Ok(CommitRecord::None { overlapped: None });
+        }
         let mut at = TimeStamp::MAX;
         while let Some((commit_ts, write)) = self.seek_write(key, at)? {
             if write.start_ts == start_ts {

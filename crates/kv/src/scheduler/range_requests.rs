@@ -103,8 +103,10 @@ impl RangeRequest<'_> {
                     Box::pin(self.wait(&key, Wanted::Range(lock_mode))).await?;
                     continue 'all;
                 }
-                granted.conflict =
-                    granted.conflict.max(changes::newest_change(snapshot, span, read_ts).await?);
+                if !self.scheduler.is_unchanged_since(self.region, read_ts) {
+                    granted.conflict =
+                        granted.conflict.max(changes::newest_change(snapshot, span, read_ts).await?);
+                }
             }
             self.leave_queues();
             return Ok(granted);

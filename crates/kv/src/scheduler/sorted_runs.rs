@@ -134,12 +134,16 @@ impl Scheduler {
         let mut context =
             CommandContext::new(&*self.engine, &self.pessimistic, &self.rows, &self.concurrency, &self.waits);
         if let Some((first, last)) = prewrite.sorted_span() {
+            // This takes the snapshot.
             context.reader.read_ascending(first, last);
+            if self.is_unchanged_since(region, prewrite.start_ts.0) {
+                context.reader.assume_no_record_of(prewrite.start_ts);
+            }
         }
         let (locks, txn, answer) = prewrite.execute_sorted(&mut context)?;
         drop(context);
         if locks.size() > 0 {
-            region.version.note_timestamp(txn.newest_ts);
+            region.version.note_lock_timestamp(txn.newest_ts);
             let event = RegionEvent::IngestLocks { locks: &locks, served: std::slice::from_ref(region) };
             self.stream.apply(&event, || self.engine.ingest(Cf::Lock, &locks))?;
         }
@@ -169,7 +173,9 @@ impl Scheduler {
         };
         self.stream.apply(&event, clear).inspect_err(|error| self.replication.stop_writes(error))?;
         let committed = versions.iter().flat_map(|(key, _)| split_ts(key)).map(|(key, _)| key);
-        for key in committed.chain(unwritten.iter().map(|(key, _)| key)) {
+        // Nobody joins the queue of a latched key.
+        for key in committed.chain(unwritten.iter().map(|(key, _)| key)).take_while(|_| !self.waits.is_idle())
+        {
             self.waits.released(&[DataKey::from_engine(key)]);
         }
         Ok(())

@@ -227,6 +227,9 @@ impl Server {
                 self.steps("SELECT SQL_NO_CACHE v FROM t WHERE id BETWEEN 1 AND 20").await < 20
             }
             Shortcut::ColumnCache => self.steps("SELECT SQL_NO_CACHE SUM(v) FROM t").await < ROWS,
+            Shortcut::UnchangedRegions => {
+                self.steps("BEGIN; SELECT SQL_NO_CACHE SUM(v) FROM t FOR SHARE; COMMIT").await < ROWS
+            }
             Shortcut::LooseScans => {
                 // Only the first scan is certain not to use the column cache.
                 self.run("SELECT DISTINCT k FROM t FORCE INDEX (k)").await;

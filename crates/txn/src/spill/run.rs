@@ -314,7 +314,12 @@ impl Version<'_> {
 
     /// The write, whose value keeps its block in memory.
     pub(super) fn shared(&self) -> Result<Write, TxnError> {
-        self.write(|value| self.block.bytes().slice_ref(value))
+        self.write(|value| self.share(value))
+    }
+
+    /// A part of the version's block, such as its key. It keeps the block in memory.
+    pub(super) fn share(&self, part: &[u8]) -> Bytes {
+        self.block.bytes().slice_ref(part)
     }
 
     /// The write, for callers that keep few values of a block.

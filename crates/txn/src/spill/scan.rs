@@ -16,6 +16,8 @@ use crate::buffer::Write;
 use crate::scan::Direction;
 
 /// The newest version of each key in a range. It reads nothing before its first item, and ends after an error.
+///
+/// Keys and values keep their blocks in memory, so a caller that holds few of them for long copies them.
 #[derive(Debug)]
 pub(crate) struct SpilledWrites {
     unopened: Vec<Arc<Layer>>,
@@ -37,9 +39,7 @@ impl SpilledWrites {
         }
         while let Some(key) = self.merger.key() {
             let newest = self.merger.versions().next().filter(|version| version.epoch >= self.since);
-            // The key is copied because lock tables keep keys for long, and would keep their blocks.
-            let found =
-                newest.map(|version| version.shared().map(|write| (Bytes::copy_from_slice(key), write)));
+            let found = newest.map(|version| version.shared().map(|write| (version.share(key), write)));
             self.merger.advance()?;
             if found.is_some() {
                 return found.transpose();

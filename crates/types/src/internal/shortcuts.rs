@@ -89,6 +89,8 @@ shortcuts! {
     DelayedAppends "delayed-appends",
     /// A replicated store confirms the shared and range locks of all regions that it leads during a prewrite.
     ConfirmingPrewrites "confirming-prewrites",
+    /// A range lock or a large prewrite does not search for newer versions in a region that is known to have none.
+    UnchangedRegions "unchanged-regions",
 }
 
 /// The shortcuts that a node uses. The default is all of them.

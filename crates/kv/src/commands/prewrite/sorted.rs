@@ -48,7 +48,8 @@ impl Prewrite {
         let mut record = Vec::new();
         let (mut locked, mut checked, mut batched) = (Vec::new(), Vec::new(), Vec::new());
         let mut accesses = Vec::with_capacity(self.mutations.len());
-        txn.acquired.reserve(self.mutations.len());
+        // Nobody joins the queue of a latched key.
+        let may_have_waiters = !context.waits.is_idle();
         for mutation in &self.mutations {
             match self.prewrite_key(context, mutation, mutation.key == primary, &mut checked) {
                 Ok(Checked::Passed | Checked::DoneBefore { .. }) => {}
@@ -73,7 +74,9 @@ impl Prewrite {
                 txn.forget_pessimistic(&new.key);
             }
             txn.newest_ts = txn.newest_ts.max(self.start_ts.0).max(new.lock.min_commit_ts);
-            txn.acquired.push((new.key, self.start_ts));
+            if may_have_waiters {
+                txn.acquired.push((new.key, self.start_ts));
+            }
         }
         if !locked.is_empty() {
             return refusal(locked);

@@ -48,6 +48,7 @@ impl Settler {
                 db.quarantine.release_deleted(&db.db);
                 db.deleted.reclaim(&db);
                 db.collected.reclaim(&db);
+                db.rewrites.resume_at_rest(&db);
                 if let Some(mode) = policy.look(counter.swap(0, Ordering::Relaxed))
                     && let Err(error) = mode.apply(&db)
                 {

@@ -33,21 +33,31 @@ pub(crate) fn first_foreign_lock(
     Ok(is_valid.then(|| DataKey::from_engine(locks.key())))
 }
 
-/// The first key that exists in its newest version. In a branch table any key may exist, because the base is not here.
+/// All keys that a client has read in some ranges of a branch table, including those of the base.
+pub(crate) struct BranchKeys {
+    pub keys: Vec<DataKey>,
+    pub read_ts: TimeStamp,
+}
+
+/// The first key that exists in its newest version. The base of a branch table is not here, so any of its keys may
+/// exist, or with `listed` any that is listed or has been written since.
 pub(crate) async fn first_existing_key(
     snapshot: &Arc<dyn Snapshot>,
     span: &Span,
+    listed: Option<&BranchKeys>,
 ) -> Result<Option<DataKey>, CommandError> {
-    if span.start.is_of_branch() {
-        return Ok(Some(span.start.clone()));
-    }
+    let (known, above) = match listed {
+        _ if !span.start.is_of_branch() => (None, TimeStamp::ZERO),
+        Some(listed) => (listed.keys.iter().filter(|key| span.contains(*key)).min(), listed.read_ts),
+        None => return Ok(Some(span.start.clone())),
+    };
     let mut found = None;
     let visit = &mut |key: &[u8], _, write_type| {
         found = (write_type == WriteType::Put).then(|| DataKey::from_engine(key));
         found.is_none()
     };
-    walk(snapshot, span, TimeStamp::ZERO, TimeStamp::MAX, visit).await?;
-    Ok(found)
+    walk(snapshot, span, above, TimeStamp::MAX, visit).await?;
+    Ok(found.into_iter().chain(known.cloned()).min())
 }
 
 /// The newest put or deletion above `read_ts`. Keys that neither existed then nor exist now may be left out.

@@ -17,6 +17,7 @@ use crate::config::NodeConfig;
 use crate::error::{CommandError, WireError};
 use crate::lock_wait::LockMode;
 use crate::mvcc::DataKey;
+use crate::mvcc::changes::BranchKeys;
 use crate::range_locks::{Access, Span};
 use crate::region::{Region, RegionTable};
 use crate::scheduler::{RangeRequest, Scheduler};
@@ -98,8 +99,12 @@ impl<'n> RangeHandler<'n> {
         if spans.is_empty() {
             return Err(CommandError::Invalid { reason: "a range lock request needs a range" });
         }
-        let granted =
-            self.range_request(&region, request).lock(&spans, mode, TimeStamp::new(lock.read_ts)).await?;
+        let read_ts = TimeStamp::new(lock.read_ts);
+        let keys = lock.keys.iter().map(|key| DataKey::from_raw(key)).collect();
+        let branch_keys = lock.lists_keys.then_some(BranchKeys { keys, read_ts });
+        let granted = RangeRequest { branch_keys, ..self.range_request(&region, request) }
+            .lock(&spans, mode, read_ts)
+            .await?;
         let mut response =
             Response { lease: granted.lease.map(|number| self.lease(number)), ..Default::default() };
         if let Some((commit_ts, key)) = granted.conflict {
@@ -212,6 +217,7 @@ impl<'n> RangeHandler<'n> {
             deadline: (!wait.is_zero()).then(|| Instant::now() + wait.min(self.config.lock_wait_max)),
             is_repeated: wait > self.config.lock_wait_max,
             ticket: None,
+            branch_keys: None,
         }
     }
 

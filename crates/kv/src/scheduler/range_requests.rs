@@ -26,6 +26,7 @@ pub(crate) struct RangeRequest<'r> {
     /// The client repeats the request after the deadline, so its place is kept.
     pub is_repeated: bool,
     pub ticket: Option<Ticket>,
+    pub branch_keys: Option<changes::BranchKeys>,
 }
 
 /// The result of locking ranges.
@@ -194,7 +195,9 @@ impl RangeRequest<'_> {
                 free.end = stop.unwrap_or(free.end);
                 let unlocked = free.clone();
                 for overlap in checked.within(&unlocked).filter(|overlap| !overlap.is_empty()) {
-                    if let Some(key) = changes::first_existing_key(&snapshot, &overlap).await? {
+                    if let Some(key) =
+                        changes::first_existing_key(&snapshot, &overlap, self.branch_keys.as_ref()).await?
+                    {
                         free.end = key;
                         break;
                     }

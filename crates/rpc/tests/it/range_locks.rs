@@ -44,7 +44,7 @@ async fn ranges_follow_the_leader_once_the_upgrade_is_finalized() {
     panic!("the range was never passed on");
 }
 
-/// The new leader does not know of an announced write, and grants a range over it. The prewrite is checked all the same.
+/// The new leader does not know of an announced write, and grants a range over it. It still checks the prewrite.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_was_announced_to_the_previous_leader_is_no_phantom() {
     let cluster = Replicated::start(3, quick()).await;

@@ -98,6 +98,24 @@ async fn range_locks_are_listed_and_can_be_turned_off() {
     database.close().await;
 }
 
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn ranges_of_a_branch_conflict_only_over_rows() {
+    let database = open(Regions::Alone).await;
+    let case = "a: CREATE DATABASE p; CREATE TABLE p.t (id INT KEY); INSERT INTO p.t VALUES (10), (20), (30)\n\
+                a: CREATE DATABASE b CLONE p; DELETE FROM b.t WHERE id = 20\n\
+                a: BEGIN; SELECT COUNT(*) FROM b.t WHERE id < 25 FOR UPDATE -> 1\n\
+                b: BEGIN; SELECT COUNT(*) FROM b.t WHERE id > 15 FOR UPDATE NOWAIT -> 1\n\
+                c: SELECT COUNT(*) FROM b.t WHERE id < 15 FOR SHARE NOWAIT -> error 3572\n\
+                a: INSERT INTO b.t VALUES (20) -> waits\n\
+                b: COMMIT\n\
+                a: -> ok\n\
+                b: SELECT COUNT(*) FROM b.t WHERE id > 15 FOR SHARE -> waits\n\
+                a: COMMIT\n\
+                b: -> 2";
+    play(&database, case).await;
+    database.close().await;
+}
+
 /// Without intentions, the writer meets the range only when it commits.
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_commit_that_waits_for_a_range_takes_part_in_deadlock_detection() {

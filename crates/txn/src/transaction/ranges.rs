@@ -35,11 +35,14 @@ use super::batched_locks::next_keys;
 use super::heart_beat::HeartBeat;
 use super::{LockWait, Transaction, lock};
 use crate::buffer::{Stage, Writes};
-use crate::{ConflictReason, Region, TxnError};
+use crate::{ConflictReason, Region, Snapshot, TxnError, branch};
 
 /// Exact claims may take this fraction of the spill threshold, and at least [`CLAIMS_BYTES_MIN`].
 const CLAIMS_DIVISOR: usize = 4;
 const CLAIMS_BYTES_MIN: usize = 4096;
+/// A request for ranges of a branch table lists their keys if there are at most this many ranges, and keys.
+const LISTED_RANGES_MAX: usize = 16;
+const LISTED_KEYS_MAX: usize = 64;
 
 /// Dropping it releases the locks in the background.
 #[derive(Default)]
@@ -82,11 +85,19 @@ impl Transaction {
             }
             let range = |part: &Claim| KeyRange { start: part.start.clone(), end: part.end.clone() };
             let read_ts = self.for_update_ts.into_inner();
+            let is_branch =
+                mode != Mode::Gap && parts.iter().all(|part| branch::table_of(&part.start).is_some());
+            let keys = match is_branch {
+                true => on_heap(|| few_keys_in(self.snapshot_for_update(), &parts)).await?,
+                false => None,
+            };
             let lock = || {
                 Command::Lock(rangelockpb::Lock {
                     ranges: parts.iter().map(range).collect(),
                     mode: mode.into(),
                     read_ts,
+                    lists_keys: keys.is_some(),
+                    keys: keys.clone().unwrap_or_default(),
                 })
             };
             match request.send(&region, &lock).await? {
@@ -286,6 +297,24 @@ impl Transaction {
             reason: ConflictReason::PessimisticRetry,
         }
     }
+}
+
+/// The keys in some ranges, unless they are many. Without them, a store has to assume that ranges of a branch table
+/// which overlap have a row in common.
+async fn few_keys_in(snapshot: Snapshot, parts: &[Claim]) -> Result<Option<Vec<Bytes>>, TxnError> {
+    if parts.len() > LISTED_RANGES_MAX {
+        return Ok(None);
+    }
+    let mut keys = Vec::new();
+    for part in parts {
+        let scan = snapshot.scan(Key::new(&part.start[..])..Key::new(&part.end[..])).key_only();
+        let pairs = scan.expecting(LISTED_KEYS_MAX as u32 + 1).collect(LISTED_KEYS_MAX + 1).await?;
+        keys.extend(pairs.into_iter().map(|(key, _)| Bytes::from(key.into_bytes())));
+        if keys.len() > LISTED_KEYS_MAX {
+            return Ok(None);
+        }
+    }
+    Ok(Some(keys))
 }
 
 impl RangeLocks {

@@ -26,6 +26,7 @@ use tidewater_expr::{AggregateCall, AggregateFunction as Function, ColumnRef, Ev
 use tidewater_parser::{ParserOptions, ast, parse_one};
 use tidewater_plan::{PhysicalPlan, ScanColumn, TableSource, With};
 use tidewater_stats::TableStats;
+use tidewater_types::internal::portable_name;
 use tidewater_types::{Collation, TypeCode, deeper};
 
 use self::block::{Block, Stored};
@@ -87,10 +88,10 @@ pub fn readable_views(on_tables: &Plan, cx: &PlanContext<'_>) -> Vec<TableId> {
     }
     let is_readable = |view: &MaterializedView| {
         let Some(tables) = sources(view, cx.info_schema) else { return false };
-        let has_setting = |(name, value): (&String, &String)| {
-            FREE_SETTINGS.contains(&name.as_str())
-                || (cx.system_variable)(None, name)
-                    .is_some_and(|(own, _)| *own.to_text() == *value.as_bytes())
+        let has_setting = |(name, value): (&String, &String)| match name.as_str() {
+            "time_zone" => portable_name(cx.eval.time_zone()) == *value,
+            _ if FREE_SETTINGS.contains(&name.as_str()) => true,
+            _ => (cx.system_variable)(None, name).is_some_and(|(own, _)| *own.to_text() == *value.as_bytes()),
         };
         view.allows_rewrite
             && view.format == MaterializedView::FORMAT

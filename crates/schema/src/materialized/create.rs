@@ -17,7 +17,7 @@ use tidewater_planner::{OutputColumn, PhysicalPlan};
 use tidewater_statement::error::{from_ddl, unsupported};
 use tidewater_statement::{Planned, StatementContext};
 use tidewater_txn::internal::is_tikv;
-use tidewater_types::internal::EVALUATION_SETTINGS;
+use tidewater_types::internal::{EVALUATION_SETTINGS, portable_name};
 use tidewater_types::{Collation, ErrorCode, FieldType, SqlError, SqlMode, TypeCode, TypeFlags, deeper};
 
 use super::RefreshHost;
@@ -174,6 +174,8 @@ fn new_view(cx: &StatementContext, select: String) -> MaterializedView {
     (view.format, view.select, view.allows_rewrite) = (MaterializedView::FORMAT, select, true);
     view.settings =
         EVALUATION_SETTINGS.map(|name| (name.to_owned(), cx.vars.by_name(name).to_owned())).into();
+    // SYSTEM may be another zone on the node that refreshes the view.
+    view.settings.insert("time_zone".to_owned(), portable_name(cx.eval.time_zone()));
     view
 }
 
@@ -237,6 +239,9 @@ fn build_table(
     mut columns: Vec<ColumnInfo>,
     indexes: &[IndexDef],
 ) -> Result<TableInfo, SqlError> {
+    if indexes.iter().any(IndexDef::is_vector) {
+        return Err(unsupported("a vector index in CREATE MATERIALIZED VIEW"));
+    }
     let mut definition = String::new();
     if view.fast_select.is_some() {
         let key = MaterializedView::KEY_COLUMN;
@@ -252,9 +257,6 @@ fn build_table(
     create.name = name.clone();
     create.constraints.extend(indexes.iter().cloned().map(TableConstraint::Index));
     let mut table = define_table(cx, database, &create, &columns)?;
-    if table.columns.iter().any(|column| column.hidden) || indexes.iter().any(IndexDef::is_vector) {
-        return Err(unsupported("indexes on expressions in CREATE MATERIALIZED VIEW"));
-    }
     table.placement_policy.clone_from(&database.placement_policy);
     Ok(table)
 }

@@ -153,7 +153,7 @@ fn a_dump_restores_a_view_with_its_settings_and_indexes() {
         let setup = "SET time_zone = '+05:00', div_precision_increment = 2, lc_time_names = 'de_DE';
             CREATE TABLE t (at TIMESTAMP, n INT); INSERT INTO t VALUES ('2020-01-01 01:00:00', 1);
             CREATE MATERIALIZED VIEW v AS SELECT DATE(at) AS day, AVG(n) FROM t WHERE n <> '*/' GROUP BY 1;
-            CREATE INDEX by_day ON v (day DESC) INVISIBLE";
+            CREATE INDEX by_day ON v (day DESC) INVISIBLE; CREATE INDEX by_year ON v ((YEAR(day)))";
         must(&mut maker, setup).await;
         assert_eq!(values(&mut loader, "SHOW FULL TABLES").await, "t BASE TABLE v VIEW");
         let listed =
@@ -168,6 +168,10 @@ fn a_dump_restores_a_view_with_its_settings_and_indexes() {
         let read = "INSERT INTO t SELECT at, 2 FROM t; REFRESH MATERIALIZED VIEW v;
             SELECT v.*, @@div_precision_increment FROM v";
         assert_eq!(values(&mut loader, read).await, "2020-01-01 1.50 4");
+
+        // Another node or server may have another system zone.
+        must(&mut loader, "SET time_zone = SYSTEM; CREATE MATERIALIZED VIEW z AS SELECT at FROM t").await;
+        assert!(!values(&mut loader, "SHOW CREATE VIEW z").await.contains("SYSTEM"));
 
         must(&mut loader, "CREATE VIEW later AS SELECT 1 AS n").await;
         for (clauses, error) in [

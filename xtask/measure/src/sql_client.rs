@@ -113,10 +113,24 @@ fn texts(row: &Row) -> Vec<Option<String>> {
                 let (sign, hours) = (if *is_negative { "-" } else { "" }, days * 24 + u32::from(*hours));
                 format!("{sign}{hours:02}:{minute:02}:{second:02}{}", fraction(micros))
             }
-            other => format!("{other:?}"),
+            mysql_async::Value::Double(value) => float_text(*value, column.decimals()),
+            // A FLOAT is shown with six significant digits.
+            mysql_async::Value::Float(value) => {
+                float_text(format!("{value:.5e}").parse().unwrap_or(f64::NAN), column.decimals())
+            }
         })
     };
     (0..row.len()).map(text).collect()
+}
+
+fn float_text(value: f64, decimals: u8) -> String {
+    const NOT_FIXED: u8 = 31;
+    match value.abs() {
+        _ if decimals < NOT_FIXED => format!("{value:.0$}", usize::from(decimals)),
+        0.0 => "0".to_owned(),
+        size if size < 1e-15 || (size >= 1e15 && size.fract() == 0.0) => format!("{value:e}"),
+        _ => value.to_string(),
+    }
 }
 
 impl Connection for Client {

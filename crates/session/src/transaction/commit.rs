@@ -65,7 +65,7 @@ impl OpenTransaction {
     }
 
     /// The last step before the transaction becomes durable.
-    fn guard_schema(&mut self, db: &Arc<Database>, process: &Arc<Process>, latest: CommitTs) {
+    pub(super) fn guard_schema(&mut self, db: &Arc<Database>, process: &Arc<Process>, latest: CommitTs) {
         let is_shared =
             |table: &&Arc<TableInfo>| self.private_schema().is_none_or(|own| !own.contains(table.id));
         let (touched, process) =

@@ -36,6 +36,7 @@ const DETAIL_MAX: f64 = 100_000.0;
 const CELLS_MAX: usize = 16_384;
 /// The most rows of a sample.
 const SAMPLES_MAX: f64 = 5_000_000.0;
+const UNSUPPORTED: &str = "The storage engine for the table doesn't support analyze";
 
 /// The session in which a table is read.
 #[async_trait]
@@ -54,6 +55,12 @@ pub trait AnalyzeHost: Send {
 
     /// Returns a new seed for sampling.
     fn next_seed(&self) -> u64;
+
+    /// Returns whether the session has a temporary table of this name. Such a table has no statistics.
+    #[doc(hidden)]
+    fn has_temporary_table(&self, _database: &str, _table: &str) -> bool {
+        false
+    }
 }
 
 /// Returns the equivalent of `ALTER TABLE .. ANALYZE PARTITION`, or `None` for any other ALTER TABLE.
@@ -82,13 +89,39 @@ pub fn analyze_tables<'a>(
         }
         let mut rows = Vec::new();
         for name in &analyze.tables {
-            let (database, table) = cx.known_table(&schema, name)?;
+            let home = cx.database_name(name.schema.as_deref())?;
+            let full_name = format!("{home}.{}", name.name.as_str());
+            if host.has_temporary_table(&home, &name.name) {
+                rows.push(vec![text(full_name), text("analyze"), text("note"), text(UNSUPPORTED)]);
+                continue;
+            }
+            let mut fail = |table: String, error: SqlError| {
+                for (kind, message) in [("Error", error.message.as_str()), ("status", "Operation failed")] {
+                    rows.push(vec![text(table.as_str()), text("analyze"), text(kind), text(message)]);
+                }
+            };
+            let (database, table) = match cx.known_table(&schema, name) {
+                // Without the result rows, only an error can report it.
+                Err(error)
+                    if error.code == ErrorCode::NoSuchTable.number()
+                        && cx.services.variables.is_on("tidewater_analyze_rows") =>
+                {
+                    fail(full_name, error);
+                    continue;
+                }
+                found => found?,
+            };
             let privileges = &cx.privileges;
             privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
             privileges.check_table(&database, table.name.lower(), Rights::INSERT, "INSERT")?;
             let named = table.named_partitions(analyze.partitions.iter().map(|name| name.as_str()))?;
+            if table.is_view() {
+                let error = SqlError::with(ErrorCode::WrongObject, &[&database, &table.name, &"BASE TABLE"]);
+                fail(format!("{database}.{}", table.name), error);
+                continue;
+            }
             let status = if !table.is_base_table() {
-                "The storage engine for the table doesn't support analyze"
+                UNSUPPORTED
             } else {
                 let skip = |what: String| {
                     let message = format!("skip analyze locked table: {database}.{}{what}", table.name);

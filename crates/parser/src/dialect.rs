@@ -535,7 +535,9 @@ impl Dialect for TidewaterDialect {
             Precedence::And => binding::AND,
             Precedence::UnaryNot => binding::NOT,
             Precedence::Is | Precedence::Eq => binding::COMPARISON,
-            Precedence::Like | Precedence::Between => binding::PREDICATE,
+            Precedence::Like => binding::PREDICATE,
+            // The upper bound may be a predicate: `a BETWEEN b AND (c BETWEEN d AND e)`.
+            Precedence::Between => binding::PREDICATE - 1,
             Precedence::Pipe => binding::BIT_OR,
             Precedence::Ampersand => binding::BIT_AND,
             Precedence::PlusMinus => binding::SUM,

@@ -14,14 +14,14 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use tidewater_catalog::{CiName, ForeignKeyInfo, InfoSchema, TableInfo};
+use tidewater_catalog::{CiName, ColumnInfo, ForeignKeyInfo, InfoSchema, TableInfo};
 use tidewater_codec::large_value::may_be_omitted;
 use tidewater_codec::{Key, RowPlace, TableId};
 use tidewater_expr::EvalContext;
 use tidewater_statement::convert_context;
 use tidewater_statement::error::from_plan;
-use tidewater_table::TableLayout;
-use tidewater_types::{ConvertContext, Datum, ErrorCode, FieldType, SqlError};
+use tidewater_table::{TableLayout, mutation};
+use tidewater_types::{ConvertContext, Datum, ErrorCode, FieldType, SqlError, TypeFlags};
 
 use crate::changes::OldRow;
 use crate::error::DmlError;
@@ -52,6 +52,8 @@ pub(crate) struct ForeignKeys {
     pub(crate) gaps_to_lock: Vec<Range<Key>>,
     /// The key whose absence or presence caused the last violation.
     pub(crate) cause: Option<Key>,
+    /// The columns of the foreign key for which the statement's own row had no parent.
+    orphan: Option<Vec<CiName>>,
     /// Whether a cascade has changed a row.
     pub(crate) has_cascaded: bool,
 }
@@ -128,6 +130,7 @@ impl ForeignKeys {
             parents_to_lock: KeySet::default(),
             gaps_to_lock: Vec::new(),
             cause: None,
+            orphan: None,
             has_cascaded: false,
         }
     }
@@ -145,7 +148,11 @@ impl ForeignKeys {
             self.tables.eval.check_killed()?;
             let next = match step {
                 Step::RequireParent => {
-                    self.require_parent(schema, open, reference, &row).await.map(|()| Vec::new())
+                    let found = self.require_parent(schema, open, reference, &row).await;
+                    if matches!(found, Err(DmlError::Constraint(_))) && row.path.len() == 1 {
+                        self.orphan = Some(reference.2.columns.clone());
+                    }
+                    found.map(|()| Vec::new())
                 }
                 Step::FindChildren => self.find_children(open, reference, row).await,
                 Step::ChangeChildren(mut children) => match children.page.pop() {
@@ -161,6 +168,45 @@ impl ForeignKeys {
             steps.extend(next.inspect_err(|_| self.with_parent.clear())?);
             if self.gaps_to_lock.len() > collection_bytes_max(&open.txn) / (2 * KEY_BYTES) {
                 Box::pin(self.lock_gaps(open)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the row that had no parent also has a duplicate that InnoDB finds first: it writes one index after
+    /// the other, and checks a foreign key before the index on its columns. The row must have been taken back.
+    pub(crate) async fn check_earlier_keys(
+        &mut self,
+        open: &WriteTransaction,
+        layout: &TableLayout,
+        change: Change<'_>,
+    ) -> Result<(), DmlError> {
+        let (Some(columns), Change::Insert((row, place), _) | Change::Update(_, (row, place))) =
+            (self.orphan.take(), change)
+        else {
+            return Ok(());
+        };
+        let own = match change {
+            Change::Update((old, place), _) => mutation::unique_keys(layout, old, &place.into())?,
+            _ => Vec::new(),
+        };
+        for (key, index) in mutation::unique_keys(layout, row, &place.into())? {
+            let names: Vec<&CiName> = match index.or(layout.info.primary_index()) {
+                Some(index) => index.columns.iter().map(|part| &part.name).collect(),
+                None => {
+                    let is_key = |column: &&ColumnInfo| column.field_type.flags.contains(TypeFlags::PRI_KEY);
+                    layout.info.columns.iter().filter(is_key).map(|column| &column.name).collect()
+                }
+            };
+            if names.into_iter().take(columns.len()).eq(&columns) {
+                break;
+            }
+            let exists = match open.own_write(&key)? {
+                Some(write) => write.value.is_some(),
+                None => open.writer_snapshot().get(&key).await?.is_some(),
+            };
+            if exists && own.iter().all(|(own, _)| *own != key) {
+                return Err(layout.duplicate(index, row).into());
             }
         }
         Ok(())

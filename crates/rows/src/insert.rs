@@ -288,7 +288,9 @@ impl InsertTarget {
         if has_trigger(&self.layout.info, "BEFORE INSERT") {
             // A trigger sees the rows before its own.
             for mut row in rows {
+                let preview = self.maker.preview(&mut row);
                 session.fire(&self.layout.info, "BEFORE INSERT", &[], &mut row).await?;
+                preview.undo(&mut row, &[]);
                 self.maker.check_nulls(&mut row, true)?;
                 Box::pin(self.write_all(session, vec![row])).await?;
             }
@@ -743,7 +745,9 @@ impl InsertTarget {
             both[assignment.column] = new_row[assignment.column].clone();
             assigned.push(assignment.column);
         }
+        let preview = self.maker.preview_update(&old_row, &mut new_row, &assigned);
         assigned.extend(session.fire(&self.layout.info, "BEFORE UPDATE", &old_row, &mut new_row).await?);
+        preview.undo(&mut new_row, &assigned);
         self.maker.check_updated_nulls(&mut new_row, self.is_multi_row)?;
         if new_row == old_row {
             session.fire(&self.layout.info, "AFTER UPDATE", &old_row, &mut new_row).await?;

@@ -1,5 +1,6 @@
 //! From values to a row: defaults, conversion, generated columns, NOT NULL, CHECK.
 
+mod preview;
 mod update;
 
 use std::sync::{Arc, OnceLock};

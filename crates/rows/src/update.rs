@@ -206,7 +206,9 @@ impl<'a> Updater<'a> {
                 input[position] = new_row[assignment.column].clone();
             }
         }
+        let preview = target.maker.preview_update(&old.row, &mut new_row, &assigned);
         assigned.extend(session.fire(&target.layout.info, "BEFORE UPDATE", &old.row, &mut new_row).await?);
+        preview.undo(&mut new_row, &assigned);
         target.maker.check_updated_nulls(&mut new_row, true)?;
         if new_row == old.row {
             return session.fire(&target.layout.info, "AFTER UPDATE", &old.row, &mut new_row).await.map(drop);

@@ -222,6 +222,9 @@ impl RowWriter {
             let options = LockOptions { only_if_exists: true, ..LockOptions::default() };
             open.lock_keys_shared(vec![key], options).await?;
         }
+        if self.ignored.is_none() {
+            Box::pin(keys.check_earlier_keys(open, layout, change)).await?;
+        }
         match (error, &self.ignored) {
             (DmlError::Constraint(error), Some(warnings)) => {
                 warnings.push(Warning { level: WarningLevel::Warning, ..error.into() });

@@ -28,14 +28,23 @@ pub(crate) async fn alter_table(
     alter: &ast::AlterTable,
     sql: &str,
 ) -> Result<Outcome, SqlError> {
-    let alter = &*with_new_collations_named(cx, alter);
+    let mut alter = with_new_collations_named(cx, alter);
     if let Some(ok) = Box::pin(alter_temporary_table(cx, host, &alter.table, &alter.actions)).await? {
         return Ok(ok);
     }
+    // A new name without a database is in the default one, wherever the table is.
+    if alter.table.schema.is_some() {
+        for action in &mut alter.to_mut().actions {
+            if let ast::AlterAction::RenameTable(name) = action {
+                name.schema = Some(cx.database_name(name.schema.as_deref())?.as_str().into());
+            }
+        }
+    }
+    let alter = &*alter;
     let schema = cx.schema();
     let database = writable_database(cx, &schema, alter.table.schema.as_deref())?;
+    check_right(cx, &database, &alter.table.name, Rights::ALTER, "ALTER")?;
     let table = base_table(&schema, &database, &alter.table)?;
-    check_right(cx, &database, table.name.lower(), Rights::ALTER, "ALTER")?;
     host.wait_for_background_job(&table).await?;
     if alter.actions.iter().any(removes_rows) {
         check_right(cx, &database, table.name.lower(), Rights::DROP, "DROP")?;
@@ -133,8 +142,8 @@ async fn alter_index_once(
 ) -> Result<Outcome, SqlError> {
     let schema = cx.schema();
     let database = writable_database(cx, &schema, table.schema.as_deref())?;
+    check_right(cx, &database, &table.name, Rights::INDEX, "INDEX")?;
     let table = base_table(&schema, &database, table)?;
-    check_right(cx, &database, table.name.lower(), Rights::INDEX, "INDEX")?;
     host.wait_for_background_job(&table).await?;
     let steps = plan_steps(cx, host, &schema, &database, &table, actions)?;
     check_foreign_keys(cx, &schema, &database, &table, &steps)?;

@@ -15,7 +15,7 @@ use crate::built_in::warn_kept;
 use crate::define::{Outcome, Plans};
 use crate::host::SchemaHost;
 use crate::jobs::{new_table_id, run_job_with, run_planned_job};
-use crate::lookup::{base_table, check_not_system, check_right, writable_database};
+use crate::lookup::{base_table, check_not_system, writable_database};
 use crate::presplit::split_new_table;
 use crate::temporary::{drop_temporary_table, truncate_temporary_table};
 
@@ -135,10 +135,11 @@ fn object_to_drop(
     if is_virtual_database(&home) {
         return Err(cx.privileges.database_denied(&home));
     }
+    // Before the lookup, so that the error does not reveal whether the table exists.
+    cx.privileges.check_table(&home.to_lowercase(), &name.name.to_lowercase(), Rights::DROP, "DROP")?;
     let Some((database, table)) = schema.database(&home).zip(schema.table(&home, &name.name)) else {
         return Ok(None);
     };
-    check_right(cx, database, table.name.lower(), Rights::DROP, "DROP")?;
     check_not_system(cx, database, table)?;
     if schema.materialized_view(table.id).is_some() {
         return Ok(Some((Arc::clone(database), Arc::clone(table))));
@@ -227,14 +228,14 @@ pub(crate) async fn truncate_table(
     }
     let schema = cx.schema();
     let home = cx.database_name(name.schema.as_deref())?;
-    if !is_virtual_database(&home)
-        && !schema.table(&home, &name.name).is_some_and(|table| table.is_base_table())
-    {
-        return Err(no_such_table(&home, &name.name));
+    if !is_virtual_database(&home) {
+        cx.privileges.check_table(&home.to_lowercase(), &name.name.to_lowercase(), Rights::DROP, "DROP")?;
+        if !schema.table(&home, &name.name).is_some_and(|table| table.is_base_table()) {
+            return Err(no_such_table(&home, &name.name));
+        }
     }
     let database = writable_database(cx, &schema, name.schema.as_deref())?;
     let table = base_table(&schema, &database, name)?;
-    check_right(cx, &database, table.name.lower(), Rights::DROP, "DROP")?;
     check_not_system(cx, &database, &table)?;
     if cx.vars.hot.foreign_key_checks {
         foreign_keys::check_truncate(&schema, &database, &table).map_err(from_ddl)?;

@@ -114,6 +114,15 @@ pub fn maintain_tables<'a>(
                     cx.interrupt.interruptible(optimizing).await.map_err(from_exec)??;
                     push("status", "OK");
                 }
+                Ok((database, table)) if maintain.verb != MaintainVerb::Check && table.is_view() => {
+                    let error =
+                        SqlError::with(ErrorCode::WrongObject, &[&database, &table.name, &"BASE TABLE"]);
+                    push("Error", &error.message);
+                    push("status", "Operation failed");
+                }
+                Ok((_, table)) if maintain.verb == MaintainVerb::Repair && table.partition.is_none() => {
+                    push("note", "The storage engine for the table doesn't support repair");
+                }
                 Ok(_) => push("status", "OK"),
             }
         }

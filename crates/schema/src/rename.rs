@@ -27,6 +27,7 @@ pub(crate) async fn rename_table(
         refuse_temporary_rename(cx, host, from)?;
         let source = writable_database(cx, &schema, from.schema.as_deref())?;
         let target = writable_database(cx, &schema, to.schema.as_deref())?;
+        check_rename_rights(cx, (&source, &from.name), (&target, &to.name))?;
         // A name that an earlier pair of the statement has made.
         let moved = renames
             .iter()
@@ -45,7 +46,6 @@ pub(crate) async fn rename_table(
                 table.id
             }
         };
-        check_rename_rights(cx, (&source, &from.name), (&target, &to.name))?;
         if source.id == target.id && from.name.as_str() == to.name.as_str() {
             return Err(SqlError::with(ErrorCode::TableExistsError, &[&to.name.as_str()]));
         }

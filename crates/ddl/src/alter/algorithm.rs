@@ -83,6 +83,11 @@ fn is_converted(old: &ColumnInfo, new: &ColumnInfo) -> bool {
     let (mut from, to) = (old.field_type.clone(), &new.field_type);
     if from.charset() == to.charset() || (from.charset(), to.charset()) == (Charset::Utf8, Charset::Utf8mb4) {
         from.collation = to.collation;
+    } else if to.charset() == Charset::Binary && from.code == to.code {
+        if from.is_string() && !from.is_blob() {
+            from.length = from.length.saturating_mul(from.charset().max_bytes() as i32);
+        }
+        from.collation = to.collation;
     }
     (!new.is_virtual_generated() && changes_values(&from, to))
         || (new.is_auto_increment() && !old.is_auto_increment())

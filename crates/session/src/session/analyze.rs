@@ -62,6 +62,10 @@ impl<S: DerefMut<Target = Session> + Send> AnalyzeHost for Host<S> {
     fn next_seed(&self) -> u64 {
         self.0.env.db.next_seed()
     }
+
+    fn has_temporary_table(&self, database: &str, table: &str) -> bool {
+        self.0.transaction.temporary.find(database, table).is_some()
+    }
 }
 
 /// Runs one round of automatic ANALYZE.

@@ -99,8 +99,7 @@ fn doubtful_values(change: &Change<'_>, c: &str, from: &FieldType, to: &DataType
         (Text, _) if is_padded && to.name != TypeName::Char => format!("CHAR_LENGTH({c}) < {}", from.length),
         (Integer | Decimal | Year, Integer | Decimal | Float | Double | Year | Text | Binary)
         | (Integer | Year | Members, Bit)
-        | (Float | Double, Float | Double)
-        | (Double, Decimal)
+        | (Float | Double, Float | Double | Decimal)
         | (Bit, Integer | Decimal | Float | Double | Bit)
         | (Date | Timestamp, Date | Text | Binary)
         | (Timestamp, Timestamp)
@@ -115,16 +114,6 @@ fn doubtful_values(change: &Change<'_>, c: &str, from: &FieldType, to: &DataType
             format!("{c} <> 0 AND ({c} < 10000101 OR CAST({c} AS DATETIME) IS NULL)")
         }
         (Float | Double, Integer) => format!("ABS({c}) >= 9e18"),
-        // MySQL converts the exact binary value, and this server the shortest decimal that identifies it.
-        (Float, Decimal) => {
-            let rounded =
-                |factor: &str| format!("CAST({c} * {factor} AS DECIMAL(65, {}))", to.scale.unwrap_or(0));
-            format!(
-                "{c} * 1e0 <> CONCAT({c}) * 1e0 AND {} <> {}",
-                rounded("0.9999999e0"),
-                rounded("1.0000001e0")
-            )
-        }
         // MySQL chooses the notation that fits a short column.
         (Float | Double, Text | Binary) => match to.length.filter(|length| *length < 40) {
             Some(length) => format!("CHAR_LENGTH({c}) > {length} OR CONCAT({c}) LIKE '%e%'"),

@@ -18,13 +18,13 @@ use tidewater_chunk::Chunk;
 use tidewater_codec::large_value::may_be_omitted;
 use tidewater_codec::{Key, RowPlace};
 use tidewater_executor::{BoxedOperator, ExecError, Limit, Operator, RuntimeFilter, SortOrder};
-use tidewater_plan::PhysicalPlan;
+use tidewater_plan::{CopNode, CopOp, PhysicalPlan};
 use tidewater_txn::Scan;
 use tidewater_types::{Datum, FieldType};
 
 use crate::build::{lookup_ranges, range_reader};
 use crate::by_key::reads_by_key;
-use crate::context::{DirtyPage, ReadContext};
+use crate::context::{DirtyPage, DirtyRows, ReadContext};
 use crate::error::ReadError;
 use crate::key_ranges::KeyRanges;
 use crate::reader::{index_scan_ranges, planned_ranges, rows_wanted};
@@ -115,15 +115,21 @@ pub fn locking_reader(
     if desc {
         ranges.make_contiguous().reverse();
     }
-    if above == Wanted::Exactly(wanted) && returns_every_key(&plan) {
-        end_at_own_rows(ctx, &mut ranges, desc, wanted)?;
+    let (is_exact, mut ahead) = (above == Wanted::Exactly(wanted), KEYS_AHEAD);
+    if returns_every_key(&plan) {
+        match ctx.dirty.as_ref().filter(|dirty| ranges.iter().any(|range| dirty.has_any(range))) {
+            Some(dirty) if is_exact => end_at_own_rows(&**dirty, &mut ranges, desc, wanted)?,
+            None if is_exact || paged.or(own_limit).is_some() => ahead = 0,
+            _ => {}
+        }
     }
     let (schema, exec) = (plan.field_types(), &ctx.exec);
     // A page of keys is not limited in bytes.
     let may_be_large = matches!(&plan, PhysicalPlan::TableReader(node)
         if node.table.info.columns.iter().any(|column| may_be_omitted(&column.field_type)));
     let has_values = !may_be_large && reads_by_key(ctx, usize::try_from(wanted).unwrap_or(usize::MAX));
-    let slices = Slices { snapshot: ctx.snapshot.clone(), ranges, desc, keys: None, has_values, scanned: 0 };
+    let slices =
+        Slices { snapshot: ctx.snapshot.clone(), ranges, desc, keys: None, has_values, ahead, scanned: 0 };
     let reader = Box::new(SlicedReader {
         ctx: ctx.clone(),
         plan,
@@ -162,13 +168,14 @@ pub fn scanned_ranges(
     }
 }
 
-/// Whether each key in the ranges of a scan yields one row.
+/// Whether each key in the ranges of a scan yields one row, up to its limit.
 fn returns_every_key(plan: &PhysicalPlan) -> bool {
+    let keeps_all = |steps: &[CopNode]| steps.iter().all(|step| matches!(step.op, CopOp::Limit(_)));
     match plan {
-        PhysicalPlan::TableReader(node) => node.cop.is_empty(),
-        PhysicalPlan::IndexReader(node) => node.cop.is_empty(),
+        PhysicalPlan::TableReader(node) => keeps_all(&node.cop),
+        PhysicalPlan::IndexReader(node) => keeps_all(&node.cop),
         PhysicalPlan::IndexLookUp(node) => {
-            node.index_cop.is_empty() && node.table_cop.is_empty() && node.index_scan.index.is_ordered()
+            keeps_all(&node.index_cop) && keeps_all(&node.table_cop) && node.index_scan.index.is_ordered()
         }
         _ => false,
     }
@@ -176,14 +183,14 @@ fn returns_every_key(plan: &PhysicalPlan) -> bool {
 
 /// Ends ranges, which are in the order of the scan, where the transaction's own rows alone fill a limit.
 fn end_at_own_rows(
-    ctx: &ReadContext,
+    dirty: &dyn DirtyRows,
     ranges: &mut VecDeque<Range<Key>>,
     desc: bool,
     limit: u64,
 ) -> Result<(), ReadError> {
-    let Some(dirty) = ctx.dirty.as_ref().filter(|_| (1..=TRIAL_ROWS_MAX).contains(&limit)) else {
+    if !(1..=TRIAL_ROWS_MAX).contains(&limit) {
         return Ok(());
-    };
+    }
     let (order, mut left) = (if desc { SortOrder::Descending } else { SortOrder::Ascending }, limit as usize);
     for at in 0..ranges.len() {
         let (DirtyPage::Full(own) | DirtyPage::Last(own)) = dirty.try_page(&ranges[at], order, left)?;
@@ -277,6 +284,8 @@ struct Slices {
     keys: Option<Scan>,
     /// Whether that scan returns values. It stops doing so when the slices begin to grow.
     has_values: bool,
+    /// The keys that it fetches beyond a slice.
+    ahead: u32,
     scanned: u64,
 }
 
@@ -296,7 +305,7 @@ impl Slices {
                     self.snapshot.scan(range.clone())
                 };
                 let keys = if self.has_values { keys } else { keys.key_only() };
-                keys.expecting(u32::try_from(left).unwrap_or(u32::MAX).saturating_add(KEYS_AHEAD))
+                keys.expecting(u32::try_from(left).unwrap_or(u32::MAX).saturating_add(self.ahead))
             });
             let Some((key, value)) = keys.next().await? else {
                 self.keys = None;

@@ -13,8 +13,9 @@ pub(crate) type Span = Range<DataKey>;
 
 /// Intervals that overlap or touch are joined. Each keeps the tag of the statement that added its first part.
 ///
-/// The map leads from the start of an interval to its tag and its end.
-pub(crate) struct Spans(pub(super) PagedMap);
+/// The map leads from the start of an interval to its tag and its end. The span includes all that were ever added, so
+/// that most writes need not search the map.
+pub(crate) struct Spans(pub(super) PagedMap, Option<Span>);
 
 fn decode(start: &[u8], value: &[u8]) -> (Span, RequestTag) {
     let (tag, end) = untagged(value);
@@ -23,7 +24,7 @@ fn decode(start: &[u8], value: &[u8]) -> (Span, RequestTag) {
 
 impl Spans {
     pub(crate) fn new(space: &Arc<LockSpace>) -> Self {
-        Self(PagedMap::new(space))
+        Self(PagedMap::new(space), None)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -36,7 +37,7 @@ impl Spans {
 
     /// The tag of the interval that contains a key.
     pub(crate) fn tag_at(&self, key: &DataKey) -> Option<RequestTag> {
-        let key = key.as_bytes();
+        let key = self.1.as_ref()?.contains(key).then(|| key.as_bytes())?;
         self.0
             .floor(key, |_, value| Some(untagged(value)).filter(|(_, end)| key < *end).map(|(tag, _)| tag))?
     }
@@ -47,14 +48,25 @@ impl Spans {
 
     /// The parts of the set that lie in a span, in order.
     pub(crate) fn within<'s>(&'s self, span: &'s Span) -> impl Iterator<Item = Span> + 's {
-        let first = self.last_from(&span.start).filter(|(held, _)| span.start < held.end);
-        self.following(first.or_else(|| self.0.ceiling(span.start.as_bytes(), decode)))
+        let first =
+            self.1.as_ref().filter(|all| all.start < span.end && span.start < all.end).and_then(|_| {
+                let around = self.last_from(&span.start).filter(|(held, _)| span.start < held.end);
+                around.or_else(|| self.0.ceiling(span.start.as_bytes(), decode))
+            });
+        self.following(first)
             .take_while(|(held, _)| held.start < span.end)
             .map(|(held, _)| held.start.max(span.start.clone())..held.end.min(span.end.clone()))
     }
 
     pub(crate) fn insert(&mut self, mut span: Span, mut tag: RequestTag) {
         debug_assert!(span.start < span.end);
+        let all = self.1.get_or_insert_with(|| span.clone());
+        if span.start < all.start {
+            all.start = span.start.clone();
+        }
+        if all.end < span.end {
+            all.end = span.end.clone();
+        }
         if let Some((before, first)) = self.last_from(&span.start).filter(|(held, _)| span.start <= held.end)
         {
             (span.start, tag) = (before.start, first);

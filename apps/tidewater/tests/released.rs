@@ -29,6 +29,15 @@ const SECOND: Release = Release {
         COMMON_CHECK,
     ],
 };
+/// Store formats 3 and 4, from a killed server, with column files, a vector index and a prepared XA branch.
+const THIRD: Release = Release {
+    folder: "d791e65",
+    checks: &[
+        (include_str!("released/d791e65/check.sql"), include_str!("released/d791e65/check.out")),
+        (COMMON_CHECK.0, include_str!("released/d791e65/common.out")),
+    ],
+};
+const RELEASES: [Release; 3] = [FIRST, SECOND, THIRD];
 
 /// Rows found, changed and deleted by way of index entries that lack the primary key's text, beside entries that have
 /// it.
@@ -77,7 +86,7 @@ const GO_ON: &[(&str, &str)] = &[
 
 #[tokio::test]
 async fn released_servers_open() {
-    for release in [FIRST, SECOND] {
+    for release in RELEASES {
         let folder = unpacked(&release, "server");
         run_in(&folder, &["check", "data"]);
         let mut server = ServerProcess::start(&folder.path().join("data"));
@@ -85,6 +94,17 @@ async fn released_servers_open() {
         server.kill();
         run_in(&folder, &["check", "data"]);
     }
+}
+
+#[tokio::test]
+async fn a_released_xa_branch_commits_after_the_upgrade_is_finalized() {
+    let folder = unpacked(&THIRD, "server");
+    let server = ServerProcess::start(&folder.path().join("data"));
+    let mut conn = server.connect().await;
+    assert_eq!(answer(&mut conn, "ADMIN FINALIZE UPGRADE").await, "");
+    assert_eq!(answer(&mut conn, "SELECT n FROM third.stock").await, "n\n10\n");
+    assert_eq!(answer(&mut conn, "XA COMMIT 'order-17'").await, "");
+    assert_eq!(answer(&mut conn, "SELECT n FROM third.stock").await, "n\n9\n");
 }
 
 /// The formats are what release 0.1.1 checks before it opens a directory.
@@ -117,7 +137,7 @@ async fn active_version(conn: &mut Conn) -> String {
 
 #[tokio::test]
 async fn released_servers_are_salvaged_without_their_placement_driver() {
-    for release in [FIRST, SECOND] {
+    for release in RELEASES {
         let folder = unpacked(&release, "server");
         std::fs::remove_file(folder.path().join("data/pd/pd.log")).expect("the log exists");
         run_in(&folder, &["salvage", "--data", "data", "--to", "new"]);
@@ -128,7 +148,7 @@ async fn released_servers_are_salvaged_without_their_placement_driver() {
 
 #[tokio::test]
 async fn released_backups_restore() {
-    for release in [FIRST, SECOND] {
+    for release in RELEASES {
         let folder = unpacked(&release, "backup");
         run_in(&folder, &["check", "backup"]);
         run_in(&folder, &["restore", "--data", "new", "--from", "backup"]);
@@ -152,7 +172,7 @@ async fn expression_indexes_follow_corrected_results() {
 
 #[tokio::test]
 async fn released_clusters_open() {
-    for release in [FIRST, SECOND] {
+    for release in RELEASES {
         let folder = unpacked(&release, "cluster");
         run_in(&folder, &["check", "play"]);
         let cluster = Playground::start(&folder.path().join("play"));

@@ -5,7 +5,7 @@ mod stage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use tidewater_chunk::ChunkBuilder;
@@ -82,6 +82,8 @@ pub struct Builder<L> {
     workers: Workers,
     level: Level,
     rows: Option<OperatorRows>,
+    /// The address of the node that applies the statement's LIMIT, and the count of the rows that it skips.
+    skipped: Option<(usize, Arc<AtomicU64>)>,
 }
 
 /// Tasks that may share the work of one operator.
@@ -132,7 +134,28 @@ impl<L: Leaves> Builder<L> {
             workers,
             level: Level::default(),
             rows: None,
+            skipped: None,
         }
+    }
+
+    /// Returns a count of the rows that the offset at the top of `root` will skip, if there is one.
+    #[doc(hidden)]
+    pub fn count_skipped(&mut self, mut root: &PhysicalPlan) -> Option<Arc<AtomicU64>> {
+        while let PhysicalPlan::Projection(node) = root {
+            root = &node.child;
+        }
+        let offset = match root {
+            PhysicalPlan::Limit(node) => node.offset,
+            PhysicalPlan::TopN(node) => node.offset,
+            _ => 0,
+        };
+        self.skipped = (offset > 0).then(|| (std::ptr::from_ref(root).addr(), Arc::default()));
+        self.skipped_by(root)
+    }
+
+    fn skipped_by(&self, node: &PhysicalPlan) -> Option<Arc<AtomicU64>> {
+        let (address, count) = self.skipped.as_ref()?;
+        (*address == std::ptr::from_ref(node).addr()).then(|| Arc::clone(count))
     }
 
     /// Counts the rows of all operators that are built from now on.
@@ -207,7 +230,10 @@ impl<L: Leaves> Builder<L> {
                     let wanted = node.offset.saturating_add(node.count);
                     child = Box::new(WithTies::new(ctx, child, sort_keys(sorted), wanted));
                 }
-                Box::new(TopN::new(ctx, child, sort_keys(&node.by), node.offset, node.count))
+                Box::new(
+                    TopN::new(ctx, child, sort_keys(&node.by), node.offset, node.count)
+                        .counting(self.skipped_by(plan)),
+                )
             }
             PhysicalPlan::Limit(node) => {
                 let child = match &*node.child {
@@ -218,7 +244,7 @@ impl<L: Leaves> Builder<L> {
                     }
                     child => self.limited(child, node.offset.saturating_add(node.count))?,
                 };
-                Box::new(Limit::new(ctx, child, node.offset, node.count))
+                Box::new(Limit::new(ctx, child, node.offset, node.count).counting(self.skipped_by(plan)))
             }
             PhysicalPlan::HashJoin(node) => Box::new(self.hash_join(ctx, node)?),
             PhysicalPlan::IndexJoin(node) => self.index_join(node)?,

@@ -1,5 +1,8 @@
 //! Limit: a window of the row stream.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
 use tidewater_types::FieldType;
@@ -14,13 +17,19 @@ pub struct Limit {
     child: BoxedOperator,
     skip: u64,
     left: u64,
+    /// Counts the rows that are skipped.
+    skipped: Option<Arc<AtomicU64>>,
 }
 
 impl Limit {
     /// Skips `offset` rows, then passes `count` rows on.
     pub fn new(ctx: &ExecContext, mut child: BoxedOperator, offset: u64, count: u64) -> Limit {
         child.expect_rows(offset.saturating_add(count));
-        Limit { ctx: ctx.clone(), child, skip: offset, left: count }
+        Limit { ctx: ctx.clone(), child, skip: offset, left: count, skipped: None }
+    }
+
+    pub(crate) fn counting(self, skipped: Option<Arc<AtomicU64>>) -> Limit {
+        Limit { skipped, ..self }
     }
 }
 
@@ -43,6 +52,9 @@ impl Operator for Limit {
                 return Ok(None);
             };
             let rows = chunk.num_rows() as u64;
+            if let Some(skipped) = &self.skipped {
+                skipped.fetch_add(rows.min(self.skip), Ordering::Relaxed);
+            }
             if rows <= self.skip {
                 self.skip -= rows;
                 continue;

@@ -5,6 +5,9 @@
 //!
 //! Where N rows do not fit into memory, a sort that spills and a limit take over.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use arrow::array::{AsArray, BooleanArray};
 use arrow::datatypes::{DataType, Int64Type, UInt64Type};
 use async_trait::async_trait;
@@ -43,6 +46,8 @@ pub struct TopN {
     /// Without it the child gives the result.
     output: Option<OrderedOutput>,
     done: bool,
+    /// Counts the rows that are skipped.
+    skipped: Option<Arc<AtomicU64>>,
 }
 
 impl TopN {
@@ -60,7 +65,12 @@ impl TopN {
             bound: None,
             output: None,
             done: false,
+            skipped: None,
         }
+    }
+
+    pub(crate) fn counting(self, skipped: Option<Arc<AtomicU64>>) -> TopN {
+        TopN { skipped, ..self }
     }
 
     async fn collect(&mut self) -> Result<(), ExecError> {
@@ -92,6 +102,9 @@ impl TopN {
         let order = smallest(&keys, self.wanted, &self.ctx.kill)?;
         let mut output = OrderedOutput::new(&self.ctx, rows, order);
         output.skip(self.offset);
+        if let Some(skipped) = &self.skipped {
+            skipped.store(rows_read.min(self.offset) as u64, Ordering::Relaxed);
+        }
         self.output = Some(output);
         Ok(())
     }
@@ -108,7 +121,8 @@ impl TopN {
             sort.push(chunk).await?;
         }
         let (offset, count) = (self.offset as u64, (self.wanted - self.offset) as u64);
-        self.child = Box::new(Limit::new(&self.ctx, Box::new(sort), offset, count));
+        self.child =
+            Box::new(Limit::new(&self.ctx, Box::new(sort), offset, count).counting(self.skipped.take()));
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! What is due when the last row of a query is out. The query may be a statement or only a part of one.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tidewater_statement::WarningList;
 
@@ -17,6 +17,8 @@ pub(crate) struct QueryEnd {
     rows: u64,
     /// The rows that LIMIT skipped, provided that any row was returned.
     pub(crate) offset: u64,
+    /// The rows that it skipped otherwise, if the operators count them.
+    pub(crate) skipped: Option<Arc<AtomicU64>>,
     finished: bool,
 }
 
@@ -27,6 +29,7 @@ impl QueryEnd {
             warnings: env.statement.warnings.clone(),
             rows: 0,
             offset: 0,
+            skipped: None,
             finished: false,
         }
     }
@@ -54,7 +57,11 @@ impl QueryEnd {
         }
         self.process.release_query_locks();
         if error.is_none() {
-            let found = if self.rows == 0 { 0 } else { self.rows.saturating_add(self.offset) };
+            let found = match (self.rows, &self.skipped) {
+                (0, Some(skipped)) => skipped.load(Ordering::Relaxed).min(self.offset),
+                (0, None) => 0,
+                (rows, _) => rows.saturating_add(self.offset),
+            };
             self.process.found_rows.store(found, Ordering::Relaxed);
         }
     }

@@ -322,6 +322,7 @@ impl Session {
         is_cached: bool,
     ) -> Result<RecordSet, SqlError> {
         let (plan, single_key) = (&*planned.plan, planned.plan.traits.reads_one_key);
+        let mut skipped = None;
         let (plan, mut operator) = if let Some(view) = &planned.on_view
             && let Some(operator) = on_heap(|| view_rewrite::build(self, planned, view, context, &snapshot))
                 .await
@@ -336,6 +337,7 @@ impl Session {
             };
             let mut builder = self.builder(plan, snapshot, &planned.schema, context);
             builder.leaves.read.cached = cached;
+            skipped = builder.count_skipped(&plan.root);
             (plan, builder.build(&plan.root).map_err(from_exec)?)
         };
         // A single row gains nothing from streaming.
@@ -361,7 +363,9 @@ impl Session {
                 Source::Inline(operator)
             }
         };
-        Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(QueryEnd::new(&self.env))))
+        let mut end = QueryEnd::new(&self.env);
+        end.skipped = skipped;
+        Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(end)))
     }
 
     /// The builder of a statement's operators.

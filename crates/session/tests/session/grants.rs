@@ -141,3 +141,24 @@ async fn other_tables_and_functions_need_their_own_privileges() {
         assert_eq!(code(&mut clerk, sql).await, expected, "{sql}");
     }
 }
+
+#[tokio::test]
+async fn a_denied_schema_change_does_not_reveal_whether_the_table_exists() {
+    let database = open(Regions::One).await;
+    let setup =
+        "CREATE TABLE secret (a INT); CREATE TABLE own (a INT); CREATE USER clerk; GRANT ALL ON own TO clerk";
+    must(&mut root(&database), setup).await;
+    let mut clerk = account(&database, "clerk");
+    for table in ["secret", "absent"] {
+        for sql in [
+            format!("ALTER TABLE {table} ADD b INT"),
+            format!("CREATE INDEX i ON {table} (a)"),
+            format!("TRUNCATE TABLE {table}"),
+            format!("RENAME TABLE {table} TO other"),
+            format!("DROP TABLE IF EXISTS {table}"),
+            format!("DROP VIEW {table}"),
+        ] {
+            assert_eq!(code(&mut clerk, &sql).await, 1142, "{sql}");
+        }
+    }
+}

@@ -104,6 +104,8 @@ impl Sequencer<'_> {
         self.writer.encoder.server_id = setting(self.services, "server_id") as u32;
         self.writer.is_flushing =
             requests.flush > self.writer.head.resolved || requests.close_file == self.writer.head.file.number;
+        let quota = self.services.variables.spilling().map_or(u64::MAX, |(_, quota)| quota);
+        tidewater_cdc::internal::limit_spill(&self.stream, quota);
         let resolved = loop {
             let event = self.stream.next_now().await.map_err(failure)?;
             let (encoder, unpublished) = (&self.writer.encoder, self.writer.unpublished_bytes());

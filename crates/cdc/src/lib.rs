@@ -34,6 +34,7 @@ pub use stream::ChangeStream;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::recent::{RecentCommits, RecentRows};
+    pub use crate::stream::limit_spill;
 }
 
 /// Runs the examples of the README as documentation tests.

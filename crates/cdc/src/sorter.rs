@@ -5,6 +5,7 @@ use std::collections::BinaryHeap;
 use std::io::{BufRead, BufReader, BufWriter, Read, Seek, Write};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use tidewater_codec::{CommitTs, StartTs, feed::Change, meta_key::META_PREFIX};
@@ -50,9 +51,45 @@ impl Record {
     }
 }
 
+/// The directory of a stream's temporary files, and their quota.
+pub(crate) struct SortSpace {
+    directory: Arc<Path>,
+    bytes: AtomicU64,
+    pub bytes_max: AtomicU64,
+}
+
+impl SortSpace {
+    pub(crate) fn unlimited(directory: Arc<Path>) -> Arc<Self> {
+        Arc::new(Self { directory, bytes: AtomicU64::new(0), bytes_max: AtomicU64::new(u64::MAX) })
+    }
+}
+
+/// The part of the quota that a file takes.
+struct Charge {
+    space: Arc<SortSpace>,
+    bytes: u64,
+}
+
+impl Charge {
+    fn grow(&mut self, bytes: u64) -> std::io::Result<()> {
+        self.bytes += bytes;
+        if self.space.bytes.fetch_add(bytes, Relaxed) + bytes > self.space.bytes_max.load(Relaxed) {
+            let message = "the files exceed tidewater_tmp_storage_quota";
+            return Err(std::io::Error::new(std::io::ErrorKind::QuotaExceeded, message));
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.space.bytes.fetch_sub(self.bytes, Relaxed);
+    }
+}
+
 /// A priority queue that spills to temporary files. Records can be added while others are being removed.
 pub(crate) struct Sorter {
-    directory: Arc<Path>,
+    pub space: Arc<SortSpace>,
     /// In descending order if `is_sorted`.
     memory: Vec<Record>,
     is_sorted: bool,
@@ -70,14 +107,15 @@ struct Run {
     file: BufReader<FileCursor>,
     /// The number of merges that led to it.
     level: u32,
+    _charge: Charge,
 }
 
 type Heads = BinaryHeap<Reverse<(Record, usize)>>;
 
 impl Sorter {
-    pub(crate) fn new(directory: Arc<Path>) -> Self {
+    pub(crate) fn new(space: Arc<SortSpace>) -> Self {
         Self {
-            directory,
+            space,
             memory: Vec::new(),
             is_sorted: true,
             memory_bytes: 0,
@@ -89,7 +127,7 @@ impl Sorter {
     }
 
     pub(crate) fn clear(&mut self) {
-        *self = Self::new(self.directory.clone());
+        *self = Self::new(Arc::clone(&self.space));
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -138,7 +176,7 @@ impl Sorter {
 
     fn spill(&mut self) -> Result<(), FeedError> {
         self.sort();
-        let mut run = Run::write(&self.directory, 0, &mut || Ok(self.memory.pop()))?;
+        let mut run = Run::write(&self.space, 0, &mut || Ok(self.memory.pop()))?;
         self.memory_bytes = 0;
         loop {
             self.heads.extend(run.next()?.map(|head| Reverse((head, self.runs.len()))));
@@ -156,7 +194,7 @@ impl Sorter {
         let (mut heads, others): (Heads, Heads) = self.heads.drain().partition(|head| head.0.1 >= first);
         self.heads = others;
         let mut runs = self.runs.split_off(first);
-        Run::write(&self.directory, runs[0].level + 1, &mut || {
+        Run::write(&self.space, runs[0].level + 1, &mut || {
             let Some(Reverse((record, run))) = heads.pop() else { return Ok(None) };
             heads.extend(runs[run - first].next()?.map(|next| Reverse((next, run))));
             Ok(Some(record))
@@ -166,20 +204,24 @@ impl Sorter {
 
 impl Run {
     fn write(
-        directory: &Path,
+        space: &Arc<SortSpace>,
         level: u32,
         next: &mut dyn FnMut() -> Result<Option<Record>, FeedError>,
     ) -> Result<Self, FeedError> {
-        let mut file =
-            BufWriter::with_capacity(BUFFER_BYTES, FileCursor::temporary(tempfile::tempfile_in(directory)?)?);
+        let mut file = BufWriter::with_capacity(
+            BUFFER_BYTES,
+            FileCursor::temporary(tempfile::tempfile_in(&space.directory)?)?,
+        );
+        let mut charge = Charge { space: Arc::clone(space), bytes: 0 };
         while let Some(record) = next()? {
             tidewater_types::checkpoint();
+            charge.grow((size_of::<usize>() + record.bytes.len()) as u64)?;
             file.write_all(&record.bytes.len().to_ne_bytes())?;
             file.write_all(&record.bytes)?;
         }
         let mut file = file.into_inner().map_err(std::io::Error::from)?;
         file.rewind()?;
-        Ok(Self { file: BufReader::with_capacity(BUFFER_BYTES, file), level })
+        Ok(Self { file: BufReader::with_capacity(BUFFER_BYTES, file), level, _charge: charge })
     }
 
     fn next(&mut self) -> Result<Option<Record>, FeedError> {
@@ -200,7 +242,7 @@ mod tests {
 
     #[test]
     fn spilled_and_merged_runs_are_returned_in_order() {
-        let mut sorter = Sorter::new(std::env::temp_dir().into());
+        let mut sorter = Sorter::new(SortSpace::unlimited(std::env::temp_dir().into()));
         for number in 0..3001 {
             let (commit_ts, mut page) = (CommitTs::new(number * 7 % 3001), Vec::new());
             Change { commit_ts, start_ts: StartTs::new(0), key: b"t", value: None, old_value: None }
@@ -213,12 +255,26 @@ mod tests {
                 .map(|record| record.commit_ts.into_inner())
                 .eq(0..3001)
         );
-        assert!(sorter.runs.is_empty());
+        assert!(sorter.runs.is_empty() && sorter.space.bytes.load(Relaxed) == 0);
+    }
+
+    #[test]
+    fn a_spill_beyond_the_quota_fails() {
+        let (space, mut page) = (SortSpace::unlimited(std::env::temp_dir().into()), Vec::new());
+        space.bytes_max.store(5000, Relaxed);
+        let (commit_ts, start_ts) = (CommitTs::new(2), StartTs::new(1));
+        Change { commit_ts, start_ts, key: b"t", value: None, old_value: None }.write(&mut page);
+        let mut sorter = Sorter::new(Arc::clone(&space));
+        let error = (0..1000).find_map(|_| sorter.push(page.clone().into()).err()).unwrap();
+        assert!(error.to_string().contains("tidewater_tmp_storage_quota"), "{error}");
+        drop(sorter);
+        assert_eq!(space.bytes.load(Relaxed), 0);
     }
 
     #[test]
     fn records_can_be_removed_between_spills() {
-        let (mut sorter, mut model) = (Sorter::new(std::env::temp_dir().into()), BinaryHeap::new());
+        let (mut sorter, mut model) =
+            (Sorter::new(SortSpace::unlimited(std::env::temp_dir().into())), BinaryHeap::new());
         for number in 0..4000_u64 {
             let (commit_ts, mut page) = (CommitTs::new(number * 7919 % 1009), Vec::new());
             Change { commit_ts, start_ts: StartTs::new(0), key: b"t", value: None, old_value: None }

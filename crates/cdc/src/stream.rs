@@ -15,7 +15,7 @@ use tidewater_txn::{Scan, Snapshot, TxnClient};
 
 use crate::ddl::{RowCopy, Step};
 use crate::schema::Schema;
-use crate::sorter::{Phase, Record, Sorter};
+use crate::sorter::{Phase, Record, SortSpace, Sorter};
 use crate::unique::UniqueUpdates;
 use crate::{Event, FeedError, KeyFeed, RowChange, Table};
 
@@ -64,6 +64,11 @@ impl Consumer for Usage {
     }
 }
 
+/// Makes a stream fail when its temporary files would exceed this size.
+pub fn limit_spill(stream: &ChangeStream, bytes_max: u64) {
+    stream.records.space.bytes_max.store(bytes_max, Ordering::Relaxed);
+}
+
 impl ChangeStream {
     /// Opens a stream of what commits after `after`, by default from now on. `consumer` is as in [`KeyFeed::new`].
     /// Large transactions and backlogs are sorted in temporary files in `spill_directory`.
@@ -86,7 +91,7 @@ impl ChangeStream {
                 return Err(FeedError::Invalid("the change stream cannot start at a future timestamp"));
             }
             feed.acknowledge(after);
-            let usage = Arc::new(Usage::default());
+            let (usage, space) = (Arc::new(Usage::default()), SortSpace::unlimited(spill_directory));
             budget().register("change stream sorters", Class::Reserved, Arc::<Usage>::downgrade(&usage));
             Ok(Self {
                 position: client.snapshot(StartTs(after)),
@@ -94,8 +99,8 @@ impl ChangeStream {
                 client,
                 feed,
                 until: None,
-                records: Sorter::new(spill_directory.clone()),
-                unique: UniqueUpdates::new(Sorter::new(spill_directory)),
+                records: Sorter::new(Arc::clone(&space)),
+                unique: UniqueUpdates::new(Sorter::new(space)),
                 early_changes: BTreeSet::new(),
                 current: None,
                 has_begun: false,

@@ -22,15 +22,16 @@ use crate::{Database, Datum, Error, FromValue};
 impl Database {
     /// Streams what commits after a resolved timestamp, by default from now on. The timestamp must be within
     /// `tidb_gc_life_time`. An open stream holds back garbage collection for at most `tidb_gc_max_wait_time`.
+    ///
+    /// Large transactions are sorted in `tmpdir`, within the current value of `tidewater_tmp_storage_quota`.
     pub async fn changes(&self, after: Option<u64>) -> Result<ChangeStream, FeedError> {
         let consumer = format!("tidewater-changes-{}", self.client().current_timestamp().await?);
-        ChangeStream::open(
-            self.client().clone(),
-            &consumer,
-            after.map(Into::into),
-            std::env::temp_dir().into(),
-        )
-        .await
+        let spilling = self.sql().services().variables.spilling();
+        let (directory, quota) = spilling.unwrap_or_else(|| (std::env::temp_dir().into(), u64::MAX));
+        let stream =
+            ChangeStream::open(self.client().clone(), &consumer, after.map(Into::into), directory).await?;
+        tidewater_cdc::internal::limit_spill(&stream, quota);
+        Ok(stream)
     }
 }
 

@@ -32,8 +32,8 @@ impl Session {
     }
 
     /// Error 1356 for a view that refers to objects which no longer exist.
-    fn check_view(&self, cx: &StatementContext, name: &ObjectName) -> Result<(), SqlError> {
-        let schema = sysviews::ShowSession::schema(self);
+    fn check_view(&mut self, cx: &StatementContext, name: &ObjectName) -> Result<(), SqlError> {
+        let schema = sysviews::ShowSession::schema(&*self);
         let is_stored_view = |(_, table): (_, Arc<TableInfo>)| table.is_view() && !table.is_virtual();
         if !cx.known_table(&schema, name).is_ok_and(is_stored_view) {
             return Ok(());

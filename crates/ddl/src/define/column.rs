@@ -190,7 +190,7 @@ pub fn set_default(
         });
     }
     if let (Expr::Literal(Literal::Hex(bytes) | Literal::Bit(bytes)), true) =
-        (value, column.field_type.is_string())
+        (value, column.field_type.has_charset())
     {
         // These are bytes of the column's charset.
         datum = tidewater_types::convert_from(

@@ -91,6 +91,8 @@ impl Binder<'_> {
             T::SmallInt => TypeCode::Short,
             T::MediumInt => TypeCode::Int24,
             T::Int => TypeCode::Long,
+            // CAST would pad the value.
+            T::VarBinary => return Ok(FieldType { code: TypeCode::VarString, ..self.cast_type(data_type)? }),
             _ => return self.cast_type(data_type),
         };
         let flags = if data_type.unsigned { TypeFlags::UNSIGNED } else { TypeFlags::empty() };

@@ -216,7 +216,7 @@ impl RowMaker {
             return Ok(());
         }
         // Strings of any charset are texts to JSON.
-        let from = Some(from).filter(|from| !from.is_string() || from.is_vector() || to.is_string());
+        let from = Some(from).filter(|from| !from.is_string() || from.is_vector() || to.has_charset());
         row[offset] = match convert_from(value, from, to, &self.trial) {
             Ok(converted) if self.trial.warnings.is_empty() => converted,
             _ => self.convert_with_messages(column, value, from)?,

@@ -199,7 +199,7 @@ impl ProgramState<'_> {
             ..tidewater_statement::convert_context(&self.env.eval_context(self.transaction))
         };
         let from =
-            Some(&given.field_type).filter(|from| !from.is_string() || from.is_vector() || to.is_string());
+            Some(&given.field_type).filter(|from| !from.is_string() || from.is_vector() || to.has_charset());
         convert_from(&given.value, from, to, &context).map_err(|error| error.to_sql_error(name, 1))
     }
 }

@@ -25,7 +25,8 @@ use crate::leaves::Builder;
 use crate::planned::Planned;
 
 /// Each refresh outdates the cached rows of a view, so those of a larger one would only displace other results.
-const CACHED_ROWS_MAX: f64 = 10_000.0;
+/// The limit is above the size that is assumed without statistics.
+const CACHED_ROWS_MAX: f64 = 20_000.0;
 
 /// Returns the operators of the query on the view, or `None` if it has to read the tables. In the first case, the
 /// statement reports the view's plan as its own.

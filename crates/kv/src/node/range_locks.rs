@@ -217,6 +217,7 @@ impl<'n> RangeHandler<'n> {
             deadline: (!wait.is_zero()).then(|| Instant::now() + wait.min(self.config.lock_wait_max)),
             is_repeated: wait > self.config.lock_wait_max,
             ticket: None,
+            is_descending: false,
             branch_keys: None,
         }
     }

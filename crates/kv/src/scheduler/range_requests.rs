@@ -26,6 +26,7 @@ pub(crate) struct RangeRequest<'r> {
     /// The client repeats the request after the deadline, so its place is kept.
     pub is_repeated: bool,
     pub ticket: Option<Ticket>,
+    pub is_descending: bool,
     pub branch_keys: Option<changes::BranchKeys>,
 }
 
@@ -55,8 +56,8 @@ enum Partial {
 impl RangeRequest<'_> {
     /// Locks spans in order, and then looks for writes that a read at `read_ts` has missed.
     ///
-    /// InnoDB may scan a span in another direction, and would then not hold the keys before the one that blocks it. So
-    /// the first wait holds no part of its span. Later ones do, which keeps a stream of writers from starving a scan.
+    /// A request holds the part before the key at which it waits, as an ascending scan of InnoDB does. For a descending
+    /// scan, the first wait holds no part of its span. Later ones do, so that a stream of writers cannot starve it.
     pub(crate) async fn lock(
         &mut self,
         spans: &[Span],
@@ -65,7 +66,7 @@ impl RangeRequest<'_> {
     ) -> Result<Granted, CommandError> {
         let (ranges, start_ts) = (&self.scheduler.pessimistic.ranges, self.holder.start_ts);
         let lock_mode = if mode == Mode::Exclusive { LockMode::Exclusive } else { LockMode::Shared };
-        let mut partial = Partial::Refused;
+        let mut partial = if self.is_descending { Partial::Refused } else { Partial::Kept };
         'all: loop {
             for span in spans {
                 let mut rest = span.clone();

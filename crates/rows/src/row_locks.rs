@@ -32,6 +32,7 @@ use backlog::Backlog;
 use points::PointLocks;
 pub(crate) use ranges::RangeLocking;
 use ranges::Scanned;
+use reads::ReadLock;
 pub(crate) use reads::ReadLocks;
 pub(crate) use serializable::lock_tables;
 
@@ -260,7 +261,7 @@ impl LockList {
         keys: Option<&[Vec<Datum>]>,
     ) -> Result<Option<BoxedOperator>, ExecError> {
         match self.reads.get(plan).filter(|_| plan_scans(plan)) {
-            Some(lock) => locking_reader(read, plan, keys, self.scanned(lock.node, lock.kind), lock.wanted),
+            Some(lock) => locking_reader(read, plan, keys, self.scanned(lock), lock.wanted),
             None => Ok(None),
         }
     }
@@ -282,17 +283,17 @@ impl LockList {
             if let Some(lock) = self.reads.get(node)
                 && let Some(ranges) = scanned_ranges(read, node, None)?
             {
-                self.scanned(lock.node, lock.kind).note_ranges(&ranges);
+                self.scanned(lock).note_ranges(&ranges);
             }
             stack.extend(node.children().into_iter().map(|child| &**child));
         }
         Ok(())
     }
 
-    fn scanned(&self, node: usize, kind: LockKind) -> Arc<Scanned> {
+    fn scanned(&self, lock: ReadLock) -> Arc<Scanned> {
         let scans = &mut self.noted.lock().scans;
-        scans.iter().find(|scan| scan.node == node).cloned().unwrap_or_else(|| {
-            let scan = Arc::new(Scanned::new(node, kind, Arc::clone(&self.backlog)));
+        scans.iter().find(|scan| scan.node == lock.node).cloned().unwrap_or_else(|| {
+            let scan = Arc::new(Scanned::new(lock, Arc::clone(&self.backlog)));
             scans.push(Arc::clone(&scan));
             scan
         })

@@ -267,7 +267,27 @@ pub fn lock_ranges(
     mode: RangeMode,
     wait: LockWait,
 ) -> BoxFuture<'_, Result<(), TxnError>> {
-    on_heap(move || txn.lock_ranges(ranges, mode, wait))
+    lock_scanned(txn, ranges, mode, ScanOrder::Ascending, wait)
+}
+
+/// The order in which InnoDB would lock the keys of a scan.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ScanOrder {
+    /// A waiting request holds the keys below the one that blocks it.
+    Ascending,
+    /// It does not hold those of the same range and region during its first wait.
+    Descending,
+}
+
+/// Like [`lock_ranges`], for a scan in either order.
+pub fn lock_scanned(
+    txn: &mut Transaction,
+    ranges: Vec<Range<Key>>,
+    mode: RangeMode,
+    order: ScanOrder,
+    wait: LockWait,
+) -> BoxFuture<'_, Result<(), TxnError>> {
+    on_heap(move || txn.lock_ranges(ranges, mode, order, wait))
 }
 
 /// Waits until each of these existing keys has been free for a lock, without taking any.

@@ -102,9 +102,13 @@ impl<'n> RangeHandler<'n> {
         let read_ts = TimeStamp::new(lock.read_ts);
         let keys = lock.keys.iter().map(|key| DataKey::from_raw(key)).collect();
         let branch_keys = lock.lists_keys.then_some(BranchKeys { keys, read_ts });
-        let granted = RangeRequest { branch_keys, ..self.range_request(&region, request) }
-            .lock(&spans, mode, read_ts)
-            .await?;
+        let granted = RangeRequest {
+            is_descending: lock.is_descending,
+            branch_keys,
+            ..self.range_request(&region, request)
+        }
+        .lock(&spans, mode, read_ts)
+        .await?;
         let mut response =
             Response { lease: granted.lease.map(|number| self.lease(number)), ..Default::default() };
         if let Some((commit_ts, key)) = granted.conflict {

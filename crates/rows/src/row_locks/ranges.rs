@@ -9,10 +9,11 @@ use tidewater_distsql::internal::ScanLocker;
 use tidewater_planner::LockWait;
 use tidewater_sysvars::Isolation;
 use tidewater_txn::internal::{
-    RangeMode, await_keys, lock_ranges, lookup, uses_range_locks, validate_ranges,
+    RangeMode, ScanOrder, await_keys, lock_scanned, lookup, uses_range_locks, validate_ranges,
 };
 
 use super::backlog::Backlog;
+use super::reads::ReadLock;
 use super::{LockKind, Timing, lock_wait};
 use crate::error::DmlError;
 use crate::session::Scope;
@@ -56,6 +57,16 @@ impl RangeLocking {
         ranges: Vec<Range<Key>>,
         kind: LockKind,
     ) -> Result<(), DmlError> {
+        self.protect_scanned(open, ranges, kind, ScanOrder::Ascending).await
+    }
+
+    async fn protect_scanned(
+        self,
+        open: &mut WriteTransaction,
+        ranges: Vec<Range<Key>>,
+        kind: LockKind,
+        order: ScanOrder,
+    ) -> Result<(), DmlError> {
         let mode = match self {
             _ if ranges.is_empty() => return Ok(()),
             Self::Lock if kind.wait == LockWait::SkipLocked => RangeMode::Gap,
@@ -69,7 +80,7 @@ impl RangeLocking {
             Self::Lock if kind.shared => RangeMode::Shared,
             Self::Lock => RangeMode::Exclusive,
         };
-        let locking = lock_ranges(&mut open.txn, ranges, mode, lock_wait(kind.wait));
+        let locking = lock_scanned(&mut open.txn, ranges, mode, order, lock_wait(kind.wait));
         Ok(open.interrupt.interruptible(locking).await??)
     }
 
@@ -95,13 +106,14 @@ impl RangeLocking {
 pub(super) struct Scanned {
     pub(super) node: usize,
     kind: LockKind,
+    order: ScanOrder,
     noted: Mutex<(Vec<Range<Key>>, Vec<Key>)>,
     backlog: Arc<Backlog>,
 }
 
 impl Scanned {
-    pub(super) fn new(node: usize, kind: LockKind, backlog: Arc<Backlog>) -> Self {
-        Self { node, kind, noted: Mutex::default(), backlog }
+    pub(super) fn new(ReadLock { node, kind, order, .. }: ReadLock, backlog: Arc<Backlog>) -> Self {
+        Self { node, kind, order, noted: Mutex::default(), backlog }
     }
 
     /// Locks the ranges before the rows that their entries lead to, so that two scans of one range cannot deadlock.
@@ -117,7 +129,7 @@ impl Scanned {
             let waiting = await_keys(&open.txn, &rows, self.kind.shared, lock_wait(self.kind.wait));
             open.interrupt.interruptible(waiting).await??;
         }
-        let protected = locking.protect(open, ranges, self.kind).await;
+        let protected = locking.protect_scanned(open, ranges, self.kind, self.order).await;
         timing.tolerate(open, protected)?;
         self.kind.lock_existing(open, rows, timing).await
     }

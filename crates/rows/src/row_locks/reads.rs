@@ -10,9 +10,10 @@
 use std::sync::{Arc, OnceLock};
 
 use tidewater_distsql::internal::Wanted;
-use tidewater_planner::{JoinKind, LockWait, PhysicalPlan, PointAccess, ScanColumn, TableSource};
+use tidewater_planner::{IndexScan, JoinKind, LockWait, PhysicalPlan, PointAccess, ScanColumn, TableSource};
 use tidewater_statement::Planned;
 use tidewater_sysvars::Isolation;
+use tidewater_txn::internal::ScanOrder;
 
 use super::{LockKind, address, plan_scans};
 
@@ -24,6 +25,7 @@ pub(crate) struct ReadLocks(Option<Arc<[ReadLock]>>);
 pub(super) struct ReadLock {
     pub(super) node: usize,
     pub(super) kind: LockKind,
+    pub(super) order: ScanOrder,
     pub(super) wanted: Wanted,
     /// It is a point read through an index that has all the columns that it returns.
     pub(super) is_covered: bool,
@@ -95,6 +97,7 @@ impl ReadLocks {
             reads.extend(kind.map(|kind| ReadLock {
                 node: address(node),
                 kind,
+                order: scan_order(node),
                 wanted: above.wanted,
                 is_covered: is_covered(node),
                 locks_rows,
@@ -103,6 +106,18 @@ impl ReadLocks {
         reads.sort_by_key(|read| read.node);
         Self(Some(reads.into()))
     }
+}
+
+/// Unless the query needs an order, InnoDB reads an index in the direction in which it was declared.
+fn scan_order(node: &PhysicalPlan) -> ScanOrder {
+    let of_index = |scan: &IndexScan| scan.desc || (!scan.keep_order && scan.index.descending.contains(&0));
+    let is_descending = match node {
+        PhysicalPlan::TableReader(read) => read.scan.desc,
+        PhysicalPlan::IndexReader(read) => of_index(&read.scan),
+        PhysicalPlan::IndexLookUp(read) => of_index(&read.index_scan),
+        _ => false,
+    };
+    if is_descending { ScanOrder::Descending } else { ScanOrder::Ascending }
 }
 
 fn is_covered(node: &PhysicalPlan) -> bool {

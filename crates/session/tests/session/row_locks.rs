@@ -99,6 +99,21 @@ async fn range_locks_are_listed_and_can_be_turned_off() {
 }
 
 #[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_descending_scan_that_waits_does_not_hold_the_lower_rows_of_its_region() {
+    let database = open(Regions::One).await;
+    let case = "a: CREATE TABLE t (id INT KEY, v INT); INSERT INTO t VALUES (40, 0)\n\
+                a: BEGIN; INSERT INTO t VALUES (50, 0)\n\
+                b: BEGIN; SELECT MAX(id) FROM t FOR UPDATE -> waits\n\
+                a: UPDATE t SET v = 1 WHERE id = 40; COMMIT\n\
+                b: -> 50\n\
+                a: INSERT INTO t VALUES (60, 0) -> waits\n\
+                b: COMMIT\n\
+                a: -> ok";
+    play(&database, case).await;
+    database.close().await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn ranges_of_a_branch_conflict_only_over_rows() {
     let database = open(Regions::Alone).await;
     let case = "a: CREATE DATABASE p; CREATE TABLE p.t (id INT KEY); INSERT INTO p.t VALUES (10), (20), (30)\n\

@@ -35,6 +35,7 @@ use super::batched_locks::next_keys;
 use super::heart_beat::HeartBeat;
 use super::{LockWait, Transaction, lock};
 use crate::buffer::{Stage, Writes};
+use crate::internal::ScanOrder;
 use crate::{ConflictReason, Region, Snapshot, TxnError, branch};
 
 /// Exact claims may take this fraction of the spill threshold, and at least [`CLAIMS_BYTES_MIN`].
@@ -68,6 +69,7 @@ impl Transaction {
         &mut self,
         ranges: Vec<Range<Key>>,
         mode: Mode,
+        order: ScanOrder,
         wait: LockWait,
     ) -> Result<(), TxnError> {
         self.check_active()?;
@@ -96,6 +98,7 @@ impl Transaction {
                     ranges: parts.iter().map(range).collect(),
                     mode: mode.into(),
                     read_ts,
+                    is_descending: order == ScanOrder::Descending,
                     lists_keys: keys.is_some(),
                     keys: keys.clone().unwrap_or_default(),
                 })

@@ -276,24 +276,20 @@ async fn the_change_stream_takes_a_replica_to_the_same_state() {
 }
 
 #[test]
-fn definitions_count_toward_the_memory_quota() {
+fn definitions_count_as_memory_of_their_session() {
     on_each_topology(async |a, _| {
-        let mut session = migration(a, "SET tidb_mem_quota_query = 200000; SAVEPOINT first_one").await;
+        let (mut session, mut observer) = (migration(a, "SAVEPOINT first_one").await, root(a));
+        let id = session.process().id;
+        let memory = format!(
+            "SELECT controlled_memory > 20000 FROM performance_schema.threads WHERE processlist_id = {id}"
+        );
         let columns = (0..40).map(|number| format!("c{number} INT")).collect::<Vec<_>>().join(", ");
-        let mut counts = Vec::new();
-        for _ in 0..2 {
-            ok(&mut session, "ROLLBACK TO first_one").await;
-            let mut count = 0;
-            while count < 100 && code(&mut session, &format!("CREATE TABLE n{count} ({columns})")).await == 0
-            {
-                count += 1;
-            }
-            assert_eq!(code(&mut session, &format!("CREATE TABLE n{count} ({columns})")).await, 8175);
-            counts.push(count);
+        for end in ["ROLLBACK TO first_one", "COMMIT"] {
+            ok(&mut session, &format!("CREATE TABLE wide ({columns})")).await;
+            assert_eq!(values(&mut observer, &memory).await, "1");
+            ok(&mut session, end).await;
+            assert_eq!(values(&mut observer, &memory).await, "0", "{end}");
         }
-        assert!(counts[0] > 0 && counts[0] == counts[1], "{counts:?}");
-        ok(&mut session, "COMMIT").await;
-        assert_eq!(values(&mut session, "SHOW TABLES LIKE 'n%'").await.split(' ').count(), counts[1]);
     });
 }
 

@@ -268,6 +268,11 @@ impl Position {
         &self.block.bytes()[self.key.clone()]
     }
 
+    /// A key that keeps its block in memory.
+    pub(super) fn shared_key(&self) -> Bytes {
+        self.block.bytes().slice(self.key.clone())
+    }
+
     /// The versions of the key, newest first.
     pub(super) fn versions<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = Version<'a>> {
         let records = (self.record..self.block.count()).map(move |record| {
@@ -314,12 +319,7 @@ impl Version<'_> {
 
     /// The write, whose value keeps its block in memory.
     pub(super) fn shared(&self) -> Result<Write, TxnError> {
-        self.write(|value| self.share(value))
-    }
-
-    /// A part of the version's block, such as its key. It keeps the block in memory.
-    pub(super) fn share(&self, part: &[u8]) -> Bytes {
-        self.block.bytes().slice_ref(part)
+        self.write(|value| self.block.bytes().slice_ref(value))
     }
 
     /// The write, for callers that keep few values of a block.

@@ -37,9 +37,9 @@ impl SpilledWrites {
         if !self.unopened.is_empty() {
             self.merger.open(&std::mem::take(&mut self.unopened))?;
         }
-        while let Some(key) = self.merger.key() {
+        while let Some(position) = self.merger.position() {
             let newest = self.merger.versions().next().filter(|version| version.epoch >= self.since);
-            let found = newest.map(|version| version.shared().map(|write| (version.share(key), write)));
+            let found = newest.map(|version| version.shared().map(|write| (position.shared_key(), write)));
             self.merger.advance()?;
             if found.is_some() {
                 return found.transpose();
@@ -100,7 +100,12 @@ impl Merger {
     }
 
     pub(super) fn key(&self) -> Option<&[u8]> {
-        self.heads.last().map(|head| self.cursors[*head].position.key())
+        self.position().map(Position::key)
+    }
+
+    /// The current key in its newest layer.
+    fn position(&self) -> Option<&Position> {
+        self.heads.last().map(|head| &self.cursors[*head].position)
     }
 
     /// The versions of the current key, newest first. There are none if all were rolled back.

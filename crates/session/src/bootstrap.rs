@@ -1,6 +1,6 @@
 //! The system schema, made at the first start.
 
-mod computed_indexes;
+pub(crate) mod computed_indexes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,7 +124,7 @@ pub(crate) async fn run(database: &Arc<Database>, new: &NewDatabase) -> Result<b
         if database.ddl().is_owner() || version > 0 {
             let made = match make_tables(database).await {
                 Ok(()) if version == 0 => begin(database, new).await,
-                Ok(()) if version < computed_indexes::CURRENT_SINCE => {
+                Ok(()) if version < computed_indexes::DEFERRED_SINCE => {
                     computed_indexes::recompute(database).await
                 }
                 made => made,

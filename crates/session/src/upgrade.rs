@@ -3,6 +3,8 @@
 //! Finalization has two durable steps. PD raises its record, which excludes older stores and PD members. Then the
 //! version of the system tables rises, which excludes older SQL nodes and travels with backups. SQL uses the new
 //! version only after the second step. A node that starts and finds only one of them done completes the other.
+//! Expression indexes are repaired between the steps, when no older node can write to them, so that an interrupted
+//! repair is repeated.
 //!
 //! On TiKV, the stores and PD hold no format of Tidewater's, so only the second step exists.
 
@@ -20,9 +22,9 @@ use tidewater_proto::internal::{
 use tidewater_statement::{ResultTable, StatementContext, text};
 use tidewater_txn::TxnError;
 use tidewater_txn::internal::is_tikv;
-use tidewater_types::{Datum, ErrorDefinition, SqlError};
+use tidewater_types::{Datum, ErrorDefinition, SqlError, Warning, WarningLevel};
 
-use crate::bootstrap::{FINALIZED_VERSION, raise_version};
+use crate::bootstrap::{FINALIZED_VERSION, computed_indexes, raise_version};
 use crate::database::Database;
 use crate::error::{from_ddl, from_txn};
 use crate::extensions::{CommandHandler, Effect};
@@ -110,7 +112,7 @@ pub(crate) async fn prepare_new_database(db: &Database) -> Result<bool, SqlError
 }
 
 /// Completes a finalization that was interrupted, or that a restored backup has brought to a new cluster.
-pub(crate) async fn resume(db: &Database) -> Result<(), SqlError> {
+pub(crate) async fn resume(db: &Arc<Database>) -> Result<(), SqlError> {
     let versions = refresh(db).await?;
     if versions.active >= TARGET {
         return match raise_in_pd(db, DownNodes::Ignore).await? {
@@ -120,20 +122,22 @@ pub(crate) async fn resume(db: &Database) -> Result<(), SqlError> {
     }
     let in_pd = ask_pd(db, VersionRequest::default()).await.map_err(from_pd)?;
     if in_pd.active_version() >= TARGET && versions.objection().is_none() {
-        return raise_in_system_tables(db).await;
+        return raise_in_system_tables(db, versions.active).await.map(drop);
     }
     tracing::info!(version = %versions.active, "the upgrade is not finalized; see ADMIN FINALIZE UPGRADE");
     Ok(())
 }
 
-async fn finalize(db: &Database) -> Result<(), SqlError> {
-    let objection = match refresh(db).await?.objection() {
+/// Returns the warnings of the statement.
+async fn finalize(db: &Arc<Database>) -> Result<Vec<SqlError>, SqlError> {
+    let versions = refresh(db).await?;
+    let objection = match versions.objection() {
         Some(objection) => Some(objection),
         None => raise_in_pd(db, DownNodes::Refuse).await?,
     };
     match objection {
         Some(objection) => Err(CANNOT_FINALIZE.with(&[&objection])),
-        None => raise_in_system_tables(db).await,
+        None => raise_in_system_tables(db, versions.active).await,
     }
 }
 
@@ -164,10 +168,15 @@ async fn ask_pd(db: &Database, request: VersionRequest) -> Result<VersionRespons
     db.client().pd().cluster_version(request).await
 }
 
-async fn raise_in_system_tables(db: &Database) -> Result<(), SqlError> {
+/// Returns a message for each index that needs the operator.
+async fn raise_in_system_tables(
+    db: &Arc<Database>,
+    active: ClusterVersion,
+) -> Result<Vec<SqlError>, SqlError> {
+    let failures = if active < TARGET { computed_indexes::recompute_online(db).await? } else { Vec::new() };
     raise_version(db, FINALIZED_VERSION).await?;
     tracing::info!(version = %TARGET, "the upgrade is finalized");
-    refresh(db).await.map(drop)
+    refresh(db).await.map(|_| failures)
 }
 
 async fn show(db: &Database) -> Result<ResultTable, SqlError> {
@@ -220,7 +229,10 @@ impl CommandHandler for UpgradeCommands {
     ) -> Result<Option<ResultTable>, SqlError> {
         tidewater_schema::check_admin(&cx.privileges)?;
         if admin_words(command) == Some(FINALIZE) {
-            finalize(db).await.map(|()| None)
+            for SqlError { code, message, .. } in finalize(db).await? {
+                cx.warnings.push(Warning { level: WarningLevel::Warning, code, message });
+            }
+            Ok(None)
         } else {
             show(db).await.map(Some)
         }

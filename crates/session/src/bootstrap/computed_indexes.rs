@@ -6,17 +6,57 @@
 use std::sync::Arc;
 
 use tidewater_catalog::{IndexInfo, quote_identifier};
-use tidewater_types::SqlError;
+use tidewater_types::{ErrorDefinition, SqlError};
 
 use crate::database::Database;
+use crate::session::Session;
 use crate::session::system_sql::read_rows;
 
-/// The system tables version from which function results are the current ones.
-pub(super) const CURRENT_SINCE: i64 = 6;
+/// The system tables version from which the repair waits for finalization. Until then, release 0.1.1 can write entries.
+pub(super) const DEFERRED_SINCE: i64 = 6;
 
-/// Replaces outdated entries. It can be repeated after an interruption.
+const INCOMPLETE: ErrorDefinition = ErrorDefinition::new(
+    1105,
+    b"HY000",
+    "Index %s is incomplete after the upgrade; drop it and create it again: %s",
+);
+
+/// Replaces outdated entries, and fails on any error but an inconsistency that remains. It can be repeated.
 pub(super) async fn recompute(database: &Arc<Database>) -> Result<(), SqlError> {
-    let (schema, mut session) = (database.schema(), database.internal_session()?);
+    let mut session = database.internal_session()?;
+    for index in computed_indexes(database) {
+        replace_entries(&mut session, &index).await?;
+        // Corrected values can collide in a unique index. Only a running server lets the operator resolve that.
+        if let Err(error) = check(&mut session, &index).await {
+            incomplete(&index, &error);
+        }
+    }
+    session.close().await;
+    Ok(())
+}
+
+/// Like [`recompute`] for a database in use, where one index must not block the upgrade. Returns a message for each
+/// index that it could not repair.
+pub(crate) async fn recompute_online(database: &Arc<Database>) -> Result<Vec<SqlError>, SqlError> {
+    let (mut session, mut failures) = (database.internal_session()?, Vec::new());
+    for index in computed_indexes(database) {
+        // Most indexes are intact, and a check reads them once instead of three times.
+        if check(&mut session, &index).await.is_ok() {
+            continue;
+        }
+        let repaired = match replace_entries(&mut session, &index).await {
+            Ok(()) => check(&mut session, &index).await,
+            failed => failed,
+        };
+        failures.extend(repaired.err().map(|error| incomplete(&index, &error)));
+    }
+    session.close().await;
+    Ok(failures)
+}
+
+/// Each index as `ADMIN` statements name it, after its table.
+fn computed_indexes(database: &Database) -> Vec<String> {
+    let schema = database.schema();
     let quote = |name: &str| quote_identifier(name, '`');
     let mut targets = Vec::new();
     for home in schema.databases() {
@@ -29,19 +69,20 @@ pub(super) async fn recompute(database: &Arc<Database>) -> Result<(), SqlError> 
             targets.extend(indexes.map(|index| format!("{name} {}", quote(index.name.as_str()))));
         }
     }
-    for index in targets {
-        tracing::info!(?index, "recomputing an expression index for the upgrade");
-        read_rows(&mut session, &format!("ADMIN CLEANUP INDEX {index}")).await?;
-        read_rows(&mut session, &format!("ADMIN RECOVER INDEX {index}")).await?;
-        // Corrected values can collide in a unique index. Only a running server lets the operator resolve that.
-        if let Err(error) = session.query(&format!("ADMIN CHECK INDEX {index}")).await {
-            tracing::error!(
-                ?index,
-                ?error,
-                "index is incomplete after the upgrade: drop it and create it again"
-            );
-        }
-    }
-    session.close().await;
-    Ok(())
+    targets
+}
+
+async fn replace_entries(session: &mut Session, index: &str) -> Result<(), SqlError> {
+    tracing::info!(?index, "recomputing an expression index for the upgrade");
+    read_rows(session, &format!("ADMIN CLEANUP INDEX {index}")).await?;
+    read_rows(session, &format!("ADMIN RECOVER INDEX {index}")).await.map(drop)
+}
+
+async fn check(session: &mut Session, index: &str) -> Result<(), SqlError> {
+    read_rows(session, &format!("ADMIN CHECK INDEX {index}")).await.map(drop)
+}
+
+fn incomplete(index: &str, error: &SqlError) -> SqlError {
+    tracing::error!(?index, ?error, "index is incomplete after the upgrade: drop it and create it again");
+    INCOMPLETE.with(&[&index, &error.message])
 }

@@ -36,7 +36,7 @@ use super::heart_beat::HeartBeat;
 use super::{LockWait, Transaction, lock};
 use crate::buffer::{Stage, Writes};
 use crate::internal::ScanOrder;
-use crate::{ConflictReason, Region, Snapshot, TxnError, branch};
+use crate::{ConflictReason, Isolation, Region, Snapshot, TxnError, branch};
 
 /// Exact claims may take this fraction of the spill threshold, and at least [`CLAIMS_BYTES_MIN`].
 const CLAIMS_DIVISOR: usize = 4;
@@ -90,7 +90,11 @@ impl Transaction {
             let is_branch =
                 mode != Mode::Gap && parts.iter().all(|part| branch::table_of(&part.start).is_some());
             let keys = match is_branch {
-                true => on_heap(|| few_keys_in(self.snapshot_for_update(), &parts)).await?,
+                true => {
+                    // It must also show the keys of committed transactions that are still locked.
+                    let snapshot = self.snapshot_at(StartTs(self.for_update_ts), Isolation::Snapshot);
+                    on_heap(|| few_keys_in(snapshot, &parts)).await?
+                }
                 false => None,
             };
             let lock = || {

@@ -31,7 +31,7 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
     for workload in &options.workloads {
         for &clients in if options.clients.is_empty() { &CLIENTS[..] } else { &options.clients } {
             server.sql("", "ALTER DATABASE branch1 RESET")?;
-            let mut rates = [0.0; 2];
+            let mut rates = [Vec::new(), Vec::new()];
             for _ in 0..options.turns {
                 for (database, rate) in ["branch1", "sbtest"].into_iter().zip(&mut rates) {
                     // The last value of an option counts.
@@ -39,14 +39,24 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
                     let report = command::output(client.arg(format!("--mysql-db={database}")).arg("run"))?;
                     let figures = parse(&report)
                         .with_context(|| format!("cannot read sysbench's report:\n{report}"))?;
-                    *rate += figures.transactions_per_second / f64::from(options.turns);
+                    rate.push(figures.transactions_per_second);
                 }
             }
             let [branch, parent] = rates;
-            println!("| {workload} | {clients} | {branch:.0} | {parent:.0} | {:.2} |", branch / parent);
+            let ratios = branch.iter().zip(&parent).map(|(branch, parent)| branch / parent).collect();
+            let (branch, parent, ratio) = (spread(branch, 0), spread(parent, 0), spread(ratios, 2));
+            println!("| {workload} | {clients} | {branch} | {parent} | {ratio} |");
         }
     }
     Ok(())
+}
+
+/// The median and the range.
+fn spread(mut values: Vec<f64>, digits: usize) -> String {
+    values.sort_by(f64::total_cmp);
+    let [least, .., most] = values[..] else { return format!("{values:.digits$?}") };
+    let median = values[(values.len() - 1) / 2].midpoint(values[values.len() / 2]);
+    format!("{median:.digits$} ({least:.digits$} to {most:.digits$})")
 }
 
 /// The times include starting the client. Logs are preallocated, so growth alone would understate the use of disk.

@@ -4,13 +4,14 @@ import itertools
 import statistics
 import time
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
 import duckdb
 import writer
 from comparison import open_duckdb, same_rows
-from files import fetch, milliseconds
+from files import fetch, milliseconds, spread
 from options import Options
 from servers import SETTLING_SECONDS, Client, Process, Rows, standalone
 from suites import Duck, Suite, Update
@@ -66,27 +67,57 @@ def run(options: Options, folder: Path) -> list[str]:
 
 def compare_queries(suite: Sales, options: Options, duck: Duck, server: Process, client: Client) -> list[str]:
     """DuckDB is measured at rest. Beside the writer, results are checked against the table in the same snapshot."""
-    failures, baseline, lines = [], {}, []
     queries = suite.queries(duck)
-    for number, text in queries.items():
-        if not same_rows(client.run(text), fetch(duck, text)):
-            failures.append(f"query {number}: the result differs from DuckDB's")
-        baseline[number] = statistics.median(sample(partial(fetch, duck, text), options.seconds))
-    with writer.writing(suite, duck, server.port, options.rate):
+    failures = [
+        f"query {number}: the result differs from DuckDB's"
+        for number, text in queries.items()
+        if not same_rows(client.run(text), fetch(duck, text))
+    ]
+    turns = {number: Turns() for number in queries}
+    for _ in range(options.turns):
+        server.wait_until_idle()
         for number, text in queries.items():
-            before = counters(client)
-            times = sample(partial(client.run, suite.for_tidewater(text)), options.seconds)
-            answered, changes = (after - start for after, start in zip(counters(client), before, strict=True))
-            ours, slow = statistics.median(times), sorted(times)[len(times) * 95 // 100]
-            lines.append(
-                f"| {number} | {ours:.2f} | {slow:.2f} | {baseline[number]:.1f} | {baseline[number] / ours:.1f} |"
-                f" {answered} of {len(times)} | {changes / max(answered, 1):.0f} |"
-            )
-        failures += [f"query {n}: the view and the table differ" for n in queries if not is_exact(client, queries[n])]
-    print("\nMedian milliseconds. The speed is DuckDB's time over Tidewater's.\n")
+            turns[number].theirs.append(statistics.median(sample(partial(fetch, duck, text), options.seconds)))
+        with writer.writing(suite, duck, server.port, options.rate):
+            for number, text in queries.items():
+                before = counters(client)
+                times = sample(partial(client.run, suite.for_tidewater(text)), options.seconds)
+                answered, changes = (after - start for after, start in zip(counters(client), before, strict=True))
+                turns[number].add(times, answered, changes)
+            inexact = [number for number, text in queries.items() if not is_exact(client, text)]
+            failures += [f"query {number}: the view and the table differ" for number in inexact]
+    print("\nMedian milliseconds, with the range of the turns. The speed is DuckDB's time over Tidewater's.\n")
     print(f"| query | Tidewater | p95 | DuckDB {duckdb.__version__} | speed | from the view | changes added |")
-    print("| --- " * 7 + "|", *lines, sep="\n")
+    print("| --- " * 7 + "|", *(f"| {number} | {turn.cells()} |" for number, turn in turns.items()), sep="\n")
     return failures
+
+
+@dataclass
+class Turns:
+    """The measurements of one query. `ours` and `theirs` have the median time of each turn."""
+
+    ours: list[float] = field(default_factory=list)
+    theirs: list[float] = field(default_factory=list)
+    times: list[float] = field(default_factory=list)
+    answered: int = 0
+    changes: int = 0
+
+    def add(self, times: list[float], answered: int, changes: int) -> None:
+        self.ours.append(statistics.median(times))
+        self.times += times
+        self.answered += answered
+        self.changes += changes
+
+    def cells(self) -> str:
+        slow = sorted(self.times)[len(self.times) * 95 // 100]
+        return (
+            f"{spread(self.ours)} | {slow:.2f} | {spread(self.theirs)} | {spread(ratios(self.theirs, self.ours))} |"
+            f" {self.answered} of {len(self.times)} | {self.changes / max(self.answered, 1):.0f}"
+        )
+
+
+def ratios(dividends: list[float], divisors: list[float]) -> list[float]:
+    return [dividend / divisor for dividend, divisor in zip(dividends, divisors, strict=True)]
 
 
 def sample(query: Callable[[], Rows], seconds: int) -> list[float]:
@@ -132,8 +163,8 @@ def compare_writes(updates: list[str], options: Options, server: Process, client
             rates[has_view].append(changed / (time.monotonic() - start))
             if has_view:
                 client.run("DROP MATERIALIZED VIEW totals")
-    plain, viewed = (statistics.mean(rates[has_view]) for has_view in (False, True))
+    plain, viewed = (statistics.median(rates[has_view]) for has_view in (False, True))
     print(
         f"\n{len(updaters)} writers without a limit: {plain:.0f} updates per second without the view,",
-        f"{viewed:.0f} with it, a ratio of {viewed / plain:.2f}",
+        f"{viewed:.0f} with it, a ratio of {spread(ratios(rates[True], rates[False]), 2)}",
     )

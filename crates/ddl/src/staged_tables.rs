@@ -122,8 +122,8 @@ fn shares_storage(schema: &InfoSchema, staged: &TableInfo) -> bool {
         .is_some_and(|storage| published.any(|table| table.all_physical_tables().contains(&storage)))
 }
 
-/// Withdraws the ranges that hold the rows of a published table. Release 0.1.1 could note one when it discarded a record
-/// that [`shares_storage`].
+/// Withdraws the ranges that hold the rows of a published table. Release 0.1.1 could note one when it discarded a
+/// record that [`shares_storage`].
 pub(crate) async fn spare_published(ddl: &Ddl, ranges: &mut Vec<(Key, DeleteRange)>) -> Result<(), DdlError> {
     let schema = ddl.load_latest().await?;
     let tables = schema.databases().flat_map(|database| schema.tables(database.name.lower()));

@@ -173,7 +173,7 @@ impl Scheduler {
         };
         self.stream.apply(&event, clear).inspect_err(|error| self.replication.stop_writes(error))?;
         let committed = versions.iter().flat_map(|(key, _)| split_ts(key)).map(|(key, _)| key);
-        // Nobody joins the queue of a latched key.
+        // No waiter can join the queue of a latched key.
         for key in committed.chain(unwritten.iter().map(|(key, _)| key)).take_while(|_| !self.waits.is_idle())
         {
             self.waits.released(&[DataKey::from_engine(key)]);

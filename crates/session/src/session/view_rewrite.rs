@@ -77,8 +77,8 @@ pub(super) async fn build(
     Ok(operator)
 }
 
-/// The rows of a view are the same in all snapshots that have the same refresh, so they can be read as those of a cached
-/// table. That saves passing the many old versions that frequent refreshes leave.
+/// The rows of a view are the same in all snapshots that have the same refresh, so they can be read as those of a
+/// cached table. That saves passing the many old versions that frequent refreshes leave.
 fn cached_reads(
     session: &Session,
     schema: &InfoSchema,

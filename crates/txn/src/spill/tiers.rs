@@ -18,7 +18,7 @@ use crate::scan::Direction;
 
 /// The fewest runs in one merge.
 const FAN_IN: usize = 8;
-/// The most runs in one merge. So many are merged even if nobody searches them.
+/// The most runs in one merge. So many are merged even if they are never searched.
 const FAN_IN_MAX: usize = 32;
 /// Runs with fewer writes than this together are not worth their files.
 const DEFERRED_WRITES_MIN: usize = 4096;

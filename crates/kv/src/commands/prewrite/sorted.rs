@@ -48,7 +48,7 @@ impl Prewrite {
         let mut record = Vec::new();
         let (mut locked, mut checked, mut batched) = (Vec::new(), Vec::new(), Vec::new());
         let mut accesses = Vec::with_capacity(self.mutations.len());
-        // Nobody joins the queue of a latched key.
+        // No waiter can join the queue of a latched key.
         let may_have_waiters = !context.waits.is_idle();
         for mutation in &self.mutations {
             match self.prewrite_key(context, mutation, mutation.key == primary, &mut checked) {

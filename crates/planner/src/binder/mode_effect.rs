@@ -54,6 +54,8 @@ impl ModeEffect {
             "cast" | "convert_using" if mode.is_strict() && first.is_binary_string() && result.is_text() => {
                 Self::MoreNulls
             }
+            // It also reads numbers as dates.
+            "timediff" if accepts_invalid => Self::OtherValues,
             _ if accepts_invalid && result.is_time() && !has_date => Self::OtherValues,
             _ if accepts_invalid && parses_times() => Self::OtherValues,
             _ => Self::Unchanged,

@@ -32,9 +32,8 @@ pub(crate) async fn alter_table(
     if let Some(ok) = Box::pin(alter_temporary_table(cx, host, &alter.table, &alter.actions)).await? {
         return Ok(ok);
     }
-    // A new name without a database is in the default one, wherever the table is. Without a default database MySQL
-    // fails, but release 0.1.1 kept the table in its own.
-    if alter.table.schema.is_some() && cx.database_name(None).is_ok() {
+    // A new name without a database is in the default one, wherever the table is.
+    if alter.table.schema.is_some() {
         for action in &mut alter.to_mut().actions {
             if let ast::AlterAction::RenameTable(name) = action {
                 name.schema = Some(cx.database_name(name.schema.as_deref())?.as_str().into());

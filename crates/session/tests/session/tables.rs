@@ -160,12 +160,3 @@ async fn definitions_are_shown_with_the_quotes_of_the_sql_mode() {
     let shown = values(&mut session, "SHOW CREATE TABLE t").await;
     assert!(shown.contains("CREATE TABLE \"t\" (\n  \"a\" int"), "{shown}");
 }
-
-/// MySQL fails here with error 1046, but programs written for release 0.1.1 can rely on it.
-#[tokio::test]
-async fn without_a_default_database_a_renamed_table_stays_in_its_own() {
-    let mut session = root(&open(Regions::One).await);
-    let script = "CREATE TABLE t (n INT); CREATE DATABASE d; USE d; DROP DATABASE d;
-        ALTER TABLE test.t RENAME TO u; SELECT DATABASE() IS NULL, COUNT(*) FROM test.u";
-    assert_eq!(values(&mut session, script).await, "1 0");
-}

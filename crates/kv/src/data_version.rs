@@ -32,7 +32,7 @@ impl ApplyObserver for DataVersions {
     type Pending = WriteMarks;
 
     fn before(&self, event: &RegionEvent<'_>) -> Option<WriteMarks> {
-        debug_assert!(is_noted(event), "the timestamp of a record is noted before it is written");
+        note_records(event);
         match event {
             RegionEvent::Write { served, .. }
             | RegionEvent::Ingest { served, .. }
@@ -61,21 +61,26 @@ impl ApplyObserver for DataVersions {
     }
 }
 
-/// Whether [`DataVersion::newest_record`] covers the records of a change.
-fn is_noted(event: &RegionEvent<'_>) -> bool {
+/// Advances [`DataVersion::newest_record`] before a change becomes visible. Its proposer cannot do that: a deposed
+/// leader can apply the entries of its successor before it stops serving the region.
+fn note_records(event: &RegionEvent<'_>) {
     let ts_of = |key: &[u8]| split_ts(key).ok().map(|(_, ts)| ts);
     let (newest, served) = match event {
         RegionEvent::Write { batch, served } => (record_keys(batch).filter_map(ts_of).max(), served),
         RegionEvent::Ingest { records, served } => {
             (records.iter().filter_map(|(key, _)| ts_of(key)).max(), served)
         }
-        _ => return true,
+        _ => return,
     };
-    served.iter().filter_map(|region| region.version.newest_record()).all(|noted| newest <= Some(noted))
+    let Some(newest) = newest else { return };
+    for region in served.iter() {
+        region.version.note_timestamp(newest);
+        region.version.newest_record_ts.fetch_max(newest.into_inner(), Ordering::SeqCst);
+    }
 }
 
 /// The keys of the commits and rollbacks that a batch adds.
-pub(crate) fn record_keys(batch: &WriteBatch) -> impl Iterator<Item = &[u8]> {
+fn record_keys(batch: &WriteBatch) -> impl Iterator<Item = &[u8]> {
     batch.ops().iter().filter_map(|op| match op {
         WriteOp::Put { cf: Cf::Write, key, .. } => Some(&key[..]),
         WriteOp::Put { .. } | WriteOp::Delete { .. } => None,
@@ -107,14 +112,8 @@ impl WriteMark {
 }
 
 impl DataVersion {
-    /// Records the greatest timestamp of a write before it is submitted, which saves decoding it when it is applied.
+    /// Records the greatest timestamp of a write before it is submitted, which saves decoding its locks.
     pub(crate) fn note_timestamp(&self, newest_ts: TimeStamp) {
-        self.note_lock_timestamp(newest_ts);
-        self.newest_record_ts.fetch_max(newest_ts.into_inner(), Ordering::SeqCst);
-    }
-
-    /// [`Self::note_timestamp`] for a write that adds no commit and no rollback.
-    pub(crate) fn note_lock_timestamp(&self, newest_ts: TimeStamp) {
         self.newest_ts.fetch_max(newest_ts.into_inner(), Ordering::SeqCst);
     }
 
@@ -176,7 +175,24 @@ impl DataVersion {
 
 #[cfg(test)]
 mod tests {
+    use tidewater_proto::metapb;
+
     use super::*;
+    use crate::mvcc::DataKey;
+    use crate::region::Region;
+
+    #[test]
+    fn records_that_another_store_proposed_are_noted() {
+        let meta = metapb::Region { peers: vec![metapb::Peer::default()], ..Default::default() };
+        let served = [Arc::new(Region::new(meta, 0).unwrap())];
+        let version = &served[0].version;
+        version.settle(Some(TimeStamp::new(100)));
+        let mut batch = WriteBatch::new();
+        batch.put(Cf::Write, DataKey::from_raw(b"k").with_ts(TimeStamp::new(120)), Vec::new());
+        DataVersions.before(&RegionEvent::Write { batch: &batch, served: &served });
+        assert_eq!(version.newest_record(), Some(TimeStamp::new(120)));
+        assert!(!version.stands_above(TimeStamp::new(110)));
+    }
 
     #[test]
     fn a_write_under_way_is_of_no_version_to_keep() {
@@ -190,9 +206,8 @@ mod tests {
         assert_eq!(version.current(), Some(100));
         assert!(!version.stands_above(TimeStamp::new(100)));
         assert!(version.stands_above(TimeStamp::new(101)));
-        version.note_timestamp(TimeStamp::new(120));
-        version.note_lock_timestamp(TimeStamp::new(150));
-        assert_eq!(version.newest_record(), Some(TimeStamp::new(120)));
+        version.note_timestamp(TimeStamp::new(150));
+        assert_eq!(version.newest_record(), Some(TimeStamp::new(100)));
         let write = version.begin();
         assert_eq!((version.current(), version.is_quiet()), (Some(101), false));
         write.done();

@@ -21,7 +21,6 @@ use crate::{
         pessimistic_lock::{LockedValue, PessimisticLock},
     },
     concurrency::ConcurrencyManager,
-    data_version::record_keys,
     error::CommandError,
     latch::{LatchGuard, Latches},
     lock_wait::{LockWaits, Requester, Ticket, Wake},
@@ -282,10 +281,7 @@ impl Scheduler {
         let (locks, waits) = (self.pessimistic.clone(), self.waits.clone());
         let region = regions[0].clone();
         let tag = current_tag().unwrap_or_default();
-        match record_keys(&batch).next() {
-            Some(_) => regions.iter().for_each(|region| region.version.note_timestamp(newest_ts)),
-            None => regions.iter().for_each(|region| region.version.note_lock_timestamp(newest_ts)),
-        }
+        regions.iter().for_each(|region| region.version.note_timestamp(newest_ts));
         let shares: SmallVec<[_; 2]> =
             regions.iter().cloned().zip(Written::by_region(&batch, regions)).collect();
         // A replicated write is announced when its log entry is applied.

@@ -143,7 +143,7 @@ impl Scheduler {
         let (locks, txn, answer) = prewrite.execute_sorted(&mut context)?;
         drop(context);
         if locks.size() > 0 {
-            region.version.note_lock_timestamp(txn.newest_ts);
+            region.version.note_timestamp(txn.newest_ts);
             let event = RegionEvent::IngestLocks { locks: &locks, served: std::slice::from_ref(region) };
             self.stream.apply(&event, || self.engine.ingest(Cf::Lock, &locks))?;
         }

@@ -12,9 +12,10 @@ use crate::network::Way;
 
 /// Events that are kept for the report of a failure: the last ones.
 const KEPT: usize = 400;
-/// Twenty times what the longest runs need. Who asks again and again without a pause would take hours for the simulated
-/// minutes a run may have.
-const MESSAGES_MAX: u64 = 400_000;
+/// Detects a client that retries without a pause, which would take hours to reach the limit of simulated time.
+const REQUESTS_MAX: u64 = 400_000;
+/// Includes Raft's messages, which grow with the regions and the duration of a healthy run.
+const MESSAGES_MAX: u64 = 10 * REQUESTS_MAX;
 
 /// What is printed while a run is played.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -40,6 +41,7 @@ struct State {
     lines: VecDeque<String>,
     hasher: DefaultHasher,
     messages: u64,
+    requests: u64,
 }
 
 impl Journal {
@@ -68,13 +70,17 @@ impl Journal {
         detail: impl FnOnce() -> String,
     ) {
         let millis = self.millis();
-        let messages = {
+        let (messages, requests) = {
             let mut state = self.state.lock();
             (millis.to_bits(), from, to, what, content).hash(&mut state.hasher);
             state.messages += 1;
-            state.messages
+            state.requests += u64::from(what != "raft");
+            (state.messages, state.requests)
         };
-        assert!(messages <= MESSAGES_MAX, "it does not come to an end: {messages} messages, now {what}");
+        assert!(
+            messages <= MESSAGES_MAX && requests <= REQUESTS_MAX,
+            "it does not come to an end: {messages} messages, now {what}"
+        );
         if self.tracing >= Tracing::Messages {
             self.print(
                 Tracing::Messages,

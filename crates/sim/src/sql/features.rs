@@ -191,8 +191,12 @@ impl Client {
 
     /// Repeats an idempotent statement until it succeeds or the run has failed.
     async fn insist(&mut self, sql: &str) -> Result<Rows, Outcome> {
+        self.insist_tolerating(sql, &[]).await
+    }
+
+    async fn insist_tolerating(&mut self, sql: &str, codes: &[u16]) -> Result<Rows, Outcome> {
         loop {
-            let result = self.say(sql).await;
+            let result = self.say_tolerating(sql, codes).await;
             if result.is_ok() || self.run.history.accusation().is_some() {
                 return result;
             }

@@ -13,6 +13,7 @@ use super::{ACKNOWLEDGED, Client, ROWS, first_rows};
 use crate::history::Outcome;
 
 const NOT_A_BRANCH: u16 = 1347;
+const SCHEMA_CHANGE_IN_PROGRESS: u16 = 1235;
 const BALANCE: i64 = 100;
 /// Each worker counts its steps in the row with its number plus this.
 const FIRST_COUNTER: usize = 100;
@@ -48,13 +49,15 @@ pub(super) async fn step(client: &mut Client, step: usize) -> Result<(), Outcome
         (Some(old), 6) => {
             let detach = format!("ALTER DATABASE {} DETACH", old.name);
             if client.say_tolerating(&detach, &[NOT_A_BRANCH]).await.is_err() {
-                // This waits for an interrupted rebuild, during which a clone would be refused.
+                // This completes an interrupted rebuild.
                 client.insist(&format!("ALTER TABLE {}.t FORCE", old.name)).await?;
             }
             Branch { can_reset: false, ..old }
         }
         (Some(old), 7) => {
-            client.insist(&format!("CREATE DATABASE IF NOT EXISTS {name} CLONE {}", old.name)).await?;
+            // A rebuild can outlive its connection. If it never ended, the run would exceed its time limit.
+            let clone = format!("CREATE DATABASE IF NOT EXISTS {name} CLONE {}", old.name);
+            client.insist_tolerating(&clone, &[SCHEMA_CHANGE_IN_PROGRESS]).await?;
             client.insist(&format!("DROP DATABASE IF EXISTS {}", old.name)).await?;
             Branch { name, rows: old.rows, can_reset: false }
         }

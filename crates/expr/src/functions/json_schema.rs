@@ -4,10 +4,10 @@
 //! later drafts do (`"exclusiveMinimum": 5`), which TiDB reads. `$ref` leads within the schema only. Other keywords
 //! that are not of draft 4 say nothing.
 
-use tidewater_types::{Collation, Datum, ErrorCode, FieldType, Json, JsonRef, JsonType};
+use tidewater_types::{Datum, ErrorCode, FieldType, Json, JsonRef, JsonType};
 
 use super::json::{document, verify_documents};
-use super::regexp::Pattern;
+use super::regexp::Engine;
 use crate::error::ExprError;
 use crate::infer::boolean_type;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
@@ -115,8 +115,7 @@ fn is_number(value: JsonRef<'_>) -> bool {
 
 /// Whether a pattern occurs in a text; one that is no regular expression says nothing.
 fn occurs(pattern: &str, text: &str) -> Option<bool> {
-    let pattern = Pattern::compile(pattern.as_bytes(), b"c", Collation::Utf8mb4Bin).ok()?;
-    pattern.is_match(text.as_bytes()).ok()
+    Engine::new(pattern).ok()?.is_match(text).ok()
 }
 
 impl<'a> Validator<'a> {

@@ -1,14 +1,15 @@
 //! REGEXP and its relatives.
-//!
-//! MySQL's regular expressions are ICU's. What needs no backtracking runs in time linear in the text (`regex`);
-//! look-around, back references, atomic groups and possessive quantifiers run on a backtracking engine (`fancy-regex`)
-//! that gives up after so many steps, as MySQL's does after `regexp_time_limit`.
+
+mod dialect;
+mod pattern;
 
 use std::sync::Arc;
 
 use arrow::array::BooleanArray;
-use tidewater_types::{Collation, Datum, ErrorCode, ErrorDefinition, EvalType, FieldType};
+use tidewater_types::{Datum, ErrorCode, EvalType, FieldType};
 
+pub(super) use self::pattern::Engine;
+use self::pattern::{Groups, Pattern, decode, encode};
 use super::string::{bytes, count_chars, int, limited};
 use crate::error::ExprError;
 use crate::expr::Expr;
@@ -25,9 +26,6 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     // text, pattern, replacement [, position [, occurrence [, match type]]]
     FunctionDef::new("regexp_replace", 3, 6, infer_replace, Kernel::Strict(replace)),
 ];
-
-/// Steps back of one match. A thousand times more than sensible patterns need, and some tens of milliseconds.
-const BACKTRACKS_MAX: usize = 1_000_000;
 
 // ---- typing
 
@@ -62,124 +60,12 @@ fn infer_replace(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 // ---- patterns
 
-/// A compiled pattern.
-pub(super) enum Pattern {
-    Linear(regex::bytes::Regex),
-    Backtracking(fancy_regex::Regex),
-}
-
-/// A match: where it is, and where its groups are.
-type Groups = Vec<Option<std::ops::Range<usize>>>;
-
-/// POSIX classes cover all of Unicode in ICU, but only ASCII in `regex`.
-const UNICODE_CLASSES: &[(&str, &str)] = &[
-    ("[:alpha:]", r"[\p{Alphabetic}]"),
-    ("[:alnum:]", r"[\p{Alphabetic}\d]"),
-    ("[:lower:]", r"[\p{Lowercase}]"),
-    ("[:upper:]", r"[\p{Uppercase}]"),
-    ("[:digit:]", r"[\d]"),
-    ("[:space:]", r"[\s]"),
-];
-
-/// MySQL's errors, by a phrase in the message of `regex`.
-const SYNTAX_ERRORS: &[(&str, u16, &str)] = &[
-    ("escape sequence", 3689, "Unrecognized escape sequence in regular expression."),
-    ("ed group", 3691, "Mismatched parenthesis in regular expression."),
-    ("backreferences", 3694, "Invalid back-reference in regular expression."),
-    ("unclosed character class", 3696, "The regular expression contains an unclosed bracket expression."),
-    ("class range", 3697, "The regular expression contains an [x-y] character range where x comes after y."),
-    ("size limit", 3700, "The regular expression pattern exceeds limits on size or complexity."),
-];
-
-fn syntax_error(error: &regex::Error) -> ExprError {
-    let text = error.to_string();
-    let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
-    let known = SYNTAX_ERRORS.iter().find(|(phrase, ..)| reason.contains(phrase));
-    let (_, number, template) =
-        known.copied().unwrap_or(("", 3688, "Syntax error in regular expression: %s."));
-    ExprError::defined(ErrorDefinition::new(number, b"HY000", template), &[&reason])
-}
-
 fn wrong_arguments(function: &str) -> ExprError {
     ExprError::WrongArguments { function: function.to_owned() }
 }
 
 fn out_of_bounds() -> ExprError {
     ExprError::refused(ErrorCode::RegexpIndexOutOfBounds, &[])
-}
-
-impl Pattern {
-    /// The match type says more than the collation, and of its letters the last one counts.
-    pub(super) fn compile(
-        pattern: &[u8],
-        match_type: &[u8],
-        collation: Collation,
-    ) -> Result<Self, ExprError> {
-        if pattern.is_empty() {
-            return Err(ExprError::refused(ErrorCode::RegexpIllegalArgument, &[]));
-        }
-        let mut insensitive = collation.is_case_insensitive();
-        let (mut multi_line, mut dot_all) = (false, false);
-        for letter in match_type {
-            match letter {
-                b'i' => insensitive = true,
-                b'c' => insensitive = false,
-                b'm' => multi_line = true,
-                b'n' => dot_all = true,
-                // Only line feeds end lines, which is so anyway.
-                b'u' => {}
-                _ => return Err(wrong_arguments("regexp_like")),
-            }
-        }
-        let mut pattern = String::from_utf8_lossy(pattern);
-        if collation != Collation::Binary && pattern.contains("[:") {
-            for (posix, unicode) in UNICODE_CLASSES {
-                pattern = pattern.replace(posix, unicode).into();
-            }
-        }
-        let linear = regex::bytes::RegexBuilder::new(&pattern)
-            .case_insensitive(insensitive)
-            .multi_line(multi_line)
-            .dot_matches_new_line(dot_all)
-            .unicode(collation != Collation::Binary)
-            .build();
-        let error = match linear {
-            Ok(regex) => return Ok(Self::Linear(regex)),
-            Err(error) => error,
-        };
-        fancy_regex::RegexBuilder::new(&pattern)
-            .case_insensitive(insensitive)
-            .multi_line(multi_line)
-            .dot_matches_new_line(dot_all)
-            .backtrack_limit(BACKTRACKS_MAX)
-            .build()
-            .map(Self::Backtracking)
-            .map_err(|_| syntax_error(&error))
-    }
-
-    pub(super) fn is_match(&self, text: &[u8]) -> Result<bool, ExprError> {
-        match self {
-            Self::Linear(regex) => Ok(regex.is_match(text)),
-            Self::Backtracking(regex) => regex.is_match(&*String::from_utf8_lossy(text)).map_err(gave_up),
-        }
-    }
-
-    /// The first match from an offset on. What stands before it is seen by look-behind, `\b` and `^`.
-    fn find_at(&self, text: &str, start: usize) -> Result<Option<Groups>, ExprError> {
-        Ok(match self {
-            Self::Linear(regex) => regex
-                .captures_at(text.as_bytes(), start)
-                .map(|found| found.iter().map(|group| group.map(|group| group.range())).collect()),
-            Self::Backtracking(regex) => regex
-                .captures_from_pos(text, start)
-                .map_err(gave_up)?
-                .map(|found| found.iter().map(|group| group.map(|group| group.range())).collect()),
-        })
-    }
-}
-
-fn gave_up(_: fancy_regex::Error) -> ExprError {
-    ExprError::refused(ErrorCode::RegexpTimeOut, &[])
 }
 
 /// The pattern of one row. It is compiled once where it is the same for all.
@@ -248,7 +134,7 @@ impl Search {
         position: usize,
         match_type: usize,
     ) -> Result<Self, ExprError> {
-        let mut skipped = String::from_utf8_lossy(bytes(&args[0])).into_owned();
+        let mut skipped = decode(bytes(&args[0]), call.call.collation).into_owned();
         let letters = args.get(match_type).map_or(&b""[..], bytes);
         let pattern = pattern_of(call, bytes(&args[1]), letters, &[1, match_type])?;
         let start =
@@ -266,7 +152,7 @@ impl Search {
 
     /// The match of that number, at least the first.
     fn find(&self) -> Result<Option<std::ops::Range<usize>>, ExprError> {
-        let mut matches = self.matches();
+        let mut matches = self.matches()?;
         for _ in 1..self.occurrence {
             if matches.next().transpose()?.is_none() {
                 return Ok(None);
@@ -276,10 +162,10 @@ impl Search {
     }
 
     /// Matches that do not overlap, one after the other. After an empty one the search goes on a character later.
-    fn matches(&self) -> impl Iterator<Item = Result<Groups, ExprError>> {
-        let mut next = Some(0);
-        std::iter::from_fn(move || {
-            let groups = match self.pattern.find_at(&self.text, next?) {
+    fn matches(&self) -> Result<impl Iterator<Item = Result<Groups, ExprError>>, ExprError> {
+        let (engine, mut next) = (self.pattern.engine_for(&self.text)?, Some(0));
+        Ok(std::iter::from_fn(move || {
+            let groups = match engine.find_at(&self.text, next?) {
                 Ok(groups) => groups,
                 Err(error) => {
                     next = None;
@@ -294,13 +180,15 @@ impl Search {
                 self.text[found.end..].chars().next().map(|c| found.end + c.len_utf8())
             });
             groups.map(Ok)
-        })
+        }))
     }
 }
 
 fn substr(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let search = Search::new(call, args, 2, 4)?;
-    Ok(search.find()?.map_or(Datum::Null, |found| Datum::Bytes(search.text.as_bytes()[found].to_vec())))
+    Ok(search.find()?.map_or(Datum::Null, |found| {
+        Datum::Bytes(encode(search.text[found].to_owned(), call.call.collation))
+    }))
 }
 
 fn instr(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
@@ -319,23 +207,23 @@ fn instr(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 
 fn replace(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let search = Search::new(call, args, 3, 5)?;
-    let pieces = replacement_pieces(bytes(&args[2]));
-    let text = search.text.as_bytes();
-    let mut out = search.skipped.clone().into_bytes();
+    let replacement = decode(bytes(&args[2]), call.call.collation);
+    let pieces = replacement_pieces(&replacement, &search.pattern.group_names());
+    let (text, mut out) = (&search.text, search.skipped.clone());
     let mut copied = 0;
-    for (index, groups) in search.matches().enumerate() {
+    for (index, groups) in search.matches()?.enumerate() {
         let groups = groups?;
         if search.occurrence > 0 && index + 1 != search.occurrence {
             continue;
         }
         let Some(whole) = groups.first().cloned().flatten() else { continue };
-        out.extend_from_slice(&text[copied..whole.start]);
+        out.push_str(&text[copied..whole.start]);
         copied = whole.end;
         for piece in &pieces {
             match piece {
-                Piece::Text(text) => out.extend_from_slice(text),
+                Piece::Text(text) => out.push_str(text),
                 Piece::Group(group) => match groups.get(*group) {
-                    Some(Some(group)) => out.extend_from_slice(&text[group.clone()]),
+                    Some(Some(group)) => out.push_str(&text[group.clone()]),
                     Some(None) => {}
                     None => return Err(out_of_bounds()),
                 },
@@ -348,7 +236,8 @@ fn replace(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
             break;
         }
     }
-    out.extend_from_slice(&text[copied..]);
+    out.push_str(&text[copied..]);
+    let out = encode(out, call.call.collation);
     let len = out.len();
     Ok(limited(call, len, || out))
 }
@@ -356,43 +245,68 @@ fn replace(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 /// What a match is replaced by.
 #[derive(Debug, PartialEq)]
 enum Piece {
-    Text(Vec<u8>),
+    Text(String),
     Group(usize),
 }
 
-/// `$1` and `\1` are groups; any other character after a backslash stands for itself.
-fn replacement_pieces(replacement: &[u8]) -> Vec<Piece> {
-    let mut pieces = Vec::new();
-    let mut text = Vec::new();
-    let mut rest = replacement.iter().copied().peekable();
-    while let Some(byte) = rest.next() {
-        match (byte, rest.peek().copied()) {
-            (b'\\' | b'$', Some(digit @ b'0'..=b'9')) => {
-                rest.next();
-                pieces.push(Piece::Text(std::mem::take(&mut text)));
-                pieces.push(Piece::Group(usize::from(digit - b'0')));
-            }
-            (b'\\', Some(escaped)) => {
-                rest.next();
-                text.push(escaped);
-            }
-            _ => text.push(byte),
+/// `$1`, `${name}` and, as in TiDB, `\1` are groups. Any other character after a backslash is literal.
+fn replacement_pieces(replacement: &str, groups: &[Option<&str>]) -> Vec<Piece> {
+    let (mut pieces, mut text, mut rest) = (Vec::new(), String::new(), replacement.chars());
+    loop {
+        if let Some((group, after)) = group_reference(rest.as_str(), groups) {
+            pieces.extend([Piece::Text(std::mem::take(&mut text)), Piece::Group(group)]);
+            rest = after.chars();
+            continue;
+        }
+        match rest.next() {
+            Some('\\') => text.push(rest.next().unwrap_or('\\')),
+            Some(other) => text.push(other),
+            None => break,
         }
     }
     pieces.push(Piece::Text(text));
     pieces
 }
 
+/// The group that the start of a replacement refers to, and the remaining text.
+fn group_reference<'t>(text: &'t str, groups: &[Option<&str>]) -> Option<(usize, &'t str)> {
+    if let Some(rest) = text.strip_prefix("${") {
+        let after = |name: Option<&str>| rest.strip_prefix(name?)?.strip_prefix('}');
+        return groups.iter().enumerate().find_map(|(group, name)| Some((group, after(*name)?)));
+    }
+    let digit = |text: &str| Some(text.chars().next()?.to_digit(10)? as usize);
+    let mut group = digit(text.strip_prefix(['$', '\\'])?)?;
+    let mut rest = &text[2..];
+    // Further digits belong to the number as long as such a group exists.
+    while text.starts_with('$')
+        && let Some(longer) =
+            digit(rest).map(|next| group * 10 + next).filter(|longer| *longer < groups.len())
+    {
+        (group, rest) = (longer, &rest[1..]);
+    }
+    Some((group, rest))
+}
+
 #[cfg(test)]
 mod tests {
+    use tidewater_types::Collation;
+
     use super::*;
 
     #[test]
     fn replacements_name_groups_in_two_ways() {
-        let text = |text: &str| Piece::Text(text.as_bytes().to_vec());
+        let text = |text: &str| Piece::Text(text.to_owned());
         assert_eq!(
-            replacement_pieces(br"a\1b$2\$"),
+            replacement_pieces(r"a\1b$2\$", &[None; 3]),
             [text("a"), Piece::Group(1), text("b"), Piece::Group(2), text("$")]
+        );
+    }
+
+    #[test]
+    fn anchors_do_not_time_out_on_a_long_terminated_line() {
+        let pattern = Pattern::compile(b"b$|c$", b"", Collation::Utf8mb4Bin).expect("valid");
+        assert!(
+            pattern.is_match(&[b"a".repeat(600_000), b"c\n".to_vec()].concat()).expect("within the limit")
         );
     }
 

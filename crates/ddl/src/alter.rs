@@ -372,7 +372,9 @@ impl<'a> Planner<'a> {
             }
             AlterAction::RenameColumn { from, to } => {
                 let mut changed = self.column(from)?.clone();
-                self.check_rename(&changed.name)?;
+                if changed.name != CiName::new(to.as_str()) {
+                    self.check_rename(&changed.name)?;
+                }
                 check_identifier(to)?;
                 changed.name = CiName::new(to.as_str());
                 self.replace_column(from, changed)

@@ -20,7 +20,7 @@ use crate::delete::delete;
 use crate::error::DmlError;
 use crate::insert::insert;
 use crate::key_query::KeyQuery;
-use crate::plans::{Reading, reaches_other_rows, reading, runs_programs};
+use crate::plans::{Reading, reaches_other_rows, reading, runs_programs, writes_only_temporary};
 use crate::row_locks;
 use crate::session::{WriteContext, WriteSession};
 use crate::source::store_rows;
@@ -44,7 +44,8 @@ pub async fn write(
     let mut tries = 0;
     loop {
         let open = session.writing()?;
-        if open.read_only {
+        // An optimistic transaction may be one AS OF TIMESTAMP, whose start timestamp is not its own.
+        if open.read_only && !(open.is_pessimistic() && writes_only_temporary(planned)) {
             return Err(DmlError::Sql(sql_error(
                 ErrorCode::CantExecuteInReadOnlyTransaction,
                 "Cannot execute statement in a READ ONLY transaction.",

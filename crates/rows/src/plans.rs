@@ -37,12 +37,18 @@ pub(crate) fn notes_rows(planned: &Planned) -> bool {
     Facts::of(planned).notes_rows
 }
 
+/// Whether a statement writes only the session's temporary tables, as a read-only transaction may.
+pub(crate) fn writes_only_temporary(planned: &Planned) -> bool {
+    Facts::of(planned).writes_only_temporary
+}
+
 /// Computed once for each plan.
 struct Facts {
     has_relatives: bool,
     runs_programs: bool,
     skips_locked: bool,
     notes_rows: bool,
+    writes_only_temporary: bool,
     input_types: Vec<FieldType>,
 }
 
@@ -68,6 +74,8 @@ impl Facts {
                 skips_locked: traits.takes_locks && has_skip_locked(&planned.plan.root),
                 notes_rows: input.is_some_and(|input| may_repeat_rows(input))
                     || writes_between_calls(&planned.plan),
+                writes_only_temporary: !written.is_empty()
+                    && written.iter().all(|own| own.source.info.id.is_of_session()),
                 input_types: input.map(|input| input.field_types()).unwrap_or_default(),
             }
         })

@@ -38,7 +38,7 @@ pub struct WriteTransaction {
     pub txn: Transaction,
     /// The SQL isolation level.
     pub isolation: Isolation,
-    /// Whether statements that write are refused.
+    /// Whether statements that write permanent tables are refused.
     pub read_only: bool,
     /// The tables written or locked, as they were when that first happened.
     pub touched: BTreeMap<TableId, Arc<TableInfo>>,

@@ -5,6 +5,9 @@
 use std::borrow::Cow;
 
 use tidewater_types::charset::shown_bytes;
+use tidewater_types::internal::{
+    duration_from_decimal, fit_duration, fit_time, parse_duration, time_from_decimal,
+};
 use tidewater_types::{
     Charset, Collation, Datum, Decimal, Duration, ErrorCode, EvalType, FieldType, Geometry, Json, JsonError,
     JsonType, MAX_PRECISION, Time, TypeCode, number,
@@ -372,17 +375,8 @@ pub fn to_time(
         Datum::Duration(v) => ctx.today().add_duration(*v),
         Datum::Int(v) => number_to_time(*v, ctx),
         Datum::UInt(v) if from.is_integer() => i64::try_from(*v).ok().and_then(|v| number_to_time(v, ctx)),
-        // A number that has no time of day has no fraction of its seconds, either.
-        Datum::Decimal(v) if v.abs() < Decimal::from_i64(100_000_000) => {
-            number_to_time(v.truncate(0).to_i64().unwrap_or(-1), ctx)
-        }
-        Datum::Decimal(v) => number_to_time(v.truncate(0).to_i64().unwrap_or(-1), ctx).and_then(|whole| {
-            let fraction = v.checked_sub(v.truncate(0)).ok()?;
-            let micros = fraction.checked_mul(Decimal::from_i64(1_000_000)).ok()?.to_i64()?;
-            whole.add_duration(Duration::from_micros_clamped(micros))
-        }),
-        Datum::Double(v) if v.abs() < 1e15 => {
-            return to_time(&Datum::Decimal(f64_to_decimal(*v, ctx)?), from, to, ctx);
+        Datum::Decimal(_) | Datum::Double(_) | Datum::Float(_) => {
+            fractional_number(value).and_then(|number| time_from_decimal(number, fsp, lenient(ctx)).ok())
         }
         Datum::Json(v) => return to_time(&unquoted(v), &FieldType::string(), to, ctx),
         other => {
@@ -409,7 +403,16 @@ pub fn to_time(
     if to.code == TypeCode::Date {
         return Ok(Some(time.date()));
     }
-    Ok(time.round(fsp))
+    Ok(fit_time(time, fsp, ctx.sql_mode()))
+}
+
+fn fractional_number(value: &Datum) -> Option<Decimal> {
+    match *value {
+        Datum::Decimal(number) => Some(number),
+        Datum::Double(number) => Decimal::from_f64(number),
+        Datum::Float(number) => Decimal::from_f64(number.into()),
+        _ => None,
+    }
 }
 
 /// Evaluation takes zero and partial dates; only storing them is forbidden by the mode.
@@ -435,24 +438,24 @@ pub fn to_duration(
     to: &FieldType,
     ctx: &EvalContext,
 ) -> Result<Option<Duration>, ExprError> {
-    let fsp = to.fsp();
+    let (fsp, mode) = (to.fsp(), ctx.sql_mode());
     let duration = match value {
         Datum::Null => return Ok(None),
-        Datum::Duration(v) => Some(v.round(fsp)),
-        Datum::Time(v) => Some(v.time_of_day().round(fsp)),
+        Datum::Duration(v) => Some(fit_duration(*v, fsp, mode)),
+        Datum::Time(v) => Some(fit_duration(v.time_of_day(), fsp, mode)),
         Datum::Int(v) => Duration::from_number(*v).ok(),
         Datum::UInt(v) if from.is_integer() => {
             i64::try_from(*v).ok().and_then(|v| Duration::from_number(v).ok())
         }
         // A number beyond the range is no time, where a text is the range's end.
         Datum::Decimal(_) | Datum::Double(_) | Datum::Float(_) => {
-            let parsed = Duration::parse(&String::from_utf8_lossy(&text_of(value, from)), fsp);
-            parsed.ok().filter(|parsed| !parsed.clamped && !parsed.truncated).map(|parsed| parsed.duration)
+            fractional_number(value).and_then(|number| duration_from_decimal(number, fsp, mode).ok())
         }
         Datum::Json(v) => return to_duration(&unquoted(v), &FieldType::string(), to, ctx),
         other => {
             let text = text_of(other, from);
-            match Duration::parse(&String::from_utf8_lossy(&text), fsp) {
+            let to_local = |time, offset| shift_offset(time, offset, ctx);
+            match parse_duration(&String::from_utf8_lossy(&text), fsp, mode, &to_local) {
                 Ok(parsed) => {
                     if parsed.truncated || parsed.clamped {
                         ctx.truncated("time", &text)?;

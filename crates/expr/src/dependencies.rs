@@ -119,7 +119,8 @@ fn converts_zones(call: &FunctionCall) -> bool {
     // STR_TO_DATE() has no specifier for an offset.
     let parses_times = || {
         traits.contains(FunctionTraits::PARSES_TIMES)
-            || (has_date(call) && call.function.name != "str_to_date")
+            || ((has_date(call) || call.field_type.code == TypeCode::Duration)
+                && call.function.name != "str_to_date")
     };
     traits.contains(FunctionTraits::TIME_ZONE)
         || types(call).any(|own| own.code == TypeCode::Timestamp)

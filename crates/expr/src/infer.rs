@@ -1,6 +1,6 @@
 //! Building typed expressions: arity, result types, and the casts MySQL does silently.
 
-use tidewater_types::{Collation, Datum, EvalType, FieldType, TypeCode, TypeFlags};
+use tidewater_types::{Collation, Datum, Duration, EvalType, FieldType, SqlMode, Time, TypeCode, TypeFlags};
 
 use crate::charset;
 use crate::collate::{self, Coercibility};
@@ -68,7 +68,7 @@ pub fn build_cast(expr: Expr, to: FieldType) -> Expr {
     if is_same_for_evaluation(expr.field_type_ref(), &to) {
         return expr;
     }
-    if matches!(to.eval_type(), EvalType::Int | EvalType::Decimal | EvalType::Real)
+    if matches!(to.eval_type(), EvalType::Int | EvalType::Decimal | EvalType::Real | EvalType::Json)
         || expr.field_type_ref().code == TypeCode::Float
     {
         keep_hidden_digits(&mut expr);
@@ -151,7 +151,6 @@ pub fn cast_to(expr: Expr, eval_type: EvalType, ctx: &EvalContext) -> Expr {
     if from.code == TypeCode::Null {
         return expr;
     }
-    let fsp = fraction_digits(&expr);
     let to = match eval_type {
         EvalType::Int if from.eval_type() == EvalType::Int => return expr,
         EvalType::Int if from.eval_type() == EvalType::Decimal && from.is_unsigned() => FieldType::uint(),
@@ -164,13 +163,9 @@ pub fn cast_to(expr: Expr, eval_type: EvalType, ctx: &EvalContext) -> Expr {
         EvalType::String if from.is_string() => return expr,
         EvalType::String => text_type_of(from, ctx),
         EvalType::DateTime if from.is_time() => return expr,
-        EvalType::DateTime if from.code == TypeCode::Duration => FieldType::datetime(fsp),
-        EvalType::DateTime if from.eval_type() == EvalType::Int => FieldType::datetime(0),
-        EvalType::DateTime => FieldType::datetime(fsp),
+        EvalType::DateTime => FieldType::datetime(date_fraction_digits(&expr)),
         EvalType::Duration if from.code == TypeCode::Duration => return expr,
-        EvalType::Duration if from.is_time() => FieldType::duration(fsp),
-        EvalType::Duration if from.eval_type() == EvalType::Int => FieldType::duration(0),
-        EvalType::Duration => FieldType::duration(fsp),
+        EvalType::Duration => FieldType::duration(fraction_digits(&expr)),
         EvalType::Json if from.code == TypeCode::Json => return expr,
         EvalType::Json => return to_json(expr),
     };
@@ -182,13 +177,13 @@ pub fn fraction_digits(expr: &Expr) -> u8 {
     let ft = expr.field_type_ref();
     match (expr, ft.eval_type()) {
         (Expr::Literal { value: Datum::Bytes(text), .. }, _) => {
-            let fraction = text.iter().rposition(|b| *b == b'.').map_or(&[][..], |dot| &text[dot + 1..]);
-            let digits = fraction.iter().take_while(|b| b.is_ascii_digit()).count();
-            // '1.1.2020' has no fraction: a fraction comes after a colon, a long row of digits, or MMSS alone.
-            let timed = text.contains(&b':')
-                || (text.len() - fraction.len() <= 5 && text.iter().filter(|b| **b == b'.').count() == 1)
-                || text.iter().filter(|b| b.is_ascii_digit()).count() > 8 + digits;
-            if timed { digits.min(6) as u8 } else { 0 }
+            let as_time = Duration::parse(&String::from_utf8_lossy(text), 6);
+            let as_date = Time::parse(&String::from_utf8_lossy(text), 6, SqlMode::ALLOW_INVALID_DATES);
+            match (as_time, as_date) {
+                (Ok(time), Ok(date)) if time.truncated && !date.truncated => date.fraction_digits,
+                (Ok(time), _) => time.fraction_digits,
+                (Err(_), date) => date.map_or(6, |date| date.fraction_digits),
+            }
         }
         (_, EvalType::DateTime | EvalType::Duration) => ft.fsp(),
         (_, EvalType::Int) if !matches!(ft.code, TypeCode::Enum | TypeCode::Set) => 0,
@@ -197,11 +192,19 @@ pub fn fraction_digits(expr: &Expr) -> u8 {
     }
 }
 
+/// [`fraction_digits`] of an expression that is read as a date, in which a period can also separate fields.
+pub(crate) fn date_fraction_digits(expr: &Expr) -> u8 {
+    let Expr::Literal { value: Datum::Bytes(text), .. } = expr else { return fraction_digits(expr) };
+    let parsed = Time::parse(&String::from_utf8_lossy(text), 6, SqlMode::ALLOW_INVALID_DATES);
+    parsed.map_or(6, |parsed| parsed.fraction_digits)
+}
+
 /// The expression as a JSON value: text becomes a JSON string, it is not parsed.
-pub fn to_json(expr: Expr) -> Expr {
+pub fn to_json(mut expr: Expr) -> Expr {
     if expr.field_type_ref().code == TypeCode::Json {
         return expr;
     }
+    keep_hidden_digits(&mut expr);
     let def = function("convert_json").expect("the conversion to JSON is registered");
     Expr::Function(Box::new(FunctionCall {
         function: def,

@@ -1,9 +1,10 @@
-//! The tokens of a text, for code that edits SQL without reformatting it. Not part of the public API.
+//! Items for other Tidewater crates, mainly the tokens of a text. Not part of the public API.
 
 use std::ops::Range;
 
 use tidewater_types::SqlMode;
 
+use crate::ast::{Expr, SelectInto, Statement};
 use crate::lexer::{Kind, Lexer};
 use crate::literal::decode_name;
 
@@ -76,4 +77,13 @@ pub fn tokens(sql: &str, sql_mode: SqlMode) -> Vec<Token> {
         tokens.push(Token { kind, range, name });
     }
     tokens
+}
+
+/// `SELECT expr INTO ...`, for a value that the caller assigns instead of sending it to a client.
+pub fn select_into(expr: Expr) -> Statement {
+    let mut statement = Statement::select(expr);
+    if let Statement::Query(query) = &mut statement {
+        query.into = Some(SelectInto::Targets(Vec::new()));
+    }
+    statement
 }

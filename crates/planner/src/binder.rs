@@ -70,6 +70,7 @@ use crate::{AccessedTable, PlanContext, PlanError};
 use common_table::CommonTable;
 
 pub(crate) use comparison::is_whole;
+pub(crate) use dml::keep_selected_digits;
 pub(crate) use dml::{BoundDml, BoundSource, DmlKind, WriteTarget};
 pub(crate) use literal::{decimal_literal, integer_type, string_literal, type_of_datum};
 pub(crate) use outer_aggregate::{BlockAggregates, OuterBlock};

@@ -10,7 +10,9 @@ use tidewater_plan::*;
 use tidewater_types::deeper;
 
 use crate::binder::origins::ColumnOrigins;
-use crate::binder::{Binder, Bound, BoundDml, BoundSource, BoundViewCheck, DmlKind, WriteTarget};
+use crate::binder::{
+    Binder, Bound, BoundDml, BoundSource, BoundViewCheck, DmlKind, WriteTarget, keep_selected_digits,
+};
 use crate::budget::Budget;
 use crate::logical::Logical;
 use crate::optimizer::{Optimizer, base, bind_all, handle_positions, internal};
@@ -143,6 +145,9 @@ pub(crate) fn bind_outermost(
 ) -> Result<(Bound, Vec<ColumnRef>), PlanError> {
     let vars = &binder.cx.vars;
     let mut bound = binder.bind_query(query)?;
+    if matches!(query.into, Some(ast::SelectInto::Variables(_) | ast::SelectInto::Targets(_))) {
+        keep_selected_digits(&mut bound, |_, from| from.code == tidewater_types::TypeCode::NewDecimal);
+    }
     if vars.select_limit != u64::MAX && query.limit.is_none() {
         bound.plan = Logical::Limit { child: Box::new(bound.plan), offset: 0, count: vars.select_limit };
     }

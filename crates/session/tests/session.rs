@@ -20,6 +20,8 @@ mod cached_tables;
 mod causes;
 #[path = "session/columnar.rs"]
 mod columnar;
+#[path = "session/comparisons.rs"]
+mod comparisons;
 #[path = "session/concurrency.rs"]
 mod concurrency;
 #[path = "session/foreign_keys.rs"]

@@ -252,7 +252,7 @@ fn convert_generally(
             return convert_generally(&value, Some(&from), to, ctx);
         }
         TypeCode::Tiny | TypeCode::Short | TypeCode::Int24 | TypeCode::Long | TypeCode::LongLong => {
-            numeric::to_integer(&source, to)
+            numeric::to_integer(&source, to, ctx.sql_mode)
         }
         TypeCode::Float | TypeCode::Double => numeric::to_real(&source, to),
         TypeCode::NewDecimal => numeric::to_decimal(&source, to),
@@ -261,7 +261,7 @@ fn convert_generally(
         TypeCode::Enum => member::to_enum(&source, to),
         TypeCode::Set => member::to_set(&source, to),
         TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp => temporal::to_time(&source, to, ctx),
-        TypeCode::Duration => temporal::to_duration(&source, to),
+        TypeCode::Duration => temporal::to_duration(&source, to, ctx),
         TypeCode::Json => to_json(&source, to)?,
         TypeCode::Geometry => return to_geometry(value, to, ctx),
         TypeCode::VarChar

@@ -2,13 +2,15 @@
 //!
 //! (MySQL's manual gives the limit as 838:59:59.000000; a fraction above it is cut off like everything above it.)
 
+mod parse;
+
 use std::fmt;
 
 use crate::number::write_padded;
-use crate::time::{
-    MICROS_PER_SECOND, fraction_unit, into_string, scan_fraction, write_fraction, write_hours,
-};
+use crate::time::{MICROS_PER_SECOND, fraction_unit, into_string, write_fraction, write_hours};
 use crate::{SqlMode, Time};
+
+pub use parse::{duration_from_decimal, parse_duration};
 
 const MICROS_PER_HOUR: i64 = 3_600 * MICROS_PER_SECOND;
 
@@ -113,58 +115,7 @@ impl Duration {
     /// Parses any of MySQL's literal forms and rounds to `fsp` digits of the second's fraction:
     /// `[-][D ]HH:MM[:SS][.f]`, `D HH`, `HHMMSS[.f]`, or the time of day of a whole DATETIME.
     pub fn parse(text: &str, fsp: u8) -> Result<ParsedDuration, DurationError> {
-        let text = text.trim_ascii();
-        let looks_like_datetime =
-            text.contains([' ', 'T']) || text.bytes().take_while(|byte| byte.is_ascii_digit()).count() >= 12;
-        if text.len() >= 12
-            && looks_like_datetime
-            && let Ok(parsed) = Time::parse(text, fsp, SqlMode::empty())
-            && parsed.has_time
-        {
-            // Rounding up to midnight yields 24:00:00, and a day without a month counts as 24 hours.
-            let exact = Time::parse(text, fsp, SqlMode::TIME_TRUNCATE_FRACTIONAL).unwrap_or(parsed).time;
-            let days = if exact.year() == 0 && exact.month() == 0 { exact.day() } else { 0 };
-            let days = i64::from(days) + i64::from(exact.date() != parsed.time.date());
-            return Ok(ParsedDuration {
-                duration: Self::from_micros_clamped(
-                    parsed.time.time_of_day().0 + days * 24 * MICROS_PER_HOUR,
-                ),
-                truncated: parsed.truncated,
-                clamped: false,
-                fraction_digits: parsed.fraction_digits,
-            });
-        }
-        // The year of an invalid DATETIME is not a time.
-        if text
-            .split_once(' ')
-            .is_some_and(|(date, time)| date.matches('-').count() == 2 && time.contains(':'))
-        {
-            return Err(DurationError::Invalid);
-        }
-        let (negative, rest) = match text.as_bytes() {
-            [b'-', rest @ ..] => (true, rest),
-            [b'+', rest @ ..] => (false, rest),
-            rest => (false, rest),
-        };
-        let (hours, minutes, seconds, rest) = scan_clock(rest).ok_or(DurationError::Invalid)?;
-        let (fraction, len) = scan_fraction(rest);
-        if minutes > 59 || seconds > 59 || hours > u64::from(u32::MAX) {
-            return Err(DurationError::Invalid);
-        }
-        // Far beyond the range is as good as just beyond it, and cannot overflow.
-        let whole = hours.min(1_000_000) as i64 * 3600 + (minutes * 60 + seconds) as i64;
-        let unit = i64::from(fraction_unit(fsp));
-        let nanos_unit = unit * 1_000;
-        let micros = (i64::from(fraction.nanos) + nanos_unit / 2) / nanos_unit * unit;
-        let magnitude = whole * MICROS_PER_SECOND + micros;
-        let clamped = magnitude > Self::MAX.0;
-        let value = magnitude.min(Self::MAX.0);
-        Ok(ParsedDuration {
-            duration: Self(if negative { -value } else { value }),
-            truncated: len < rest.len(),
-            clamped,
-            fraction_digits: fraction.digits,
-        })
+        parse_duration(text, fsp, SqlMode::empty(), &|time, _| Some(time))
     }
 
     /// From a number such as 101112 (10:11:12); a number that only makes sense as a DATETIME gives its time of day.
@@ -244,52 +195,6 @@ impl fmt::Debug for Duration {
     }
 }
 
-/// Hours, minutes, seconds and the rest of the text.
-fn scan_clock(text: &[u8]) -> Option<(u64, u64, u64, &[u8])> {
-    let (first, rest) = scan_number(text);
-    if first.is_none() && !matches!(rest, [b'.', digit, ..] if digit.is_ascii_digit()) {
-        return None;
-    }
-    let first = first.unwrap_or(0);
-    // `D HH[:MM[:SS]]`
-    let after_spaces = rest.trim_ascii_start();
-    if after_spaces.len() < rest.len()
-        && let (Some(hours), rest) = scan_number(after_spaces)
-    {
-        let (minutes, seconds, rest) = scan_minutes(rest);
-        return Some((first.saturating_mul(24).saturating_add(hours), minutes, seconds, rest));
-    }
-    if let [b':', after @ ..] = rest
-        && after.first().is_some_and(u8::is_ascii_digit)
-    {
-        let (minutes, seconds, rest) = scan_minutes(rest);
-        return Some((first, minutes, seconds, rest));
-    }
-    Some((first / 10_000, first / 100 % 100, first % 100, rest))
-}
-
-/// `:MM[:SS]`, zeros where there is nothing.
-fn scan_minutes(text: &[u8]) -> (u64, u64, &[u8]) {
-    fn part(text: &[u8]) -> (u64, &[u8]) {
-        let [b':', after @ ..] = text else { return (0, text) };
-        match scan_number(after) {
-            (Some(value), rest) => (value, rest),
-            (None, _) => (0, text),
-        }
-    }
-    let (minutes, rest) = part(text);
-    let (seconds, rest) = part(rest);
-    (minutes, seconds, rest)
-}
-
-fn scan_number(text: &[u8]) -> (Option<u64>, &[u8]) {
-    let len = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
-    let value = text[..len]
-        .iter()
-        .fold(0u64, |value, digit| value.saturating_mul(10).saturating_add(u64::from(digit - b'0')));
-    ((len > 0).then_some(value), &text[len..])
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -308,6 +213,8 @@ mod tests {
             ("1 10", "34:00:00.000000"),
             ("1 10:11", "34:11:00.000000"),
             ("2 1:2:3.4", "49:02:03.400000"),
+            (":10", "00:10:00.000000"),
+            ("2020-01-02 23:59:59.9999999", "24:00:00.000000"),
             (".5", "00:00:00.500000"),
             ("101112.1234567", "10:11:12.123457"),
             ("2020-01-02 03:04:05.6", "03:04:05.600000"),
@@ -318,7 +225,7 @@ mod tests {
             assert_eq!(parsed.duration.format(6), printed, "{text}");
             assert!(!parsed.truncated && !parsed.clamped, "{text}");
         }
-        for text in ["", "x", "-", ":10", "10:60:00", "10:00:60", "99", "99999999999999999999999 10:00"] {
+        for text in ["", "x", "-", "1e3", "10:60:00", "10:00:60", "99", "99999999999999999999999 10:00"] {
             assert_eq!(Duration::parse(text, 6), Err(DurationError::Invalid), "{text}");
         }
     }

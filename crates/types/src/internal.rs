@@ -3,7 +3,9 @@
 mod shortcuts;
 mod thread_safety;
 
+pub use crate::duration::{duration_from_decimal, parse_duration};
 pub use crate::internal_send_and_sync as send_and_sync;
+pub use crate::time::{fit_duration, fit_time, parse_with_time_of_day, seconds_to_micros, time_from_decimal};
 pub use crate::time_zone::instants::{
     Passes, SECOND_PASS_BIT, local_part, marks_passes, order_key, passes, portable_name, reported_name,
     timestamp_at, without_pass_marks,

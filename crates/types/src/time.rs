@@ -10,6 +10,7 @@
 //! `String`.
 
 mod calendar;
+mod fraction;
 mod parse;
 #[cfg(test)]
 mod tests;
@@ -20,8 +21,9 @@ use crate::number::{write_padded, write_u64};
 use crate::{Duration, SqlMode};
 
 pub use calendar::WeekMode;
-pub use parse::ParsedTime;
-pub(crate) use parse::{scan_fraction, with_fraction};
+pub(crate) use fraction::Fraction;
+pub use fraction::{fit_duration, fit_time, seconds_to_micros};
+pub use parse::{ParsedTime, parse_with_time_of_day, time_from_decimal};
 
 pub(crate) const MICROS_PER_SECOND: i64 = 1_000_000;
 pub(crate) const MICROS_PER_DAY: i64 = 86_400 * MICROS_PER_SECOND;

@@ -86,7 +86,7 @@ pub fn check_set_value(
         return Err(SqlError::with(ErrorCode::WrongTypeForVar, &[&name]));
     }
     let is_valid = match name {
-        "lc_time_names" | "lc_messages" if !is_integer && !tidewater_expr::is_locale(text) => {
+        "lc_time_names" | "lc_messages" if tidewater_expr::internal::locale_name(text).is_none() => {
             return Err(UNKNOWN_LOCALE.with(&[&text]));
         }
         "block_encryption_mode" => tidewater_expr::is_encryption_mode(text),

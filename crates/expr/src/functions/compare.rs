@@ -4,7 +4,8 @@ use std::cmp::Ordering;
 
 use arrow::array::{Array, BooleanArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
-use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, JsonRef, SqlMode, Time, TypeCode};
+use tidewater_types::internal::{duration_from_decimal, time_from_decimal};
+use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, JsonRef, SqlMode, TypeCode};
 
 use super::offset_literal::repeated_instant;
 use super::refine::refined;
@@ -12,7 +13,7 @@ use crate::cast::cast_datum;
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::{build_function, cast_to, conversion, fraction_digits};
+use crate::infer::{build_function, cast_to, conversion, date_fraction_digits};
 use crate::kernels;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
 use crate::value::{Decimals, Operand, Strings, Value, constant_mask, is_unsigned};
@@ -77,12 +78,6 @@ pub(crate) fn compare_type(a: &Expr, b: &Expr) -> EvalType {
         matches!(ft.code, TypeCode::Enum | TypeCode::Set)
             && matches!(other, EvalType::Int | EvalType::Decimal | EvalType::Real)
     };
-    let is_no_date = |side: &Expr| match side {
-        Expr::Literal { value: Datum::Int(number), .. } => {
-            Time::from_number(*number, SqlMode::empty()).is_err()
-        }
-        _ => false,
-    };
     match (ka, kb) {
         _ if fa.code == TypeCode::Null => kb,
         _ if fb.code == TypeCode::Null => ka,
@@ -95,23 +90,35 @@ pub(crate) fn compare_type(a: &Expr, b: &Expr) -> EvalType {
         (EvalType::String | EvalType::Duration, EvalType::DateTime) => EvalType::DateTime,
         (EvalType::Duration, EvalType::String) if varies(b) => EvalType::String,
         (EvalType::String, EvalType::Duration) if varies(a) => EvalType::String,
-        (EvalType::DateTime, EvalType::Int) if is_no_date(b) => EvalType::Real,
-        (EvalType::Int, EvalType::DateTime) if is_no_date(a) => EvalType::Real,
         (EvalType::Duration, EvalType::String) | (EvalType::String, EvalType::Duration) => EvalType::Duration,
-        (EvalType::DateTime, EvalType::Int | EvalType::Decimal) if b.is_constant() && !a.is_constant() => {
-            EvalType::DateTime
-        }
-        (EvalType::Int | EvalType::Decimal, EvalType::DateTime) if a.is_constant() && !b.is_constant() => {
-            EvalType::DateTime
-        }
-        (EvalType::Duration, EvalType::Int) if b.is_constant() && !a.is_constant() => EvalType::Duration,
-        (EvalType::Int, EvalType::Duration) if a.is_constant() && !b.is_constant() => EvalType::Duration,
+        _ if takes_temporal_type(b, a) => ka,
+        _ if takes_temporal_type(a, b) => kb,
         _ => EvalType::Real,
     }
 }
 
-/// Whether an operand depends on a row.
-fn varies(side: &Expr) -> bool {
+/// Whether a constant number is compared as the date or time that it spells. Other numbers are compared as numbers.
+fn takes_temporal_type(number: &Expr, other: &Expr) -> bool {
+    let literal = match number {
+        Expr::Literal { value: Datum::Int(value), .. } => Some(Decimal::from_i64(*value)),
+        Expr::Literal { value: Datum::UInt(value), .. } => Some(Decimal::from_u64(*value)),
+        Expr::Literal { value: Datum::Decimal(value), .. } => Some(*value),
+        _ => None,
+    };
+    let is_valid = match (other.field_type_ref().eval_type(), number.field_type_ref().eval_type()) {
+        (EvalType::DateTime, EvalType::Int | EvalType::Decimal) => {
+            literal.is_none_or(|value| time_from_decimal(value, 6, SqlMode::empty()).is_ok())
+        }
+        (EvalType::Duration, EvalType::Int) => {
+            literal.is_none_or(|value| duration_from_decimal(value, 6, SqlMode::empty()).is_ok())
+        }
+        _ => false,
+    };
+    is_valid && !varies(number) && varies(other)
+}
+
+/// Whether an operand depends on a row, also of an outer query.
+pub(super) fn varies(side: &Expr) -> bool {
     !side.is_constant() || side.is_correlated()
 }
 
@@ -198,7 +205,7 @@ fn is_string_or_member(field_type: &FieldType) -> bool {
 
 fn compared_as_date(operand: Expr, ctx: &EvalContext) -> Expr {
     let text = cast_to(operand, EvalType::String, ctx);
-    let to = FieldType::datetime(fraction_digits(&text));
+    let to = FieldType::datetime(date_fraction_digits(&text));
     match cast_for_comparison(text.clone(), EvalType::DateTime, ctx) {
         valid @ Expr::Literal { .. } => valid,
         _ => conversion("cast_compared", text, to),

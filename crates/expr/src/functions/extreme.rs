@@ -13,7 +13,7 @@ use super::compare::{Op, compare_values};
 use crate::cast::{text_of, to_time};
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::fraction_digits;
+use crate::infer::date_fraction_digits;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
 use crate::result_type::common_type_of;
 use crate::value::Value;
@@ -49,7 +49,7 @@ fn has_date(args: &[Expr]) -> bool {
 fn date_type(args: &[Expr]) -> FieldType {
     match args.iter().any(|arg| matches!(arg.field_type_ref().code, TypeCode::DateTime | TypeCode::Timestamp))
     {
-        true => FieldType::datetime(args.iter().map(fraction_digits).max().unwrap_or(0)),
+        true => FieldType::datetime(args.iter().map(date_fraction_digits).max().unwrap_or(0)),
         false => FieldType::date(),
     }
 }

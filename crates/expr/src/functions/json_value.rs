@@ -4,15 +4,17 @@
 //! arguments: the type is that of a NULL, and each response is a word (`null`, `error`, `default`) and its value.
 
 use tidewater_types::{
-    Collation, Datum, ErrorCode, EvalType, FieldType, Json, JsonPath, JsonType, SqlMode, TypeCode, Warnings,
+    Collation, Datum, ErrorCode, ErrorDefinition, EvalType, FieldType, Json, JsonPath, JsonType, SqlMode,
+    TypeCode, Warnings, number,
 };
 
 use super::json::verify_documents;
 use super::string::bytes;
-use crate::cast::cast_datum;
+use crate::cast::{cast_datum, json_number};
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::Expr;
+use crate::infer::build_cast;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
 
 pub(crate) const FUNCTIONS: &[FunctionDef] =
@@ -20,6 +22,9 @@ pub(crate) const FUNCTIONS: &[FunctionDef] =
 
 /// Characters of the result where the statement names no type, as in MySQL.
 const DEFAULT_LENGTH: i32 = 512;
+
+const INVALID_FOR_CAST: ErrorDefinition =
+    ErrorDefinition::new(3156, b"22018", "Invalid JSON value for the RETURNING type of json_value: '%s'");
 
 const ON_EMPTY: usize = 3;
 const ON_ERROR: usize = 5;
@@ -36,8 +41,9 @@ fn infer_value(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     if field_type.is_string() {
         i.collation = field_type.collation;
     }
-    for response in [ON_EMPTY, ON_ERROR] {
-        i.cast_as(response + 1, field_type.clone());
+    // Conditions are folded, and must equal the expression of an index to use it.
+    for default in i.args.iter_mut().skip(ON_EMPTY + 1).step_by(ON_ERROR - ON_EMPTY) {
+        *default = build_cast(std::mem::replace(default, Expr::null()), field_type.clone()).fold(i.ctx);
     }
     Ok(field_type)
 }
@@ -100,9 +106,31 @@ fn convert(call: &CallContext<'_>, value: &Json) -> Result<Datum, ExprError> {
         warnings: Warnings::default(),
         in_dml: true,
         ignore_errors: false,
-        sql_mode: call.eval.sql_mode() | SqlMode::STRICT_ALL_TABLES,
+        sql_mode: call.eval.sql_mode() | SqlMode::STRICT_ALL_TABLES | SqlMode::TIME_TRUNCATE_FRACTIONAL,
         ..call.eval.clone()
     };
-    let text = Datum::Bytes(value.as_ref().unquote().into_bytes());
-    cast_datum(&text, &FieldType::string(), wanted, &exact)
+    let text = value.as_ref().unquote();
+    if !is_convertible(value.as_ref().json_type(), &text, wanted) {
+        return Err(ExprError::defined(INVALID_FOR_CAST, &[&text]));
+    }
+    let is_numeric = matches!(wanted.eval_type(), EvalType::Int | EvalType::Real | EvalType::Decimal);
+    let number = json_number(value).or_else(|| value.as_ref().as_decimal().map(Datum::Decimal));
+    match number.filter(|_| is_numeric) {
+        Some(number) => cast_datum(&number, &FieldType::json(), wanted, &exact),
+        None => cast_datum(&Datum::Bytes(text.into_bytes()), &FieldType::string(), wanted, &exact),
+    }
+}
+
+/// Excludes the values that a cast would wrap around, reinterpret or replace without a warning.
+fn is_convertible(from: JsonType, text: &str, to: &FieldType) -> bool {
+    let has_date = matches!(from, JsonType::Date | JsonType::DateTime | JsonType::Timestamp);
+    match to.eval_type() {
+        _ if to.code == TypeCode::Year => matches!(text.parse::<u16>(), Ok(0 | 1901..=2155)),
+        EvalType::Int if to.is_unsigned() => !number::parse_decimal(text.as_bytes()).value.is_negative(),
+        EvalType::Int => number::parse_decimal(text.as_bytes()).value.to_i64().is_some(),
+        EvalType::DateTime => from == JsonType::String || has_date,
+        EvalType::Duration => matches!(from, JsonType::String | JsonType::Time) || has_date,
+        EvalType::String => to.charset().accepts(text.as_bytes()).is_ok(),
+        EvalType::Real | EvalType::Decimal | EvalType::Json => true,
+    }
 }

@@ -38,6 +38,11 @@ pub(super) fn find(name: &str) -> Option<&'static Locale> {
     all().iter().find(|locale| locale.name.eq_ignore_ascii_case(name))
 }
 
+/// The name of the locale that a value of `lc_time_names` selects. `mysqlbinlog` sets that variable by number.
+pub fn locale_name(value: &str) -> Option<&'static str> {
+    value.parse().map_or_else(|_| find(value), |number: usize| all().get(number)).map(|locale| locale.name)
+}
+
 /// `en_US`, the default of everything.
 pub(super) fn english() -> &'static Locale {
     static ENGLISH: OnceLock<&'static Locale> = OnceLock::new();

@@ -89,6 +89,8 @@ fn infer_getvar(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let mut field_type = field_type.unwrap_or_else(|| FieldType::string().with_collation(i.ctx.collation()));
     if field_type.is_vector() {
         field_type = FieldType::vector(None);
+    } else if field_type.code == TypeCode::Json {
+        field_type = FieldType::string().with_collation(tidewater_types::Collation::Utf8mb4Bin);
     } else if field_type.has_charset() {
         field_type = FieldType::string().with_collation(field_type.collation);
     } else if field_type.eval_type() == EvalType::Real {

@@ -3,7 +3,7 @@
 
 use tidewater_types::{Datum, Decimal, Duration, EvalType, FieldType, TypeCode};
 
-use super::compare::Op;
+use super::compare::{Op, varies};
 use crate::expr::Expr;
 
 /// Decimals of so many digits have a double of their own.
@@ -13,7 +13,7 @@ const DOUBLE_DIGITS: i32 = 15;
 pub(super) fn refined(other: &Expr, op: Op, constant: &Expr) -> Option<Expr> {
     let Expr::Literal { value, field_type } = constant else { return None };
     let to = other.field_type_ref();
-    let is_column = |code| to.code == code && matches!(other, Expr::Column(_));
+    let is_column = |code| to.code == code && matches!(other, Expr::Column(_) | Expr::Correlated { .. });
     match field_type.eval_type() {
         // A hexadecimal literal: its bytes are a number, not its digits.
         EvalType::String if field_type.is_unsigned() => {
@@ -31,19 +31,20 @@ pub(super) fn refined(other: &Expr, op: Op, constant: &Expr) -> Option<Expr> {
             }
         }
         EvalType::Decimal | EvalType::String | EvalType::DateTime if is_column(TypeCode::Duration) => {
-            let parsed = Duration::parse(&value.to_string(), to.fsp())
-                .ok()
-                .filter(|own| !own.truncated && !own.clamped)?;
+            // Only a cast can convert an offset to the session's zone.
+            let text = Some(value.to_string()).filter(|text| !super::ends_with_offset(text.as_bytes()))?;
+            let parsed =
+                Duration::parse(&text, to.fsp()).ok().filter(|own| !own.truncated && !own.clamped)?;
             Some(Expr::literal(Datum::Duration(parsed.duration), FieldType::duration(to.fsp()).not_null()))
         }
-        EvalType::Decimal | EvalType::Real | EvalType::String if to.is_integer() && !other.is_constant() => {
+        EvalType::Decimal | EvalType::Real | EvalType::String if to.is_integer() && varies(other) => {
             let exact = exact(value)?;
             // As a double, a number just outside the range of BIGINT would equal the values at the end of the range.
             let needs_all_digits =
                 field_type.is_string() && exact.abs().to_f64() >= 10_f64.powi(DOUBLE_DIGITS);
             integer(exact, op, to).or_else(|| needs_all_digits.then(|| decimal(exact)))
         }
-        EvalType::Real | EvalType::String if to.eval_type() == EvalType::Decimal && !other.is_constant() => {
+        EvalType::Real | EvalType::String if to.eval_type() == EvalType::Decimal && varies(other) => {
             // Several values of the column may be the same double.
             let limit = 10_f64.powi(DOUBLE_DIGITS - to.decimals);
             let is_too_long = matches!(value, Datum::Double(value) if value.abs() >= limit);

@@ -429,7 +429,8 @@ fn right(text: &[u8], [wanted, _]: [i64; 2], bytewise: bool) -> &[u8] {
 }
 
 fn lower(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(map_case(call, &args[0], <[u8]>::to_ascii_lowercase, char::to_lowercase))
+    // Only `İ` maps to several characters, and MySQL keeps the first.
+    Ok(map_case(call, &args[0], <[u8]>::to_ascii_lowercase, |c| c.to_lowercase().take(1)))
 }
 
 fn upper(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {

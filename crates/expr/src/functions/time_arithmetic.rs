@@ -1,20 +1,24 @@
 //! Sums and differences of dates and times, and conversions to and from seconds.
 
+use tidewater_types::internal::{parse_with_time_of_day, seconds_to_micros};
 use tidewater_types::{
     Datum, Decimal, Duration, ErrorCode, ErrorDefinition, EvalType, FieldType, Interval, IntervalUnit, Time,
     TimeZone, TypeCode,
 };
 
 use super::time::{calendar_arg, int_arg, time_arg, unit_at};
-use crate::cast::{lenient, text_of, to_duration, to_time};
+use crate::cast::{lenient, text_of, to_duration, to_f64, to_time};
 use crate::error::ExprError;
 use crate::expr::Expr;
 use crate::hex::hex_as_number;
-use crate::infer::{fraction_digits, numeric_context};
+use crate::infer::{conversion, date_fraction_digits, fraction_digits, numeric_context};
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kernel};
 
 const NOT_A_TIMESTAMP: ErrorDefinition =
     ErrorDefinition::new(3998, b"HY000", "Cannot cast value to TIMESTAMP WITH TIME ZONE.");
+
+/// The instants that MySQL converts: from the first second of 1970 to January 3001.
+const UNIX_MICROS: std::ops::Range<i64> = 1_000_000..32_536_771_200_000_000;
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     // date, count [, unit]; days without a unit
@@ -182,9 +186,13 @@ fn date_add(call: &CallContext<'_>, args: &[Datum], backwards: bool) -> Result<D
         return Ok(Datum::Time(sum));
     }
     // Text in, text out: a bare date stays one if the interval leaves the time of day alone.
-    let text = text_of(&args[0], &from);
-    let bare_date = Time::parse(&String::from_utf8_lossy(&text), 6, lenient(call.eval))
-        .map_or(text.len() <= 10, |parsed| !parsed.has_time);
+    let bare_date = match &args[0] {
+        Datum::Decimal(_) | Datum::Double(_) | Datum::Float(_) => to_f64(&args[0], &from, call.eval)? < 1e8,
+        other => {
+            let text = unquoted_text(other, &from);
+            Time::parse(&text, 6, lenient(call.eval)).map_or(text.len() <= 10, |parsed| !parsed.has_time)
+        }
+    };
     Ok(Datum::Bytes(if bare_date && unit.is_date_unit() && sum.time_of_day().micros() == 0 {
         sum.format_date().into_bytes()
     } else {
@@ -252,9 +260,11 @@ pub(super) enum Moment {
     Duration(Duration),
 }
 
-fn looks_dated(text: &[u8]) -> bool {
-    let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
-    digits >= 12 || text.iter().skip(1).filter(|b| **b == b'-').count() >= 2
+fn unquoted_text(datum: &Datum, field_type: &FieldType) -> String {
+    match datum {
+        Datum::Json(json) => json.as_ref().unquote(),
+        other => String::from_utf8_lossy(&text_of(other, field_type)).into_owned(),
+    }
 }
 
 pub(super) fn moment(
@@ -267,10 +277,11 @@ pub(super) fn moment(
         Datum::Time(time) => Some(Moment::Time(*time)),
         Datum::Duration(duration) => Some(Moment::Duration(*duration)),
         other => {
-            let text = text_of(other, &from);
-            if looks_dated(&text) {
-                to_time(&Datum::Bytes(text), &FieldType::string(), &FieldType::datetime(6), call.eval)?
-                    .map(Moment::Time)
+            let (text, mode) = (unquoted_text(other, &from), lenient(call.eval));
+            // MySQL reads only the year of such a date, as minutes and seconds.
+            let is_date = || text.matches('-').count() >= 2 && Time::parse(&text, 6, mode).is_ok();
+            if parse_with_time_of_day(&text, mode).is_some() || is_date() {
+                to_time(other, &from, &FieldType::datetime(6), call.eval)?.map(Moment::Time)
             } else {
                 to_duration(other, &from, &FieldType::duration(6), call.eval)?.map(Moment::Duration)
             }
@@ -293,16 +304,18 @@ fn timediff_operand(
     let text = match datum {
         Datum::Time(time) => return Ok(Some(dated(from.code != TypeCode::Date, *time))),
         Datum::Duration(duration) => return Ok(Some((TypeCode::Duration, duration.micros()))),
-        other => text_of(other, &from),
+        other => unquoted_text(other, &from),
     };
     let is_beside_date = args.iter().any(|arg| matches!(arg, Datum::Time(_)));
-    let has_time = (is_beside_date || looks_dated(&text))
-        && Time::parse(&String::from_utf8_lossy(&text), 6, lenient(call.eval)).is_ok_and(|own| own.has_time);
+    let mode = lenient(call.eval);
+    let parsed =
+        if is_beside_date { Some(Time::parse(&text, 6, mode)) } else { parse_with_time_of_day(&text, mode) };
+    let has_time = matches!(parsed, Some(Ok(parsed)) if parsed.has_time);
     if !is_beside_date && !has_time {
         let duration = to_duration(datum, &from, &FieldType::duration(6), call.eval)?;
         return Ok(duration.map(|duration| (TypeCode::Duration, duration.micros())));
     }
-    match to_time(&Datum::Bytes(text), &FieldType::string(), &FieldType::datetime(6), call.eval)? {
+    match to_time(datum, &from, &FieldType::datetime(6), call.eval)? {
         Some(time) if !is_beside_date && !time.has_zero_part() && !time.is_calendar_date() => {
             call.eval.truncated("time", time.format(0).as_bytes()).map(|()| None)
         }
@@ -390,11 +403,10 @@ fn infer_maketime(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn maketime(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let (hour, minute) = (int_arg(&args[0]), int_arg(&args[1]));
     let Datum::Decimal(second) = &args[2] else { return Ok(Datum::Null) };
-    let micros =
-        second.checked_mul(Decimal::from_i64(1_000_000)).ok().and_then(Decimal::to_i64).unwrap_or(-1);
-    if !(0..60).contains(&minute) || !(0..60_000_000).contains(&micros) {
+    if !(0..60).contains(&minute) || second.is_negative() || *second >= Decimal::from_i64(60) {
         return Ok(Datum::Null);
     }
+    let Some(micros) = seconds_to_micros(*second, call.eval.sql_mode()) else { return Ok(Datum::Null) };
     let magnitude = hour.unsigned_abs().min(900) as i64 * 3_600_000_000 + minute * 60_000_000 + micros;
     let value = if hour < 0 { -magnitude } else { magnitude };
     let clamped = Duration::from_micros_clamped(value);
@@ -413,7 +425,7 @@ fn infer_sec_to_time(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 fn sec_to_time(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let Datum::Decimal(seconds) = &args[0] else { return Ok(Datum::Null) };
-    let micros = seconds.checked_mul(Decimal::from_i64(1_000_000)).ok().and_then(Decimal::to_i64);
+    let micros = seconds_to_micros(*seconds, call.eval.sql_mode());
     let micros = micros.unwrap_or(if seconds.is_negative() { i64::MIN } else { i64::MAX });
     let clamped = Duration::from_micros_clamped(micros);
     if clamped.micros() != micros {
@@ -426,7 +438,11 @@ fn infer_unix_timestamp(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     if i.args.is_empty() {
         return Ok(FieldType::int().not_null());
     }
-    i.cast(0, EvalType::DateTime);
+    if !i.arg(0).is_time() && i.arg(0).code != TypeCode::Null {
+        // This conversion turns an invalid date into the zero date, whose result is 0.
+        let to = FieldType::datetime(date_fraction_digits(&i.args[0]));
+        i.args[0] = conversion("cast_compared", std::mem::replace(&mut i.args[0], Expr::null()), to);
+    }
     let fsp = i.arg(0).fsp();
     Ok(if fsp == 0 { FieldType::int() } else { FieldType::decimal(12 + fsp, fsp) })
 }
@@ -444,7 +460,7 @@ fn unix_timestamp(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprE
         }
     };
     // Outside of what TIMESTAMP can say, MySQL gives 0.
-    let micros = if (0..=32_536_771_199_999_999).contains(&micros) { micros } else { 0 };
+    let micros = if UNIX_MICROS.contains(&micros) { micros } else { 0 };
     if call.field_type().eval_type() == EvalType::Int {
         return Ok(Datum::Int(micros / 1_000_000));
     }
@@ -465,8 +481,8 @@ fn from_unixtime(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprEr
     if seconds.is_negative() {
         return Ok(Datum::Null);
     }
-    let micros = seconds.checked_mul(Decimal::from_i64(1_000_000)).ok().and_then(Decimal::to_i64);
-    let Some(micros) = micros.filter(|m| *m < 32_536_771_200_000_000) else { return Ok(Datum::Null) };
+    let micros = seconds_to_micros(*seconds, call.eval.sql_mode());
+    let Some(micros) = micros.filter(|m| *m < UNIX_MICROS.end) else { return Ok(Datum::Null) };
     let local = call.eval.time_zone().local_time(micros);
     Ok(local.round(call.field_type().fsp()).map_or(Datum::Null, Datum::Time))
 }
@@ -490,7 +506,7 @@ fn convert_tz(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
         Err(_) => return Ok(Datum::Null),
     };
     // Times that TIMESTAMP cannot say stay as they are.
-    if !(0..=32_536_771_199_999_999).contains(&micros) {
+    if !UNIX_MICROS.contains(&micros) {
         return Ok(Datum::Time(time));
     }
     Ok(Datum::Time(to.local_time(micros)))

@@ -1,6 +1,5 @@
 //! DATE '..', TIME '..' and TIMESTAMP '..': stricter than texts that are read as times.
 
-use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use regex::Regex;
@@ -16,7 +15,9 @@ static DATE: LazyLock<Regex> =
 
 /// A date, spaces or `T`, at least the hour, and perhaps a fraction and an offset.
 static TIMESTAMP: LazyLock<Regex> = LazyLock::new(|| {
-    pattern(r"^\s*0*\d{1,4}(\D0*\d{1,2}){2}(\s+|T)0*\d{1,2}(\D0*\d{1,2}){0,2}(\.\d*)?([+-]\d{2}:\d{2})?\s*$")
+    pattern(
+        r"^\s*0*\d{1,4}(\D+0*\d{1,2}){2}(\s+|T)0*\d{1,2}(\D+0*\d{1,2}){0,2}(\.\d*)?([+-]\d{2}:\d{2})?\s*$",
+    )
 });
 
 /// A date and a time without punctuation.
@@ -27,21 +28,12 @@ static COMPACT_TIMESTAMP: LazyLock<Regex> =
 static TIME: LazyLock<Regex> =
     LazyLock::new(|| pattern(r"^\s*-?((\d{1,2}\s+)?0*\d{0,3}(:0*\d{1,2}){0,2}|0*\d{1,7})?(\.\d*)?\s*$"));
 
-/// Zeros that make a field longer than its usual width.
-static PADDING: LazyLock<Regex> = LazyLock::new(|| pattern(r"^\s*0*(\d{4})|([-: ])0+(\d{2})"));
-
 fn pattern(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the pattern is well-formed")
 }
 
 fn incorrect(type_name: &'static str, text: &str) -> ExprError {
     ExprError::IncorrectValue { type_name, value: text.to_owned() }
-}
-
-/// Digits of the fraction as written.
-fn fraction_digits(text: &str) -> u8 {
-    let fraction = text.rsplit_once('.').map_or("", |(_, fraction)| fraction);
-    fraction.bytes().take_while(u8::is_ascii_digit).count().min(6) as u8
 }
 
 /// `DATE 'text'`.
@@ -58,28 +50,21 @@ pub fn date_literal(text: &str, ctx: &EvalContext) -> Result<(Datum, FieldType),
 
 /// `TIMESTAMP 'text'`. One with an offset is turned into the session's zone.
 pub fn timestamp_literal(text: &str, ctx: &EvalContext) -> Result<(Datum, FieldType), ExprError> {
-    let is_compact = COMPACT_TIMESTAMP.is_match(text);
-    if !is_compact && !TIMESTAMP.is_match(text) {
+    if !COMPACT_TIMESTAMP.is_match(text) && !TIMESTAMP.is_match(text) {
         return Err(ExprError::refused(ErrorCode::WrongPartitionValue, &[&"datetime", &text]));
     }
-    let digits = fraction_digits(text);
-    let trimmed = text.trim().trim_end_matches('.');
-    // Without punctuation, a leading zero belongs to the year.
-    let trimmed =
-        if is_compact { Cow::Borrowed(trimmed) } else { PADDING.replace_all(trimmed, "${1}${2}${3}") };
-    let parsed = Time::parse(&trimmed, digits, ctx.sql_mode()).ok().filter(|parsed| !parsed.truncated);
+    let parsed = Time::parse(text, 6, ctx.sql_mode()).ok().filter(|parsed| !parsed.truncated);
     let parsed = parsed.ok_or_else(|| incorrect("datetime", text))?;
     let time = match parsed.offset_seconds {
         Some(offset) => shift_offset(parsed.time, offset, ctx).ok_or_else(|| incorrect("datetime", text))?,
         None => parsed.time,
     };
-    Ok((Datum::Time(time), FieldType::datetime(digits)))
+    Ok((Datum::Time(time), FieldType::datetime(parsed.fraction_digits)))
 }
 
 /// `TIME 'text'`.
 pub fn time_literal(text: &str) -> Result<(Datum, FieldType), ExprError> {
-    let digits = fraction_digits(text);
-    let parsed = Duration::parse(text, digits).ok().filter(|parsed| !parsed.clamped && TIME.is_match(text));
+    let parsed = Duration::parse(text, 6).ok().filter(|parsed| !parsed.clamped && TIME.is_match(text));
     let parsed = parsed.ok_or_else(|| incorrect("time", text))?;
-    Ok((Datum::Duration(parsed.duration), FieldType::duration(digits)))
+    Ok((Datum::Duration(parsed.duration), FieldType::duration(parsed.fraction_digits)))
 }

@@ -10,6 +10,7 @@ use crate::ast::{
 };
 use crate::cursor::{Cursor, Result};
 use crate::error::ParseError;
+use crate::internal::select_into;
 use crate::lexer::Kind;
 use crate::program_scope::{Meaning, ProgramScope, refuse};
 
@@ -155,7 +156,7 @@ impl Compiler<'_> {
             Some("RETURN") if self.kind != ProgramKind::Function => {
                 return refuse(ErrorCode::SpBadreturn, &[]);
             }
-            Some("RETURN") => Instruction::Return(Statement::select(self.cursor.expr()?)),
+            Some("RETURN") => Instruction::Return(select_into(self.cursor.expr()?)),
             Some("OPEN") => Instruction::Open(self.declared_cursor()?),
             Some("CLOSE") => Instruction::Close(self.declared_cursor()?),
             Some(_) => {
@@ -232,7 +233,7 @@ impl Compiler<'_> {
             scope.declare(&name, Meaning::Variable(variable), ErrorCode::SpDupVar)?;
             variables.push(variable);
         }
-        self.emit(Instruction::Assign(variables, Statement::select(value)));
+        self.emit(Instruction::Assign(variables, select_into(value)));
         Ok(())
     }
 
@@ -368,7 +369,7 @@ impl Compiler<'_> {
             if let Some(variable) = assigned_variable(cursor)? {
                 scope.borrow().check_assignable(variable)?;
                 cursor.reject_bare_default()?;
-                return Ok(Instruction::Assign(vec![variable], Statement::select(cursor.expr()?)));
+                return Ok(Instruction::Assign(vec![variable], select_into(cursor.expr()?)));
             }
             Ok(Instruction::Run(Statement::Set(vec![cursor.set_item(&mut sticky)?]), "SET".to_owned()))
         })?;

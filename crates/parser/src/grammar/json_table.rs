@@ -55,9 +55,8 @@ impl Cursor<'_> {
                 _ => JsonResponse::Default(self.introduced_string()?),
             };
             self.expect_word("ON")?;
-            // ON EMPTY stands before ON ERROR, and each of them once.
             match self.eat_one_of(&["EMPTY", "ERROR"]) {
-                Some("EMPTY") if on_empty.is_none() && on_error.is_none() => on_empty = Some(response),
+                Some("EMPTY") if on_empty.is_none() => on_empty = Some(response),
                 Some("ERROR") if on_error.is_none() => on_error = Some(response),
                 _ => return self.fail(),
             }

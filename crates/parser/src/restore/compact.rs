@@ -16,7 +16,7 @@ pub fn compact(sql: &str, introduce: bool) -> String {
     while let Some(first) = rest.chars().next() {
         let taken = match first {
             '\'' | '`' => {
-                if first == '\'' && introduce && !is_introduced(&text) {
+                if first == '\'' && introduce && !is_introduced(&text) && !has_other_collation(rest) {
                     text.push_str("_UTF8MB4");
                 } else if first == '\'' && introduce && text.ends_with("_utf8mb4") {
                     // A dump of a restored dump is the same text.
@@ -89,6 +89,12 @@ pub fn is_introduced(text: &str) -> bool {
         || text.ends_with("->")
         || text.ends_with("->>")
         || INTRODUCERS.iter().any(|introducer| word.eq_ignore_ascii_case(introducer))
+}
+
+/// Whether the string at the start of the text has a `COLLATE` clause that is invalid for `utf8mb4`.
+fn has_other_collation(text: &str) -> bool {
+    let name = text[quoted_length(text)..].strip_prefix(" COLLATE ").map(|name| name.trim_start_matches('`'));
+    name.is_some_and(|name| !name.get(..7).is_some_and(|charset| charset.eq_ignore_ascii_case("utf8mb4")))
 }
 
 #[cfg(test)]

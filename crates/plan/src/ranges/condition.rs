@@ -367,7 +367,10 @@ fn whole_number(value: &Datum) -> i128 {
 fn place_int(value: &Datum, to: &FieldType) -> Place {
     let number = whole_number(value);
     let unsigned = to.is_unsigned() || matches!(to.code, TypeCode::Bit | TypeCode::Enum | TypeCode::Set);
-    if unsigned {
+    // A YEAR is unsigned, but its keys are signed.
+    if to.code == TypeCode::Year && number > i128::from(i64::MAX) {
+        Place::AboveAll
+    } else if unsigned {
         match u64::try_from(number) {
             Ok(number) => Place::Exact(Datum::UInt(number)),
             Err(_) if number < 0 => Place::BelowAll,

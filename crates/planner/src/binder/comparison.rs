@@ -81,9 +81,11 @@ impl Binder<'_> {
     /// Makes a literal of a constant, so that the comparison can refine it, and an integer of a parameter that is one.
     fn adapt(&mut self, value: &mut Expr, other: &Expr) {
         let (from, to) = (value.field_type_ref().eval_type(), other.field_type_ref());
+        let is_column = matches!(other, Expr::Column(_) | Expr::Correlated { .. });
         // Like a literal, a parameter takes the type of a TIME column.
         if to.code == TypeCode::Duration
-            && matches!((&*value, other), (Expr::Parameter { .. }, Expr::Column(_)))
+            && is_column
+            && matches!(value, Expr::Parameter { .. })
             && matches!(from, EvalType::Decimal | EvalType::String | EvalType::DateTime)
         {
             *value = build_cast(std::mem::replace(value, Expr::null()), FieldType::duration(to.fsp()));
@@ -93,13 +95,14 @@ impl Binder<'_> {
             EvalType::Int | EvalType::String | EvalType::Real | EvalType::Decimal
                 if to.code == TypeCode::Year =>
             {
-                matches!((&*value, other), (Expr::Function(_), Expr::Column(_)))
+                is_column && matches!(value, Expr::Function(_))
             }
             EvalType::String | EvalType::Real => to.is_integer() || to.eval_type() == EvalType::Decimal,
             EvalType::Decimal => to.is_integer(),
             _ => false,
         };
-        if !differs || matches!(value, Expr::Literal { .. }) || !value.is_constant() || other.is_constant() {
+        let is_constant = |side: &Expr| side.is_constant() && !side.is_correlated();
+        if !differs || matches!(value, Expr::Literal { .. }) || !is_constant(value) || is_constant(other) {
             return;
         }
         match &*value {

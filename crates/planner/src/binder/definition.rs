@@ -23,7 +23,8 @@ const DIV_PRECISION_INCREMENT: u8 = 4;
 
 /// Functions that pass a collation on, but do not compare by it. Omitting one only keeps an index from being used.
 const IGNORE_COLLATION: &str = "case cast coalesce column_value concat concat_ws date_add date_format date_sub extract \
-    if ifnull left lpad md5 right rpad sha1 sha2 str_to_date substring timestampdiff";
+    if ifnull json_extract json_unquote json_value left lpad md5 right rpad sha1 sha2 str_to_date substring \
+    timestampdiff";
 
 /// How much of the session an expression of a definition sees.
 #[derive(Clone, Copy)]

@@ -99,7 +99,11 @@ impl Binder<'_> {
                 };
                 self.check_duplicate_names(&named, insert, query)?;
                 self.check_selected_columns(insert, &info, &columns, bound.columns.len() - further.len())?;
-                keep_selected_digits(&mut bound, columns.iter().map(|offset| &info.columns[*offset]));
+                keep_selected_digits(&mut bound, |at, from| {
+                    columns
+                        .get(at)
+                        .is_some_and(|offset| takes_hidden_digits(&info.columns[*offset].field_type, from))
+                });
                 (BoundSource::Query(bound), columns)
             }
         };
@@ -448,7 +452,7 @@ impl Binder<'_> {
             let scope = Rc::new(self.row_scope(&source, 0));
             for column in info.columns.iter().filter(|column| column.state.is_writable()) {
                 if let (DefaultValue::Expression(text), None) = (column.default(), &column.default_sequence) {
-                    let expr = self.bind_text(&scope, text)?;
+                    let expr = stored(self.bind_text(&scope, text)?, column);
                     default_exprs.push(Assignment { column: column.offset, value: Some(expr) });
                 }
             }
@@ -597,18 +601,27 @@ pub(super) fn as_sent<'e>(value: &'e ast::Expr, column: &ColumnInfo) -> std::bor
 
 /// A value on its way into a column. A hexadecimal literal is a number to a numeric column, and a quotient has all its
 /// digits in a numeric or string column.
-pub(super) fn stored(mut value: Expr, column: &ColumnInfo) -> Expr {
+pub(super) fn stored(value: Expr, column: &ColumnInfo) -> Expr {
+    stored_as(value, &column.field_type)
+}
+
+/// [`stored`] for a column or parameter of this type.
+pub(super) fn stored_as(mut value: Expr, column: &FieldType) -> Expr {
     if takes_hidden_digits(column, value.field_type_ref()) {
         keep_hidden_digits(&mut value);
     }
     if takes_numbers(column) { hex_as_number(value) } else { value }
 }
 
-/// The same for the digits of what the query of an INSERT computes last.
-fn keep_selected_digits<'c>(query: &mut Bound, targets: impl Iterator<Item = &'c ColumnInfo>) {
-    let Logical::Projection { exprs, schema, .. } = &mut query.plan else { return };
-    for (selected, target) in query.columns.iter_mut().zip(targets) {
-        if !takes_hidden_digits(target, &selected.column.field_type) {
+/// The same for the results that a query computes last, if `takes_digits` accepts their position and type.
+pub(crate) fn keep_selected_digits(query: &mut Bound, takes_digits: impl Fn(usize, &FieldType) -> bool) {
+    let list = match &mut query.plan {
+        Logical::Limit { child, .. } => &mut **child,
+        plan => plan,
+    };
+    let Logical::Projection { exprs, schema, .. } = list else { return };
+    for (number, selected) in query.columns.iter_mut().enumerate() {
+        if !takes_digits(number, &selected.column.field_type) {
             continue;
         }
         let position = schema.iter().position(|own| own.unique_id == selected.column.unique_id);
@@ -620,11 +633,11 @@ fn keep_selected_digits<'c>(query: &mut Bound, targets: impl Iterator<Item = &'c
     }
 }
 
-fn takes_hidden_digits(column: &ColumnInfo, from: &tidewater_types::FieldType) -> bool {
-    takes_numbers(column) || (column.field_type.is_string() && from.code == TypeCode::NewDecimal)
+fn takes_hidden_digits(column: &FieldType, from: &FieldType) -> bool {
+    takes_numbers(column) || (column.is_string() && from.code == TypeCode::NewDecimal)
 }
 
-fn takes_numbers(ColumnInfo { field_type, .. }: &ColumnInfo) -> bool {
+fn takes_numbers(field_type: &FieldType) -> bool {
     !matches!(field_type.code, TypeCode::Enum | TypeCode::Set | TypeCode::Bit)
         && matches!(field_type.eval_type(), EvalType::Int | EvalType::Real | EvalType::Decimal)
 }

@@ -3,11 +3,12 @@
 use tidewater_catalog::ProgramKind;
 use tidewater_expr::{Expr, ExprError, FunctionDef, build_cast, function};
 use tidewater_parser::ast;
-use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit, deeper};
+use tidewater_types::{Collation, Datum, EvalType, FieldType, IntervalUnit, TypeCode, deeper};
 
 use super::{Binder, Env};
 use crate::PlanError;
 use crate::expr_tools::with_values;
+use crate::logical::Logical;
 
 const OPERATORS: &[&str] = &[
     "plus", "minus", "mul", "intdiv", "eq", "ne", "lt", "le", "gt", "ge", "bitand", "bitor", "bitxor",
@@ -43,6 +44,11 @@ impl Binder<'_> {
                 other => args.push(self.bind_expr(env, other)?),
             }
         }
+        if let ("json_value", [_, _, ast::Expr::Cast { to, .. }, _, _, _, _]) =
+            (call.name.as_str(), &call.args[..])
+        {
+            args[2] = Expr::literal(Datum::Null, self.returning_type(to)?);
+        }
         if matches!(call.name.as_str(), "greatest" | "least") {
             numeric_parameters(&call.args, &mut args);
         }
@@ -66,8 +72,11 @@ impl Binder<'_> {
             self.variables.calls_function = true;
             return self.bind_stored_function(env, call, args);
         };
-        // An index can only search for a constant.
-        if def.name == "distance" || tidewater_types::vector::Metric::from_function(def.name).is_some() {
+        // An index can only search for a constant. Without a table, this may be the SET clause of LOAD DATA, whose
+        // variables change with each line.
+        let is_distance =
+            def.name == "distance" || tidewater_types::vector::Metric::from_function(def.name).is_some();
+        if is_distance && !matches!(env.plan, Logical::Dual { .. }) {
             args.iter_mut().try_for_each(|arg| self.settle_variables(arg))?;
         }
         if name == "current_user"
@@ -91,6 +100,19 @@ impl Binder<'_> {
             return self.call_with_values(name, def, &call.args, args);
         }
         self.call_for_reuse(name, def, args)
+    }
+
+    /// The type of `JSON_VALUE(... RETURNING type)`. Unlike that of a cast, it takes no length from its operand, is not
+    /// padded, and is case-sensitive unless it names a character set.
+    fn returning_type(&self, to: &ast::CastType) -> Result<FieldType, PlanError> {
+        let field_type = self.cast_type(to)?;
+        Ok(match field_type.code {
+            TypeCode::String => FieldType { code: TypeCode::VarString, ..field_type },
+            _ if field_type.is_text() && to.charset.is_none() && to.collation.is_none() => {
+                field_type.with_collation(Collation::Utf8mb4Bin)
+            }
+            _ => field_type,
+        })
     }
 
     /// Builds a call whose parameters were replaced by their values. As in a cached plan and in MySQL, those values do

@@ -25,8 +25,8 @@ impl Binder<'_> {
             ast::Literal::Double(value) => (Datum::Double(*value), FieldType::double()),
             ast::Literal::String(string) => {
                 let (collation, value) = match &string.charset {
-                    // The stored text of a view has this introducer before each string that had none.
-                    Some(name) if !self.views.is_empty() && name == "utf8mb4" => {
+                    // The stored text of a view or column has this introducer before each string that had none.
+                    Some(name) if (self.in_stored_expr || !self.views.is_empty()) && name == "utf8mb4" => {
                         let (default, text) = self.introduced(&string.value, name)?;
                         let connection = self.cx.eval.collation();
                         (if connection.charset() == Charset::Utf8mb4 { connection } else { default }, text)

@@ -3,7 +3,7 @@
 //! `registry_tests` checks these rules against every function.
 
 use tidewater_expr::{Expr, FunctionCall, FunctionTraits};
-use tidewater_types::{SqlMode, TypeCode, deeper};
+use tidewater_types::{EvalType, FieldType, SqlMode, TypeCode, deeper};
 
 use crate::rules::is_strict;
 
@@ -40,6 +40,9 @@ impl ModeEffect {
                 && call.args.iter().any(is_varying_text)
         };
         match call.function.name {
+            _ if mode.contains(SqlMode::TIME_TRUNCATE_FRACTIONAL) && may_round_seconds(call) => {
+                Self::OtherValues
+            }
             "str_to_date" if rejects_zeros && result.is_time() => Self::MoreNulls,
             // These do not read a date that the mode could accept.
             "str_to_date" | "column_value" => Self::Unchanged,
@@ -61,6 +64,17 @@ impl ModeEffect {
             _ => Self::Unchanged,
         }
     }
+}
+
+/// Whether a call may drop digits from a fraction of a second.
+fn may_round_seconds(call: &FunctionCall) -> bool {
+    let is_temporal = |own: &FieldType| matches!(own.eval_type(), EvalType::DateTime | EvalType::Duration);
+    let mut types = call.args.iter().map(Expr::field_type_ref);
+    let handles_times = call.function.traits.contains(FunctionTraits::PARSES_TIMES)
+        || is_temporal(&call.field_type)
+        || types.clone().any(is_temporal);
+    let has_fraction = |own: &FieldType| if is_temporal(own) { own.fsp() > 0 } else { !own.is_integer() };
+    handles_times && types.any(has_fraction)
 }
 
 fn passes_null_on(name: &str) -> bool {

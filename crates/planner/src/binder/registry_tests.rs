@@ -50,6 +50,8 @@ fn mode_effect_covers_every_function() {
     let (row, types): (Vec<_>, Vec<_>) = [
         typed("2023-02-31", FieldType::string()),
         typed("2023-00-00", FieldType::string()),
+        typed("20230201235959.9999999", FieldType::string()),
+        typed("2023-02-01 23:59:59.9", FieldType::datetime(1)),
         typed("20230231", FieldType::int()),
         typed("2023-02-01", FieldType::date()),
         typed("2023-02-31", FieldType::date()),
@@ -68,6 +70,7 @@ fn mode_effect_covers_every_function() {
         SqlMode::NO_ZERO_DATE,
         SqlMode::NO_ZERO_IN_DATE,
         SqlMode::ALLOW_INVALID_DATES,
+        SqlMode::TIME_TRUNCATE_FRACTIONAL,
     ];
     let sessions = modes.map(context);
 

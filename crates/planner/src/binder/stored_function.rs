@@ -12,6 +12,7 @@ use tidewater_parser::ast;
 use tidewater_plan::{JoinKind, SortItem};
 use tidewater_types::{ErrorCode, SqlError, deeper};
 
+use super::dml::stored_as;
 use super::{Binder, Env};
 use crate::PlanError;
 use crate::expr_tools::{column_ids, covered_by, same, visit};
@@ -45,6 +46,8 @@ impl Binder<'_> {
                 &[&program.kind, &name, &program.parameters.len(), &args.len()],
             )));
         }
+        let passed = args.into_iter().zip(&program.parameters);
+        let args: Vec<_> = passed.map(|(arg, parameter)| stored_as(arg, &parameter.field_type)).collect();
         let is_same = |known: &&GroupedCall| {
             known.program == program.id
                 && known.args.iter().zip(&args).all(|(one, other)| same(one, other))

@@ -150,16 +150,13 @@ impl Binder<'_> {
             let right = Expr::Column(column.column.clone());
             // The cast MySQL's comparison makes belongs to both sides of the key.
             let equal = self.call("eq", vec![left, right])?;
-            let Expr::Function(call) = &equal else {
-                return Err(PlanError::OperandColumns(1));
-            };
-            let (l, r) = (call.args[0].clone(), call.args[1].clone());
+            let (l, r) = operands(&equal)?;
             let never_null = l.field_type().is_not_null() && r.field_type().is_not_null();
             // For a semi join "unknown" is as good as "no".
             if kind == JoinKind::Semi || never_null {
                 conditions.push(equal);
             } else {
-                null_aware.push((in_collation(l, call.collation), in_collation(r, call.collation)));
+                null_aware.push((l, r));
             }
         }
         Ok(self.attach(env, inner.plan, kind, conditions, null_aware))
@@ -214,7 +211,9 @@ impl Binder<'_> {
         let [column] = inner.columns.as_slice() else {
             return Err(PlanError::OperandColumns(1));
         };
-        let value = Expr::Column(column.column.clone());
+        // The extremes must follow the order of the comparison: '9' exceeds '10' only as a string.
+        let name = super::expr::operator_name(op);
+        let (left, value) = operands(&self.call(name, vec![left, Expr::Column(column.column.clone())])?)?;
         let is_null = self.call("isnull", vec![value.clone()])?;
         let mut aggregates = Vec::new();
         for (function, arg) in [
@@ -236,7 +235,6 @@ impl Binder<'_> {
             aggregates,
         }));
         self.attach(env, plan, JoinKind::LeftOuter, Vec::new(), Vec::new());
-        let name = super::expr::operator_name(op);
         let all = quantifier == Q::All;
         let against =
             |binder: &Self, name: &str, bound: &Expr| binder.call(name, vec![left.clone(), bound.clone()]);
@@ -257,10 +255,15 @@ impl Binder<'_> {
         // A NULL among the values leaves ALL unknown unless it is false already, and ANY unless it is true already.
         let null = Expr::Literal { value: Datum::Null, field_type: FieldType::int() };
         let with_nulls = self.call(if all { "and" } else { "or" }, vec![holds.clone(), null])?;
+        let boolean = with_nulls.field_type();
         let has_nulls = self.call("gt", vec![nulls, Expr::int(0)])?;
         let some = self.call("if", vec![has_nulls, with_nulls, holds])?;
         let is_empty = self.call("eq", vec![count, Expr::int(0)])?;
-        self.call("if", vec![is_empty, Expr::int(i64::from(all)), some])
+        let mut result = self.call("if", vec![is_empty, Expr::int(i64::from(all)), some])?;
+        if let Expr::Function(call) = &mut result {
+            call.field_type = boolean;
+        }
+        Ok(result)
     }
 
     /// Binds a query that sees the columns of `env`.
@@ -361,4 +364,11 @@ fn is_subquery_predicate(expr: &ast::Expr) -> bool {
         }
         _ => false,
     }
+}
+
+/// The two sides of a comparison, converted to its type and collation.
+fn operands(comparison: &Expr) -> Result<(Expr, Expr), PlanError> {
+    let Expr::Function(call) = comparison else { return Err(PlanError::OperandColumns(1)) };
+    let [left, right] = &call.args[..] else { return Err(PlanError::OperandColumns(1)) };
+    Ok((in_collation(left.clone(), call.collation), in_collation(right.clone(), call.collation)))
 }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use tidewater_accounts::AccountName;
 use tidewater_catalog::{ProgramInfo, ProgramKind};
 use tidewater_chunk::Chunk;
+use tidewater_expr::{Expr, hex_as_number};
 use tidewater_parser::ast::{ProgramVariable, Target};
 use tidewater_rows::Host;
-use tidewater_types::{ConvertContext, Datum, ErrorCode, FieldType, SqlError, convert_from};
+use tidewater_types::{ConvertContext, Datum, ErrorCode, EvalType, FieldType, SqlError, convert_from};
 
 use super::conditions::Handling;
 use super::{Compiled, ProgramState};
@@ -200,6 +201,20 @@ impl ProgramState<'_> {
         };
         let from =
             Some(&given.field_type).filter(|from| !from.is_string() || from.is_vector() || to.has_charset());
-        convert_from(&given.value, from, to, &context).map_err(|error| error.to_sql_error(name, 1))
+        let number = hexadecimal_number(given, to);
+        convert_from(number.as_ref().unwrap_or(&given.value), from, to, &context)
+            .map_err(|error| error.to_sql_error(name, 1))
+    }
+}
+
+/// The number that a hexadecimal or bit literal is to a numeric variable.
+fn hexadecimal_number(given: &Parameter, to: &FieldType) -> Option<Datum> {
+    let is_numeric = to.is_integer() || matches!(to.eval_type(), EvalType::Real | EvalType::Decimal);
+    if !is_numeric || !given.field_type.is_binary_string() {
+        return None;
+    }
+    match hex_as_number(Expr::literal(given.value.clone(), given.field_type.clone())) {
+        Expr::Literal { value, .. } => Some(value),
+        _ => None,
     }
 }

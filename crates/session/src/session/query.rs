@@ -476,7 +476,7 @@ impl Session {
         }
         let arguments = Arguments { values: self.env.statement.arguments.clone(), key: None };
         let Parameter { value, field_type } =
-            self.value_of(&ast::Statement::select(expr.clone()), arguments).await?;
+            self.value_of(&tidewater_parser::internal::select_into(expr.clone()), arguments).await?;
         Ok((value, field_type))
     }
 

@@ -155,7 +155,13 @@ async fn checked_system(
     };
     let (env, _) = session.state();
     check_meaning(env, definition, &value)?;
-    let value = if definition.name == "tidb_session_alias" { alias(env, value) } else { value };
+    let value = match definition.name {
+        "tidb_session_alias" => alias(env, value),
+        "lc_time_names" | "lc_messages" => {
+            tidewater_expr::internal::locale_name(&value).map_or(value, str::to_owned)
+        }
+        _ => value,
+    };
     if is_ignored(env, definition) && !value.eq_ignore_ascii_case(&env.db.services.variables.default_of(id)) {
         let reason = definition.reason().map(|reason| format!(". {reason}")).unwrap_or_default();
         warn(

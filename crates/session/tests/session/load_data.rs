@@ -215,3 +215,13 @@ async fn a_line_without_an_end_stops_at_the_memory_quota() {
     assert_eq!(error.code, 8175, "{error}");
     database.close().await;
 }
+
+#[tokio::test]
+async fn a_distance_reads_the_variables_of_each_line() {
+    let mut session = root(&open(Regions::One).await);
+    run(&mut session, "CREATE TABLE t (a DOUBLE, b DOUBLE)").await.unwrap();
+    let sql = "LOAD DATA LOCAL INFILE 'f' INTO TABLE t (@x)
+        SET a = VEC_L2_DISTANCE(CONCAT('[', @x, ']'), '[0]'), b = ST_Distance(POINT(@x, 0), POINT(0, 0))";
+    load(&mut session, sql, "1\n2\n").await.unwrap();
+    assert_eq!(rows(&mut session, "SELECT a, b FROM t ORDER BY a").await, [["1", "1"], ["2", "2"]]);
+}

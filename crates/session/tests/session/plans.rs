@@ -98,3 +98,25 @@ async fn indexes_are_intersected_where_each_leaves_many_rows() {
     assert!(plan.contains("index:a(a)") && plan.contains("index:b(b)"), "{plan}");
     assert_eq!(values(&mut session, query).await, "24 1601");
 }
+
+#[tokio::test]
+async fn an_index_on_a_json_function_serves_every_connection_collation() {
+    let mut session = root(&open(Regions::One).await);
+    for (expression, value) in [
+        ("JSON_VALUE(j, '$.a')", "'1'"),
+        ("JSON_VALUE(j, '$.a' RETURNING UNSIGNED)", "1"),
+        ("JSON_VALUE(j, '$.a' RETURNING CHAR(9) DEFAULT 'x' ON EMPTY)", "'1'"),
+        ("CAST(JSON_EXTRACT(j, '$.a') AS UNSIGNED)", "1"),
+    ] {
+        let create = format!("DROP TABLE IF EXISTS t; CREATE TABLE t (j JSON, KEY k (({expression})))");
+        crate::harness::run(&mut session, &create).await.unwrap();
+        for collation in ["utf8mb4_0900_ai_ci", "utf8mb4_general_ci", "utf8mb4_bin"] {
+            crate::harness::run(&mut session, &format!("SET NAMES utf8mb4 COLLATE {collation}"))
+                .await
+                .unwrap();
+            let explain = format!("EXPLAIN SELECT j FROM t WHERE {expression} = {value}");
+            let plan = format!("{:?}", crate::harness::run(&mut session, &explain).await);
+            assert!(plan.contains("IndexRangeScan"), "{expression} under {collation}: {plan}");
+        }
+    }
+}

@@ -59,6 +59,7 @@ pub(super) const ENGINES: &[Definition] = &[
     fixed("innodb_data_file_path", Text, "ibdata1:12M:autoextend"),
     idle("innodb_ddl_buffer_size", Both, Int(65536, U32), "1048576"),
     idle("innodb_ddl_threads", Both, Int(1, 64), "4"),
+    always("innodb_deadlock_detect", Global, Bool, "ON"),
     fixed("innodb_dedicated_server", Bool, "OFF"),
     idle("innodb_default_row_format", Global, Text, "dynamic"),
     idle("innodb_disable_sort_file_cache", Global, Int(0, BIG), "0"),

@@ -1,7 +1,8 @@
 //! To integers, floating-point numbers, decimals and years.
 
 use super::{ConvertContext, ConvertError, Source, Stored, ValueKind};
-use crate::{Datum, Decimal, DecimalError, FieldType, JsonType, TypeCode, number};
+use crate::time::{fit_duration, fit_time};
+use crate::{Datum, Decimal, DecimalError, FieldType, JsonType, SqlMode, TypeCode, number};
 
 /// A number on its way into a column.
 enum Number {
@@ -49,8 +50,16 @@ fn with_micros(number: i64, micros: u32) -> Decimal {
     Decimal::from_i128(i128::from(number) * 1_000_000 + i128::from(micros), 6)
 }
 
-pub(super) fn to_integer(source: &Source<'_>, to: &FieldType) -> Stored {
-    let (value, problem) = match number_of(source) {
+pub(super) fn to_integer(source: &Source<'_>, to: &FieldType, mode: SqlMode) -> Stored {
+    // Seconds carry at 60, so a time is rounded before it becomes a number.
+    let number = match source.value {
+        Datum::Time(time) if time.micro() != 0 => {
+            Number::Int(fit_time(*time, 0, mode).unwrap_or(*time).to_number())
+        }
+        Datum::Duration(time) => Number::Int(fit_duration(*time, 0, mode).to_number()),
+        _ => number_of(source),
+    };
+    let (value, problem) = match number {
         Number::Int(value) => (i128::from(value), None),
         Number::UInt(value) => (i128::from(value), None),
         // Casting saturates; halves go to the even neighbor, as MySQL's rint does.

@@ -1,11 +1,10 @@
 //! To DATE, DATETIME, TIMESTAMP and TIME.
 
 use super::{ConvertContext, ConvertError, Source, Stored, ValueKind};
+use crate::duration::{duration_from_decimal, parse_duration};
+use crate::time::{fit_duration, fit_time, time_from_decimal};
 use crate::time_zone::instants::timestamp_at;
-use crate::{
-    Datum, Duration, DurationError, FieldType, JsonType, LocalTimeError, SqlMode, Time, TimeError, TypeCode,
-    number,
-};
+use crate::{Datum, Decimal, Duration, DurationError, FieldType, LocalTimeError, Time, TimeError, TypeCode};
 
 /// '1970-01-01 00:00:01' UTC.
 const TIMESTAMP_MIN_MICROS: i64 = 1_000_000;
@@ -96,9 +95,7 @@ fn parse_time(source: &Source<'_>, fsp: u8, ctx: &ConvertContext) -> Result<Foun
     match source.value {
         Datum::Null => exact(Time::ZERO),
         Datum::Time(time) => {
-            let cut = mode.contains(SqlMode::TIME_TRUNCATE_FRACTIONAL);
-            let rounded = if cut { Some(time.truncate(fsp)) } else { time.round(fsp) };
-            let rounded = rounded.ok_or(Problem::OutOfRange)?.check(mode)?;
+            let rounded = fit_time(*time, fsp, mode).ok_or(Problem::OutOfRange)?.check(mode)?;
             let is_instant = time.is_second_pass()
                 || source.field_type.is_some_and(|from| from.code == TypeCode::Timestamp);
             // Rounding up can cross a change of the clocks.
@@ -115,27 +112,16 @@ fn parse_time(source: &Source<'_>, fsp: u8, ctx: &ConvertContext) -> Result<Foun
         // A time of day is one of today.
         Datum::Duration(duration) => {
             let today = ctx.time_zone.local_time(ctx.now_micros).date();
-            exact(today.add_duration(duration.round(fsp)).ok_or(Problem::OutOfRange)?)
+            exact(today.add_duration(fit_duration(*duration, fsp, mode)).ok_or(Problem::OutOfRange)?)
         }
         Datum::Int(value) => exact(Time::from_number(*value, mode)?),
-        Datum::UInt(_) if source.member_name().is_some() => from_text(&source.text()),
-        Datum::UInt(value) => {
-            exact(Time::from_number(i64::try_from(*value).map_err(|_| Problem::Incorrect)?, mode)?)
-        }
-        Datum::Float(_) | Datum::Double(_) | Datum::Decimal(_) => {
-            let value = number::parse_decimal(&source.value.to_text()).value;
-            let whole = value.truncate(0).to_i64().ok_or(Problem::Incorrect)?;
-            let time = Time::from_number(whole, mode)?;
-            let fraction = value.checked_rem(1i64.into()).map(|rest| rest.to_string()).unwrap_or_default();
-            if fraction.starts_with('-') {
-                return Err(Problem::Incorrect);
-            }
-            let (fraction, _) = crate::time::scan_fraction(fraction.trim_start_matches('0').as_bytes());
-            exact(crate::time::with_fraction(time, fraction.nanos, fsp, false).ok_or(Problem::OutOfRange)?)
-        }
+        Datum::UInt(_) | Datum::Float(_) | Datum::Double(_) | Datum::Decimal(_) => match number_of(source) {
+            Some(number) => exact(time_from_decimal(number, fsp, mode)?),
+            None => from_text(&source.text()),
+        },
         Datum::Bytes(bytes) => from_text(bytes),
         Datum::Json(json) => match json.as_ref().as_time() {
-            Some(time) => exact(time),
+            Some(time) => parse_time(&Source { value: &Datum::Time(time), field_type: None }, fsp, ctx),
             None => from_text(json.as_ref().unquote().as_bytes()),
         },
     }
@@ -157,12 +143,15 @@ fn timestamp(time: Time, ctx: &ConvertContext) -> Result<Time, (Time, Option<Con
     }
 }
 
-pub(super) fn to_duration(source: &Source<'_>, to: &FieldType) -> Stored {
-    let fsp = to.fsp();
+pub(super) fn to_duration(source: &Source<'_>, to: &FieldType, ctx: &ConvertContext) -> Stored {
+    let (fsp, mode) = (to.fsp(), ctx.sql_mode);
+    let fitted = |duration| Stored::exact(Datum::Duration(fit_duration(duration, fsp, mode)));
     let incorrect = || Stored::wrong(Datum::Duration(Duration::ZERO), source.incorrect(ValueKind::Time));
+    let to_local = |time: Time, offset: i32| {
+        Some(ctx.time_zone.local_time(time.micros_since_epoch()? - i64::from(offset) * 1_000_000))
+    };
     let from_text = |text: &[u8]| {
-        let Ok(parsed) =
-            std::str::from_utf8(text).map_err(drop).and_then(|text| Duration::parse(text, fsp).map_err(drop))
+        let Ok(Ok(parsed)) = std::str::from_utf8(text).map(|text| parse_duration(text, fsp, mode, &to_local))
         else {
             return incorrect();
         };
@@ -173,32 +162,32 @@ pub(super) fn to_duration(source: &Source<'_>, to: &FieldType) -> Stored {
         };
         Stored { value: Datum::Duration(parsed.duration), problem, noted: false }
     };
-    match source.value {
-        Datum::Duration(duration) => Stored::exact(Datum::Duration(duration.round(fsp))),
-        Datum::Time(time) => Stored::exact(Datum::Duration(time.time_of_day().round(fsp))),
-        Datum::Int(value) => match Duration::from_number(*value) {
+    match (source.value, number_of(source)) {
+        (Datum::Duration(duration), _) => fitted(*duration),
+        (Datum::Time(time), _) => fitted(time.time_of_day()),
+        (Datum::Json(json), _) => from_text(json.as_ref().unquote().as_bytes()),
+        (_, None) => from_text(&source.text()),
+        (_, Some(number)) => match duration_from_decimal(number, fsp, mode) {
             Ok(duration) => Stored::exact(Datum::Duration(duration)),
             Err(DurationError::Invalid) => incorrect(),
             Err(DurationError::OutOfRange) => {
-                let best = if *value < 0 { Duration::MIN } else { Duration::MAX };
+                let best = if number.is_negative() { Duration::MIN } else { Duration::MAX };
                 Stored::wrong(Datum::Duration(best), ConvertError::OutOfRange)
             }
         },
-        Datum::Json(json) => match json.as_ref().json_type() {
-            JsonType::Time => {
-                Stored::exact(Datum::Duration(json.as_ref().as_duration().unwrap_or_default().round(fsp)))
-            }
-            _ => from_text(json.as_ref().unquote().as_bytes()),
-        },
-        Datum::UInt(_) | Datum::Decimal(_) | Datum::Double(_) if source.member_name().is_none() => {
-            let text = source.text();
-            match number::parse_f64(&text).value as i64 {
-                whole if Duration::from_number(whole) == Err(DurationError::OutOfRange) => {
-                    to_duration(&Source { value: &Datum::Int(whole), field_type: None }, to)
-                }
-                _ => from_text(&text),
-            }
-        }
-        _ => from_text(&source.text()),
+    }
+}
+
+/// The value, if it is a number and not a member of an ENUM or SET.
+fn number_of(source: &Source<'_>) -> Option<Decimal> {
+    // These limits are beyond every date, and within the range of DECIMAL.
+    let of_real = |real: f64| Decimal::from_f64(real.clamp(-1e15, 1e15));
+    match *source.value {
+        Datum::Int(value) => Some(Decimal::from_i64(value)),
+        Datum::UInt(value) if source.member_name().is_none() => Some(Decimal::from_u64(value)),
+        Datum::Decimal(value) => Some(value),
+        Datum::Float(value) => of_real(value.into()),
+        Datum::Double(value) => of_real(value),
+        _ => None,
     }
 }

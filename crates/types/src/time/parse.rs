@@ -1,7 +1,12 @@
 //! Times out of text and numbers, in all forms that MySQL takes.
 
-use super::{Time, TimeError, fraction_unit};
-use crate::SqlMode;
+use super::{Fraction, Time, TimeError};
+use crate::{Decimal, SqlMode};
+
+/// A longer run of digits between delimiters is not a field of a date.
+const FIELD_MAX: u32 = 999_999;
+/// The length of `YYMMDDHHMMSS`.
+const DATETIME_LENGTH_MIN: usize = 12;
 
 /// What [`Time::parse`] found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,26 +30,7 @@ impl Time {
     /// Delimited (`2020-01-02 03:04:05.6`, any punctuation, `T` or spaces before the time, years of two digits) or not
     /// (`20200102030405.6`, `200102`).
     pub fn parse(text: &str, fsp: u8, mode: SqlMode) -> Result<ParsedTime, TimeError> {
-        let mut scanner = Scanner { rest: text.trim_ascii().as_bytes() };
-        let fields = scanner.fields().ok_or(TimeError::Invalid)?;
-        let fraction = scanner.fraction(&fields);
-        let offset_seconds = if fields.count > 3 { scanner.offset()? } else { None };
-        let [mut year, month, day, hour, minute, second] = fields.values;
-        let all_zero = fields.values == [0; 6] && fraction.nanos == 0;
-        if fields.year_digits == 2 && !all_zero {
-            year += if year < 70 { 2000 } else { 1900 };
-        }
-        let time = Self::from_parts(year, month, day, hour, minute, second, 0).ok_or(TimeError::Invalid)?;
-        let time = time.check(mode)?;
-        let truncate = mode.contains(SqlMode::TIME_TRUNCATE_FRACTIONAL);
-        let time = with_fraction(time, fraction.nanos, fsp, truncate).ok_or(TimeError::OutOfRange)?;
-        Ok(ParsedTime {
-            time,
-            truncated: !scanner.rest.is_empty(),
-            has_time: fields.count > 3,
-            fraction_digits: fraction.digits,
-            offset_seconds,
-        })
+        Fields::scan(text.trim_ascii().as_bytes()).ok_or(TimeError::Invalid)?.to_time(fsp, mode)
     }
 
     /// From a number such as 20200102, 20200102030405 or 200102.
@@ -54,10 +40,10 @@ impl Time {
             0 => 0,
             101..=691_231 => (number + 20_000_000) * DAY,
             700_101..=991_231 => (number + 19_000_000) * DAY,
-            10_000_101..=99_991_231 => number * DAY,
+            991_232..=99_991_231 => number * DAY,
             101_000_000..=691_231_235_959 => number + 20_000_000 * DAY,
             700_101_000_000..=991_231_235_959 => number + 19_000_000 * DAY,
-            10_000_101_000_000..=99_991_231_235_959 => number,
+            991_231_235_960..=99_991_231_235_959 => number,
             _ => return Err(TimeError::Invalid),
         };
         let (date, time) = ((full / DAY) as u32, (full % DAY) as u32);
@@ -75,170 +61,134 @@ impl Time {
     }
 }
 
-/// Adds a fraction of a second, rounded half up (or cut) to `fsp` digits.
-pub(crate) fn with_fraction(time: Time, nanos: u32, fsp: u8, truncate: bool) -> Option<Time> {
-    let unit = fraction_unit(fsp) * 1_000;
-    let rounded = if truncate { nanos / unit } else { (nanos + unit / 2) / unit };
-    let micro = rounded * fraction_unit(fsp);
-    if micro < 1_000_000 { Some(Time(time.0 | u64::from(micro))) } else { time.next_second() }
+/// Parses text in a place that takes a DATETIME or a TIME. Returns `None` if it does not have the form of a DATETIME:
+/// `10:11:12` is a TIME there, although it is also a valid date.
+pub fn parse_with_time_of_day(text: &str, mode: SqlMode) -> Option<Result<ParsedTime, TimeError>> {
+    let text = Some(text.trim_ascii().as_bytes()).filter(|text| text.len() >= DATETIME_LENGTH_MIN)?;
+    let fields = Fields::scan(text).filter(|fields| fields.separates_time || !fields.has_delimiter)?;
+    Some(fields.to_time(6, mode))
 }
 
+/// Converts a number such as 20200102030405.6. A date without a time of day has no fraction.
+pub fn time_from_decimal(number: Decimal, fsp: u8, mode: SqlMode) -> Result<Time, TimeError> {
+    let (whole, fraction) =
+        Fraction::split(number).filter(|_| !number.is_negative()).ok_or(TimeError::Invalid)?;
+    let time = Time::from_number(whole, mode)?;
+    if (1..=99_991_231).contains(&whole) {
+        return Ok(time);
+    }
+    fraction.add_to(time, fsp, mode).ok_or(TimeError::OutOfRange)
+}
+
+/// A date and time as written, before validation.
+#[derive(Default)]
 struct Fields {
     /// Year, month, day, hour, minute, second.
     values: [u32; 6],
     count: usize,
     year_digits: usize,
+    fraction: Fraction,
+    offset_seconds: Option<i32>,
+    has_delimiter: bool,
+    /// A space or `T` follows the day.
+    separates_time: bool,
+    has_trailing_text: bool,
 }
 
-/// A fraction of a second as written.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Fraction {
-    /// Rounded half up to nine digits, below 10^9: what falls away is beyond rounding.
-    pub nanos: u32,
-    /// At most 6.
-    pub digits: u8,
-}
-
-struct Scanner<'a> {
-    rest: &'a [u8],
-}
-
-impl Scanner<'_> {
-    fn fields(&mut self) -> Option<Fields> {
-        let run = digit_run(self.rest);
-        match self.rest.get(run) {
-            _ if run == 0 => None,
-            // Digits only, perhaps with a fraction or a time after 'T'.
-            None | Some(b'.') if run > 4 => Some(self.undelimited(run)),
-            Some(b'T') if run == 6 || run >= 8 => Some(self.undelimited(run)),
-            _ => self.delimited(),
-        }
-        .filter(|fields| fields.count >= 3)
-    }
-
-    /// `20200102030405`, `200102`, `20200102T030405`: two digits a field, the year has four if there are 8 or 14.
-    fn undelimited(&mut self, run: usize) -> Fields {
-        let year_digits = if run == 8 || run >= 14 { 4 } else { 2 };
-        let mut fields = Fields { values: [0; 6], count: 0, year_digits };
-        while fields.count < 6 {
-            if fields.count == 3 && self.rest.first() == Some(&b'T') && digit_run(&self.rest[1..]) > 0 {
-                self.rest = &self.rest[1..];
-            }
-            let width = if fields.count == 0 { year_digits } else { 2 };
-            let Some((value, _)) = self.number(width) else { break };
-            fields.values[fields.count] = value;
-            fields.count += 1;
-        }
-        // '20170118.1234' goes on with the time of day, '1701020304.5' with the seconds.
-        if matches!(run, 5 | 6 | 8..=10) && self.rest.first() == Some(&b'.') && digit_run(&self.rest[1..]) > 0
-        {
-            self.rest = &self.rest[1..];
-            while fields.count < 6
-                && let Some((value, _)) = self.number(2)
-            {
-                fields.values[fields.count] = value;
-                fields.count += 1;
-            }
-        }
-        fields
-    }
-
-    fn delimited(&mut self) -> Option<Fields> {
-        let (year, year_digits) = self.number(4)?;
-        let mut fields = Fields { values: [year, 0, 0, 0, 0, 0], count: 1, year_digits };
-        while fields.count < 6 {
-            let before = self.rest;
-            let found = match fields.count {
-                3 => self.skip_date_time_separator(),
-                _ => self.skip_punctuation(),
-            };
-            // Between delimiters a field may have any number of leading zeros.
-            let zeros = self.rest.iter().take_while(|digit| **digit == b'0').count();
-            self.rest = &self.rest[zeros.min(digit_run(self.rest).saturating_sub(2))..];
-            let number = if found { self.number(2) } else { None };
-            let Some((value, _)) = number else {
-                self.rest = before;
-                break;
-            };
-            fields.values[fields.count] = value;
-            fields.count += 1;
-        }
-        Some(fields)
-    }
-
-    /// A number of at most `width` digits, and how many it has.
-    fn number(&mut self, width: usize) -> Option<(u32, usize)> {
-        let len = digit_run(self.rest).min(width);
-        if len == 0 {
-            return None;
-        }
-        let (digits, rest) = self.rest.split_at(len);
-        self.rest = rest;
-        Some((digits.iter().fold(0, |value, digit| value * 10 + u32::from(digit - b'0')), len))
-    }
-
-    fn skip_punctuation(&mut self) -> bool {
-        let len = self.rest.iter().take_while(|byte| byte.is_ascii_punctuation()).count();
-        self.rest = &self.rest[len..];
-        len > 0
-    }
-
-    /// `T`, or spaces and punctuation.
-    fn skip_date_time_separator(&mut self) -> bool {
-        if let [b'T', rest @ ..] = self.rest {
-            self.rest = rest;
-            return true;
-        }
-        let is_separator = |byte: &u8| byte.is_ascii_punctuation() || byte.is_ascii_whitespace();
-        let len = self.rest.iter().take_while(|byte| is_separator(byte)).count();
-        self.rest = &self.rest[len..];
-        len > 0
-    }
-
-    /// The fraction after the seconds (or after an undelimited date without a time, where it says nothing).
-    fn fraction(&mut self, fields: &Fields) -> Fraction {
-        if fields.count < 6 {
-            return Fraction::default();
-        }
-        let (fraction, len) = scan_fraction(self.rest);
-        self.rest = &self.rest[len..];
-        fraction
-    }
-
-    /// `+08:00` at the end of the text; also `+0800`, `+08` and `Z`, as ISO 8601 has them.
-    fn offset(&mut self) -> Result<Option<i32>, TimeError> {
-        let (sign, h1, h2, m1, m2) = match self.rest {
-            [b'Z'] => (&b'+', &b'0', &b'0', &b'0', &b'0'),
-            [sign @ (b'+' | b'-'), h1, h2] => (sign, h1, h2, &b'0', &b'0'),
-            [sign @ (b'+' | b'-'), h1, h2, m1, m2] | [sign @ (b'+' | b'-'), h1, h2, b':', m1, m2] => {
-                (sign, h1, h2, m1, m2)
-            }
-            _ => return Ok(None),
+impl Fields {
+    fn scan(mut rest: &[u8]) -> Option<Self> {
+        // If the leading digits end the text or precede a period, fields have fixed widths. Otherwise each field
+        // extends to its delimiter, so `2024-01-123` is invalid instead of being the 12th.
+        let run = rest.iter().take_while(|byte| byte.is_ascii_digit() || **byte == b'T').count();
+        let is_compact = matches!(rest.get(run), None | Some(b'.')) || rest[..run].contains(&b'T');
+        let year_digits = match run {
+            _ if !is_compact => run,
+            4 | 8 | 14.. => 4,
+            _ if rest.get(8) == Some(&b'T') && run > 8 => 4,
+            _ => 2,
         };
-        if ![h1, h2, m1, m2].into_iter().all(u8::is_ascii_digit) {
-            return Ok(None);
+        let mut fields = Self { year_digits, ..Self::default() };
+        while fields.count < 6 && rest.first().is_some_and(u8::is_ascii_digit) {
+            let width = match fields.count {
+                0 => year_digits,
+                _ if is_compact => 2,
+                _ => usize::MAX,
+            };
+            fields.values[fields.count] = take_number(&mut rest, width)?;
+            fields.count += 1;
+            rest = match rest {
+                _ if fields.count == 6 => {
+                    (fields.fraction, rest) = Fraction::scan(rest);
+                    rest
+                }
+                [b'T', b'0'..=b'9', ..] if fields.count == 3 => {
+                    fields.separates_time = true;
+                    &rest[1..]
+                }
+                _ => fields.skip_delimiters(rest)?,
+            };
         }
-        let two = |a: &u8, b: &u8| i32::from(a - b'0') * 10 + i32::from(b - b'0');
-        let (hours, minutes) = (two(h1, h2), two(m1, m2));
-        let seconds = hours * 3600 + minutes * 60;
-        let in_range = minutes < 60 && seconds <= 14 * 3600;
-        if !in_range || (*sign == b'-' && seconds == 0) {
-            return Err(TimeError::Invalid);
+        match rest {
+            [b'Z'] if fields.count > 3 => fields.offset_seconds = Some(0),
+            [sign @ (b'+' | b'-'), offset @ ..] => {
+                fields.offset_seconds = Some(offset_seconds(*sign, offset)?)
+            }
+            _ => fields.has_trailing_text = !rest.is_empty(),
         }
-        self.rest = &[];
-        Ok(Some(if *sign == b'-' { -seconds } else { seconds }))
+        (fields.count > 0).then_some(fields)
+    }
+
+    /// Any punctuation separates fields, but a space can only follow the day.
+    fn skip_delimiters<'t>(&mut self, mut rest: &'t [u8]) -> Option<&'t [u8]> {
+        while let [byte, after @ ..] = rest {
+            match byte.is_ascii_whitespace() {
+                true if self.count == 3 => self.separates_time = true,
+                true => return None,
+                false if byte.is_ascii_punctuation() => {}
+                false => break,
+            }
+            (self.has_delimiter, rest) = (true, after);
+        }
+        Some(rest)
+    }
+
+    fn to_time(&self, fsp: u8, mode: SqlMode) -> Result<ParsedTime, TimeError> {
+        let [mut year, month, day, hour, minute, second] = self.values;
+        if self.year_digits == 2 && !(self.values == [0; 6] && self.fraction.is_zero()) {
+            year += if year < 70 { 2000 } else { 1900 };
+        }
+        let time = Time::from_parts(year, month, day, hour, minute, second, 0).filter(|_| self.count >= 3);
+        let time = time.ok_or(TimeError::Invalid)?.check(mode)?;
+        Ok(ParsedTime {
+            time: self.fraction.add_to(time, fsp, mode).ok_or(TimeError::OutOfRange)?,
+            truncated: self.has_trailing_text,
+            has_time: self.count > 3,
+            fraction_digits: self.fraction.digits,
+            offset_seconds: self.offset_seconds,
+        })
     }
 }
 
-fn digit_run(text: &[u8]) -> usize {
-    text.iter().take_while(|byte| byte.is_ascii_digit()).count()
+/// Takes up to `width` digits.
+fn take_number(text: &mut &[u8], width: usize) -> Option<u32> {
+    let (digits, rest) =
+        text.split_at(text.iter().take(width).take_while(|byte| byte.is_ascii_digit()).count());
+    *text = rest;
+    digits.iter().try_fold(0, |value, digit| {
+        Some(value * 10 + u32::from(digit - b'0')).filter(|value| *value <= FIELD_MAX)
+    })
 }
 
-/// Reads `.ffffff` from the front of a text; also tells how many bytes it took.
-pub(crate) fn scan_fraction(text: &[u8]) -> (Fraction, usize) {
-    let [b'.', rest @ ..] = text else { return (Fraction::default(), 0) };
-    let len = digit_run(rest);
-    let nanos = (0..9)
-        .fold(0, |value, at| value * 10 + rest[..len].get(at).map_or(0, |digit| u32::from(digit - b'0')));
-    (Fraction { nanos, digits: len.min(6) as u8 }, 1 + len)
+/// `08:00`, or `0800` or `08` as in ISO 8601.
+fn offset_seconds(sign: u8, text: &[u8]) -> Option<i32> {
+    let digits = match *text {
+        [h1, h2] => [h1, h2, b'0', b'0'],
+        [h1, h2, m1, m2] | [h1, h2, b':', m1, m2] => [h1, h2, m1, m2],
+        _ => return None,
+    };
+    let [h1, h2, m1, m2] = digits.map(|digit| char::from(digit).to_digit(10));
+    let (hours, minutes) = (h1? * 10 + h2?, m1? * 10 + m2?);
+    let seconds = (hours * 3600 + minutes * 60) as i32;
+    let is_valid = minutes < 60 && seconds <= 14 * 3600 && (sign == b'+' || seconds > 0);
+    is_valid.then_some(if sign == b'-' { -seconds } else { seconds })
 }

@@ -60,6 +60,9 @@ fn literal_forms() {
         "2020-02-30",
         "2020-01-02 24:00:00",
         "2020-01-32",
+        "2020-01-123",
+        "2020-01-02 111:00",
+        "2020-01-02 10:11 PM",
         "99999999",
     ] {
         assert_eq!(Time::parse(text, 6, RELAXED), Err(TimeError::Invalid), "{text}");

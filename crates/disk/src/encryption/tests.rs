@@ -157,7 +157,12 @@ fn a_missing_or_wrong_key_is_not_damage() {
     let unlocked = site.unlock(&[1]).unwrap();
     let file = site.data.join("node.json");
     write_atomically(&file, b"secret").unwrap();
+    let keyring = std::sync::Arc::downgrade(unlocked.keyring.as_ref().unwrap());
     drop(unlocked);
+    // A lookup by a concurrent test briefly holds every keyring of the process.
+    for _ in (0..60_000).take_while(|_| keyring.strong_count() > 0) {
+        std::thread::park_timeout(Duration::from_millis(1));
+    }
     assert_refused(unlock(&site.data, None), "no encryption key");
     assert_refused(read(&file), "no encryption key");
     assert_refused(File::create(&site.data.join("kv/../new")), "no encryption key");

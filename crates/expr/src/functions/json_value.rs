@@ -14,7 +14,7 @@ use crate::cast::{cast_datum, json_number};
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::build_cast;
+use crate::infer::forced_cast;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
 
 pub(crate) const FUNCTIONS: &[FunctionDef] =
@@ -43,7 +43,7 @@ fn infer_value(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     }
     // Conditions are folded, and must equal the expression of an index to use it.
     for default in i.args.iter_mut().skip(ON_EMPTY + 1).step_by(ON_ERROR - ON_EMPTY) {
-        *default = build_cast(std::mem::replace(default, Expr::null()), field_type.clone()).fold(i.ctx);
+        *default = forced_cast(std::mem::replace(default, Expr::null()), field_type.clone()).fold(i.ctx);
     }
     Ok(field_type)
 }

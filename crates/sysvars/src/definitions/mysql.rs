@@ -130,7 +130,7 @@ pub(super) const MYSQL: &[Definition] = &[
     absent("log_slow_extra", Global, Bool, "OFF"),
     absent("log_slow_replica_statements", Global, Bool, "OFF"),
     absent("log_slow_slave_statements", Global, Bool, "OFF"),
-    moot("log_statements_unsafe_for_binlog", Global, Bool, "ON"),
+    absent("log_statements_unsafe_for_binlog", Global, Bool, "OFF"),
     idle("log_throttle_queries_not_using_indexes", Global, Int(0, BIG), "0"),
     idle("log_timestamps", Global, Text, "UTC"),
     idle("log_warnings", Global, Int(0, BIG), "1"),

@@ -2,15 +2,23 @@
 
 use std::net::IpAddr;
 
+use anyhow::{Context, ensure};
 use tidewater_daemon::announce;
-use tidewater_session::{Database, NewDatabase};
+use tidewater_session::internal::RootSocketUser;
+use tidewater_session::{Database, Extensions, NewDatabase};
+
+const PASSWORD_VARIABLE: &str = "TIDEWATER_ROOT_PASSWORD";
 
 /// Length of a password that the server makes: 20 characters out of 64 are almost 120 random bits.
 const PASSWORD_CHARS: usize = 20;
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+-";
 
 /// A start that may be the first one.
-pub struct FirstStart(NewDatabase);
+pub struct FirstStart {
+    database: NewDatabase,
+    /// The operator chose the password, so it is not printed.
+    is_given: bool,
+}
 
 impl FirstStart {
     /// With MySQL's defaults, `root` gets a random password if the database has to be made.
@@ -19,19 +27,22 @@ impl FirstStart {
     /// The system's random source cannot be read.
     pub fn new(mysql_defaults: bool) -> anyhow::Result<Self> {
         let root_password = if mysql_defaults { Some(random_password()?) } else { None };
-        Ok(Self(NewDatabase { mysql_defaults, root_password }))
+        Ok(Self { database: NewDatabase { mysql_defaults, root_password }, is_given: false })
     }
 
     /// What to open the database with.
     pub fn database(&self) -> &NewDatabase {
-        &self.0
+        &self.database
     }
 
     /// Prints what the operator has to know, once the server listens at `address`.
     pub fn report(&self, database: &Database, address: IpAddr) {
-        match &self.0.root_password {
+        match &self.database.root_password {
             _ if root_uses_socket(database) => {
                 announce("  root has no password, and logs in only through the Unix socket.")
+            }
+            Some(_) if database.was_made() && self.is_given => {
+                announce("  root has the password that you provided.")
             }
             Some(password) if database.was_made() => {
                 announce(format!(
@@ -52,6 +63,42 @@ impl FirstStart {
             announce(format!("  WARNING:  others can log in without a password. Run: {statement};"));
         }
     }
+}
+
+/// Like [`FirstStart::new`], but `root` gets the password that the operator has given, if there is one.
+pub fn first_start(
+    mysql_defaults: bool,
+    given: Option<String>,
+    extensions: &Extensions,
+) -> anyhow::Result<FirstStart> {
+    check_root_login(given.as_deref(), extensions)?;
+    match given {
+        None => FirstStart::new(mysql_defaults),
+        root_password => {
+            Ok(FirstStart { database: NewDatabase { mysql_defaults, root_password }, is_given: true })
+        }
+    }
+}
+
+/// The first password of `root`: the one from a file, or else the one in the environment.
+pub fn given_root_password(from_file: Option<&str>) -> anyhow::Result<Option<String>> {
+    let password = match (from_file, std::env::var_os(PASSWORD_VARIABLE)) {
+        (Some(text), _) => text.trim_end_matches(['\r', '\n']).to_owned(),
+        (None, Some(value)) => {
+            value.into_string().ok().with_context(|| format!("{PASSWORD_VARIABLE} is not valid UTF-8"))?
+        }
+        (None, None) => return Ok(None),
+    };
+    ensure!(!password.is_empty(), "the password of root must not be empty");
+    Ok(Some(password))
+}
+
+pub(crate) fn check_root_login(password: Option<&str>, extensions: &Extensions) -> anyhow::Result<()> {
+    ensure!(
+        password.is_none() || extensions.get::<RootSocketUser>().is_none(),
+        "--root-socket-user cannot be combined with a password for root"
+    );
+    Ok(())
 }
 
 pub(crate) fn root_uses_socket(database: &Database) -> bool {

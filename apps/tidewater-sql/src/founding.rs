@@ -10,10 +10,9 @@ use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use tidewater_daemon::announce;
 use tidewater_disk::internal::encryption;
-use tidewater_session::internal::RootSocketUser;
 use tidewater_session::{Database, Extensions, NewDatabase};
 
-use crate::first_start::{random_password, root_uses_socket};
+use crate::first_start::{check_root_login, random_password, root_uses_socket};
 
 const FILE: &str = "first-start.json";
 const FORMAT: u32 = 1;
@@ -62,11 +61,7 @@ impl Founding {
     }
 
     pub(crate) fn check(&self, extensions: &Extensions) -> anyhow::Result<()> {
-        ensure!(
-            self.given.is_none() || extensions.get::<RootSocketUser>().is_none(),
-            "--root-socket-user cannot be combined with a password for root"
-        );
-        Ok(())
+        check_root_login(self.given.as_deref(), extensions)
     }
 
     pub(crate) fn database(&self) -> anyhow::Result<NewDatabase> {

@@ -8,6 +8,7 @@ use tidewater_txn::internal::RequestCounts;
 use tidewater_types::internal::Shortcuts;
 use tokio_util::sync::CancellationToken;
 
+pub use crate::first_start::{first_start, given_root_password};
 pub use crate::founding::Founding;
 pub use crate::frontend::SqlPorts;
 pub use crate::serve_node;
@@ -21,6 +22,8 @@ pub type HealthCheck = Arc<dyn Fn() -> BoxFuture<'static, Result<(), String>> + 
 pub struct Startup {
     /// The unfinished first start of the cluster, if this is it.
     pub founding: Option<Founding>,
+    /// The password of `root` in a database that is created without a [`Founding`].
+    pub root_password: Option<String>,
     /// Cancelled once the node accepts clients.
     pub ready: CancellationToken,
     /// Further conditions of `/health`.

@@ -42,7 +42,7 @@ pub use frontend::{Frontend, FrontendOptions};
 pub use settings::Settings;
 pub use version::parse_server_version;
 
-use crate::internal::{SqlPorts, Startup};
+use crate::internal::{SqlPorts, Startup, first_start, given_root_password};
 use crate::settings_file::SettingsFile;
 
 /// Options of the SQL node; the names are TiDB's.
@@ -109,7 +109,8 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         let files = &mut settings.security;
         (files.cluster_ssl_ca, files.cluster_ssl_cert) = (cluster.ca_path, cluster.cert_path);
         files.cluster_ssl_key = cluster.key_path;
-        serve_with(settings, frontend, compute, stop).await
+        let startup = Startup { root_password: given_root_password(None)?, ..Startup::default() };
+        serve_node(settings, frontend, None, startup, compute, stop).await
     };
     run_server(
         &common,
@@ -186,7 +187,9 @@ pub fn serve_node(
         if let Some(requests) = startup.requests.clone() {
             tidewater_txn::internal::count_requests(&txn, requests);
         }
-        let first_start = FirstStart::new(settings.mysql_defaults && startup.founding.is_none())?;
+        let extensions = options.extensions()?;
+        let mysql_defaults = settings.mysql_defaults && startup.founding.is_none();
+        let first_start = first_start(mysql_defaults, startup.root_password.clone(), &extensions)?;
         let new_database = match &startup.founding {
             Some(founding) => founding.database()?,
             None => first_start.database().clone(),
@@ -204,7 +207,6 @@ pub fn serve_node(
             several_nodes: true,
             sleeper: Some(Arc::new(tidewater_server::ThreadSleeper)),
         };
-        let extensions = options.extensions()?;
         if let Some(founding) = &startup.founding {
             founding.check(&extensions)?;
         }

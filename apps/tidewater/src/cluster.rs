@@ -209,7 +209,7 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
 /// Runs a server that others can join, on the folder of a one-binary server or a new one.
 pub async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> anyhow::Result<()> {
     let (sql, process) = (options.sql_place(), Process::new(options.shortcuts()));
-    let Options { cluster: options, data, reserve_space, caches, .. } = options;
+    let Options { cluster: options, data, reserve_space, caches, root_password, .. } = options;
     let host = sql.host.clone();
     let ip = host.parse::<IpAddr>().ok();
     if ip.is_some_and(|address| address.is_unspecified()) {
@@ -263,7 +263,8 @@ pub async fn serve(options: Options, compute: Handle, stop: CancellationToken) -
     }
     // In the order in which they are stopped, from the last to the first.
     let mut parts = Parts::new(stop);
-    let startup = process.sql(&store);
+    let mut startup = process.sql(&store);
+    startup.root_password = root_password;
     parts.add("placement driver", |stop| serve_member(pd, Some(pd_port), None, process.colocated(), stop));
     parts.add("store", |stop| serve_on(store, store_ports, process.store(), compute.clone(), stop));
     parts.add("SQL node", |stop| serve_node(sql, frontend, Some(sql_ports), startup, compute, stop));

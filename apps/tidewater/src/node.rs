@@ -52,7 +52,7 @@ pub async fn serve(
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let mut token = options.node.token()?;
-    let root_password = options.node.root_password()?;
+    let root_password = options.root_password.clone();
     // Before the ports, so that a second start of a running node is told what is wrong.
     let existing_lock = DirectoryLock::acquire_if_exists(&options.data)?;
     let peers = match options.node.discovery.peers(options.host.as_deref())? {

@@ -14,8 +14,8 @@ use tidewater_daemon::{TelemetryOptions, announce};
 use tidewater_kv::internal::{CacheSizes, release_ballast_if_needed, watch_with_ballast};
 use tidewater_kv::{NodeConfig, NodeError};
 use tidewater_rpc::{Security, install_metrics};
-use tidewater_sql_server::internal::SqlPorts;
-use tidewater_sql_server::{FirstStart, Frontend, FrontendOptions, parse_server_version};
+use tidewater_sql_server::internal::{SqlPorts, first_start};
+use tidewater_sql_server::{Frontend, FrontendOptions, parse_server_version};
 use tidewater_telemetry::{SQL_LAYERS, start_sampling, watch_disk};
 use tidewater_types::internal::Shortcuts;
 use tokio::runtime::Handle;
@@ -80,6 +80,9 @@ pub struct Options {
     #[arg(long = "disable-shortcuts", hide = true, value_name = "NAMES")]
     #[arg(value_parser = Shortcuts::all_except)]
     shortcuts: Option<Shortcuts>,
+    /// The password from `--root-password-file` or the environment. The demo does not read it.
+    #[arg(skip)]
+    pub root_password: Option<String>,
     #[command(flatten)]
     pub node: NodeOptions,
     #[command(flatten)]
@@ -123,10 +126,11 @@ impl Options {
 
 /// Runs the server until Ctrl-C or SIGTERM.
 pub fn run(options: Options) -> anyhow::Result<()> {
-    let (options, remembered) = match node::is_node(&options) {
+    let (mut options, remembered) = match node::is_node(&options) {
         true => node::recall(&options.data).map(|(options, remembered)| (options, Some(remembered)))?,
         false => (options, None),
     };
+    options.root_password = options.node.root_password()?;
     if remembered.is_some() || options.cluster.cluster {
         expect_components(&[Component::Store, Component::Sql]);
     } else {
@@ -208,8 +212,8 @@ pub async fn serve(
         store,
         ..OpenOptions::default()
     };
-    let first_start = FirstStart::new(options.mysql_defaults)?;
     let extensions = frontend.extensions()?;
+    let first_start = first_start(options.mysql_defaults, options.root_password, &extensions)?;
     let mut setup = Setup::default();
     setup.shortcuts = shortcuts;
     let database = match open_database(open, first_start.database(), extensions, setup).await {

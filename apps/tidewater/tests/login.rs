@@ -201,3 +201,26 @@ async fn root_gets_a_new_password_if_no_account_is_left() {
         database.close().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_server_takes_the_password_of_root_from_a_file_or_the_environment() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("password");
+    std::fs::write(&file, "from a file\n").unwrap();
+    let from_file = format!("--root-password-file={}", file.display());
+    // The third start finds an existing database, whose password stays.
+    for (data, options, expected) in [
+        ("a", &[][..], "from the environment"),
+        ("b", &[from_file.as_str(), "--mysql-defaults"], "from a file"),
+        ("a", &[from_file.as_str()], "from the environment"),
+    ] {
+        let mut command = ServerProcess::command(&folder.path().join(data));
+        let server = ServerProcess::spawn(
+            command.args(options).env("TIDEWATER_ROOT_PASSWORD", "from the environment"),
+        );
+        for password in ["", "from a file", "from the environment"] {
+            let login = Conn::new(OptsBuilder::from_opts(server.options()).pass(Some(password))).await;
+            assert_eq!(login.is_ok(), password == expected, "{options:?} with {password:?}");
+        }
+    }
+}

@@ -21,9 +21,14 @@ impl ServerProcess {
 
     /// The same with further options.
     pub fn start_with(data: &Path, options: &[&str]) -> Self {
+        Self::spawn(Self::command(data).args(options))
+    }
+
+    /// The command that serves a data directory on free ports.
+    pub fn command(data: &Path) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tidewater"));
         command.args(["serve", "--port", "0", "--status-port", "0", "--log", "warn", "--data"]).arg(data);
-        Self::spawn(command.args(options))
+        command
     }
 
     /// Runs any command that prints the address of a server.

@@ -8,12 +8,12 @@ use anyhow::{Context, ensure};
 use clap::{Args, Command, FromArgMatches};
 use tidewater_cluster::internal::NodeDirectory;
 use tidewater_daemon::internal::{RememberedOptions, parse_duration};
+use tidewater_sql_server::internal::given_root_password;
 
 use super::peers::PeerOptions;
 use crate::serve::Options;
 
 const OPTIONS_FILE: &str = "options.toml";
-const PASSWORD_VARIABLE: &str = "TIDEWATER_ROOT_PASSWORD";
 const SECRET_BYTES_MAX: u64 = 64 << 10;
 
 /// Options that are secret or for tests, that locate the directory, or that ask for one action whose result the cluster
@@ -49,8 +49,9 @@ pub struct NodeOptions {
     /// Like --join, with the token in a file.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["in_memory", "cluster", "peers"])]
     join_file: Option<PathBuf>,
-    /// File with the first password of root. The default is $TIDEWATER_ROOT_PASSWORD, or a random one.
-    #[arg(long, value_name = "FILE", requires = "new_cluster")]
+    /// File with the password of root in a new database; the default is $TIDEWATER_ROOT_PASSWORD. Without either, a
+    /// cluster and --mysql-defaults generate one.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["join", "join_file"])]
     root_password_file: Option<PathBuf>,
     /// Lifetime of the certificates of a new cluster's nodes, such as `30d`. Nodes renew them at half that time.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "new_cluster")]
@@ -74,16 +75,9 @@ impl NodeOptions {
         Ok(token.map(|token| token.trim().to_owned()))
     }
 
-    pub(super) fn root_password(&self) -> anyhow::Result<Option<String>> {
-        let password = match (&self.root_password_file, std::env::var_os(PASSWORD_VARIABLE)) {
-            (Some(file), _) => read_secret(file)?.trim_end_matches(['\r', '\n']).to_owned(),
-            (None, Some(value)) => {
-                value.into_string().ok().with_context(|| format!("{PASSWORD_VARIABLE} is not valid UTF-8"))?
-            }
-            (None, None) => return Ok(None),
-        };
-        ensure!(!password.is_empty(), "the password of root must not be empty");
-        Ok(Some(password))
+    /// The first password of `root`, if the operator has chosen one.
+    pub fn root_password(&self) -> anyhow::Result<Option<String>> {
+        given_root_password(self.root_password_file.as_deref().map(read_secret).transpose()?.as_deref())
     }
 }
 

@@ -529,7 +529,7 @@ impl<'a> Planner<'a> {
                 && (is_indexed(column)
                     || self.assigns_rows(&column.name)
                     || self.is_relied_on(&column.name)
-                    || !keeps_values(column.field_type.charset(), collation.charset()))
+                    || !keeps_values(&column.field_type, collation.charset()))
         };
         let rewritten: Vec<ColumnInfo> = self.table.public_columns().filter(converted).cloned().collect();
         for column in rewritten {
@@ -647,9 +647,12 @@ fn wider_text(old: &FieldType, new: Charset) -> Option<TypeCode> {
     }
 }
 
-/// Whether all stored text of one set is, byte for byte, a stored value of the other.
-fn keeps_values(old: Charset, new: Charset) -> bool {
+/// Whether all stored text of a column is, byte for byte, a stored value in another character set.
+fn keeps_values(column: &FieldType, new: Charset) -> bool {
+    let old = column.charset();
     match new {
+        // BINARY is padded with zero bytes, and the length of a binary string counts bytes.
+        Charset::Binary if !column.is_blob() => false,
         _ if old == new || old == Charset::Ascii => true,
         Charset::Binary => old.is_utf8(),
         // Characters beyond the first plane have four bytes in every set.

@@ -39,6 +39,7 @@ mod regexp;
 mod rewrite;
 mod services;
 mod shard;
+mod shared_collation;
 mod spatial;
 mod string;
 mod string_search;
@@ -66,6 +67,7 @@ pub use offset_literal::ends_with_offset;
 pub(crate) use random::SeededRandom;
 pub(crate) use rewrite::rewrite;
 pub use services::{FunctionServices, is_locale};
+pub use shared_collation::{in_shared_collation, shared_collation};
 pub use time_literal::{date_literal, time_literal, timestamp_literal};
 
 /// The tables of all families.

@@ -94,7 +94,9 @@ pub use window::{Frame, FrameBound, WindowCall};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::dependencies::{Dependencies, Reads, record, unrecorded};
-    pub use crate::functions::{ends_with_offset, locale_name, times_beside_dates};
+    pub use crate::functions::{
+        ends_with_offset, in_shared_collation, locale_name, shared_collation, times_beside_dates,
+    };
     pub use crate::infer::forced_cast;
     pub use crate::instants::{
         FLAG_MARKS_PASSES, current_timestamp, in_pass_of, order_keys, sorts_by_instant,

@@ -140,7 +140,9 @@ fn infer_div(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 fn infer_intdiv(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.hex_as_numbers();
-    let unsigned = any_unsigned(i);
+    // An ENUM or SET is stored as an unsigned number, but computes as a DOUBLE.
+    let is_member = |own: &FieldType| numeric_context(own) == EvalType::Real;
+    let unsigned = [0, 1].into_iter().any(|index| is_unsigned(i.arg(index)) && !is_member(i.arg(index)));
     let digits = if operand_type(i) == EvalType::Int {
         i.cast_all(EvalType::Int);
         integer_digits(&i.args[0])

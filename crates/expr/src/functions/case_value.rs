@@ -8,8 +8,10 @@ use tidewater_types::{EvalType, FieldType, TypeFlags};
 use super::compare::{Op, cast_for_comparison, compare_values};
 use super::control::{Merge, narrow, unify};
 use super::in_list::common_compare_type;
+use crate::collate;
 use crate::error::ExprError;
 use crate::expr::Expr;
+use crate::infer::build_cast;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
 use crate::value::Value;
 
@@ -28,9 +30,14 @@ fn infer(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let compared: Vec<usize> = (0..count).filter(|index| !is_result(*index, count)).collect();
     let operands: Vec<Expr> = compared.iter().map(|index| i.args[*index].clone()).collect();
     let eval_type = common_compare_type(&operands).unwrap_or(EvalType::Real);
+    // The kernel compares under the collation of the first operand.
+    let collation = collate::derive("case", &operands).ok().filter(|_| eval_type == EvalType::String);
     for index in compared {
-        let arg = std::mem::replace(&mut i.args[index], Expr::null());
-        i.args[index] = cast_for_comparison(arg, eval_type, i.ctx);
+        let arg = cast_for_comparison(std::mem::replace(&mut i.args[index], Expr::null()), eval_type, i.ctx);
+        i.args[index] = match collation {
+            Some((collation, _)) => build_cast(arg, FieldType::string().with_collation(collation)),
+            None => arg,
+        };
     }
     let mut field_type = unify(i, |index| is_result(index, count));
     if !count.is_multiple_of(2) {

@@ -87,6 +87,8 @@ fn extreme(call: &CallContext<'_>, args: &[Value], op: Op) -> Result<Value, Expr
     if ft.is_string() && has_date(&call.call.args) {
         return mixed_dates(call, args, op);
     }
+    // Of strings that are equal under the collation, MySQL's GREATEST returns the last, and its LEAST the first.
+    let op = if op == Op::Gt && ft.is_string() { Op::Ge } else { op };
     let mut best = args[0].clone().into_array(ft, call.rows);
     for arg in &args[1..] {
         let other = arg.clone().into_array(ft, call.rows);

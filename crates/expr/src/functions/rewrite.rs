@@ -6,6 +6,7 @@ use super::compare::{beside_date, compare_type, times_beside_dates, times_betwee
 use super::in_list::common_compare_type;
 use super::offset_literal::{self, repeated_instant};
 use super::refine::refined_list;
+use super::shared_collation::{in_shared_collation, shared_collation};
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::Expr;
@@ -39,9 +40,7 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
             let [value, low, high] = args else {
                 return Err(ExprError::WrongArgumentCount { name: name.to_owned() });
             };
-            let names_collation =
-                |bound: &Expr| bound.as_call("collate").is_some() && value.field_type_ref().is_string();
-            if (!value.is_deterministic() || names_collation(low) != names_collation(high)) && !rows {
+            if (!value.is_deterministic() || shared_collation(args).is_some()) && !rows {
                 // Its own kernel evaluates the operand once, and uses one collation for both bounds.
                 return match name {
                     "between" => Ok(None),
@@ -77,12 +76,10 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
             || args.iter().any(|item| repeated_instant(item, &args[0], ctx).is_some())
             || (args.len() >= 2 && (has_short_year(args) || common_compare_type(args).is_none())) =>
         {
+            let shared = shared_collation(args);
             let equal = |item: &Expr| {
-                build_function(
-                    "eq",
-                    vec![beside_date(&args[0], item, ctx), beside_date(item, &args[0], ctx)],
-                    ctx,
-                )
+                let pair = vec![beside_date(&args[0], item, ctx), beside_date(item, &args[0], ctx)];
+                build_function("eq", in_shared_collation(pair, shared), ctx)
             };
             let tests = args[1..].iter().map(equal).collect::<Result<Vec<_>, _>>()?;
             join("or", tests, ctx)?

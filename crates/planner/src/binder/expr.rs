@@ -4,7 +4,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tidewater_expr::internal::{
-    WIDE_INTEGER_LENGTH, byte_length, character_length, times_beside_dates, value_type,
+    WIDE_INTEGER_LENGTH, byte_length, character_length, in_shared_collation, shared_collation,
+    times_beside_dates, value_type,
 };
 use tidewater_expr::{Coercibility, ColumnRef, Expr, ExprError, build_cast};
 use tidewater_parser::ast;
@@ -464,8 +465,14 @@ impl Binder<'_> {
         // One that gives another value each time must be evaluated once.
         let volatile = operand.as_ref().filter(|operand| !operand.is_deterministic());
         args.extend(volatile.cloned());
+        let mut branches = Vec::with_capacity(case.branches.len());
         for (when, then) in &case.branches {
-            let when = self.bind_expr(env, when)?;
+            branches.push((self.bind_expr(env, when)?, self.bind_expr(env, then)?));
+        }
+        let whens = branches.iter().map(|(when, _)| when);
+        let shared =
+            operand.as_ref().and_then(|operand| shared_collation([operand].into_iter().chain(whens)));
+        for (when, then) in branches {
             args.push(match &operand {
                 // MySQL compares the internal forms of a TIME and a date here, which are never equal.
                 Some(operand)
@@ -480,7 +487,8 @@ impl Binder<'_> {
                     let has_date = [operand, &when].iter().any(|side| side.field_type_ref().is_time());
                     let (name, pair) =
                         (if has_date { "in" } else { "eq" }, json_as_text([operand.clone(), when]));
-                    let pair = times_beside_dates(&pair, self.cx.eval).unwrap_or(pair);
+                    let pair =
+                        in_shared_collation(times_beside_dates(&pair, self.cx.eval).unwrap_or(pair), shared);
                     let replaces_literals = self.template.as_ref().is_some_and(|own| own.replaces_literals());
                     match pair[1] {
                         Expr::Parameter { .. } if replaces_literals => self.compare(name, pair)?,
@@ -489,7 +497,7 @@ impl Binder<'_> {
                 }
                 _ => when,
             });
-            args.push(self.bind_expr(env, then)?);
+            args.push(then);
         }
         if let Some(otherwise) = &case.otherwise {
             args.push(self.bind_expr(env, otherwise)?);

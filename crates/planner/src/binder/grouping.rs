@@ -3,19 +3,19 @@
 //! A column may be shown if it has one value per group: it is grouped by, or determined by grouped columns.
 //! Determination (SQL:2016, 4.19 "Functional dependencies") starts from the group keys and follows: a key of a table
 //! determines the table's columns; `a = b` determines either from the other; `a = constant` determines `a`; the keys of
-//! a derived table (its own groups) determine its columns. Aggregate results are columns of the grouping itself and
-//! always allowed.
+//! a derived table (its own groups) determine its columns; the inputs of a generated column determine it. Aggregate
+//! results are columns of the grouping itself and always allowed.
 
 use std::collections::BTreeSet;
 
 use tidewater_expr::{ColumnRef, Expr};
-use tidewater_plan::JoinKind;
+use tidewater_plan::{JoinKind, ScanColumn};
 use tidewater_types::{SqlMode, deeper};
 
 use super::Scope;
 use crate::PlanError;
 use crate::expr_tools::{as_call, column_ids, correlated_ids, covered_by, same};
-use crate::logical::Logical;
+use crate::logical::{DataSource, Logical};
 use crate::rules::rejects_nulls;
 
 /// What is known of a block's groups.
@@ -183,6 +183,7 @@ fn follow_here(plan: &Logical, determined: &mut BTreeSet<u64>, above: &[&Expr]) 
             if keys.iter().any(|key| is_determined(key, determined)) {
                 determined.extend(source.all_columns.iter().map(|(_, column)| column.unique_id));
             }
+            follow_generated(source, determined);
         }
         Logical::Aggregation(_) | Logical::Dual { .. } | Logical::WorkingTable { .. } => {
             if plan.unique_keys().iter().any(|key| is_determined(key, determined)) {
@@ -264,6 +265,27 @@ fn follow_here(plan: &Logical, determined: &mut BTreeSet<u64>, above: &[&Expr]) 
             for child in plan.children() {
                 follow(child, determined, &[]);
             }
+        }
+    }
+}
+
+/// A generated column is determined by the columns that it is computed from.
+fn follow_generated(source: &DataSource, determined: &mut BTreeSet<u64>) {
+    let columns = || {
+        source.all_columns.iter().filter_map(|(scanned, column)| match scanned {
+            ScanColumn::Column(offset) => Some((&source.table.info.columns[*offset], column.unique_id)),
+            ScanColumn::RowId | ScanColumn::Partition => None,
+        })
+    };
+    for (info, id) in columns().filter(|(info, _)| info.is_generated()) {
+        let is_determined =
+            |name: &String| columns().any(|(own, id)| own.name.matches(name) && determined.contains(&id));
+        if info
+            .dependencies
+            .as_ref()
+            .is_some_and(|names| !names.is_empty() && names.keys().all(is_determined))
+        {
+            determined.insert(id);
         }
     }
 }

@@ -122,7 +122,8 @@ impl Binder<'_> {
         sign: i64,
     ) -> Result<FrameBound, PlanError> {
         let (common, first, last) = match key.field_type_ref().eval_type() {
-            EvalType::Duration => (FieldType::duration(6), "-838:59:59", "838:59:59"),
+            // Adding days to a TIME places it on the current date, so the key must be there too.
+            EvalType::Duration if !unit.is_date_unit() => (FieldType::duration(6), "-838:59:59", "838:59:59"),
             _ => (FieldType::datetime(6), "0000-01-01", "9999-12-31 23:59:59.999999"),
         };
         let cast = |expr| build_cast(expr, common.clone());

@@ -244,8 +244,7 @@ impl TransactionState {
                 read_only: Some(open.read_only),
                 pessimistic: Some(open.is_pessimistic()),
             },
-            None if self.explicit => self.next.clone(),
-            None => NextTransaction::default(),
+            None => self.next.clone(),
         }
     }
 

@@ -66,8 +66,9 @@ async fn complete(
     let default = env.vars.by_name("completion_type");
     let chain = completion.chain.unwrap_or(default == "CHAIN");
     let release = completion.release.unwrap_or(default == "RELEASE" && completion.chain != Some(true));
+    // SET TRANSACTION lasts until here even if no statement has opened the transaction.
+    transaction.next = if chain { settings } else { NextTransaction::default() };
     if chain {
-        transaction.next = settings;
         run_begin(session, &Begin::default()).await?;
     }
     let (env, transaction) = session.state();

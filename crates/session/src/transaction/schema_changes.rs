@@ -15,7 +15,7 @@ use tidewater_parser::ast::Statement;
 use tidewater_schema::internal::{check_transactional, commits_implicitly};
 use tidewater_types::{ErrorCode, SqlError, on_heap};
 
-use super::{OpenTransaction, TransactionState};
+use super::{NextTransaction, OpenTransaction, TransactionState};
 use crate::database::Database;
 use crate::environment::Environment;
 use crate::error::{SCHEMA_CHANGED, from_ddl, from_exec, from_txn, tidb_error};
@@ -167,7 +167,9 @@ impl TransactionState {
             return self.commit_for(env, "BEGIN").await;
         }
         if !self.keeps_ddl(env) {
-            return self.commit_explicitly(env).await;
+            self.commit_explicitly(env).await?;
+            self.next = NextTransaction::default();
+            return Ok(());
         }
         self.require_no_branch()?;
         check_transactional(&env.names(), statement, &|database, table| {

@@ -15,6 +15,7 @@ mod measure;
 mod memory;
 mod metrics;
 mod monitoring;
+mod programs;
 mod publish;
 mod python;
 mod replication;
@@ -94,6 +95,8 @@ enum Task {
     Chaos(measure::Options),
     /// Run random statements and compare the answers: with and without indexes, prepared and plain, and with MariaDB's.
     FuzzSql(measure::Options),
+    /// Run random stored procedures on Tidewater and MySQL, and compare their control flow, variables and writes.
+    FuzzPrograms(programs::Options),
     /// Run an order workload beside schema changes and full-table updates, and check the results.
     Orders(measure::Options),
     /// Make the TPC-H tables as text files.
@@ -133,6 +136,7 @@ fn main() -> anyhow::Result<()> {
         Task::Conformance(options) => measure::run("conformance", &options),
         Task::Chaos(options) => measure::run("chaos", &options),
         Task::FuzzSql(options) => measure::run("fuzz-sql", &options),
+        Task::FuzzPrograms(options) => programs::run(&options),
         Task::Orders(options) => measure::run("orders", &options),
         Task::TpchData(options) => measure::run("tpch-data", &options),
         Task::Bench(options) => match options.after("cluster") {

@@ -14,6 +14,7 @@
 //! time at which it read them. So a conflict of an inner statement is handed up past all handlers, and the host runs
 //! again.
 
+mod assignment;
 mod conditions;
 mod event;
 mod frame;

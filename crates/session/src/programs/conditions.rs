@@ -63,6 +63,15 @@ impl Raised {
     }
 }
 
+/// The classes are equally general: a SELECT ... INTO without rows is both NOT FOUND and SQLWARNING.
+fn generality(condition: &Condition) -> u8 {
+    match condition {
+        Condition::Code(_) => 0,
+        Condition::State(_) => 1,
+        Condition::NotFound | Condition::Exception | Condition::Warning => 2,
+    }
+}
+
 fn number(value: i64) -> Parameter {
     Parameter { value: Datum::Int(value), field_type: FieldType::int() }
 }
@@ -102,25 +111,26 @@ impl ProgramState<'_> {
         Ok(entry)
     }
 
-    /// The same for the warnings of an instruction.
-    pub(super) fn handle_warnings(&mut self, address: usize) -> Option<usize> {
+    /// The same for the warnings of an instruction. As in MySQL, the last one that has a handler is taken.
+    pub(super) fn handle_warnings(&mut self, address: usize, resume: usize) -> Option<usize> {
         self.env
             .statement
             .warnings
             .list()
             .into_iter()
-            .find_map(|warning| self.begin_handler(self.raised(warning), address, address + 1))
+            .rev()
+            .find_map(|warning| self.begin_handler(self.raised(warning), address, resume))
     }
 
-    /// The handler of the innermost block wins, and within a block the most specific one.
+    /// The handler of the innermost block wins, and within a block the most specific one, and then the first.
     fn begin_handler(&mut self, raised: Raised, address: usize, resume: usize) -> Option<usize> {
         let frame = self.programs.stack.last_mut()?;
         let handlers = &frame.program.body.handlers;
         let around = handlers.iter().enumerate().filter(|(_, handler)| handler.covers.contains(&address));
         let (.., handler) = around
             .filter_map(|(number, handler)| {
-                let condition = handler.conditions.iter().filter(|condition| raised.is(**condition)).min()?;
-                Some((Reverse(handler.covers.start), condition, number))
+                let conditions = handler.conditions.iter().filter(|condition| raised.is(**condition));
+                Some((Reverse(handler.covers.start), conditions.map(generality).min()?, number))
             })
             .min()?;
         frame.handling.push(Handling { handler, raised, resume });

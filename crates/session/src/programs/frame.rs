@@ -4,17 +4,13 @@ use std::sync::Arc;
 
 use tidewater_accounts::AccountName;
 use tidewater_catalog::{ProgramInfo, ProgramKind};
-use tidewater_chunk::Chunk;
-use tidewater_expr::{Expr, hex_as_number};
-use tidewater_parser::ast::{ProgramVariable, Target};
 use tidewater_rows::Host;
-use tidewater_types::{ConvertContext, Datum, ErrorCode, EvalType, FieldType, SqlError, convert_from};
+use tidewater_types::{Datum, ErrorCode, SqlError};
 
 use super::conditions::Handling;
 use super::{Compiled, ProgramState};
 use crate::error::sql_error;
 use crate::prepared::Parameter;
-use crate::result::ResultField;
 
 /// Most programs that run within each other.
 const DEPTH_MAX: usize = 300;
@@ -151,70 +147,5 @@ impl ProgramState<'_> {
             ProgramKind::Procedure => Err(SqlError::with(ErrorCode::SpRecursionLimit, &[&limit, &info.name])),
             _ => Err(SqlError::with(ErrorCode::SpNoRecursion, &[])),
         }
-    }
-
-    pub(crate) fn assign(&mut self, target: &Target, mut value: Parameter) -> Result<(), SqlError> {
-        match (target, self.programs.stack.len().checked_sub(1)) {
-            (Target::User(name), _) => {
-                self.env.process.holdings.check_values(std::iter::once(&value.value))?;
-                drop(self.env.user_vars.lock().insert(name.to_lowercase(), (value.value, value.field_type)))
-            }
-            (&Target::Variable(number), Some(top)) => {
-                let frame = &self.programs.stack[top];
-                if let ProgramVariable::Declared(name, _) | ProgramVariable::New(name) =
-                    &frame.program.body.variables[number]
-                {
-                    let field_type = frame.variables[number].field_type.clone();
-                    value = Parameter { value: self.converted(&value, &field_type, name)?, field_type };
-                }
-                self.programs.stack[top].variables[number] = value;
-            }
-            (Target::Variable(_), None) => return Err(SqlError::with(ErrorCode::SpUndeclaredVar, &[target])),
-        }
-        Ok(())
-    }
-
-    /// Gives variables the values of a chunk's first row.
-    pub(crate) fn assign_row(
-        &mut self,
-        targets: impl Iterator<Item = Target>,
-        chunk: &Chunk,
-        fields: &[ResultField],
-    ) -> Result<(), SqlError> {
-        for (column, (target, ResultField { field_type, .. })) in targets.zip(fields).enumerate() {
-            self.assign(
-                &target,
-                Parameter { value: chunk.datum(0, column, field_type), field_type: field_type.clone() },
-            )?;
-        }
-        Ok(())
-    }
-
-    /// A value as a column of this type and name would take it.
-    pub(super) fn converted(&self, given: &Parameter, to: &FieldType, name: &str) -> Result<Datum, SqlError> {
-        if given.value.is_null() {
-            return Ok(Datum::Null);
-        }
-        let context = ConvertContext {
-            column: name.into(),
-            ..tidewater_statement::convert_context(&self.env.eval_context(self.transaction))
-        };
-        let from =
-            Some(&given.field_type).filter(|from| !from.is_string() || from.is_vector() || to.has_charset());
-        let number = hexadecimal_number(given, to);
-        convert_from(number.as_ref().unwrap_or(&given.value), from, to, &context)
-            .map_err(|error| error.to_sql_error(name, 1))
-    }
-}
-
-/// The number that a hexadecimal or bit literal is to a numeric variable.
-fn hexadecimal_number(given: &Parameter, to: &FieldType) -> Option<Datum> {
-    let is_numeric = to.is_integer() || matches!(to.eval_type(), EvalType::Real | EvalType::Decimal);
-    if !is_numeric || !given.field_type.is_binary_string() {
-        return None;
-    }
-    match hex_as_number(Expr::literal(given.value.clone(), given.field_type.clone())) {
-        Expr::Literal { value, .. } => Some(value),
-        _ => None,
     }
 }

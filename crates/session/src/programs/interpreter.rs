@@ -40,18 +40,20 @@ enum Flow {
     Return(Datum),
 }
 
-/// Where a CONTINUE handler resumes if the instruction at `address` fails.
+/// Where a CONTINUE handler resumes after an error or warning of the instruction at `address`.
 fn statement_end(body: &ast::ProgramBody, address: usize) -> usize {
-    let is_case_operand =
-        |variable: &usize| matches!(body.variables[*variable], ast::ProgramVariable::Operand);
     match &body.code[address] {
         Instruction::JumpUnless { end, .. } => *end,
         // The test of the first WHEN follows.
-        Instruction::Assign(variables, _) if variables.iter().any(is_case_operand) => {
+        Instruction::Assign(variables, _) if is_case_operand(body, variables) => {
             statement_end(body, address + 1)
         }
         _ => address + 1,
     }
+}
+
+fn is_case_operand(body: &ast::ProgramBody, variables: &[usize]) -> bool {
+    matches!(variables, [variable] if matches!(body.variables[*variable], ast::ProgramVariable::Operand))
 }
 
 pub(super) fn run_program(
@@ -128,13 +130,18 @@ impl<'p> Interpreter<'p> {
             state.env.statement.stale_read = None;
             let flow = self.step(session, address).await;
             let mut state = session.program_state();
-            address = match flow {
+            let resume = statement_end(&program.body, address);
+            let next = match flow {
                 Ok(Flow::Return(value)) => return Ok(value),
                 Ok(Flow::Jump(target)) => target,
-                Ok(Flow::Next) if has_own_warnings => state.handle_warnings(address).unwrap_or(address + 1),
                 Ok(Flow::Next) => address + 1,
-                Err(error) => state.handle_error(error, address, statement_end(&program.body, address))?,
+                Err(error) => {
+                    address = state.handle_error(error, address, resume)?;
+                    continue;
+                }
             };
+            address =
+                if has_own_warnings { state.handle_warnings(address, resume).unwrap_or(next) } else { next };
         }
         match program.info.kind {
             ProgramKind::Function => Err(SqlError::with(ErrorCode::SpNoreturnend, &[&program.info.name])),
@@ -157,10 +164,13 @@ impl<'p> Interpreter<'p> {
             }
             Instruction::Assign(variables, value) => {
                 let arguments = arguments();
-                let value = session.select_value(value, arguments).await?;
-                variables.iter().try_for_each(|number| {
-                    session.program_state().assign(&Target::Variable(*number), value.clone())
-                })?;
+                let value = session.select_value(value, arguments).await;
+                // Strict mode does not apply to conditions.
+                if is_case_operand(&program.body, variables) {
+                    session.program_state().assign(&Target::Variable(variables[0]), value?)?;
+                } else {
+                    session.program_state().assign_computed(variables, value)?;
+                }
             }
             Instruction::Jump(target) => return Ok(Flow::Jump(*target)),
             Instruction::JumpUnless { condition, target, .. } => {
@@ -191,10 +201,9 @@ impl<'p> Interpreter<'p> {
                 let arguments = arguments();
                 let value = session.select_value(value, arguments).await?;
                 let to = program.info.returns.as_ref().map_or(&value.field_type, |result| &result.field_type);
-                return session
-                    .program_state()
-                    .converted(&value, to, program.info.name.as_str())
-                    .map(Flow::Return);
+                let mut state = session.program_state();
+                state.check_strict_value()?;
+                return state.converted(&value, to, program.info.name.as_str()).map(Flow::Return);
             }
         }
         Ok(Flow::Next)

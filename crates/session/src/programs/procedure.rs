@@ -65,6 +65,7 @@ async fn call_procedure(
         };
         values.push(Parameter { value, field_type });
     }
+    session.program_state().check_strict_value()?;
     let invocation = session.program_state().invocation(&database, &info, &values, None)?;
     let variables = run_program(session, invocation).await?.variables;
     let mut state = session.program_state();

@@ -542,11 +542,14 @@ impl Session {
         let fields = Arc::clone(rows.fields());
         let mut found = 0;
         while let Some(chunk) = rows.next().await? {
+            // As in MySQL, the first row is assigned even if a second one makes the statement fail.
+            if found == 0 && chunk.num_rows() > 0 {
+                self.program_state().assign_row(targets.iter().cloned(), &chunk, &fields)?;
+            }
             found += chunk.num_rows();
             if found > 1 {
                 return Err(sql_error(ErrorCode::TooManyRows, "Result consisted of more than one row"));
             }
-            self.program_state().assign_row(targets.iter().cloned(), &chunk, &fields)?;
         }
         let mut ok = self.env.ok();
         ok.affected_rows = found as u64;

@@ -1,0 +1,1 @@
+"""Random stored procedures, compared between Tidewater and MySQL."""

@@ -229,6 +229,9 @@ impl Scenario {
                 Fault::Leap => {
                     world.pds.repair_clocks();
                     (0..world.pds.count()).for_each(|index| world.pds.clock(index).jump(LEAP_MILLIS));
+                    // A store that has fallen a day behind PD refuses to start.
+                    (0..world.stores.hosts.len())
+                        .for_each(|index| world.stores.clock(index).jump(LEAP_MILLIS));
                     true
                 }
                 Fault::Any => {

@@ -65,6 +65,28 @@ pub struct Ddl {
     pub(crate) stopped: tokio::sync::watch::Sender<bool>,
 }
 
+tidewater_types::internal::send_and_sync!(Ddl {
+    client,
+    schema,
+    auto_ids,
+    members,
+    lease_recovery,
+    info,
+    gate,
+    signals,
+    locks,
+    backfills,
+    backfill_meters,
+    staged,
+    owned_requests,
+    waiting,
+    unfinished,
+    cancellations,
+    ids,
+    stepping,
+    stopped
+});
+
 /// Held by a commit: the schema does not change meanwhile.
 pub struct SchemaGuard(#[expect(dead_code, reason = "held, not read")] OwnedRwLockReadGuard<()>);
 

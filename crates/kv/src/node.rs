@@ -102,6 +102,29 @@ pub struct Node {
     tasks: Tasks,
 }
 
+tidewater_types::internal::send_and_sync!(Node {
+    config,
+    shortcuts,
+    store_id,
+    pd,
+    scheduler,
+    regions,
+    columns,
+    compute,
+    health,
+    replicas,
+    generation,
+    manager,
+    safe_ts,
+    feed,
+    collector,
+    sweeper,
+    deadlocks,
+    metrics,
+    traffic,
+    tasks
+});
+
 impl Node {
     /// The id the placement driver gave this store.
     pub fn store_id(&self) -> u64 {

@@ -53,6 +53,20 @@ pub struct PlacementDriver {
     surveys: Surveys,
 }
 
+tidewater_types::internal::send_and_sync!(PlacementDriver {
+    cluster_id,
+    clock,
+    store,
+    oracle,
+    timestamps_issued,
+    ids,
+    cluster,
+    writer,
+    plans,
+    keys,
+    surveys
+});
+
 impl PlacementDriver {
     /// The id every client and store must name.
     pub fn cluster_id(&self) -> u64 {

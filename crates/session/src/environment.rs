@@ -51,6 +51,26 @@ pub(crate) struct Environment {
     handles: Handles,
 }
 
+tidewater_types::internal::send_and_sync!(Environment {
+    db,
+    process,
+    groups,
+    options,
+    vars,
+    user_vars,
+    current_db,
+    random,
+    active_roles,
+    is_password_expired,
+    internal,
+    statement,
+    observers,
+    tracker,
+    registered_tables,
+    access,
+    handles
+});
+
 impl Environment {
     pub(crate) fn new(db: Arc<Database>, process: Arc<Process>, options: SessionOptions) -> Self {
         Self {

@@ -78,6 +78,32 @@ pub struct Process {
     history: Arc<TransactionHistory>,
 }
 
+tidewater_types::internal::send_and_sync!(Process {
+    id,
+    interrupt,
+    kill_connection,
+    is_system_user,
+    killed,
+    memory,
+    statement_memory,
+    holdings,
+    busy_since,
+    client,
+    outlives_client,
+    status,
+    found_rows,
+    activity,
+    statement_count,
+    meter,
+    group,
+    recorder,
+    last_commit,
+    last_plan,
+    query_locks,
+    waits,
+    history
+});
+
 /// A row of the process list.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ProcessInfo {

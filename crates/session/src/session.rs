@@ -92,6 +92,18 @@ pub struct Session {
     permit: Option<tidewater_accounts::ConnectionPermit>,
 }
 
+tidewater_types::internal::send_and_sync!(Session {
+    env,
+    transaction,
+    prepared,
+    plans,
+    handlers,
+    sequence_values,
+    programs,
+    import_reports,
+    permit
+});
+
 impl Session {
     pub(crate) fn new(
         db: Arc<Database>,

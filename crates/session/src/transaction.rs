@@ -152,6 +152,19 @@ pub(crate) struct TransactionState {
     xa: Option<xa::Branch>,
 }
 
+tidewater_types::internal::send_and_sync!(TransactionState {
+    current,
+    explicit,
+    next,
+    metadata,
+    temporary,
+    named_snapshot,
+    table_locks,
+    contention,
+    for_host,
+    xa
+});
+
 impl TransactionState {
     /// The start timestamp of the open transaction, or zero.
     pub(crate) fn start_ts(&self) -> u64 {

@@ -60,6 +60,27 @@ pub(crate) struct Cluster {
     backoffs: AtomicU64,
 }
 
+tidewater_types::internal::send_and_sync!(Cluster {
+    pd,
+    config,
+    shortcuts,
+    store_kind,
+    regions,
+    stores,
+    outcomes,
+    kept,
+    reports_full_disk,
+    has_reported_missing_range_locks,
+    metrics,
+    heart_beats,
+    learners,
+    key_form,
+    branches,
+    counts,
+    oracle,
+    backoffs
+});
+
 /// What became of a request.
 pub(crate) enum Sent<R> {
     /// Boxed, because the error fields make a response too large to copy through every caller.

@@ -122,6 +122,40 @@ pub struct Transaction {
     fallbacks: Vec<CommitMode>,
 }
 
+tidewater_types::internal::send_and_sync!(Transaction {
+    cluster,
+    kind,
+    start_ts,
+    for_update_ts,
+    begun,
+    lock_wait_timeout,
+    snapshot,
+    buffer,
+    spill,
+    own,
+    held,
+    shared,
+    ranges,
+    policy,
+    conflict,
+    retained,
+    primary,
+    heart_beat,
+    large,
+    commit_gate,
+    two_phases,
+    allows_one_phase,
+    allows_async,
+    on_full_disk,
+    has_inserted,
+    has_deleted,
+    kept_columns,
+    interrupt,
+    state,
+    commit_mode,
+    fallbacks
+});
+
 enum State {
     Active,
     /// In the first phase: the transaction can still be rolled back by us.

@@ -76,6 +76,28 @@ pub struct Member {
     stopped: AtomicBool,
 }
 
+tidewater_types::internal::send_and_sync!(Member {
+    config,
+    identity,
+    id,
+    group_id,
+    state,
+    storage,
+    node,
+    group,
+    links,
+    neighbors,
+    generations,
+    witnesses,
+    clock,
+    session,
+    sessions,
+    watcher,
+    changing,
+    failure,
+    stopped
+});
+
 /// What a member answers with while it leads.
 pub(super) struct Session {
     pub(super) leadership: Arc<Leadership>,

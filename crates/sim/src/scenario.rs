@@ -119,7 +119,7 @@ pub struct ScenarioFailure {
 impl Scenario {
     /// A run of the usual length.
     pub fn new(subject: Subject, seed: u64, topology: Topology) -> Self {
-        let (steps, clients) = (crate::STEPS, crate::CLIENTS);
+        let (steps, clients) = (usual_steps(subject, topology), crate::CLIENTS);
         Self { subject, seed, topology, steps, clients, spared: Vec::new(), tracing: Tracing::Off, bug: None }
     }
 
@@ -134,6 +134,10 @@ impl Scenario {
     pub fn command(&self) -> String {
         let mut command =
             self.options().command_with(&format!("--{} --{}", self.subject.name(), self.topology.name()));
+        // Any other number is already in the command.
+        if self.steps == crate::STEPS && self.steps != usual_steps(self.subject, self.topology) {
+            command += &format!(" --steps {}", self.steps);
+        }
         if let Some(bug) = self.bug {
             command += &format!(" --scenario-bug {bug:?}");
         }
@@ -286,6 +290,12 @@ impl Scenario {
         }
         incidents
     }
+}
+
+/// Under faults, a step on a replicated branch takes half a simulated minute. With more steps, a healthy run can exceed
+/// the journal's limit of requests.
+fn usual_steps(subject: Subject, topology: Topology) -> usize {
+    if subject == Subject::Branches && topology == Topology::Replicated { 6 } else { crate::STEPS }
 }
 
 impl ScenarioFailure {

@@ -1,8 +1,8 @@
 //! A client of the placement driver's pages, and of those of stores: one request at a time, at whoever answers.
 //!
 //! Members that do not lead send us on (307). An address that does not answer, or has no leader to name (503), is
-//! followed by the next; a refusal is an answer. What was sent and not answered may have been done: it is not sent
-//! again.
+//! followed by the next; a refusal is an answer. While members respond but none of them leads, the request is
+//! repeated. A change whose outcome is unknown is never sent again.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,13 +16,19 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION};
 use hyper::{Method, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
+use tidewater_proto::PdError;
 use tidewater_rpc::internal::TlsClient;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a request waits for PD to elect a leader, or for the leader to renew its lease.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The response of a member that cannot forward a change of the membership.
+const NO_LEADER: &str = "PD currently has no leader";
 /// How often a request is sent on before it counts as going in circles.
 const REDIRECTS_MAX: usize = 4;
 /// The longest page, in bytes: a hundred thousand regions take some fifty million.
@@ -64,6 +70,8 @@ pub(crate) struct Client {
 enum Trouble {
     /// Nothing was done there: another address may be better.
     Unreached(String),
+    /// Nothing was done because the member knows no working leader. That usually ends within seconds.
+    NoLeader(String),
     /// It may have been done, or was refused for good.
     Final(anyhow::Error),
 }
@@ -104,6 +112,11 @@ impl Client {
         self.ask(Method::GET, path, None).await
     }
 
+    /// Like [`Self::get`], without waiting for a leader.
+    pub(super) async fn get_now(&self, path: &str) -> anyhow::Result<Value> {
+        self.ask_until(Instant::now(), &Method::GET, path, None).await
+    }
+
     /// Sends a request to the first address that takes it.
     pub(crate) async fn ask(
         &self,
@@ -111,15 +124,35 @@ impl Client {
         path: &str,
         body: Option<&Value>,
     ) -> anyhow::Result<Value> {
-        let mut tried = Vec::new();
-        for address in self.addresses() {
-            match self.ask_at(format!("{address}/pd/api/v1/{path}"), &method, body).await {
-                Ok(page) => return Ok(page),
-                Err(Trouble::Unreached(reason)) => tried.push(format!("  {reason}")),
-                Err(Trouble::Final(error)) => return Err(error),
+        self.ask_until(Instant::now() + ELECTION_TIMEOUT, &method, path, body).await
+    }
+
+    async fn ask_until(
+        &self,
+        deadline: Instant,
+        method: &Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> anyhow::Result<Value> {
+        loop {
+            let (mut tried, mut lacks_leader) = (Vec::new(), false);
+            for address in self.addresses() {
+                let reason = match self.ask_at(format!("{address}/pd/api/v1/{path}"), method, body).await {
+                    Ok(page) => return Ok(page),
+                    Err(Trouble::Unreached(reason)) => reason,
+                    Err(Trouble::NoLeader(reason)) => {
+                        lacks_leader = true;
+                        reason
+                    }
+                    Err(Trouble::Final(error)) => return Err(error),
+                };
+                tried.push(format!("  {reason}"));
             }
+            if !lacks_leader || Instant::now() >= deadline {
+                bail!("no PD member accepted the request:\n{}", tried.join("\n"));
+            }
+            sleep(ELECTION_POLL_INTERVAL).await;
         }
-        bail!("no PD member accepted the request:\n{}", tried.join("\n"))
     }
 
     /// Sends a request to the status pages of a store.
@@ -131,7 +164,7 @@ impl Client {
         };
         match self.ask_at(url, &method, None).await {
             Ok(page) => Ok(page),
-            Err(Trouble::Unreached(reason)) => bail!("{reason}"),
+            Err(Trouble::Unreached(reason) | Trouble::NoLeader(reason)) => bail!("{reason}"),
             Err(Trouble::Final(error)) => Err(error),
         }
     }
@@ -139,12 +172,14 @@ impl Client {
     async fn ask_at(&self, mut url: String, method: &Method, body: Option<&Value>) -> Result<Value, Trouble> {
         let first = url.clone();
         for _ in 0..REDIRECTS_MAX {
-            let (status, location, page) = match self.send(&url, method, body, None).await? {
+            let (status, location, page) = match self.send(&url, method, body, None).await {
                 // Never after a redirect: the password is for the address that the user gave.
-                (StatusCode::UNAUTHORIZED, ..) if url == first => {
+                Ok((StatusCode::UNAUTHORIZED, ..)) if url == first => {
                     self.send(&url, method, body, self.authorization.as_deref()).await?
                 }
-                response => response,
+                // Followers name a dead leader until they have elected another.
+                Err(Trouble::Unreached(reason)) if url != first => return Err(Trouble::NoLeader(reason)),
+                response => response?,
             };
             match (status, location) {
                 (StatusCode::UNAUTHORIZED, _) => {
@@ -152,9 +187,7 @@ impl Client {
                     return Err(Trouble::Final(error));
                 }
                 (StatusCode::TEMPORARY_REDIRECT, Some(location)) => url = location,
-                (StatusCode::SERVICE_UNAVAILABLE, _) => {
-                    return Err(Trouble::Unreached(format!("{url}: {}", words(&page))));
-                }
+                (StatusCode::SERVICE_UNAVAILABLE, _) => return Err(unavailable(method, &url, &words(&page))),
                 (status, _) if status.is_success() => {
                     return serde_json::from_slice(&page).map_err(|error| {
                         Trouble::Final(anyhow::anyhow!("{url} returned invalid JSON: {error}"))
@@ -166,7 +199,7 @@ impl Client {
                 }
             }
         }
-        Err(Trouble::Unreached(format!("{first}: too many redirects, the last to {url}")))
+        Err(Trouble::NoLeader(format!("{first}: too many redirects, the last to {url}")))
     }
 
     /// One request to one address: the status, where it sends us, the body.
@@ -220,6 +253,20 @@ impl Client {
             Ok(Ok(Err(error))) => Err(unanswered(method, url, &format!("{error:#}"))),
             Err(_) => Err(unanswered(method, url, &format!("no response within {ANSWER_TIMEOUT:?}"))),
         }
+    }
+}
+
+/// Classifies status 503. PD's API has no error codes, so the message decides.
+fn unavailable(method: &Method, url: &str, message: &str) -> Trouble {
+    let was_interrupted = message == PdError::LeadershipLost.to_string();
+    if was_interrupted && *method != Method::GET {
+        return unanswered(method, url, "the PD leader changed");
+    }
+    let reason = format!("{url}: {message}");
+    if was_interrupted || message == PdError::NotLeader.to_string() || message == NO_LEADER {
+        Trouble::NoLeader(reason)
+    } else {
+        Trouble::Unreached(reason)
     }
 }
 
@@ -286,5 +333,73 @@ impl Security {
             }
             _ => bail!("TLS needs all of --cacert, --cert and --cert-key"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use axum::response::{IntoResponse, Json, Redirect, Response};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// A member that gives `refusal` to its first `refusals` requests, listed twice. Also returns a request counter.
+    async fn member(
+        refusals: usize,
+        refusal: impl Fn() -> Response + Clone + Send + Sync + 'static,
+    ) -> (Client, Arc<AtomicUsize>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addresses = vec![listener.local_addr().unwrap().to_string(); 2];
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&requests);
+        let router = axum::Router::new().fallback(move || {
+            let is_refused = counter.fetch_add(1, Ordering::Relaxed) < refusals;
+            std::future::ready(if is_refused { refusal() } else { Json("done").into_response() })
+        });
+        tokio::spawn(axum::serve(listener, router).into_future());
+        (Client::with_security(&addresses, &tidewater_rpc::Security::default()).unwrap(), requests)
+    }
+
+    fn failure(error: &PdError) -> Response {
+        (StatusCode::SERVICE_UNAVAILABLE, Json(error.to_string())).into_response()
+    }
+
+    #[tokio::test]
+    async fn requests_wait_for_a_leader() {
+        for method in [Method::GET, Method::POST] {
+            let (client, requests) = member(5, || failure(&PdError::NotLeader)).await;
+            assert_eq!(client.ask(method, "operators", None).await.unwrap(), "done");
+            assert_eq!(requests.load(Ordering::Relaxed), 6);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_redirect_to_a_dead_leader_is_repeated() {
+        // The socket keeps the port from other tests, and refuses connections because it does not listen.
+        let dead = tokio::net::TcpSocket::new_v4().unwrap();
+        dead.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let url = format!("http://{}/", dead.local_addr().unwrap());
+        let (client, _) = member(3, move || Redirect::temporary(&url).into_response()).await;
+        assert_eq!(client.get("stores").await.unwrap(), "done");
+    }
+
+    #[tokio::test]
+    async fn only_a_read_is_repeated_after_an_unknown_outcome() {
+        let (client, requests) = member(3, || failure(&PdError::LeadershipLost)).await;
+        let error = client.ask(Method::POST, "operators", None).await.unwrap_err().to_string();
+        assert!(error.contains("the outcome is unknown"), "{error}");
+        assert_eq!(requests.load(Ordering::Relaxed), 1);
+        assert_eq!(client.get("operators").await.unwrap(), "done");
+    }
+
+    #[tokio::test]
+    async fn other_failures_and_probes_do_not_wait() {
+        let (client, _) = member(2, || failure(&PdError::NotBootstrapped)).await;
+        assert!(client.get("stores").await.unwrap_err().to_string().contains("not bootstrapped"));
+        let (client, _) = member(2, || failure(&PdError::NotLeader)).await;
+        assert!(client.get_now("stores").await.unwrap_err().to_string().contains("not leader"));
     }
 }

@@ -50,7 +50,7 @@ enum Action {
 /// Fails on a TiKV cluster, whose PD has pages of the same names with other contents.
 pub(super) async fn refuse_tikv(client: &Client) -> anyhow::Result<()> {
     // The command itself reports why PD does not respond, or waits for it.
-    let Ok(Ok(page)) = tokio::time::timeout(RECOGNITION_TIMEOUT, client.get("stores")).await else {
+    let Ok(Ok(page)) = tokio::time::timeout(RECOGNITION_TIMEOUT, client.get_now("stores")).await else {
         return Ok(());
     };
     let stores = page["stores"].as_array().into_iter().flatten();

@@ -47,8 +47,10 @@ const STRIPES: usize = 64;
 const SLOTS_PER_STRIPE: usize = 32;
 /// Longer values stay in the engine.
 const VALUE_LEN_MAX: usize = 4096;
-/// What an entry takes besides its key and value, including its share of the records of evicted keys.
-const ENTRY_BYTES: u64 = 176;
+/// Enough for the key of a row with an integer handle.
+const INLINE_KEY_BYTES: usize = 32;
+/// What an entry takes besides its value and a longer key, including its share of the records of evicted keys.
+const ENTRY_BYTES: u64 = 200;
 /// For sizing: a row with its key.
 const TYPICAL_ENTRY_BYTES: u64 = 384;
 
@@ -109,7 +111,9 @@ pub(crate) struct RowCache {
     epoch: AtomicU64,
 }
 
-type Entries = unsync::Cache<Box<[u8]>, Entry, EntryWeight, FixedState>;
+/// A key on the heap would cost each lookup one more miss in the processor's cache.
+type EntryKey = SmallVec<[u8; INLINE_KEY_BYTES]>;
+type Entries = unsync::Cache<EntryKey, Entry, EntryWeight, FixedState>;
 
 struct Stripe {
     entries: Entries,
@@ -130,9 +134,10 @@ struct Slot {
 #[derive(Clone)]
 struct EntryWeight;
 
-impl Weighter<Box<[u8]>, Entry> for EntryWeight {
-    fn weight(&self, key: &Box<[u8]>, entry: &Entry) -> u64 {
-        ENTRY_BYTES + key.len() as u64 + entry.newest.value.as_ref().map_or(0, |value| value.len() as u64)
+impl Weighter<EntryKey, Entry> for EntryWeight {
+    fn weight(&self, key: &EntryKey, entry: &Entry) -> u64 {
+        let key_bytes = if key.spilled() { key.len() } else { 0 };
+        ENTRY_BYTES + (key_bytes + entry.newest.value.as_ref().map_or(0, Bytes::len)) as u64
     }
 }
 
@@ -256,7 +261,7 @@ impl RowCache {
         if newest.value.as_ref().is_some_and(|value| value.len() > VALUE_LEN_MAX) || self.is_off() {
             return;
         }
-        let key = key.into_boxed();
+        let key = EntryKey::from_slice(key.as_bytes());
         let (mut stripe, slot) = self.lock(self.slot_of(&key));
         if stripe.slots[slot].in_flight == 0 && stripe.slots[slot].epoch <= ticket.epoch {
             stripe.entries.insert(key, Entry { newest, locked: false, pending: 0 });

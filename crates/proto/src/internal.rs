@@ -2,6 +2,7 @@
 
 pub mod branch;
 pub mod command;
+pub mod handles;
 pub mod wire;
 
 pub use crate::cluster_version::{

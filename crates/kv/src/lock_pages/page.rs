@@ -137,8 +137,23 @@ impl Page {
         self.starts.drain(positions);
     }
 
+    /// Copies some entries in key order, without the removed ones between them.
     fn part(&self, positions: Range<usize>) -> Self {
-        Self::of(positions.map(|at| self.entry(at)))
+        let record = |start: &u32| {
+            let (key, value) = self.entry_at(*start);
+            &self.data[*start as usize..][..HEADER_BYTES + key.len() + value.len()]
+        };
+        let records = self.starts[positions].iter().map(record);
+        let mut part = Self {
+            data: Vec::with_capacity(records.clone().map(<[u8]>::len).sum()),
+            starts: Vec::with_capacity(records.len()),
+            is_changed: true,
+        };
+        for record in records {
+            part.starts.push(part.data.len() as u32);
+            part.data.extend_from_slice(record);
+        }
+        part
     }
 
     fn put(&mut self, at: usize, key: &[u8], value: &[u8]) {

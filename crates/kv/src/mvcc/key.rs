@@ -55,10 +55,6 @@ impl DataKey {
         self.0.to_vec()
     }
 
-    pub(crate) fn into_boxed(self) -> Box<[u8]> {
-        self.0[..].into()
-    }
-
     /// The key of the version written at `ts`; newer versions sort first.
     pub(crate) fn with_ts(&self, ts: TimeStamp) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.0.len() + 8);

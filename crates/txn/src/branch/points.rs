@@ -4,8 +4,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_codec::{PhysicalTableId, physical_key};
 use tidewater_proto::Keys;
-use tidewater_proto::internal::branch::is_branch_key;
+use tidewater_proto::internal::branch::{MARKER, TABLE_PREFIX_LEN, is_branch_key, is_record};
 use tidewater_proto::internal::command::{Entry, EntryVisitor};
+use tidewater_proto::internal::handles::{IntRowKey, keys_between};
+use tidewater_types::internal::Shortcut;
 
 use super::{Layer, ends_within, moved, overlaps, set_table, table_of, visible};
 use crate::scan::Direction;
@@ -134,7 +136,7 @@ impl LocalReader<'_> {
             true
         })?;
         if let Some(value) = stored {
-            visit_stored(key, value, visit);
+            visit_stored(key, Entry::Shared(value), visit);
         } else if let Some(base) = self.base {
             let in_base = moved(key, self.table, base.table);
             base.snapshot.read_locally(&[Keys::One(in_base.as_bytes())], |_, _, entry| visit(key, entry))?;
@@ -156,30 +158,29 @@ impl LocalReader<'_> {
         let (mut start, mut end) = (start.to_vec(), end.to_vec());
         let mut page_len = if by_handle { PAGE_CHANGES_WHOLE } else { PAGE_CHANGES_FIRST };
         while start < end {
-            let (mut changes, mut bytes, mut is_full) = (Vec::new(), 0, false);
+            let (mut page, mut last) = (Page::default(), None);
             let by_handle = by_handle && page_len == PAGE_CHANGES_WHOLE;
             self.snapshot.read_stored_locally(
                 &[keys(&start, &end, direction, by_handle)],
                 |_, key, entry| {
-                    let Ok(value) = entry.into_value() else { return false };
-                    bytes += key.len() + value.len();
-                    changes.push((key.to_vec(), value));
-                    is_full = changes.len() >= page_len || bytes >= PAGE_BYTES_MAX;
-                    !is_full
+                    let Some(value) = entry.value() else { return false };
+                    page.changes.push(key, value);
+                    page.len += 1;
+                    last =
+                        (page.len >= page_len || page.changes.size() >= PAGE_BYTES_MAX).then(|| key.to_vec());
+                    last.is_none()
                 },
             )?;
             // The base is read as far as the changes are known.
-            let (lower, upper) = match (changes.last().filter(|_| is_full), direction) {
+            let (lower, upper) = match (last, direction) {
                 (None, _) => (std::mem::take(&mut start), std::mem::take(&mut end)),
-                (Some((last, _)), Direction::Forward) => {
+                (Some(last), Direction::Forward) => {
                     let next = [&last[..], &[0]].concat();
                     (std::mem::replace(&mut start, next.clone()), next)
                 }
-                (Some((last, _)), Direction::Backward) => {
-                    (last.clone(), std::mem::replace(&mut end, last.clone()))
-                }
+                (Some(last), Direction::Backward) => (last.clone(), std::mem::replace(&mut end, last)),
             };
-            if !self.merge(&lower, &upper, (direction, by_handle), changes, visit)? {
+            if !self.merge(&lower, &upper, (direction, by_handle), &page, visit)? {
                 break;
             }
             page_len = page_len.saturating_mul(4);
@@ -193,14 +194,20 @@ impl LocalReader<'_> {
         start: &[u8],
         end: &[u8],
         (direction, by_handle): (Direction, bool),
-        changes: Vec<(Vec<u8>, Bytes)>,
+        page: &Page,
         visit: &mut PartVisitor<'_>,
     ) -> Option<bool> {
-        let (mut changes, mut continues) = (changes.into_iter().peekable(), true);
+        let (mut changes, mut continues) = (page.changes.iter().peekable(), true);
         if let Some(base) = self.base {
             let (start, end) = (moved(start, self.table, base.table), moved(end, self.table, base.table));
             let (start, end, mut key) = (start.as_bytes(), end.as_bytes(), Vec::new());
-            base.snapshot.read_locally(&[keys(start, end, direction, by_handle)], |_, in_base, entry| {
+            let may_enumerate = by_handle && self.snapshot.cluster().shortcuts.has(Shortcut::HotRanges);
+            let unchanged = may_enumerate.then(|| page.unchanged_keys(start, end)).flatten();
+            let parts: Vec<_> = match &unchanged {
+                Some(unchanged) => unchanged.iter().map(|key| Keys::One(key)).collect(),
+                None => vec![keys(start, end, direction, by_handle)],
+            };
+            let merge = |_, in_base: &[u8], entry: Entry<'_>| {
                 debug_assert_eq!(physical_key::table_of(in_base), Some(base.table));
                 in_base.clone_into(&mut key);
                 set_table(&mut key, self.table);
@@ -210,13 +217,34 @@ impl LocalReader<'_> {
                         changes.next_if(|(changed, _)| direction.order(changed, &key).is_le())
                 {
                     is_hidden = changed == key;
-                    continues = visit_stored(&changed, value, visit);
+                    continues = visit_stored(changed, Entry::Borrowed(value), visit);
                 }
                 continues = continues && (is_hidden || visit(&key, entry));
                 continues
-            })?;
+            };
+            if !parts.is_empty() {
+                base.snapshot.read_locally(&parts, merge)?;
+            }
         }
-        Some(continues && changes.all(|(key, value)| visit_stored(&key, value, visit)))
+        Some(continues && changes.all(|(key, value)| visit_stored(key, Entry::Borrowed(value), visit)))
+    }
+}
+
+/// All changes in a range, in the order of the read.
+#[derive(Default)]
+struct Page {
+    changes: tidewater_codec::Pairs,
+    len: usize,
+}
+
+impl Page {
+    /// Returns the keys of the base that no change hides, if the changes cover at least half of the handles in an
+    /// ascending range. Rows that are hot in a branch are usually hot in its parent too, so a scan of the base would
+    /// pass many newer versions only to find rows that are hidden.
+    fn unchanged_keys(&self, start: &[u8], end: &[u8]) -> Option<Vec<IntRowKey>> {
+        let mut changed = self.changes.iter().map(|(key, _)| &key[TABLE_PREFIX_LEN..]).peekable();
+        let keys = keys_between(start, end, 2 * self.len)?;
+        Some(keys.filter(|key| changed.next_if_eq(&&key[TABLE_PREFIX_LEN..]).is_none()).collect())
     }
 }
 
@@ -228,6 +256,11 @@ fn keys<'k>(start: &'k [u8], end: &'k [u8], direction: Direction, by_handle: boo
     }
 }
 
-fn visit_stored(key: &[u8], value: Bytes, visit: &mut PartVisitor<'_>) -> bool {
-    visible(key, value).is_none_or(|value| visit(key, Entry::Shared(value)))
+fn visit_stored(key: &[u8], entry: Entry<'_>, visit: &mut PartVisitor<'_>) -> bool {
+    match entry.value() {
+        Some(value) if value == MARKER || is_record(key) => {
+            visible(key, Bytes::copy_from_slice(value)).is_none_or(|value| visit(key, Entry::Shared(value)))
+        }
+        _ => visit(key, entry),
+    }
 }

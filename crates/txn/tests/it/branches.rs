@@ -8,7 +8,7 @@ use bytes::Bytes;
 use prost::Message;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use tidewater_codec::{Key, PhysicalTableId, StartTs, physical_key};
+use tidewater_codec::{Handle, Key, PhysicalTableId, StartTs, physical_key};
 use tidewater_proto::internal::branch::{KEYS_START, MARKER};
 use tidewater_proto::{Keys, tipb};
 use tidewater_txn::internal::branch::{self, Base, Change};
@@ -27,7 +27,7 @@ const ROWS: u16 = 300;
 type Pairs = Vec<(Key, Bytes)>;
 
 fn row(table: PhysicalTableId, number: u16) -> Key {
-    Key::new([physical_key::row_prefix(table).as_bytes(), &number.to_be_bytes()].concat())
+    physical_key::row_key(table, &Handle::Int(i64::from(number) - 100))
 }
 
 async fn now(cluster: &TestCluster) -> Snapshot {
@@ -192,9 +192,9 @@ impl Trial {
         let range = self.range_in(table);
         let (start, end, mut expected) =
             (range.start.as_bytes(), range.end.as_bytes(), self.expected(&range));
-        let mut part = Keys::Ascending(start, end);
-        if self.random.random_bool(0.5) {
-            part = Keys::Descending(start, end);
+        let parts = [Keys::Ascending(start, end), Keys::Handles(start, end), Keys::Descending(start, end)];
+        let part = parts[self.random.random_range(0..parts.len())];
+        if matches!(part, Keys::Descending(..)) {
             expected.reverse();
         }
         expected.truncate(limit);
@@ -279,13 +279,13 @@ async fn branches_equal_copies() {
             let snapshot = now(&trial.cluster).await;
             trial.check_points(&snapshot).await;
             trial.check_scans(&snapshot).await;
-            trial.check_direct_read(&snapshot);
+            (0..30).for_each(|_| trial.check_direct_read(&snapshot));
             trial.check_fragments(&snapshot).await;
             trial.check_changes(&snapshot).await;
         }
         direct_reads += trial.direct_reads;
     }
-    assert!(direct_reads >= 10, "{direct_reads}");
+    assert!(direct_reads >= 300, "{direct_reads}");
 }
 
 #[tokio::test(crate = "testkit", start_paused = true)]

@@ -61,7 +61,8 @@ shortcuts! {
     CommitAcrossRegions "commit-across-regions",
     /// A store keeps the newest versions of keys that are read singly.
     RowCache "row-cache",
-    /// A short range of integer handles is read from the row cache. It requires [`Self::RowCache`].
+    /// A short range of integer handles is read by key: from the row cache, which requires [`Self::RowCache`], or from
+    /// the base of a branch that has changed most of its rows.
     HotRanges "hot-ranges",
     /// A store keeps decoded columns of unchanged keys.
     ColumnCache "column-cache",

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tidewater_codec::Key;
 use tidewater_columnar::replica::ScanCounts;
 use tidewater_proto::coprocessor::KeyRange;
+use tidewater_proto::internal::handles::INT_ROW_KEY_LEN;
 use tidewater_types::internal::Shortcut;
 
 use super::ReadView;
@@ -16,7 +17,7 @@ use super::memory::SegmentReader;
 use crate::coprocessor::batch::Batch;
 use crate::coprocessor::loose_scan::LooseScan;
 use crate::error::CommandError;
-use crate::hot_range::{self, INT_ROW_KEY_LEN};
+use crate::hot_range;
 use crate::key_traffic::Access;
 use crate::mvcc::large_values::Omitted;
 use crate::mvcc::{DataKey, Direction, PointGetter, ScanStep, Scanner, ScannerOptions, decode_raw};

@@ -63,6 +63,14 @@ pub trait RefreshHost: Send {
         values: TypedValues,
     ) -> Result<RowStream, SqlError>;
 
+    /// Like [`Self::query`], for the query and values of the previous call. An unchanged schema needs no new plan.
+    async fn repeat_query(
+        &mut self,
+        at: &Moment,
+        query: &Statement,
+        values: TypedValues,
+    ) -> Result<RowStream, SqlError>;
+
     /// Returns the writer's pessimistic transaction, which begins if none is open.
     async fn meta(&mut self) -> Result<Meta<'_>, SqlError>;
 

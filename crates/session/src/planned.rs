@@ -14,6 +14,7 @@ use crate::transaction::Reads;
 const KEY_FLAGS: TypeFlags = TypeFlags::PRI_KEY.union(TypeFlags::UNIQUE_KEY).union(TypeFlags::MULTIPLE_KEY);
 
 /// A planned query and what it needs to run.
+#[derive(Clone)]
 pub(crate) struct Planned {
     pub(crate) base: tidewater_statement::Planned,
     pub(crate) fields: Arc<[ResultField]>,

@@ -32,6 +32,8 @@ use super::{FeedRequest, Moment, RefreshHost};
 const BYTES_MAX: usize = 64 << 20;
 /// The keys of the tables other than the most changed one, which every query of a refresh lists.
 const EXCLUDED_KEYS_MAX: usize = 20_000;
+/// The keys in one query that aggregates a single table. Each query returns its groups again, so it takes more.
+const SUMMED_ROWS: usize = 4 * BATCH_ROWS;
 /// In a larger group, a search for another row with a deleted extreme precedes the computation of the group.
 const SEARCHED_ROWS_MIN: i64 = 1000;
 /// Queries that are answered from a view need the changes since the timestamp that it has in their snapshot.
@@ -215,7 +217,8 @@ impl FastView<'_> {
         }
         let mut results = [Keyed::new(), Keyed::new()];
         for (position, (source, keys)) in marked.iter().enumerate() {
-            for batch in keys.chunks(BATCH_ROWS / key_weight(source)) {
+            let is_summed = self.shape.is_grouped() && self.shape.sources.len() == 1 && source.key.len() == 1;
+            for batch in keys.chunks(if is_summed { SUMMED_ROWS } else { BATCH_ROWS / key_weight(source) }) {
                 let (mut select, mut values) = (self.shape.with_identity(), Values::default());
                 restrict(&mut select, self.is_marked(&mut values, source, batch));
                 for (earlier, keys) in &marked[..position] {
@@ -223,8 +226,11 @@ impl FastView<'_> {
                     restrict(&mut select, Expr::Unary { op: UnaryOp::Not, expr });
                 }
                 let statement = query(select);
-                for (time, result) in times.into_iter().zip(&mut results) {
-                    let mut rows = host.query(time, &statement, values.0.clone()).await?;
+                for (at, result) in results.iter_mut().enumerate() {
+                    let mut rows = match at {
+                        0 => host.query(times[at], &statement, values.0.clone()).await?,
+                        _ => host.repeat_query(times[at], &statement, std::mem::take(&mut values.0)).await?,
+                    };
                     while let Some(found) = rows.try_next().await? {
                         found.into_iter().try_for_each(|row| self.collect(result, row, budget))?;
                     }

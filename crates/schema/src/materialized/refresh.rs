@@ -49,6 +49,8 @@ pub(super) enum Method<'a> {
 pub struct Maintainer {
     /// After a failure: when it happened, how long to wait, and the schema version, whose change ends the wait.
     backoff: Option<(Instant, Duration, i64)>,
+    /// The last refresh applied changes. The next will probably too, so it does not first read the feed to find out.
+    is_busy: bool,
 }
 
 impl Maintainer {
@@ -68,10 +70,14 @@ impl Maintainer {
                 return Some(PAUSE_MAX);
             }
             let started = Instant::now();
-            let mut outcome = is_due(services, host, id, view).await;
+            let mut outcome = match self.is_busy && view.schedule == RefreshSchedule::Continuous {
+                true => Ok(true),
+                false => is_due(services, host, id, view).await,
+            };
             if matches!(outcome, Ok(true)) {
-                outcome = refresh(services, host, id, view, Method::Cheapest).await.map(|()| true);
+                outcome = refresh(services, host, id, view, Method::Cheapest).await;
             }
+            self.is_busy = matches!(outcome, Ok(true));
             self.backoff = outcome.err().map(|error| {
                 let view = schema.table_by_id(id).map(|table| table.name.as_str());
                 tracing::warn!(view, %error, "failed to refresh a materialized view");
@@ -111,13 +117,14 @@ fn sources(view: &MaterializedView, schema: &InfoSchema) -> Vec<Arc<TableInfo>> 
 }
 
 /// Makes a view reflect everything that was committed before the call. A failure is recorded in its state.
+/// Returns whether it has applied changes incrementally.
 pub(super) async fn refresh(
     services: &Services,
     host: &mut dyn RefreshHost,
     id: TableId,
     view: &MaterializedView,
     method: Method<'_>,
-) -> Result<(), SqlError> {
+) -> Result<bool, SqlError> {
     if view.format != MaterializedView::FORMAT {
         return Err(failure("The materialized view was created by a later release"));
     }
@@ -128,7 +135,7 @@ pub(super) async fn refresh(
     let error = loop {
         let state = lock(host, id).await?;
         let outcome = Refresh { services, id, view, method }.run(host, state).await;
-        let Err(error) = outcome else { return Ok(()) };
+        let Err(error) = outcome else { return outcome };
         host.rollback().await;
         tries += 1;
         if !CONFLICTS.contains(&error.code) || tries == TRIES_MAX {
@@ -166,8 +173,8 @@ struct Refresh<'a> {
 
 impl Refresh<'_> {
     /// The state is locked, so a snapshot that is taken now has the rows that belong to it.
-    async fn run(self, host: &mut dyn RefreshHost, mut state: RefreshState) -> Result<(), SqlError> {
-        let mut now = Moment::now(self.services).await?;
+    async fn run(self, host: &mut dyn RefreshHost, mut state: RefreshState) -> Result<bool, SqlError> {
+        let (mut now, fast_refreshes) = (Moment::now(self.services).await?, state.fast_refreshes);
         match self.incrementally(host, &now, &state).await {
             Ok(has_changed) => state.fast_refreshes += u64::from(has_changed),
             Err(Stop::Failed(error)) if error.code != COLLECTED => return Err(error),
@@ -192,7 +199,8 @@ impl Refresh<'_> {
         state.timestamp = now.ts().into_inner();
         state.signature = self.view.fast_select.as_ref().and_then(|_| self.view.signature(&now.schema));
         state.error = None;
-        commit(host, self.id, state).await
+        let has_changed = state.fast_refreshes > fast_refreshes;
+        commit(host, self.id, state).await.map(|()| has_changed)
     }
 
     /// Returns whether the tables have changed.

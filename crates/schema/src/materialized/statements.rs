@@ -96,6 +96,7 @@ pub(super) async fn refresh_now(
         .interruptible(Box::pin(refresh(&cx.services, host, id, view, method)))
         .await
         .map_err(from_exec)?
+        .map(drop)
 }
 
 pub(super) fn check_timing(

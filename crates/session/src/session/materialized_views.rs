@@ -167,6 +167,7 @@ struct Sessions {
     reader: Session,
     writer: Session,
     view: MaterializedView,
+    last_plan: Option<crate::planned::Planned>,
 }
 
 impl Host {
@@ -220,7 +221,7 @@ impl RefreshHost for Host {
             ],
         )?;
         (writer.transaction.metadata.refreshes, writer.transaction.metadata.staged) = (Some(id), staged);
-        self.sessions = Some(Box::new(Sessions { reader, writer, view: view.clone() }));
+        self.sessions = Some(Box::new(Sessions { reader, writer, view: view.clone(), last_plan: None }));
         Ok(())
     }
 
@@ -242,10 +243,25 @@ impl RefreshHost for Host {
         query: &ast::Statement,
         values: TypedValues,
     ) -> Result<RowStream, SqlError> {
+        self.sessions().last_plan = None;
+        self.repeat_query(at, query, values).await
+    }
+
+    async fn repeat_query(
+        &mut self,
+        at: &Moment,
+        query: &ast::Statement,
+        values: TypedValues,
+    ) -> Result<RowStream, SqlError> {
+        let is_valid = |planned: &crate::planned::Planned| planned.schema.version() == at.schema.version();
+        let (mut reusable, mut used) = (self.sessions().last_plan.take().filter(is_valid), None);
         let (reader, context) = self.read_at(at, values);
-        let run =
-            reader.run_by_newest_schema(&context, |session, context| session.plan_statement(query, context));
+        let run = reader.run_by_newest_schema(&context, |session, context| {
+            let planned = reusable.take().map_or_else(|| session.plan_statement(query, context), Ok)?;
+            Ok(used.insert(planned).clone())
+        });
         let rows = Box::pin(run).await?;
+        self.sessions().last_plan = used;
         let types: Vec<_> = rows.fields().iter().map(|field| field.field_type.clone()).collect();
         let convert = move |chunk: Chunk| (0..chunk.num_rows()).map(|row| chunk.row(row, &types)).collect();
         Ok(rows.into_stream().map_ok(convert).boxed())

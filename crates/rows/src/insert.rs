@@ -1,5 +1,6 @@
 //! INSERT, REPLACE, ON DUPLICATE KEY UPDATE, and the rows of LOAD DATA.
 
+mod load;
 mod reservation;
 
 use std::collections::VecDeque;
@@ -11,13 +12,13 @@ use tidewater_chunk::Chunk;
 use tidewater_codec::{ColumnId, Handle, RowPlace};
 use tidewater_ddl::auto_increment_max;
 use tidewater_expr::Expr;
-use tidewater_parser::ast::LoadConflict;
 use tidewater_planner::{self as planner, InsertSource, PhysicalPlan};
 use tidewater_statement::error::{from_table, sql_error};
 use tidewater_statement::{Planned, convert_context};
 use tidewater_table::{AutoId, AutoIdKind, NewPlace, TableError, TableLayout, mutation};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlMode, TypeCode, on_heap};
 
+pub use self::load::{LoadStage, continue_at_line};
 use self::reservation::{Demand, Reservation};
 use crate::counts::Counts;
 use crate::error::DmlError;
@@ -64,6 +65,8 @@ pub struct InsertTarget {
     refuses_explicit: bool,
     /// VALUES with several rows, in which NULL for a NOT NULL column is an error only in strict mode.
     is_multi_row: bool,
+    /// Whether a batch of LOAD DATA looks for duplicates although its transaction is optimistic.
+    checks_in_place: bool,
 }
 
 /// What happens when a key is there already.
@@ -111,13 +114,10 @@ pub(crate) async fn insert(
         OnDuplicate::Fail
     };
     let mut target = InsertTarget::new(session, &node.table, Some(planned), context, mode)?;
-    let info = &node.table.source.info;
-    target.reservation.demand = match &node.source {
-        // MySQL returns the unused values of a partitioned table.
-        _ if info.partition.is_some() || info.auto_random().is_some() => Demand::Exact,
+    target.expect(match &node.source {
         InsertSource::Values(rows) => Demand::Rows(rows.len() as u64),
         InsertSource::Query(_) => Demand::Query,
-    };
+    });
     match &node.source {
         InsertSource::Values(rows) => {
             target.is_multi_row = rows.len() > 1;
@@ -184,6 +184,7 @@ impl InsertTarget {
             counts: Counts::default(),
             next_row: 0,
             is_multi_row: false,
+            checks_in_place: false,
             undrawn: Vec::new(),
             start_ts: session.transaction().map_or(0, |open| open.txn.start_ts().into_inner()),
             // Dumps set this mode, and bring their keys.
@@ -191,6 +192,15 @@ impl InsertTarget {
                 && !session.vars().hot.sql_mode.contains(tidewater_types::SqlMode::NO_AUTO_VALUE_ON_ZERO)
                 && session.vars().by_name("allow_auto_random_explicit_insert") != "ON",
         })
+    }
+
+    /// Sets how many AUTO_INCREMENT values are reserved ahead of their rows.
+    fn expect(&mut self, demand: Demand) {
+        let info = &self.layout.info;
+        // MySQL returns the unused values of a partitioned table.
+        if info.partition.is_none() && info.auto_random().is_none() {
+            self.reservation.demand = demand;
+        }
     }
 
     async fn insert_query(
@@ -235,44 +245,6 @@ impl InsertTarget {
             row.extend(chunk.row(index, types));
         }
         Ok(row)
-    }
-
-    /// Prepares a table for one batch of LOAD DATA.
-    pub fn for_load(
-        session: &mut dyn WriteSession,
-        table: &planner::WriteTable,
-        context: &WriteContext<'_>,
-        conflict: LoadConflict,
-    ) -> Result<Self, DmlError> {
-        let mode = match conflict {
-            LoadConflict::Error => OnDuplicate::Fail,
-            LoadConflict::Ignore => OnDuplicate::Skip,
-            LoadConflict::Replace => OnDuplicate::Replace,
-        };
-        Self::new(session, table, None, context, mode)
-    }
-
-    /// Sets the values of `?` for [`Self::row_of_exprs`].
-    pub fn set_parameters(&mut self, values: Arc<[Datum]>) {
-        self.maker.eval.params = values;
-    }
-
-    /// Writes and locks the rows that this target has made. A batch that fails undoes itself, and nothing before it.
-    pub async fn load(
-        mut self,
-        session: &mut dyn WriteSession,
-        rows: Vec<Vec<Datum>>,
-    ) -> Result<Counts, DmlError> {
-        session.check_writer()?;
-        let stage = session.writing()?.undo_point();
-        let mut result = self.insert_rows(session, rows).await;
-        if let Some(open) = session.transaction() {
-            if result.is_ok() {
-                result = open.lock_written_since(&stage).await;
-            }
-            open.keep_if_ok(stage, &result);
-        }
-        result.map(|()| self.counts)
     }
 
     /// Writes rows that are made but for their AUTO_INCREMENT value and handle.
@@ -382,18 +354,6 @@ impl InsertTarget {
             given[offset] = true;
         }
         self.complete(row, &given, forgiving)
-    }
-
-    /// A row of a file's fields; messages speak of its line.
-    pub fn row_of_fields(
-        &mut self,
-        columns: &[usize],
-        values: &[Datum],
-        line: u64,
-    ) -> Result<Vec<Datum>, DmlError> {
-        self.next_row = line - 1;
-        let text = FieldType::string();
-        self.row_of_values(columns, values.iter().map(|value| (value, &text)), true)
     }
 
     /// Defaults for what was not given, then the checks.

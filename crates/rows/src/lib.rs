@@ -75,6 +75,7 @@ pub use written_rows::WrittenRows;
 pub mod internal {
     pub use crate::execute::store_locking;
     pub use crate::foreign_keys::lock_parents;
+    pub use crate::insert::{LoadStage, continue_at_line};
     pub use crate::stored_rows::{RowFile, StoredRows};
 }
 

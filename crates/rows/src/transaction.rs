@@ -58,7 +58,7 @@ pub struct WriteTransaction {
 
 /// The state to which a failed statement or row returns.
 pub struct UndoPoint {
-    stage: Stage,
+    pub(crate) stage: Stage,
     changes: RowChanges,
 }
 

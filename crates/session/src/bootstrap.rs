@@ -205,6 +205,7 @@ async fn make_tables(database: &Arc<Database>) -> Result<(), SqlError> {
 
 /// Settings that follow MySQL in a new database. An upgraded one keeps the behavior that its applications rely on.
 const OFF_AFTER_UPGRADE: &[(&str, &str)] = &[
+    ("tidewater_atomic_load_data", "ON"),
     ("tidewater_mysql_version", "8.4.0"),
     ("tidewater_strict_queries", "ON"),
     ("tidewater_upper_case_metadata", "ON"),

@@ -1,19 +1,19 @@
 //! `LOAD DATA`: pieces of a file in, rows in batches out.
 //!
-//! The statement becomes the plan of an INSERT whose values are parameters: the fields of a line. Under autocommit
-//! every batch is a transaction of its own (MySQL would take one for the whole file); within a transaction all rows
-//! belong to that.
+//! The statement becomes the plan of an INSERT whose values are parameters: the fields of a line. It is atomic, unless
+//! `tidewater_atomic_load_data` is off and autocommit is on: then every batch is a transaction.
 
 mod batches;
 
 use std::io::Read;
 
 use tidewater_accounts::Rights;
+use tidewater_catalog::IndexInfo;
 use tidewater_delimited::{LineMapping, LineReader, statement_file};
 use tidewater_executor::MemoryReservation;
-use tidewater_parser::ast::{LoadConflict, LoadData};
-use tidewater_rows::reaches_other_rows;
-use tidewater_types::{Collation, Datum, ErrorCode, FieldType, SqlError};
+use tidewater_parser::ast::{Expr, LoadConflict, LoadData};
+use tidewater_rows::{Counts, reaches_other_rows};
+use tidewater_types::{Collation, Datum, ErrorCode, FieldType, SqlError, deeper};
 
 use crate::context::Statement;
 use crate::dml::DmlSession;
@@ -22,13 +22,15 @@ use crate::error::{from_exec, sql_error};
 use crate::infile::{Destination, LocalInfile};
 use crate::prepared::Parameter;
 use crate::result::{OkResult, StatementResult};
-use crate::transaction::TransactionState;
+use crate::transaction::{LoadTicket, TransactionState};
 
-use batches::{Committing, Written};
+use batches::Committing;
 
 /// Rows and file bytes of one batch.
 const BATCH_ROWS: usize = 5_000;
 const BATCH_BYTES: usize = 8 << 20;
+/// Rows of one batch of an atomic load. New keys are locked most cheaply in multiples of 1,024.
+const ATOMIC_BATCH_ROWS: usize = 4_096;
 /// Rows and file bytes of later batches where a row is one key. They fit one request, and so commit in one phase.
 const ONE_PHASE_ROWS: usize = 4_000;
 const ONE_PHASE_BYTES: usize = 512 << 10;
@@ -47,19 +49,21 @@ pub(crate) struct Loader {
     row_bytes: usize,
     /// Whether rows have index entries, which lie in other regions.
     is_indexed: bool,
-    /// Whether a row can be made without a look at others: the table has no triggers and no foreign keys.
-    has_lone_rows: bool,
+    is_atomic: bool,
+    /// Present once an atomic load has opened its transaction.
+    ticket: Option<LoadTicket>,
     committing: Option<Committing>,
     on_duplicate: LoadConflict,
-    /// A row was met whose key is there already: from now on keys are looked up before rows are written. Until then
-    /// that work is saved, and a batch that meets such a key is run again.
-    met_duplicate: bool,
+    /// Whether keys are looked up before rows are written. Where possible, that work is saved until a batch meets a
+    /// duplicate and is run again.
+    looks_up_keys: bool,
     /// Bad data is a warning: IGNORE, or LOCAL, whose server cannot stop the client.
     forgiving: bool,
     records: u64,
     affected: u64,
     duplicates: u64,
     deleted: u64,
+    generated_id: Option<u64>,
     failed: Option<SqlError>,
 }
 
@@ -78,11 +82,11 @@ pub(crate) async fn run(session: &mut dyn DmlSession, load: &LoadData) -> Result
     let mut file = std::fs::File::open(place).map_err(unreadable)?;
     let mut piece = vec![0; READ_BYTES];
     loop {
-        let read = file.read(&mut piece).map_err(unreadable)?;
-        if read == 0 {
-            break;
+        match file.read(&mut piece) {
+            Ok(0) => break,
+            Ok(read) => loader.feed(session, &piece[..read]).await?,
+            Err(error) => return Err(loader.fail(session, unreadable(error)).await),
         }
-        loader.feed(session, &piece[..read]).await?;
     }
     Ok(StatementResult::Ok(loader.finish(session).await?))
 }
@@ -91,6 +95,9 @@ impl Loader {
     fn new(session: &mut dyn DmlSession, load: &LoadData) -> Result<Self, SqlError> {
         let (env, transaction) = session.state();
         let (_, table) = env.names().known_table(&transaction.schema(env), &load.table)?;
+        if transaction.is_read_only(env) && !table.id.is_temporary() {
+            return Err(SqlError::with(ErrorCode::CantExecuteInReadOnlyTransaction, &[]));
+        }
         let collation = Collation::from_name(env.vars.by_name("collation_database")).unwrap_or_default();
         let mut loader = Loader {
             reader: LineReader::new(load, &table, env.vars.by_name("character_set_database"))?,
@@ -99,25 +106,38 @@ impl Loader {
             rows: Vec::new(),
             row_bytes: 0,
             is_indexed: table.indices.len() > usize::from(table.is_common_handle),
-            has_lone_rows: false,
+            is_atomic: transaction.locks_reads(env) || env.vars.by_name("tidewater_atomic_load_data") == "ON",
+            ticket: None,
             committing: None,
             on_duplicate: match load.on_duplicate {
                 LoadConflict::Error if load.local => LoadConflict::Ignore,
                 other => other,
             },
-            met_duplicate: false,
+            looks_up_keys: false,
             forgiving: load.local || load.on_duplicate == LoadConflict::Ignore,
             records: 0,
             affected: 0,
             duplicates: 0,
             deleted: 0,
+            generated_id: None,
             failed: None,
         };
         // Errors in names are told before the client sends its file.
         let context = loader.context(env, transaction);
         let planned = session.plan_generic(&loader.mapping.statement, &context)?;
         let has_queries = !planned.plan.traits.stored_tables.is_empty();
-        loader.has_lone_rows = !has_queries && !reaches_other_rows(&planned) && !table.id.is_temporary();
+        // Such a batch can be made twice, or before the previous one is committed.
+        let is_repeatable = !has_queries
+            && !reaches_other_rows(&planned)
+            && !table.id.is_temporary()
+            && !load.assignments.iter().any(|assignment| assigns_variable(&assignment.value));
+        // A repeated batch would leave a gap of thousands of generated values.
+        let may_waste_ids = table.auto_increment_column().is_some_and(|column| {
+            let has_other_key =
+                |index: &IndexInfo| index.columns.iter().all(|part| part.offset != column.offset);
+            table.indices.iter().any(|index| index.unique && has_other_key(index))
+        });
+        loader.looks_up_keys = !is_repeatable || (may_waste_ids && loader.presumes_new_keys());
         Ok(loader)
     }
 
@@ -141,7 +161,19 @@ impl Loader {
         if result.is_ok() {
             result = self.take_lines(session).await;
         }
-        result.inspect_err(|error| self.failed = Some(error.clone()))
+        match result {
+            Ok(()) => Ok(()),
+            Err(error) => Err(self.fail(session, error).await),
+        }
+    }
+
+    /// Undoes what can be undone, and returns the error.
+    async fn fail(&mut self, session: &mut dyn DmlSession, error: SqlError) -> SqlError {
+        if let Some(ticket) = self.ticket.take() {
+            let (env, transaction) = session.state();
+            transaction.undo_load(env, &ticket).await;
+        }
+        self.failed.insert(error).clone()
     }
 
     async fn take_lines(&mut self, session: &mut dyn DmlSession) -> Result<(), SqlError> {
@@ -160,12 +192,15 @@ impl Loader {
         if let Some(error) = self.failed.take() {
             return Err(error);
         }
-        self.reader.finish(&session.state().0.statement.warnings.shared())?;
-        self.take_lines(session).await?;
-        self.flush(session).await?;
-        self.finish_batches(session).await?;
-        let mut ok = session.state().0.ok();
+        if let Err(error) = self.write_rest(session).await {
+            return Err(self.fail(session, error).await);
+        }
+        let (env, _) = session.state();
+        let mut ok = env.ok();
         ok.affected_rows = self.affected;
+        if let Some(id) = self.generated_id {
+            (env.statement.last_insert_id, ok.last_insert_id) = (id, id);
+        }
         ok.info = format!(
             "Records: {}  Deleted: {}  Skipped: {}  Warnings: {}",
             self.records, self.deleted, self.duplicates, ok.warnings
@@ -173,9 +208,18 @@ impl Loader {
         Ok(ok)
     }
 
-    fn count(&mut self, env: &mut Environment, (counts, changes): &Written) {
-        env.statement.count_writes(changes);
+    async fn write_rest(&mut self, session: &mut dyn DmlSession) -> Result<(), SqlError> {
+        self.reader.finish(&session.state().0.statement.warnings.shared())?;
+        self.take_lines(session).await?;
+        self.flush(session).await?;
+        let Some(ticket) = &self.ticket else { return self.finish_batches(session).await.map(drop) };
+        let (env, transaction) = session.state();
+        transaction.complete_load(env, ticket).await
+    }
+
+    fn count(&mut self, counts: &Counts) {
         self.affected += counts.affected;
+        self.generated_id = self.generated_id.or(counts.generated_id);
         match self.on_duplicate {
             LoadConflict::Replace => self.deleted += counts.duplicates,
             LoadConflict::Ignore | LoadConflict::Error => self.duplicates += counts.duplicates,
@@ -183,14 +227,22 @@ impl Loader {
     }
 
     fn is_batch_full(&self) -> bool {
-        if self.is_indexed || self.records == 0 {
-            return self.rows.len() >= BATCH_ROWS || self.row_bytes >= BATCH_BYTES;
-        }
-        self.rows.len() >= ONE_PHASE_ROWS || self.row_bytes >= ONE_PHASE_BYTES
+        let (rows, bytes) = if self.is_atomic {
+            (ATOMIC_BATCH_ROWS, BATCH_BYTES)
+        } else if self.is_indexed || self.records == 0 {
+            (BATCH_ROWS, BATCH_BYTES)
+        } else {
+            (ONE_PHASE_ROWS, ONE_PHASE_BYTES)
+        };
+        self.rows.len() >= rows || self.row_bytes >= bytes
     }
 
     /// Whether the next batch is written without a look at what is stored.
     fn presumes_new_keys(&self) -> bool {
-        !self.met_duplicate && self.on_duplicate != LoadConflict::Error
+        !self.looks_up_keys && self.on_duplicate != LoadConflict::Error
     }
+}
+
+fn assigns_variable(expr: &Expr) -> bool {
+    matches!(expr, Expr::Assign { .. }) || deeper(|| expr.children().into_iter().any(assigns_variable))
 }

@@ -7,6 +7,7 @@
 
 mod commit;
 mod last_commit;
+mod load;
 mod savepoints;
 mod schema_changes;
 mod settings;
@@ -37,6 +38,7 @@ use crate::result::StatusFlags;
 use crate::variables::Isolation;
 
 pub(crate) use last_commit::LastCommit;
+pub(crate) use load::LoadTicket;
 pub(crate) use settings::NextTransaction;
 pub(crate) use spill::TransactionSpill;
 pub(crate) use xa::{BranchRanges, OpenBranches};
@@ -150,6 +152,7 @@ pub(crate) struct TransactionState {
     /// A failure of the transaction within a trigger or function, on its way up to the calling statement.
     pub(crate) for_host: Option<DmlError>,
     xa: Option<xa::Branch>,
+    load: Option<load::OpenLoad>,
 }
 
 tidewater_types::internal::send_and_sync!(TransactionState {
@@ -162,7 +165,8 @@ tidewater_types::internal::send_and_sync!(TransactionState {
     table_locks,
     contention,
     for_host,
-    xa
+    xa,
+    load
 });
 
 impl TransactionState {
@@ -237,11 +241,15 @@ impl TransactionState {
 
     /// Whether the session is in a transaction that only reads.
     pub(crate) fn in_read_only_transaction(&self, env: &Environment) -> bool {
-        self.is_active(env)
-            && match &self.current {
-                Some(open) => open.read_only,
-                None => self.next.read_only.unwrap_or(env.vars.hot.read_only),
-            }
+        self.is_active(env) && self.is_read_only(env)
+    }
+
+    /// Whether the open transaction, or else the next one, only reads.
+    pub(crate) fn is_read_only(&self, env: &Environment) -> bool {
+        match &self.current {
+            Some(open) => open.read_only,
+            None => self.next.read_only.unwrap_or(env.vars.hot.read_only),
+        }
     }
 
     /// Fixes the settings of a transaction that begins with its next statement.

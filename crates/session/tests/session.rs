@@ -53,6 +53,7 @@ mod large_statements;
 #[path = "session/lifecycle.rs"]
 mod lifecycle;
 #[path = "session/load_data.rs"]
+mod load_atomicity;
 mod load_data;
 #[path = "session/long_statements.rs"]
 mod long_statements;

@@ -246,6 +246,17 @@ pub fn use_range_locks(txn: &mut Transaction) {
     txn.ranges.is_enabled = true;
 }
 
+/// Sets whether the calls that lock written keys leave the announcements to [`intend_deferred`]. A store then receives
+/// them once and in key order, instead of changing pages all over its spilled set for each batch of a large statement.
+pub fn defer_intentions(txn: &mut Transaction, defers: bool) {
+    txn.ranges.defers_intentions = defers;
+}
+
+/// Ends [`defer_intentions`], and announces the writes since a stage was opened.
+pub fn intend_deferred(txn: &mut Transaction, stage: Stage) -> BoxFuture<'_, Result<(), TxnError>> {
+    on_heap(move || txn.intend_deferred(stage))
+}
+
 /// Makes a transaction without [`use_range_locks`] announce such writes before it commits in several requests.
 pub fn announce_at_commit(txn: &mut Transaction) {
     txn.ranges.announces_at_commit = true;

@@ -1,13 +1,15 @@
 //! Rows of a file into transactions.
 //!
-//! Under autocommit a batch is committed on another core while the next one is made, as long as no row depends on what
-//! is stored. Commits still come in the order of the file, and a batch whose commit fails is written again before the
-//! one behind it.
+//! An atomic load adds each batch to one transaction. Otherwise a batch is committed on another core while the next one
+//! is made, as long as no row depends on what is stored. Commits still come in the order of the file, and a batch whose
+//! commit fails is written again before the one behind it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidewater_parser::ast::LoadConflict;
 use tidewater_planner::{InsertSource, PhysicalPlan};
+use tidewater_rows::internal::continue_at_line;
 use tidewater_rows::{Counts, DmlError, InsertTarget, RowChanges, read_rows};
 use tidewater_txn::{Remedy, TxnError};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
@@ -16,6 +18,7 @@ use tokio::task::JoinHandle;
 use super::Loader;
 use crate::context::Statement;
 use crate::dml::{DmlSession, write_context};
+use crate::environment::Environment;
 use crate::error::{from_txn, sql_error};
 use crate::metadata_locks::plan_and_lock;
 
@@ -28,13 +31,28 @@ struct Batch {
     lines_before: u64,
 }
 
-/// What a batch has written: for the client, and for the usage statistics.
-pub(super) type Written = (Counts, RowChanges);
+/// What a batch changes outside its transaction, as it was before the first attempt.
+struct Effects {
+    warned: usize,
+    user_vars: BTreeMap<String, (Datum, FieldType)>,
+}
+
+impl Effects {
+    fn save(env: &Environment) -> Self {
+        Self { warned: env.statement.warnings.shared().count(), user_vars: env.user_vars.lock().clone() }
+    }
+
+    fn restore(&self, env: &Environment) {
+        env.statement.warnings.shared().rewind(self.warned);
+        env.user_vars.lock().clone_from(&self.user_vars);
+    }
+}
 
 /// A batch whose commit is under way.
 pub(super) struct Committing {
     batch: Batch,
-    counts: Written,
+    counts: Counts,
+    changes: RowChanges,
     /// How many warnings there were before it.
     warned: usize,
     commit: JoinHandle<Result<(), TxnError>>,
@@ -52,11 +70,13 @@ impl Loader {
         let batch = Batch { rows: std::mem::take(&mut self.rows), lines_before: self.records };
         self.records += batch.rows.len() as u64;
         self.row_bytes = 0;
+        if self.is_atomic {
+            return self.add_batch(session, &batch).await;
+        }
         let (env, transaction) = session.state();
-        let overlaps = self.has_lone_rows && !self.met_duplicate && !transaction.locks_reads(env);
-        let Some(compute) = env.db.options.compute.clone().filter(|_| overlaps) else {
+        let Some(compute) = env.db.options.compute.clone().filter(|_| !self.looks_up_keys) else {
             self.finish_batches(session).await?;
-            return self.write_to_the_end(session, &batch).await;
+            return self.commit_batch(session, &batch).await;
         };
         let warned = env.statement.warnings.shared().count();
         transaction.open(env).await?;
@@ -68,18 +88,19 @@ impl Loader {
             if !was_written_again {
                 env.statement.warnings.shared().rewind(warned);
             }
-            return self.write_to_the_end(session, &batch).await;
+            return self.commit_batch(session, &batch).await;
         };
+        let changes = open.take_changes();
         let (db, process) = (Arc::clone(&env.db), Arc::clone(&env.process));
         let commit = compute.spawn(tidewater_meter::inherit(async move { open.commit(&db, &process).await }));
-        self.committing = Some(Committing { batch, counts, warned, commit });
+        self.committing = Some(Committing { batch, counts, changes, warned, commit });
         Ok(())
     }
 
     /// Waits for the commit under way, if there is one. Gives whether its batch had to be written again, which takes
     /// back the warnings since.
     pub(super) async fn finish_batches(&mut self, session: &mut dyn DmlSession) -> Result<bool, SqlError> {
-        let Some(Committing { batch, counts, warned, commit }) = self.committing.take() else {
+        let Some(Committing { batch, counts, changes, warned, commit }) = self.committing.take() else {
             return Ok(false);
         };
         let lost = |_| {
@@ -88,7 +109,8 @@ impl Loader {
         let (env, _) = session.state();
         match commit.await.map_err(lost)? {
             Ok(()) => {
-                self.count(env, &counts);
+                self.count(&counts);
+                env.statement.count_writes(&changes);
                 Ok(false)
             }
             Err(error)
@@ -96,77 +118,90 @@ impl Loader {
                     || matches!(error, TxnError::KeyExists { .. }) =>
             {
                 env.statement.warnings.shared().rewind(warned);
-                self.write_to_the_end(session, &batch).await.map(|()| true)
+                self.commit_batch(session, &batch).await.map(|()| true)
             }
             Err(error) => Err(from_txn(&error)),
         }
     }
 
-    /// Writes a batch, commits it under autocommit, and tries again where that helps.
-    async fn write_to_the_end(
-        &mut self,
-        session: &mut dyn DmlSession,
-        batch: &Batch,
-    ) -> Result<(), SqlError> {
-        let mut tries = 0;
-        let warned = session.state().0.statement.warnings.shared().count();
-        let counts = loop {
-            let (env, transaction) = session.state();
-
-            env.statement.warnings.shared().rewind(warned);
-            let autocommit = !transaction.locks_reads(env);
-            self.met_duplicate |= !autocommit;
-            let open = transaction.open(env).await?;
+    /// Adds a batch to the transaction of an atomic load, and tries again where that helps.
+    async fn add_batch(&mut self, session: &mut dyn DmlSession, batch: &Batch) -> Result<(), SqlError> {
+        let (env, transaction) = session.state();
+        match &self.ticket {
+            Some(ticket) => transaction.check_load(ticket)?,
+            None => self.ticket = Some(transaction.begin_load(env).await?),
+        }
+        let (before, mut tries) = (Effects::save(env), 0);
+        loop {
+            let open = session.state().1.writing()?;
             if open.is_pessimistic() {
                 open.txn.refresh_for_update_ts().await.map_err(|error| from_txn(&error))?;
+            } else {
+                // It would find a duplicate only at its commit.
+                self.looks_up_keys = true;
             }
+            // Stored functions write while the rows are made.
+            let point = open.undo_point();
             let result = self.write_batch(session, batch).await;
             let (env, transaction) = session.state();
-            let error = match result {
-                Ok(counts) if !autocommit => break counts,
+            if let Some(open) = &mut transaction.current {
+                open.keep_if_ok(point, &result);
+            }
+            match result {
                 Ok(counts) => {
-                    let Some(mut open) = transaction.current.take() else { break counts };
-                    match open.commit(&env.db, &env.process).await {
-                        Ok(()) => break counts,
-                        Err(error) if error.remedy() == Remedy::RestartTransaction && tries < TRIES_MAX => {
-                            tries += 1;
-                            continue;
-                        }
-                        // The key was there, or another transaction brought it meanwhile: look, or look again.
-                        Err(TxnError::KeyExists { .. })
-                            if self.on_duplicate != LoadConflict::Error && tries < TRIES_MAX =>
-                        {
-                            self.met_duplicate = true;
-                            tries += 1;
-                            continue;
-                        }
-                        Err(error) => return Err(open.reported(error.into(), &env.vars.hot.time_zone)),
-                    }
+                    self.count(&counts);
+                    return Ok(());
                 }
-                Err(error) => error,
-            };
-            if let Some(mut open) = transaction.current.take_if(|_| autocommit) {
-                open.rollback().await;
-                if matches!(&error, DmlError::Txn(TxnError::CommitRefused { .. })) && tries < TRIES_MAX {
-                    tries += 1;
-                    continue;
-                }
+                Err(DmlError::Constraint(_)) if self.presumes_new_keys() => self.looks_up_keys = true,
+                Err(error) if error.may_retry(false) && tries < TRIES_MAX => tries += 1,
+                Err(error) => return Err(transaction.fail_statement(env, error).await),
             }
-            if !autocommit && error.may_retry(false) && tries < TRIES_MAX {
-                tries += 1;
-                continue;
-            }
-            if matches!(error, DmlError::Constraint(_)) && self.presumes_new_keys() {
-                self.met_duplicate = true;
-                continue;
-            }
-            return Err(error.into());
-        };
-        self.count(session.state().0, &counts);
-        Ok(())
+            before.restore(env);
+        }
     }
 
-    async fn write_batch(&self, session: &mut dyn DmlSession, batch: &Batch) -> Result<Written, DmlError> {
+    /// Writes and commits a batch, and tries again where that helps.
+    async fn commit_batch(&mut self, session: &mut dyn DmlSession, batch: &Batch) -> Result<(), SqlError> {
+        let (before, mut tries) = (Effects::save(session.state().0), 0);
+        loop {
+            let (env, transaction) = session.state();
+            transaction.open(env).await?;
+            let result = self.write_batch(session, batch).await;
+            let (env, transaction) = session.state();
+            let Some(mut open) = transaction.current.take() else {
+                result?;
+                return Err(sql_error(ErrorCode::UnknownError, "the transaction of LOAD DATA has ended"));
+            };
+            let error = match result {
+                Ok(counts) => match open.commit(&env.db, &env.process).await {
+                    Ok(()) => {
+                        self.count(&counts);
+                        env.statement.count_writes(&open.take_changes());
+                        return Ok(());
+                    }
+                    Err(error) => DmlError::Txn(error),
+                },
+                Err(error) => {
+                    open.rollback().await;
+                    error
+                }
+            };
+            match error {
+                DmlError::Constraint(_) if self.presumes_new_keys() => self.looks_up_keys = true,
+                // The key was there, or another transaction brought it meanwhile: look, or look again.
+                DmlError::Txn(TxnError::KeyExists { .. })
+                    if self.on_duplicate != LoadConflict::Error && tries < TRIES_MAX =>
+                {
+                    (self.looks_up_keys, tries) = (true, tries + 1);
+                }
+                _ if error.may_retry(true) && tries < TRIES_MAX => tries += 1,
+                _ => return Err(open.reported(error, &env.vars.hot.time_zone)),
+            }
+            before.restore(env);
+        }
+    }
+
+    async fn write_batch(&self, session: &mut dyn DmlSession, batch: &Batch) -> Result<Counts, DmlError> {
         let (env, transaction) = session.state();
         let context = self.context(env, transaction);
         let write = write_context(env, transaction, &context);
@@ -193,6 +228,7 @@ impl Loader {
                 values.resize(self.mapping.fields, Datum::Null);
                 self.mapping.variables.set(&context.eval, &values);
                 let values: Arc<[Datum]> = values.into();
+                continue_at_line(&mut target, line);
                 target.set_parameters(Arc::clone(&values));
                 match &node.source {
                     InsertSource::Values(exprs) => target.row_of_exprs(&node.columns, &exprs[0], true)?,
@@ -206,8 +242,8 @@ impl Loader {
             };
             rows.push(row);
         }
-        let counts = target.load(session, rows).await?;
-        Ok((counts, session.state().1.writing()?.take_changes()))
+        let result = target.load(session, rows).await;
+        session.check_definitions(&planned).and(result)
     }
 
     /// The values of a line whose SET has subqueries or stored functions. It has a plan of its own, in which its fields

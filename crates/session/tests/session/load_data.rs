@@ -119,6 +119,7 @@ async fn within_a_transaction_rows_can_be_rolled_back() {
 async fn batches_that_commit_beside_the_next_ones_lose_nothing() {
     let database = open(Regions::Alone).await;
     let mut session = root(&database);
+    run(&mut session, "SET tidewater_atomic_load_data = OFF").await.unwrap();
     // The repeated key is in a batch that is committed, that is being committed, or in the same one.
     for (at, repeated) in [(11_000, 10), (5_100, 4_900), (5_200, 5_100), (15_999, 15_000)] {
         table(&mut session).await;

@@ -223,6 +223,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("tidb_wait_split_region_timeout", Session, Int(1, 2_147_483_647), "300"),
     var("tidb_use_plan_baselines", Both, Bool, "ON"),
     var("tidewater_analyze_rows", Global, Bool, "OFF"),
+    var("tidewater_atomic_load_data", Both, Bool, "OFF"),
     var("tidewater_auto_columnar", Global, Bool, "OFF"),
     var("tidewater_auto_columnar_cpu_percent", Global, Int(1, 100), "10"),
     var("tidewater_auto_columnar_disk_percent", Global, Int(0, 100), "20"),

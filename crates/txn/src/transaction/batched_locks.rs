@@ -10,7 +10,7 @@ use super::Transaction;
 use super::held::HeldLocks;
 use super::lock::{LockOptions, LockWait, Locked, Mode};
 use super::statement_locks::Need;
-use crate::buffer::{Presumption, Writes};
+use crate::buffer::{Presumption, Stage, Writes};
 use crate::{Remedy, TxnError, branch};
 
 const BATCH_KEYS_MAX: usize = 1024;
@@ -18,6 +18,7 @@ const BATCH_KEYS_MAX: usize = 1024;
 const WRITES_BEFORE_YIELD: usize = 4096;
 
 /// What one call has locked so far.
+#[derive(Default)]
 struct Progress {
     options: LockOptions,
     locked: Locked,
@@ -75,8 +76,7 @@ impl Transaction {
         self.check_active()?;
         self.check_conflict()?;
         self.start_covering();
-        let mut progress =
-            Progress { options, locked: Locked::default(), taken: HeldLocks::default(), reservation: None };
+        let mut progress = Progress { options, ..Progress::default() };
         let result = self.run_passes(&writes, goes_first, &mut progress).await;
         // As in a single request, a write conflict keeps the locks and any other failure of a key lock does not.
         if let Err((pass, error)) = &result
@@ -87,6 +87,19 @@ impl Transaction {
             tracing::warn!(start = %self.start_ts, %error, "failed to release the locks of a failed statement");
         }
         result.map(|()| progress.locked).map_err(|(_, error)| error)
+    }
+
+    /// Stops deferring intentions, and announces those of the writes since a stage was opened.
+    pub(crate) async fn intend_deferred(&mut self, stage: Stage) -> Result<(), TxnError> {
+        if !(std::mem::take(&mut self.ranges.defers_intentions)
+            && self.ranges.is_enabled
+            && self.is_pessimistic())
+        {
+            return Ok(());
+        }
+        self.check_active()?;
+        let (writes, mut progress) = (self.buffer.writes_since(stage), Progress::default());
+        self.run_pass(Pass::Intentions, writes, |_| true, &mut Default::default(), &mut progress).await
     }
 
     async fn run_passes(

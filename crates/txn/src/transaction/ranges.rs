@@ -51,6 +51,8 @@ pub(crate) struct RangeLocks {
     pub(crate) is_enabled: bool,
     /// For a transaction that takes no range locks, on stores where others may.
     pub(crate) announces_at_commit: bool,
+    /// A statement that locks its keys in several steps announces its other writes only at its end.
+    pub(crate) defers_intentions: bool,
     claims: Claims,
     /// Present from the first request that may leave something in a store.
     holdings: Option<(Arc<Holdings>, HeartBeat)>,

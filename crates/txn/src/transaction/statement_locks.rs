@@ -70,7 +70,8 @@ impl Transaction {
     pub(super) fn need(&self, key: &[u8], write: &Write, skips_held: bool) -> Result<Need, TxnError> {
         if write.locking != Locking::WithStatement {
             let is_covered = write.value.is_none() && self.is_covered(key, Mode::Exclusive);
-            let is_announced = self.ranges.is_enabled && !self.is_own(key) && !is_covered;
+            let is_announced =
+                self.ranges.is_enabled && !self.ranges.defers_intentions && !self.is_own(key) && !is_covered;
             return Ok(if is_announced { Need::Intention } else { Need::Nothing });
         }
         let is_held = skips_held

@@ -52,8 +52,9 @@ mod kill;
 mod large_statements;
 #[path = "session/lifecycle.rs"]
 mod lifecycle;
-#[path = "session/load_data.rs"]
+#[path = "session/load_atomicity.rs"]
 mod load_atomicity;
+#[path = "session/load_data.rs"]
 mod load_data;
 #[path = "session/long_statements.rs"]
 mod long_statements;

@@ -1,4 +1,4 @@
-"""A transaction that is larger than the server's memory leaves all of its rows or none, however it ends."""
+"""A transaction or load that is larger than the server's memory leaves all of its rows or none, however it ends."""
 
 import os
 import threading
@@ -6,7 +6,9 @@ import time
 import zlib
 from argparse import Namespace
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from pathlib import Path
 
 import pymysql
 from replication.consumer import Consumer
@@ -14,11 +16,12 @@ from replication.servers import Lab, Server, wait_until
 
 from .watch import Peak, Repeating
 
-ENDINGS = ["commit", "duplicate", "kill-writing", "kill-prewriting", "kill-committing"]
+ENDINGS = ["commit", "duplicate", "kill-writing", "kill-prewriting", "kill-committing", "load", "kill-loading"]
 ROWS_PER_MEBIBYTE = 1024
 PADDING_BYTES = 1000
 STEP_MEBIBYTES = 16
 DUPLICATE_ENTRY = 1062
+LOCK_NOWAIT = 3572
 SCHEMA = [
     "DROP DATABASE IF EXISTS memory",
     "CREATE DATABASE memory",
@@ -43,10 +46,10 @@ def run(lab: Lab, options: Namespace) -> None:
         server.sql(*SCHEMA)
         peak, started = Peak(server), time.monotonic()
         with peak.watch():
-            remark = Trial(server, rows).end_with(ending)
+            remark = Trial(server, rows, lab.root).end_with(ending)
             [found] = server.sql(SUMMARY)
             server.sql("ADMIN CHECK TABLE memory.large")
-        expected = {"commit": [whole], "kill-committing": [whole], "kill-prewriting": [(0, 0), whole]}
+        expected = {"commit": [whole], "load": [whole], "kill-committing": [whole], "kill-prewriting": [(0, 0), whole]}
         assert found in expected.get(ending, [(0, 0)]), f"{ending}: found {found}, of {whole}"
         assert not list(temporary.iterdir()), f"{ending} left {list(temporary.iterdir())}"
         seconds = time.monotonic() - started
@@ -58,14 +61,16 @@ def run(lab: Lab, options: Namespace) -> None:
 class Trial:
     """One transaction on a new table."""
 
-    def __init__(self, server: Server, rows: int) -> None:
-        self.server, self.rows = server, rows
+    def __init__(self, server: Server, rows: int, folder: Path) -> None:
+        self.server, self.rows, self.folder = server, rows, folder
         self.connection = server.connect(database="memory")
         self.connection.begin()
 
     def end_with(self, ending: str) -> str:
         if ending == "commit":
             return self._commit_observed()
+        if ending in ("load", "kill-loading"):
+            return self._load(kills=ending == "kill-loading")
         self._write()
         if ending == "duplicate":
             return self._insert_duplicate()
@@ -95,6 +100,33 @@ class Trial:
                 f"INSERT INTO large SELECT n + {start}, (n + {start}) * {SCATTER} % {2**32}, "
                 f"RANDOM_BYTES({PADDING_BYTES}) FROM numbers WHERE n < {end - start}"
             )
+
+    def _load(self, kills: bool) -> str:
+        """Sends the rows with autocommit, through a pipe that keeps the file open after the last of them."""
+        pipe = self.folder / f"rows-{self.server.name}"
+        os.mkfifo(pipe)
+        connection = self.server.connect(database="memory", local_infile=True)
+        statement = f"LOAD DATA LOCAL INFILE '{pipe}' INTO TABLE large FIELDS TERMINATED BY ','"
+        with ThreadPoolExecutor(1) as pool:
+            loading = pool.submit(connection.query, statement)
+            with pipe.open("w") as file:
+                for n in range(self.rows):
+                    file.write(f"{n},{n * SCATTER % 2**32},{os.urandom(PADDING_BYTES // 2).hex()}\n")
+                wait_until("the first rows to be written", self._is_first_row_locked, seconds=600, interval=0.1)
+                assert not self._visible_rows(), "a reader saw rows before the end of the file"
+                if kills:
+                    self._restart()
+            error = loading.exception()
+        assert isinstance(error, pymysql.OperationalError) if kills else error is None, error
+        return "killed before the end of the file" if kills else "committed at the end of the file"
+
+    def _is_first_row_locked(self) -> bool:
+        try:
+            self.server.sql("BEGIN", "SELECT id FROM memory.large WHERE id = 0 FOR UPDATE NOWAIT", "ROLLBACK")
+        except pymysql.OperationalError as error:
+            assert error.args[0] == LOCK_NOWAIT, error
+            return True
+        return False
 
     def _visible_rows(self) -> int:
         """Reads the first and the last row in one snapshot."""

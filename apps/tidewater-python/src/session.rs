@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use pyo3::prelude::*;
+use tidewater_session::internal::abandon_load;
 use tidewater_session::{Batch, LocalInfile, OkResult, Process, RecordSet, StatementResult};
 use tidewater_types::{ErrorCode, SqlError};
 
@@ -226,7 +227,8 @@ async fn run(
         match result? {
             StatementResult::Ok(ok) => outcomes.push(Outcome::ok(&ok)),
             StatementResult::LocalInfile(infile) => {
-                outcomes.push(Outcome::ok(&Box::pin(load_file(&mut state.session, infile)).await?));
+                let loaded = Box::pin(load_file(&mut state.session, infile)).await;
+                outcomes.push(Outcome::ok(&loaded.inspect_err(|_| abandon_load(&mut state.session))?));
             }
             StatementResult::Rows(records)
                 if delivery == Delivery::Streamed && !has_more && !records.is_followed() =>

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::Read;
 
 use bytes::Bytes;
+use tidewater_session::internal::abandon_load;
 use tidewater_session::{LocalInfile, OkResult, Parameter, Session, StatementResult, on_growing_stack};
 
 use crate::parameters::{Parameters, bind};
@@ -100,8 +101,12 @@ impl Connection {
         Ok(id)
     }
 
+    async fn load_file(&mut self, infile: LocalInfile) -> Result<OkResult, Error> {
+        self.feed_file(infile).await.inspect_err(|_| abandon_load(&mut self.session))
+    }
+
     /// Feeds the file of a `LOAD DATA LOCAL`, read beside the runtime.
-    async fn load_file(&mut self, mut infile: LocalInfile) -> Result<OkResult, Error> {
+    async fn feed_file(&mut self, mut infile: LocalInfile) -> Result<OkResult, Error> {
         let path = infile.file_name().to_owned();
         let failed = |source| Error::File { path: path.clone().into(), source };
         let mut file = File::open(&path).map_err(failed)?;

@@ -490,6 +490,11 @@ impl std::fmt::Debug for Session {
     }
 }
 
+/// Undoes a `LOAD DATA LOCAL` that the caller will not finish. Otherwise it keeps its locks until the next command.
+pub fn abandon_load(session: &mut Session) {
+    session.transaction.abandon_load(&session.env);
+}
+
 impl Drop for Session {
     fn drop(&mut self) {
         self.env.db.processes.remove(self.env.process.id);

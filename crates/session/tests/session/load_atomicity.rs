@@ -105,6 +105,18 @@ async fn a_load_that_is_not_finished_leaves_nothing() {
 }
 
 #[tokio::test]
+async fn an_abandoned_load_releases_its_locks_without_another_command() {
+    let database = open(Regions::One).await;
+    let (mut session, mut other) = (root(&database), root(&database));
+    run(&mut session, "CREATE TABLE t (id INT PRIMARY KEY, v INT)").await.unwrap();
+    drop(begin_load(&mut session).await);
+    tidewater_session::internal::abandon_load(&mut session);
+    run(&mut other, "INSERT INTO t VALUES (1000000, 0); ALTER TABLE t ADD n INT").await.unwrap();
+    assert_eq!(row(&mut other, "SELECT COUNT(*) FROM t").await, "1");
+    database.close().await;
+}
+
+#[tokio::test]
 async fn a_load_and_the_range_locks_of_an_index_wait_for_each_other() {
     let database = open(Regions::One).await;
     let (mut session, mut other) = (root(&database), root(&database));

@@ -117,7 +117,8 @@ class Trial:
                 if kills:
                     self._restart()
             error = loading.exception()
-        assert isinstance(error, pymysql.OperationalError) if kills else error is None, error
+        # PyMySQL does not raise one of its own errors if the connection is lost while it sends a file.
+        assert (error is not None) == kills, error
         return "killed before the end of the file" if kills else "committed at the end of the file"
 
     def _is_first_row_locked(self) -> bool:

@@ -24,8 +24,9 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     command::run(replication::module_command("memory", &program)?.args(&options.scenario))
 }
 
-/// Commits and kills a transaction that is just large enough to spill, for CI.
+/// Commits and kills a transaction, and kills a load, that are just large enough to spill. For CI.
 pub fn check(program: &Path) -> anyhow::Result<()> {
-    let scenario = ["transaction", "--memory=512", "--mebibytes=24", "--only", "commit", "kill-committing"];
-    command::run(replication::module_command("memory", program)?.args(scenario))
+    let scenario = ["transaction", "--memory=512", "--mebibytes=24"];
+    let endings = ["--only", "commit", "kill-committing", "kill-loading"];
+    command::run(replication::module_command("memory", program)?.args(scenario).args(endings))
 }

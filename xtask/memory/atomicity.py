@@ -112,6 +112,8 @@ class Trial:
             with pipe.open("w") as file:
                 for n in range(self.rows):
                     file.write(f"{n},{n * SCATTER % 2**32},{os.urandom(PADDING_BYTES // 2).hex()}\n")
+                # After a kill, the client may close its end of the pipe first.
+                file.flush()
                 wait_until("the first rows to be written", self._is_first_row_locked, seconds=600, interval=0.1)
                 assert not self._visible_rows(), "a reader saw rows before the end of the file"
                 if kills:

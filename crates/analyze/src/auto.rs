@@ -20,7 +20,7 @@ use crate::analyze::{AnalyzeHost, analyze_one};
 use crate::partition_records::PartitionRecords;
 use crate::statistics::Statistics;
 
-/// Fewer changed rows cannot spoil a plan by much.
+/// A table with fewer changed rows is not analyzed, even if it has no statistics.
 const MODIFIED_ROWS_MIN: u64 = 1000;
 /// Fewer are added to the store's count only in every so many intervals.
 const STORED_ROWS_MIN: u64 = 100;

@@ -17,6 +17,8 @@ const LOCAL_FILES_DISABLED: ErrorDefinition = ErrorDefinition::new(
 /// packet to [`Session::infile_data`](crate::Session::infile_data) and at the empty packet calls
 /// [`Session::infile_finish`](crate::Session::infile_finish), which gives the OK. When feeding fails the server must
 /// still read the client's packets to the end, and then sends the error.
+///
+/// The next command of the session undoes an atomic load that was not finished. Until then, the load keeps its locks.
 pub struct LocalInfile {
     pub(crate) file_name: String,
     pub(crate) destination: Destination,

@@ -18,10 +18,12 @@ use tidewater_types::SqlError;
 
 use crate::analyze::{AnalyzeHost, analyze_one};
 use crate::partition_records::PartitionRecords;
-use crate::statistics::Statistics;
+use crate::statistics::{Modified, Statistics};
 
-/// A table with fewer changed rows is not analyzed, even if it has no statistics.
+/// A table with fewer changed rows is analyzed only if it is small and its database has a large table.
 const MODIFIED_ROWS_MIN: u64 = 1000;
+/// A join with a table of this size is slow if the sizes of the small tables in it are guessed.
+const LARGE_TABLE_ROWS: u64 = 10_000;
 /// Fewer are added to the store's count only in every so many intervals.
 const STORED_ROWS_MIN: u64 = 100;
 const STORE_ALL_INTERVALS: u32 = 20;
@@ -38,6 +40,8 @@ pub type OpenSession<'a> =
 pub struct AutoAnalyzer {
     queue: Queue,
     altered: Altered,
+    /// The small tables that were once analyzed without delay. Those that are only updated then wait like any other.
+    hastened: BTreeSet<TableId>,
     interval: u32,
     busy_intervals: u32,
 }
@@ -56,7 +60,7 @@ impl AutoAnalyzer {
         open: &'a OpenSession<'_>,
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
-            let Self { queue, altered, interval, busy_intervals } = self;
+            let Self { queue, altered, hastened, interval, busy_intervals } = self;
             let rows_min = if *interval == 0 { 1 } else { STORED_ROWS_MIN };
             *interval = (*interval + 1) % STORE_ALL_INTERVALS;
             let mut outcome = store_counts(services, stats, rows_min)
@@ -76,15 +80,26 @@ impl AutoAnalyzer {
                 .and(refreshed.map_err(|error| failed("delete the samples of a dropped table", error)));
             // They count as being written while their description changes.
             altered.tables.iter().for_each(|(table, when)| _ = changed.entry(*table).or_insert(*when));
+            // Plans that scan a table of a few rows would go on scanning it for as long as it is being filled.
+            let outgrown: Vec<_> = changed
+                .keys()
+                .copied()
+                .filter(|table| may_be_outgrown(stats, *table) && !hastened.contains(table))
+                .collect();
             let mut due = queue.due(changed);
             // A schema change uses all cores, and may outdate the statistics again.
             let is_busy = is_busy || services.ddl.has_awaited_jobs();
             *busy_intervals = if is_busy { *busy_intervals + 1 } else { 0 };
-            if (1..BUSY_INTERVALS_MAX).contains(busy_intervals) || !is_in_window(services) {
+            if !is_in_window(services) {
                 return outcome;
             }
+            if (1..BUSY_INTERVALS_MAX).contains(busy_intervals) {
+                due.clear();
+            }
             due.sort_by_key(|table| std::cmp::Reverse(need.get(table).map(|share| share.to_bits())));
-            for table in due {
+            hastened.extend(&outgrown);
+            due.retain(|table| !outgrown.contains(table));
+            for table in outgrown.into_iter().chain(due) {
                 let analyzed = analyze(services, stats, table, open).await;
                 outcome = outcome
                     .and(analyzed.map_err(|error| failed(&format!("analyze table {}", table.0), error)));
@@ -129,11 +144,40 @@ fn changed_share(stats: &Statistics, scope: StatsScope) -> f64 {
 fn outdated(services: &Services, stats: &Statistics) -> BTreeMap<StatsScope, u64> {
     let ratio =
         services.global_variable("tidb_auto_analyze_ratio").and_then(|text| text.parse().ok()).unwrap_or(0.5);
-    let mut counts = stats.modified.lock().stored.clone();
+    let schema = services.schema();
+    let home = |table| schema.located_table(table).map(|(home, _)| home.lower());
+    // ANALYZE itself writes to the system tables, so they would be outdated again after every round.
+    let with_large: BTreeSet<_> = stats
+        .tables_of_at_least(LARGE_TABLE_ROWS)
+        .into_iter()
+        .filter_map(home)
+        .filter(|home| *home != "mysql")
+        .collect();
+    let is_small_beside_large = |scope: &StatsScope| {
+        scope.partition.is_none()
+            && stats.row_count(scope.table) < Some(MODIFIED_ROWS_MIN)
+            && home(scope.table).is_some_and(|home| with_large.contains(home))
+    };
+    let Modified { stored: mut counts, pending } = stats.modified.lock().clone();
+    // Small counts reach the store only once a minute. That limits how often a small table is analyzed, but should not
+    // delay its first statistics.
+    for (scope, rows) in pending {
+        if is_small_beside_large(&scope) && stats.row_count(scope.table).is_none() {
+            *counts.entry(scope).or_default() += rows;
+        }
+    }
     counts.retain(|scope, rows| {
-        *rows >= MODIFIED_ROWS_MIN && changed_share(stats, *scope) >= ratio && !stats.is_locked(*scope)
+        (*rows >= MODIFIED_ROWS_MIN || (*rows > 0 && is_small_beside_large(scope)))
+            && changed_share(stats, *scope) >= ratio
+            && !stats.is_locked(*scope)
     });
     counts
+}
+
+/// Whether a table was small when it was analyzed, and has had enough changes to be large now.
+fn may_be_outgrown(stats: &Statistics, table: TableId) -> bool {
+    stats.row_count(table).is_some_and(|rows| rows < MODIFIED_ROWS_MIN)
+        && stats.modified_rows(table.into()) >= MODIFIED_ROWS_MIN
 }
 
 /// Whether an analyzed table of some size has an index that was not there then, or other partitions.

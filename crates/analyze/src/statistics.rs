@@ -87,6 +87,12 @@ impl Statistics {
         self.tables.read().get(&table)?.partition_rows.get(&partition).copied()
     }
 
+    /// The tables that had at least this many rows when they were analyzed.
+    pub(crate) fn tables_of_at_least(&self, rows: u64) -> Vec<TableId> {
+        let tables = self.tables.read();
+        tables.iter().filter(|(_, stats)| stats.row_count >= rows as f64).map(|(id, _)| *id).collect()
+    }
+
     /// The tables that had partitions when they were analyzed.
     pub(crate) fn partitioned_tables(&self) -> BTreeSet<TableId> {
         self.tables

@@ -39,10 +39,11 @@ async fn column(session: &mut Session, sql: &str, position: usize) -> Vec<String
 }
 
 async fn estimate(session: &mut Session, from: &str) -> f64 {
-    column(session, &format!("EXPLAIN SELECT street, zip FROM {from}"), 1).await[0]
-        .parse::<f64>()
-        .unwrap()
-        .round()
+    estimate_of(session, &format!("SELECT street, zip FROM {from}")).await
+}
+
+async fn estimate_of(session: &mut Session, query: &str) -> f64 {
+    column(session, &format!("EXPLAIN {query}"), 1).await[0].parse::<f64>().unwrap().round()
 }
 
 /// The rows that the last ANALYZE has read.
@@ -167,6 +168,45 @@ fn a_partition_that_fills_is_analyzed_alone_and_for_all_nodes() {
         must(&mut other, "DROP TABLE t").await;
         sleep(Duration::from_secs(30)).await;
         assert_eq!(values(&mut other, "SELECT COUNT(*) FROM mysql.partition_stats").await, "0");
+        for node in nodes {
+            node.database.close().await;
+        }
+    });
+}
+
+#[test]
+fn small_tables_are_analyzed_beside_a_large_one_and_at_once_when_they_grow() {
+    simulate(1, async {
+        let mut cluster = Cluster::new(1, calm()).await;
+        cluster.compute = Some(tokio::runtime::Handle::current());
+        let nodes = [cluster.sql(1).await, cluster.sql(2).await];
+        let (mut owner, mut other) = (nodes[0].session(), nodes[1].session());
+        let digits = "(id INT) SELECT * FROM (VALUES ROW(0), ROW(1), ROW(2), ROW(3), ROW(4)) AS v (id)";
+        let sql = format!(
+            "CREATE TABLE near {digits}; CREATE DATABASE elsewhere; CREATE TABLE elsewhere.alone {digits};
+            CREATE TABLE large SELECT a.id FROM near a, near b, near c, near d, near e, near f WHERE a.id < 4"
+        );
+        must(&mut owner, &sql).await;
+        must(&mut other, &format!("CREATE TABLE remote {digits}")).await;
+        let sizes = async |session: &mut Session| {
+            let Answer::Rows(rows) = must(session, "SHOW STATS_META").await else { panic!("no rows") };
+            let mut sizes: Vec<_> = rows.iter().map(|row| format!("{} {}", row[1], row[5])).collect();
+            sizes.sort();
+            sizes.join(", ")
+        };
+        sleep(Duration::from_secs(30)).await;
+        assert!(sizes(&mut owner).await.starts_with("large 12500, near 5"));
+
+        must(&mut other, "INSERT INTO near VALUES (5), (6), (7)").await;
+        sleep(Duration::from_secs(70)).await;
+        assert_eq!(sizes(&mut other).await, "large 12500, near 8, remote 5");
+
+        // The writes never pause, which defers the analysis of other tables for minutes.
+        for _ in 0..16 {
+            must(&mut other, "INSERT INTO near SELECT id FROM large LIMIT 110").await;
+            sleep(Duration::from_secs(1)).await;
+        }
+        assert!(estimate_of(&mut other, "SELECT * FROM near").await >= 1000.0);
         for node in nodes {
             node.database.close().await;
         }

@@ -72,15 +72,13 @@ pub async fn write(
             && open.is_pessimistic()
             && let Err(error) = open.lock_written_since(&stage).await
         {
-            // Told in values while the rows are still in the buffer.
-            result = Err(match error {
-                DmlError::Txn(TxnError::KeyExists { key }) => {
-                    duplicate = Some(key.clone());
-                    let error = DmlError::Txn(TxnError::KeyExists { key });
-                    DmlError::Sql(open.reported(error, &context.eval.time_zone))
-                }
-                error => error,
-            });
+            result = Err(error);
+        }
+        if let Err(DmlError::Txn(TxnError::KeyExists { key })) = result {
+            duplicate = Some(key.clone());
+            // The message needs the row, which is about to be undone.
+            let error = DmlError::Txn(TxnError::KeyExists { key });
+            result = Err(DmlError::Sql(open.reported(error, &context.eval.time_zone)));
         }
         if result.is_ok()
             && checks_in_place
@@ -99,7 +97,8 @@ pub async fn write(
                 return Ok(counts);
             }
             Err(error) => {
-                if let Some(key) = duplicate.filter(|_| keeps_locks) {
+                let has_duplicate = duplicate.is_some();
+                if let Some(key) = duplicate.filter(|_| keeps_locks && open.is_pessimistic()) {
                     // As in InnoDB, the duplicate stays locked. The statement's error is the same if that fails.
                     let options =
                         LockOptions { wait: tidewater_txn::LockWait::NoWait, ..LockOptions::default() };
@@ -109,9 +108,9 @@ pub async fn write(
                     && has_own_time
                     && error.may_retry(false)
                     && tries < STATEMENT_TRIES_MAX;
-                // The values that an optimistic UPDATE rejects may be about to change: it has to wait for them.
-                let may_be_stale =
-                    matches!((&error, &*planned.plan.root), (DmlError::Sql(_), PhysicalPlan::Update(_)));
+                // The rows that an optimistic statement rejects may be about to change: it has to wait for them.
+                let may_be_stale = has_duplicate
+                    || matches!((&error, &*planned.plan.root), (DmlError::Sql(_), PhysicalPlan::Update(_)));
                 if !(again || (may_be_stale && session.start_locking(context))) {
                     return Err(error);
                 }

@@ -21,7 +21,7 @@ use tidewater_expr::EvalContext;
 use tidewater_statement::convert_context;
 use tidewater_statement::error::from_plan;
 use tidewater_table::{TableLayout, mutation};
-use tidewater_types::{ConvertContext, Datum, ErrorCode, FieldType, SqlError, TypeFlags};
+use tidewater_types::{ConvertContext, Datum, ErrorCode, FieldType, SqlError, TypeCode, TypeFlags};
 
 use crate::changes::OldRow;
 use crate::error::DmlError;
@@ -382,7 +382,12 @@ impl ForeignKeys {
             new = old.clone();
             for (to, from) in columns.into_iter().zip(sources) {
                 let value = parent.after.as_ref().filter(|_| cascades).map_or(&Datum::Null, |row| &row[from]);
-                maker.assign(&mut new, to, value, &parent.table.columns[from].field_type).map_err(refusal)?;
+                let (from, number) = (&parent.table.columns[from].field_type, FieldType::uint());
+                // Keys match the members of an ENUM or SET by their numbers, whatever their names are.
+                let has_members = matches!(from.code, TypeCode::Enum | TypeCode::Set);
+                maker
+                    .assign(&mut new, to, value, if has_members { &number } else { from })
+                    .map_err(refusal)?;
             }
             maker.check_updated_nulls(&mut new, false).map_err(refusal)?;
             maker.finish_update(&old, &mut new, Assigned::new())?;

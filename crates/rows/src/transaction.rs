@@ -166,6 +166,16 @@ impl WriteTransaction {
         Ok(())
     }
 
+    /// Fails if a unique key inserted since `point` exists. A pessimistic transaction locks the keys to find out.
+    pub(crate) async fn check_new_keys_since(&mut self, point: &UndoPoint) -> Result<(), DmlError> {
+        if !self.is_pessimistic() {
+            return self.check_inserted_since(point).await;
+        }
+        let has_new_keys = writes_since(self.txn.buffer(), point.stage)
+            .any(|write| write.map_or(true, |(_, write)| write.presumption == Presumption::NotExists));
+        if has_new_keys { self.lock_written_since(point).await } else { Ok(()) }
+    }
+
     /// Fails if a unique key inserted since `point` exists in the snapshot. The commit checks the keys again.
     pub(crate) async fn check_inserted_since(&mut self, point: &UndoPoint) -> Result<(), DmlError> {
         let mut inserted = writes_since(self.txn.buffer(), point.stage).filter_map(|write| match write {

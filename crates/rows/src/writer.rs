@@ -176,8 +176,12 @@ impl RowWriter {
         if let Change::Delete((old, _)) = change {
             session.fire(&layout.info, "BEFORE DELETE", old, &mut []).await?;
         }
-        let is_made = self.write(session.writing()?, layout, change).await?;
-        if is_made && !layout.info.triggers.is_empty() {
+        if layout.info.triggers.is_empty() {
+            return self.write(session.writing()?, layout, change).await;
+        }
+        let open = session.writing()?;
+        let is_made = on_heap(|| self.write_and_check(open, layout, change)).await?;
+        if is_made {
             let (firing, old, new) = match change {
                 Change::Insert((new, _), _) => ("AFTER INSERT", &[][..], new),
                 Change::Update((old, _), (new, _)) => ("AFTER UPDATE", old, new),
@@ -186,6 +190,23 @@ impl RowWriter {
             session.fire(&layout.info, firing, old, &mut new.to_vec()).await?;
         }
         Ok(is_made)
+    }
+
+    /// Finds a duplicate key at once instead of at the end of the statement, so that no more triggers run.
+    async fn write_and_check(
+        &mut self,
+        open: &mut WriteTransaction,
+        layout: &mut TableLayout,
+        change: Change<'_>,
+    ) -> Result<bool, DmlError> {
+        let stage = open.undo_point();
+        let mut result = self.write(open, layout, change).await;
+        if result.is_ok() {
+            result = open.check_new_keys_since(&stage).await.and(result);
+        }
+        // The statement undoes the row, after it has taken the error message from it.
+        open.txn.release(stage.stage);
+        result
     }
 
     async fn write(

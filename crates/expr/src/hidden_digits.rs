@@ -3,10 +3,12 @@
 //! MySQL displays `2 / 3` as 0.6667 and computes on with 0.666666666. Here all values of a column have the scale of its
 //! type, so an expression has its display type until a consumer asks for the rest with [`keep_hidden_digits`].
 //! Arithmetic rounds to its own type, which is simply widened. A function that returns one of its arguments is built
-//! with all digits, inside a call of [`DISPLAYED`] that the consumer removes.
+//! with all digits, inside a call of [`DISPLAYED`] that the consumer removes. So is the result column of an aggregate or
+//! subquery that may have a consumer.
 
-use tidewater_types::{MAX_PRECISION, MAX_SCALE, TypeCode};
+use tidewater_types::{FieldType, MAX_PRECISION, MAX_SCALE, TypeCode};
 
+use crate::aggregate::{AggregateCall, AggregateFunction};
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::{Expr, FunctionCall};
@@ -29,6 +31,33 @@ pub fn keep_hidden_digits(expr: &mut Expr) {
     } else if let more @ 1.. = hidden_scale(call) {
         call.field_type.length = (call.field_type.length + more).min(MAX_PRECISION.into());
         call.field_type.decimals += more;
+    }
+}
+
+/// Makes an aggregate return the digits that it does not display. Its result then needs [`displayed_as`].
+pub fn keep_aggregate_digits(call: &mut AggregateCall, ctx: &EvalContext) {
+    let (TypeCode::NewDecimal, [arg]) = (call.field_type.code, &call.args[..]) else { return };
+    let mut arg = arg.clone();
+    keep_hidden_digits(&mut arg);
+    let exact = match call.function {
+        AggregateFunction::Avg => whole_words(scale(&arg) + i32::from(ctx.div_precision_increment())),
+        AggregateFunction::Sum | AggregateFunction::Min | AggregateFunction::Max => scale(&arg),
+        _ => return,
+    };
+    let more = exact.min(MAX_SCALE.into()) - call.field_type.decimals;
+    if more > 0 && call.field_type.length + more <= MAX_PRECISION.into() {
+        call.args = vec![arg];
+        call.field_type.length += more;
+        call.field_type.decimals += more;
+    }
+}
+
+/// Rounds a value to a type with fewer decimal places, except for consumers that ask for its hidden digits.
+pub fn displayed_as(value: Expr, shown: &FieldType) -> Expr {
+    if scale(&value) > shown.decimals && shown.code == TypeCode::NewDecimal {
+        conversion(DISPLAYED, value, shown.clone())
+    } else {
+        value
     }
 }
 

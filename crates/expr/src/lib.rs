@@ -97,6 +97,7 @@ pub mod internal {
     pub use crate::functions::{
         ends_with_offset, in_shared_collation, locale_name, shared_collation, times_beside_dates,
     };
+    pub use crate::hidden_digits::{displayed_as, keep_aggregate_digits};
     pub use crate::infer::forced_cast;
     pub use crate::instants::{
         FLAG_MARKS_PASSES, current_timestamp, in_pass_of, order_keys, sorts_by_instant,

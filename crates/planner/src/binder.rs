@@ -102,6 +102,8 @@ pub(crate) struct Binder<'a> {
     to_be_grouped: Option<*const ast::Select>,
     /// Such blocks, once they are known.
     grouped_by_subqueries: Vec<*const ast::Select>,
+    /// The blocks being bound whose results are assigned or computed with, and so need their hidden digits.
+    consumed_blocks: Vec<*const ast::Select>,
     /// The ORDER BY clauses of the subqueries and set operands being bound that have no LIMIT, and so no effect.
     unused_orders: Vec<*const ast::OrderItem>,
     /// What the statement touches.
@@ -187,6 +189,8 @@ pub(crate) struct Env<'s> {
 pub(crate) struct BoundAggregate {
     pub(crate) ast: ast::AggregateCall,
     pub(crate) column: ColumnRef,
+    /// The type of the result, which has fewer decimal places than `column` if that keeps hidden digits.
+    pub(crate) displayed: tidewater_types::FieldType,
 }
 
 impl<'a> Binder<'a> {
@@ -201,6 +205,7 @@ impl<'a> Binder<'a> {
             common_tables: Vec::new(),
             to_be_grouped: None,
             grouped_by_subqueries: Vec::new(),
+            consumed_blocks: Vec::new(),
             unused_orders: Vec::new(),
             tables: Vec::new(),
             columns: Default::default(),

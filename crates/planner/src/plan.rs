@@ -144,10 +144,14 @@ pub(crate) fn bind_outermost(
     query: &ast::Query,
 ) -> Result<(Bound, Vec<ColumnRef>), PlanError> {
     let vars = &binder.cx.vars;
-    let mut bound = binder.bind_query(query)?;
-    if matches!(query.into, Some(ast::SelectInto::Variables(_) | ast::SelectInto::Targets(_))) {
+    let is_assigned = matches!(query.into, Some(ast::SelectInto::Variables(_) | ast::SelectInto::Targets(_)));
+    let mut bound = if is_assigned {
+        let mut bound = binder.bind_consumed(query, |binder| binder.bind_query(query))?;
         keep_selected_digits(&mut bound, |_, from| from.code == tidewater_types::TypeCode::NewDecimal);
-    }
+        bound
+    } else {
+        binder.bind_query(query)?
+    };
     if vars.select_limit != u64::MAX && query.limit.is_none() {
         bound.plan = Logical::Limit { child: Box::new(bound.plan), offset: 0, count: vars.select_limit };
     }

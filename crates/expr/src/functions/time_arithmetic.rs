@@ -454,7 +454,9 @@ fn unix_timestamp(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprE
             let Some(local) = time_arg(datum) else { return Ok(Datum::Null) };
             match call.eval.time_zone().utc_micros(local) {
                 Ok(micros) => micros,
-                Err(tidewater_types::LocalTimeError::Gap { jump_micros }) => jump_micros,
+                Err(tidewater_types::LocalTimeError::Gap { jump_micros }) => {
+                    jump_micros + i64::from(local.micro())
+                }
                 Err(_) => 0,
             }
         }
@@ -502,7 +504,7 @@ fn convert_tz(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     };
     let micros = match from.utc_micros(time) {
         Ok(micros) => micros,
-        Err(tidewater_types::LocalTimeError::Gap { jump_micros }) => jump_micros,
+        Err(tidewater_types::LocalTimeError::Gap { jump_micros }) => jump_micros + i64::from(time.micro()),
         Err(_) => return Ok(Datum::Null),
     };
     // Times that TIMESTAMP cannot say stay as they are.

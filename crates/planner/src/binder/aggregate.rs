@@ -1,5 +1,6 @@
 //! Aggregates of a query block: found by their syntax before the block is grouped, bound once, read by column.
 
+use tidewater_expr::internal::{displayed_as, keep_aggregate_digits};
 use tidewater_expr::{AggregateCall, AggregateFunction, Expr, SortItem};
 use tidewater_parser::ast;
 use tidewater_types::deeper;
@@ -17,7 +18,7 @@ impl Binder<'_> {
     ) -> Result<Expr, PlanError> {
         let found = env.aggregates.and_then(|all| all.iter().find(|bound| bound.ast == *call));
         if let Some(found) = found {
-            return Ok(Expr::Column(found.column.clone()));
+            return Ok(displayed_as(Expr::Column(found.column.clone()), &found.displayed));
         }
         let home = self.home_of(call, &env.scope, false);
         if let (ast::AggregateFunction::AnyValue, [value]) = (call.function, &call.args[..])
@@ -73,21 +74,45 @@ impl Binder<'_> {
         Ok(bound)
     }
 
+    /// Binds a query whose results are assigned or computed with, for [`super::keep_selected_digits`].
+    pub(crate) fn bind_consumed<T>(&mut self, query: &ast::Query, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let around = self.consumed_blocks.len();
+        self.consumed_blocks.extend(query.as_select().map(std::ptr::from_ref));
+        let bound = bind(self);
+        self.consumed_blocks.truncate(around);
+        bound
+    }
+
+    /// Whether the hidden digits of the block's aggregates can matter. They cost a rounding step for each group.
+    pub(super) fn computes_with_aggregates(&self, select: &ast::Select, order_by: &[ast::OrderItem]) -> bool {
+        let computes = |expr: &ast::Expr| !matches!(expr, ast::Expr::Aggregate(_)) && has_aggregate(expr);
+        select.having.is_some()
+            || self.consumed_blocks.contains(&std::ptr::from_ref(select))
+            || super::select_list::listed_exprs(select)
+                .chain(order_by.iter().map(|item| &item.expr))
+                .any(computes)
+    }
+
     /// Binds the aggregates that `found` lists, each once.
     pub(super) fn bind_aggregates(
         &mut self,
         env: &mut Env<'_>,
         found: Vec<&ast::AggregateCall>,
+        keeps_digits: bool,
     ) -> Result<(Vec<BoundAggregate>, Vec<AggregateCall>), PlanError> {
         let (mut uses, mut calls): (Vec<BoundAggregate>, Vec<AggregateCall>) = (Vec::new(), Vec::new());
         for call in found {
             if uses.iter().any(|bound| bound.ast == *call) {
                 continue;
             }
-            let bound = self.bind_aggregate(env, call)?;
+            let mut bound = self.bind_aggregate(env, call)?;
+            let displayed = bound.field_type.clone();
+            if keeps_digits {
+                keep_aggregate_digits(&mut bound, self.cx.eval);
+            }
             let column = self.computed_column(bound.field_type.clone());
             self.computed.note_claims(&column, &bound.args);
-            uses.push(BoundAggregate { ast: call.clone(), column });
+            uses.push(BoundAggregate { ast: call.clone(), column, displayed });
             calls.push(bound);
         }
         Ok((uses, calls))

@@ -20,6 +20,8 @@ impl Binder<'_> {
         }
         if let [first, others @ ..] = &mut args[..] {
             if let [second] = others {
+                convert_to_time_of_day(first, second);
+                convert_to_time_of_day(second, first);
                 self.adapt(first, second);
             }
             others.iter_mut().for_each(|other| self.adapt(other, first));
@@ -86,6 +88,7 @@ impl Binder<'_> {
         if to.code == TypeCode::Duration
             && is_column
             && matches!(value, Expr::Parameter { .. })
+            && !value.is_implicit_parameter()
             && matches!(from, EvalType::Decimal | EvalType::String | EvalType::DateTime)
         {
             *value = build_cast(std::mem::replace(value, Expr::null()), FieldType::duration(to.fsp()));
@@ -115,6 +118,25 @@ impl Binder<'_> {
             _ if is_deferred(value) => self.cacheable &= !has_parameter(value),
             _ => *value = hex_as_number(std::mem::replace(value, Expr::null())).fold(self.cx.eval),
         }
+    }
+}
+
+/// A TIME column is compared with the time of day of a computed constant, as with that of a literal. With `NOW()` or a
+/// variable, MySQL instead places the column's value on the current date.
+fn convert_to_time_of_day(value: &mut Expr, other: &Expr) {
+    let to = other.field_type_ref();
+    let is_fixed = |part: &Expr| match part {
+        Expr::Function(call) => call.function.is_pushable(),
+        Expr::Literal { .. } | Expr::Parameter { .. } => !part.is_implicit_parameter(),
+        _ => false,
+    };
+    if to.code == TypeCode::Duration
+        && matches!(other, Expr::Column(_) | Expr::Correlated { .. })
+        && matches!(value, Expr::Function(_))
+        && value.field_type_ref().is_time()
+        && !value.contains(&|part| !is_fixed(part))
+    {
+        *value = build_cast(std::mem::replace(value, Expr::null()), FieldType::duration(to.fsp()));
     }
 }
 

@@ -9,9 +9,10 @@ use std::rc::Rc;
 
 use tidewater_catalog::{ColumnInfo, TableInfo};
 use tidewater_expr::internal::{Dependencies, unrecorded};
-use tidewater_expr::{ColumnRef, EvalContext, Expr, FunctionCall, build_column_value};
-use tidewater_types::{Charset, Collation, Datum, FieldType, SqlMode, TimeZone, Warnings, deeper};
+use tidewater_expr::{ColumnRef, EvalContext, Expr, FunctionCall, build_column_value, keep_hidden_digits};
+use tidewater_types::{Charset, Collation, Datum, FieldType, SqlMode, TimeZone, TypeCode, Warnings, deeper};
 
+use super::dml::takes_hidden_digits;
 use super::mode_effect::ModeEffect;
 use super::{Binder, Scope};
 use crate::expr_tools::substitute;
@@ -106,7 +107,17 @@ impl Binder<'_> {
                 bind_in(&EvalContext { collation: bin, utf8mb4_collation: bin, ..eval }).map_err(|_| error)
             })
         };
-        if let Settings::Index = settings { unrecorded(bind) } else { bind() }
+        let mut value = if let Settings::Index = settings { unrecorded(bind) } else { bind() }?;
+        // A column of the displayed scale gets the same value either way, and queries find it by the plain expression.
+        if let Some(ColumnInfo { field_type: to, .. }) = column
+            && let from = value.field_type_ref()
+            && from.code == TypeCode::NewDecimal
+            && (to.code, to.decimals) != (from.code, from.decimals)
+            && takes_hidden_digits(to, from)
+        {
+            keep_hidden_digits(&mut value);
+        }
+        Ok(value)
     }
 
     /// Binds these virtual columns, which are in the order of the table, and the expressions of the table's indexes.

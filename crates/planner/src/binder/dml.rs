@@ -93,10 +93,9 @@ impl Binder<'_> {
             ast::InsertSource::Query(query) => {
                 let query = super::updatable_view::unparenthesized(query);
                 let further = further_columns(&named, insert, query);
-                let mut bound = match with_items(query, &further) {
-                    Some(query) => self.bind_query(&query)?,
-                    None => self.bind_query(query)?,
-                };
+                let extended = with_items(query, &further);
+                let source = extended.as_ref().unwrap_or(query);
+                let mut bound = self.bind_consumed(source, |binder| binder.bind_query(source))?;
                 self.check_duplicate_names(&named, insert, query)?;
                 self.check_selected_columns(insert, &info, &columns, bound.columns.len() - further.len())?;
                 keep_selected_digits(&mut bound, |at, from| {
@@ -619,9 +618,18 @@ pub(crate) fn keep_selected_digits(query: &mut Bound, takes_digits: impl Fn(usiz
         Logical::Limit { child, .. } => &mut **child,
         plan => plan,
     };
+    // More digits would change the order of rows that are displayed as equal.
+    let mut sorted = Vec::new();
+    let list = match list {
+        Logical::Sort { child, by } => {
+            by.iter().for_each(|item| item.expr.columns(&mut |column| sorted.push(column.unique_id)));
+            &mut **child
+        }
+        plan => plan,
+    };
     let Logical::Projection { exprs, schema, .. } = list else { return };
     for (number, selected) in query.columns.iter_mut().enumerate() {
-        if !takes_digits(number, &selected.column.field_type) {
+        if !takes_digits(number, &selected.column.field_type) || sorted.contains(&selected.column.unique_id) {
             continue;
         }
         let position = schema.iter().position(|own| own.unique_id == selected.column.unique_id);
@@ -633,7 +641,7 @@ pub(crate) fn keep_selected_digits(query: &mut Bound, takes_digits: impl Fn(usiz
     }
 }
 
-fn takes_hidden_digits(column: &FieldType, from: &FieldType) -> bool {
+pub(super) fn takes_hidden_digits(column: &FieldType, from: &FieldType) -> bool {
     takes_numbers(column) || (column.is_string() && from.code == TypeCode::NewDecimal)
 }
 

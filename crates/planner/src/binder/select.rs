@@ -100,7 +100,8 @@ impl Binder<'_> {
         let mut aggregates: Vec<BoundAggregate> = Vec::new();
         let (mut grouping, mut rollup) = (None, None);
         if grouped {
-            let (uses, keys, kept) = self.bind_grouping(&mut env, select, &items, found)?;
+            let keeps_digits = self.computes_with_aggregates(select, order_by);
+            let (uses, keys, kept) = self.bind_grouping(&mut env, select, &items, found, keeps_digits)?;
             aggregates = uses;
             if keys.is_empty() {
                 // The one group may have no rows.
@@ -353,6 +354,7 @@ impl Binder<'_> {
         select: &ast::Select,
         items: &[Item<'_>],
         found: Vec<&ast::AggregateCall>,
+        keeps_digits: bool,
     ) -> Result<Groups, PlanError> {
         env.clause = "group statement";
         let mut keys: Vec<Expr> = Vec::new();
@@ -371,7 +373,7 @@ impl Binder<'_> {
             aliases: &aliases,
             ..Env::empty(env.clause)
         };
-        let (uses, calls) = self.bind_aggregates(&mut rows, found)?;
+        let (uses, calls) = self.bind_aggregates(&mut rows, found, keeps_digits)?;
         env.plan = rows.plan;
         let mut aggregates: Vec<(AggregateCall, ColumnRef)> =
             calls.into_iter().zip(&uses).map(|(call, bound)| (call, bound.column.clone())).collect();

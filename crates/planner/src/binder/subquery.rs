@@ -13,14 +13,15 @@
 
 use std::collections::BTreeSet;
 
+use tidewater_expr::internal::displayed_as;
 use tidewater_expr::{AggregateCall, AggregateFunction, ColumnRef, Expr, as_condition};
 use tidewater_parser::ast;
 use tidewater_plan::JoinKind;
-use tidewater_types::{Datum, FieldType, TypeFlags};
+use tidewater_types::{Datum, FieldType, TypeCode, TypeFlags};
 
 use super::constant_rows::is_long_row_list;
 use super::expr::negated_subquery;
-use super::{Binder, Bound, Env, OuterBlock};
+use super::{Binder, Bound, Env, OuterBlock, ScopeColumn, keep_selected_digits};
 use crate::PlanError;
 use crate::equality::in_collation;
 use crate::expr_tools::{correlated_ids, split_and};
@@ -168,15 +169,19 @@ impl Binder<'_> {
         env: &mut Env<'_>,
         query: &ast::Query,
     ) -> Result<Vec<Expr>, PlanError> {
-        let inner = self.bind_inner(env, query)?;
-        let columns: Vec<ColumnRef> = inner
-            .columns
-            .iter()
-            .map(|column| {
+        let mut inner = self.bind_consumed(query, |binder| binder.bind_inner(env, query))?;
+        let results = |inner: &Bound| {
+            let nullable = |column: &ScopeColumn| {
                 let mut column = column.column.clone();
                 column.field_type.flags.remove(TypeFlags::NOT_NULL);
-                column
-            })
+                Expr::Column(column)
+            };
+            inner.columns.iter().map(nullable).collect::<Vec<_>>()
+        };
+        let displayed = results(&inner);
+        keep_selected_digits(&mut inner, |_, from| from.code == TypeCode::NewDecimal);
+        let values = std::iter::zip(results(&inner), displayed)
+            .map(|(value, displayed)| displayed_as(value, self.passed_on(displayed).field_type_ref()))
             .collect();
         // A query of one row without tables is only an expression.
         let at_most_one = inner.plan.unique_keys().iter().any(BTreeSet::is_empty);
@@ -188,7 +193,7 @@ impl Binder<'_> {
             Logical::MaxOneRow { child: Box::new(inner.plan) }
         };
         self.attach(env, plan, JoinKind::LeftOuter, Vec::new(), Vec::new());
-        Ok(columns.into_iter().map(Expr::Column).collect())
+        Ok(values)
     }
 
     /// `x op ANY (query)` and `x op ALL (query)`.

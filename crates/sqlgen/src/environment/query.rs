@@ -60,7 +60,7 @@ impl Generator {
             (0..self.below(3)).map(|_| format!("[, {}]", self.aggregate(&scope))).collect();
         let filter = self.filter(&scope, 30);
         if self.chance(15) {
-            return format!("SELECT COUNT(*){aggregates} FROM {sql}{filter}");
+            return format!("SELECT COUNT(*){} FROM {sql}{filter}", aggregates.replace("^AVG", "AVG"));
         }
         let key = self.key(&scope);
         let shown = if key.class == Class::Text { String::new() } else { format!("[, {}]", key.sql) };
@@ -145,17 +145,21 @@ impl Generator {
     fn set_operation(&mut self) -> String {
         let (class, left, right) = (self.pick(CLASSES), self.table("a"), self.table("a"));
         let collation = self.collation(&left.scope);
-        let [left, right] = [left, right].map(|Source { sql, scope, .. }| {
+        let [(mut value, left), (other, right)] = [left, right].map(|Source { sql, scope, .. }| {
             let value = self.expression(&scope, class, collation, 1);
-            format!("SELECT {value} v FROM {sql}{}", self.filter(&scope, 30))
+            (value, format!("v FROM {sql}{}", self.filter(&scope, 30)))
         });
         let operator = self.pick(&["UNION", "UNION", "INTERSECT", "EXCEPT"]);
+        if operator != "UNION" {
+            // Unless the left side is nullable, MySQL takes a NULL on the right side for the row before it.
+            value = format!("IF(a.id > 0, {value}, NULL)");
+        }
         let shown = match class {
             Class::Text => "COUNT(*)",
             Class::Timestamp => "~UNIX_TIMESTAMP(v)",
             _ => "v",
         };
-        format!("SELECT {shown} FROM ({left} {operator} {right}) u")
+        format!("SELECT {shown} FROM (SELECT {value} {left} {operator} SELECT {other} {right}) u")
     }
 
     fn source(&mut self, union_percent: u32) -> Source {
@@ -337,6 +341,12 @@ impl Generator {
             (Class::Int | Class::Decimal, 2) => format!("SUM({value})"),
             (Class::Int | Class::Decimal, 3) => format!("AVG({value})"),
             (Class::Timestamp, 2 | 3) => format!("UNIX_TIMESTAMP({}({value}))", self.pick(&["MIN", "MAX"])),
+            // MySQL can lose the hidden digits of an average when it groups in a temporary table.
+            (class @ (Class::Int | Class::Decimal), 4) => {
+                format!("^AVG({}) * 100", self.column(scope, class).sql)
+            }
+            // MySQL pads the result of a ZEROFILL column only if it groups in a temporary table.
+            (Class::Int | Class::Decimal, _) => format!("{}({value}) + 0", self.pick(&["MIN", "MAX"])),
             _ => format!("{}({value})", self.pick(&["MIN", "MAX"])),
         }
     }

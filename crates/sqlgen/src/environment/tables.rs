@@ -44,6 +44,14 @@ const UNIQUE_KEYS: &[&[&str]] = &[
 const INDEXES: &[&str] =
     &["ts", "ts", "tu", "n, ts", "ts, s", "s", "c", "c(1)", "s, n", "n", "m", "d", "dt", "tm"];
 
+/// Lengthens a prefix that would divide `ss` where that equals `ß`. Such an index misses rows, also in MySQL.
+fn usable(index: &'static str, columns: &[Column]) -> &'static str {
+    let expands = |own: &Column| {
+        own.sql == "c" && !own.collation.ends_with("bin") && !own.collation.contains("general")
+    };
+    if index == "c(1)" && columns.iter().any(expands) { "c(2)" } else { index }
+}
+
 pub(super) struct Table {
     pub(super) name: String,
     pub(super) columns: Vec<Column>,
@@ -92,7 +100,7 @@ impl Generator {
         }
         let indexes: Vec<_> = (0..self.below(4)).map(|number| format!("k{number}")).collect();
         for index in &indexes {
-            sql += &format!("[, KEY {index} ({})]", self.pick(INDEXES));
+            sql += &format!("[, KEY {index} ({})]", usable(self.pick(INDEXES), &columns));
         }
         let partitions = self.optional(35, |this| this.partitions(key, ts_type));
         let has_range_partitions = partitions.contains("RANGE");
@@ -167,7 +175,8 @@ impl Generator {
         self.purpose = Purpose::Definition;
         let name = self.tables[table].name.clone();
         if self.chance(20) {
-            return format!("ALTER TABLE {name} ADD KEY ({})", self.pick(INDEXES));
+            let index = self.pick(INDEXES);
+            return format!("ALTER TABLE {name} ADD KEY ({})", usable(index, &self.tables[table].columns));
         }
         let scope = Scope::of_stored_columns(&self.tables[table], &name);
         let class =

@@ -132,7 +132,8 @@ fn timestamp(time: Time, ctx: &ConvertContext) -> Result<Time, (Time, Option<Con
     let micros = match ctx.time_zone.utc_micros(time) {
         Ok(micros) => micros,
         Err(LocalTimeError::Gap { jump_micros }) => {
-            return Err((ctx.time_zone.local_time(jump_micros), None));
+            // As in MySQL, the fraction of the second stays.
+            return Err((ctx.time_zone.local_time(jump_micros + i64::from(time.micro())), None));
         }
         Err(LocalTimeError::Invalid) => return Err((Time::ZERO, None)),
     };

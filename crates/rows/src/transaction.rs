@@ -166,14 +166,16 @@ impl WriteTransaction {
         Ok(())
     }
 
-    /// Fails if a unique key inserted since `point` exists. A pessimistic transaction locks the keys to find out.
+    /// Fails if a unique key inserted since `point` is known to exist. Locking the keys of each row would double the
+    /// cost of a bulk insert, so a key that another transaction has yet to commit is found by the statement's locks.
     pub(crate) async fn check_new_keys_since(&mut self, point: &UndoPoint) -> Result<(), DmlError> {
-        if !self.is_pessimistic() {
-            return self.check_inserted_since(point).await;
+        match self.check_inserted_since(point).await {
+            // Another transaction may be deleting it.
+            Err(DmlError::Txn(TxnError::KeyExists { .. })) if self.is_pessimistic() => {
+                self.lock_written_since(point).await
+            }
+            result => result,
         }
-        let has_new_keys = writes_since(self.txn.buffer(), point.stage)
-            .any(|write| write.map_or(true, |(_, write)| write.presumption == Presumption::NotExists));
-        if has_new_keys { self.lock_written_since(point).await } else { Ok(()) }
     }
 
     /// Fails if a unique key inserted since `point` exists in the snapshot. The commit checks the keys again.
@@ -187,7 +189,7 @@ impl WriteTransaction {
             if keys.is_empty() {
                 return Ok(());
             }
-            let snapshot = self.txn.snapshot();
+            let snapshot = self.writer_snapshot();
             let found = self.interrupt.interruptible(on_heap(|| snapshot.batch_get(&keys))).await??;
             if let Some(key) = found.into_keys().next() {
                 return Err(TxnError::KeyExists { key }.into());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidewater_executor::MemoryReservation;
 use tidewater_parser::ast::{Command, Execute, Expr, Statement};
 use tidewater_tuning::StatementKey;
-use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeCode};
+use tidewater_types::{Charset, Collation, Datum, ErrorCode, FieldType, SqlError, TypeCode};
 
 use crate::context::Arguments;
 use crate::error::sql_error;
@@ -33,6 +33,20 @@ pub struct Parameter {
     pub value: Datum,
     /// Its type, as the client declared it.
     pub field_type: FieldType,
+}
+
+impl Parameter {
+    /// Gives text that has the default collation that of the connection, which a literal in its place would have.
+    pub(crate) fn take_collation(&mut self, connection: Collation) {
+        let own = &mut self.field_type;
+        if own.collation == Collation::Utf8mb4Bin
+            && own.collation != connection
+            && own.is_text()
+            && connection.charset() == Charset::Utf8mb4
+        {
+            *own = own.clone().with_collation(connection);
+        }
+    }
 }
 
 impl From<Datum> for Parameter {

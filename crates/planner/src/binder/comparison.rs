@@ -2,6 +2,7 @@
 //! the text is a parameter or is computed.
 
 use tidewater_expr::{ColumnRef, Expr, build_cast, hex_as_number};
+use tidewater_parser::ast;
 use tidewater_types::{Datum, EvalType, FieldType, Time, TypeCode, deeper};
 
 use super::{Binder, Scope, ScopeColumn};
@@ -20,8 +21,6 @@ impl Binder<'_> {
         }
         if let [first, others @ ..] = &mut args[..] {
             if let [second] = others {
-                convert_to_time_of_day(first, second);
-                convert_to_time_of_day(second, first);
                 self.adapt(first, second);
             }
             others.iter_mut().for_each(|other| self.adapt(other, first));
@@ -123,7 +122,7 @@ impl Binder<'_> {
 
 /// A TIME column is compared with the time of day of a computed constant, as with that of a literal. With `NOW()` or a
 /// variable, MySQL instead places the column's value on the current date.
-fn convert_to_time_of_day(value: &mut Expr, other: &Expr) {
+pub(super) fn convert_to_time_of_day(value: &mut Expr, written: &ast::Expr, other: &Expr) {
     let to = other.field_type_ref();
     let is_fixed = |part: &Expr| match part {
         Expr::Function(call) => call.function.is_pushable(),
@@ -135,9 +134,16 @@ fn convert_to_time_of_day(value: &mut Expr, other: &Expr) {
         && matches!(value, Expr::Function(_))
         && value.field_type_ref().is_time()
         && !value.contains(&|part| !is_fixed(part))
+        && !reads_variable(written)
     {
         *value = build_cast(std::mem::replace(value, Expr::null()), FieldType::duration(to.fsp()));
     }
+}
+
+/// In a condition, a bound variable cannot be told from a literal.
+fn reads_variable(expr: &ast::Expr) -> bool {
+    matches!(expr, ast::Expr::UserVariable(_))
+        || expr.children().into_iter().any(|child| deeper(|| reads_variable(child)))
 }
 
 /// Whether a value is exactly a signed integer of 64 bits.

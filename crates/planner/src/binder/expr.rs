@@ -326,8 +326,9 @@ impl Binder<'_> {
             let (left, right) = (self.bind_nested_row(env, left)?, self.bind_nested_row(env, right)?);
             return self.compare_nested_rows(op, left, right);
         }
-        let left = self.bind_expr(env, left)?;
-        let right = self.bind_expr(env, right)?;
+        let written = (left, right);
+        let mut left = self.bind_expr(env, left)?;
+        let mut right = self.bind_expr(env, right)?;
         match op {
             ast::BinaryOp::SoundsLike => {
                 let both = vec![self.call("soundex", vec![left])?, self.call("soundex", vec![right])?];
@@ -337,7 +338,11 @@ impl Binder<'_> {
                 let found = self.call("json_extract", vec![left, right])?;
                 self.call("json_unquote", vec![found])
             }
-            op if op.is_comparison() => self.compare(operator_name(op), vec![left, right]),
+            op if op.is_comparison() => {
+                super::comparison::convert_to_time_of_day(&mut left, written.0, &right);
+                super::comparison::convert_to_time_of_day(&mut right, written.1, &left);
+                self.compare(operator_name(op), vec![left, right])
+            }
             op => self.call(operator_name(op), vec![left, right]),
         }
     }

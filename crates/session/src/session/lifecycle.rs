@@ -123,9 +123,11 @@ impl Session {
     pub async fn execute_prepared(
         &mut self,
         id: u32,
-        params: Vec<Parameter>,
+        mut params: Vec<Parameter>,
     ) -> Result<StatementResult, SqlError> {
         self.begin_command();
+        let collation = self.env.vars.hot.collation_connection;
+        params.iter_mut().for_each(|parameter| parameter.take_collation(collation));
         let (prepared, arguments) = self.prepared.bind(id, params)?;
         let meter = self.env.reset_meter();
         let run = self.run_prepared(&prepared, Origin::Prepared, 0, arguments);

@@ -59,6 +59,27 @@ impl Connection for Client {
 }
 
 #[tokio::test]
+async fn a_text_parameter_is_compared_as_a_literal_is() {
+    let mut client = Client::new(root(&open(Regions::One).await));
+    let table =
+        "CREATE TABLE t (s VARCHAR(9) COLLATE utf8mb4_0900_as_cs PRIMARY KEY); INSERT INTO t VALUES ('e')";
+    values(&mut client.session, &format!("{table}; SELECT 1")).await;
+    // MySQL's results for 'E' and for 'e '. The collation of the column wins in the last.
+    for (collation, expected) in
+        [("general_ci", ["1110", "1100"]), ("0900_ai_ci", ["1110", "0000"]), ("bin", ["0000", "1100"])]
+    {
+        client.run(&format!("SET NAMES utf8mb4 COLLATE utf8mb4_{collation}")).await.unwrap();
+        let sql = "SELECT CONCAT('e' = ?, ? IN ('x', 'e'), ? LIKE 'e', (SELECT COUNT(*) FROM t WHERE s = ?))";
+        for (text, expected) in ["E", "e "].into_iter().zip(expected) {
+            let expected = Ok(vec![vec![Some(expected.to_owned())]]);
+            assert_eq!(client.run(&sql.replace('?', &format!("'{text}'"))).await, expected, "{collation}");
+            let parameters = vec![Value::Text(text.to_owned()); 4];
+            assert_eq!(client.run_prepared(sql, &parameters).await, expected, "{collation}, {text:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn answers_do_not_depend_on_the_plan() {
     let mut found = Vec::new();
     let seeds = if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { SEEDS } else { SEEDS / 3 };

@@ -263,8 +263,13 @@ impl Generator {
             Class::Timestamp => ("~", Domain::Any(Class::Timestamp)),
             class => ("", Domain::Any(class)),
         };
-        let (column, first) = (&column.sql, self.parameter(domain));
+        let (is_text, column, first) = (column.class == Class::Text, &column.sql, self.parameter(domain));
         match self.below(6) {
+            // MySQL replaces BETWEEN by `=` if the bounds are equal under the collation of the connection.
+            0 if is_text && self.purpose == Purpose::Query => {
+                format!("^{column} BETWEEN {first} AND {}", self.parameter(domain))
+            }
+            0 if is_text => format!("({column} >= {first} AND {column} <= {})", self.parameter(domain)),
             0 => format!("{mark}{column} BETWEEN {first} AND {}", self.parameter(domain)),
             1 => format!("{}{column} IN ({first}, {})", mark.replace('~', "!"), self.parameter(domain)),
             _ => format!("{mark}{column} {} {first}", self.operator(mark)),

@@ -176,23 +176,23 @@ impl RowWriter {
         if let Change::Delete((old, _)) = change {
             session.fire(&layout.info, "BEFORE DELETE", old, &mut []).await?;
         }
-        if layout.info.triggers.is_empty() {
-            return self.write(session.writing()?, layout, change).await;
-        }
+        let (firing, old, new) = match change {
+            Change::Insert((new, _), _) => ("AFTER INSERT", &[][..], new),
+            Change::Update((old, _), (new, _)) => ("AFTER UPDATE", old, new),
+            Change::Delete((old, _)) => ("AFTER DELETE", old, &[][..]),
+        };
         let open = session.writing()?;
+        if !layout.info.triggers.iter().any(|trigger| trigger.firing == firing) {
+            return self.write(open, layout, change).await;
+        }
         let is_made = on_heap(|| self.write_and_check(open, layout, change)).await?;
         if is_made {
-            let (firing, old, new) = match change {
-                Change::Insert((new, _), _) => ("AFTER INSERT", &[][..], new),
-                Change::Update((old, _), (new, _)) => ("AFTER UPDATE", old, new),
-                Change::Delete((old, _)) => ("AFTER DELETE", old, &[][..]),
-            };
             session.fire(&layout.info, firing, old, &mut new.to_vec()).await?;
         }
         Ok(is_made)
     }
 
-    /// Finds a duplicate key at once instead of at the end of the statement, so that no more triggers run.
+    /// Finds a duplicate key at once instead of at the end of the statement, so that its AFTER triggers do not run.
     async fn write_and_check(
         &mut self,
         open: &mut WriteTransaction,

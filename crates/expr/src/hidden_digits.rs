@@ -3,8 +3,8 @@
 //! MySQL displays `2 / 3` as 0.6667 and computes on with 0.666666666. Here all values of a column have the scale of its
 //! type, so an expression has its display type until a consumer asks for the rest with [`keep_hidden_digits`].
 //! Arithmetic rounds to its own type, which is simply widened. A function that returns one of its arguments is built
-//! with all digits, inside a call of [`DISPLAYED`] that the consumer removes. So is the result column of an aggregate or
-//! subquery that may have a consumer.
+//! with all digits, inside a call of [`DISPLAYED`] that the consumer removes. An aggregate or scalar subquery that may
+//! have a consumer is wrapped in the same way.
 
 use tidewater_types::{FieldType, MAX_PRECISION, MAX_SCALE, TypeCode};
 

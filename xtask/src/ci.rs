@@ -28,7 +28,7 @@ pub struct Options {
     /// Skip rustdoc's lints and the documentation build.
     #[arg(long)]
     no_docs: bool,
-    /// Link the RocksDB of `cargo xtask rocksdb`. For a target directory that no plain `cargo build` shares: the two
+    /// Compile RocksDB as a few large units. For a target directory that no plain `cargo build` shares: the two
     /// would undo each other's work.
     #[arg(long)]
     unity_rocksdb: bool,
@@ -81,7 +81,8 @@ impl<'a> Build<'a> {
         let builds_plugins = options.full || xtask::plugins::has_target();
         let plugins =
             builds_plugins.then(|| steps.time("example plugins", xtask::plugins::build)).transpose()?;
-        let library = options.unity_rocksdb.then(|| steps.time("RocksDB", || rocksdb::environment(None)));
+        let purpose = if options.full { rocksdb::Purpose::Server } else { rocksdb::Purpose::Tests };
+        let library = options.unity_rocksdb.then(|| steps.time("RocksDB", || rocksdb::environment(purpose)));
         let build = Self { options, library: library.unwrap_or_default(), plugins, warnings: 0 };
         let mut all = build.wrapped_cargo();
         all.args(["build", "--workspace", "--all-targets", FEATURES]);

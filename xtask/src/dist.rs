@@ -37,7 +37,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     if options.only.is_empty() || options.only.iter().any(|artifact| artifact == "wheel") {
         // With the same environment, the wheel's build reuses the crates of the program's.
         if options.actions.iter().any(|action| action == "build") {
-            driver.envs(rocksdb::environment(None));
+            driver.envs(rocksdb::environment(rocksdb::Purpose::Server));
         }
         if options.actions.iter().any(|action| action != "build") {
             driver.env("MYSQLD", system::ensure_mysql()?);
@@ -60,7 +60,7 @@ pub fn check(program: &Path) -> anyhow::Result<()> {
 fn build() -> anyhow::Result<PathBuf> {
     system::ensure_build_packages()?;
     let mut build = command::cargo();
-    build.envs(rocksdb::environment(None));
+    build.envs(rocksdb::environment(rocksdb::Purpose::Server));
     command::run(build.args([
         "build",
         "--profile",

@@ -116,7 +116,9 @@ fn main() -> anyhow::Result<()> {
         Task::Cross(options) => cross::run(&options),
         Task::Publish(options) => publish::run(&options),
         Task::Dist(options) => dist::run(&options),
-        Task::Rocksdb => rocksdb::build(None).map(|folder| println!("{}", folder.display())),
+        Task::Rocksdb => {
+            rocksdb::build(rocksdb::Purpose::Server).map(|folder| println!("{}", folder.display()))
+        }
         Task::Plugins => xtask::plugins::build().map(|folder| println!("{}", folder.display())),
         Task::Python => python::check(),
         Task::Tidy => tidy::run(),

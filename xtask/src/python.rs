@@ -22,7 +22,10 @@ pub fn check() -> anyhow::Result<()> {
         tool
     };
     command::run(
-        tool("pip").args(["install", "--quiet", "--disable-pip-version-check"]).args(TOOLS).args(LIBRARIES),
+        tool("pip")
+            .args(["install", "--quiet", "--disable-pip-version-check", "--no-compile"])
+            .args(TOOLS)
+            .args(LIBRARIES),
     )?;
     command::run(tool("ruff").args(["format", "--check"]))?;
     command::run(tool("ruff").arg("check"))?;

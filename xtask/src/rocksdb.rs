@@ -58,6 +58,17 @@ const UNIT_BYTES: u64 = 2_000_000;
 /// Compilers at once, for the sake of memory.
 const COMPILERS_MAX: usize = 4;
 
+/// What the library is compiled for.
+#[derive(Clone, Copy)]
+pub enum Purpose<'a> {
+    /// The default build of the server.
+    Server,
+    /// Unoptimized tests, which spend too little time in RocksDB to repay its full optimization.
+    Tests,
+    /// A profile-guided build.
+    Guided(Profile<'a>),
+}
+
 /// A step of a profile-guided build, with the folder of the counts.
 #[derive(Clone, Copy)]
 pub enum Profile<'a> {
@@ -98,11 +109,11 @@ struct Unit {
 
 /// The variables that have a build link the library, unless the user has named another. If it cannot be made, the build
 /// script compiles RocksDB its own way.
-pub fn environment(profile: Option<Profile<'_>>) -> Vec<(&'static str, std::ffi::OsString)> {
+pub fn environment(purpose: Purpose<'_>) -> Vec<(&'static str, std::ffi::OsString)> {
     if std::env::var_os("ROCKSDB_LIB_DIR").is_some() {
         return Vec::new();
     }
-    let built = build(profile)
+    let built = build(purpose)
         .inspect_err(|error| eprintln!("RocksDB is compiled file by file, which takes longer: {error:#}"));
     built
         .map(|folder| vec![("ROCKSDB_LIB_DIR", folder.into()), ("ROCKSDB_STATIC", "1".into())])
@@ -110,7 +121,8 @@ pub fn environment(profile: Option<Profile<'_>>) -> Vec<(&'static str, std::ffi:
 }
 
 /// Builds `librocksdb.a` for this machine unless it is there, and gives its folder.
-pub fn build(profile: Option<Profile<'_>>) -> anyhow::Result<PathBuf> {
+pub fn build(purpose: Purpose<'_>) -> anyhow::Result<PathBuf> {
+    let profile = if let Purpose::Guided(profile) = purpose { Some(profile) } else { None };
     ensure!(cfg!(target_os = "linux"), "the unity build is for Linux");
     let [package, lz4, zstd] = package_folders(["librocksdb-sys", "lz4-sys", "zstd-sys"])?;
     let includes = [
@@ -119,7 +131,7 @@ pub fn build(profile: Option<Profile<'_>>) -> anyhow::Result<PathBuf> {
         lz4.join("liblz4/lib"),
         zstd.join("zstd/lib"),
     ];
-    let (units, flags) = (units(&package, profile.is_some())?, flags(&includes));
+    let (units, flags) = (units(&package, purpose)?, flags(&includes));
     let mut inputs = DefaultHasher::new();
     (&units, &flags).hash(&mut inputs);
     profile.iter().for_each(|profile| profile.flags(Path::new("")).hash(&mut inputs));
@@ -173,7 +185,7 @@ fn package_folders<const N: usize>(names: [&str; N]) -> anyhow::Result<[PathBuf;
 }
 
 /// The optimised units come first.
-fn units(package: &Path, is_guided: bool) -> anyhow::Result<Vec<Unit>> {
+fn units(package: &Path, purpose: Purpose<'_>) -> anyhow::Result<Vec<Unit>> {
     let list = fs::read_to_string(package.join("rocksdb_lib_sources.txt"))?;
     let names =
         list.split_whitespace().filter(|name| *name != "util/build_version.cc" && !is_in(UNUSED, name));
@@ -181,7 +193,7 @@ fn units(package: &Path, is_guided: bool) -> anyhow::Result<Vec<Unit>> {
     let mut units = Vec::new();
     for optimisation in [GUIDED, INLINING, "-O2", "-O1", "-O0"] {
         let (mut files, mut bytes) = (Vec::new(), 0);
-        for name in names.iter().filter(|name| optimisation_of(name, is_guided) == optimisation) {
+        for name in names.iter().filter(|name| optimisation_of(name, purpose) == optimisation) {
             if bytes >= UNIT_BYTES && optimisation != GUIDED {
                 units.push(Unit { optimisation, files: std::mem::take(&mut files) });
                 bytes = 0;
@@ -196,13 +208,14 @@ fn units(package: &Path, is_guided: bool) -> anyhow::Result<Vec<Unit>> {
     Ok(units)
 }
 
-fn optimisation_of(source: &str, is_guided: bool) -> &'static str {
-    let tiers = [(PER_STEP, INLINING), (PER_KEY, "-O2"), (PER_REQUEST, "-O1")];
-    match tiers.into_iter().find(|(sources, _)| is_in(sources, source)) {
-        Some(_) if is_guided => GUIDED,
-        Some((_, optimisation)) => optimisation,
-        None => "-O0",
-    }
+fn optimisation_of(source: &str, purpose: Purpose<'_>) -> &'static str {
+    let levels = match purpose {
+        Purpose::Server => [INLINING, "-O2", "-O1"],
+        Purpose::Tests => ["-O1", "-O1", "-O0"],
+        Purpose::Guided(_) => [GUIDED; 3],
+    };
+    let mut tiers = [PER_STEP, PER_KEY, PER_REQUEST].into_iter().zip(levels);
+    tiers.find(|(sources, _)| is_in(sources, source)).map_or("-O0", |(_, level)| level)
 }
 
 fn is_in(prefixes: &str, source: &str) -> bool {

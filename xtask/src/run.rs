@@ -55,7 +55,7 @@ pub fn build(profile: &str) -> anyhow::Result<PathBuf> {
     let mut build = command::cargo();
     // A release is built as `cargo build --release` builds it, so that neither makes the other begin again.
     if !is_release {
-        build.envs(rocksdb::environment(None));
+        build.envs(rocksdb::environment(rocksdb::Purpose::Server));
     }
     command::run(build.args(["build", "--profile", profile, "--package", "tidewater"]))?;
     Ok(program)

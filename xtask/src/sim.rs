@@ -23,7 +23,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let mut player = command::cargo();
     player.args(["run", "--quiet", "--package", "tidewater-sim", "--example", "play_seeds"]);
     // The standalone server links RocksDB, though no run uses it.
-    player.envs(rocksdb::environment(None));
+    player.envs(rocksdb::environment(rocksdb::Purpose::Server));
     if options.release {
         player.arg("--release");
     }

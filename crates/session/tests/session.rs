@@ -136,3 +136,7 @@ mod workers;
 mod write_counts;
 #[path = "session/written_rows.rs"]
 mod written_rows;
+
+/// The server's allocator. These tests would spend about 8% of their time in the system's.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

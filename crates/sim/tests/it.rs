@@ -17,6 +17,10 @@ use tidewater_sim::{
     Workload, run, shrink,
 };
 
+/// The server's allocator. These tests would spend about 7% of their time in the system's.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Seeds of each workload with replicas: five stores and three members of the placement driver. Many short runs meet
 /// more than a few long ones, and most of a run is what befalls the cluster meanwhile.
 const REPLICATED_SEEDS: u64 = 30;
@@ -135,7 +139,7 @@ fn play_sql(table: SqlTable) {
     let seeds = if matches!(table, SqlTable::Moves | SqlTable::Families) {
         REBUILD_SEEDS
     } else {
-        REPLICATED_SQL_SEEDS
+        testkit::seeds(REBUILD_SEEDS, REPLICATED_SQL_SEEDS)
     };
     let single = |seed| Options { steps: SINGLE_SQL_STEPS, ..Options::new(seed, workload) };
     // A job waits for the lease of each crashed SQL node, and its client's node rarely survives that long. In this run
@@ -282,13 +286,13 @@ fn beginning(sabotage: Sabotage) -> (Workload, u64) {
         Sabotage::RepeatTimestamps => (Workload::Bank, 2),
         Sabotage::ForgetReads => (Workload::Readers, 6),
         Sabotage::SkipMemoryLocks => (Workload::Lists, 0),
-        Sabotage::DropRollbacks => (Workload::Index, 11),
-        Sabotage::LoseWindow => (Workload::Index, 3),
+        Sabotage::DropRollbacks => (Workload::Index, 12),
+        Sabotage::LoseWindow => (Workload::Index, 4),
         Sabotage::ApplyTwice => (Workload::Bank, 1),
         Sabotage::SnapshotWithoutLocks => (Workload::Index, 4),
-        Sabotage::SplitKeepsVersion => (Workload::Index, 3),
+        Sabotage::SplitKeepsVersion => (Workload::Index, 4),
         // Who scans by old boundaries misses what was split off.
-        Sabotage::DropEpochCheck => (Workload::Index, 0),
+        Sabotage::DropEpochCheck => (Workload::Index, 2),
         Sabotage::LowerCommitTs => (Workload::Index, 4),
         Sabotage::ForgetLogSync => (Workload::Bank, 1),
         Sabotage::ForgetPdLogSync => (Workload::Lists, 13),
@@ -296,7 +300,7 @@ fn beginning(sabotage: Sabotage) -> (Workload, u64) {
         Sabotage::SkipLeaderFence => (Workload::Readers, 0),
         Sabotage::LosePartitionCopies => (Workload::Sql(SqlTable::Moves), 6),
         Sabotage::LoseChangeLog => (Workload::Sql(SqlTable::Moves), 7),
-        Sabotage::DropLockRecords => (Workload::Registers, 0),
+        Sabotage::DropLockRecords => (Workload::Registers, 1),
         _ => (Workload::Bank, 0),
     }
 }

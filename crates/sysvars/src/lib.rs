@@ -492,14 +492,14 @@ mod tests {
         for entry in std::fs::read_dir(crates).expect("the folder of all crates") {
             gather(&entry.expect("a crate").path().join("src"), &mut code);
         }
+        let quoted: std::collections::HashSet<&str> = code.split('"').collect();
         let works = |definition: &&Definition| {
             definition.effect == Effect::Works && definition.kind != Kind::Computed
         };
         for definition in definitions().iter().filter(works) {
             // A character set and its collation are set together, and one of the two is read.
             let partner = definition.name.replacen("character_set_", "collation_", 1);
-            let is_read =
-                [definition.name, &partner].iter().any(|name| code.contains(&format!("\"{name}\"")));
+            let is_read = quoted.contains(definition.name) || quoted.contains(partner.as_str());
             assert!(is_read, "no code reads {}", definition.name);
         }
     }

@@ -131,7 +131,9 @@ fn build(flag: &str, path: &Path, of_rocksdb: Profile<'_>) -> anyhow::Result<Pat
     let mut cargo = command::cargo();
     cargo.args(["build", "--package", "tidewater", "--profile", "pgo", "--target", &host, "--config"]);
     command::run(
-        cargo.arg(format!("target.{host}.rustflags=[{flag:?}]")).envs(rocksdb::environment(Some(of_rocksdb))),
+        cargo
+            .arg(format!("target.{host}.rustflags=[{flag:?}]"))
+            .envs(rocksdb::environment(rocksdb::Purpose::Guided(of_rocksdb))),
     )?;
     Ok(std::path::absolute(command::target_dir().join(host).join("pgo/tidewater"))?)
 }

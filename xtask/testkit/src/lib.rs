@@ -8,3 +8,8 @@ pub mod runtime;
 
 pub use ports::reserve_port;
 pub use tokio::pin;
+
+/// Returns how many seeds a random test runs: `full` under `cargo xtask ci --full`, and otherwise `short`.
+pub fn seeds(short: u64, full: u64) -> u64 {
+    if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { full } else { short }
+}

@@ -82,8 +82,7 @@ async fn a_text_parameter_is_compared_as_a_literal_is() {
 #[tokio::test]
 async fn answers_do_not_depend_on_the_plan() {
     let mut found = Vec::new();
-    let seeds = if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { SEEDS } else { SEEDS / 3 };
-    for seed in 0..seeds {
+    for seed in 0..testkit::seeds(SEEDS / 3, SEEDS) {
         let own = open_with(Regions::Many, StoreProtocol::default(), None).await;
         let public = Tikv::open(TableSplit::Never).await;
         let mut clients = [Client::new(root(&own)), Client::new(root(&public.database))];
@@ -101,7 +100,7 @@ async fn answers_do_not_depend_on_memory() {
     let pressure = Pressure { quota: 25 << 20, one_in: 3 };
     let mut client = Client::new(root(&open(Regions::Alone).await));
     pressure.prepare(&mut client).await.unwrap();
-    for seed in 0..SEEDS {
+    for seed in 0..testkit::seeds(SEEDS / 3, SEEDS) {
         if let Pressed::Wrong(difference) = pressure.play(seed, &mut client).await {
             panic!("seed {seed}: {difference}");
         }

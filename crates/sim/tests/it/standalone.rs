@@ -112,7 +112,7 @@ fn find_bug(bug: StandaloneBug, first_seed: u64) -> String {
 
 #[test]
 fn direct_reads_that_ignore_their_snapshot_are_found() {
-    find_bug(StandaloneBug::DirectReadLatest, 0);
+    find_bug(StandaloneBug::DirectReadLatest, 15);
 }
 
 #[test]

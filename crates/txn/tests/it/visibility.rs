@@ -177,13 +177,14 @@ async fn live(kind: StoreKind, seed: u64) -> u32 {
 
 #[test]
 fn acknowledged_commits_are_whole_and_seen_by_whoever_begins_later() {
+    let seeds = testkit::seeds(SEEDS / 4, SEEDS);
     for kind in [StoreKind::Fake, StoreKind::Real] {
         let mut commits = 0;
-        for seed in 0..SEEDS {
+        for seed in 0..seeds {
             let mut runtime = testkit::runtime::Builder::new_current_thread();
             let runtime = runtime.enable_time().start_paused(true).build().unwrap();
             commits += runtime.block_on(live(kind, seed));
         }
-        assert!(u64::from(commits) > SEEDS * 5, "{kind:?}: only {commits} commits were acknowledged");
+        assert!(u64::from(commits) > seeds * 5, "{kind:?}: only {commits} commits were acknowledged");
     }
 }

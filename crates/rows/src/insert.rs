@@ -403,13 +403,18 @@ impl InsertTarget {
         let mut existing = Existing::default();
         existing.omitted.clone_from(&self.omitted);
         existing.only_reads = matches!(self.mode, OnDuplicate::Skip);
-        if !matches!(self.mode, OnDuplicate::Fail) {
+        let fails = matches!(self.mode, OnDuplicate::Fail);
+        if !fails || has_trigger(&self.layout.info, "AFTER INSERT") {
             let mut keys = Vec::new();
             for (row, place) in rows.iter().zip(&places) {
                 let Some(place) = place else { continue };
                 keys.extend(mutation::unique_keys(&self.layout, row, place)?.into_iter().map(|(key, _)| key));
             }
-            existing.fetch(session.writing()?, keys).await?;
+            let open = session.writing()?;
+            match fails {
+                true => on_heap(|| self.writer.expect_keys(open, keys)).await?,
+                false => existing.fetch(open, keys).await?,
+            }
         }
         // The generated values of rows that were not added. As in MySQL, the next rows take them.
         let mut unused = VecDeque::new();

@@ -168,8 +168,13 @@ impl WriteTransaction {
 
     /// Fails if a unique key inserted since `point` is known to exist. Locking the keys of each row would double the
     /// cost of a bulk insert, so a key that another transaction has yet to commit is found by the statement's locks.
-    pub(crate) async fn check_new_keys_since(&mut self, point: &UndoPoint) -> Result<(), DmlError> {
-        match self.check_inserted_since(point).await {
+    /// The keys in `vacant`, which is sorted, are not read again.
+    pub(crate) async fn check_new_keys_since(
+        &mut self,
+        point: &UndoPoint,
+        vacant: &[Key],
+    ) -> Result<(), DmlError> {
+        match self.check_inserted_except(point, vacant).await {
             // Another transaction may be deleting it.
             Err(DmlError::Txn(TxnError::KeyExists { .. })) if self.is_pessimistic() => {
                 self.lock_written_since(point).await
@@ -180,8 +185,14 @@ impl WriteTransaction {
 
     /// Fails if a unique key inserted since `point` exists in the snapshot. The commit checks the keys again.
     pub(crate) async fn check_inserted_since(&mut self, point: &UndoPoint) -> Result<(), DmlError> {
+        self.check_inserted_except(point, &[]).await
+    }
+
+    async fn check_inserted_except(&mut self, point: &UndoPoint, vacant: &[Key]) -> Result<(), DmlError> {
+        let is_vacant = |key: &[u8]| vacant.binary_search_by(|other| other.as_bytes().cmp(key)).is_ok();
         let mut inserted = writes_since(self.txn.buffer(), point.stage).filter_map(|write| match write {
-            Ok((key, write)) => (write.presumption == Presumption::NotExists).then(|| Ok(Key::new(&key[..]))),
+            Ok((key, write)) => (write.presumption == Presumption::NotExists && !is_vacant(&key[..]))
+                .then(|| Ok(Key::new(&key[..]))),
             Err(error) => Some(Err(error)),
         });
         loop {
@@ -189,12 +200,18 @@ impl WriteTransaction {
             if keys.is_empty() {
                 return Ok(());
             }
-            let snapshot = self.writer_snapshot();
-            let found = self.interrupt.interruptible(on_heap(|| snapshot.batch_get(&keys))).await??;
-            if let Some(key) = found.into_keys().next() {
+            let exists = self.are_stored(&keys).await?;
+            if let Some(key) = keys.into_iter().zip(exists).filter_map(|(key, is)| is.then_some(key)).min() {
                 return Err(TxnError::KeyExists { key }.into());
             }
         }
+    }
+
+    /// Returns whether each key exists in the snapshot.
+    pub(crate) async fn are_stored(&mut self, keys: &[Key]) -> Result<Vec<bool>, DmlError> {
+        let (snapshot, keys) = (self.writer_snapshot(), Vec::from_iter(keys));
+        let values = self.interrupt.interruptible(on_heap(|| snapshot.get_each(&keys))).await??;
+        Ok(values.iter().map(Option::is_some).collect())
     }
 
     /// Returns the key of a row that was read without `unused`, and the columns that may have placeholders.

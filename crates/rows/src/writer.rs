@@ -134,6 +134,8 @@ pub(crate) struct RowWriter {
     ignored: Option<Warnings>,
     /// The statement has several tables, so it may meet a row that it has changed under another name.
     pub(crate) meets_own_changes: bool,
+    /// The unique keys of the current batch of new rows that the snapshot lacks, sorted.
+    vacant: Vec<Key>,
 }
 
 /// Whether foreign keys lead from a table or to it.
@@ -162,6 +164,7 @@ impl RowWriter {
             keys: schema.map(|schema| (schema, Box::new(ForeignKeys::new(eval, convert_context(eval))))),
             ignored: eval.ignore_errors.then(|| eval.warnings.clone()),
             meets_own_changes: false,
+            vacant: Vec::new(),
         }
     }
 
@@ -202,7 +205,7 @@ impl RowWriter {
         let stage = open.undo_point();
         let mut result = self.write(open, layout, change).await;
         if result.is_ok() {
-            result = open.check_new_keys_since(&stage).await.and(result);
+            result = open.check_new_keys_since(&stage, &self.vacant).await.and(result);
         }
         // The statement undoes the row, after it has taken the error message from it.
         open.txn.release(stage.stage);
@@ -268,6 +271,20 @@ impl RowWriter {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Reads the unique keys of rows that are about to be inserted, so that the check before each row's AFTER triggers
+    /// needs no request.
+    pub(crate) async fn expect_keys(
+        &mut self,
+        open: &mut WriteTransaction,
+        mut keys: Vec<Key>,
+    ) -> Result<(), DmlError> {
+        keys.sort_unstable();
+        let mut are_stored = open.are_stored(&keys).await?.into_iter();
+        keys.retain(|_| are_stored.next() == Some(false));
+        self.vacant = keys;
+        Ok(())
     }
 
     /// Whether deleting a row of the table may concern other rows.

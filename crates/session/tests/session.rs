@@ -122,6 +122,8 @@ mod tables;
 mod text_plans;
 #[path = "session/transactional_ddl.rs"]
 mod transactional_ddl;
+#[path = "session/triggers.rs"]
+mod triggers;
 #[path = "session/tuning.rs"]
 mod tuning;
 #[path = "session/upgrade.rs"]

@@ -97,6 +97,8 @@ impl AutoAnalyzer {
                 due.clear();
             }
             due.sort_by_key(|table| std::cmp::Reverse(need.get(table).map(|share| share.to_bits())));
+            let schema = services.schema();
+            hastened.retain(|table| schema.table_by_id(*table).is_some());
             hastened.extend(&outgrown);
             due.retain(|table| !outgrown.contains(table));
             for table in outgrown.into_iter().chain(due) {

@@ -68,12 +68,16 @@ pub fn as_condition(expr: Expr) -> Expr {
     expr
 }
 
-/// Compares with all digits, unless an operand may be the same quotient after a subquery or variable has rounded it.
+/// Compares with all digits, unless an operand may be the same quotient after a subquery has rounded it.
 pub(crate) fn keep_in_comparison(operands: &mut [Expr]) {
     let Some(displayed) = operands.iter().find(|operand| has_hidden_digits(operand)).map(scale) else {
         return;
     };
-    if operands.iter().all(|operand| has_hidden_digits(operand) || scale(operand) != displayed) {
+    let is_column = |part: &Expr| matches!(part, Expr::Column(_) | Expr::Correlated { .. });
+    let may_be_rounded = |operand: &Expr| {
+        !has_hidden_digits(operand) && scale(operand) == displayed && operand.contains(&is_column)
+    };
+    if !operands.iter().any(may_be_rounded) {
         operands.iter_mut().for_each(keep_hidden_digits);
     }
 }

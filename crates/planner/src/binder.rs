@@ -29,6 +29,7 @@ mod insertable_view;
 mod json_table;
 mod literal;
 mod locking;
+mod merged_digits;
 mod mode_effect;
 mod on_duplicate;
 pub(crate) mod origins;

@@ -62,6 +62,8 @@ mod long_statements;
 mod lookups;
 #[path = "session/materialized_views.rs"]
 mod materialized_views;
+#[path = "session/merged_digits.rs"]
+mod merged_digits;
 #[path = "session/metadata_locks.rs"]
 mod metadata_locks;
 #[path = "session/named_locks.rs"]

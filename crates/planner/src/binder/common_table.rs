@@ -190,7 +190,9 @@ impl Binder<'_> {
         self.subquery_reads = subquery_reads;
         self.common_tables.truncate(common.visible);
         self.common_tables.extend(hidden);
-        bound
+        let mut bound = bound?;
+        self.add_exact_columns(&common.definition.query, &mut bound);
+        Ok(bound)
     }
 
     fn read_shared(&mut self, common: &CommonTable) -> Result<Bound, PlanError> {
@@ -218,8 +220,10 @@ impl Binder<'_> {
             let own = self.computed_column(column.column.field_type.clone());
             let source = tidewater_expr::Expr::Column(std::mem::replace(&mut column.column, own));
             self.computed.note_claims(&column.column, [&source]);
+            column.exact = column.exact.take().map(|exact| Box::new(self.computed_column(exact.field_type)));
         }
-        let schema: Vec<_> = columns.iter().map(|column| column.column.clone()).collect();
+        let exact = columns.iter().filter_map(|column| column.exact.as_deref().cloned());
+        let schema: Vec<_> = columns.iter().map(|column| column.column.clone()).chain(exact).collect();
         let id = |position: &usize| schema[*position].unique_id;
         let keys = table.keys.iter().map(|key| key.iter().map(id).collect()).collect();
         let plan = Logical::WorkingTable {
@@ -260,9 +264,12 @@ impl Binder<'_> {
     }
 
     /// Keeps a table for all places that read it.
-    fn share(&mut self, common: &CommonTable, bound: Bound) -> SharedTable {
+    fn share(&mut self, common: &CommonTable, mut bound: Bound) -> SharedTable {
         let columns = bound.columns.clone();
-        let types: Vec<FieldType> = columns.iter().map(|column| column.column.field_type.clone()).collect();
+        let exact = columns.iter().filter_map(|column| column.exact.as_deref().cloned());
+        bound.columns.extend(exact.map(|column| ScopeColumn::computed(column, "")));
+        let types: Vec<FieldType> =
+            bound.columns.iter().map(|column| column.column.field_type.clone()).collect();
         let plan = self.operand(bound, &types);
         let ids: Vec<u64> = plan.schema().iter().map(|column| column.unique_id).collect();
         let positions = |key: &BTreeSet<u64>| {

@@ -419,6 +419,7 @@ impl Binder<'_> {
                 ScopeColumn {
                     origin: Some(Origin { table: info.id, offset: column.offset, id: column_ref.unique_id }),
                     column: column_ref,
+                    exact: None,
                     name: column.name.as_str().into(),
                     table: Arc::clone(&source.alias),
                     db: Arc::clone(&source.database),

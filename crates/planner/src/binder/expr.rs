@@ -208,7 +208,7 @@ impl Binder<'_> {
         if let Some(column) = env.scope.resolve(name, env.clause)? {
             self.note_read(column);
             self.note_origin(name, column);
-            return Ok(Expr::Column(column.column.clone()));
+            return Ok(column.value());
         }
         if let Some(expr) = alias() {
             return Ok(expr);
@@ -218,7 +218,7 @@ impl Binder<'_> {
             if let Some(column) = scope.resolve(name, env.clause)? {
                 self.note_read(column);
                 self.note_origin(name, column);
-                return Ok(self.correlated(&column.column));
+                return Ok(column.value_from(|own| self.correlated(own)));
             }
         }
         if name.name.eq_ignore_case("_rowid") {
@@ -445,6 +445,10 @@ impl Binder<'_> {
                     ast::Expr::Literal(literal) => self.bind_literal(literal)?,
                     other => self.bind_expr(env, other)?,
                 });
+            }
+            if let ([first, second], [item]) = (&mut args[..], list) {
+                super::comparison::convert_to_time_of_day(first, expr, second);
+                super::comparison::convert_to_time_of_day(second, item, first);
             }
             let is_in = self.compare(if args.len() == 2 { "eq" } else { "in" }, args)?;
             return self.negate_if(is_in, negated);

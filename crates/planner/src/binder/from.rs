@@ -80,7 +80,8 @@ impl Binder<'_> {
                 let levels = if derived.lateral { self.see_tables_beside() } else { self.outer.len() };
                 let bound = self.deeper(|binder| binder.bind_query(&derived.query));
                 self.outer.truncate(levels);
-                let bound = bound?;
+                let mut bound = bound?;
+                self.add_exact_columns(&derived.query, &mut bound);
                 name_derived(bound.plan, bound.columns, &derived.alias, &derived.columns)
             }
             ast::TableRef::Json(table) => self.bind_json_table(table),
@@ -407,11 +408,11 @@ impl Binder<'_> {
             let mut column_of = |side: &From| {
                 let found = side.scope.resolve(&wanted, "from clause")?.ok_or_else(unknown)?;
                 self.note_read(found);
-                Ok::<_, PlanError>(found.column.clone())
+                Ok::<_, PlanError>((found.column.unique_id, found.value()))
             };
-            let (l, r) = (column_of(&left)?, column_of(&right)?);
-            conditions.push(self.call("eq", vec![Expr::Column(l.clone()), Expr::Column(r.clone())])?);
-            shared.push((l.unique_id, r.unique_id));
+            let ((left_id, l), (right_id, r)) = (column_of(&left)?, column_of(&right)?);
+            conditions.push(self.call("eq", vec![l, r])?);
+            shared.push((left_id, right_id));
         }
         // The common columns come first, from the side that is never NULL-padded, then that side's others:
         // `a RIGHT JOIN b` is `b LEFT JOIN a`.
@@ -495,6 +496,7 @@ fn evaluated_by_row(mut joined: From, right: &ast::TableRef) -> Result<From, Pla
 fn scope_column(table: &TableSource, org_table: &Arc<str>, column: ColumnRef, name: Arc<str>) -> ScopeColumn {
     ScopeColumn {
         column,
+        exact: None,
         name: Arc::clone(&name),
         table: Arc::clone(&table.alias),
         db: Arc::clone(&table.database),

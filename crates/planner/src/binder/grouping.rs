@@ -12,7 +12,8 @@ use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::{JoinKind, ScanColumn};
 use tidewater_types::{SqlMode, deeper};
 
-use super::Scope;
+use super::merged_digits::{from_displayed, is_exact_form};
+use super::{Scope, ScopeColumn};
 use crate::PlanError;
 use crate::expr_tools::{as_call, column_ids, correlated_ids, covered_by, same};
 use crate::logical::{DataSource, Logical};
@@ -28,6 +29,7 @@ pub(super) struct Grouping {
     /// Columns with one value per group.
     determined: BTreeSet<u64>,
     enabled: bool,
+    is_rollup: bool,
 }
 
 impl Grouping {
@@ -42,6 +44,7 @@ impl Grouping {
                 input: BTreeSet::new(),
                 determined: BTreeSet::new(),
                 enabled: false,
+                is_rollup: false,
             };
         };
         let input = agg.child.column_ids();
@@ -55,7 +58,7 @@ impl Grouping {
             |key: &Expr| matches!(key, Expr::Function(_)) || (is_rollup && !matches!(key, Expr::Column(_)));
         let shown =
             shown.iter().filter(|(key, _)| is_computed(key) && key.is_deterministic()).cloned().collect();
-        Grouping { keys, shown, input, determined, enabled }
+        Grouping { keys, shown, input, determined, enabled, is_rollup }
     }
 
     /// Whether all rows are one group.
@@ -64,8 +67,8 @@ impl Grouping {
     }
 
     /// Whether the column is grouped by.
-    pub(super) fn has_key(&self, column: &ColumnRef) -> bool {
-        self.keys.iter().any(|key| matches!(key, Expr::Column(own) if own.unique_id == column.unique_id))
+    pub(super) fn has_key(&self, column: &ScopeColumn) -> bool {
+        self.keys.iter().any(|key| column.is_value(key))
     }
 
     /// Whether the column has one value per group.
@@ -80,20 +83,10 @@ impl Grouping {
         }
         expr.transform(&mut |expr| match self.shown.iter().find(|(key, _)| same(key, &expr)) {
             Some((Expr::Function(_), column)) => Expr::Column(column.clone()),
-            _ => self.show_widened_key(expr),
+            // Only the key itself is NULL in the totals. Other groups take the hidden digits from their first row.
+            _ if self.is_rollup => from_displayed(expr, self.shown.iter().map(|(key, column)| (key, column))),
+            _ => expr,
         })
-    }
-
-    /// As an operand, a quotient has more digits than the same quotient as a key.
-    fn show_widened_key(&self, expr: Expr) -> Expr {
-        let is_key = |key: &Expr| {
-            key.field_type_ref() != expr.field_type_ref()
-                && same(&tidewater_expr::as_condition(key.clone()), &expr)
-        };
-        match self.shown.iter().find(|(key, _)| is_key(key)) {
-            Some((_, column)) => tidewater_expr::build_cast(Expr::Column(column.clone()), expr.field_type()),
-            None => expr,
-        }
     }
 
     /// Checks the columns that are read by the subqueries above the aggregation in `plan`.
@@ -105,9 +98,7 @@ impl Grouping {
         scope: &Scope,
     ) -> Result<(), PlanError> {
         // A subquery may repeat a key that is an expression or a subquery itself.
-        if !self.enabled
-            || scope.columns.iter().filter(|own| self.has_key(&own.column)).count() < self.keys.len()
-        {
+        if !self.enabled || scope.columns.iter().filter(|own| self.has_key(own)).count() < self.keys.len() {
             return Ok(());
         }
         let mut read = BTreeSet::new();
@@ -121,8 +112,8 @@ impl Grouping {
             }
             plan = input;
         }
-        let mut columns = scope.columns.iter().filter(|own| read.contains(&own.column.unique_id));
-        columns.try_for_each(|own| self.check(&Expr::Column(own.column.clone()), position, clause, scope))
+        let mut columns = scope.columns.iter().filter(|own| read.contains(&own.read_id()));
+        columns.try_for_each(|own| self.check(&own.value(), position, clause, scope))
     }
 
     /// Refuses an expression that has several values per group.
@@ -137,6 +128,7 @@ impl Grouping {
             return Ok(());
         }
         match expr {
+            Expr::Column(_) if self.keys.iter().any(|key| is_exact_form(expr, key)) => Ok(()),
             Expr::Column(column)
                 if self.input.contains(&column.unique_id) && !self.determined.contains(&column.unique_id) =>
             {

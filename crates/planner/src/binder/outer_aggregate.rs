@@ -11,6 +11,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use tidewater_expr::internal::{displayed_as, keep_aggregate_digits};
 use tidewater_expr::{AggregateCall, ColumnRef, Expr};
 use tidewater_parser::ast;
 use tidewater_types::deeper;
@@ -34,7 +35,7 @@ pub(crate) struct BlockAggregates {
     is_grouped: bool,
     /// The rows that are grouped.
     input: Rc<Scope>,
-    known: RefCell<Vec<(ast::AggregateCall, ColumnRef)>>,
+    known: RefCell<Vec<(ast::AggregateCall, Expr)>>,
     /// Those that the block's plan lacks yet.
     added: RefCell<Vec<(AggregateCall, ColumnRef)>>,
 }
@@ -136,21 +137,22 @@ impl Binder<'_> {
             self.to_be_grouped = Some(block.select);
             return Err(PlanError::InvalidGroupFunction);
         }
-        let known =
-            block.known.borrow().iter().find(|(own, _)| own == call).map(|(_, column)| column.clone());
-        if let Some(column) = known {
-            return Ok(self.correlated(&column));
+        if let Some((_, result)) = block.known.borrow().iter().find(|(own, _)| own == call) {
+            return Ok(result.clone());
         }
         let inner = self.outer.split_off(level);
         let mut env = Env { scope: Rc::clone(&block.input), ..Env::empty("field list") };
         let bound = self.bind_aggregate(&mut env, call);
         self.outer.extend(inner);
-        let bound = bound?;
+        let mut bound = bound?;
+        let displayed = bound.field_type.clone();
+        keep_aggregate_digits(&mut bound, self.cx.eval);
         let column = self.computed_column(bound.field_type.clone());
         self.computed.note_claims(&column, &bound.args);
-        block.known.borrow_mut().push((call.clone(), column.clone()));
-        block.added.borrow_mut().push((bound, column.clone()));
-        Ok(self.correlated(&column))
+        let result = displayed_as(self.correlated(&column), &displayed);
+        block.known.borrow_mut().push((call.clone(), result.clone()));
+        block.added.borrow_mut().push((bound, column));
+        Ok(result)
     }
 
     /// Gives the block's aggregation what a subquery has added.

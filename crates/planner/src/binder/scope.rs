@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use tidewater_expr::ColumnRef;
+use tidewater_expr::internal::displayed_as;
+use tidewater_expr::{ColumnRef, Expr};
 use tidewater_parser::ast;
 use tidewater_types::TypeFlags;
 
+use crate::expr_tools::same;
 use crate::{OutputColumn, PlanError};
 
 /// The columns in sight, in the order `*` gives them.
@@ -18,6 +20,8 @@ pub(crate) struct Scope {
 #[derive(Clone, Debug)]
 pub(crate) struct ScopeColumn {
     pub(crate) column: ColumnRef,
+    /// The same value with the digits that `column` does not display; see [`super::merged_digits`].
+    pub(crate) exact: Option<Box<ColumnRef>>,
     /// What the statement calls it.
     pub(crate) name: Arc<str>,
     /// The table's alias; empty for what is no column of a table.
@@ -52,6 +56,7 @@ impl ScopeColumn {
     pub(crate) fn computed(column: ColumnRef, name: impl Into<Arc<str>>) -> Self {
         ScopeColumn {
             column,
+            exact: None,
             name: name.into(),
             table: Arc::from(""),
             db: Arc::from(""),
@@ -61,6 +66,33 @@ impl ScopeColumn {
             hidden: false,
             ordinal: 0,
             origin: None,
+        }
+    }
+
+    /// What a reference to the column means.
+    pub(crate) fn value(&self) -> Expr {
+        self.value_from(|column| Expr::Column(column.clone()))
+    }
+
+    /// Like [`Self::value`], with another way to read a column of the plan.
+    pub(crate) fn value_from(&self, read: impl FnOnce(&ColumnRef) -> Expr) -> Expr {
+        match &self.exact {
+            Some(exact) => displayed_as(read(exact), &self.column.field_type),
+            None => read(&self.column),
+        }
+    }
+
+    /// The ID of the column that [`Self::value`] reads.
+    pub(crate) fn read_id(&self) -> u64 {
+        self.exact.as_deref().unwrap_or(&self.column).unique_id
+    }
+
+    /// Whether `expr` is [`Self::value`].
+    pub(crate) fn is_value(&self, expr: &Expr) -> bool {
+        match (&self.exact, expr) {
+            (None, Expr::Column(column)) => column.unique_id == self.column.unique_id,
+            (None, _) => false,
+            (Some(_), _) => same(&self.value(), expr),
         }
     }
 
@@ -113,7 +145,7 @@ impl Scope {
 
     /// A column as error messages name it: by the names that the statement uses.
     pub(crate) fn path_of(&self, column: &ColumnRef) -> String {
-        let Some(found) = self.columns.iter().find(|own| own.column.unique_id == column.unique_id) else {
+        let Some(found) = self.columns.iter().find(|own| own.read_id() == column.unique_id) else {
             return column.name.to_string();
         };
         let parts = [&found.db, &found.table, &found.name];
@@ -148,6 +180,7 @@ impl Scope {
     pub(crate) fn make_nullable(&mut self) {
         for column in &mut self.columns {
             column.column.field_type.flags.remove(TypeFlags::NOT_NULL);
+            column.exact.iter_mut().for_each(|exact| exact.field_type.flags.remove(TypeFlags::NOT_NULL));
         }
     }
 }

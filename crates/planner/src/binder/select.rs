@@ -13,6 +13,7 @@ use super::aggregate::{find_aggregates, forms_group, has_aggregate};
 use super::errors::{AGGREGATE_NOT_SELECTED, AGGREGATE_ORDERS_ROWS};
 use super::from::From;
 use super::grouping::Grouping;
+use super::merged_digits::from_displayed;
 use super::query::at_position;
 use super::rollup::{Rollup, show_repeated_key};
 use super::select_list::{Item, ItemExpr, aliases_of, names_of, position_meant};
@@ -134,9 +135,7 @@ impl Binder<'_> {
         let is_grouped = |name: &Arc<str>| {
             let name = ast::ColumnName::bare(&**name);
             let found = env.scope.resolve(&name, "having clause").ok().flatten();
-            found.is_some_and(|column| {
-                grouping.as_ref().is_some_and(|grouping| grouping.has_key(&column.column))
-            })
+            found.is_some_and(|column| grouping.as_ref().is_some_and(|grouping| grouping.has_key(column)))
         };
         let mut having_aliases: Vec<_> =
             aliases.iter().filter(|(name, _)| !is_grouped(name)).cloned().collect();
@@ -457,7 +456,7 @@ impl Binder<'_> {
 
     fn bind_group_item(&mut self, env: &mut Env<'_>, item: &Item<'_>) -> Result<Expr, PlanError> {
         match &item.expr {
-            ItemExpr::Column(column) => Ok(Expr::Column(column.column.clone())),
+            ItemExpr::Column(column) => Ok(column.value()),
             ItemExpr::Ast(expr) if has_window(expr) => Err(PlanError::WrongGroupField(item.name.to_string())),
             ItemExpr::Ast(expr) => self.bind_expr(env, expr).map_err(|error| match error {
                 PlanError::InvalidGroupFunction => PlanError::WrongGroupField(item.name.to_string()),
@@ -527,10 +526,12 @@ fn selected_name(expr: &ast::Expr) -> Option<&ast::Expr> {
 /// The columns HAVING may name outside of aggregates: those that are selected or have one value per group. Any other
 /// name is unknown there, or means a column of a block around.
 fn having_scope(scope: &Scope, selected: &[&Expr], grouping: Option<&Grouping>) -> Scope {
-    scope.only(|column| {
-        selected.iter().any(|expr| matches!(expr, Expr::Column(own) if own.unique_id == column.unique_id))
-            || grouping.is_some_and(|grouping| grouping.determines(column))
-    })
+    let is_visible = |column: &&ScopeColumn| {
+        selected.iter().any(|expr| column.is_value(expr))
+            || grouping
+                .is_some_and(|grouping| grouping.determines(&column.column) || grouping.has_key(column))
+    };
+    Scope { columns: scope.columns.iter().filter(is_visible).cloned().collect() }
 }
 
 pub(super) fn find_names<'e>(expr: &'e ast::Expr, names: &mut Vec<&'e ast::ColumnName>) {
@@ -552,7 +553,7 @@ pub(super) fn has_subquery(expr: &ast::Expr) -> bool {
 fn over_output(expr: &Expr, selected: &[Expr], schema: &[ColumnRef]) -> Result<Expr, String> {
     let expr = expr.clone().transform(&mut |expr| match selected.iter().position(|own| same(own, &expr)) {
         Some(position) => Expr::Column(schema[position].clone()),
-        None => expr,
+        None => from_displayed(expr, selected.iter().zip(schema)),
     });
     let mut missing = None;
     expr.columns(&mut |column| {

@@ -9,6 +9,7 @@ use tidewater_types::{ErrorCode, SqlError};
 
 use super::aggregate::has_aggregate;
 use super::grouping::Grouping;
+use super::merged_digits::exact_form;
 use super::query::position_of;
 use super::select::has_subquery;
 use super::window::refused;
@@ -75,7 +76,7 @@ impl Binder<'_> {
                 continue;
             }
             let (mut expr, column) = match &item.expr {
-                ItemExpr::Column(column) => (Expr::Column(column.column.clone()), column.clone()),
+                ItemExpr::Column(column) => (column.value(), column.clone()),
                 ItemExpr::Ast(ast) => {
                     let expr = match item.key.get() {
                         Some(key) => key.clone(),
@@ -94,7 +95,8 @@ impl Binder<'_> {
                 }
                 expr = grouping.show_keys(expr);
             }
-            list[position] = Some((expr, ScopeColumn { name: self.result_name(item, &column), ..column }));
+            let name = self.result_name(item, &column);
+            list[position] = Some((expr, ScopeColumn { name, exact: None, ..column }));
         }
         Ok(())
     }
@@ -123,7 +125,13 @@ impl Binder<'_> {
                     column
                 }
             };
-            scope.columns.push(ScopeColumn::computed(column, Arc::clone(name)));
+            let exact = exact_form(expr).map(|exact| {
+                let column = self.computed_column(exact.field_type());
+                exprs.push(exact);
+                schema.push(column.clone());
+                Box::new(column)
+            });
+            scope.columns.push(ScopeColumn { exact, ..ScopeColumn::computed(column, Arc::clone(name)) });
         }
         if schema.len() > width {
             plan.replace_with(|child| Logical::Projection { child: Box::new(child), exprs, schema });
@@ -171,8 +179,8 @@ impl Binder<'_> {
 
     /// How clients see an expression: a column keeps its origin.
     fn output_column(&self, scope: &Scope, ast: &ast::Expr, expr: &Expr) -> ScopeColumn {
-        if let (ast::Expr::Column(_), Expr::Column(column)) = (ast, expr)
-            && let Some(found) = scope.columns.iter().find(|other| other.column.unique_id == column.unique_id)
+        if let ast::Expr::Column(_) = ast
+            && let Some(found) = scope.columns.iter().find(|other| other.is_value(expr))
         {
             return ScopeColumn { hidden: false, coalesced: false, ..found.clone() };
         }

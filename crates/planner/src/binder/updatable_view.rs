@@ -54,9 +54,12 @@ pub fn is_updatable(view: &TableInfo) -> bool {
 }
 
 pub(super) fn is_mergeable(view: &ViewInfo, query: &ast::Query) -> bool {
+    view.algorithm != TEMPTABLE && is_mergeable_query(query)
+}
+
+pub(super) fn is_mergeable_query(query: &ast::Query) -> bool {
     let query = unparenthesized(query);
-    view.algorithm != TEMPTABLE
-        && query.limit.is_none()
+    query.limit.is_none()
         && match &query.body {
             ast::QueryBody::Select(select) => {
                 !select.from.is_empty()

@@ -96,6 +96,7 @@ impl Binder<'_> {
         for own in &mut scope.columns {
             exprs.push(self.correlated(&own.column));
             own.column = self.new_column(own.column.name.clone(), own.column.field_type.clone());
+            own.exact = None;
             schema.push(own.column.clone());
         }
         let mut row = Env { scope: scope.into(), ..Env::empty("where clause") };

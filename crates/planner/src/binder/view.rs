@@ -58,7 +58,7 @@ impl Binder<'_> {
         self.calls_volatile.set(calls_volatile);
         self.outer = outer;
         self.common_tables = common_tables;
-        let bound = match bound {
+        let mut bound = match bound {
             Err(
                 PlanError::UnknownColumn { .. }
                 | PlanError::NoSuchTable { .. }
@@ -70,6 +70,9 @@ impl Binder<'_> {
         let names: Vec<ast::Ident> = view.columns.iter().map(|name| name.as_str().into()).collect();
         if names.len() != bound.columns.len() {
             return Err(invalid());
+        }
+        if is_mergeable(view, query) {
+            self.add_exact_columns(query, &mut bound);
         }
         let mut from = name_derived(bound.plan, bound.columns, &alias, &names)?;
         for column in &mut from.scope.columns {

@@ -45,6 +45,8 @@ const REPLICATED_CALM: Duration = Duration::from_secs(3);
 /// Between looks whether everybody has started.
 const START_LOOK: Duration = Duration::from_millis(20);
 const SETTLE_MAX: Duration = Duration::from_secs(120);
+/// Frequent incidents can starve a client indefinitely. It must finish once they stop.
+const INCIDENTS_DURATION_MAX: Duration = Duration::from_secs(120);
 
 #[cfg(test)]
 mod disasters;
@@ -237,9 +239,11 @@ impl World {
         let calm = rng.random_range(50..600);
         // A fault of a node hits three components.
         let spacing = if self.network.nodes.are_colocated { 3 } else { 1 };
+        let last_incident = Instant::now() + INCIDENTS_DURATION_MAX;
         while !workers.is_empty() {
             sleep(Duration::from_millis(rng.random_range(10..calm)) * spacing).await;
             match options.workload == Workload::Readers {
+                _ if Instant::now() > last_incident => {}
                 true => self.befall_leaders(&mut rng, &options.spared),
                 false => self.befall(&mut rng, &options.spared),
             }

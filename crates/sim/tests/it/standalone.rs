@@ -32,8 +32,8 @@ fn workloads_survive_crashes_on_every_path() {
     let (mut paths, mut acknowledged, mut schema_changes) = (BTreeMap::<Path, u64>::new(), 0, 0);
     let mut count = 0;
     for (seed, table) in (first..first + SEEDS).zip(TABLES.into_iter().cycle()) {
-        // Without `--full`, this ends when every workload and every path has run.
-        if stride() > 1 && count >= TABLES.len() && paths.len() == Path::ALL.len() {
+        // Without `--full`, this ends when every workload, every path and a schema change have run.
+        if stride() > 1 && count >= TABLES.len() && paths.len() == Path::ALL.len() && schema_changes > 0 {
             break;
         }
         let StandaloneReport { report, paths: used, .. } = play(&short(seed, table));

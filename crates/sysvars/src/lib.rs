@@ -193,16 +193,16 @@ impl VariableId {
 
 /// Finds a variable, following synonyms.
 pub fn find(name: &str) -> Option<VariableId> {
-    let lower = name.to_ascii_lowercase();
-    let name = ALIASES.iter().find(|(alias, _)| *alias == lower).map_or(lower.as_str(), |(_, name)| name);
-    find_exactly(name)
+    // Every statement asks for some, usually in lower case.
+    static BY_NAME: LazyLock<HashMap<&str, VariableId>> = LazyLock::new(|| {
+        let synonyms = ALIASES.iter().filter_map(|(alias, name)| Some((*alias, find_exactly(name)?)));
+        all().map(|(id, definition)| (definition.name, id)).chain(synonyms).collect()
+    });
+    BY_NAME.get(name).or_else(|| BY_NAME.get(name.to_ascii_lowercase().as_str())).copied()
 }
 
 fn find_exactly(name: &str) -> Option<VariableId> {
-    // Every statement asks for some.
-    static BY_NAME: LazyLock<HashMap<&str, VariableId>> =
-        LazyLock::new(|| all().map(|(id, definition)| (definition.name, id)).collect());
-    BY_NAME.get(name).copied()
+    definitions().binary_search_by_key(&name, |definition| definition.name).ok().map(VariableId)
 }
 
 /// 1193.
@@ -388,10 +388,14 @@ impl GlobalVariables {
     }
 
     fn change(&self, change: impl Fn(&mut GlobalState)) {
-        self.0.rcu(|state| {
-            let mut state = GlobalState::clone(state);
+        self.0.rcu(|before| {
+            let mut state = GlobalState::clone(before);
             change(&mut state);
-            state.hot = Hot::new(&state.values);
+            for (id, definition) in all().filter(|(_, definition)| definition.effect == Effect::Works) {
+                if !Arc::ptr_eq(state.values.get(id), before.values.get(id)) {
+                    state.hot.refresh(definition.name, &state.values);
+                }
+            }
             state.recording = GlobalRecording::new(&state.values, state.hot.recording);
             state
         });
@@ -548,6 +552,40 @@ mod tests {
         assert_eq!(session.by_name("transaction_isolation"), "READ-COMMITTED");
         assert_eq!(session.hot.isolation, Isolation::ReadCommitted);
         assert_eq!(global.get(find("transaction_isolation").expect("known")).as_ref(), "REPEATABLE-READ");
+    }
+
+    /// Every variable takes each of its sample values, in an order that differs from that of the table.
+    #[test]
+    fn parsed_values_follow_every_change() {
+        let global = GlobalVariables::new("");
+        let mut session = SessionVariables::new(&global);
+        let mut working: Vec<_> =
+            all().filter(|(_, definition)| definition.effect == Effect::Works).collect();
+        working.sort_by_key(|(id, _)| id.0 * 7919 % 1009);
+        for round in 0..3 {
+            for (id, definition) in &working {
+                let id = find(id.definition().name).expect("it is defined");
+                let value = match definition.kind {
+                    _ if round == 2 => definition.default.to_owned(),
+                    Kind::Bool => ["ON", "OFF"][round].to_owned(),
+                    Kind::Enum(words) => words[(round + 1) % words.len()].to_owned(),
+                    Kind::Charset | Kind::CharsetOrNull => ["latin1", "gbk"][round].to_owned(),
+                    Kind::Collation => ["utf8mb4_general_ci", "utf8mb4_0900_ai_ci"][round].to_owned(),
+                    Kind::SqlMode => ["ANSI_QUOTES", ""][round].to_owned(),
+                    Kind::TimeZone => ["+02:00", "SYSTEM"][round].to_owned(),
+                    kind => match kind.bounds() {
+                        Some((min, _)) => (min.max(0) + 1 + round as i64).to_string(),
+                        None => continue,
+                    },
+                };
+                global.set(id, &value);
+                session.set(id, &value);
+                let state = global.0.load();
+                let parsed = format!("{:?}", Hot::new(&state.values));
+                assert_eq!(format!("{:?}", state.hot), parsed, "global {} = {value}", definition.name);
+                assert_eq!(format!("{:?}", session.hot), parsed, "session {} = {value}", definition.name);
+            }
+        }
     }
 
     #[test]

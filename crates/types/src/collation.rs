@@ -28,7 +28,9 @@ mod uca;
 mod version0;
 
 use std::cmp::Ordering;
+use std::collections::HashMap;
 use std::hash::Hasher;
+use std::sync::LazyLock;
 
 pub use crate::charset::Charset;
 use crate::charset::code_page::CodePage;
@@ -85,7 +87,11 @@ impl Collation {
     }
 
     fn named(name: &str) -> Option<Self> {
-        let known = |name: &str| Self::ALL.into_iter().find(|known| known.name().eq_ignore_ascii_case(name));
+        static BY_NAME: LazyLock<HashMap<&str, Collation>> =
+            LazyLock::new(|| Collation::ALL.into_iter().map(|known| (known.name(), known)).collect());
+        let known = |name: &str| {
+            BY_NAME.get(name).or_else(|| BY_NAME.get(name.to_ascii_lowercase().as_str())).copied()
+        };
         match name.split_at_checked(8) {
             Some((prefix, rest)) if prefix.eq_ignore_ascii_case("utf8mb3_") => known(&format!("utf8_{rest}")),
             _ => known(name),

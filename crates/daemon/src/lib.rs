@@ -58,7 +58,7 @@ const THREADS_MAX: usize = 16 * 1024;
 /// An idle thread cannot release the memory that it owns, but one that exits does.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(500);
 
-/// The priority of threads that compute, in `nice`'s numbers.
+/// What threads that compute add to the niceness of the process.
 const COMPUTE_NICENESS: i32 = 5;
 
 /// Options every server has.
@@ -258,10 +258,12 @@ fn runtime(name: &str, with_io: bool) -> anyhow::Result<Runtime> {
     } else {
         // Work waits: for locks, for regions that move.
         builder.enable_time();
-        builder.on_thread_start(|| {
+        // It is read here, because a thread that another compute thread starts has inherited the sum.
+        let niceness = rustix::process::getpriority_process(None).unwrap_or(0) + COMPUTE_NICENESS;
+        builder.on_thread_start(move || {
             // Packets come first where processors are few. Outside Linux, the call would affect the whole process.
             if cfg!(target_os = "linux")
-                && let Err(error) = rustix::process::setpriority_process(None, COMPUTE_NICENESS)
+                && let Err(error) = rustix::process::setpriority_process(None, niceness)
             {
                 tracing::debug!(%error, "failed to lower the priority of compute threads");
             }
@@ -333,6 +335,21 @@ mod tests {
         log: LogSettings,
         pause: Option<Span>,
         region_max_size: Size,
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn the_priority_of_compute_threads_follows_that_of_the_process() {
+        use rustix::process::{getpriority_process, setpriority_process};
+        let check = || {
+            let own = (getpriority_process(None).unwrap() + 2).min(19);
+            setpriority_process(None, own).unwrap();
+            let nested = async { tokio::task::spawn_blocking(|| getpriority_process(None)).await };
+            let compute = runtime("compute", false).unwrap();
+            let found = compute.block_on(compute.spawn(nested)).unwrap().unwrap().unwrap();
+            assert_eq!(found, (own + COMPUTE_NICENESS).min(19));
+        };
+        std::thread::spawn(check).join().unwrap();
     }
 
     #[test]

@@ -4,7 +4,6 @@ import getpass
 import gzip
 import hashlib
 import os
-import shlex
 import subprocess
 import sys
 from email.utils import formatdate
@@ -18,7 +17,7 @@ from .inputs import Inputs
 from .tools import require, run, source_date
 
 APT = ["dpkg-dev", "systemd"]
-APT_FULL = ["debian-archive-keyring", "iproute2", "lintian", "mmdebstrap"]
+APT_FULL = ["debian-archive-keyring", "iproute2", "lintian", "mmdebstrap", "systemd-container"]
 
 UNIT = "lib/systemd/system/tidewater.service"
 FILES = {
@@ -136,6 +135,6 @@ def check_installation(inputs: Inputs, tree: Path) -> None:
     control, later = tree / "DEBIAN/control", inputs.work / "later.deb"
     control.write_text(control.read_text().replace("\nArchitecture:", "+1\nArchitecture:"))
     archive(inputs, tree, later, "none")
-    test = ["unshare", "--net", sys.executable, "-B", "-m", "dist.debian_root", str(package(inputs)), str(later)]
-    options = ["--variant=essential", "--include=adduser,init-system-helpers,libstdc++6,tzdata", "--format=null"]
-    run("mmdebstrap", *options, f'--customize-hook={shlex.join(test)} "$1"', "bookworm", "/dev/null")
+    root, packages = inputs.work / "system", "adduser,init-system-helpers,libstdc++6,systemd,tzdata"
+    run("mmdebstrap", "--variant=essential", f"--include={packages}", "bookworm", root)
+    run("unshare", "--mount", "--net", sys.executable, "-B", "-m", "dist.debian_root", package(inputs), later, root)

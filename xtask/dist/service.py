@@ -1,4 +1,4 @@
-"""Starts a server as systemd does, because no test can rely on a running systemd."""
+"""Starts a server as systemd does, for the checks and benchmarks that run without it."""
 
 import configparser
 import shlex
@@ -30,9 +30,9 @@ def unpacked_command(tree: Path, state: Path, user: str) -> list[str]:
 
 
 @contextmanager
-def started(command: Sequence[str | Path], notify: Path, root: Path = Path("/")) -> Iterator[None]:
-    """Runs a server from its readiness to an orderly stop. It sees the socket `notify` relative to `root`."""
-    environment = {"NOTIFY_SOCKET": f"/{notify.relative_to(root)}", "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
+def started(command: Sequence[str | Path], notify: Path) -> Iterator[None]:
+    """Runs a server from its readiness to an orderly stop. `notify` is the path of the socket to create."""
+    environment = {"NOTIFY_SOCKET": str(notify), "PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager, tempfile.TemporaryFile("w+") as journal:
         manager.bind(str(notify))
         notify.chmod(0o777)

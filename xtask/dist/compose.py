@@ -1,7 +1,9 @@
 """The Compose file of a cluster of three nodes."""
 
 import json
+import os
 import secrets
+import sys
 from dataclasses import asdict
 from pathlib import Path
 
@@ -11,9 +13,10 @@ from .inputs import Inputs
 from .requirements import require_program
 from .tools import require, run
 
-APT_FULL = ["iproute2", "procps", "umoci"]
+APT_FULL = ["aardvark-dns", "crun", "iproute2", "iptables", "netavark", "podman", "procps", "umoci"]
 CONDA = ["docker-compose"]
 PIP = ["cryptography", "pymysql"]
+PIP_FULL = ["testcontainers"]
 
 
 def file_path(inputs: Inputs) -> Path:
@@ -41,3 +44,12 @@ def check(inputs: Inputs) -> None:
     require(len(nodes) == len(volumes) == 3, "expected three nodes, each with its own volume")
     if not inputs.short:
         image.simulate(inputs, "image_cluster", list(map(asdict, nodes)))
+        check_with_engine(inputs)
+
+
+def check_with_engine(inputs: Inputs) -> None:
+    require(os.geteuid() == 0, "running the image under Podman requires root")
+    # Testcontainers would otherwise pull the image of its reaper, and guess the host of the published ports.
+    env = {"TESTCONTAINERS_RYUK_DISABLED": "true", "TESTCONTAINERS_HOST_OVERRIDE": "127.0.0.1"}
+    test = ["unshare", "--mount", "--cgroup", "--net", sys.executable, "-B", "-m", "dist.image_engine"]
+    run(*test, image.archive_path(inputs), f"tidewater:{inputs.version}", file_path(inputs), inputs.work, env=env)

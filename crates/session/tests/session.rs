@@ -24,6 +24,8 @@ mod columnar;
 mod comparisons;
 #[path = "session/concurrency.rs"]
 mod concurrency;
+#[path = "session/fixed_order.rs"]
+mod fixed_order;
 #[path = "session/foreign_keys.rs"]
 mod foreign_keys;
 #[path = "session/function_list.rs"]

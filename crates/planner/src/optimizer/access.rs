@@ -10,6 +10,7 @@ use std::sync::Arc;
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::PartitionsLeft;
 use tidewater_plan::*;
+use tidewater_types::TypeCode;
 
 use super::computed::sorted_column;
 use super::paths::Path;
@@ -17,6 +18,7 @@ use super::reader::{OpenReader, ReaderKind, Task, scan_columns};
 use super::{Optimizer, Required, base, bind_all, cost, handle_positions};
 use crate::PlanError;
 use crate::cost_factors::{Priced, ScanCost};
+use crate::equality::matches_one_value;
 use crate::expr_tools::covered_by;
 use crate::logical::{DataSource, place_scan_columns};
 use crate::ranges::Ranges;
@@ -484,7 +486,7 @@ impl Direction {
 
 /// How a path is read so that its rows come in the required order; `None` if there is no such order, or no such way.
 pub(super) fn scan_direction(path: &Path, required: &Required, source: &DataSource) -> Option<Direction> {
-    let first = required.order.first()?;
+    required.order.first()?;
     if source.table.is_read_in_parts() && !path.is_global() {
         return None;
     }
@@ -506,14 +508,40 @@ pub(super) fn scan_direction(path: &Path, required: &Required, source: &DataSour
     }
     // Columns with one value may stand anywhere in the order, in either direction.
     let (fixed, rest) = key.split_at(path.fixed_columns.min(key.len()));
-    let (mut rest, mut desc) = (rest.iter(), None);
+    let (mut rest, mut desc, mut desc_of_fixed) = (rest.iter().peekable(), None, None);
     for item in &required.order {
         let id = sorted_column(source, &item.expr)?;
-        if !fixed.contains(&id) && (rest.next() != Some(&id) || *desc.get_or_insert(item.desc) != item.desc) {
-            return None;
+        if fixed.contains(&id) {
+            desc_of_fixed.get_or_insert(item.desc);
+        } else if !has_one_value(source, id) {
+            while rest.next_if(|other| has_one_value(source, **other)).is_some() {}
+            if rest.next() != Some(&id) || *desc.get_or_insert(item.desc) != item.desc {
+                return None;
+            }
         }
     }
-    Some(if desc.unwrap_or(first.desc) { Direction::Backward } else { Direction::Forward })
+    Some(if desc.or(desc_of_fixed) == Some(true) { Direction::Backward } else { Direction::Forward })
+}
+
+/// Whether the conditions of a table leave only values of a column that sort as equal.
+fn has_one_value(source: &DataSource, id: u64) -> bool {
+    // Members are compared by their text, and sorted by their numbers.
+    let is_column = |expr: &Expr| {
+        matches!(expr, Expr::Column(own)
+            if own.unique_id == id && !matches!(own.field_type.code, TypeCode::Enum | TypeCode::Set))
+    };
+    source.conditions.iter().any(|condition| {
+        let Expr::Function(call) = condition else { return false };
+        match (call.function.name, &call.args[..]) {
+            ("isnull", [column]) => is_column(column),
+            ("eq" | "nulleq", [left, right]) => {
+                [(left, right), (right, left)].into_iter().any(|(key, value)| {
+                    is_column(key) && value.is_constant() && matches_one_value(call, key, value)
+                })
+            }
+            _ => false,
+        }
+    })
 }
 
 /// The columns an index gives: its own whole ones, and the handle's.

@@ -54,6 +54,11 @@ pub trait Leaves: Clone + Send + 'static {
     fn locks_as_it_reads(&self, _plan: &PhysicalPlan) -> bool {
         false
     }
+    /// Whether reading from this plan locks anything.
+    #[doc(hidden)]
+    fn locks_any_read(&self, _plan: &PhysicalPlan) -> bool {
+        false
+    }
     /// Adds the result of a stored function to each of `rows`.
     fn call_function(
         &self,

@@ -237,7 +237,7 @@ impl HashJoin {
         }
         drop(repeats);
         self.build_buffer.refund(reserved);
-        if self.build_buffer.rows() == 0 && self.core.needs_matches() {
+        if self.build_buffer.rows() == 0 && (self.core.needs_matches() || self.core.preserves_build()) {
             return Ok(State::Done);
         }
         let held = self.build_buffer.take_all();

@@ -275,6 +275,12 @@ impl LockList {
         drivers.find_map(|node| self.reads.get(node)).is_some_and(|lock| lock.wanted.rows().is_some())
     }
 
+    /// Whether any read of a plan locks its ranges or keys.
+    #[doc(hidden)]
+    pub fn locks_any_read(&self, plan: &PhysicalPlan) -> bool {
+        self.reads.any_within(plan)
+    }
+
     /// Notes the whole ranges of all scans in a plan that runs without [`Self::scan_reader`].
     #[doc(hidden)]
     pub fn note_scans(&self, read: &ReadContext, plan: &PhysicalPlan) -> Result<(), ExecError> {

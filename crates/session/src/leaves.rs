@@ -74,6 +74,10 @@ impl Leaves for StatementLeaves {
         self.locks.locks_as_it_reads(plan)
     }
 
+    fn locks_any_read(&self, plan: &PhysicalPlan) -> bool {
+        self.locks.locks_any_read(plan)
+    }
+
     fn lookup(&self, plan: &PhysicalPlan, keys: &[Vec<Datum>]) -> Result<Option<BoxedOperator>, ExecError> {
         let limited = self.lookup_join_concurrency.map(|requests| ReadContext {
             scan_concurrency: requests,

@@ -39,6 +39,14 @@ impl HashJoin {
         HashJoin { filter: if is_useful { filter } else { JoinFilter::Neither }, ..self }
     }
 
+    /// Opens the build side only once the probe side has a row, unless the build side's rows are preserved.
+    pub(crate) fn probing_first(mut self) -> HashJoin {
+        if !self.core.preserves_build() && !matches!(self.filter, JoinFilter::Build { .. }) {
+            self.filter = JoinFilter::Build { probe_rows_max: 1 };
+        }
+        self
+    }
+
     /// Reads ahead in the probe side and opens the build side. Returns false instead if there are no probe rows.
     pub(super) async fn open_build(&mut self, probe_rows_max: usize) -> Result<bool, ExecError> {
         let probe = self.take_probe();
@@ -46,7 +54,7 @@ impl HashJoin {
         let (probe, keys) =
             ReadAhead::fill_for_keys(&self.ctx, probe, probe_rows_max, &probe_columns).await?;
         if let Some(keys) = keys {
-            if keys.chunks.is_empty() {
+            if keys.chunks.iter().all(Chunk::is_empty) {
                 return Ok(false);
             }
             for (key, build_column) in build_columns.into_iter().enumerate() {

@@ -13,7 +13,7 @@ use tidewater_plan::*;
 use tidewater_types::{Collation, FieldType, TypeCode};
 
 use super::access::{covers, index_columns, index_reader, source_width, table_reader};
-use super::join::{bind_keys, both_schemas, output_schema, split_conditions};
+use super::join::{bind_keys, both_schemas, locks_left_first, output_schema, split_conditions};
 use super::nested_lookup::{LookedUp, origins};
 use super::paths::Path;
 use super::reader::{Node, Task};
@@ -136,7 +136,8 @@ impl Optimizer<'_> {
         }
         let mut best: Option<Task> = None;
         let outer_left = !matches!(join.kind, JoinKind::RightOuter);
-        let outer_right = matches!(join.kind, JoinKind::Inner | JoinKind::RightOuter);
+        let outer_right = matches!(join.kind, JoinKind::Inner | JoinKind::RightOuter)
+            && (!locks_left_first(join) || is_asked_for(&join.left, &join.right));
         for (possible, outer_is_left) in [(outer_left, true), (outer_right, false)] {
             let (outer, inner) =
                 if outer_is_left { (&join.left, &join.right) } else { (&join.right, &join.left) };

@@ -46,6 +46,17 @@ fn locks_few_keys(join: &Join, lookups: &Task) -> bool {
     table_of(inner).is_some_and(|source| source.locks_ranges) && node.outer.rows() <= LOCKED_LOOKUPS_MAX
 }
 
+/// Whether this is a `STRAIGHT_JOIN` that locks. Its left side is read first, which decides what is locked, and when.
+pub(super) fn locks_left_first(join: &Join) -> bool {
+    let mut locks = false;
+    if join.straight && join.kind == JoinKind::Inner {
+        for side in [&join.left, &join.right] {
+            side.for_each(&mut |node| locks |= matches!(node, Logical::DataSource(own) if own.locks_ranges));
+        }
+    }
+    locks
+}
+
 fn conflict_warning(join: &Join) -> &'static str {
     let conflict = |hints: Vec<JoinHint>| {
         (hints.contains(&JoinHint::Build) && hints.contains(&JoinHint::Probe))
@@ -188,6 +199,7 @@ impl Optimizer<'_> {
         let (left_rows, right_rows) = (left.rows() * left_share, right.rows() * right_share);
         let build = match self.hinted_build_side(join) {
             Some(side) => side,
+            _ if locks_left_first(join) => BuildSide::Left,
             _ if join.kind.is_semi() || left_share < 1.0 => BuildSide::Right,
             _ if right_share < 1.0 => BuildSide::Left,
             _ if left_rows * left.schema().len() as f64 >= right_rows * right.schema().len() as f64 => {

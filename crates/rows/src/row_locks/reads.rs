@@ -14,6 +14,7 @@ use tidewater_planner::{IndexScan, JoinKind, LockWait, PhysicalPlan, PointAccess
 use tidewater_statement::Planned;
 use tidewater_sysvars::Isolation;
 use tidewater_txn::internal::ScanOrder;
+use tidewater_types::deeper;
 
 use super::{LockKind, address, plan_scans};
 
@@ -39,6 +40,8 @@ struct Above<'p> {
     /// Later entries take precedence.
     targets: Vec<(&'p TableSource, LockKind)>,
     wanted: Wanted,
+    /// A join above does not read it if its other input is empty.
+    may_be_skipped: bool,
 }
 
 impl ReadLocks {
@@ -60,6 +63,11 @@ impl ReadLocks {
         reads.binary_search_by_key(&address(node), |read| read.node).ok().map(|at| reads[at])
     }
 
+    pub(super) fn any_within(&self, plan: &PhysicalPlan) -> bool {
+        let is_locked_below = || plan.children().into_iter().any(|child| deeper(|| self.any_within(child)));
+        self.0.is_some() && (self.get(plan).is_some() || is_locked_below())
+    }
+
     fn find(root: &PhysicalPlan, is_serializable: bool) -> Self {
         let changed: Option<Vec<&TableSource>> = match root {
             PhysicalPlan::Update(node) => Some(node.targets.iter().map(|own| &own.table.source).collect()),
@@ -69,7 +77,7 @@ impl ReadLocks {
         };
         let implied = (is_serializable || changed.is_some()).then_some(LockKind::SHARED);
         let targets = changed.into_iter().flatten().map(|table| (table, LockKind::EXCLUSIVE)).collect();
-        let (mut reads, mut stack) = (Vec::new(), vec![(root, Above { targets, wanted: Wanted::All })]);
+        let (mut reads, mut stack) = (Vec::new(), vec![(root, Above { targets, ..Above::default() })]);
         while let Some((node, mut above)) = stack.pop() {
             let (table, is_point) = match node {
                 PhysicalPlan::PointGet(read) if read.lock.is_none() => (&read.table, true),
@@ -98,7 +106,10 @@ impl ReadLocks {
                 node: address(node),
                 kind,
                 order: scan_order(node),
-                wanted: above.wanted,
+                wanted: match above.wanted {
+                    Wanted::All if above.may_be_skipped => Wanted::AllOrNone,
+                    wanted => wanted,
+                },
                 is_covered: is_covered(node),
                 locks_rows,
             }));
@@ -167,13 +178,14 @@ impl Above<'_> {
             {
                 Wanted::AtLeast(1)
             }
-            PhysicalPlan::HashJoin(_) => Wanted::AllOrNone,
             _ => Wanted::All,
         };
         // Only a union scan returns the transaction's own rows.
         let adds_own_rows = matches!(parent, PhysicalPlan::UnionScan(_))
             || parent.children().get(position).is_some_and(|child| !plan_scans(child));
         let wanted = if adds_own_rows { wanted } else { wanted.filtered() };
-        Self { targets: if is_subquery { Vec::new() } else { self.targets.clone() }, wanted }
+        let may_be_skipped =
+            self.may_be_skipped || matches!(parent, PhysicalPlan::HashJoin(_) | PhysicalPlan::MergeJoin(_));
+        Self { targets: if is_subquery { Vec::new() } else { self.targets.clone() }, wanted, may_be_skipped }
     }
 }

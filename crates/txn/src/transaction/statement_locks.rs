@@ -55,6 +55,11 @@ impl Transaction {
                 Need::Intention => intended.push((key, write.value.is_none())),
             }
         }
+        // A row with a generated ID needs no lock, but still precedes its index entries.
+        if intended.iter().any(|(key, _)| goes_first(key)) && !keys.iter().any(|key| goes_first(key)) {
+            let first = intended.extract_if(.., |(key, _)| goes_first(key)).collect();
+            on_heap(|| self.intend(first, wait)).await?;
+        }
         let locked = if keys.is_empty() {
             Locked::default()
         } else {

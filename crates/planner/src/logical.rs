@@ -121,6 +121,8 @@ pub(crate) struct DataSource {
     pub lock: Option<LockWait>,
     /// The statement may lock all that it scans of this table.
     pub locks_ranges: bool,
+    /// Unless another order is required, rows come in that of the key by which they are read, as in InnoDB.
+    pub keeps_key_order: bool,
 }
 
 /// A virtual column, or the hidden one behind an index on an expression.

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use tidewater_codec::Key;
 use tidewater_planner::PhysicalPlan;
 use tidewater_statement::Planned;
 use tidewater_statement::error::sql_error;
@@ -68,24 +69,17 @@ pub async fn write(
         let mut result = session.check_definitions(planned).and(result);
         let mut duplicate = None;
         let Some(open) = session.transaction() else { return result };
-        if result.is_ok()
-            && open.is_pessimistic()
-            && let Err(error) = open.lock_written_since(&stage).await
-        {
-            result = Err(error);
-        }
+        let checked = match &result {
+            Ok(_) if open.is_pessimistic() => open.lock_written_since(&stage).await,
+            Ok(_) if checks_in_place => on_heap(|| open.check_inserted_since(&stage)).await,
+            // MySQL would have stopped at a duplicate among the keys that were written before the violation.
+            Err(DmlError::Constraint(_)) => on_heap(|| open.check_new_keys_since(&stage, &[])).await,
+            Ok(_) | Err(_) => Ok(()),
+        };
+        result = checked.and(result);
         if let Err(DmlError::Txn(TxnError::KeyExists { key })) = result {
-            duplicate = Some(key.clone());
-            // The message needs the row, which is about to be undone.
-            let error = DmlError::Txn(TxnError::KeyExists { key });
-            result = Err(DmlError::Sql(open.reported(error, &context.eval.time_zone)));
-        }
-        if result.is_ok()
-            && checks_in_place
-            && !open.is_pessimistic()
-            && let Err(error) = on_heap(|| open.check_inserted_since(&stage)).await
-        {
-            result = Err(DmlError::Sql(open.reported(error, &context.eval.time_zone)));
+            let (key, error) = open.explain_duplicate(key, &context.eval.time_zone).await;
+            (duplicate, result) = (Some(key), Err(DmlError::Sql(error)));
         }
         let keeps_locks = has_own_time && !context.is_autocommit();
         open.keep_if_ok(stage, &result);
@@ -98,15 +92,13 @@ pub async fn write(
             }
             Err(error) => {
                 let has_duplicate = duplicate.is_some();
-                if let Some(key) = duplicate.filter(|_| keeps_locks && open.is_pessimistic()) {
-                    // As in InnoDB, the duplicate stays locked. The statement's error is the same if that fails.
-                    let options =
-                        LockOptions { wait: tidewater_txn::LockWait::NoWait, ..LockOptions::default() };
-                    let _ = open.lock_keys_shared(vec![key], options).await;
-                }
+                let has_waited = match duplicate.filter(|_| keeps_locks && open.is_pessimistic()) {
+                    Some(key) => on_heap(|| lock_duplicate(open, key)).await?,
+                    None => false,
+                };
                 let again = open.is_pessimistic()
                     && has_own_time
-                    && error.may_retry(false)
+                    && (has_waited || error.may_retry(false))
                     && tries < STATEMENT_TRIES_MAX;
                 // The rows that an optimistic statement rejects may be about to change: it has to wait for them.
                 let may_be_stale = has_duplicate
@@ -120,6 +112,21 @@ pub async fn write(
         session.note_conflict();
         tries += 1;
         session.interrupt().check()?;
+    }
+}
+
+/// As in InnoDB, the duplicate that a statement has found stays locked. Returns whether another transaction has locked
+/// it first, and so may have deleted it.
+async fn lock_duplicate(open: &mut WriteTransaction, key: Key) -> Result<bool, DmlError> {
+    let at_once = LockOptions { wait: tidewater_txn::LockWait::NoWait, ..LockOptions::default() };
+    let locked = open.lock_keys_shared(vec![key.clone()], at_once).await;
+    // Any other failure leaves the statement's error as it is.
+    if !matches!(locked, Err(DmlError::Txn(TxnError::LockNotAvailable { .. }))) {
+        return Ok(false);
+    }
+    match open.lock_keys_shared(vec![key], LockOptions::default()).await {
+        Err(error) if !error.may_retry(false) => Err(error),
+        _ => Ok(true),
     }
 }
 

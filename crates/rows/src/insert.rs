@@ -670,7 +670,8 @@ impl InsertTarget {
     /// Whether no unique key comes behind this one; `None` is the primary key that is the handle.
     fn is_last_unique_key(&self, index: Option<&IndexInfo>) -> bool {
         let info = &self.layout.info;
-        let last = info.public_indices().rfind(|other| other.unique && self.layout.has_entries(other));
+        let unique = info.public_indices().filter(|other| other.unique && self.layout.has_entries(other));
+        let last = unique.max_by_key(|other| !other.primary);
         last.map(|last| last.id) == index.map(|index| index.id)
     }
 

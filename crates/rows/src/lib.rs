@@ -23,6 +23,7 @@ mod changes;
 mod contention;
 mod counts;
 mod delete;
+mod duplicate;
 mod error;
 mod execute;
 mod existing;

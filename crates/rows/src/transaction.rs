@@ -5,16 +5,15 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tidewater_catalog::TableInfo;
-use tidewater_codec::physical_key::{self, TableKeyKind};
-use tidewater_codec::{ColumnId, Handle, Key, PhysicalTableId, RowPlace, StartTs, TableId};
-use tidewater_ddl::{StatsScope, table_layout};
+use tidewater_codec::{ColumnId, Key, RowPlace, StartTs, TableId, physical_key};
+use tidewater_ddl::StatsScope;
 use tidewater_executor::{ExecError, MemoryReservation};
-use tidewater_statement::error::{SCHEMA_CHANGED, from_table, sql_error};
+use tidewater_statement::error::{SCHEMA_CHANGED, sql_error};
 use tidewater_statement::{Interrupt, Planned};
 use tidewater_sysvars::Isolation;
 use tidewater_table::TableLayout;
 use tidewater_txn::internal::{
-    check_conflict, has_writes, keep_key_locks, lock_found, lock_in_order, lock_written_in_order, lookup,
+    check_conflict, has_writes, keep_key_locks, lock_found, lock_in_order, lock_written_in_order,
     memory_bytes, writes, writes_since,
 };
 use tidewater_txn::{
@@ -24,6 +23,7 @@ use tidewater_txn::{
 use tidewater_types::{ErrorCode, SqlError, TimeZone, on_heap};
 
 use crate::counts::RowChanges;
+use crate::duplicate::Duplicates;
 use crate::error::DmlError;
 use crate::incomplete_rows::{IncompleteRows, Omission};
 use crate::large_values::needs_values;
@@ -353,41 +353,22 @@ impl WriteTransaction {
     #[cold]
     pub fn reported(&self, error: DmlError, time_zone: &TimeZone) -> SqlError {
         let DmlError::Txn(TxnError::KeyExists { key }) = &error else { return error.into() };
-        self.duplicate_error(key, time_zone).unwrap_or_else(|| error.into())
+        let table = Duplicates::in_table_of(self, key, time_zone);
+        table.and_then(|table| table.written_error(key)).unwrap_or_else(|| error.into())
     }
 
-    /// The error for a key that exists, with the values of the row that wanted it.
-    fn duplicate_error(&self, key: &Key, time_zone: &TimeZone) -> Option<SqlError> {
-        let (table, kind) = physical_key::decode_table_key(key.as_bytes()).ok()?;
-        let info = self.written_table(table)?;
-        let layout = table_layout(info, time_zone);
-        let written = |key: &[u8]| lookup(self.txn.buffer(), key).ok()??.value;
-        let (table, handle, index) = match kind {
-            TableKeyKind::Row { handle } => {
-                (table, physical_key::decode_handle(handle).ok()?, info.primary_index())
+    /// Returns the duplicate that MySQL would report instead of the one that a store has found, and its error. Stores
+    /// check keys in no particular order. The statement's writes must not have been undone.
+    #[doc(hidden)]
+    pub fn explain_duplicate<'a>(&'a self, found: Key, zone: &'a TimeZone) -> BoxFuture<'a, (Key, SqlError)> {
+        Box::pin(async move {
+            if let Some(table) = Duplicates::in_table_of(self, &found, zone)
+                && let Ok(Some(explained)) = self.interrupt.interruptible(table.explain(&found)).await
+            {
+                return explained;
             }
-            TableKeyKind::Index { index, .. } => {
-                let value = written(key.as_bytes())?;
-                let value = tidewater_codec::index_value::decode(&value).ok()?;
-                (value.row_table(table), value.handle?, info.index_by_id(index))
-            }
-        };
-        let place = RowPlace { table, handle };
-        let Some(row) = written(layout.key_at(&place).as_bytes()) else {
-            // The row has moved on since; its handle is its key.
-            let Handle::Int(handle) = place.handle else { return None };
-            let message = format!("Duplicate entry '{handle}' for key '{}.PRIMARY'", info.name);
-            return index.is_none().then(|| sql_error(ErrorCode::DupEntry, message));
-        };
-        let row = layout.decode_row(&place.handle, &row).ok()?;
-        let (row, _) = layout.complete_stored(&row);
-        Some(from_table(layout.duplicate(index, &row)))
-    }
-
-    /// The table, among those that the transaction has touched, whose rows are stored there.
-    fn written_table(&self, physical: PhysicalTableId) -> Option<&Arc<TableInfo>> {
-        let owns = |table: &&Arc<TableInfo>| table.all_physical_tables().contains(&physical);
-        self.touched.values().find(owns)
+            (found.clone(), self.reported(TxnError::KeyExists { key: found }.into(), zone))
+        })
     }
 }
 

@@ -130,8 +130,8 @@ impl Write<'_> {
                     env.statement.count_writes(&written.take_changes());
                     return Ok(Some(counts));
                 }
-                Err(error @ TxnError::KeyExists { .. }) => {
-                    return Err(written.reported(error.into(), &env.vars.hot.time_zone));
+                Err(TxnError::KeyExists { key }) => {
+                    return Err(written.explain_duplicate(key, &env.vars.hot.time_zone).await.1);
                 }
                 Err(error) => {
                     open = None;

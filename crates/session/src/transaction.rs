@@ -628,7 +628,12 @@ impl TransactionState {
         }
         let result = open.commit(&env.db, &env.process).await;
         self.refresh_status(env);
-        result.map_err(|error| open.reported(error.into(), &env.vars.hot.time_zone))
+        match result {
+            Err(TxnError::KeyExists { key }) => {
+                Err(open.explain_duplicate(key, &env.vars.hot.time_zone).await.1)
+            }
+            result => result.map_err(|error| DmlError::from(error).into()),
+        }
     }
 
     /// The transaction that BEGIN announced is over, also if no statement has opened it: its settings are not the next

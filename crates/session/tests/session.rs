@@ -130,6 +130,8 @@ mod transactional_ddl;
 mod triggers;
 #[path = "session/tuning.rs"]
 mod tuning;
+#[path = "session/unique_keys.rs"]
+mod unique_keys;
 #[path = "session/upgrade.rs"]
 mod upgrade;
 #[path = "session/view_rewrite.rs"]

@@ -1,6 +1,6 @@
 //! Rows into a transaction's buffer. Hot path: no name is looked up, nothing waits.
 
-use tidewater_catalog::IndexInfo;
+use tidewater_catalog::{IndexInfo, TableInfo};
 use tidewater_codec::{Handle, Key, RowPlace};
 use tidewater_txn::internal::lookup;
 use tidewater_txn::{Locking, Transaction};
@@ -40,7 +40,7 @@ pub fn insert(
         put_unique(txn, key, value, uniqueness)?;
     }
     let info = layout.info.clone();
-    for index in info.indices.iter().filter(|index| index.state.is_writable() && layout.has_entries(index)) {
+    for index in primary_first(&info).filter(|index| index.state.is_writable() && layout.has_entries(index)) {
         for entry in layout.entries_at(index, row, place)? {
             put_entry(txn, layout, index, entry, row, uniqueness)?;
         }
@@ -100,7 +100,8 @@ pub fn update(
         txn.put(new_key, value)?;
     }
     let info = layout.info.clone();
-    for index in info.indices.iter().filter(|index| index.state.is_deletable() && layout.has_entries(index)) {
+    for index in primary_first(&info).filter(|index| index.state.is_deletable() && layout.has_entries(index))
+    {
         let stood = !is_on_any(index, &old_refused);
         if !moves
             && stood
@@ -189,7 +190,8 @@ fn remove_copy(
 }
 
 /// The keys that must not exist for a row to be added: its own (unless ids are hidden) and those of unique indexes,
-/// each with its index (`None` is the primary key that is the handle).
+/// each with its index (`None` is the primary key that is the handle). They are in the order in which InnoDB checks
+/// them.
 pub fn unique_keys<'t>(
     layout: &'t TableLayout,
     row: &[Datum],
@@ -203,7 +205,7 @@ pub fn unique_keys<'t>(
         keys.push((layout.key_at(&place), None));
     }
     let (completed, refused) = layout.complete_stored(row);
-    for index in &layout.info.indices {
+    for index in primary_first(&layout.info) {
         if !index.unique
             || !index.state.is_writable()
             || !layout.has_entries(index)
@@ -215,6 +217,12 @@ pub fn unique_keys<'t>(
         keys.extend(entries.into_iter().filter(|entry| entry.distinct).map(|entry| (entry.key, Some(index))));
     }
     Ok(keys)
+}
+
+/// The indexes in the order in which InnoDB looks for duplicates. A primary key may have been added last.
+fn primary_first(info: &TableInfo) -> impl Iterator<Item = &IndexInfo> {
+    let all = info.indices.iter();
+    all.clone().filter(|index| index.primary).chain(all.filter(|index| !index.primary))
 }
 
 fn put_unique(

@@ -25,8 +25,8 @@ pub use crate::tikv::{
 };
 use crate::transaction::RangeLocks;
 use crate::{
-    BufferView, LockOptions, LockWait, Locked, Presumption, Stage, StoreReport, Transaction, TxnClient,
-    TxnConfig, TxnError, Write, WriteBuffer,
+    BufferView, LockOptions, LockWait, Locked, Presumption, Snapshot, Stage, StoreReport, Transaction,
+    TxnClient, TxnConfig, TxnError, Write, WriteBuffer,
 };
 
 /// The name of the hash that holds the timestamps of materialized views.
@@ -255,6 +255,11 @@ pub fn defer_intentions(txn: &mut Transaction, defers: bool) {
 /// Ends [`defer_intentions`], and announces the writes since a stage was opened.
 pub fn intend_deferred(txn: &mut Transaction, stage: Stage) -> BoxFuture<'_, Result<(), TxnError>> {
     on_heap(move || txn.intend_deferred(stage))
+}
+
+/// Returns what is committed now, without moving the time of the statement.
+pub fn latest_snapshot(txn: &Transaction) -> BoxFuture<'_, Result<Snapshot, TxnError>> {
+    on_heap(|| txn.latest_snapshot())
 }
 
 /// Makes a transaction without [`use_range_locks`] announce such writes before it commits in several requests.

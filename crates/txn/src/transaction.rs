@@ -337,6 +337,11 @@ impl Transaction {
         self.snapshot.at(ts, isolation)
     }
 
+    /// What is committed now. The statement's time does not move.
+    pub(crate) async fn latest_snapshot(&self) -> Result<Snapshot, TxnError> {
+        Ok(self.snapshot_at(StartTs(self.cluster.timestamp().await?), Isolation::Snapshot))
+    }
+
     /// The writes so far.
     pub fn buffer(&self) -> &WriteBuffer {
         &self.buffer

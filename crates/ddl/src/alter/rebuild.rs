@@ -7,7 +7,7 @@ use tidewater_parser::ast::AlterAction;
 use tidewater_types::ErrorCode;
 
 use super::{AlterContext, AlterStep, Planned, Planner};
-use crate::define::{check_auto_increment, cluster, refuse};
+use crate::define::{check_auto_increment, cluster, order_unique_keys, refuse};
 use crate::error::DdlError;
 
 impl Planner<'_> {
@@ -56,6 +56,7 @@ impl Planner<'_> {
         table.row_ids_repeat = false;
         table.caching = old.caching;
         table.indices.sort_by_key(|index| !index.primary);
+        order_unique_keys(&mut table);
         for index in &mut table.indices {
             table.max_index_id += 1;
             index.id = IndexId(table.max_index_id);

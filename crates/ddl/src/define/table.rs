@@ -105,6 +105,7 @@ pub fn build_table_with(
         super::column::note_missing_default(column);
     }
     table.refresh_key_flags();
+    order_unique_keys(&mut table);
     super::table_rules::check_table(&table)?;
     // The lengths of a query's columns are estimates, which the user did not choose.
     if selected.is_empty() {
@@ -433,6 +434,19 @@ fn add_primary_key(
     }
     table.max_index_id -= i64::from(table.pk_is_handle);
     Ok(())
+}
+
+/// Gives the secondary unique keys MySQL's order, which decides the row that an upsert changes: `NOT NULL` keys first,
+/// and then whole columns before prefixes. As in InnoDB, a key that is added without a rebuild comes last.
+pub(crate) fn order_unique_keys(table: &mut TableInfo) {
+    let TableInfo { indices, columns, .. } = table;
+    let mut places: Vec<_> = indices.iter_mut().filter(|index| index.unique && !index.primary).collect();
+    let mut sorted: Vec<_> = places.iter().map(|index| IndexInfo::clone(index)).collect();
+    sorted.sort_by_key(|index| {
+        let is_nullable = index.columns.iter().any(|part| !columns[part.offset].field_type.is_not_null());
+        (is_nullable, index.has_prefix_column())
+    });
+    places.iter_mut().zip(sorted).for_each(|(place, index)| **place = index);
 }
 
 /// Stores the rows under their primary key, if they have one that will do.

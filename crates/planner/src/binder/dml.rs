@@ -71,6 +71,33 @@ pub(crate) struct WriteTarget {
     pub(crate) may_be_absent: bool,
 }
 
+impl WriteTarget {
+    fn changes_unique_key(&self) -> bool {
+        let info = &self.table.source.info;
+        let is_changed = |offset: usize| {
+            info.columns[offset].is_generated() || self.assignments.iter().any(|own| own.column == offset)
+        };
+        let unique = info.indices.iter().filter(|index| index.unique).flat_map(|index| &index.columns);
+        unique.map(|part| part.offset).chain(info.handle_column().map(|column| column.offset)).any(is_changed)
+    }
+}
+
+/// Unique keys are checked row by row, so `SET position = position - 1` depends on the order in which its table is read.
+fn keep_key_order(mut plan: &mut Logical) {
+    loop {
+        plan = match plan {
+            Logical::DataSource(source) => {
+                source.keeps_key_order = true;
+                return;
+            }
+            other => match other.children_mut().into_iter().next() {
+                Some(first) => first,
+                None => return,
+            },
+        };
+    }
+}
+
 impl Binder<'_> {
     /// INSERT and REPLACE.
     pub(crate) fn bind_insert(&mut self, insert: &ast::Insert) -> Result<BoundDml, PlanError> {
@@ -199,6 +226,11 @@ impl Binder<'_> {
         for note in assigned {
             self.check_target(&note.table, &note.views, "UPDATE")?;
             self.note_target(note, TableAccess::Update);
+        }
+        if let ([target], [_], []) = (&targets[..], &notes[..], &update.order_by[..])
+            && target.changes_unique_key()
+        {
+            keep_key_order(&mut env.plan);
         }
         let plan = self.order_and_limit(env, &update.order_by, update.limit.as_ref())?;
         let plan = self.finish_common_tables(in_sight, Ok(Bound { plan, columns: Vec::new() }))?.plan;

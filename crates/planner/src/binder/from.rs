@@ -286,6 +286,7 @@ impl Binder<'_> {
             is_sample: false,
             lock: None,
             locks_ranges: self.writing || self.cx.eval.in_dml,
+            keeps_key_order: false,
             table,
         };
         let mut plan = Logical::DataSource(Box::new(source));

@@ -65,7 +65,8 @@ impl Optimizer<'_> {
                 .order
                 .first()
                 .filter(|_| ordered)
-                .map(|first| direction.map_or(first.desc, Direction::is_desc));
+                .map(|first| direction.map_or(first.desc, Direction::is_desc))
+                .or(direction.map(Direction::is_desc).filter(|_| points.len() > 1));
             let task = self.point_read(source, path, points.clone(), desc)?;
             return if ordered { Ok(task) } else { self.enforce(task, required) };
         }
@@ -413,6 +414,10 @@ impl Optimizer<'_> {
         let ids: Vec<u64> = source.handle_columns().iter().map(|(_, column)| column.unique_id).collect();
         let handle = handle_positions(&source.table, &ids, &schema)
             .ok_or_else(|| super::internal("a reader without handle"))?;
+        // Stores usually return the rows of a table in key order. The transaction's own then take their usual places.
+        let any = Required::none();
+        let is_one_table = matches!(child, PhysicalPlan::TableReader(_)) && !source.table.is_read_in_parts();
+        let order = order.or((is_one_table && !child.is_looked_up()).then_some((&any, Direction::Forward)));
         let order_positions = order.map_or_else(Vec::new, |(required, _)| {
             // The order wanted, then the rest of the key, which makes it total.
             let wanted: Vec<u64> =
@@ -486,9 +491,14 @@ impl Direction {
 
 /// How a path is read so that its rows come in the required order; `None` if there is no such order, or no such way.
 pub(super) fn scan_direction(path: &Path, required: &Required, source: &DataSource) -> Option<Direction> {
-    required.order.first()?;
     if source.table.is_read_in_parts() && !path.is_global() {
         return None;
+    }
+    if !required.has_order() {
+        let index = path.index.as_ref();
+        let is_desc = index.is_some_and(|index| index.descending.contains(&path.fixed_columns));
+        let direction = if is_desc { Direction::Backward } else { Direction::Forward };
+        return (source.keeps_key_order && index.is_none_or(|index| index.is_ordered())).then_some(direction);
     }
     let mut key: Vec<u64> = Vec::new();
     for (_, column) in &path.key {

@@ -57,7 +57,8 @@ impl Optimizer<'_> {
         let columns = parts.iter().map(|own| (ScanColumn::Column(own.offset), own.column.clone()));
         named.all_columns = source.all_columns.iter().cloned().chain(columns).collect();
         let path = self.path(&named, Some(index.clone()), key_of(&named, index), index.unique);
-        let is_useful = path.is_restricted || scan_direction(&path, required, source).is_some();
+        let is_useful =
+            path.is_restricted || (required.has_order() && scan_direction(&path, required, source).is_some());
         is_useful.then(|| Path { points: None, exact: Vec::new(), ..path })
     }
 }

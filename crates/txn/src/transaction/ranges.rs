@@ -148,15 +148,20 @@ impl Transaction {
         let mut request = self.range_request(wait);
         request.holdings = Some(self.holdings());
         request.backoff.interrupt.clone_from(&self.interrupt);
-        let (keys, deletes): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
-        let intend = |batch: Range<usize>| {
-            let writes =
-                batch.map(|at| Intention { key: keys[at].clone(), is_delete: deletes[at] }).collect();
-            Command::Intend(rangelockpb::Intend { writes, ..Default::default() })
-        };
-        request.send_keys(&keys, &intend).await?;
+        request.send_intentions(writes, false).await?;
         self.ranges.has_stray_intentions = had_strays;
         Ok(())
+    }
+
+    /// Waits as [`Self::intend`] does, but announces nothing.
+    pub(super) async fn await_admission(
+        &self,
+        writes: Vec<(Bytes, bool)>,
+        wait: LockWait,
+    ) -> Result<(), TxnError> {
+        let mut request = self.range_request(wait);
+        request.backoff.interrupt.clone_from(&self.interrupt);
+        request.send_intentions(writes, true).await
     }
 
     /// Announces the writes of a commit that have no lock. It then waits for range locks before it has prewritten any

@@ -55,10 +55,11 @@ impl Transaction {
                 Need::Intention => intended.push((key, write.value.is_none())),
             }
         }
-        // A row with a generated ID needs no lock, but still precedes its index entries.
-        if intended.iter().any(|(key, _)| goes_first(key)) && !keys.iter().any(|key| goes_first(key)) {
-            let first = intended.extract_if(.., |(key, _)| goes_first(key)).collect();
-            on_heap(|| self.intend(first, wait)).await?;
+        // A row with a generated ID needs no lock, but still precedes its index entries. It is announced only with
+        // them, since a duplicate would leave its intention behind.
+        let first: Vec<_> = intended.iter().filter(|(key, _)| goes_first(key)).cloned().collect();
+        if !first.is_empty() && (first.len() < intended.len() || keys.iter().any(|key| !goes_first(key))) {
+            on_heap(|| self.await_admission(first, wait)).await?;
         }
         let locked = if keys.is_empty() {
             Locked::default()

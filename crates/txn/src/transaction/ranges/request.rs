@@ -61,6 +61,21 @@ impl RangeRequest {
         Self { cluster: cluster.clone(), start, begun, weight, called, deadline, backoff, holdings: None }
     }
 
+    /// Sends sorted writes, each with whether it deletes. A probe waits for range locks, but leaves no intention.
+    pub(super) async fn send_intentions(
+        &mut self,
+        writes: Vec<(Bytes, bool)>,
+        is_probe: bool,
+    ) -> Result<(), TxnError> {
+        let (keys, deletes): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
+        let intend = |batch: Range<usize>| {
+            let writes =
+                batch.map(|at| Intention { key: keys[at].clone(), is_delete: deletes[at] }).collect();
+            Command::Intend(rangelockpb::Intend { writes, is_probe, reservation: 0 })
+        };
+        self.send_keys(&keys, &intend).await.map(drop)
+    }
+
     /// Sends sorted keys, region by region. `command` receives their positions. A store without range locks is left
     /// out. Returns whether all keys were reserved.
     pub(super) async fn send_keys(

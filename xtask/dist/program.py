@@ -10,8 +10,7 @@ from .tools import require, run
 
 APT = ["binutils"]
 
-# Catches growth. The goal of 80 MiB has not been reached; see docs/benchmarks.md.
-SIZE_MAX = 92 << 20
+SIZE_MAX = 80 << 20
 # The versions in Ubuntu 22.04, the oldest supported system.
 SYMBOL_VERSIONS_MAX = {"GLIBC": (2, 35), "GLIBCXX": (3, 4, 30), "CXXABI": (1, 3, 13)}
 LIBRARIES = re.compile(r"(libc|libm|libmvec|libgcc_s|libstdc\+\+|ld-linux-[\w-]+)\.so\.\d+")

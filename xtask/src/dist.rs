@@ -8,6 +8,9 @@ use clap::Args;
 use crate::{command, replication, rocksdb, system};
 
 const PROFILE: &str = "dist";
+/// Each crate has already inlined what the default build does. At link time, only what does not grow the program is.
+const LINK_TIME_INLINING: [&str; 2] =
+    ["-Cllvm-args=-inline-threshold=5", "-Cllvm-args=-inlinehint-threshold=5"];
 const ARTIFACTS: [&str; 8] =
     ["tarball", "debian", "image", "helm", "compose", "wheel", "program", "workflow"];
 
@@ -37,7 +40,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     if options.only.is_empty() || options.only.iter().any(|artifact| artifact == "wheel") {
         // With the same environment, the wheel's build reuses the crates of the program's.
         if options.actions.iter().any(|action| action == "build") {
-            driver.envs(rocksdb::environment(rocksdb::Purpose::Server));
+            driver.envs(rocksdb::environment(rocksdb::Purpose::Package));
         }
         if options.actions.iter().any(|action| action != "build") {
             driver.env("MYSQLD", system::ensure_mysql()?);
@@ -60,16 +63,9 @@ pub fn check(program: &Path) -> anyhow::Result<()> {
 fn build() -> anyhow::Result<PathBuf> {
     system::ensure_build_packages()?;
     let mut build = command::cargo();
-    build.envs(rocksdb::environment(rocksdb::Purpose::Server));
-    command::run(build.args([
-        "build",
-        "--profile",
-        PROFILE,
-        "--package",
-        "tidewater",
-        "--features",
-        "manuals",
-    ]))?;
+    build.envs(rocksdb::environment(rocksdb::Purpose::Package));
+    build.args(["rustc", "--profile", PROFILE, "--package", "tidewater", "--bin", "tidewater"]);
+    command::run(build.args(["--features", "manuals", "--"]).args(LINK_TIME_INLINING))?;
     Ok(command::target_dir().join(PROFILE).join("tidewater"))
 }
 

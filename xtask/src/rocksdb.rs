@@ -35,7 +35,7 @@ const PER_KEY: &str = "cache/lru_cache.cc db/compaction/compaction.cc db/compact
     table/compaction_merging_iterator.cc table/get_context.cc table/meta_blocks.cc util/cleanable.cc util/coding.cc \
     util/crc32c util/hash.cc util/random.cc util/slice.cc util/status.cc util/thread_local.cc util/xxhash.cc";
 /// Sources that run once for every request, or do little for a key. They get the optimisations that take little time.
-/// All others open, configure and schedule, or serve features that we do not use: they are not optimised.
+/// All others open, configure and schedule, or serve features that we do not use: only packages optimise them.
 const PER_REQUEST: &str = "cache/cache_key.cc cache/clock_cache.cc db/builder.cc db/c.cc db/column_family.cc \
     db/compaction/compaction_job.cc db/db_impl/db_impl.cc db/db_impl/db_impl_write.cc db/file_indexer.cc \
     db/log_writer.cc db/memtable_list.cc db/range_ db/table_cache.cc db/write_thread.cc \
@@ -63,6 +63,8 @@ const COMPILERS_MAX: usize = 4;
 pub enum Purpose<'a> {
     /// The default build of the server.
     Server,
+    /// The packaged server, for which the size of rarely used code matters more than the time to compile it.
+    Package,
     /// Unoptimized tests, which spend too little time in RocksDB to repay its full optimization.
     Tests,
     /// A profile-guided build.
@@ -191,7 +193,7 @@ fn units(package: &Path, purpose: Purpose<'_>) -> anyhow::Result<Vec<Unit>> {
         list.split_whitespace().filter(|name| *name != "util/build_version.cc" && !is_in(UNUSED, name));
     let names: Vec<_> = names.chain(["../build_version.cc"]).collect();
     let mut units = Vec::new();
-    for optimisation in [GUIDED, INLINING, "-O2", "-O1", "-O0"] {
+    for optimisation in [GUIDED, INLINING, "-O2", "-O1", "-Os", "-O0"] {
         let (mut files, mut bytes) = (Vec::new(), 0);
         for name in names.iter().filter(|name| optimisation_of(name, purpose) == optimisation) {
             if bytes >= UNIT_BYTES && optimisation != GUIDED {
@@ -209,13 +211,14 @@ fn units(package: &Path, purpose: Purpose<'_>) -> anyhow::Result<Vec<Unit>> {
 }
 
 fn optimisation_of(source: &str, purpose: Purpose<'_>) -> &'static str {
-    let levels = match purpose {
-        Purpose::Server => [INLINING, "-O2", "-O1"],
-        Purpose::Tests => ["-O1", "-O1", "-O0"],
-        Purpose::Guided(_) => [GUIDED; 3],
+    let (levels, other) = match purpose {
+        Purpose::Server => ([INLINING, "-O2", "-O1"], "-O0"),
+        Purpose::Package => ([INLINING, "-O2", "-O1"], "-Os"),
+        Purpose::Tests => (["-O1", "-O1", "-O0"], "-O0"),
+        Purpose::Guided(_) => ([GUIDED; 3], "-O0"),
     };
     let mut tiers = [PER_STEP, PER_KEY, PER_REQUEST].into_iter().zip(levels);
-    tiers.find(|(sources, _)| is_in(sources, source)).map_or("-O0", |(_, level)| level)
+    tiers.find(|(sources, _)| is_in(sources, source)).map_or(other, |(_, level)| level)
 }
 
 fn is_in(prefixes: &str, source: &str) -> bool {

@@ -82,7 +82,7 @@ impl WriteTarget {
     }
 }
 
-/// Unique keys are checked row by row, so `SET position = position - 1` depends on the order in which its table is read.
+/// Unique keys are checked row by row, so `SET position = position - 1` depends on the order of the rows.
 fn keep_key_order(mut plan: &mut Logical) {
     loop {
         plan = match plan {

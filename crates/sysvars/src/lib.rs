@@ -391,7 +391,7 @@ impl GlobalVariables {
         self.0.rcu(|before| {
             let mut state = GlobalState::clone(before);
             change(&mut state);
-            for (id, definition) in all().filter(|(_, definition)| definition.effect == Effect::Works) {
+            for (id, definition) in all() {
                 if !Arc::ptr_eq(state.values.get(id), before.values.get(id)) {
                     state.hot.refresh(definition.name, &state.values);
                 }
@@ -559,11 +559,12 @@ mod tests {
     fn parsed_values_follow_every_change() {
         let global = GlobalVariables::new("");
         let mut session = SessionVariables::new(&global);
-        let mut working: Vec<_> =
-            all().filter(|(_, definition)| definition.effect == Effect::Works).collect();
-        working.sort_by_key(|(id, _)| id.0 * 7919 % 1009);
+        let mut variables: Vec<_> = all().collect();
+        variables.sort_by_key(|(id, _)| id.0 * 7919 % 1009);
         for round in 0..3 {
-            for (id, definition) in &working {
+            for (id, definition) in
+                variables.iter().filter(|(_, own)| round == 0 || own.effect == Effect::Works)
+            {
                 let id = find(id.definition().name).expect("it is defined");
                 let value = match definition.kind {
                     _ if round == 2 => definition.default.to_owned(),
@@ -573,6 +574,7 @@ mod tests {
                     Kind::Collation => ["utf8mb4_general_ci", "utf8mb4_0900_ai_ci"][round].to_owned(),
                     Kind::SqlMode => ["ANSI_QUOTES", ""][round].to_owned(),
                     Kind::TimeZone => ["+02:00", "SYSTEM"][round].to_owned(),
+                    Kind::Text => ["one", "other"][round].to_owned(),
                     kind => match kind.bounds() {
                         Some((min, _)) => (min.max(0) + 1 + round as i64).to_string(),
                         None => continue,

@@ -106,7 +106,7 @@ impl JsonTable {
             ctx.check_killed()?;
             // What nested paths find: the place of their columns, and their rows.
             let mut nested: Vec<(usize, Vec<Vec<Datum>>)> = Vec::new();
-            let mut row = Vec::new();
+            let mut row = Vec::with_capacity(self.columns.len());
             for column in &self.columns {
                 match column {
                     JsonColumn::Ordinality => row.push(Datum::Int(number as i64 + 1)),

@@ -132,11 +132,6 @@ pub enum JsonError {
 }
 
 impl Json {
-    /// Parses a JSON text.
-    pub fn parse(text: &str) -> Result<Self, JsonError> {
-        Ok(JsonValue::parse(text)?.to_json())
-    }
-
     /// Takes type byte and payload, after checking all of them.
     pub fn from_binary(bytes: &[u8]) -> Result<Self, JsonError> {
         JsonRef::from_binary(bytes)?.validate()?;
@@ -189,7 +184,7 @@ impl Json {
     /// An array.
     pub fn array(elements: &[JsonRef<'_>]) -> Self {
         let mut out = vec![binary::ARRAY];
-        binary::write_array(elements, &mut out);
+        binary::write_array(elements.iter().copied(), &mut out);
         Self(out.into())
     }
 

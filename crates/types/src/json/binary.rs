@@ -134,11 +134,11 @@ impl<'a> JsonRef<'a> {
 }
 
 /// Appends an array's payload.
-pub(super) fn write_array(elements: &[JsonRef<'_>], out: &mut Vec<u8>) {
+pub(super) fn write_array<'a>(elements: impl ExactSizeIterator<Item = JsonRef<'a>>, out: &mut Vec<u8>) {
     let start = write_header(elements.len(), out);
     let entries = out.len();
     out.resize(entries + elements.len() * VALUE_ENTRY_LEN, 0);
-    write_values(elements.iter().copied(), start, entries, out);
+    write_values(elements, start, entries, out);
 }
 
 /// Appends an object's payload; the keys are in order of their bytes, without duplicates.

@@ -1,23 +1,30 @@
 //! JSON texts: RFC 8259, with the complaints of MySQL's parser.
+//!
+//! The parser writes the binary layout directly. A tree of small objects would take fifty times the size of its text.
 
-use std::collections::BTreeMap;
+use super::{JSON_DEPTH_MAX, Json, JsonError, JsonRef, JsonValue, binary};
 
-use super::{JSON_DEPTH_MAX, JsonError, JsonValue};
-
-impl JsonValue {
+impl Json {
     /// Parses a JSON text. Of members with the same key the last one counts.
     pub fn parse(text: &str) -> Result<Self, JsonError> {
-        let mut parser = Parser { text, at: 0 };
+        let (mut parser, mut out) = (Parser { text, at: 0 }, Vec::new());
         parser.skip_space();
         if parser.peek().is_none() {
             return Err(parser.error("The document is empty."));
         }
-        let value = parser.value(1)?;
+        parser.value(1, &mut out)?;
         parser.skip_space();
         match parser.peek() {
-            None => Ok(value),
+            None => Ok(Self(out.into())),
             Some(_) => Err(parser.error("The document root must not be followed by other values.")),
         }
+    }
+}
+
+impl JsonValue {
+    /// Parses a JSON text. Of members with the same key the last one counts.
+    pub fn parse(text: &str) -> Result<Self, JsonError> {
+        Ok(Json::parse(text)?.as_ref().to_value())
     }
 }
 
@@ -26,28 +33,36 @@ struct Parser<'a> {
     at: usize,
 }
 
+/// The value that the parser has written at a position.
+fn written(values: &[u8], at: usize) -> JsonRef<'_> {
+    JsonRef { code: values[at], payload: &values[at + 1..] }
+}
+
 impl Parser<'_> {
-    fn value(&mut self, depth: usize) -> Result<JsonValue, JsonError> {
+    /// Appends the type byte and payload of the next value.
+    fn value(&mut self, depth: usize, out: &mut Vec<u8>) -> Result<(), JsonError> {
         if depth > JSON_DEPTH_MAX && matches!(self.peek(), Some(b'{' | b'[')) {
             return Err(JsonError::TooDeep);
         }
-        match self.peek() {
-            Some(b'{') => self.object(depth),
-            Some(b'[') => self.array(depth),
-            Some(b'"') => Ok(JsonValue::String(self.string()?)),
-            Some(b'-' | b'0'..=b'9') => self.number(),
-            _ => self.literal(),
-        }
+        let scalar = match self.peek() {
+            Some(b'{') => return self.object(depth, out),
+            Some(b'[') => return self.array(depth, out),
+            Some(b'"') => JsonValue::String(self.string()?),
+            Some(b'-' | b'0'..=b'9') => self.number()?,
+            _ => self.literal()?,
+        };
+        scalar.write_binary(out);
+        Ok(())
     }
 
-    fn object(&mut self, depth: usize) -> Result<JsonValue, JsonError> {
-        let mut members = BTreeMap::new();
+    fn object(&mut self, depth: usize, out: &mut Vec<u8>) -> Result<(), JsonError> {
+        let (mut keys, mut values) = (Vec::new(), Vec::new());
         self.at += 1;
         self.skip_space();
-        if self.take(b'}') {
-            return Ok(JsonValue::Object(members));
-        }
-        loop {
+        while !self.take(b'}') {
+            if !keys.is_empty() && !self.take(b',') {
+                return Err(self.error("Missing a comma or } after an object member."));
+            }
             self.skip_space();
             if self.peek() != Some(b'"') {
                 return Err(self.error("Missing a name for object member."));
@@ -61,35 +76,40 @@ impl Parser<'_> {
                 return Err(self.error("Missing a colon after a name of object member."));
             }
             self.skip_space();
-            members.insert(key, self.value(depth + 1)?);
+            keys.push((key, values.len()));
+            self.value(depth + 1, &mut values)?;
             self.skip_space();
-            if self.take(b'}') {
-                return Ok(JsonValue::Object(members));
-            }
-            if !self.take(b',') {
-                return Err(self.error("Missing a comma or } after an object member."));
-            }
         }
+        keys.sort_unstable_by(|one, other| one.0.cmp(&other.0).then(other.1.cmp(&one.1)));
+        keys.dedup_by(|earlier, last| earlier.0 == last.0);
+        let members: Vec<_> = keys.iter().map(|(key, at)| (key.as_str(), written(&values, *at))).collect();
+        out.push(binary::OBJECT);
+        binary::write_object(&members, out);
+        Ok(())
     }
 
-    fn array(&mut self, depth: usize) -> Result<JsonValue, JsonError> {
-        let mut elements = Vec::new();
+    fn array(&mut self, depth: usize, out: &mut Vec<u8>) -> Result<(), JsonError> {
+        let (mut count, mut values) = (0, Vec::new());
         self.at += 1;
         self.skip_space();
-        if self.take(b']') {
-            return Ok(JsonValue::Array(elements));
-        }
-        loop {
-            self.skip_space();
-            elements.push(self.value(depth + 1)?);
-            self.skip_space();
-            if self.take(b']') {
-                return Ok(JsonValue::Array(elements));
-            }
-            if !self.take(b',') {
+        while !self.take(b']') {
+            if count > 0 && !self.take(b',') {
                 return Err(self.error("Missing a comma or ] after an array element."));
             }
+            self.skip_space();
+            self.value(depth + 1, &mut values)?;
+            self.skip_space();
+            count += 1;
         }
+        let mut at = 0;
+        let elements = (0..count).map(|_| {
+            let element = written(&values, at);
+            at += 1 + element.payload_len().expect("the parser writes whole values");
+            element
+        });
+        out.push(binary::ARRAY);
+        binary::write_array(elements, out);
+        Ok(())
     }
 
     /// A string; the opening quotation mark is next.

@@ -41,6 +41,7 @@ fn complains_as_mysql_does() {
         ("x", "Invalid value.", 0),
         ("[1", "Missing a comma or ] after an array element.", 2),
         ("[1,]", "Invalid value.", 3),
+        ("{\"a\":2,}", "Missing a name for object member.", 7),
         ("{1:2}", "Missing a name for object member.", 1),
         ("{\"a\" 2}", "Missing a colon after a name of object member.", 5),
         ("{\"a\":2", "Missing a comma or } after an object member.", 6),
@@ -56,6 +57,12 @@ fn complains_as_mysql_does() {
     }
     assert!(Json::parse(&format!("{}{}", "[".repeat(100), "]".repeat(100))).is_ok());
     assert_eq!(Json::parse(&"[".repeat(101)), Err(JsonError::TooDeep));
+}
+
+#[test]
+fn the_last_member_with_a_key_counts() {
+    let repeated = json(r#"{"b": [1], "a": 2, "b": null, "a": {"a": 3, "a": "4"}, "b": true}"#);
+    assert_eq!(repeated.as_bytes(), json(r#"{"a": {"a": "4"}, "b": true}"#).as_bytes());
 }
 
 #[test]
@@ -283,7 +290,9 @@ proptest! {
         prop_assert_eq!(again.as_bytes(), document.as_bytes());
         prop_assert!(document.as_ref().validate().is_ok());
         let printed = document.to_string();
-        prop_assert_eq!(Json::parse(&printed).map(|again| again.to_string()), Ok(printed));
+        let parsed = Json::parse(&printed).unwrap();
+        prop_assert_eq!(parsed.as_bytes(), document.as_bytes());
+        prop_assert_eq!(parsed.to_string(), printed);
     }
 
     #[test]

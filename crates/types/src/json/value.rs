@@ -76,9 +76,8 @@ impl JsonValue {
             }
             Self::Array(elements) => {
                 let elements: Vec<Json> = elements.iter().map(Self::to_json).collect();
-                let elements: Vec<JsonRef<'_>> = elements.iter().map(Json::as_ref).collect();
                 out.push(binary::ARRAY);
-                binary::write_array(&elements, out);
+                binary::write_array(elements.iter().map(Json::as_ref), out);
             }
             Self::Object(members) => {
                 let values: Vec<Json> = members.values().map(Self::to_json).collect();

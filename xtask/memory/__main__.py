@@ -5,9 +5,9 @@ from pathlib import Path
 
 from replication.servers import Lab
 
-from . import atomicity, bulk, mixed
+from . import atomicity, bulk, mixed, wide
 
-SCENARIOS = {"transaction": atomicity.run, "bulk": bulk.run, "mixed": mixed.run}
+SCENARIOS = {"transaction": atomicity.run, "bulk": bulk.run, "mixed": mixed.run, "wide": wide.run}
 
 parser = argparse.ArgumentParser(prog="cargo xtask memory")
 parser.add_argument("scenario", choices=SCENARIOS)
@@ -20,6 +20,7 @@ parser.add_argument(
 parser.add_argument("--rows", type=int, nargs="+", default=[1_000_000], help="bulk, mixed: sizes of the table")
 parser.add_argument("--runs", type=int, default=3, help="bulk: alternating runs of each statement")
 parser.add_argument("--seconds", type=int, default=60, help="mixed: the length of the run")
+parser.add_argument("--row-bytes", type=int, default=250_000, help="wide: the size of a row")
 parser.add_argument("--seed", type=int, default=1)
 options = parser.parse_args()
 with Lab(options.program, None) as lab:

@@ -5,10 +5,13 @@ use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use tidewater_backup::Progress;
 use tidewater_resource::TokenBucket;
+use tidewater_resource::internal::memory::budget;
 
 use crate::error::Result;
 
-pub(crate) const CONCURRENCY_DEFAULT: usize = 4;
+const CONCURRENCY_DEFAULT: u64 = 4;
+/// The commit of an object with short rows takes about a sixth of this.
+const MEMORY_PER_TASK: u64 = 256 << 20;
 /// For requests whose time is all latency.
 const CONCURRENCY_SMALL: usize = 32;
 
@@ -23,7 +26,7 @@ pub(crate) struct Transfer<'a> {
 impl<'a> Transfer<'a> {
     pub(crate) fn new(report: &'a (dyn Fn(Progress) + Sync)) -> Self {
         Self {
-            concurrency: CONCURRENCY_DEFAULT,
+            concurrency: budget().share(MEMORY_PER_TASK, 1, CONCURRENCY_DEFAULT) as usize,
             rate: TokenBucket::default(),
             progress: Mutex::default(),
             report,

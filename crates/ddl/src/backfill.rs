@@ -23,6 +23,7 @@ use futures::future::BoxFuture;
 use tidewater_catalog::{Job, JobError, JobKind, PartitionInfo, Storage, TableInfo};
 use tidewater_codec::{IndexId, Key, PhysicalTableId, RowPlace, StartTs, TableId, index_value, physical_key};
 use tidewater_expr::Expr;
+use tidewater_resource::internal::memory::budget;
 use tidewater_table::{GeneratedColumns, Partitioner, TableError, TableLayout, mutation};
 use tidewater_txn::internal::lookup;
 use tidewater_txn::{Isolation, LockOptions, LockWait, Stage, Transaction, TxnError, TxnKind};
@@ -36,7 +37,7 @@ use crate::worker::{Ddl, begin, begin_unless, may_retry};
 pub(crate) use locked::copy_locked;
 pub(crate) use rebuild::{complete_copy, copy_beside_writers};
 
-/// Rows of one batch.
+/// Rows of one batch, unless they reach [`batch_bytes`] first.
 const BATCH_ROWS: usize = 2048;
 /// How long an optimistic batch waits for a row lock. Meanwhile it blocks clients on its other rows.
 const BATCH_LOCK_WAIT: std::time::Duration = std::time::Duration::from_millis(50);
@@ -122,6 +123,8 @@ struct Batch<'b> {
     rows_before: u64,
     /// By how many rows the job has come further with it.
     rows_counted: u64,
+    /// Set by work that has stopped because the other rows that it needs are too large. It gets fewer rows next.
+    is_too_large: bool,
     warnings: Vec<JobError>,
 }
 
@@ -144,7 +147,7 @@ async fn batches(
         let kind = if locks_row { TxnKind::Pessimistic } else { TxnKind::Optimistic };
         let Some(mut txn) = begin_batch(ddl, job, &cancelled, kind).await? else { continue };
         txn.set_lock_wait_timeout(if locks_row { row_lock_wait } else { BATCH_LOCK_WAIT });
-        let mut rows = next_rows(&txn, &ranges, &start, batch_rows).await?;
+        let (mut rows, is_at_end) = next_rows(&txn, &ranges, &start, (batch_rows, batch_bytes())).await?;
         let Some((last, _)) = rows.last() else {
             txn.rollback().await?;
             if job.snapshot_ver == 0 {
@@ -175,13 +178,17 @@ async fn batches(
             rows,
             rows_before: job.row_count,
             rows_counted: count as u64,
+            is_too_large: false,
             warnings: Vec::new(),
         };
         let worked = work(&mut batch).await;
         let (warnings, rows_counted) = (std::mem::take(&mut batch.warnings), batch.rows_counted);
-        if let Err(error) = worked {
+        if worked.is_err() || batch.is_too_large {
             txn.rollback().await?;
-            return Err(error);
+            worked?;
+            assert!(count > 1, "a single row has no limit");
+            batch_rows = count.div_ceil(4);
+            continue;
         }
         let mut moved = job.clone();
         moved.warnings.extend(warnings);
@@ -195,7 +202,7 @@ async fn batches(
                 crate::job_metrics::count_backfilled(count as u64);
                 *job = moved;
                 // What clients add behind the end is their own work: the job would never catch up with them.
-                if count < batch_rows {
+                if is_at_end {
                     job.backfill_done = true;
                     return Ok(());
                 }
@@ -289,22 +296,33 @@ async fn begin_batch(
     Ok(None)
 }
 
-/// The first rows at or behind a key.
+/// The size of the stored rows at which a batch ends. Its work takes several times as much memory.
+fn batch_bytes() -> usize {
+    budget().share(256, 1 << 20, 8 << 20) as usize
+}
+
+/// Returns up to `count` rows at or after a key, ending with the page that reaches `bytes_max`, and whether they are
+/// the last ones.
 async fn next_rows(
     txn: &Transaction,
     ranges: &[Range<Key>],
     start: &Key,
-    count: usize,
-) -> Result<Vec<(Key, bytes::Bytes)>, TxnError> {
-    let mut rows = Vec::new();
+    (count, bytes_max): (usize, usize),
+) -> Result<(Vec<(Key, bytes::Bytes)>, bool), TxnError> {
+    let (mut rows, mut bytes) = (Vec::new(), 0);
     for range in ranges.iter().filter(|range| range.end > *start) {
         let from = (&range.start).max(start).clone();
-        rows.extend(txn.scan(from..range.end.clone()).collect(count - rows.len()).await?);
-        if rows.len() >= count {
-            break;
+        let mut scan = txn.snapshot().scan(from..range.end.clone()).expecting((count - rows.len()) as u32);
+        while let Some(page) = scan.next_page().await? {
+            bytes += page.iter().map(|(_, value)| value.len()).sum::<usize>();
+            rows.extend(page);
+            if rows.len() >= count || bytes >= bytes_max {
+                rows.truncate(count);
+                return Ok((rows, false));
+            }
         }
     }
-    Ok(rows)
+    Ok((rows, true))
 }
 
 fn layout(info: &Arc<TableInfo>) -> Result<TableLayout, DdlError> {

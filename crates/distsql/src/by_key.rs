@@ -8,10 +8,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tidewater_catalog::TableInfo;
 use tidewater_chunk::Chunk;
-use tidewater_codec::large_value::may_be_omitted;
 use tidewater_codec::{Key, RowPlace, physical_key};
 use tidewater_executor::{ExecError, MemoryReservation, Operator};
 use tidewater_plan::{CopNode, PushdownTarget, TableReader, TableScan};
+use tidewater_txn::internal::{KeyPages, page_bytes};
 use tidewater_types::FieldType;
 use tidewater_types::internal::Shortcut;
 
@@ -24,8 +24,6 @@ use crate::rows::decode_rows;
 use crate::steps::Steps;
 
 const KEYS_MAX: usize = 128;
-/// Rows that may be large are fetched in groups no longer than the first chunk of a scan.
-const LARGE_ROWS_MAX: usize = 32;
 
 /// A table scan and the steps above it, for rows whose places are known.
 pub(crate) struct TableAccess {
@@ -46,28 +44,36 @@ pub(crate) fn reads_by_key(ctx: &ReadContext, rows: usize) -> bool {
 }
 
 impl TableAccess {
-    /// Returns the output of the steps, and the number of rows found. Filters keep the order of `places`.
-    pub(crate) async fn read_by_key(&self, places: &[RowPlace]) -> Result<(Vec<Chunk>, u64), ExecError> {
-        let may_be_large = self.table.columns.iter().any(|column| may_be_omitted(&column.field_type));
-        let group_rows = if may_be_large { LARGE_ROWS_MAX } else { KEYS_MAX };
+    /// Reads the first rows, about a page of them, and removes their places. Returns the output of the steps, and the
+    /// number of rows found. Filters keep the order of `places`. As in a scan of several regions, the steps run again
+    /// for the next rows.
+    pub(crate) async fn read_by_key(
+        &self,
+        places: &mut Vec<RowPlace>,
+        pages: &mut KeyPages,
+    ) -> Result<(Vec<Chunk>, u64), ExecError> {
         let snapshot = snapshot_for(&self.ctx, &self.table, &self.scan.columns);
         let mut steps = Steps::new(&self.ctx, &self.scan.base, &self.steps, None)?;
-        let (started, mut found, mut groups) = (self.ctx.start_scan(), 0, 0);
-        for group in places.chunks(group_rows.min(self.ctx.exec.max_chunk_rows.max(1))) {
+        let (started, total) = (self.ctx.start_scan(), places.len());
+        let (mut found, mut groups, mut bytes) = (0, 0, 0);
+        while !places.is_empty() && bytes < page_bytes(&snapshot) {
             if groups > 0 && !steps.want_more() {
+                places.clear();
                 break;
             }
+            let group = places.iter().take(self.ctx.exec.max_chunk_rows.max(1));
             let keys: Vec<Key> =
-                group.iter().map(|place| physical_key::row_key(place.table, &place.handle)).collect();
+                group.map(|place| physical_key::row_key(place.table, &place.handle)).collect();
             let keys: Vec<&Key> = keys.iter().collect();
-            let values = snapshot.get_each(&keys).await.map_err(ReadError::from)?;
-            let rows: Vec<_> =
-                group.iter().zip(values).filter_map(|(place, row)| Some((place.clone(), row?))).collect();
+            let values = pages.next(&snapshot, &keys).await.map_err(ReadError::from)?;
+            let rows = places.drain(..values.len()).zip(values);
+            let rows: Vec<_> = rows.filter_map(|(place, row)| Some((place, row?))).collect();
+            bytes += rows.iter().map(|(_, row)| row.len()).sum::<usize>();
             (found, groups) = (found + rows.len(), groups + 1);
             steps.push(decode_rows(&self.ctx.exec.eval.time_zone, &self.table, &self.scan.columns, &rows)?);
         }
         self.ctx.record_scan((self.scan.base.id, &self.steps), found, groups, started);
-        self.ctx.work.iter().for_each(|work| work.add(places.len(), found as u64));
+        self.ctx.work.iter().for_each(|work| work.add(total - places.len(), found as u64));
         Ok((steps.finish().await?, found as u64))
     }
 }
@@ -77,8 +83,9 @@ pub(crate) struct KeyReader {
     access: TableAccess,
     accounting: Accounting,
     schema: Vec<FieldType>,
-    /// Empty once they have been read.
+    /// Those that remain to be read.
     places: Vec<RowPlace>,
+    pages: KeyPages,
     chunks: std::vec::IntoIter<Chunk>,
     memory: MemoryReservation,
 }
@@ -95,6 +102,7 @@ impl KeyReader {
         });
         Some(Self {
             places: places.collect::<Option<_>>()?,
+            pages: KeyPages::default(),
             access: TableAccess {
                 ctx: ctx.clone(),
                 table: Arc::clone(&plan.table.info),
@@ -121,9 +129,10 @@ impl Operator for KeyReader {
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         self.access.ctx.exec.kill.check()?;
-        if !self.places.is_empty() {
-            let (chunks, found) = self.access.read_by_key(&self.places).await?;
-            self.accounting.record_read(std::mem::take(&mut self.places).len(), found);
+        while self.chunks.len() == 0 && !self.places.is_empty() {
+            let count = self.places.len();
+            let (chunks, found) = self.access.read_by_key(&mut self.places, &mut self.pages).await?;
+            self.accounting.record_read(count - self.places.len(), found);
             self.chunks = chunks.into_iter();
         }
         let chunk = self.chunks.next();

@@ -13,9 +13,11 @@ use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 use tidewater_chunk::Chunk;
 use tidewater_codec::RowPlace;
+use tidewater_codec::large_value::may_be_omitted;
 use tidewater_executor::{ExecError, MemoryReservation, Operator};
 use tidewater_plan::{HandlePositions, IndexLookUp, ScanColumn, TableScan};
-use tidewater_types::{FieldType, TypeCode};
+use tidewater_txn::internal::KeyPages;
+use tidewater_types::FieldType;
 
 use crate::accounting::Accounting;
 use crate::by_key::{TableAccess, reads_by_key};
@@ -39,6 +41,8 @@ const BATCH_ROWS_MIN: u64 = 4;
 const BATCHES_IN_ROOM: u64 = 8;
 /// What a long text is taken for until rows have been seen.
 const TEXT_BYTES_GUESS_MAX: usize = 16 << 10;
+/// The same for a type whose values can have many megabytes.
+const LARGE_VALUE_BYTES_GUESS: usize = 1 << 20;
 
 /// See the module documentation.
 pub struct IndexLookUpReader {
@@ -204,7 +208,8 @@ impl IndexLookUpReader {
 }
 
 fn bytes_guess(field_type: &FieldType) -> usize {
-    match field_type.is_string() || field_type.code == TypeCode::Json {
+    match field_type.is_string() {
+        _ if may_be_omitted(field_type) => LARGE_VALUE_BYTES_GUESS,
         true => usize::try_from(field_type.length).unwrap_or(usize::MAX).min(TEXT_BYTES_GUESS_MAX),
         false => size_of::<i128>(),
     }
@@ -222,7 +227,18 @@ async fn read_rows(
         places.sort_unstable();
         places.dedup();
     }
-    Ok(Batch { chunks: rows.read_by_key(&places).await?.0 })
+    let (mut chunks, mut pages, mut memory) =
+        (Vec::new(), KeyPages::default(), rows.ctx.exec.memory.reservation());
+    loop {
+        let (page, _) = rows.read_by_key(&mut places, &mut pages).await?;
+        if !places.is_empty() {
+            memory.grow(page.iter().map(Chunk::memory_size).sum())?;
+        }
+        chunks.extend(page);
+        if places.is_empty() {
+            return Ok(Batch { chunks });
+        }
+    }
 }
 
 async fn read_by_fragment(
@@ -239,8 +255,9 @@ async fn read_by_fragment(
     places.dedup();
     let plan = FetchPlan { dag, ranges: place_ranges(&places), order: FetchOrder::Any, rows_wanted: None };
     let mut fetch = Fetch::accounted(ctx, plan, accounting);
-    let mut chunks = Vec::new();
+    let (mut chunks, mut memory) = (Vec::new(), ctx.exec.memory.reservation());
     while let Some(chunk) = fetch.next().await? {
+        memory.grow(chunk.memory_size())?;
         chunks.push(chunk);
     }
     match restore.zip(order) {

@@ -17,7 +17,7 @@ use tidewater_executor::{ExecError, Operator};
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_meter::{ReadKind, TableRead, record_read};
 use tidewater_plan::{BatchPointGet, LockWait, PointGet, ScanColumn};
-use tidewater_txn::internal::lookup;
+use tidewater_txn::internal::{KeyPages, lookup, page_bytes};
 use tidewater_txn::{Snapshot, WriteBuffer};
 use tidewater_types::FieldType;
 
@@ -123,6 +123,10 @@ pub struct PointReader {
     table: Arc<TableInfo>,
     /// Computed when the reader is built, which is cheaper than copying the plan. Taken by the first read.
     targets: Option<Result<Targets, ExecError>>,
+    /// The rows that remain to be read, and the index that has led to them.
+    places: std::vec::IntoIter<RowPlace>,
+    index: Option<IndexId>,
+    pages: KeyPages,
     columns: Arc<[ScanColumn]>,
     schema: Vec<FieldType>,
     lock: Option<LockWait>,
@@ -137,6 +141,9 @@ impl PointReader {
             ctx: ctx.clone(),
             table: Arc::clone(&plan.table.info),
             targets: Some(locator.targets(std::slice::from_ref(&plan.key), None)),
+            places: Default::default(),
+            index: None,
+            pages: KeyPages::default(),
             columns: Arc::clone(&plan.columns),
             schema: plan.base.field_types(),
             lock: plan.lock.or(ctx.lock_points),
@@ -155,6 +162,9 @@ impl PointReader {
             ctx: ctx.clone(),
             table: Arc::clone(&plan.table.info),
             targets: Some(locator.targets(&plan.keys, sort)),
+            places: Default::default(),
+            index: None,
+            pages: KeyPages::default(),
             columns: Arc::clone(&plan.columns),
             schema: plan.base.field_types(),
             lock: plan.lock.or(ctx.lock_points),
@@ -162,19 +172,26 @@ impl PointReader {
         }
     }
 
-    async fn read(&self, targets: Targets) -> Result<Vec<Chunk>, ExecError> {
+    async fn locate(&mut self, targets: Targets) -> Result<(), ExecError> {
         let (index, seeks, places) = match targets {
             Targets::Rows(places) => (None, places.len(), places),
             Targets::Entries(index, keys) => {
                 (Some(index), keys.len(), Box::pin(self.places_by_index(index, keys)).await?)
             }
         };
+        (self.index, self.places) = (index, places.into_iter());
+        record(&self.table, index, seeks, 0);
+        Ok(())
+    }
+
+    async fn read_page(&mut self) -> Result<Vec<Chunk>, ExecError> {
+        let (index, places) = (self.index, self.places.as_slice().iter().take(self.pages.keys_max()));
         let row_keys: Vec<Key> =
-            places.iter().map(|place| physical_key::row_key(place.table, &place.handle)).collect();
-        let values = self.values(&row_keys).await?;
+            places.map(|place| physical_key::row_key(place.table, &place.handle)).collect();
+        let values = self.first_values(&row_keys).await?;
         let skipped = self.lock(&row_keys, &values).await?;
-        let mut rows = Vec::with_capacity(places.len());
-        for ((place, value), key) in places.into_iter().zip(values).zip(&row_keys) {
+        let mut rows = Vec::with_capacity(values.len());
+        for ((value, key), place) in values.into_iter().zip(&row_keys).zip(&mut self.places) {
             match (value, index) {
                 _ if skipped.contains(key) => {}
                 (Some(value), _) => rows.push((place, value)),
@@ -182,7 +199,7 @@ impl PointReader {
                 (None, None) => {}
             }
         }
-        record(&self.table, index, seeks, rows.len());
+        record(&self.table, index, 0, rows.len());
         if rows.is_empty() {
             return Ok(Vec::new());
         }
@@ -201,11 +218,14 @@ impl PointReader {
     }
 
     async fn places_by_index(
-        &self,
+        &mut self,
         index: IndexId,
         index_keys: Vec<Key>,
     ) -> Result<Vec<RowPlace>, ExecError> {
-        let values = self.values(&index_keys).await?;
+        let mut values = Vec::with_capacity(index_keys.len());
+        while values.len() < index_keys.len() {
+            values.extend(self.first_values(&index_keys[values.len()..]).await?);
+        }
         let skipped = self.lock(&index_keys, &values).await?;
         let mut places = Vec::with_capacity(index_keys.len());
         for (key, value) in index_keys.iter().zip(&values) {
@@ -229,33 +249,39 @@ impl PointReader {
         Ok(if found.is_empty() { found } else { locker.lock(found, wait).await? })
     }
 
-    /// The value of each key: the transaction's own writes first, then the snapshot.
-    async fn values(&self, keys: &[Key]) -> Result<Vec<Option<Bytes>>, ExecError> {
-        let (mut found, mut wanted) = (vec![None; keys.len()], Vec::new());
-        for (key, value) in keys.iter().zip(&mut found) {
+    /// The values of as many keys as fit in a page: the transaction's own writes first, then the snapshot.
+    async fn first_values(&mut self, keys: &[Key]) -> Result<Vec<Option<Bytes>>, ExecError> {
+        let keys = &keys[..keys.len().min(self.pages.keys_max())];
+        let (mut found, mut wanted, mut known_bytes) = (Vec::with_capacity(keys.len()), Vec::new(), 0);
+        for (position, key) in keys.iter().enumerate() {
+            if known_bytes > 0 && known_bytes >= page_bytes(&self.ctx.snapshot) {
+                break;
+            }
             let own = self
                 .ctx
                 .dirty
                 .as_ref()
                 .map_or(Ok(None), |dirty| dirty.try_get(key.as_bytes()))
                 .map_err(ReadError::from)?;
-            match own.or_else(|| Some(self.ctx.cached.as_ref()?.of_key(key)?.get()?.data)) {
-                Some(known) => *value = known,
-                None => wanted.push((key, value)),
-            }
+            let known = own.or_else(|| Some(self.ctx.cached.as_ref()?.of_key(key)?.get()?.data));
+            wanted.extend(known.is_none().then_some(position));
+            known_bytes += known.iter().flatten().map(Bytes::len).sum::<usize>();
+            found.push(known.flatten());
         }
         let snapshot = crate::large_values::snapshot_for(&self.ctx, &self.table, &self.columns);
-        match &mut wanted[..] {
+        match wanted[..] {
             [] => {}
-            [(key, value)] => **value = snapshot.get(key).await.map_err(ReadError::from)?,
-            several => {
-                let keys: Vec<&Key> = several.iter().map(|(key, _)| *key).collect();
-                let stored = Box::pin(snapshot.get_each(&keys)).await.map_err(ReadError::from)?;
-                several.iter_mut().zip(stored).for_each(|((_, value), stored)| **value = stored);
+            [at] => found[at] = snapshot.get(&keys[at]).await.map_err(ReadError::from)?,
+            _ => {
+                let several: Vec<&Key> = wanted.iter().map(|at| &keys[*at]).collect();
+                let stored = self.pages.next(&snapshot, &several).await.map_err(ReadError::from)?;
+                found.truncate(wanted.get(stored.len()).copied().unwrap_or(usize::MAX));
+                wanted.truncate(stored.len());
+                wanted.iter().zip(stored).for_each(|(at, value)| found[*at] = value);
             }
         }
         if let Some(cached) = &self.ctx.cached {
-            let slots = wanted.into_iter().filter_map(|(key, value)| Some((cached.of_key(key)?, value)));
+            let slots = wanted.into_iter().filter_map(|at| Some((cached.of_key(&keys[at])?, &found[at])));
             slots.for_each(|(slot, value)| slot.put(value.as_ref(), &[]));
         }
         Ok(found)
@@ -275,12 +301,15 @@ impl Operator for PointReader {
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         self.ctx.exec.kill.check()?;
         if let Some(targets) = self.targets.take() {
-            self.output = self.read(targets?).await?;
+            self.locate(targets?).await?;
+        }
+        while self.output.is_empty() && self.places.len() > 0 {
+            self.output = self.read_page().await?;
         }
         Ok(self.output.pop())
     }
 
     async fn close(&mut self) {
-        (self.targets, self.output) = (None, Vec::new());
+        (self.targets, self.places, self.output) = Default::default();
     }
 }

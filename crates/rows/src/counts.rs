@@ -15,7 +15,7 @@ pub struct Counts {
     pub changed: u64,
     /// Rows that ON DUPLICATE KEY UPDATE found and left as they were.
     pub untouched: u64,
-    /// Rows whose key was there already.
+    /// Rows that IGNORE has left out, or else existing rows that an INSERT has replaced or changed.
     pub duplicates: u64,
     /// The first AUTO_INCREMENT value generated for a row that was added.
     pub generated_id: Option<u64>,

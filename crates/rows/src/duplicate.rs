@@ -5,7 +5,7 @@ use tidewater_codec::{Handle, IndexId, Key, RowPlace, index_value};
 use tidewater_ddl::table_layout;
 use tidewater_statement::error::{from_table, sql_error};
 use tidewater_table::{TableLayout, mutation};
-use tidewater_txn::internal::{latest_snapshot, writes};
+use tidewater_txn::internal::{keys_exist, latest_snapshot, writes};
 use tidewater_txn::{Presumption, Write};
 use tidewater_types::{Datum, ErrorCode, SqlError, TimeZone};
 
@@ -103,8 +103,8 @@ impl<'a> Duplicates<'a> {
             return None;
         }
         // The duplicate may have been committed while the statement waited for it.
-        let stored = latest_snapshot(&self.open.txn).await.ok()?.batch_get(&keys).await.ok()?;
-        keys.into_iter().find(|key| stored.contains_key(key))
+        let exist = keys_exist(&latest_snapshot(&self.open.txn).await.ok()?, &keys).await.ok()?;
+        keys.into_iter().zip(exist).find_map(|(key, exists)| exists.then_some(key))
     }
 
     fn is_new_key_of(&self, key: &Key, place: &RowPlace) -> bool {

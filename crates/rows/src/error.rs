@@ -94,6 +94,28 @@ impl DmlError {
         }
     }
 
+    /// Whether the values of a row have caused it, as opposed to a limit or an interruption.
+    #[cold]
+    pub(crate) fn is_about_row(&self) -> bool {
+        use ErrorCode::*;
+        let general = [
+            NoDefaultForField,
+            TruncatedWrongValueForField,
+            ViewCheckFailed,
+            CheckConstraintViolated,
+            NoPartitionForGivenValue,
+        ];
+        match self {
+            Self::Constraint(_) => true,
+            // The classes are warning, data exception, integrity constraint violation and user-defined exception.
+            Self::Sql(error) => {
+                matches!(&error.sqlstate[..2], b"01" | b"22" | b"23" | b"45")
+                    || general.iter().any(|code| *code as u16 == error.code)
+            }
+            Self::Txn(_) | Self::Leaf(_) => false,
+        }
+    }
+
     /// Whether the statement, or under autocommit the transaction, may be run again.
     #[cold]
     pub fn may_retry(&self, whole: bool) -> bool {

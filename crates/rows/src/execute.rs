@@ -73,7 +73,7 @@ pub async fn write(
             Ok(_) if open.is_pessimistic() => open.lock_written_since(&stage).await,
             Ok(_) if checks_in_place => on_heap(|| open.check_inserted_since(&stage)).await,
             // MySQL would have stopped at a duplicate among the keys that were written before the violation.
-            Err(DmlError::Constraint(_)) => on_heap(|| open.check_new_keys_since(&stage, &[])).await,
+            Err(error) if error.is_about_row() => on_heap(|| open.check_new_keys_since(&stage, &[])).await,
             Ok(_) | Err(_) => Ok(()),
         };
         result = checked.and(result);

@@ -1,22 +1,26 @@
 //! Rows that are there already: for INSERT IGNORE, REPLACE and ON DUPLICATE KEY UPDATE, which must look.
 
-use std::collections::BTreeMap;
+mod stored_values;
 
 use bytes::Bytes;
 use tidewater_catalog::IndexInfo;
 use tidewater_codec::{ColumnId, Key, RowPlace, index_value, physical_key};
 use tidewater_table::{NewPlace, TableError, TableLayout, mutation};
-use tidewater_txn::LockOptions;
 use tidewater_txn::internal::{release_vacant, uses_range_locks};
-use tidewater_types::Datum;
+use tidewater_txn::{LockOptions, Snapshot};
+use tidewater_types::{Datum, FieldType, TypeCode};
 
+use self::stored_values::StoredValues;
 use crate::error::DmlError;
-use crate::transaction::WriteTransaction;
+use crate::transaction::{WriteTransaction, is_row_key};
+
+/// Locks return the rows of a batch only if their types limit them to this size.
+const LOCKED_ROW_BYTES_MAX: usize = 16 << 20;
 
 /// What is stored under keys, as the transaction sees (and in a pessimistic one: has locked) it.
 #[derive(Default)]
 pub(crate) struct Existing {
-    known: BTreeMap<Key, Option<Bytes>>,
+    known: StoredValues,
     /// The statement leaves existing rows as they are, so shared locks on them suffice.
     pub(crate) only_reads: bool,
     /// The columns whose large values are not read.
@@ -34,45 +38,46 @@ pub(crate) struct Conflict {
 }
 
 impl Existing {
-    /// Looks many keys up at once.
+    /// Locks many keys at once, and reads as many as fit in a page. They are in the order in which they will be used.
     pub(crate) async fn fetch(
         &mut self,
         open: &mut WriteTransaction,
-        keys: Vec<Key>,
+        layout: &TableLayout,
+        mut keys: Vec<Key>,
     ) -> Result<(), DmlError> {
-        let mut keys: Vec<Key> = keys.into_iter().filter(|key| !self.known.contains_key(key)).collect();
-        // Rows of one statement may have the same key.
-        keys.sort_unstable();
-        keys.dedup();
+        keys.retain(|key| !self.known.contains(key));
         if keys.is_empty() {
             return Ok(());
         }
-        if open.is_pessimistic() {
-            if self.only_reads {
-                let found =
-                    open.writer_snapshot().omitting_large_values(&self.omitted).batch_get(&keys).await?;
-                let shared: Vec<_> = keys.extract_if(.., |key| found.contains_key(key)).collect();
-                open.lock_keys_shared(shared, LockOptions::default()).await?;
-                self.known.extend(found.into_iter().map(|(key, value)| (key, Some(value))));
-            }
-            if uses_range_locks(&open.txn) {
-                self.reserved.extend(keys.iter().filter(|key| !open.txn.holds_lock(key)).cloned());
-            }
-            // A lock returns whole rows.
-            if self.omitted.is_empty() || self.only_reads {
-                let options = LockOptions { return_values: true, ..LockOptions::default() };
-                let locked = open.lock_unique_keys(keys, options).await?;
-                self.known.extend(locked.values);
-                return Ok(());
-            }
-            open.lock_unique_keys(keys.clone(), LockOptions::default()).await?;
+        if !open.is_pessimistic() {
+            return self.known.expect(self.snapshot(open), keys).await;
         }
-        let mut found = open.writer_snapshot().omitting_large_values(&self.omitted).batch_get(&keys).await?;
-        for key in keys {
-            let value = found.remove(&key);
-            self.known.insert(key, value);
+        if self.only_reads {
+            let mut found = self.known.take_existing(self.snapshot(open), &mut keys).await?;
+            found.sort_unstable();
+            found.dedup();
+            open.lock_keys_shared(found, LockOptions::default()).await?;
         }
+        // A lock returns whole rows, however many they are.
+        let return_values = self.only_reads || (self.omitted.is_empty() && !may_be_large(layout, &keys));
+        let to_read = if return_values { Vec::new() } else { keys.clone() };
+        // Rows of one statement may have the same key.
+        keys.sort_unstable();
+        keys.dedup();
+        if uses_range_locks(&open.txn) {
+            self.reserved.extend(keys.iter().filter(|key| !open.txn.holds_lock(key)).cloned());
+        }
+        let locked =
+            open.lock_unique_keys(keys, LockOptions { return_values, ..LockOptions::default() }).await?;
+        if !return_values {
+            return self.known.expect(self.snapshot(open), to_read).await;
+        }
+        self.known.keep(open.txn.snapshot(), locked.values);
         Ok(())
+    }
+
+    fn snapshot(&self, open: &WriteTransaction) -> Snapshot {
+        open.writer_snapshot().omitting_large_values(&self.omitted)
     }
 
     /// Unlocks the missing keys that no row has taken. Scans would wait for them, which they do not in InnoDB.
@@ -86,23 +91,29 @@ impl Existing {
     async fn row_of_entry(
         &mut self,
         open: &mut WriteTransaction,
+        layout: &TableLayout,
         key: &Key,
     ) -> Result<Option<Bytes>, DmlError> {
-        if self.only_reads && open.own_write(key)?.is_none() && !self.known.contains_key(key) {
-            return Ok(open.writer_snapshot().omitting_large_values(&self.omitted).get(key).await?);
+        if self.only_reads && open.own_write(key)?.is_none() && !self.known.contains(key) {
+            return Ok(self.snapshot(open).get(key).await?);
         }
-        self.get(open, key).await
+        self.get(open, layout, key).await
     }
 
     /// The value of a key: what the transaction wrote, or else what is stored.
-    async fn get(&mut self, open: &mut WriteTransaction, key: &Key) -> Result<Option<Bytes>, DmlError> {
+    async fn get(
+        &mut self,
+        open: &mut WriteTransaction,
+        layout: &TableLayout,
+        key: &Key,
+    ) -> Result<Option<Bytes>, DmlError> {
         if let Some(write) = open.own_write(key)? {
             return Ok(write.value);
         }
-        if !self.known.contains_key(key) {
-            self.fetch(open, vec![key.clone()]).await?;
+        if !self.known.contains(key) && !self.known.read_from(self.snapshot(open), key).await? {
+            self.fetch(open, layout, vec![key.clone()]).await?;
         }
-        Ok(self.known.get(key).cloned().flatten())
+        Ok(self.known.get(key))
     }
 
     /// The first row whose key equals one of the new row's keys.
@@ -132,7 +143,7 @@ impl Existing {
         let old_keys = mutation::unique_keys(layout, old.0, &old.1.into())?;
         let mut fresh = mutation::unique_keys(layout, new.0, &new.1.into())?;
         fresh.retain(|(key, _)| !old_keys.iter().any(|(old, _)| old == key));
-        self.fetch(open, fresh.iter().map(|(key, _)| key.clone()).collect()).await?;
+        self.fetch(open, layout, fresh.iter().map(|(key, _)| key.clone()).collect()).await?;
         for (key, index) in fresh {
             if let Some(owner) = self.owner(open, layout, &key, index).await? {
                 return Ok(Some(owner));
@@ -149,7 +160,7 @@ impl Existing {
         key: &Key,
         index: Option<&IndexInfo>,
     ) -> Result<Option<Conflict>, DmlError> {
-        let Some(value) = self.get(open, key).await? else { return Ok(None) };
+        let Some(value) = self.get(open, layout, key).await? else { return Ok(None) };
         let index = index.cloned();
         let (place, stored) = match &index {
             None => {
@@ -161,7 +172,7 @@ impl Existing {
                 let value = decode(layout, index_value::decode(&value))?;
                 let (table, Some(handle)) = (value.row_table(table), value.handle) else { return Ok(None) };
                 let place = RowPlace { table, handle };
-                let Some(stored) = self.row_of_entry(open, &layout.key_at(&place)).await? else {
+                let Some(stored) = self.row_of_entry(open, layout, &layout.key_at(&place)).await? else {
                     return Ok(None);
                 };
                 (place, stored)
@@ -169,6 +180,22 @@ impl Existing {
         };
         let row = layout.decode_row(&place.handle, &stored)?;
         Ok(Some(Conflict { place, row, index }))
+    }
+}
+
+/// Whether the rows among these keys can be too large to read at once.
+fn may_be_large(layout: &TableLayout, keys: &[Key]) -> bool {
+    let rows = keys.iter().filter(|key| is_row_key(key.as_bytes())).count();
+    let columns = layout.info.columns.iter().map(|column| stored_bytes_max(&column.field_type));
+    rows > 1 && columns.sum::<usize>() > LOCKED_ROW_BYTES_MAX / rows
+}
+
+fn stored_bytes_max(field_type: &FieldType) -> usize {
+    match field_type.code {
+        TypeCode::MediumBlob | TypeCode::LongBlob | TypeCode::Json => LOCKED_ROW_BYTES_MAX,
+        TypeCode::Blob => u16::MAX.into(),
+        // A character takes up to four bytes.
+        _ => 4 * usize::try_from(field_type.length).unwrap_or_default().min(u16::MAX.into()),
     }
 }
 

@@ -1,6 +1,7 @@
 //! INSERT, REPLACE, ON DUPLICATE KEY UPDATE, and the rows of LOAD DATA.
 
 mod load;
+mod numbering;
 mod reservation;
 
 use std::collections::VecDeque;
@@ -10,16 +11,16 @@ use smallvec::{SmallVec, smallvec};
 use tidewater_catalog::{IndexInfo, TableInfo};
 use tidewater_chunk::Chunk;
 use tidewater_codec::{ColumnId, Handle, RowPlace};
-use tidewater_ddl::auto_increment_max;
 use tidewater_expr::Expr;
 use tidewater_planner::{self as planner, InsertSource, PhysicalPlan};
 use tidewater_statement::error::{from_table, sql_error};
 use tidewater_statement::{Planned, convert_context};
-use tidewater_table::{AutoId, AutoIdKind, NewPlace, TableError, TableLayout, mutation};
-use tidewater_types::{Datum, ErrorCode, FieldType, SqlMode, TypeCode, on_heap};
+use tidewater_table::{AutoId, AutoIdKind, NewPlace, TableLayout, mutation};
+use tidewater_types::{Datum, ErrorCode, FieldType, on_heap};
 
 pub use self::load::{LoadStage, continue_at_line};
-use self::reservation::{Demand, Reservation};
+use self::numbering::{Numbering, assign_generated};
+use self::reservation::Demand;
 use crate::counts::Counts;
 use crate::error::DmlError;
 use crate::existing::{Conflict, Existing};
@@ -36,8 +37,6 @@ use crate::writer::{Change, RowWriter};
 const LOOKUP_ROWS: usize = 1024;
 /// The size of a query's rows that are converted and written together.
 const BATCH_BYTES: usize = 4 << 20;
-const NOT_EXPLICITLY: &str = "Explicit insertion on auto_random column is disabled. \
-                              Try to set @@allow_auto_random_explicit_insert = true.";
 
 /// Everything that inserting into one table needs for one statement.
 pub struct InsertTarget {
@@ -45,14 +44,10 @@ pub struct InsertTarget {
     maker: RowMaker,
     writer: RowWriter,
     view_checks: ViewChecks,
-    auto_increment: Option<Arc<AutoId>>,
-    reservation: Reservation,
+    numbering: Numbering,
     /// Whether an existing row has the AUTO_INCREMENT value of the row that is being written.
     is_value_taken: bool,
     row_ids: Option<Arc<AutoId>>,
-    increment: u64,
-    offset: u64,
-    zero_is_a_value: bool,
     mode: OnDuplicate,
     /// The columns in which existing rows may have placeholders instead of large values.
     omitted: Vec<ColumnId>,
@@ -60,9 +55,6 @@ pub struct InsertTarget {
     next_row: u64,
     /// The numbers of rows and the offsets of columns that wait for the value of a sequence.
     undrawn: Vec<(u64, usize)>,
-    /// What scattered numbers are scattered by.
-    start_ts: u64,
-    refuses_explicit: bool,
     /// VALUES with several rows, in which NULL for a NOT NULL column is an error only in strict mode.
     is_multi_row: bool,
     /// Whether a batch of LOAD DATA looks for duplicates although its transaction is optimistic.
@@ -124,10 +116,10 @@ pub(crate) async fn insert(
             for batch in rows.chunks(LOOKUP_ROWS) {
                 session.check_writer()?;
                 let mut made = Vec::with_capacity(batch.len());
-                for values in batch {
-                    made.push(target.row_of_exprs(&node.columns, values, target.is_multi_row)?);
-                }
-                target.insert_rows(session, made).await?;
+                let making = batch.iter().try_for_each(|values| {
+                    target.row_of_exprs(&node.columns, values, target.is_multi_row).map(|row| made.push(row))
+                });
+                target.insert_made(session, made, making).await?;
             }
         }
         InsertSource::Query(child) => {
@@ -149,10 +141,7 @@ impl InsertTarget {
         let info = Arc::clone(&table.source.info);
         let layout = layout_of(table, &session.vars().hot.time_zone);
         let maker = RowMaker::new(table, &layout, context.eval, &convert_context(context.eval));
-        let auto_increment = maker
-            .auto_increment()
-            .map(|_| session.counter_of(&table.source, AutoIdKind::of_column(&info)))
-            .transpose()?;
+        let numbering = Numbering::new(session, table, &maker)?;
         let row_ids = layout
             .needs_row_id()
             .then(|| session.counter_of(&table.source, AutoIdKind::RowId))
@@ -170,13 +159,9 @@ impl InsertTarget {
             maker,
             writer: RowWriter::new(session, context.eval, planned, [info.id]),
             view_checks: ViewChecks::new(session, table, &[], context)?,
-            auto_increment,
-            reservation: Reservation::new(session.vars().hot.auto_increment_increment),
+            numbering,
             is_value_taken: false,
             row_ids,
-            increment: session.vars().hot.auto_increment_increment,
-            offset: session.vars().hot.auto_increment_offset,
-            zero_is_a_value: session.vars().hot.sql_mode.contains(SqlMode::NO_AUTO_VALUE_ON_ZERO),
             mode,
             omitted: planned
                 .map(|planned| unused_columns(planned, context.scope).to_vec())
@@ -186,11 +171,6 @@ impl InsertTarget {
             is_multi_row: false,
             checks_in_place: false,
             undrawn: Vec::new(),
-            start_ts: session.transaction().map_or(0, |open| open.txn.start_ts().into_inner()),
-            // Dumps set this mode, and bring their keys.
-            refuses_explicit: info.auto_random().is_some()
-                && !session.vars().hot.sql_mode.contains(tidewater_types::SqlMode::NO_AUTO_VALUE_ON_ZERO)
-                && session.vars().by_name("allow_auto_random_explicit_insert") != "ON",
         })
     }
 
@@ -199,7 +179,7 @@ impl InsertTarget {
         let info = &self.layout.info;
         // MySQL returns the unused values of a partitioned table.
         if info.partition.is_none() && info.auto_random().is_none() {
-            self.reservation.demand = demand;
+            self.numbering.reservation.demand = demand;
         }
     }
 
@@ -219,10 +199,10 @@ impl InsertTarget {
             for start in (0..count).step_by(batch_rows) {
                 session.check_writer()?;
                 let mut made = Vec::with_capacity(batch_rows);
-                for index in start..count.min(start + batch_rows) {
-                    made.push(self.row_of_query(columns, (&chunk, index), &types)?);
-                }
-                self.insert_rows(session, made).await?;
+                let making = (start..count.min(start + batch_rows)).try_for_each(|index| {
+                    self.row_of_query(columns, (&chunk, index), &types).map(|row| made.push(row))
+                });
+                self.insert_made(session, made, making).await?;
             }
         }
         Ok(())
@@ -245,6 +225,23 @@ impl InsertTarget {
             row.extend(chunk.row(index, types));
         }
         Ok(row)
+    }
+
+    /// Writes the rows before one that could not be made, and only then reports that one: they may fail first.
+    async fn insert_made(
+        &mut self,
+        session: &mut dyn WriteSession,
+        rows: Vec<Vec<Datum>>,
+        making: Result<(), DmlError>,
+    ) -> Result<(), DmlError> {
+        if making.is_err() {
+            self.next_row -= 1;
+            self.undrawn.retain(|(number, _)| *number <= self.next_row);
+        }
+        if !rows.is_empty() {
+            self.insert_rows(session, rows).await?;
+        }
+        making
     }
 
     /// Writes rows that are made but for their AUTO_INCREMENT value and handle.
@@ -333,7 +330,7 @@ impl InsertTarget {
     fn eval_in_new_row(&self, value: &Expr, row: &mut [Datum]) -> Result<Datum, DmlError> {
         let awaited = self.maker.auto_increment().filter(|&offset| row[offset].is_null());
         if let Some(offset) = awaited {
-            self.assign_generated(row, 0);
+            assign_generated(&self.maker, row, 0);
             let value = value.eval_row(&self.maker.eval, row, self.maker.types());
             row[offset] = Datum::Null;
             return Ok(value?);
@@ -390,7 +387,11 @@ impl InsertTarget {
         session: &mut dyn WriteSession,
         mut rows: Vec<Vec<Datum>>,
     ) -> Result<(), DmlError> {
-        let generated = self.number(&mut rows).await?;
+        let generated = self.numbering.number(&self.maker, &mut rows, self.next_row == 1).await?;
+        // REPLACE must not delete the row that has the last value.
+        if self.numbering.has_repeated && matches!(self.mode, OnDuplicate::Replace) {
+            self.mode = OnDuplicate::Fail;
+        }
         for row in &mut rows {
             self.maker.generate(row)?;
         }
@@ -413,7 +414,7 @@ impl InsertTarget {
             let open = session.writing()?;
             match fails {
                 true => on_heap(|| self.writer.expect_keys(open, keys)).await?,
-                false => existing.fetch(open, keys).await?,
+                false => existing.fetch(open, &self.layout, keys).await?,
             }
         }
         // The generated values of rows that were not added. As in MySQL, the next rows take them.
@@ -426,7 +427,7 @@ impl InsertTarget {
             {
                 unused.push_back(own);
                 value = Some(earlier);
-                self.assign_generated(&mut row, earlier);
+                assign_generated(&self.maker, &mut row, earlier);
                 place = self.layout.place_for(&row)?;
             }
             let id = self.maker.insert_id(&row);
@@ -439,7 +440,10 @@ impl InsertTarget {
             let is_valid = self.maker.keeps_checks(&row)?
                 && self.view_checks.accept(session, &self.maker, &row, &[]).await?;
             self.counts.found += u64::from(is_valid);
+            let affected = self.counts.affected;
             let is_added = is_valid && self.write_row(session, &mut existing, row, place).await?;
+            self.counts.duplicates +=
+                if is_valid { self.duplicates_of(self.counts.affected - affected) } else { 0 };
             match (is_added, value) {
                 (true, Some(_)) => self.counts.generated_id = self.counts.generated_id.or(id),
                 (true, None) => self.counts.explicit_id = id.or(self.counts.explicit_id),
@@ -448,16 +452,26 @@ impl InsertTarget {
             }
         }
         while let Some(value) = unused.pop_back() {
-            self.reservation.give_back(value);
+            self.numbering.reservation.give_back(value);
         }
         existing.release_unused(session.writing()?).await;
         Ok(())
     }
 
+    /// What MySQL counts as duplicates for a row that has affected so many: with IGNORE the row if it was left out,
+    /// and otherwise those that it has replaced or changed.
+    fn duplicates_of(&self, affected: u64) -> u64 {
+        match self.mode {
+            OnDuplicate::Replace => affected.saturating_sub(1),
+            OnDuplicate::Update { .. } if !self.maker.eval.ignore_errors => affected.saturating_sub(1),
+            _ => u64::from(affected == 0),
+        }
+    }
+
     /// Whether another row may take the generated value of the row that was just left out.
     fn may_reuse_value(&self) -> bool {
         !self.is_value_taken
-            && self.reservation.demand != Demand::Exact
+            && self.numbering.reservation.demand != Demand::Exact
             && !matches!(self.mode, OnDuplicate::Replace)
             // They are already computed, and may depend on the value.
             && !self.layout.info.columns.iter().any(|column| column.is_generated())
@@ -467,120 +481,14 @@ impl InsertTarget {
         self.maker.auto_increment().is_some_and(|offset| row[offset] == other[offset])
     }
 
-    /// AUTO_INCREMENT: NULL and 0 take the next value, other values move the counter. Returns the generated values.
-    async fn number(&mut self, rows: &mut [Vec<Datum>]) -> Result<Vec<Option<u64>>, DmlError> {
-        let (Some(offset), Some(counter)) = (self.maker.auto_increment(), self.auto_increment.clone()) else {
-            return Ok(Vec::new());
-        };
-        let mut generated = vec![None; rows.len()];
-        let field_type = self.maker.table.columns[offset].field_type.clone();
-        let random = self.layout.info.auto_random();
-        let (max, shard) = random.map_or((auto_increment_max(&field_type), 0), |bits| {
-            (bits.counter_max(), bits.shard_of(self.start_ts))
-        });
-        let zero_is_a_value = self.zero_is_a_value;
-        let wants_value = |value: &Datum| match value {
-            Datum::Null => true,
-            Datum::Int(0) | Datum::UInt(0) => !zero_is_a_value,
-            Datum::Double(value) => *value == 0.0 && !zero_is_a_value,
-            Datum::Float(value) => *value == 0.0 && !zero_is_a_value,
-            _ => false,
-        };
-        let mut position = 0;
-        while position < rows.len() {
-            if !wants_value(&rows[position][offset]) {
-                if self.refuses_explicit {
-                    return Err(tidewater_types::SqlError::with(
-                        ErrorCode::InvalidAutoRandom,
-                        &[&NOT_EXPLICITLY],
-                    )
-                    .into());
-                }
-                // One update of the counter covers all adjacent explicit values.
-                let run = rows[position..].iter().take_while(|row| !wants_value(&row[offset])).count();
-                let explicit = rows[position..position + run]
-                    .iter()
-                    .filter_map(|row| self.maker.counted_value(row))
-                    .max();
-                if let Some(explicit) = explicit {
-                    counter.rebase(explicit).await?;
-                    self.reservation.skip_past(explicit);
-                }
-                self.reservation.count_rows(run as u64);
-                position += run;
-                continue;
-            }
-            // Neighbours are numbered together: their values are consecutive, as MySQL promises.
-            let run = rows[position..].iter().take_while(|row| wants_value(&row[offset])).count();
-            let end = position + run;
-            while position < end {
-                if self.reservation.is_empty() {
-                    self.reserve(&counter, (end - position) as u64, max, &field_type).await?;
-                }
-                let value = shard + self.reservation.take();
-                self.assign_generated(&mut rows[position], value);
-                generated[position] = Some(value);
-                position += 1;
-            }
-        }
-        Ok(generated)
-    }
-
-    /// Reserves at least `wanted` values, none above `max`.
-    async fn reserve(
-        &mut self,
-        counter: &AutoId,
-        wanted: u64,
-        max: u64,
-        field_type: &FieldType,
-    ) -> Result<(), DmlError> {
-        let mut count = self.reservation.plan_blocks(wanted);
-        let first = loop {
-            match counter.next(count, self.increment, self.offset, max).await {
-                Err(TableError::AutoIncrementExhausted) if count > wanted => count = wanted,
-                Err(TableError::AutoIncrementExhausted)
-                    if field_type.is_integer() && self.repeats_last_value(max) =>
-                {
-                    // REPLACE must not delete the row that has this value.
-                    if matches!(self.mode, OnDuplicate::Replace) {
-                        self.mode = OnDuplicate::Fail;
-                    }
-                    break max;
-                }
-                first => break first?,
-            }
-        };
-        self.reservation.fill(first, count);
-        Ok(())
-    }
-
-    fn assign_generated(&self, row: &mut [Datum], value: u64) {
-        let Some(offset) = self.maker.auto_increment() else { return };
-        let field_type = &self.maker.table.columns[offset].field_type;
-        row[offset] = match field_type.code {
-            TypeCode::Float => Datum::Float(value as f32),
-            TypeCode::Double => Datum::Double(value as f64),
-            _ if field_type.is_unsigned() => Datum::UInt(value),
-            _ => Datum::Int(value as i64),
-        };
-    }
-
-    /// Whether an exhausted counter yields the largest value of the column again, as InnoDB's does for a single row.
-    fn repeats_last_value(&self, max: u64) -> bool {
-        let info = &self.layout.info;
-        self.next_row == 1
-            && self.increment <= 1
-            && info.auto_random().is_none()
-            && (info.auto_inc_id as u64..u64::MAX).contains(&max)
-    }
-
     async fn row_place(&self, place: NewPlace) -> Result<RowPlace, DmlError> {
         let handle = match (place.handle, &self.row_ids) {
             (Some(handle), _) => handle,
             (None, Some(ids)) => {
                 let sharding = self.layout.info.row_id_sharding();
-                let (max, shard) = sharding
-                    .map_or((i64::MAX as u64, 0), |bits| (bits.counter_max(), bits.shard_of(self.start_ts)));
+                let (max, shard) = sharding.map_or((i64::MAX as u64, 0), |bits| {
+                    (bits.counter_max(), bits.shard_of(self.numbering.start_ts))
+                });
                 Handle::Int((shard + ids.next(1, 1, 1, max).await?) as i64)
             }
             (None, None) => return Err(sql_error(ErrorCode::UnknownError, "the row has no handle").into()),
@@ -629,7 +537,6 @@ impl InsertTarget {
         row: &[Datum],
         place: &NewPlace,
     ) -> Result<bool, DmlError> {
-        self.counts.duplicates += 1;
         self.is_value_taken = self.has_same_value(row, &conflict.row);
         match &self.mode {
             OnDuplicate::Fail => Err(self.layout.duplicate(conflict.index.as_ref(), row).into()),
@@ -718,8 +625,6 @@ impl InsertTarget {
         if new_row == old_row {
             session.fire(&self.layout.info, "AFTER UPDATE", &old_row, &mut new_row).await?;
             self.counts.untouched += 1;
-            // MySQL counts the rows that were changed.
-            self.counts.duplicates -= 1;
             return Ok(());
         }
         self.maker.touch(&mut new_row, &assigned);
@@ -755,10 +660,7 @@ impl InsertTarget {
         }
         session.writing()?.after_update(&self.layout, omitted)?;
         self.counts.affected += 2;
-        if let Some((counter, value)) = self.auto_increment.as_ref().zip(self.maker.counted_value(&new_row)) {
-            counter.rebase(value).await?;
-            self.reservation.skip_past(value);
-        }
+        self.numbering.skip_past(&self.maker, &new_row).await?;
         self.is_value_taken |= self.has_same_value(row, &new_row);
         self.counts.explicit_id = self.maker.insert_id(&new_row).or(self.counts.explicit_id);
         Ok(())

@@ -13,7 +13,7 @@ use tidewater_statement::{Interrupt, Planned};
 use tidewater_sysvars::Isolation;
 use tidewater_table::TableLayout;
 use tidewater_txn::internal::{
-    check_conflict, has_writes, keep_key_locks, lock_found, lock_in_order, lock_written_in_order,
+    check_conflict, has_writes, keep_key_locks, keys_exist, lock_found, lock_in_order, lock_written_in_order,
     memory_bytes, writes, writes_since,
 };
 use tidewater_txn::{
@@ -209,9 +209,8 @@ impl WriteTransaction {
 
     /// Returns whether each key exists in the snapshot.
     pub(crate) async fn are_stored(&mut self, keys: &[Key]) -> Result<Vec<bool>, DmlError> {
-        let (snapshot, keys) = (self.writer_snapshot(), Vec::from_iter(keys));
-        let values = self.interrupt.interruptible(on_heap(|| snapshot.get_each(&keys))).await??;
-        Ok(values.iter().map(Option::is_some).collect())
+        let snapshot = self.writer_snapshot();
+        Ok(self.interrupt.interruptible(keys_exist(&snapshot, keys)).await??)
     }
 
     /// Returns the key of a row that was read without `unused`, and the columns that may have placeholders.
@@ -373,6 +372,6 @@ impl WriteTransaction {
 }
 
 /// InnoDB writes a row before its index entries, so a statement that waits for the row holds none of its unique keys.
-fn is_row_key(key: &[u8]) -> bool {
+pub(crate) fn is_row_key(key: &[u8]) -> bool {
     physical_key::decode_row_key_ref(key).is_ok()
 }

@@ -13,12 +13,13 @@ use tidewater_parser::ast::ObjectName;
 use tidewater_statement::error::{from_expr, from_table};
 use tidewater_statement::{ResultTable, StatementContext};
 use tidewater_table::{IndexEntry, TableLayout};
+use tidewater_txn::internal::KeyPages;
 use tidewater_txn::{Transaction, TxnError, TxnKind, TxnOptions};
 use tidewater_types::{Datum, ErrorCode, Failure, FieldType, SqlError, TimeZone};
 
 use crate::maintain::inconsistent;
 
-const BATCH_KEYS: usize = 1024;
+const BATCH_KEYS: u32 = 1024;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Repair {
@@ -57,7 +58,8 @@ pub(crate) async fn repair_index(
             let mut txn = cx.services.client.begin(options).await.map_err(told)?;
             // Writers of rows do not check index entries: they must find themselves above this.
             txn.commit_in_two_phases();
-            let pairs = txn.scan(start.clone()..end.clone()).collect(BATCH_KEYS).await.map_err(told)?;
+            let mut scan = txn.snapshot().scan(start.clone()..end.clone()).expecting(BATCH_KEYS);
+            let pairs = scan.next_page().await.map_err(told)?.unwrap_or_default();
             let Some((last, _)) = pairs.last() else { break };
             let mut batch = Batch { txn, layout: &layout, index };
             let count = match repair {
@@ -111,14 +113,19 @@ impl Batch<'_> {
             Some(self.layout.key_at(&self.layout.row_of_entry(self.index, key, value).ok()?))
         };
         let keys: Vec<Key> = entries.iter().filter_map(row_key).collect();
-        let mut right = BTreeSet::new();
-        for (key, row) in self.txn.batch_get(&keys).await.map_err(told)? {
-            right.extend(
-                self.entries(&key, &row)?.into_iter().map(|entry| (entry.key, Bytes::from(entry.value))),
-            );
+        let keys = Vec::from_iter(BTreeSet::from_iter(&keys));
+        let (mut stray, mut rest, mut pages) = (BTreeSet::from_iter(entries), &keys[..], KeyPages::default());
+        while !rest.is_empty() {
+            let rows = pages.next(self.txn.snapshot(), rest).await.map_err(told)?;
+            for (key, row) in rest.iter().zip(&rows).filter_map(|(key, row)| Some((key, row.as_ref()?))) {
+                for entry in self.entries(key, row)? {
+                    stray.remove(&(entry.key, Bytes::from(entry.value)));
+                }
+            }
+            rest = &rest[rows.len()..];
         }
-        let mut stray = entries.iter().filter(|entry| !right.contains(entry));
         stray
+            .into_iter()
             .try_fold(0, |removed, (key, _)| self.txn.delete(key.clone()).map(|()| removed + 1))
             .map_err(told)
     }

@@ -138,6 +138,8 @@ mod upgrade;
 mod view_rewrite;
 #[path = "session/views.rs"]
 mod views;
+#[path = "session/wide_rows.rs"]
+mod wide_rows;
 #[path = "session/workers.rs"]
 mod workers;
 #[path = "session/write_counts.rs"]

@@ -6,14 +6,15 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tidewater_codec::{Key, Pairs, StartTs, TimeStamp, meta_key};
 use tidewater_proto::kvrpcpb::{Mutation, PrewriteRequest};
+use tidewater_resource::internal::memory::budget;
 
 use crate::backoff::Backoff;
 use crate::cluster::Sent;
 use crate::grouping::{Batch, Done, Keyed};
 use crate::{OnePhaseCommit, TxnClient, TxnError};
 
-/// Bytes of a sorted run in one request, of which a store makes a file.
-const RUN_BYTES_MAX: usize = 32 << 20;
+/// Bytes of a sorted run in one request, of which a store makes a file. It needs three times as much memory.
+const RUN_BYTES_MAX: u64 = 32 << 20;
 /// Room for the pair by which a run passes that, so that its buffer need not be copied.
 const PAIR_BYTES: usize = 16 << 10;
 /// Runs that are written at a time.
@@ -127,11 +128,12 @@ impl TxnClient {
         }
         let (mut writes, mut written) = (FuturesUnordered::new(), self.may_backdate().await);
         let mut left: usize = runs.iter().map(Pairs::size).sum();
+        let run_bytes = budget().share(64, RUN_BYTES_MAX / 8, RUN_BYTES_MAX) as usize;
         // No request may outlive the call, whatever becomes of the others.
         loop {
             while matches!(written, Ok(true)) && writes.len() < RUNS_PARALLEL_MAX {
-                let mut run = Pairs::with_capacity(left.min(RUN_BYTES_MAX + PAIR_BYTES));
-                while let Some((key, value)) = (run.size() < RUN_BYTES_MAX).then(|| merged.next()).flatten() {
+                let mut run = Pairs::with_capacity(left.min(run_bytes + PAIR_BYTES));
+                while let Some((key, value)) = (run.size() < run_bytes).then(|| merged.next()).flatten() {
                     run.push(key, value);
                 }
                 if run.size() == 0 {

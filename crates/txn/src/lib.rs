@@ -73,6 +73,7 @@
 
 mod backdate;
 mod backoff;
+mod bounded_reads;
 mod branch;
 mod buffer;
 mod client;

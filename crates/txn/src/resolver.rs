@@ -300,7 +300,12 @@ impl Cluster {
     ) -> Result<Status, TxnError> {
         let holder = start(lock.lock_version);
         // A lock without a time to live asks to be settled whatever the clock says.
-        let now = if lock.lock_ttl == 0 { TimeStamp::MAX } else { self.timestamp().await? };
+        let now = match lock.lock_ttl {
+            0 => TimeStamp::MAX,
+            // Its owner is this client, so it is alive even if its heartbeats are late. At this time no lock expires.
+            _ if self.heart_beats.is_committing_large(holder) => holder.0,
+            _ => self.timestamp().await?,
+        };
         let expires = holder.0.physical_ms().saturating_add(lock.lock_ttl);
         let lapsed = now.is_max() || now.physical_ms() >= expires;
         // Our shared locks have no primary, and name their own key. Once one has expired, the request below shows the

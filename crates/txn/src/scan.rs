@@ -8,6 +8,7 @@ use tidewater_proto::kvrpcpb;
 
 use crate::TxnError;
 use crate::backoff::Backoff;
+use crate::bounded_reads::page_bytes;
 use crate::branch::{self, Merge};
 use crate::cluster::Sent;
 use crate::keyspace::LAST_KEY;
@@ -16,7 +17,7 @@ use crate::snapshot::Snapshot;
 
 /// The first page is small, for most scans want few rows.
 const PAGE_ROWS_FIRST: u32 = 64;
-/// Pages double up to this.
+/// Pages double up to this, unless their values reach [`page_bytes`] first.
 const PAGE_ROWS_MAX: u32 = 4_096;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -249,6 +250,7 @@ impl Scan {
             let end = Bytes::copy_from_slice(earlier_end(region.end(), &self.end));
             let upper =
                 if cluster.is_tikv() { tikv_upper_bound(&start, &end, self.direction) } else { end.clone() };
+            let bytes_max = page_bytes(&self.snapshot);
             let make = || {
                 let (from, to) = match self.direction {
                     Direction::Forward => (&start, &upper),
@@ -257,7 +259,7 @@ impl Scan {
                 kvrpcpb::ScanRequest {
                     context: Some(kvrpcpb::Context {
                         not_fill_cache: self.uncached,
-                        ..self.snapshot.context()
+                        ..self.snapshot.page_context(bytes_max)
                     }),
                     start_key: from.clone(),
                     end_key: to.clone(),
@@ -274,7 +276,11 @@ impl Scan {
                 return self.snapshot.clear(vec![lock], backoff).await;
             }
             self.snapshot.check_kept().await?;
-            let full = response.pairs.len() >= self.page_rows as usize;
+            let bytes: usize = response.pairs.iter().map(|pair| pair.value.len()).sum();
+            let full = response.pairs.len() >= self.page_rows as usize || bytes >= bytes_max;
+            if bytes >= bytes_max {
+                self.page_rows = (response.pairs.len() * bytes_max).div_ceil(bytes) as u32;
+            }
             let mut locks = Vec::new();
             for pair in response.pairs {
                 match pair.error {

@@ -14,6 +14,7 @@ use tidewater_types::internal::Shortcut;
 use tidewater_types::on_heap;
 
 use crate::backoff::Backoff;
+use crate::bounded_reads::ByteLimit;
 use crate::cluster::{Cluster, Sent, context};
 use crate::grouping::{Batch, Done};
 use crate::key_error::KeyFailure;
@@ -66,6 +67,8 @@ pub struct Snapshot {
     columnar_fallback: bool,
     /// The IDs of the columns whose large values are not needed.
     omitted: Option<Arc<[i64]>>,
+    /// Makes lookups of several keys fail instead of returning more bytes.
+    limit: Option<Arc<ByteLimit>>,
     /// False if reads return the stored keys of branch tables, with their markers and without their bases.
     pub(crate) merges: bool,
     /// The number of branch tables through which this snapshot reads a base.
@@ -111,6 +114,7 @@ impl Snapshot {
             preferred_store: None,
             columnar_fallback: true,
             omitted: None,
+            limit: None,
             merges: true,
             depth: 0,
             shared,
@@ -127,6 +131,7 @@ impl Snapshot {
             ts,
             isolation: Isolation::Snapshot,
             omitted: None,
+            limit: self.limit.clone(),
             merges: true,
             depth: self.depth + 1,
             shared: Arc::new(Shared { passable: Mutex::default(), open, kept_ts }),
@@ -137,6 +142,14 @@ impl Snapshot {
     /// The same snapshot, which does not merge branch tables with their bases.
     pub(crate) fn unmerged(&self) -> Self {
         Self { merges: false, ..self.clone() }
+    }
+
+    pub(crate) fn limited_to(&self, limit: Arc<ByteLimit>) -> Self {
+        Self { limit: Some(limit), ..self.clone() }
+    }
+
+    fn charge(&self, bytes: usize) -> Result<(), TxnError> {
+        self.limit.as_ref().map_or(Ok(()), |limit| limit.charge(bytes))
     }
 
     /// The timestamp of the snapshot.
@@ -262,12 +275,14 @@ impl Snapshot {
         if keys.len() <= DIRECT_KEYS_MAX {
             let parts: Vec<_> = keys.iter().map(|key| Keys::One(key.as_bytes())).collect();
             let mut values = vec![None; keys.len()];
+            let (mut bytes, bytes_max) = (0, self.limit.as_ref().map_or(usize::MAX, |limit| limit.max));
             let keep = |position: usize, _: &[u8], entry: Entry<'_>| {
+                bytes += entry.value().map_or(0, <[u8]>::len);
                 values[position] = entry.into_value().ok();
-                true
+                bytes < bytes_max
             };
             if keys.is_empty() || self.read_locally(&parts, keep).is_some() {
-                return Ok(values);
+                return self.charge(bytes).map(|()| values);
             }
         }
         let found = self.batch_get(keys.to_vec()).await?;
@@ -348,8 +363,14 @@ impl Snapshot {
         backoff: &mut Backoff,
     ) -> Result<Done<Vec<(Bytes, Bytes)>, Bytes>, TxnError> {
         loop {
+            // Another batch may have reached the limit.
+            self.charge(0)?;
+            let context = || match &self.limit {
+                Some(limit) => self.page_context(limit.max),
+                None => self.context(),
+            };
             let make = || kvrpcpb::BatchGetRequest {
-                context: Some(self.context()),
+                context: Some(context()),
                 keys: batch.items.to_vec(),
                 version: self.ts.into_inner(),
             };
@@ -368,6 +389,7 @@ impl Snapshot {
                 }
             }
             if locks.is_empty() {
+                self.charge(found.iter().map(|(_, value)| value.len()).sum())?;
                 self.check_kept().await?;
                 return Ok(Done::Answer(found));
             }
@@ -399,6 +421,15 @@ impl Snapshot {
     pub(crate) fn context(&self) -> kvrpcpb::Context {
         let mut context = self.read_context();
         wire::set_omitted(&mut context, self.omitted.as_deref().unwrap_or_default());
+        context
+    }
+
+    /// The context of a read whose response may end at this size.
+    pub(crate) fn page_context(&self, bytes: usize) -> kvrpcpb::Context {
+        let mut context = self.context();
+        if !self.cluster.is_tikv() {
+            wire::set_bytes_max(&mut context, bytes);
+        }
         context
     }
 

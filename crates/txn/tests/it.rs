@@ -4,6 +4,8 @@
 mod async_commit;
 #[path = "it/bank.rs"]
 mod bank;
+#[path = "it/bounded_reads.rs"]
+mod bounded_reads;
 #[path = "it/branches.rs"]
 mod branches;
 #[path = "it/cluster.rs"]
@@ -40,6 +42,8 @@ mod reading;
 mod shared_locks;
 #[path = "it/simulation.rs"]
 mod simulation;
+#[path = "it/stalls.rs"]
+mod stalls;
 #[path = "it/stores.rs"]
 mod stores;
 #[path = "it/visibility.rs"]

@@ -23,9 +23,11 @@ use crate::error::{DdlError, outdated};
 use crate::meta::Meta;
 use crate::worker::{Ddl, may_retry};
 
-/// Rows and bytes up to which pieces grow. The larger they are, the closer together are their sorted entries.
+/// Rows up to which pieces grow. The larger they are, the closer together are their sorted entries.
 const PIECE_ROWS_MAX: usize = 64 * 1024;
-const PIECE_BYTES_MAX: usize = 8 << 20;
+const PIECE_BYTES_MAX: u64 = 8 << 20;
+/// A full-text or multi-valued index has an entry for every few bytes of a row, so its pieces are smaller.
+const ENTRY_BYTES_PER_ROW_BYTE: usize = 8;
 /// A batch ends when its pieces have their full size and it has taken so long. Their entries must not get too old, and
 /// only between batches is a job paused and its progress noted.
 const BATCH_TIME_MAX: Duration = Duration::from_secs(15);
@@ -39,9 +41,13 @@ const WRITES_MAX: usize = 2;
 pub(super) async fn fill(ddl: &Ddl, job: &mut Job, rows: Rows, index: IndexId) -> Result<bool, DdlError> {
     let Rows { layout, mut ranges } = rows;
     ranges.sort_unstable_by(|one, other| one.start.cmp(&other.start));
+    let mut piece_bytes = budget().share(128, 1 << 20, PIECE_BYTES_MAX) as usize;
+    if layout.info.index_by_id(index).is_some_and(|index| index.fulltext.is_some() || index.multi_valued) {
+        piece_bytes /= ENTRY_BYTES_PER_ROW_BYTE;
+    }
     let writer = Arc::new(Writer { client: Arc::clone(&ddl.client), layout, index });
     let (cancelled, mut tries) = (ddl.cancellation(job.id), 0);
-    let mut reader = Reader { ranges, piece_rows: BATCH_ROWS, is_at_end: false };
+    let mut reader = Reader { ranges, piece_rows: BATCH_ROWS, piece_bytes, is_at_end: false };
     loop {
         let earlier = ddl.client.reserve_moment().await?;
         let Some(mut txn) = begin_batch(ddl, job, &cancelled, TxnKind::Optimistic).await? else { continue };
@@ -129,7 +135,7 @@ impl Writes {
         match self.writer.client.ingests_runs() {
             true => {
                 let divisor = if budget().pressure() >= Pressure::Spill { 64 } else { 12 };
-                self.run_bytes.bytes() >= budget().share(divisor, PIECE_BYTES_MAX as u64, RUNS_BYTES_MAX)
+                self.run_bytes.bytes() >= budget().share(divisor, PIECE_BYTES_MAX, RUNS_BYTES_MAX)
             }
             false => self.runs.len() + self.tasks.len() >= PIECES_MAX,
         }
@@ -148,6 +154,7 @@ impl Writes {
 struct Reader {
     ranges: Vec<Range<Key>>,
     piece_rows: usize,
+    piece_bytes: usize,
     is_at_end: bool,
 }
 
@@ -163,13 +170,14 @@ impl Reader {
         let began = Instant::now();
         while began.elapsed() < BATCH_TIME_MAX {
             let start = Key::new(job.backfill_position.clone().unwrap_or_default());
-            let rows = next_rows(txn, &self.ranges, &start, self.piece_rows).await?;
-            self.is_at_end = rows.len() < self.piece_rows;
+            let (rows, is_at_end) =
+                next_rows(txn, &self.ranges, &start, (self.piece_rows, self.piece_bytes)).await?;
+            self.is_at_end = is_at_end;
             let Some((last, _)) = rows.last() else { break };
             job.backfill_position = Some(last.next().into_bytes());
             job.row_count += rows.len() as u64;
             let row_bytes = rows.iter().map(|(_, value)| value.len()).sum::<usize>() / rows.len();
-            let full = (PIECE_BYTES_MAX / row_bytes.max(1)).clamp(BATCH_ROWS, PIECE_ROWS_MAX);
+            let full = (self.piece_bytes / row_bytes.max(1)).clamp(BATCH_ROWS, PIECE_ROWS_MAX);
             let is_small = 2 * self.piece_rows <= full;
             self.piece_rows = (2 * self.piece_rows).min(full);
             if !writes.start(rows).await? {

@@ -13,14 +13,11 @@ use tidewater_types::Datum;
 
 use super::copier::Copier;
 use super::numbering::{Numbering, numbering_base};
-use super::{BATCH_ROWS, WARNINGS_MAX, layout, place_of};
+use super::{BATCH_ROWS, WARNINGS_MAX, batch_bytes, layout, place_of};
 use crate::error::{DdlError, outdated};
 use crate::meta::Meta;
 use crate::staged_tables::StagedTable;
 use crate::worker::Ddl;
-
-/// A batch ends with the row that reaches this size.
-const BATCH_BYTES: usize = 4 << 20;
 
 /// Does the long work of a rebuild whose steps run on `meta`. The copy is staged under the ID of the job.
 pub(crate) async fn copy_locked(
@@ -50,7 +47,7 @@ pub(crate) async fn copy_locked(
         let mut has_more = true;
         while has_more {
             let (mut batch, mut bytes) = (Vec::new(), 0);
-            while batch.len() < BATCH_ROWS && bytes < BATCH_BYTES {
+            while batch.len() < BATCH_ROWS && bytes < batch_bytes() {
                 let Some((key, value)) = scan.next().await? else {
                     has_more = false;
                     break;

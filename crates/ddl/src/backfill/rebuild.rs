@@ -10,7 +10,7 @@
 //! Copies are of different times, so a row may meet the outdated copy of another under a unique key. While clients
 //! write, such a row is put into the log. In the end no outdated copy stands, and a duplicate is one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,6 +19,7 @@ use bytes::Bytes;
 use tidewater_catalog::{ColumnChange, Job, JobError, JobKind, TableInfo};
 use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, StartTs, TimeStamp, physical_key};
 use tidewater_table::{TableLayout, change_log, mutation};
+use tidewater_txn::internal::get_page;
 
 use super::copier::Copier;
 use super::numbering::{Numbering, numbering_base};
@@ -143,7 +144,7 @@ impl Batch<'_> {
         let named = self.rows.iter().map(|(_, row)| Key::new(row.to_vec()));
         let keys: BTreeSet<Key> =
             named.filter(|key| rebuild.kept.iter().any(|kept| kept.contains(key))).collect();
-        let numbers = self.withdraw(&rebuild, &new, &keys).await?;
+        let Some(numbers) = self.withdraw(&rebuild, &new, &keys).await? else { return Ok(()) };
         self.rows_counted = 0;
         if how == Replay::Withdraw {
             return Ok(());
@@ -151,7 +152,7 @@ impl Batch<'_> {
         for (entry, _) in std::mem::take(&mut self.rows) {
             self.txn.delete(entry)?;
         }
-        let mut values = self.txn.batch_get(keys.iter().collect::<Vec<_>>()).await?;
+        let Some(mut values) = self.read_rows(keys.iter().collect()).await? else { return Ok(()) };
         let mut sources = Vec::new();
         for (key, number) in keys.into_iter().zip(numbers) {
             let Some(value) = values.remove(&key) else { continue };
@@ -165,18 +166,27 @@ impl Batch<'_> {
         self.put_copies(&rebuild, &mut new, sources, how).await
     }
 
-    /// Removes the copies of these rows. Gives the numbers of those that the job has seen before.
+    /// Reads rows that this batch has not written. Returns `None` if the batch is too large for that.
+    async fn read_rows(&mut self, keys: Vec<&Key>) -> Result<Option<BTreeMap<Key, Bytes>>, DdlError> {
+        let values = get_page(self.txn.snapshot(), &keys).await?;
+        self.is_too_large = values.is_none();
+        let found = |(key, value): (&Key, Option<Bytes>)| Some((key.clone(), value?));
+        Ok(values.map(|values| keys.into_iter().zip(values).filter_map(found).collect()))
+    }
+
+    /// Removes the copies of these rows. Returns the numbers of those that the job has seen before, or `None` if the
+    /// batch is too large.
     async fn withdraw(
         &mut self,
         rebuild: &Rebuild,
         new: &TableLayout,
         rows: &BTreeSet<Key>,
-    ) -> Result<Vec<Option<u64>>, DdlError> {
+    ) -> Result<Option<Vec<Option<u64>>>, DdlError> {
         let keys: Vec<Key> = rows.iter().map(|row| change_log::copy_note(rebuild.log, row)).collect();
         let stored = self.txn.batch_get(keys.iter().collect::<Vec<_>>()).await?;
         let notes: Vec<_> = keys.iter().map(|key| stored.get(key).and_then(|note| read_note(note))).collect();
         let copies: Vec<&Key> = notes.iter().flatten().filter_map(|(_, copy)| copy.as_ref()).collect();
-        let values = self.txn.batch_get(copies).await?;
+        let Some(values) = self.read_rows(copies).await? else { return Ok(None) };
         for (key, note) in keys.into_iter().zip(&notes) {
             let Some((number, Some(copy))) = note else { continue };
             let value = values
@@ -186,7 +196,7 @@ impl Batch<'_> {
             mutation::remove(self.txn, new, &new.decode_row(&place.handle, value)?, &place)?;
             self.txn.put(key, note_of(*number, None))?;
         }
-        Ok(notes.into_iter().map(|note| Some(note?.0)).collect())
+        Ok(Some(notes.into_iter().map(|note| Some(note?.0)).collect()))
     }
 
     async fn put_copies(

@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | The mode of a lock; a claim | a [`LockHint`](crate::LockHint) in the value of a mutation |
 //! | Strict, amend, compact | the start of the `request_source` |
+//! | The bytes after which a read ends | `_bytes` and the number, at the start of the `request_source` |
 //! | Omitted or kept columns | `_omitting`, and `_ID` for each column, at the end of the `request_source` |
 //! | Rows have placeholders | the assertion level -1 |
 //! | Readers must not push a commit | a `min_commit_ts` of zero |
@@ -22,6 +23,7 @@ use crate::internal::rangelockpb;
 use crate::kvrpcpb::{self, Context, KeyError};
 use crate::{COMPACTION_SOURCE, StoreRequest, StoreResponse, errorpb};
 
+const BYTES_MARK: &str = "_bytes";
 const COLUMNS_MARK: &str = "_omitting";
 
 /// What a message asks of a store.
@@ -113,6 +115,17 @@ pub fn set_omitted(context: &mut Context, columns: &[i64]) {
 #[inline]
 pub fn omitted(context: &Context) -> Vec<i64> {
     read_columns(&context.request_source).unwrap_or_default()
+}
+
+/// Makes a store end a scan or a batch of lookups with the value that brings the response to this size.
+pub fn set_bytes_max(context: &mut Context, bytes: usize) {
+    context.request_source.insert_str(0, &format!("{BYTES_MARK}{bytes}"));
+}
+
+/// The size of the values at which the response to a read ends.
+#[inline]
+pub fn bytes_max(context: &Context) -> Option<usize> {
+    context.request_source.strip_prefix(BYTES_MARK)?.split('_').next()?.parse().ok()
 }
 
 impl Form {

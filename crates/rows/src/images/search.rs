@@ -11,6 +11,7 @@ use tidewater_catalog::{IndexColumn, IndexInfo, TableInfo};
 use tidewater_codec::{Handle, Key, RowPlace, physical_key};
 use tidewater_statement::Interrupt;
 use tidewater_table::TableLayout;
+use tidewater_txn::internal::get_page;
 use tidewater_types::Datum;
 
 use super::RowImage;
@@ -85,7 +86,9 @@ impl RowSearch {
             }
         }
         self.stored.extend(found);
-        self.stored.extend(open.txn.snapshot().batch_get(&rows).await?);
+        // Rows that are too large to keep are read one at a time.
+        let values = get_page(open.txn.snapshot(), &Vec::from_iter(&rows)).await?.unwrap_or_default();
+        self.stored.extend(rows.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))));
         match keyless.first() {
             Some(first)
                 if keyless.len() > INDEX_SEARCHES_MAX || indexed_columns(&layout.info, first).is_empty() =>

@@ -15,6 +15,7 @@ use tidewater_catalog::TableInfo;
 use tidewater_codec::feed::Change;
 use tidewater_codec::{Handle, TableId, TimeStamp, physical_key};
 use tidewater_parser::ast::{BinaryOp, Expr, Limit, Literal, Select, Statement, UnaryOp};
+use tidewater_resource::internal::memory::budget;
 use tidewater_statement::Row;
 use tidewater_statement::error::from_table;
 use tidewater_table::TableLayout;
@@ -28,8 +29,8 @@ use super::sql::{
 };
 use super::{FeedRequest, Moment, RefreshHost};
 
-/// The memory for the keys and rows of one refresh. A larger change causes a complete refresh.
-const BYTES_MAX: usize = 64 << 20;
+/// The most memory for the keys and rows of one refresh. A larger change causes a complete refresh.
+const BYTES_MAX: u64 = 64 << 20;
 /// The keys of the tables other than the most changed one, which every query of a refresh lists.
 const EXCLUDED_KEYS_MAX: usize = 20_000;
 /// The keys in one query that aggregates a single table. Each query returns its groups again, so it takes more.
@@ -108,7 +109,7 @@ impl FastView<'_> {
         host: &mut dyn RefreshHost,
         times: [&Moment; 2],
     ) -> Result<Option<Delta>, Stop> {
-        let mut budget = Budget(BYTES_MAX);
+        let mut budget = Budget(budget().share(32, BYTES_MAX / 8, BYTES_MAX) as usize);
         let mut marks = self.changed_rows(host, times, &mut budget).await?;
         if marks.iter().all(Keyed::is_empty) {
             return Ok(None);

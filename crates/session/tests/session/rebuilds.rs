@@ -100,3 +100,12 @@ fn numbering_continues_across_batches_and_concurrent_inserts() {
         assert_eq!(values(&mut client, "SELECT MIN(id), COUNT(*) FROM t").await, format!("1 {}", ROWS + 2));
     });
 }
+
+#[test]
+fn logged_rows_that_have_become_wide_are_copied_in_smaller_batches() {
+    let writes = "UPDATE t SET u = -u, c = SPACE(1000000) WHERE id % 200 = 0";
+    let alter = "ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (u) CLUSTERED";
+    let (ended, rows) = with_writes_half_way("ALTER TABLE t ADD c MEDIUMBLOB", alter, writes);
+    ended.unwrap();
+    assert_eq!(rows.split(' ').count(), 2 * (ROWS as usize / 200));
+}

@@ -1,6 +1,6 @@
 //! Each changed row is counted once, whichever statement, trigger or function changes it.
 
-use tidewater_session::Session;
+use tidewater_session::{Session, StatementResult};
 
 use crate::harness::{Answer, Regions, open, root, run};
 
@@ -48,4 +48,24 @@ async fn a_repeated_statement_counts_once() {
     };
     tokio::try_join!(update, commit).unwrap();
     assert_eq!(counts(&mut holder).await, ["2 0 0", "1 2 0"]);
+}
+
+/// The expected texts are those of MySQL 8.4.
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn the_summary_of_an_insert_counts_duplicates_as_mysql_does() {
+    let mut session = root(&open(Regions::One).await);
+    let tables =
+        "CREATE TABLE p (id INT PRIMARY KEY, u INT UNIQUE); INSERT INTO p VALUES (1, 1), (2, 2), (3, 3);
+        CREATE TABLE c (p INT, FOREIGN KEY (p) REFERENCES p (id))";
+    run(&mut session, tables).await.unwrap();
+    for (sql, duplicates, warnings) in [
+        ("REPLACE INTO p VALUES (1, 2), (4, 4)", 2, 0),
+        ("REPLACE INTO p VALUES (3, 3), (5, 5)", 1, 0),
+        ("INSERT INTO p VALUES (3, 3), (4, 4) ON DUPLICATE KEY UPDATE u = 3 * id - 6", 1, 0),
+        ("INSERT IGNORE INTO p VALUES (4, 0), (5, 0) ON DUPLICATE KEY UPDATE u = u + 10", 0, 0),
+        ("INSERT IGNORE INTO c VALUES (1), (9)", 1, 1),
+    ] {
+        let Ok(StatementResult::Ok(ok)) = session.execute(sql).await else { panic!("{sql}") };
+        assert_eq!(ok.info, format!("Records: 2  Duplicates: {duplicates}  Warnings: {warnings}"), "{sql}");
+    }
 }

@@ -12,6 +12,7 @@ use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use tidewater_proto::kvrpcpb::{Assertion, Op};
 
 use super::{base_values, is_record, load_base, table_of};
+use crate::bounded_reads::KeyPages;
 use crate::cluster::Cluster;
 use crate::{Isolation, Snapshot, TxnError};
 
@@ -67,10 +68,13 @@ pub(crate) fn complete_locks<'k>(
         let snapshot = Snapshot::new(Arc::clone(cluster), StartTs(ts), Isolation::ReadCommitted);
         let is_missing = |at: &usize| locked[*at].exists == Some(false) && is_branch_key(&wanted[*at].key);
         let missing: Vec<usize> = (0..wanted.len().min(locked.len())).filter(is_missing).collect();
-        for batch in missing.chunks(KEYS_PER_READ) {
+        let (mut rest, mut pages) = (&missing[..], KeyPages::default());
+        while !rest.is_empty() {
+            let batch = &rest[..rest.len().min(KEYS_PER_READ)];
             let keys: Vec<Key> = batch.iter().map(|at| Key::new(&wanted[*at].key[..])).collect();
             let borrowed: Vec<&Key> = keys.iter().collect();
-            let values = snapshot.get_each(&borrowed).await?;
+            let values = pages.next(&snapshot, &borrowed).await?;
+            rest = &rest[values.len()..];
             for ((at, key), value) in batch.iter().zip(keys).zip(values) {
                 if value.is_some() && wanted[*at].must_not_exist {
                     return Err(TxnError::KeyExists { key });

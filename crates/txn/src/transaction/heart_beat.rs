@@ -8,6 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tidewater_codec::StartTs;
 use tidewater_proto::kvrpcpb;
@@ -16,8 +19,12 @@ use tokio::runtime::{self, Handle};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::lock::millis;
 use super::ranges::Holdings;
 use crate::cluster::Cluster;
+
+/// With the default interval, these cover a stall of ten minutes.
+const RENEWALS_IN_FLIGHT_MAX: usize = 60;
 
 /// Keeps a primary lock, or range locks, alive until it is dropped.
 pub(super) struct HeartBeat {
@@ -102,8 +109,34 @@ impl Drop for HeartBeat {
 
 impl Cluster {
     /// Whether the locks of a transaction are still renewed. A large commit may take any time.
-    pub(super) fn is_kept_alive(&self, start: StartTs, begun: Instant) -> bool {
-        begun.elapsed() <= self.config.lifetime_max || self.heart_beats.0.lock().large.contains(&start)
+    fn is_kept_alive(&self, start: StartTs, begun: Instant) -> bool {
+        begun.elapsed() <= self.config.lifetime_max || self.heart_beats.is_committing_large(start)
+    }
+
+    /// Starts a renewal now and at every interval, until one returns false or the transaction is too old.
+    ///
+    /// A slow renewal does not delay the next. In the queue of a stalled store, each request that could expire the
+    /// locks therefore follows a renewal that is at most one interval older.
+    pub(super) async fn renew_periodically<'a>(
+        &self,
+        start: StartTs,
+        begun: Instant,
+        renew: &(dyn Fn() -> BoxFuture<'a, bool> + Sync),
+    ) {
+        let mut running = FuturesUnordered::new();
+        while self.is_kept_alive(start, begun) {
+            if running.len() < RENEWALS_IN_FLIGHT_MAX {
+                running.push(renew());
+            }
+            let mut pause = std::pin::pin!(tokio::time::sleep(self.config.heart_beat_interval));
+            loop {
+                tokio::select! {
+                    biased;
+                    Some(goes_on) = running.next() => if !goes_on { return },
+                    () = &mut pause => break,
+                }
+            }
+        }
     }
 }
 
@@ -117,6 +150,10 @@ impl PendingHeartBeats {
         if let Some(position) = large.iter().position(|other| *other == start) {
             large.swap_remove(position);
         }
+    }
+
+    pub(crate) fn is_committing_large(&self, start: StartTs) -> bool {
+        self.0.lock().large.contains(&start)
     }
 
     pub(super) fn large_count(&self) -> usize {
@@ -162,26 +199,23 @@ async fn beat(primary: Arc<Primary>) {
         Kept::Key(key) => key,
         Kept::Ranges(ranges) => return ranges.clone().keep_alive(*begun).await,
     };
-    let config = &cluster.config;
-    while cluster.is_kept_alive(*start, *begun) {
-        let age = begun.elapsed();
-        let mut backoff = cluster.backoff(config.lock_ttl);
-        let request = kvrpcpb::TxnHeartBeatRequest {
+    let renew = || async {
+        let request = || kvrpcpb::TxnHeartBeatRequest {
             primary_lock: key.clone(),
             start_version: start.into_inner(),
             // A time to live counts from the start of the transaction.
-            advise_lock_ttl: u64::try_from((age + config.lock_ttl).as_millis()).unwrap_or(u64::MAX),
+            advise_lock_ttl: millis(begun.elapsed() + cluster.config.lock_ttl),
             ..Default::default()
         };
-        match cluster.send_to_key(key, &mut backoff, || request.clone()).await {
-            Ok(response) if response.error.is_none() => {}
-            Ok(_) => {
-                is_lost.store(true, Ordering::Relaxed);
-                return;
-            }
+        let (sent, mut backoff) = (Instant::now(), cluster.backoff(cluster.config.lock_ttl));
+        match cluster.send_to_key(key, &mut backoff, request).await {
+            Ok(response) if response.error.is_some() => is_lost.store(true, Ordering::Relaxed),
+            Ok(_) if sent.elapsed() < cluster.config.heart_beat_interval => {}
+            Ok(_) => tracing::warn!(%start, elapsed = ?sent.elapsed(), "slow transaction heartbeat"),
             // Silence proves nothing: the next beat may come through in time.
             Err(error) => tracing::warn!(%start, %error, "transaction heartbeat failed"),
         }
-        tokio::time::sleep(config.heart_beat_interval).await;
-    }
+        !is_lost.load(Ordering::Relaxed)
+    };
+    cluster.renew_periodically(*start, *begun, &|| Box::pin(renew())).await;
 }

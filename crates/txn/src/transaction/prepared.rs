@@ -32,6 +32,7 @@ use super::commit::TwoPhase;
 use super::large::{ChunkSize, LargeLocks, Totals};
 use super::{State, Transaction, TxnOptions};
 use crate::backoff::Backoff;
+use crate::bounded_reads::keys_exist;
 use crate::cluster::Sent;
 use crate::grouping::{Batch, Done};
 use crate::key_error::{KeyFailure, key, rolled_back};
@@ -138,8 +139,8 @@ impl Transaction {
             return Ok(());
         }
         let now = self.snapshot_at(StartTs(self.cluster.timestamp().await?), Isolation::ReadCommitted);
-        match now.batch_get(&inserts).await?.pop_first() {
-            Some((key, _)) => Err(TxnError::KeyExists { key }),
+        match keys_exist(&now, &inserts).await?.into_iter().zip(inserts).find(|(exists, _)| *exists) {
+            Some((_, key)) => Err(TxnError::KeyExists { key }),
             None => Ok(()),
         }
     }

@@ -21,6 +21,7 @@ use super::held::{Held, HeldCursor, HeldLocks};
 use super::lock::{LockOptions, ROUND_KEYS_MAX, millis, rollback_all, rollback_locks};
 use super::{Transaction, ranges};
 use crate::backoff::Backoff;
+use crate::bounded_reads::KeyPages;
 use crate::cluster::{Cluster, Sent};
 use crate::grouping::{Batch, Done, Keyed};
 use crate::key_error::{key, rolled_back};
@@ -170,13 +171,15 @@ impl Lease {
     }
 
     async fn keep_alive(self: Arc<Self>, begun: Instant) {
-        let config = &self.cluster.config;
-        while self.cluster.is_kept_alive(self.start, begun) {
-            tokio::time::sleep(config.heart_beat_interval).await;
-            if let Err(error) = on_heap(|| self.renew(begun)).await {
+        let renew = || async {
+            if let Err(error) = self.renew(begun).await {
                 tracing::warn!(start = %self.start, %error, "failed to renew shared locks");
             }
-        }
+            true
+        };
+        tokio::time::sleep(self.cluster.config.heart_beat_interval).await;
+        on_heap(|| async { self.cluster.renew_periodically(self.start, begun, &|| Box::pin(renew())).await })
+            .await;
     }
 
     /// A heartbeat renews all shared locks of its region. Its response concerns the primary lock and is irrelevant.
@@ -243,9 +246,15 @@ impl Transaction {
             })
             .collect();
         for (locked_ts, keys) in batches {
-            let before = self.snapshot_at(locked_ts, Isolation::ReadCommitted).batch_get(&keys).await?;
-            if before != self.snapshot_for_update().batch_get(&keys).await? {
-                return Err(rolled_back(self.start_ts, "a shared lock was lost"));
+            let (keys, then) = (Vec::from_iter(&keys), self.snapshot_at(locked_ts, Isolation::ReadCommitted));
+            let (mut rest, mut pages) = (&keys[..], KeyPages::default());
+            while !rest.is_empty() {
+                let before = pages.next(&then, rest).await?;
+                let now = pages.next(&self.snapshot_for_update(), &rest[..before.len()]).await?;
+                if !before.starts_with(&now) {
+                    return Err(rolled_back(self.start_ts, "a shared lock was lost"));
+                }
+                rest = &rest[now.len()..];
             }
         }
         Ok(())

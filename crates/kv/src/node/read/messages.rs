@@ -107,7 +107,11 @@ impl Message<'_> {
         let context = self.context.as_ref().expect("a request without a context names no region");
         let omitted = &wire::omitted(context);
         let command = Read { context, ts: self.version, parts, omitted, keys_only: self.keys_only };
-        read(node, &at, command, &mut |_, key, entry| visit(key, entry))
+        let mut bytes_left = wire::bytes_max(context).unwrap_or(usize::MAX);
+        read(node, &at, command, &mut |_, key, entry| {
+            bytes_left = bytes_left.saturating_sub(entry.value().map_or(0, <[u8]>::len));
+            visit(key, entry) && bytes_left > 0
+        })
     }
 }
 

@@ -156,7 +156,10 @@ fn request_sources_are_the_released_ones() {
     let mut context = Context::default();
     set_omitted(&mut context, &[7]);
     assert_eq!((context.request_source.as_str(), omitted(&context)), ("_omitting_7", vec![7]));
-    assert_eq!(read_columns("_omitting_x"), None);
+    assert_eq!((read_columns("_omitting_x"), bytes_max(&context)), (None, None));
+    set_bytes_max(&mut context, 64);
+    assert_eq!(context.request_source, "_bytes64_omitting_7");
+    assert_eq!((bytes_max(&context), omitted(&context)), (Some(64), vec![7]));
 }
 
 #[test]

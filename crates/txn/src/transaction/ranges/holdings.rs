@@ -87,11 +87,12 @@ impl Holdings {
     /// Renews the entries at once and then regularly.
     pub(in crate::transaction) async fn keep_alive(self: Arc<Self>, begun: Instant) {
         let config = &self.cluster.config;
-        while self.cluster.is_kept_alive(self.start, begun) {
+        let renew = || async {
             let ttl_ms = millis(begun.elapsed() + config.lock_ttl);
             self.send_everywhere(Request { ttl_ms, ..self.request(Command::Renew(Renew {})) }).await;
-            sleep(config.heart_beat_interval).await;
-        }
+            true
+        };
+        self.cluster.renew_periodically(self.start, begun, &|| Box::pin(renew())).await;
     }
 
     pub(super) async fn release(&self) {

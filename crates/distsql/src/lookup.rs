@@ -13,11 +13,10 @@ use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 use tidewater_chunk::Chunk;
 use tidewater_codec::RowPlace;
-use tidewater_codec::large_value::may_be_omitted;
 use tidewater_executor::{ExecError, MemoryReservation, Operator};
 use tidewater_plan::{HandlePositions, IndexLookUp, ScanColumn, TableScan};
-use tidewater_txn::internal::KeyPages;
-use tidewater_types::FieldType;
+use tidewater_txn::internal::{KeyPages, page_bytes};
+use tidewater_types::{FieldType, TypeCode};
 
 use crate::accounting::Accounting;
 use crate::by_key::{TableAccess, reads_by_key};
@@ -41,8 +40,8 @@ const BATCH_ROWS_MIN: u64 = 4;
 const BATCHES_IN_ROOM: u64 = 8;
 /// What a long text is taken for until rows have been seen.
 const TEXT_BYTES_GUESS_MAX: usize = 16 << 10;
-/// The same for a type whose values can have many megabytes.
-const LARGE_VALUE_BYTES_GUESS: usize = 1 << 20;
+/// After a batch that was too large, its rows are taken to be this many times as wide as expected.
+const UNDERESTIMATE_FACTOR: usize = 8;
 
 /// See the module documentation.
 pub struct IndexLookUpReader {
@@ -65,6 +64,8 @@ pub struct IndexLookUpReader {
     /// Where a row may have several entries: the rows so far, and their charge.
     seen: Option<(HashSet<RowPlace>, MemoryReservation)>,
     in_flight: FuturesOrdered<Prefetch<Batch>>,
+    /// The rest of a batch that was too large. It precedes the batches in flight.
+    unread: Vec<RowPlace>,
     ready: std::collections::VecDeque<Chunk>,
     memory: MemoryReservation,
     locker: Option<Arc<dyn ScanLocker>>,
@@ -77,8 +78,13 @@ struct RestoreOrder {
     width: usize,
 }
 
+#[derive(Default)]
 struct Batch {
     chunks: Vec<Chunk>,
+    /// The rows after those of `chunks`, which did not fit.
+    unread: Vec<RowPlace>,
+    /// Whether all rows were dropped, because a fragment cannot be continued after any one of them.
+    is_discarded: bool,
 }
 
 impl IndexLookUpReader {
@@ -138,6 +144,7 @@ impl IndexLookUpReader {
             seen: (!plan.index_scan.index.is_ordered())
                 .then(|| (HashSet::new(), ctx.exec.memory.reservation())),
             in_flight: FuturesOrdered::new(),
+            unread: Vec::new(),
             ready: std::collections::VecDeque::new(),
             memory: ctx.exec.memory.child("IndexLookUp").reservation(),
             locker: None,
@@ -149,10 +156,21 @@ impl IndexLookUpReader {
         Self { locker, ..self }
     }
 
+    fn affordable_rows(&self, wanted: usize) -> usize {
+        let affordable = self.rows.ctx.exec.memory.room() / BATCHES_IN_ROOM / self.row_bytes.max(1) as u64;
+        affordable.clamp(1, wanted as u64) as usize
+    }
+
+    async fn continue_batch(&mut self) -> Result<(), ExecError> {
+        let count = self.affordable_rows(self.unread.len());
+        let places = self.unread.drain(..count).collect();
+        let batch = Box::pin(read_rows(Arc::clone(&self.rows), places, self.keep_order)).await?;
+        self.take_in(batch)
+    }
+
     /// Reads handles until a batch is full or the index is at its end, and sends the batch.
     async fn send_batch(&mut self) -> Result<(), ExecError> {
-        let affordable = self.rows.ctx.exec.memory.room() / BATCHES_IN_ROOM / self.row_bytes.max(1) as u64;
-        self.batch_rows = affordable.clamp(1, self.batch_rows as u64) as usize;
+        self.batch_rows = self.affordable_rows(self.batch_rows);
         while self.pending.len() < self.batch_rows && !self.index_done {
             self.rows.ctx.exec.kill.check()?;
             let is_direct = !self.index.must_fetch();
@@ -197,6 +215,10 @@ impl IndexLookUpReader {
 
     fn take_in(&mut self, batch: Batch) -> Result<(), ExecError> {
         self.batches_ahead = self.rows.ctx.lookup_concurrency.max(1);
+        self.unread.splice(..0, batch.unread);
+        if batch.is_discarded {
+            self.row_bytes = self.row_bytes.max(1).saturating_mul(UNDERESTIMATE_FACTOR);
+        }
         for chunk in batch.chunks {
             self.memory.grow(chunk.memory_size())?;
             self.ready.push_back(chunk);
@@ -208,8 +230,7 @@ impl IndexLookUpReader {
 }
 
 fn bytes_guess(field_type: &FieldType) -> usize {
-    match field_type.is_string() {
-        _ if may_be_omitted(field_type) => LARGE_VALUE_BYTES_GUESS,
+    match field_type.is_string() || field_type.code == TypeCode::Json {
         true => usize::try_from(field_type.length).unwrap_or(usize::MAX).min(TEXT_BYTES_GUESS_MAX),
         false => size_of::<i128>(),
     }
@@ -227,18 +248,8 @@ async fn read_rows(
         places.sort_unstable();
         places.dedup();
     }
-    let (mut chunks, mut pages, mut memory) =
-        (Vec::new(), KeyPages::default(), rows.ctx.exec.memory.reservation());
-    loop {
-        let (page, _) = rows.read_by_key(&mut places, &mut pages).await?;
-        if !places.is_empty() {
-            memory.grow(page.iter().map(Chunk::memory_size).sum())?;
-        }
-        chunks.extend(page);
-        if places.is_empty() {
-            return Ok(Batch { chunks });
-        }
-    }
+    let (chunks, _) = rows.read_by_key(&mut places, &mut KeyPages::default()).await?;
+    Ok(Batch { chunks, unread: places, is_discarded: false })
 }
 
 async fn read_by_fragment(
@@ -255,14 +266,19 @@ async fn read_by_fragment(
     places.dedup();
     let plan = FetchPlan { dag, ranges: place_ranges(&places), order: FetchOrder::Any, rows_wanted: None };
     let mut fetch = Fetch::accounted(ctx, plan, accounting);
-    let (mut chunks, mut memory) = (Vec::new(), ctx.exec.memory.reservation());
+    let bytes_max = (ctx.exec.memory.room() / BATCHES_IN_ROOM * 2).max(page_bytes(&ctx.snapshot) as u64);
+    let (mut chunks, mut bytes) = (Vec::new(), 0);
     while let Some(chunk) = fetch.next().await? {
-        memory.grow(chunk.memory_size())?;
+        bytes += chunk.memory_size() as u64;
+        if bytes > bytes_max && places.len() > 1 {
+            order.iter().for_each(|order| places.sort_unstable_by_key(|place| order[place]));
+            return Ok(Batch { unread: places, is_discarded: true, ..Batch::default() });
+        }
         chunks.push(chunk);
     }
     match restore.zip(order) {
         Some((restore, order)) => restore.sort(chunks, &order, ctx.exec.max_chunk_rows),
-        None => Ok(Batch { chunks }),
+        None => Ok(Batch { chunks, ..Batch::default() }),
     }
 }
 
@@ -322,7 +338,7 @@ impl RestoreOrder {
         max_rows: usize,
     ) -> Result<Batch, ExecError> {
         if chunks.is_empty() {
-            return Ok(Batch { chunks });
+            return Ok(Batch { chunks, ..Batch::default() });
         }
         let rows = Chunk::concat(&chunks);
         let places = self.handles.places(&rows, &self.schema).map_err(ExecError::from)?;
@@ -341,7 +357,7 @@ impl RestoreOrder {
                 rows.take(&UInt32Array::from(positions))
             })
             .collect();
-        Ok(Batch { chunks })
+        Ok(Batch { chunks, ..Batch::default() })
     }
 }
 
@@ -372,6 +388,10 @@ impl Operator for IndexLookUpReader {
                 }
                 return Ok(Some(chunk));
             }
+            if !self.unread.is_empty() {
+                self.continue_batch().await?;
+                continue;
+            }
             let finished = self.index_done && self.pending.is_empty();
             if self.in_flight.is_empty() {
                 if finished {
@@ -399,6 +419,7 @@ impl Operator for IndexLookUpReader {
     async fn close(&mut self) {
         self.index.stop();
         self.in_flight = FuturesOrdered::new();
+        self.unread.clear();
         self.ready.clear();
         self.memory.free();
     }

@@ -330,6 +330,11 @@ pub trait Engine: Send + Sync {
     fn damaged_files(&self) -> Vec<std::path::PathBuf> {
         Vec::new()
     }
+    /// Whether more bulk writes would soon make the engine slow down all writers.
+    #[doc(hidden)]
+    fn is_compaction_behind(&self) -> bool {
+        false
+    }
     /// The controls of a simulator.
     #[doc(hidden)]
     fn simulated(&self) -> Option<&dyn Simulated> {

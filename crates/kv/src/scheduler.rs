@@ -38,6 +38,9 @@ pub(crate) use sorted_runs::run_bytes;
 
 /// Keys that a fair request locks under one set of latches. This bounds the work that is repeated after each wait.
 const LOCK_STEP_KEYS: usize = 256;
+/// Well below the timeout of a request. A commit that waits this long for each part adds almost nothing to the backlog.
+const COMPACTION_WAIT_MAX: Duration = Duration::from_secs(5);
+const COMPACTION_POLL: Duration = Duration::from_millis(50);
 
 pub(crate) struct Scheduler {
     pub engine: Arc<dyn Engine>,
@@ -90,6 +93,15 @@ impl Scheduler {
             raw_expiry: Arc::default(),
             shortcuts,
         })
+    }
+
+    /// Delays a part of a large commit while compaction is behind, so that small commits and heartbeats do not stall.
+    /// The caller holds no latch and no region.
+    pub(crate) async fn yield_to_compaction(&self) {
+        let deadline = Instant::now() + COMPACTION_WAIT_MAX;
+        while self.engine.is_compaction_behind() && Instant::now() < deadline {
+            tokio::time::sleep(COMPACTION_POLL).await;
+        }
     }
 
     /// Runs a command to its end; its writes are visible, and as durable as the command wants, when this returns.

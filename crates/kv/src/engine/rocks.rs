@@ -58,6 +58,8 @@ use crate::cache_sizes::CacheSizes;
 
 type Db = DBWithThreadMode<MultiThreaded>;
 
+/// Half of the files in level 0 at which RocksDB delays every write.
+const BACKLOG_FILES: u64 = 10;
 const TS_LEN: usize = 8;
 const PREFIX_EXTRACTOR: &str = "tidewater.key-without-timestamp";
 /// All column families, in the order of their RocksDB ids.
@@ -417,6 +419,12 @@ impl Engine for RocksEngine {
 
     fn publish_metrics(&self) {
         gauges::publish(|cf, name| self.db.db.property_int_value_cf(self.db.family(cf), name).ok()?);
+    }
+
+    fn is_compaction_behind(&self) -> bool {
+        let files =
+            |cf| self.db.db.property_int_value_cf(self.db.family(cf), "rocksdb.num-files-at-level0").ok()?;
+        Cf::ALL.into_iter().any(|cf| files(cf) >= Some(BACKLOG_FILES))
     }
 
     fn write_cost(&self) -> WriteCost {

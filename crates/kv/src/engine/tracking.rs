@@ -231,6 +231,10 @@ impl Engine for TrackingEngine {
         self.shared.engine.damaged_files()
     }
 
+    fn is_compaction_behind(&self) -> bool {
+        self.shared.engine.is_compaction_behind()
+    }
+
     fn simulated(&self) -> Option<&dyn Simulated> {
         self.shared.engine.simulated()
     }

@@ -24,6 +24,12 @@ use crate::scheduler::run_bytes;
 impl Node {
     pub(super) async fn commit(&self, commit: Commit) -> Outcome {
         let resolves_at_once = commit.for_update_ts != 0 && !commit.is_guarded;
+        // The other paths have a deadline, and the primary of a large commit has no heartbeat yet.
+        let may_wait =
+            matches!(commit.path, command::CommitPath::TwoPhase { .. }) && commit.mutations.len() > 1;
+        if may_wait && commit.txn_size >= command::LARGE_TXN_KEYS {
+            Box::pin(self.scheduler.yield_to_compaction()).await;
+        }
         let answer = self.prewrite(commit).await.map_err(|error| error.to_refusal())?;
         if answer.locked.is_empty() {
             return Ok(Output::Prewritten(Prewritten {

@@ -247,7 +247,11 @@ impl Node {
         fates: &BTreeMap<StartTs, Option<CommitTs>>,
     ) -> Result<(), CommandError> {
         let (mut start, mut limit, mut large) = (None::<Vec<u8>>, RESOLVE_LOCKS_PER_BATCH, BTreeSet::new());
+        let mut yields = false;
         loop {
+            if yields {
+                self.scheduler.yield_to_compaction().await;
+            }
             let region = self.regions.check(context).map_err(CommandError::Region)?;
             let mut found = scan_locks(
                 &self.scheduler.engine.snapshot(),
@@ -263,6 +267,8 @@ impl Node {
                 large.insert(start_ts);
                 limit = LARGE_BATCH_LOCKS;
                 if region.lead.is_none() {
+                    // In a cluster, the waits of a whole region could exceed the timeout of its request.
+                    yields = true;
                     drop(region);
                     let (fate, bytes) = ((start_ts, fates[&start_ts]), run_bytes(self.shortcuts));
                     let check_size = |region: &Arc<Region>| self.manager.request_split_check(region);

@@ -19,6 +19,7 @@ use crate::support::*;
 pub struct Faulty {
     pub inner: Arc<MemoryEngine>,
     pub fails: AtomicBool,
+    is_behind: AtomicBool,
     cost: WriteCost,
 }
 
@@ -28,7 +29,12 @@ impl Faulty {
     }
 
     pub fn on(inner: MemoryEngine, cost: WriteCost) -> Arc<Self> {
-        Arc::new(Self { inner: Arc::new(inner), fails: AtomicBool::new(false), cost })
+        Arc::new(Self {
+            inner: Arc::new(inner),
+            fails: AtomicBool::new(false),
+            is_behind: AtomicBool::new(false),
+            cost,
+        })
     }
 }
 
@@ -57,6 +63,28 @@ impl Engine for Faulty {
     fn write_cost(&self) -> WriteCost {
         self.cost
     }
+    fn is_compaction_behind(&self) -> bool {
+        self.is_behind.load(Ordering::SeqCst)
+    }
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn only_a_large_commit_waits_for_compaction() {
+    let engine = Faulty::new(WriteCost::Memory);
+    let store = Store::open(NodeConfig::default(), engine.clone(), Arc::default()).await;
+    let large = |start, pairs| kvrpcpb::PrewriteRequest { txn_size: 100_000, ..prewrite(start, pairs) };
+    engine.is_behind.store(true, Ordering::SeqCst);
+    let began = tokio::time::Instant::now();
+    store.prewrite(prewrite(10, &[("a", "1"), ("b", "1")])).await;
+    assert_eq!(began.elapsed().as_secs(), 0);
+    store.prewrite(large(20, &[("c", "1"), ("d", "1")])).await;
+    assert_eq!(began.elapsed().as_secs(), 5, "the wait is bounded");
+    let catch_up = async {
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+        engine.is_behind.store(false, Ordering::SeqCst);
+    };
+    tokio::join!(store.prewrite(large(30, &[("e", "1"), ("f", "1")])), catch_up);
+    assert_eq!(began.elapsed().as_secs(), 7);
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use tidewater_proto::{StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError};
 
-use crate::harness::{Regions, open, open_behind, root, run};
+use crate::harness::{Answer, Regions, open, open_behind, root, run};
 
 const ROWS: usize = 48;
 const ROW_BYTES: usize = 500_000;
@@ -104,5 +104,26 @@ async fn wide_rows_are_read_a_page_at_a_time() {
             "seed {seed}"
         );
         assert!(largest.load(Ordering::Relaxed) > RESPONSE_BYTES_MAX / 2, "no page was full");
+    }
+}
+
+#[tokio::test]
+async fn an_index_lookup_divides_a_batch_that_would_exceed_its_quota() {
+    let session = &mut root(&open(Regions::One).await);
+    // In the order of the index, the rows are narrow at first.
+    let tables = "CREATE TABLE t (id INT PRIMARY KEY, k INT, c MEDIUMBLOB, KEY (k));
+        INSERT INTO t WITH RECURSIVE r (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM r WHERE n < 699)
+        SELECT n * 11 % 700, n, SPACE(IF(n < 500, 1, 150000)) FROM r;
+        SET tidb_mem_quota_query = 24 << 20";
+    run(session, tables).await.unwrap();
+    for order in ["ORDER BY k", ""] {
+        let sql = format!("SELECT k, c FROM t FORCE INDEX (k) WHERE k >= 0 {order}");
+        let Answer::Rows(rows) = run(session, &sql).await.unwrap() else { panic!("expected rows") };
+        let mut found: Vec<(usize, _)> =
+            rows.iter().map(|row| (row[0].parse().unwrap(), row[1].len())).collect();
+        if order.is_empty() {
+            found.sort_unstable();
+        }
+        assert!(found.into_iter().eq((0..700).map(|k| (k, if k < 500 { 1 } else { 150_000 }))), "{sql}");
     }
 }

@@ -138,25 +138,20 @@ class Trial:
         return count
 
     def _commit_observed(self) -> str:
-        reads: list[float] = []
-
-        def read() -> None:
-            started = time.monotonic()
-            self._visible_rows()
-            reads.append(time.monotonic() - started)
-
         with Consumer(self.server) as consumer:
-            with Repeating(read, 0.1), Repeating(consumer.mark, 0.5):
+            with Repeating(self._visible_rows, 0.1) as reads, Repeating(consumer.mark, 0.5) as writes:
                 self._write()
                 started = time.monotonic()
                 self.connection.commit()
                 seconds = time.monotonic() - started
-            read()
+            assert self._visible_rows(), "the commit is not visible"
             consumer.mark()
-            lags = consumer.lags()
+            # The log must first record the large transaction, at no less than 2 MiB/s.
+            lags = consumer.lags(seconds=300 + self.rows // ROWS_PER_MEBIBYTE // 2)
         assert consumer.received_bytes > self.rows * PADDING_BYTES, "the binary log lacks rows"
         assert consumer.received_bytes < self.rows * PADDING_BYTES * 1.1 + 2**20, "the binary log has undone rows"
-        return f"COMMIT {seconds:.1f} s, slowest read {max(reads):.2f} s, longest delay of the log {max(lags):.1f} s"
+        others = f"slowest read {reads.slowest:.2f} s, slowest small commit {writes.slowest:.2f} s"
+        return f"COMMIT {seconds:.1f} s, {others}, longest delay of the log {max(lags):.1f} s"
 
     def _insert_duplicate(self) -> str:
         try:

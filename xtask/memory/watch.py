@@ -1,6 +1,7 @@
 """Observers that run beside a scenario."""
 
 import threading
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -12,6 +13,7 @@ class Repeating:
 
     def __init__(self, step: Callable[[], object], pause: float) -> None:
         self.step, self.pause, self.count = step, pause, 0
+        self.slowest = 0.0
         self.failure: Exception | None = None
         self.ended = threading.Event()
         self.thread = threading.Thread(target=self._run, daemon=True)
@@ -30,7 +32,9 @@ class Repeating:
     def _run(self) -> None:
         try:
             while not self.ended.wait(self.pause):
+                started = time.monotonic()
                 self.step()
+                self.slowest = max(self.slowest, time.monotonic() - started)
                 self.count += 1
         except Exception as failure:
             self.failure = failure

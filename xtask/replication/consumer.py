@@ -45,9 +45,9 @@ class Consumer:
         self.sent.append(time.monotonic())
         self.writer.query(f"INSERT INTO test.markers VALUES ('marker {len(self.sent) - 1};')")
 
-    def lags(self) -> list[float]:
+    def lags(self, seconds: int = 300) -> list[float]:
         """Waits for all markers, and returns the seconds from the start of each INSERT to its arrival."""
-        wait_until("the consumer", lambda: len(self.arrived) == len(self.sent), interval=0.01)
+        wait_until("the consumer", lambda: len(self.arrived) == len(self.sent), seconds, interval=0.01)
         return [self.arrived[number] - sent for number, sent in enumerate(self.sent)]
 
     def _read(self) -> None:

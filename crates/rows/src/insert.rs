@@ -227,7 +227,7 @@ impl InsertTarget {
         Ok(row)
     }
 
-    /// Writes the rows before one that could not be made, and only then reports that one: they may fail first.
+    /// Writes a batch. If `making` failed, the preceding rows are written first, so that their errors take precedence.
     async fn insert_made(
         &mut self,
         session: &mut dyn WriteSession,
@@ -458,8 +458,8 @@ impl InsertTarget {
         Ok(())
     }
 
-    /// What MySQL counts as duplicates for a row that has affected so many: with IGNORE the row if it was left out,
-    /// and otherwise those that it has replaced or changed.
+    /// Returns the duplicate count of one input row, given its affected-row count. As in MySQL, IGNORE counts skipped
+    /// rows, REPLACE counts deleted rows, and an upsert counts changed rows.
     fn duplicates_of(&self, affected: u64) -> u64 {
         match self.mode {
             OnDuplicate::Replace => affected.saturating_sub(1),

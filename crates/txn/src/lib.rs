@@ -25,6 +25,7 @@
 //! send, region errors), `grouping` (many keys to many regions, side by side), `resolver` (locks of others),
 //! `open_snapshots` (what garbage collection leaves us), `backoff`. Upon these: [`Snapshot`] and [`Scan`] for reads,
 //! [`WriteBuffer`] and [`Transaction`] for writes, and fragments of plans ([`TxnClient::send_coprocessor`]).
+//! `bounded_reads` limits the size of the responses to scans and lookups.
 //! [`RawClient`] is the way past all of this. `keyspace` and `wire_keys` turn the caller's keys into those of the wire.
 //!
 //! The short ways: a read of one key at [`Snapshot::LATEST`] is one request and no timestamp; a commit whose writes fit

@@ -267,7 +267,7 @@ impl Node {
                 large.insert(start_ts);
                 limit = LARGE_BATCH_LOCKS;
                 if region.lead.is_none() {
-                    // In a cluster, the waits of a whole region could exceed the timeout of its request.
+                    // Only without replicas: in a cluster, these waits could exceed the timeout of the request.
                     yields = true;
                     drop(region);
                     let (fate, bytes) = ((start_ts, fates[&start_ts]), run_bytes(self.shortcuts));

@@ -1,6 +1,6 @@
 //! JSON texts: RFC 8259, with the complaints of MySQL's parser.
 //!
-//! The parser writes the binary layout directly. A tree of small objects would take fifty times the size of its text.
+//! The parser writes the binary layout directly. A tree of small objects takes about 100 times the size of its text.
 
 use super::{JSON_DEPTH_MAX, Json, JsonError, JsonRef, JsonValue, binary};
 

@@ -5,6 +5,7 @@ mod thread_safety;
 
 pub use crate::duration::{duration_from_decimal, parse_duration};
 pub use crate::internal_send_and_sync as send_and_sync;
+pub use crate::json::editor::JsonEditor;
 pub use crate::time::{fit_duration, fit_time, parse_with_time_of_day, seconds_to_micros, time_from_decimal};
 pub use crate::time_zone::instants::{
     Passes, SECOND_PASS_BIT, local_part, marks_passes, order_key, passes, portable_name, reported_name,
@@ -12,6 +13,16 @@ pub use crate::time_zone::instants::{
 };
 
 pub use shortcuts::{Shortcut, Shortcuts, UnknownShortcut};
+
+/// The length of a string or of a JSON document in its binary form; zero for other values.
+#[inline]
+pub fn variable_bytes(value: &crate::Datum) -> usize {
+    match value {
+        crate::Datum::Bytes(bytes) => bytes.len(),
+        crate::Datum::Json(json) => json.as_bytes().len(),
+        _ => 0,
+    }
+}
 
 /// The session variables that can change the values that a query computes from given rows.
 pub const EVALUATION_SETTINGS: [&str; 9] = [

@@ -16,6 +16,7 @@
 
 mod binary;
 mod compare;
+pub(crate) mod editor;
 mod modify;
 mod parse;
 mod path;
@@ -199,7 +200,10 @@ impl Json {
 
     /// What an SQL value is as JSON, as in CAST(... AS JSON): text becomes a string (it is not parsed).
     pub fn from_datum(value: &Datum, field_type: &FieldType) -> Self {
-        JsonValue::from_datum(value, field_type).to_json()
+        match value {
+            Datum::Json(json) => json.clone(),
+            _ => JsonValue::from_datum(value, field_type).to_json(),
+        }
     }
 }
 
@@ -400,15 +404,18 @@ impl<'a> JsonRef<'a> {
 
     /// The members of an object, in the order in which MySQL shows them: shorter keys first.
     pub fn members(self) -> impl Iterator<Item = (&'a str, JsonRef<'a>)> {
-        let count = if self.code == binary::OBJECT { self.count() } else { 0 };
-        let mut members: Vec<(&str, JsonRef<'a>)> = (0..count)
-            .filter_map(|position| {
-                Some((std::str::from_utf8(self.key(position)?).ok()?, self.entry(position)?))
-            })
-            .collect();
+        let mut members: Vec<_> = self.stored_members().collect();
         // The sort is stable and the keys are in order of their bytes already.
         members.sort_by_key(|(key, _)| key.len());
         members.into_iter()
+    }
+
+    /// The members of an object, sorted by the bytes of their keys.
+    fn stored_members(self) -> impl Iterator<Item = (&'a str, JsonRef<'a>)> {
+        let count = if self.code == binary::OBJECT { self.count() } else { 0 };
+        (0..count).filter_map(move |position| {
+            Some((std::str::from_utf8(self.key(position)?).ok()?, self.entry(position)?))
+        })
     }
 
     /// Elements or members' values, in order of storage.

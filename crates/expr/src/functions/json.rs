@@ -2,10 +2,12 @@
 //! a JSON string.
 
 use std::collections::HashMap;
+use std::ops::ControlFlow;
 
+use tidewater_types::internal::JsonEditor;
 use tidewater_types::{
     Collation, Datum, ErrorCode, EvalType, FieldType, JSON_DEPTH_MAX, Json, JsonError, JsonPath, JsonRef,
-    JsonType, JsonValue, ModifyMode, PathLeg, TypeCode,
+    JsonType, ModifyMode, PathLeg, TypeCode,
 };
 
 use super::like::like_text;
@@ -41,14 +43,14 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
         3,
         VARIADIC,
         infer_pairs,
-        Kernel::Row(|c, a| edit(c, a, JsonValue::array_append)),
+        Kernel::Row(|c, a| edit(c, a, |json, path, value| json.array_append(path, value))),
     ),
     FunctionDef::new(
         "json_array_insert",
         3,
         VARIADIC,
         infer_pairs,
-        Kernel::Row(|c, a| edit(c, a, JsonValue::array_insert)),
+        Kernel::Row(|c, a| edit(c, a, |json, path, value| json.array_insert(path, value))),
     ),
     FunctionDef::new("json_remove", 2, VARIADIC, infer_paths, Kernel::Strict(remove)),
     FunctionDef::new("json_contains", 2, 3, infer_contains, Kernel::Strict(contains)),
@@ -249,10 +251,10 @@ pub(super) fn document(call: &CallContext<'_>, args: &[Datum], index: usize) -> 
 }
 
 /// A value argument: `convert_json` made it JSON, and NULL is JSON's null here.
-fn value(datum: &Datum) -> Json {
+fn value(datum: &Datum) -> JsonRef<'_> {
     match datum {
-        Datum::Json(json) => json.clone(),
-        _ => Json::null(),
+        Datum::Json(json) => json.as_ref(),
+        _ => JsonRef::NULL,
     }
 }
 
@@ -310,13 +312,12 @@ fn object(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
         check_key(key.as_bytes())?;
         members.push((key, value(&pair[1])));
     }
-    let members: Vec<(&str, JsonRef<'_>)> = members.iter().map(|(k, v)| (k.as_str(), v.as_ref())).collect();
+    let members: Vec<(&str, JsonRef<'_>)> = members.iter().map(|(k, v)| (k.as_str(), *v)).collect();
     made(Json::object(&members))
 }
 
 fn array(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let elements: Vec<Json> = args.iter().map(value).collect();
-    let elements: Vec<JsonRef<'_>> = elements.iter().map(Json::as_ref).collect();
+    let elements: Vec<JsonRef<'_>> = args.iter().map(value).collect();
     made(Json::array(&elements))
 }
 
@@ -336,29 +337,31 @@ fn modify(call: &CallContext<'_>, args: &[Datum], mode: ModifyMode) -> Result<Da
 fn edit(
     call: &CallContext<'_>,
     args: &[Datum],
-    change: impl Fn(&mut JsonValue, &JsonPath, JsonValue) -> Result<(), tidewater_types::JsonError>,
+    change: impl for<'a> Fn(&mut JsonEditor<'a>, &JsonPath, JsonRef<'a>) -> Result<(), JsonError>,
 ) -> Result<Datum, ExprError> {
     // A NULL document or path gives NULL; a NULL value is JSON's null.
     if args[0].is_null() || args[1..].iter().step_by(2).any(Datum::is_null) {
         return Ok(Datum::Null);
     }
-    let mut tree = document(call, args, 0)?.as_ref().to_value();
+    let json = document(call, args, 0)?;
+    let mut editor = JsonEditor::new(json.as_ref());
     for pair in args[1..].chunks_exact(2) {
         let path = single_path(&pair[0])?;
         if let Some(PathLeg::Key(key)) = path.legs().last() {
             check_key(key.as_bytes())?;
         }
-        change(&mut tree, &path, value(&pair[1]).as_ref().to_value())?;
+        change(&mut editor, &path, value(&pair[1]))?;
     }
-    Ok(Datum::Json(tree.to_json()))
+    Ok(Datum::Json(editor.finish()))
 }
 
 fn remove(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let mut tree = document(call, args, 0)?.as_ref().to_value();
+    let json = document(call, args, 0)?;
+    let mut editor = JsonEditor::new(json.as_ref());
     for datum in &args[1..] {
-        tree.remove(&single_path(datum)?)?;
+        editor.remove(&single_path(datum)?)?;
     }
-    Ok(Datum::Json(tree.to_json()))
+    Ok(Datum::Json(editor.finish()))
 }
 
 fn contains(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
@@ -398,9 +401,9 @@ fn member_of(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError>
     let (wanted, json) = (value(&args[0]), document(call, args, 1)?);
     let json = json.as_ref();
     truth(if json.json_type() == JsonType::Array {
-        json.elements().any(|element| element.compare(wanted.as_ref()).is_eq())
+        json.elements().any(|element| element.compare(wanted).is_eq())
     } else {
-        json.compare(wanted.as_ref()).is_eq()
+        json.compare(wanted).is_eq()
     })
 }
 
@@ -487,38 +490,26 @@ fn storage_free(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErr
 }
 
 fn merge_preserve(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    merge(call, args, JsonValue::merge_preserve)
-}
-
-fn merge(
-    call: &CallContext<'_>,
-    args: &[Datum],
-    join: impl Fn(JsonValue, JsonValue) -> JsonValue,
-) -> Result<Datum, ExprError> {
-    let mut merged = document(call, args, 0)?.as_ref().to_value();
-    for index in 1..args.len() {
-        merged = join(merged, document(call, args, index)?.as_ref().to_value());
-    }
-    Ok(Datum::Json(merged.to_json()))
+    let documents = (0..args.len()).map(|index| document(call, args, index));
+    let documents: Vec<Json> = documents.collect::<Result<_, _>>()?;
+    let mut merged = JsonEditor::new(documents[0].as_ref());
+    documents[1..].iter().for_each(|other| merged.merge_preserve(other.as_ref()));
+    made(merged.finish())
 }
 
 /// A NULL hides everything before the last document that replaces it (RFC 7396 on an unknown target).
 fn merge_patch(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let mut merged: Option<JsonValue> = None;
-    for index in 0..args.len() {
-        if args[index].is_null() {
-            merged = None;
-            continue;
+    let known = |index: usize| (!args[index].is_null()).then(|| document(call, args, index)).transpose();
+    let documents: Vec<Option<Json>> = (0..args.len()).map(known).collect::<Result<_, _>>()?;
+    let mut documents = documents.iter().map(|json| json.as_ref().map(Json::as_ref));
+    let mut merged = documents.next().flatten().map(JsonEditor::new);
+    for patch in documents {
+        match (&mut merged, patch) {
+            (Some(target), Some(patch)) => target.merge_patch(patch),
+            _ => merged = patch.filter(|patch| patch.json_type() != JsonType::Object).map(JsonEditor::new),
         }
-        let patch = document(call, args, index)?.as_ref().to_value();
-        merged = match (merged, patch) {
-            (_, patch) if !matches!(patch, JsonValue::Object(_)) => Some(patch),
-            (Some(target), patch) => Some(target.merge_patch(patch)),
-            (None, patch) if index == 0 => Some(patch),
-            (None, _) => None,
-        };
     }
-    Ok(merged.map_or(Datum::Null, |tree| Datum::Json(tree.to_json())))
+    Ok(merged.map_or(Datum::Null, |merged| Datum::Json(merged.finish())))
 }
 
 fn search(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
@@ -534,49 +525,49 @@ fn search(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
         return Err(ExprError::WrongArguments { function: "ESCAPE".to_owned() });
     }
     // A wildcard yields values without their paths. The address of a string identifies it within the document.
-    let mut matches = HashMap::new();
-    walk(json.as_ref(), &mut Vec::new(), &mut |text, legs| {
-        if like_text(text.as_bytes(), pattern.as_bytes(), escape.as_bytes(), call.call.collation) {
-            matches.insert(text.as_ptr(), JsonPath::from_legs(legs.to_vec()).to_string());
-        }
+    let mut positions = HashMap::new();
+    let _ = starts.iter().flat_map(|start| json.as_ref().find_all(start)).try_for_each(|part| {
+        walk(part, &mut Vec::new(), &mut |text, _| {
+            if like_text(text.as_bytes(), pattern.as_bytes(), escape.as_bytes(), call.call.collation) {
+                let next = positions.len();
+                positions.entry(text.as_ptr()).or_insert(next);
+            }
+            stop_if(!all && !positions.is_empty())
+        })
     });
-    let mut found: Vec<String> = Vec::new();
-    for part in starts.iter().flat_map(|start| json.as_ref().find_all(start)) {
-        walk(part, &mut Vec::new(), &mut |text, _| found.extend(matches.remove(&text.as_ptr())));
-    }
-    Ok(match (&found[..], all) {
-        ([], _) => Datum::Null,
-        ([first, ..], false) | ([first], true) => Datum::Json(Json::from_string(first)),
-        (many, true) => {
-            let many: Vec<Json> = many.iter().map(|path| Json::from_string(path)).collect();
-            let many: Vec<JsonRef<'_>> = many.iter().map(Json::as_ref).collect();
-            Datum::Json(Json::array(&many))
+    let mut found = vec![Json::null(); positions.len()];
+    let _ = walk(json.as_ref(), &mut Vec::new(), &mut |text, legs| {
+        if let Some(position) = positions.remove(&text.as_ptr()) {
+            found[position] = Json::from_string(&JsonPath::from_legs(legs.to_vec()).to_string());
         }
+        stop_if(positions.is_empty())
+    });
+    Ok(match &found[..] {
+        [] => Datum::Null,
+        [only] => Datum::Json(only.clone()),
+        many => Datum::Json(Json::array(&many.iter().map(Json::as_ref).collect::<Vec<_>>())),
     })
 }
 
-/// Visits every string of a document with its path.
-fn walk(json: JsonRef<'_>, legs: &mut Vec<PathLeg>, visit: &mut dyn FnMut(&str, &[PathLeg])) {
-    match json.json_type() {
-        JsonType::String => {
-            if let Some(text) = json.as_str() {
-                visit(text, legs);
-            }
-        }
-        JsonType::Array => {
-            for (position, element) in json.elements().enumerate() {
-                legs.push(PathLeg::Index(tidewater_types::ArrayIndex::FromStart(position)));
-                walk(element, legs, visit);
-                legs.pop();
-            }
-        }
-        JsonType::Object => {
-            for (key, member) in json.members() {
-                legs.push(PathLeg::Key(key.to_owned()));
-                walk(member, legs, visit);
-                legs.pop();
-            }
-        }
-        _ => {}
+fn stop_if(is_done: bool) -> ControlFlow<()> {
+    if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+}
+
+type Visit<'a> = &'a mut dyn FnMut(&str, &[PathLeg]) -> ControlFlow<()>;
+
+/// Visits the strings of a document with their paths.
+fn walk(json: JsonRef<'_>, legs: &mut Vec<PathLeg>, visit: Visit<'_>) -> ControlFlow<()> {
+    if let Some(text) = json.as_str() {
+        return visit(text, legs);
     }
+    let index = |position| PathLeg::Index(tidewater_types::ArrayIndex::FromStart(position));
+    let elements = json.elements().enumerate().map(|(position, element)| (index(position), element));
+    for (leg, child) in
+        elements.chain(json.members().map(|(key, value)| (PathLeg::Key(key.to_owned()), value)))
+    {
+        legs.push(leg);
+        walk(child, legs, visit)?;
+        legs.pop();
+    }
+    ControlFlow::Continue(())
 }

@@ -1,8 +1,12 @@
 //! MySQL's order of JSON values: by kind first, then by value.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
 use super::{JSON_DEPTH_MAX, JsonRef, JsonType};
+
+/// If either of two arrays is shorter, their elements are compared in pairs instead of through a set.
+const SET_ELEMENTS_MIN: usize = 8;
 
 /// Kinds from the lowest to the highest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -125,17 +129,23 @@ impl JsonRef<'_> {
         if above > JSON_DEPTH_MAX {
             return false;
         }
+        let is_in_an_element =
+            |wanted| self.elements().any(|element| element.contains_below(wanted, above + 1));
         match (self.json_type(), candidate.json_type()) {
             (JsonType::Object, JsonType::Object) => candidate.members().all(|(key, wanted)| {
                 self.get(key).is_some_and(|found| found.contains_below(wanted, above + 1))
             }),
-            // A nested array must lie within one element, not be spread over the outer array.
-            (JsonType::Array, JsonType::Array) => candidate
-                .elements()
-                .all(|wanted| self.elements().any(|element| element.contains_below(wanted, above + 1))),
-            (JsonType::Array, _) => {
-                self.elements().any(|element| element.contains_below(candidate, above + 1))
+            (JsonType::Array, JsonType::Array)
+                if self.length().min(candidate.length()) >= SET_ELEMENTS_MIN =>
+            {
+                let mut missing = set_of(candidate.elements().filter(|wanted| !wanted.is_container()));
+                self.remove_scalars_from(&mut missing, above);
+                missing.is_empty()
+                    && candidate.elements().filter(|wanted| wanted.is_container()).all(is_in_an_element)
             }
+            // A nested array must lie within one element, not be spread over the outer array.
+            (JsonType::Array, JsonType::Array) => candidate.elements().all(is_in_an_element),
+            (JsonType::Array, _) => is_in_an_element(candidate),
             (JsonType::Object, _) => false,
             _ => self.compare(candidate).is_eq(),
         }
@@ -155,10 +165,63 @@ impl JsonRef<'_> {
             (JsonType::Object, JsonType::Object) => self
                 .members()
                 .any(|(key, value)| other.get(key).is_some_and(|found| found.compare(value).is_eq())),
-            (JsonType::Array, JsonType::Array) => self.elements().any(|element| other.has_element(element)),
+            (JsonType::Array, JsonType::Array) => {
+                let (short, long) =
+                    if self.length() < other.length() { (self, other) } else { (other, self) };
+                if short.length() < SET_ELEMENTS_MIN {
+                    return short.elements().any(|element| long.has_element(element));
+                }
+                let set = set_of(short.elements());
+                long.elements().any(|element| set.contains(&Ordered(element)))
+            }
             (JsonType::Array, _) => self.has_element(other),
             (_, JsonType::Array) => other.has_element(self),
             _ => self.compare(other).is_eq(),
         }
     }
 }
+
+impl<'a> JsonRef<'a> {
+    /// Removes the scalars that this array contains, directly or in nested arrays.
+    fn remove_scalars_from(self, set: &mut BTreeSet<Ordered<'a>>, above: usize) {
+        for element in self.elements() {
+            if set.is_empty() || above >= JSON_DEPTH_MAX {
+                return;
+            }
+            match element.json_type() {
+                JsonType::Array => element.remove_scalars_from(set, above + 1),
+                _ => _ = set.remove(&Ordered(element)),
+            }
+        }
+    }
+}
+
+/// A value as the key of a set.
+struct Ordered<'a>(JsonRef<'a>);
+
+/// Inserts one by one: collecting would sort, which can panic on the NaN of an unchecked document.
+fn set_of<'a>(values: impl Iterator<Item = JsonRef<'a>>) -> BTreeSet<Ordered<'a>> {
+    let mut set = BTreeSet::new();
+    set.extend(values.map(Ordered));
+    set
+}
+
+impl Ord for Ordered<'_> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.compare(other.0)
+    }
+}
+
+impl PartialOrd for Ordered<'_> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Ordered<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Ordered<'_> {}

@@ -1,4 +1,6 @@
 //! Changing documents: JSON_SET and its kin, JSON_REMOVE, JSON_ARRAY_APPEND, JSON_ARRAY_INSERT, the two merges.
+//!
+//! These are the methods of the released tree. SQL uses the [editor](super::editor), whose tests compare the two.
 
 use super::path::{ArrayIndex, JsonPath, PathLeg};
 use super::{JsonError, JsonValue};
@@ -94,7 +96,12 @@ impl JsonValue {
         let Some((PathLeg::Index(index), parents)) = single(path)?.split_last() else {
             return Err(JsonError::NotArrayCell);
         };
-        if let Some(Self::Array(elements)) = self.descend(parents) {
+        // Only this function does not take other values for arrays.
+        let parent = parents.iter().try_fold(&mut *self, |value, leg| match (leg, value) {
+            (PathLeg::Index(_), value) if !matches!(value, Self::Array(_)) => None,
+            (_, value) => value.descend(std::slice::from_ref(leg)),
+        });
+        if let Some(Self::Array(elements)) = parent {
             let position = match index {
                 ArrayIndex::FromStart(position) => (*position).min(elements.len()),
                 ArrayIndex::FromEnd(distance) => elements.len().saturating_sub(1).saturating_sub(*distance),
@@ -182,6 +189,6 @@ impl JsonValue {
     }
 }
 
-fn single(path: &JsonPath) -> Result<&[PathLeg], JsonError> {
+pub(super) fn single(path: &JsonPath) -> Result<&[PathLeg], JsonError> {
     if path.is_wildcard() { Err(JsonError::WildcardPath) } else { Ok(path.legs()) }
 }

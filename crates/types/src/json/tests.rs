@@ -282,6 +282,11 @@ fn any_value() -> impl Strategy<Value = JsonValue> {
     })
 }
 
+fn any_long_array() -> impl Strategy<Value = Json> {
+    let element = r#"[1-9][0-9]?(\.0)?|"[a-z]"|\[[1-9]\]|\[\[[1-9]\],[1-9]\]|\{"a":[1-9]\}"#;
+    prop::collection::vec(element, 6..30).prop_map(|elements| json(&format!("[{}]", elements.join(","))))
+}
+
 proptest! {
     #[test]
     fn text_and_binary_round_trip(value in any_value()) {
@@ -293,6 +298,17 @@ proptest! {
         let parsed = Json::parse(&printed).unwrap();
         prop_assert_eq!(parsed.as_bytes(), document.as_bytes());
         prop_assert_eq!(parsed.to_string(), printed);
+    }
+
+    #[test]
+    fn long_arrays_match_as_their_elements_do(one in any_long_array(), other in any_long_array(), shared in 0..20_usize) {
+        let part: Vec<_> = one.as_ref().elements().take(shared).chain(other.as_ref().element(0)).collect();
+        for other in [other.as_ref(), Json::array(&part).as_ref()] {
+            let singles = || other.elements().map(|element| Json::array(&[element]));
+            let one = one.as_ref();
+            prop_assert_eq!(one.contains(other), singles().all(|single| one.contains(single.as_ref())));
+            prop_assert_eq!(one.overlaps(other), singles().any(|single| one.overlaps(single.as_ref())));
+        }
     }
 
     #[test]

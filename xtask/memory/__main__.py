@@ -5,9 +5,15 @@ from pathlib import Path
 
 from replication.servers import Lab
 
-from . import atomicity, bulk, mixed, wide
+from . import atomicity, bulk, computed, mixed, wide
 
-SCENARIOS = {"transaction": atomicity.run, "bulk": bulk.run, "mixed": mixed.run, "wide": wide.run}
+SCENARIOS = {
+    "transaction": atomicity.run,
+    "bulk": bulk.run,
+    "mixed": mixed.run,
+    "wide": wide.run,
+    "computed": computed.run,
+}
 
 parser = argparse.ArgumentParser(prog="cargo xtask memory")
 parser.add_argument("scenario", choices=SCENARIOS)

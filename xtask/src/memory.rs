@@ -12,7 +12,7 @@ pub struct Options {
     /// The `tidewater` program to test, instead of a fresh release build.
     #[arg(long)]
     program: Option<PathBuf>,
-    /// `transaction`, `bulk`, `mixed` or `wide`; `bulk --help` lists the options.
+    /// `transaction`, `bulk`, `mixed`, `wide` or `computed`; `bulk --help` lists the options.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     scenario: Vec<String>,
 }

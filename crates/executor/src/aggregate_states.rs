@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use arrow::array::{ArrayRef, UInt32Array};
 use tidewater_chunk::Chunk;
+use tidewater_expr::ExprError;
 use tidewater_expr::{AggregateCall, AggregateFunction, AggregateMode, Aggregator, Expr};
 use tidewater_types::FieldType;
 
@@ -62,7 +63,7 @@ impl AggregatePlan {
     }
 
     /// The group-by columns of a chunk.
-    pub(crate) fn keys(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<ArrayRef>, ExecError> {
+    pub(crate) fn keys(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<ArrayRef>, ExprError> {
         let mut keys = Vec::with_capacity(self.group_by.len());
         for expr in &self.group_by {
             keys.push(expr.eval(&ctx.eval, chunk)?);
@@ -71,7 +72,7 @@ impl AggregatePlan {
     }
 
     /// The aggregates' inputs, evaluated over a chunk.
-    pub(crate) fn inputs(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<Vec<ArrayRef>>, ExecError> {
+    pub(crate) fn inputs(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<Vec<ArrayRef>>, ExprError> {
         let mut inputs = Vec::with_capacity(self.aggregates.len());
         for call in &self.aggregates {
             let mut columns = Vec::with_capacity(call.args.len());
@@ -112,11 +113,12 @@ impl AggregateStates {
     pub(crate) fn of_single_rows(
         ctx: &ExecContext,
         plan: &AggregatePlan,
-        rows: &Chunk,
+        operands: &Chunk,
     ) -> Result<Chunk, ExecError> {
-        let keys = vec![Chunk::new(plan.keys(ctx, rows)?, rows.num_rows())];
-        let mut states = AggregateStates { keys, groups: rows.num_rows(), ..Self::new(ctx, plan)? };
-        states.update(&plan.inputs(ctx, rows)?, &(0..rows.num_rows() as u32).collect::<Vec<_>>())?;
+        let ((keys, inputs), groups) = (plan.split(operands), operands.num_rows());
+        let keys = vec![Chunk::new(keys.to_vec(), groups)];
+        let mut states = AggregateStates { keys, groups, ..Self::new(ctx, plan)? };
+        states.update(&inputs, &(0..groups as u32).collect::<Vec<_>>())?;
         states.finish(plan)
     }
 

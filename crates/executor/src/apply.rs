@@ -16,7 +16,8 @@ use tidewater_chunk::Chunk;
 use tidewater_expr::{Expr, build_function, filter_mask};
 use tidewater_types::{Datum, FieldType};
 
-use crate::context::ExecContext;
+use crate::buffer::row_bytes_max;
+use crate::context::{CHUNK_BYTES_MIN, ExecContext};
 use crate::error::ExecError;
 use crate::hash_join::nulls;
 use crate::join_spec::{JoinKey, JoinKind, shift_columns};
@@ -63,7 +64,21 @@ pub struct NestedLoopApply {
     null_aware: Vec<Expr>,
     schema: Vec<FieldType>,
     cache: RunCache,
+    input: Option<Box<Input>>,
     output: VecDeque<Chunk>,
+}
+
+/// A chunk of outer rows, and the progress within it.
+struct Input {
+    rows: Chunk,
+    /// The correlated values of each row.
+    keys: EncodedRows,
+    row_bytes_max: usize,
+    matched: Vec<bool>,
+    unknown: Vec<bool>,
+    row: usize,
+    /// The inner rows of `row`, with the chunk and the row in it that come next.
+    inner: Option<(Arc<[Chunk]>, usize, usize)>,
 }
 
 impl NestedLoopApply {
@@ -93,6 +108,7 @@ impl NestedLoopApply {
             null_aware,
             schema,
             cache: RunCache::new(ctx.memory.child("Apply")),
+            input: None,
             output: VecDeque::new(),
         })
     }
@@ -104,43 +120,71 @@ impl NestedLoopApply {
         self
     }
 
-    async fn apply_to(&mut self, outer: Chunk) -> Result<(), ExecError> {
+    fn begin(&self, rows: Chunk) -> Input {
         let seen: Vec<usize> = self.spec.correlated.iter().map(|seen| seen.column).collect();
         let kinds: Vec<_> = seen.iter().map(|column| KeyKind::exact(&self.outer_schema[*column])).collect();
-        let keys = EncodedRows::equality(&kinds, outer.project(&seen).columns(), outer.num_rows());
-        let mut joined = Vec::new();
-        let (mut matched, mut unknown) = (vec![false; outer.num_rows()], vec![false; outer.num_rows()]);
-        for row in 0..outer.num_rows() {
+        Input {
+            keys: EncodedRows::equality(&kinds, rows.project(&seen).columns(), rows.num_rows()),
+            row_bytes_max: row_bytes_max(&rows),
+            matched: vec![false; rows.num_rows()],
+            unknown: vec![false; rows.num_rows()],
+            rows,
+            row: 0,
+            inner: None,
+        }
+    }
+
+    /// Adds about one chunk to the output.
+    async fn advance(&mut self, input: &mut Input) -> Result<(), ExecError> {
+        let (mut joined, mut rows, mut bytes) = (Vec::new(), 0, 0);
+        while input.row < input.rows.num_rows()
+            && rows < self.ctx.max_chunk_rows.max(1)
+            && bytes < CHUNK_BYTES_MIN
+        {
             self.ctx.kill.check()?;
-            let inner = self.run_inner(&outer, row, keys.row(row)).await?;
-            for chunk in inner.iter() {
-                let pairs = self.pair(&outer, row, chunk);
-                let pairs = pairs.filter(&filter_mask(&self.spec.conditions, &self.ctx.eval, &pairs)?);
-                let matching = pairs.filter(&filter_mask(&self.null_aware, &self.ctx.eval, &pairs)?);
-                matched[row] |= matching.num_rows() > 0;
-                if !self.spec.kind.is_semi() {
-                    joined.push(matching);
-                } else if matched[row] {
-                    break;
-                } else if !self.null_aware.is_empty() && !unknown[row] && pairs.num_rows() > 0 {
-                    unknown[row] = any_row_not_false(&self.null_aware, &self.ctx.eval, &pairs)?;
-                }
+            if input.inner.is_none() {
+                input.inner =
+                    Some((self.run_inner(&input.rows, input.row, input.keys.row(input.row)).await?, 0, 0));
             }
-            // What was unknown is known once a match turned up.
-            unknown[row] &= !matched[row];
-            if self.spec.kind == JoinKind::LeftOuter && !matched[row] {
-                joined.push(side_by_side(outer.slice(row, 1), nulls(&self.spec.inner_schema, 1)));
+            if let Some(chunk) = self.step(input)?.filter(|chunk| !chunk.is_empty()) {
+                (rows, bytes) = (rows + chunk.num_rows(), bytes + chunk.memory_size());
+                joined.push(chunk);
             }
         }
         if self.spec.kind.is_semi() {
-            self.output.extend(semi_output(self.spec.kind, &outer, &matched, &unknown));
+            self.output.extend(semi_output(self.spec.kind, &input.rows, &input.matched, &input.unknown));
         } else {
-            joined.retain(|chunk| chunk.num_rows() > 0);
-            for batch in gather_small(joined, self.ctx.max_chunk_rows) {
-                self.output.push_back(batch);
-            }
+            self.output.extend(gather_small(joined, self.ctx.max_chunk_rows));
         }
         Ok(())
+    }
+
+    /// Joins the current outer row with its next inner rows, or finishes it. Semi joins return nothing here.
+    fn step(&self, input: &mut Input) -> Result<Option<Chunk>, ExecError> {
+        let (row, is_semi) = (input.row, self.spec.kind.is_semi());
+        let (chunks, at, start) = input.inner.as_mut().expect("the inner plan has run");
+        let Some(inner) = chunks.get(*at).filter(|_| !(is_semi && input.matched[row])) else {
+            (input.inner, input.row) = (None, row + 1);
+            // What was unknown is known once a match turned up.
+            input.unknown[row] &= !input.matched[row];
+            let padded = || side_by_side(input.rows.slice(row, 1), nulls(&self.spec.inner_schema, 1));
+            return Ok((self.spec.kind == JoinKind::LeftOuter && !input.matched[row]).then(padded));
+        };
+        let pairs = self.pair(&input.rows, row, input.row_bytes_max, inner, *start);
+        *start += pairs.num_rows();
+        if *start == inner.num_rows() {
+            (*at, *start) = (*at + 1, 0);
+        }
+        let pairs = pairs.filter(&filter_mask(&self.spec.conditions, &self.ctx.eval, &pairs)?);
+        let matching = pairs.filter(&filter_mask(&self.null_aware, &self.ctx.eval, &pairs)?);
+        input.matched[row] |= !matching.is_empty();
+        if !is_semi {
+            return Ok(Some(matching));
+        }
+        if !input.matched[row] && !self.null_aware.is_empty() && !input.unknown[row] && !pairs.is_empty() {
+            input.unknown[row] = any_row_not_false(&self.null_aware, &self.ctx.eval, &pairs)?;
+        }
+        Ok(None)
     }
 
     /// The inner plan's rows for one outer row.
@@ -193,9 +237,12 @@ impl NestedLoopApply {
         slots.into()
     }
 
-    fn pair(&self, outer: &Chunk, row: usize, inner: &Chunk) -> Chunk {
-        let rows = UInt32Array::from(vec![row as u32; inner.num_rows()]);
-        side_by_side(outer.take(&rows), inner.clone())
+    /// Pairs an outer row of at most `row_bytes` with as many inner rows, beginning at `start`, as fit into a chunk.
+    fn pair(&self, outer: &Chunk, row: usize, row_bytes: usize, inner: &Chunk, start: usize) -> Chunk {
+        let left = inner.num_rows() - start;
+        let count = self.ctx.rows_per_chunk(left, row_bytes).min(left);
+        let inner = if count == inner.num_rows() { inner.clone() } else { inner.slice(start, count) };
+        side_by_side(outer.take(&UInt32Array::from(vec![row as u32; count])), inner)
     }
 }
 
@@ -242,15 +289,19 @@ impl Operator for NestedLoopApply {
                 return Ok(Some(chunk));
             }
             self.ctx.kill.check()?;
-            match self.outer.next().await? {
-                Some(outer) => self.apply_to(outer).await?,
-                None => return Ok(None),
+            if let Some(mut input) = self.input.take() {
+                self.advance(&mut input).await?;
+                self.input = (input.row < input.rows.num_rows()).then_some(input);
+                continue;
             }
+            let Some(rows) = self.outer.next().await? else { return Ok(None) };
+            self.input = Some(Box::new(self.begin(rows)));
         }
     }
 
     async fn close(&mut self) {
         self.cache.clear();
+        self.input = None;
         self.output.clear();
         self.outer.close().await;
     }

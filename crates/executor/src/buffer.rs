@@ -20,8 +20,6 @@ use crate::take::take_rows;
 const SEGMENT_CHUNKS: usize = 256;
 /// A segment that holds more is closed early.
 const SEGMENT_BYTES_MAX: usize = 64 << 20;
-/// An operator gives fewer rows at a time when these could hold more bytes.
-const OUTPUT_BYTES_MAX: usize = 32 << 20;
 /// Rows are worked on in such pieces between two looks at the kill flag.
 const PIECE_ROWS: usize = 16 * 1024;
 
@@ -195,8 +193,8 @@ impl HeldRows {
     }
 
     /// How many of these rows may stand in one chunk, whichever they are; `rows` at most, and one at least.
-    pub(crate) fn rows_per_chunk(&self, rows: usize) -> usize {
-        rows_per_chunk(rows, self.row_bytes_max)
+    pub(crate) fn rows_per_chunk(&self, ctx: &ExecContext, rows: usize) -> usize {
+        ctx.rows_per_chunk(rows, self.row_bytes_max)
     }
 
     /// The rows at these positions, in this order.
@@ -271,11 +269,6 @@ fn gather(width: usize, rows: usize, unread: &[bool], take: &dyn Fn(usize) -> Ar
     Chunk::new((0..width).map(column).collect(), rows)
 }
 
-/// How many rows may stand in one chunk when none holds more than `row_bytes_max`.
-pub(crate) fn rows_per_chunk(rows: usize, row_bytes_max: usize) -> usize {
-    rows.min(OUTPUT_BYTES_MAX / row_bytes_max.max(1)).max(1)
-}
-
 /// A bound for the bytes of one row: the longest values of all columns together.
 pub(crate) fn row_bytes_max(chunk: &Chunk) -> usize {
     let longest = |array: &ArrayRef| match array.as_any().downcast_ref::<BinaryArray>() {
@@ -291,11 +284,19 @@ pub(crate) struct OrderedOutput {
     order: UInt32Array,
     position: usize,
     sizer: ChunkSizer,
+    rows_max: usize,
 }
 
 impl OrderedOutput {
     pub(crate) fn new(ctx: &ExecContext, rows: HeldRows, order: Vec<u32>) -> OrderedOutput {
-        OrderedOutput { rows, order: UInt32Array::from(order), position: 0, sizer: ctx.chunk_sizer() }
+        let rows_max = rows.rows_per_chunk(ctx, ctx.max_chunk_rows.min(order.len()));
+        OrderedOutput {
+            rows,
+            order: UInt32Array::from(order),
+            position: 0,
+            sizer: ctx.chunk_sizer(),
+            rows_max,
+        }
     }
 
     pub(crate) fn skip(&mut self, rows: usize) {
@@ -307,7 +308,7 @@ impl OrderedOutput {
         if left == 0 {
             return None;
         }
-        let rows = self.rows.rows_per_chunk(self.sizer.advance().min(left));
+        let rows = self.sizer.advance().min(left).min(self.rows_max);
         let chunk = self.rows.take(&self.order.slice(self.position, rows));
         self.position += rows;
         Some(chunk)
@@ -346,12 +347,5 @@ mod tests {
             assert_eq!(number.to_string(), value(position));
             assert_eq!(*text, Datum::Bytes(value(position).into_bytes()));
         }
-    }
-
-    #[test]
-    fn few_large_rows_make_a_chunk() {
-        assert_eq!(rows_per_chunk(1024, 100), 1024);
-        assert_eq!(rows_per_chunk(1024, 8 << 20), 4);
-        assert_eq!(rows_per_chunk(1024, 1 << 30), 1);
     }
 }

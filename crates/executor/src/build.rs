@@ -296,7 +296,8 @@ impl<L: Leaves> Builder<L> {
                 let child = self.build(&node.child)?;
                 let TableFunction::Stored(function) = &node.function else {
                     let (function, args) = (node.function.clone(), node.args.clone());
-                    return Ok(Box::new(Generate::new(ctx, child, function, args, node.outer)));
+                    let generate = Generate::new(ctx, child, function, args, node.outer);
+                    return Ok(Box::new(generate.keeping(kept_columns(node))));
                 };
                 self.leaves.call_function(ctx, node, function, child)?
             }
@@ -456,6 +457,16 @@ pub fn build_step(ctx: &ExecContext, child: BoxedOperator, step: CopOp) -> Resul
         CopOp::Limit(limit) => Box::new(Limit::new(ctx, child, 0, limit)),
         CopOp::Sample { spec, seed } => Box::new(Sample::new(ctx, child, spec, seed)?),
     })
+}
+
+/// The positions of the child's columns that a node returns. A plan can omit those that only its arguments read.
+fn kept_columns(node: &plan::Generate) -> Vec<usize> {
+    let (input, output) = (node.child.schema(), &node.base.schema);
+    let own = &output[..output.len().saturating_sub(node.function.columns().len())];
+    let is_kept = |at: &usize| {
+        own.len() >= input.len() || own.iter().any(|column| column.unique_id == input[*at].unique_id)
+    };
+    (0..input.len()).filter(is_kept).collect()
 }
 
 fn dual(ctx: &ExecContext, node: &plan::TableDual) -> BoxedOperator {

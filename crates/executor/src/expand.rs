@@ -8,11 +8,13 @@ use std::collections::VecDeque;
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
 use tidewater_expr::Expr;
+use tidewater_expr::internal::Pieces;
 use tidewater_types::FieldType;
 
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::operator::{BoxedOperator, Operator};
+use crate::projection::project;
 
 /// See the module documentation.
 pub struct Expand {
@@ -20,6 +22,7 @@ pub struct Expand {
     child: BoxedOperator,
     levels: Vec<Vec<Expr>>,
     schema: Vec<FieldType>,
+    input: Pieces,
     output: VecDeque<Chunk>,
 }
 
@@ -31,7 +34,7 @@ impl Expand {
         levels: Vec<Vec<Expr>>,
         schema: Vec<FieldType>,
     ) -> Expand {
-        Expand { ctx: ctx.clone(), child, levels, schema, output: VecDeque::new() }
+        Expand { ctx: ctx.clone(), child, levels, schema, input: Pieces::default(), output: VecDeque::new() }
     }
 }
 
@@ -50,17 +53,20 @@ impl Operator for Expand {
             if let Some(chunk) = self.output.pop_front() {
                 return Ok(Some(chunk));
             }
-            let Some(input) = self.child.next().await? else { return Ok(None) };
-            for level in &self.levels {
-                self.ctx.kill.check()?;
-                let columns =
-                    level.iter().map(|expr| expr.eval(&self.ctx.eval, &input)).collect::<Result<_, _>>()?;
-                self.output.push_back(Chunk::new(columns, input.num_rows()));
+            self.ctx.kill.check()?;
+            let expand =
+                |rows: &Chunk| self.levels.iter().map(|level| project(&self.ctx, level, rows)).collect();
+            if let Some((_, levels)) = self.input.next(&self.ctx.eval, expand)? {
+                self.output = levels;
+                continue;
             }
+            let Some(chunk) = self.child.next().await? else { return Ok(None) };
+            self.input.begin(chunk);
         }
     }
 
     async fn close(&mut self) {
+        self.input.clear();
         self.output.clear();
         self.child.close().await;
     }

@@ -3,12 +3,16 @@
 use arrow::array::UInt32Array;
 use async_trait::async_trait;
 use tidewater_chunk::{Chunk, ChunkBuilder};
+use tidewater_expr::internal::Pieces;
 use tidewater_expr::{Expr, TableFunction};
+use tidewater_types::internal::variable_bytes;
 use tidewater_types::{Datum, FieldType};
 
-use crate::context::ExecContext;
+use crate::buffer::row_bytes_max;
+use crate::context::{CHUNK_BYTES_MIN, ExecContext};
 use crate::error::ExecError;
 use crate::operator::{BoxedOperator, Operator};
+use crate::projection::project;
 
 /// See the module documentation.
 pub struct Generate {
@@ -21,6 +25,9 @@ pub struct Generate {
     schema: Vec<FieldType>,
     /// The types of the function's columns.
     made: Vec<FieldType>,
+    /// The columns of the child that are returned.
+    kept: Vec<usize>,
+    pieces: Pieces,
     input: Option<Input>,
 }
 
@@ -44,7 +51,14 @@ impl Generate {
     ) -> Generate {
         let made = function.columns();
         let schema = child.schema().iter().chain(&made).cloned().collect();
-        Generate { ctx: ctx.clone(), child, function, args, outer, schema, made, input: None }
+        let (kept, pieces) = ((0..child.schema().len()).collect(), Pieces::default());
+        Generate { ctx: ctx.clone(), child, function, args, outer, schema, made, kept, pieces, input: None }
+    }
+
+    /// Returns only these columns of the child. Copying a document into each of its rows would take quadratic time.
+    pub(crate) fn keeping(self, kept: Vec<usize>) -> Generate {
+        let own = kept.iter().map(|column| &self.child.schema()[*column]);
+        Generate { schema: own.chain(&self.made).cloned().collect(), kept, ..self }
     }
 
     /// The next rows of the input chunk; `None` at its end.
@@ -52,8 +66,11 @@ impl Generate {
         let types: Vec<FieldType> = self.args.iter().map(Expr::field_type).collect();
         let mut builder = ChunkBuilder::new(&self.made, 0);
         let mut from: Vec<u32> = Vec::new();
-        while from.len() < self.ctx.max_chunk_rows {
+        let rows_max = self.ctx.rows_per_chunk(self.ctx.max_chunk_rows, row_bytes_max(&input.chunk));
+        let mut bytes = 0;
+        while from.len() < rows_max && bytes < CHUNK_BYTES_MIN {
             if let Some(row) = input.left.next() {
+                bytes += row.iter().map(variable_bytes).sum::<usize>();
                 builder.push_row(&row);
                 from.push(input.next_row as u32 - 1);
                 continue;
@@ -97,15 +114,22 @@ impl Operator for Generate {
                 self.input = Some(input);
                 return Ok(Some(chunk));
             }
-            let Some(chunk) = self.child.next().await? else { return Ok(None) };
-            let args = self.args.iter().map(|arg| arg.eval(&self.ctx.eval, &chunk));
-            let args = Chunk::new(args.collect::<Result<_, _>>()?, chunk.num_rows());
-            self.input = Some(Input { chunk, args, next_row: 0, left: Vec::new().into_iter() });
+            match self.pieces.next(&self.ctx.eval, |piece| project(&self.ctx, &self.args, piece))? {
+                Some((piece, args)) => {
+                    let (chunk, left) = (piece.project(&self.kept), Vec::new().into_iter());
+                    self.input = Some(Input { chunk, args, next_row: 0, left });
+                }
+                None => match self.child.next().await? {
+                    Some(chunk) => self.pieces.begin(chunk),
+                    None => return Ok(None),
+                },
+            }
         }
     }
 
     async fn close(&mut self) {
         self.input = None;
+        self.pieces.clear();
         self.child.close().await;
     }
 }

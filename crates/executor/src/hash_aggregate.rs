@@ -10,12 +10,13 @@
 
 mod repeated_keys;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, BooleanArray};
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
+use tidewater_expr::ExprError;
+use tidewater_expr::internal::Pieces;
 use tidewater_expr::{AggregateCall, AggregateFunction, AggregateMode, Expr};
 use tidewater_types::FieldType;
 
@@ -29,7 +30,7 @@ use crate::keys::KeyKind;
 use crate::memory::MemoryReservation;
 use crate::operator::{BoxedOperator, Operator};
 use crate::partitions::Partitions;
-use crate::pieces::in_pieces;
+use crate::projection::project;
 use crate::runtime_filter::{GroupFilters, RuntimeFilter, can_skip_rows};
 use crate::spill::Run;
 
@@ -57,7 +58,7 @@ pub struct HashAggregate {
     done: bool,
     groups_max: usize,
     grouping: Grouping,
-    ungrouped: VecDeque<Chunk>,
+    ungrouped: Pieces,
 }
 
 #[derive(PartialEq)]
@@ -93,7 +94,7 @@ impl HashAggregate {
             done: false,
             groups_max: usize::MAX,
             grouping: Grouping::Required,
-            ungrouped: VecDeque::new(),
+            ungrouped: Pieces::default(),
         })
     }
 
@@ -123,11 +124,12 @@ impl HashAggregate {
             states.add_only_group();
             while let Some(chunk) = self.child.next().await? {
                 self.ctx.kill.check()?;
-                in_pieces(chunk, |piece| {
-                    let inputs = self.plan.inputs(&self.ctx, &piece)?;
+                let (mut pieces, inputs) =
+                    (Pieces::of(chunk), |piece: &Chunk| self.plan.inputs(&self.ctx, piece));
+                while let Some((piece, inputs)) = pieces.next(&self.ctx.eval, inputs)? {
                     states.update_all(&inputs, piece.num_rows())?;
-                    states.charge(&self.ctx, &mut self.memory, 0)
-                })?;
+                    states.charge(&self.ctx, &mut self.memory, 0)?;
+                }
             }
             return states.into_groups(&self.plan);
         }
@@ -144,11 +146,10 @@ impl HashAggregate {
                     pass.push_grouped(&chunk, &found.spread(&groups))?;
                 }
                 None => in_slices(
+                    &self.ctx,
                     &Chunk::new(chunk.columns().iter().map(decoded).collect(), chunk.num_rows()),
-                    |piece| {
-                        let columns = self.plan.operands().map(|expr| expr.eval(&self.ctx.eval, &piece));
-                        pass.push(Chunk::new(columns.collect::<Result<_, _>>()?, piece.num_rows()))
-                    },
+                    |piece| project(&self.ctx, self.plan.operands(), piece),
+                    |_, operands| pass.push(operands),
                 )?,
             }
             self.child.allow_dictionaries(repeated.dictionary_columns());
@@ -163,16 +164,14 @@ impl HashAggregate {
 
     /// The next rows of the input as groups of one row.
     async fn next_ungrouped(&mut self) -> Result<Option<Chunk>, ExecError> {
-        while self.ungrouped.is_empty()
-            && let Some(chunk) = self.child.next().await?
-        {
-            in_pieces(chunk, |piece| {
-                self.ungrouped.push_back(AggregateStates::of_single_rows(&self.ctx, &self.plan, &piece)?);
-                Ok(())
-            })?;
+        loop {
+            let operands = |piece: &Chunk| project(&self.ctx, self.plan.operands(), piece);
+            if let Some((_, operands)) = self.ungrouped.next(&self.ctx.eval, operands)? {
+                return AggregateStates::of_single_rows(&self.ctx, &self.plan, &operands).map(Some);
+            }
+            let Some(chunk) = self.child.next().await? else { return Ok(None) };
+            self.ungrouped.begin(chunk);
         }
-        self.memory.resize(self.ungrouped.iter().map(Chunk::memory_size).sum())?;
-        Ok(self.ungrouped.pop_front())
     }
 
     /// The groups of the next pass.
@@ -190,12 +189,22 @@ impl HashAggregate {
     }
 }
 
-fn in_slices(chunk: &Chunk, mut work: impl FnMut(Chunk) -> Result<(), ExecError>) -> Result<(), ExecError> {
-    let rows = chunk.num_rows();
+/// Passes each part of a chunk to `consume`, as its length and the result of `compute`.
+fn in_slices<T>(
+    ctx: &ExecContext,
+    chunk: &Chunk,
+    compute: impl Fn(&Chunk) -> Result<T, ExprError>,
+    mut consume: impl FnMut(usize, T) -> Result<(), ExecError>,
+) -> Result<(), ExecError> {
+    let (rows, mut pieces) = (chunk.num_rows(), Pieces::default());
     let step = rows.div_ceil(rows.div_ceil(SLICE_ROWS).max(1)).max(1);
-    (0..rows)
-        .step_by(step)
-        .try_for_each(|start| in_pieces(chunk.slice(start, step.min(rows - start)), &mut work))
+    for start in (0..rows).step_by(step) {
+        pieces.begin(chunk.slice(start, step.min(rows - start)));
+        while let Some((piece, computed)) = pieces.next(&ctx.eval, &compute)? {
+            consume(piece.num_rows(), computed)?;
+        }
+    }
+    Ok(())
 }
 
 /// Aggregates as many groups as memory has room for.
@@ -265,9 +274,11 @@ impl<'a> Pass<'a> {
     /// Aggregates rows of the input whose groups are known.
     fn push_grouped(&mut self, rows: &Chunk, mut group_ids: &[u32]) -> Result<(), ExecError> {
         self.unjudged_rows += rows.num_rows();
-        in_slices(rows, |piece| {
-            let (own, rest) = group_ids.split_at(piece.num_rows());
-            self.states.update(&self.plan.inputs(self.ctx, &piece)?, own)?;
+        let (ctx, plan) = (self.ctx, self.plan);
+        let inputs = |piece: &Chunk| plan.inputs(ctx, piece);
+        in_slices(ctx, rows, inputs, |count, inputs| {
+            let (own, rest) = group_ids.split_at(count);
+            self.states.update(&inputs, own)?;
             group_ids = rest;
             self.charge()
         })

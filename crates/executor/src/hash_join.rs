@@ -22,11 +22,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use arrow::array::{AsArray, BooleanArray, UInt32Array, new_null_array};
 use async_trait::async_trait;
 use tidewater_chunk::{Chunk, arrow_type, mask_of};
+use tidewater_expr::internal::Pieces;
 use tidewater_expr::{Expr, build_function, filter_mask};
 use tidewater_types::FieldType;
 
 pub use self::filters::JoinFilter;
-use crate::buffer::{ChunkBuffer, HeldRows, row_bytes_max, rows_per_chunk, take_columns};
+use crate::buffer::{ChunkBuffer, HeldRows, row_bytes_max, take_columns};
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::exchange::divide;
@@ -49,6 +50,8 @@ pub struct HashJoin {
     filter: JoinFilter,
     build: BoxedOperator,
     probe: BoxedOperator,
+    /// The rest of the last chunk of `probe`.
+    unprobed: Pieces,
     build_buffer: ChunkBuffer,
     spec: HashJoinSpec,
     lineage: grace::Lineage,
@@ -168,6 +171,7 @@ impl HashJoin {
             filter: JoinFilter::Neither,
             build,
             probe,
+            unprobed: Pieces::default(),
             build_buffer,
             spec,
             lineage: grace::Lineage::default(),
@@ -200,6 +204,7 @@ impl HashJoin {
             filter: JoinFilter::Neither,
             build: self.no_rows(),
             probe,
+            unprobed: Pieces::default(),
             build_buffer: ChunkBuffer::new(&self.ctx, "HashJoin"),
             spec: self.spec.clone(),
             lineage: self.lineage,
@@ -249,9 +254,11 @@ impl HashJoin {
     fn index(&mut self, held: HeldRows) -> Result<Built, ExecError> {
         let (rows, mut pieces) = (held.num_rows(), Vec::new());
         held.for_each_piece(&self.ctx.kill, |piece| {
-            let keys = self.core.build_keys.encode(&self.ctx, piece)?;
-            self.build_buffer.charge(keys.memory_size())?;
-            pieces.push(keys);
+            let mut rows = Pieces::of(piece.clone());
+            while let Some((_, keys)) = self.core.build_keys.next_piece(&self.ctx, &mut rows)? {
+                self.build_buffer.charge(keys.memory_size())?;
+                pieces.push(keys);
+            }
             Ok(())
         })?;
         let keys = match KeyBatch::concat(pieces) {
@@ -337,13 +344,13 @@ impl JoinCore {
         )
     }
 
-    fn start_probe(&self, built: &Built, chunk: Chunk) -> Result<Probe, ExecError> {
-        let keys = self.probe_keys.encode(&self.ctx, &chunk)?;
+    fn start_probe(&self, built: &Built, chunk: Chunk, keys: KeyBatch) -> Probe {
         let matches = built.table.first_matches(&keys);
         let matched = vec![false; chunk.num_rows()];
         let rows_max = self.ctx.max_chunk_rows.max(chunk.num_rows());
-        let pairs_max = rows_per_chunk(built.table.rows.rows_per_chunk(rows_max), row_bytes_max(&chunk));
-        Ok(Probe { chunk, keys, matches, row: 0, matched, pairs_max })
+        let rows_max = built.table.rows.rows_per_chunk(&self.ctx, rows_max);
+        let pairs_max = self.ctx.rows_per_chunk(rows_max, row_bytes_max(&chunk));
+        Probe { chunk, keys, matches, row: 0, matched, pairs_max }
     }
 
     /// The next output chunk of this probe chunk; `None` when it is used up.
@@ -537,7 +544,7 @@ impl JoinCore {
         } else {
             &built.null_rows
         };
-        for batch in candidates.chunks(self.ctx.max_chunk_rows.max(1)) {
+        for batch in candidates.chunks(probe.pairs_max) {
             self.ctx.kill.check()?;
             let probe_rows = UInt32Array::from(vec![row as u32; batch.len()]);
             let build_rows = UInt32Array::from(batch.to_vec());
@@ -619,8 +626,12 @@ impl Operator for HashJoin {
                         *current = None;
                     }
                 }
-                State::Probing { table, current } => match self.probe.next().await? {
-                    Some(chunk) => *current = Some(Box::new(self.core.start_probe(table, chunk)?)),
+                State::Probing { table, current } if !self.unprobed.is_finished() => {
+                    let piece = self.core.probe_keys.next_piece(&self.ctx, &mut self.unprobed)?;
+                    *current = piece.map(|(chunk, keys)| Box::new(self.core.start_probe(table, chunk, keys)));
+                }
+                State::Probing { .. } => match self.probe.next().await? {
+                    Some(chunk) => self.unprobed.begin(chunk),
                     None => {
                         self.state = match std::mem::replace(&mut self.state, State::Done) {
                             State::Probing { table, .. }
@@ -637,7 +648,7 @@ impl Operator for HashJoin {
                     let matched = table.matched.as_deref().unwrap_or_default();
                     let rows: Vec<u32> = (*position..matched.len())
                         .filter(|row| !matched[*row].load(Ordering::Relaxed))
-                        .take(table.table.rows.rows_per_chunk(self.core.ctx.max_chunk_rows))
+                        .take(table.table.rows.rows_per_chunk(&self.ctx, self.ctx.max_chunk_rows))
                         .map(|row| row as u32)
                         .collect();
                     let Some(last) = rows.last() else {
@@ -659,6 +670,7 @@ impl Operator for HashJoin {
 
     async fn close(&mut self) {
         self.state = State::Done;
+        self.unprobed.clear();
         self.build_buffer.free();
         self.build.close().await;
         self.probe.close().await;

@@ -8,7 +8,7 @@ use tidewater_chunk::Chunk;
 use tidewater_expr::Expr;
 use tidewater_types::{Datum, FieldType};
 
-use crate::context::ExecContext;
+use crate::context::{CHUNK_BYTES_MIN, ExecContext};
 use crate::error::ExecError;
 use crate::group_table::GroupTable;
 use crate::hash_join::HashJoin;
@@ -27,6 +27,8 @@ pub type LookupFactory =
 /// Rows of the first and of a full batch.
 const BATCH_ROWS_INITIAL: usize = 256;
 const BATCH_ROWS_MAX: usize = 16 * 1024;
+/// A batch of wide rows ends at the size of this many of the largest chunks.
+const BATCH_CHUNKS: usize = 2;
 /// An order is kept only under a limit.
 const BATCH_ROWS_INITIAL_ORDERED: usize = 32;
 /// The first batch under a smaller limit, since the join may drop some rows.
@@ -104,8 +106,10 @@ impl IndexJoin {
     /// The next batch of outer rows.
     async fn next_batch(&mut self) -> Result<Vec<Chunk>, ExecError> {
         let mut chunks = Vec::new();
-        let mut rows = 0;
-        while rows < self.batch_rows && !self.outer_done && (self.reads_ahead || rows == 0) {
+        let (mut rows, mut bytes) = (0, 0);
+        let is_full = |bytes| bytes > CHUNK_BYTES_MIN && bytes > self.ctx.chunk_bytes_max() * BATCH_CHUNKS;
+        while rows < self.batch_rows && !is_full(bytes) && !self.outer_done && (self.reads_ahead || rows == 0)
+        {
             self.ctx.kill.check()?;
             let next = if self.rest.is_some() { self.rest.take() } else { self.outer.next().await? };
             match next {
@@ -116,6 +120,7 @@ impl IndexJoin {
                         chunk = chunk.slice(0, room);
                     }
                     rows += chunk.num_rows();
+                    bytes += chunk.memory_size();
                     chunks.push(chunk);
                 }
                 None => self.outer_done = true,

@@ -3,6 +3,8 @@
 use arrow::array::ArrayRef;
 use arrow_buffer::NullBuffer;
 use tidewater_chunk::Chunk;
+use tidewater_expr::ExprError;
+use tidewater_expr::internal::Pieces;
 use tidewater_expr::{ColumnRef, Expr, build_cast};
 pub use tidewater_plan::{BuildSide, JoinKind};
 use tidewater_types::{Collation, EvalType, FieldType, TypeCode};
@@ -129,17 +131,30 @@ impl SideKeys {
         2 * chunk.project(&read).memory_size() + size_of::<usize>() * chunk.num_rows()
     }
 
-    fn columns(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<ArrayRef>, ExecError> {
-        self.exprs.iter().map(|expr| Ok(expr.eval(&ctx.eval, chunk)?)).collect()
+    fn columns(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<ArrayRef>, ExprError> {
+        self.exprs.iter().map(|expr| expr.eval(&ctx.eval, chunk)).collect()
     }
 
     /// Hashes that are equal for equal keys of either side.
     pub(crate) fn hashes(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<u64>, ExecError> {
-        Ok(hash_keys(&self.kinds, &self.columns(ctx, chunk)?, chunk.num_rows()))
+        let (mut pieces, mut hashes) = (Pieces::of(chunk.clone()), Vec::new());
+        while let Some((piece, columns)) = pieces.next(&ctx.eval, |piece| self.columns(ctx, piece))? {
+            hashes.append(&mut hash_keys(&self.kinds, &columns, piece.num_rows()));
+        }
+        Ok(hashes)
+    }
+
+    /// The next rows of `pieces`, with their keys.
+    pub(crate) fn next_piece(
+        &self,
+        ctx: &ExecContext,
+        pieces: &mut Pieces,
+    ) -> Result<Option<(Chunk, KeyBatch)>, ExprError> {
+        pieces.next(&ctx.eval, |piece| self.encode(ctx, piece))
     }
 
     /// The keys of a chunk of this side.
-    pub(crate) fn encode(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<KeyBatch, ExecError> {
+    pub(crate) fn encode(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<KeyBatch, ExprError> {
         let columns = self.columns(ctx, chunk)?;
         if !self.null_equal.contains(&true) {
             return Ok(KeyBatch::encode(&self.kinds, &columns, chunk.num_rows()));

@@ -63,7 +63,6 @@ mod merge_join;
 mod operator;
 mod operator_rows;
 mod partitions;
-mod pieces;
 mod pool;
 mod projection;
 mod read_ahead;

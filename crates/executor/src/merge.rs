@@ -6,6 +6,7 @@ use std::collections::BinaryHeap;
 use arrow::array::UInt32Array;
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
+use tidewater_expr::internal::Pieces;
 use tidewater_types::FieldType;
 
 use crate::context::ExecContext;
@@ -22,6 +23,8 @@ pub struct Merge {
     schema: Vec<FieldType>,
     keys: SortKeys,
     heads: Vec<Head>,
+    /// The rows of each child that follow its head.
+    waiting: Vec<Pieces>,
 }
 
 enum Head {
@@ -40,24 +43,25 @@ impl Merge {
     ) -> Merge {
         let keys = SortKeys::new(ctx, keys);
         let heads = children.iter().map(|_| Head::Unknown).collect();
-        Merge { ctx: ctx.clone(), children, schema, keys, heads }
+        let waiting = children.iter().map(|_| Pieces::default()).collect();
+        Merge { ctx: ctx.clone(), children, schema, keys, heads, waiting }
     }
 
     /// Makes every child's head known.
     async fn fill(&mut self) -> Result<(), ExecError> {
-        for (child, head) in self.children.iter_mut().zip(&mut self.heads) {
+        for ((child, head), waiting) in self.children.iter_mut().zip(&mut self.heads).zip(&mut self.waiting) {
             let is_used_up = match head {
                 Head::Unknown => true,
                 Head::Rows { chunk, position, .. } => *position == chunk.num_rows(),
                 Head::Finished => false,
             };
             if is_used_up {
-                *head = match child.next().await? {
-                    Some(chunk) => {
-                        let keys = self.keys.encode(&self.ctx, &chunk)?;
-                        Head::Rows { chunk, keys, position: 0 }
+                *head = loop {
+                    if let Some((chunk, keys)) = self.keys.next_piece(&self.ctx, waiting)? {
+                        break Head::Rows { chunk, keys, position: 0 };
                     }
-                    None => Head::Finished,
+                    let Some(chunk) = child.next().await? else { break Head::Finished };
+                    waiting.begin(chunk);
                 };
             }
         }

@@ -2,14 +2,14 @@
 
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
-use tidewater_expr::Expr;
-use tidewater_types::FieldType;
+use tidewater_expr::internal::Pieces;
+use tidewater_expr::{Expr, ExprError};
+use tidewater_types::{FieldType, TypeCode};
 
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::memory::budget_share;
 use crate::operator::{BoxedOperator, Operator};
-use crate::pieces::Pieces;
 use crate::runtime_filter::{RuntimeFilter, can_skip_rows, filterable_column};
 
 /// Computed strings may be of any length. This many rows show how long they are.
@@ -40,9 +40,7 @@ impl Projection {
     pub fn new(ctx: &ExecContext, child: BoxedOperator, expressions: Vec<Expr>) -> Projection {
         let schema = expressions.iter().map(|expression| expression.field_type()).collect();
         let by_row = expressions.iter().any(Expr::sets_variable);
-        let makes_strings = expressions.iter().any(|expression| {
-            expression.field_type_ref().is_string() && !matches!(expression, Expr::Column(_))
-        });
+        let makes_strings = expressions.iter().any(computes_string);
         Projection {
             ctx: ctx.clone(),
             child,
@@ -56,22 +54,23 @@ impl Projection {
         }
     }
 
-    fn project(&self, chunk: &Chunk) -> Result<Chunk, ExecError> {
-        let mut columns = Vec::with_capacity(self.expressions.len());
-        for expression in &self.expressions {
-            columns.push(expression.eval(&self.ctx.eval, chunk)?);
-        }
-        Ok(Chunk::new(columns, chunk.num_rows()))
-    }
-}
-
-impl Projection {
-    /// Computes what is left of a chunk whose values did not fit one.
+    /// Computes the next piece of the current chunk.
     fn next_piece(&mut self) -> Result<Option<Chunk>, ExecError> {
-        let mut pieces = std::mem::take(&mut self.pieces);
-        let projected = pieces.next(|piece| self.project(&piece));
-        self.pieces = pieces;
-        projected.transpose()
+        let projected =
+            self.pieces.next(&self.ctx.eval, |piece| project(&self.ctx, &self.expressions, piece))?;
+        Ok(projected.map(|(_, projected)| projected))
+    }
+
+    fn next_by_row(&mut self, chunk: &Chunk) -> Result<Chunk, ExecError> {
+        let (mut rows, mut bytes, bytes_max) = (Vec::new(), 0, self.ctx.chunk_bytes_max());
+        while rows.len() < chunk.num_rows() && bytes < bytes_max {
+            let row = project(&self.ctx, &self.expressions, &chunk.slice(rows.len(), 1))?;
+            bytes += row.memory_size();
+            rows.push(row);
+        }
+        let left = chunk.num_rows() - rows.len();
+        self.rest = (left > 0).then(|| chunk.slice(rows.len(), left));
+        Ok(Chunk::concat(&rows))
     }
 
     /// Computes the first rows of a long chunk, and learns from them how many the memory allows at a time.
@@ -87,6 +86,26 @@ impl Projection {
         }
         Ok(projected)
     }
+}
+
+/// Whether the size of the values is unrelated to that of the rows.
+pub(crate) fn computes_string(expression: &Expr) -> bool {
+    let field_type = expression.field_type_ref();
+    (field_type.is_string() || field_type.code == TypeCode::Json) && !matches!(expression, Expr::Column(_))
+}
+
+/// The values of the expressions for each row.
+pub(crate) fn project<'a>(
+    ctx: &ExecContext,
+    expressions: impl IntoIterator<Item = &'a Expr>,
+    chunk: &Chunk,
+) -> Result<Chunk, ExprError> {
+    let expressions = expressions.into_iter();
+    let mut columns = Vec::with_capacity(expressions.size_hint().0);
+    for expression in expressions {
+        columns.push(expression.eval(&ctx.eval, chunk)?);
+    }
+    Ok(Chunk::new(columns, chunk.num_rows()))
 }
 
 #[async_trait]
@@ -131,9 +150,7 @@ impl Operator for Projection {
             self.pieces.begin(chunk);
             return self.next_piece();
         }
-        let rows: Result<Vec<Chunk>, ExecError> =
-            (0..chunk.num_rows()).map(|row| self.project(&chunk.slice(row, 1))).collect();
-        Ok(Some(Chunk::concat(&rows?)))
+        self.next_by_row(&chunk).map(Some)
     }
 
     async fn close(&mut self) {

@@ -9,7 +9,6 @@ use tidewater_types::FieldType;
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::operator::{BoxedOperator, Operator};
-use crate::pieces::in_pieces;
 use crate::runtime_filter::{RuntimeFilter, can_skip_rows};
 
 /// WHERE and HAVING.
@@ -73,14 +72,9 @@ impl Operator for Selection {
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         while let Some(chunk) = self.child.next().await? {
             self.ctx.kill.check()?;
-            let mut kept = Vec::new();
-            in_pieces(chunk, |piece| {
-                kept.push(piece.filter(&self.mask(&piece)?));
-                Ok(())
-            })?;
-            kept.retain(|piece| piece.num_rows() > 0);
+            let kept = chunk.filter(&self.mask(&chunk)?);
             if !kept.is_empty() {
-                return Ok(Some(Chunk::concat(&kept)));
+                return Ok(Some(kept));
             }
         }
         Ok(None)

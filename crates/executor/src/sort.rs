@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
+use tidewater_expr::internal::Pieces;
 use tidewater_types::FieldType;
 
 use crate::buffer::{ChunkBuffer, OrderedOutput};
@@ -17,7 +18,6 @@ use crate::keys::EncodedRows;
 use crate::memory::budget_share;
 use crate::merge::Merge;
 use crate::operator::{BoxedOperator, Operator};
-use crate::pieces::in_pieces;
 use crate::sort_key::{SortKey, SortKeys};
 use crate::sort_order::{ENTRY_BYTES, smallest};
 use crate::spill::{Run, RunWriter};
@@ -39,6 +39,8 @@ pub struct Sort {
     buffer: ChunkBuffer,
     /// The keys of the buffer's rows, unless they depend on all rows.
     encoded: EncodedRows,
+    /// The size of the largest keys that were computed together. A merge computes them again for each run.
+    key_bytes_max: usize,
     /// Sorted runs, oldest first, each with the number of merges that it has been through.
     runs: Vec<(u32, Arc<Run>)>,
     state: State,
@@ -60,6 +62,7 @@ impl Sort {
             keys: SortKeys::new(ctx, keys),
             buffer: ChunkBuffer::new(ctx, "Sort"),
             encoded: EncodedRows::default(),
+            key_bytes_max: 0,
             runs: Vec::new(),
             state: State::Unsorted,
         }
@@ -67,17 +70,20 @@ impl Sort {
 
     /// Adds rows before those of the child.
     pub(crate) async fn push(&mut self, chunk: Chunk) -> Result<(), ExecError> {
-        // The keys' arena may double.
-        if self.buffer.must_spill(&self.ctx, chunk.memory_size() + self.encoded.memory_size()) {
-            self.spill().await?;
-        }
-        in_pieces(chunk.clone(), |piece| {
+        let mut pieces = Pieces::of(chunk);
+        while let Some((piece, keys)) = self.keys.next_piece(&self.ctx, &mut pieces)? {
+            // The keys' arena may double.
+            let more = piece.memory_size() + keys.memory_size() + self.encoded.memory_size();
+            if self.buffer.must_spill(&self.ctx, more) {
+                self.spill().await?;
+            }
+            self.key_bytes_max = self.key_bytes_max.max(keys.memory_size());
             let before = self.encoded.memory_size();
-            self.encoded.append(&self.keys.encode(&self.ctx, &piece)?);
-            self.buffer.charge(self.encoded.memory_size() - before)
-        })?;
-        self.buffer.charge(chunk.num_rows() * POSITION_BYTES)?;
-        self.buffer.push(chunk)
+            self.encoded.append(&keys);
+            self.buffer.charge(self.encoded.memory_size() - before + piece.num_rows() * POSITION_BYTES)?;
+            self.buffer.push(piece)?;
+        }
+        Ok(())
     }
 
     async fn sort(&mut self) -> Result<State, ExecError> {
@@ -128,7 +134,9 @@ impl Sort {
         let mut runs: Vec<_> = self.runs.drain(first..).map(|(_, run)| run).collect();
         let block_bytes = runs.iter().map(|run| run.block_bytes_max()).fold(1, usize::max);
         let allowed = budget_share(&self.ctx.memory).min(MERGE_BYTES_MAX) as usize;
-        let (fan_in, mut at) = ((allowed / (COPIES_PER_BLOCK * block_bytes)).clamp(2, FAN_IN), 0);
+        let key_bytes = if self.keys.computes_strings() { self.key_bytes_max } else { 0 };
+        let (fan_in, mut at) =
+            ((allowed / (COPIES_PER_BLOCK * block_bytes).max(key_bytes)).clamp(2, FAN_IN), 0);
         while runs.len() > fan_in {
             if at + 2 > runs.len() {
                 at = 0;

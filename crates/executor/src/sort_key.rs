@@ -7,13 +7,15 @@ use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::{ArrowPrimitiveType, DataType, Decimal128Type, Float64Type, Int64Type, UInt64Type};
 use tidewater_chunk::{Chunk, mask_of};
 use tidewater_expr::Expr;
+use tidewater_expr::ExprError;
+use tidewater_expr::internal::Pieces;
 use tidewater_expr::internal::{order_keys, sorts_by_instant};
 
 use crate::buffer::HeldRows;
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::keys::{EncodedRows, KeyKind, ordered_words};
-use crate::pieces::in_pieces;
+use crate::projection::computes_string;
 
 /// ASC or DESC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,23 +78,37 @@ impl SortKeys {
     }
 
     /// The ordered keys of a batch.
-    pub(crate) fn encode(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<EncodedRows, ExecError> {
+    pub(crate) fn encode(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<EncodedRows, ExprError> {
         Ok(EncodedRows::ordered(&self.kinds, &self.descending, &self.columns(ctx, chunk)?, chunk.num_rows()))
+    }
+
+    /// The next rows of `pieces`, with their keys.
+    pub(crate) fn next_piece(
+        &self,
+        ctx: &ExecContext,
+        pieces: &mut Pieces,
+    ) -> Result<Option<(Chunk, EncodedRows)>, ExprError> {
+        pieces.next(&ctx.eval, |piece| self.encode(ctx, piece))
+    }
+
+    /// Whether a key can be much longer than its row.
+    pub(crate) fn computes_strings(&self) -> bool {
+        self.keys.iter().any(|key| computes_string(&key.expr))
     }
 
     /// The ordered keys of all rows of a buffer.
     pub(crate) fn encode_all(&self, ctx: &ExecContext, rows: &HeldRows) -> Result<EncodedRows, ExecError> {
         let mut keys = EncodedRows::default();
         rows.for_each_piece(&ctx.kill, |piece| {
-            in_pieces(piece.clone(), |piece| {
-                let piece = self.encode(ctx, &piece)?;
+            let mut pieces = Pieces::of(piece.clone());
+            while let Some((_, next)) = self.next_piece(ctx, &mut pieces)? {
                 if keys.len() == 0 {
-                    keys = piece;
+                    keys = next;
                 } else {
-                    keys.append(&piece);
+                    keys.append(&next);
                 }
-                Ok(())
-            })
+            }
+            Ok(())
         })?;
         Ok(keys)
     }
@@ -123,7 +139,7 @@ impl SortKeys {
     }
 
     /// The values to sort a chunk by.
-    fn columns(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<ArrayRef>, ExecError> {
+    fn columns(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<ArrayRef>, ExprError> {
         let column = |(key, by_instant): (&SortKey, &bool)| {
             let values = key.expr.eval(&ctx.eval, chunk)?;
             Ok(if *by_instant { order_keys(&values, &ctx.eval.time_zone) } else { values })

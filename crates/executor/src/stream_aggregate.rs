@@ -6,6 +6,7 @@
 use arrow::array::{Array, ArrayRef};
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
+use tidewater_expr::internal::Pieces;
 use tidewater_expr::{AggregateCall, Expr};
 use tidewater_types::FieldType;
 
@@ -15,7 +16,6 @@ use crate::error::ExecError;
 use crate::keys::{EncodedRows, KeyBatch, KeyKind};
 use crate::memory::MemoryReservation;
 use crate::operator::{BoxedOperator, Operator};
-use crate::pieces::Pieces;
 use crate::runtime_filter::{GroupFilters, RuntimeFilter};
 
 /// As [`HashAggregate`](crate::HashAggregate), for ordered input.
@@ -61,10 +61,12 @@ impl StreamAggregate {
     }
 
     /// Takes a chunk in; gives the groups that ended in it.
-    fn take_in(&mut self, chunk: Chunk) -> Result<Option<Chunk>, ExecError> {
-        let rows = chunk.num_rows();
-        let columns = self.plan.keys(&self.ctx, &chunk)?;
-        let inputs = self.plan.inputs(&self.ctx, &chunk)?;
+    fn take_in(
+        &mut self,
+        rows: usize,
+        columns: Vec<ArrayRef>,
+        inputs: Vec<Vec<ArrayRef>>,
+    ) -> Result<Option<Chunk>, ExecError> {
         if let (Some((states, _)), []) = (&mut self.open, &columns[..]) {
             states.update_all(&inputs, rows)?;
             return states.charge(&self.ctx, &mut self.memory, 0).map(|()| None);
@@ -161,11 +163,11 @@ impl Operator for StreamAggregate {
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         while !self.done {
             self.ctx.kill.check()?;
-            let mut pieces = std::mem::take(&mut self.pieces);
-            let taken = pieces.next(|piece| self.take_in(piece));
-            self.pieces = pieces;
-            if let Some(taken) = taken {
-                match self.filtered(taken?) {
+            let (ctx, plan) = (&self.ctx, &self.plan);
+            let operands = |piece: &Chunk| Ok((plan.keys(ctx, piece)?, plan.inputs(ctx, piece)?));
+            if let Some((piece, (keys, inputs))) = self.pieces.next(&ctx.eval, operands)? {
+                let ended = self.take_in(piece.num_rows(), keys, inputs)?;
+                match self.filtered(ended) {
                     Some(groups) => return Ok(Some(groups)),
                     None => continue,
                 }

@@ -8,16 +8,19 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use arrow::array::{AsArray, BooleanArray};
+use arrow::array::AsArray;
+use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::{DataType, Int64Type, UInt64Type};
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
+use tidewater_expr::internal::Pieces;
 use tidewater_types::FieldType;
 
 use crate::buffer::{ChunkBuffer, OrderedOutput};
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::key_filter::KeyFilter;
+use crate::keys::EncodedRows;
 use crate::limit::Limit;
 use crate::operator::{BoxedOperator, Operator};
 use crate::runtime_filter::{RuntimeFilter, can_skip_rows, filterable_column};
@@ -35,6 +38,8 @@ pub struct TopN {
     ctx: ExecContext,
     child: BoxedOperator,
     keys: SortKeys,
+    /// The keys can be much longer than the rows, and can be computed in advance to learn their size.
+    reserves_keys: bool,
     offset: usize,
     /// Offset + count.
     wanted: usize,
@@ -54,10 +59,13 @@ impl TopN {
     /// Rows `offset .. offset + count` of the child's rows in order of `keys`.
     pub fn new(ctx: &ExecContext, child: BoxedOperator, keys: Vec<SortKey>, offset: u64, count: u64) -> TopN {
         let wanted = if count == 0 { 0 } else { offset.saturating_add(count) };
+        let keys = SortKeys::new(ctx, keys);
         TopN {
             ctx: ctx.clone(),
             child,
-            keys: SortKeys::new(ctx, keys),
+            reserves_keys: keys.computes_strings()
+                && keys.items().iter().all(|key| key.expr.is_deterministic()),
+            keys,
             offset: usize::try_from(offset).unwrap_or(usize::MAX),
             wanted: usize::try_from(wanted).unwrap_or(usize::MAX),
             buffer: ChunkBuffer::new(ctx, "TopN"),
@@ -79,22 +87,27 @@ impl TopN {
         while let Some(chunk) = self.child.next().await? {
             self.ctx.kill.check()?;
             rows_read += chunk.num_rows();
-            let chunk = self.under_the_bar(chunk)?;
+            let chunk = self.candidates(chunk);
             if chunk.is_empty() {
                 continue;
             }
-            if self.buffer.must_spill(&self.ctx, chunk.memory_size()) {
-                let is_mostly_slack = self.buffer.rows() / 2 >= self.wanted;
-                if !is_mostly_slack {
-                    return self.hand_over(chunk).await;
+            let mut pieces = Pieces::of(chunk);
+            while let Some((piece, key_bytes)) = self.next_under_the_bar(&mut pieces)? {
+                if self.buffer.must_spill(&self.ctx, piece.memory_size() + key_bytes) {
+                    let is_mostly_slack = self.buffer.rows() / 2 >= self.wanted;
+                    if !is_mostly_slack {
+                        return self.hand_over([Some(piece), pieces.take_rest()]).await;
+                    }
+                    self.cut_back()?;
                 }
-                self.cut_back()?;
-            }
-            self.buffer.push(chunk)?;
-            // A first bar saves more than it costs as soon as the input proves long.
-            let wants_bar = self.bar.is_none() && self.buffer.rows() >= self.wanted && rows_read > capacity;
-            if self.buffer.rows() > capacity || wants_bar {
-                self.cut_back()?;
+                self.buffer.charge(key_bytes)?;
+                self.buffer.push(piece)?;
+                // A first bar saves more than it costs as soon as the input proves long.
+                let wants_bar =
+                    self.bar.is_none() && self.buffer.rows() >= self.wanted && rows_read > capacity;
+                if self.buffer.rows() > capacity || wants_bar {
+                    self.cut_back()?;
+                }
             }
         }
         let rows = self.buffer.take_all();
@@ -110,9 +123,13 @@ impl TopN {
     }
 
     /// Puts a sort and a limit above the child, and gives the sort the rows that were read.
-    async fn hand_over(&mut self, last: Chunk) -> Result<(), ExecError> {
+    async fn hand_over(&mut self, last: [Option<Chunk>; 2]) -> Result<(), ExecError> {
         let mut held = RunWriter::spilling(&self.ctx, self.child.schema());
-        self.buffer.drain().into_iter().chain([last]).try_for_each(|chunk| held.push(chunk))?;
+        self.buffer
+            .drain()
+            .into_iter()
+            .chain(last.into_iter().flatten())
+            .try_for_each(|chunk| held.push(chunk))?;
         let mut held = held.finish()?.scan(&self.ctx);
         let nothing = Box::new(Values::empty(&self.ctx, self.child.schema().to_vec()));
         let mut sort =
@@ -126,19 +143,43 @@ impl TopN {
         Ok(())
     }
 
-    fn under_the_bar(&self, chunk: Chunk) -> Result<Chunk, ExecError> {
-        let mut chunk = match &self.bar {
+    /// Removes the rows that their first key alone excludes.
+    fn candidates(&self, chunk: Chunk) -> Chunk {
+        let chunk = match &self.bar {
             Some((row, _)) => self.keys.not_behind(chunk, row),
             None => chunk,
         };
         if chunk.num_rows() / 2 > self.wanted.max(SLACK_ROWS_MIN) {
-            chunk = self.keys.leading(chunk, self.wanted);
+            return self.keys.leading(chunk, self.wanted);
         }
-        let Some((_, bar)) = self.bar.as_ref().filter(|_| !chunk.is_empty()) else { return Ok(chunk) };
-        let keys = self.keys.encode(&self.ctx, &chunk)?;
-        // A row equal to the bar comes after the rows that are already here.
-        let mask: Vec<bool> = (0..keys.len()).map(|row| keys.row(row) < bar.as_slice()).collect();
-        Ok(chunk.filter(&BooleanArray::from(mask)))
+        chunk
+    }
+
+    /// The next rows to keep, and the memory to reserve for their keys.
+    fn next_under_the_bar(&self, pieces: &mut Pieces) -> Result<Option<(Chunk, usize)>, ExecError> {
+        if self.bar.is_none() && !self.reserves_keys {
+            return Ok(pieces.take_rest().map(|rows| (rows, 0)));
+        }
+        // Without a bar, all keys are computed again from the buffer, and raise their warnings then.
+        let quiet = self.bar.is_none().then(|| {
+            let mut quiet = self.ctx.clone();
+            quiet.eval.warnings = Default::default();
+            quiet
+        });
+        while let Some((piece, keys)) = self.keys.next_piece(quiet.as_ref().unwrap_or(&self.ctx), pieces)? {
+            // A row equal to the bar comes after the rows that are already here.
+            let is_under = |row| self.bar.as_ref().is_none_or(|(_, bar)| keys.row(row) < bar.as_slice());
+            let mask = BooleanBuffer::collect_bool(keys.len(), is_under);
+            if mask.count_set_bits() > 0 {
+                let key_bytes = self.key_bytes(&keys, mask.set_indices());
+                return Ok(Some((piece.filter(&mask.into()), key_bytes)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn key_bytes(&self, keys: &EncodedRows, rows: impl Iterator<Item = usize>) -> usize {
+        if self.reserves_keys { rows.map(|row| keys.row(row).len()).sum() } else { 0 }
     }
 
     fn cut_back(&mut self) -> Result<(), ExecError> {
@@ -149,7 +190,9 @@ impl TopN {
             self.bar = Some((rows.take(&vec![*last].into()), keys.row(*last as usize).to_vec()));
         }
         self.publish_bound();
-        self.buffer.keep(&rows, &order.into())
+        let key_bytes = self.key_bytes(&keys, order.iter().map(|row| *row as usize));
+        self.buffer.keep(&rows, &order.into())?;
+        self.buffer.charge(key_bytes)
     }
 
     fn publish_bound(&self) {

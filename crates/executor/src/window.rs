@@ -132,7 +132,7 @@ impl Batch {
         let chunk = if self.rest.is_some() { self.rest.take() } else { self.rows.next().await? };
         let Some(chunk) = chunk else { return Ok(None) };
         let rows =
-            self.functions.iter().fold(chunk.num_rows(), |rows, function| function.rows_per_chunk(rows));
+            self.functions.iter().fold(chunk.num_rows(), |rows, function| function.rows_per_chunk(ctx, rows));
         self.rest = (rows < chunk.num_rows()).then(|| chunk.slice(rows, chunk.num_rows() - rows));
         let (chunk, places) = (chunk.slice(0, rows), layout.advance(rows));
         let mut columns = chunk.columns().to_vec();

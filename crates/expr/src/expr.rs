@@ -11,10 +11,11 @@ use tidewater_types::{Collation, Datum, FieldType, TypeCode, deeper};
 use crate::collate::Coercibility;
 use crate::context::EvalContext;
 use crate::dependencies;
-use crate::error::{COLUMN_BYTES_MAX, ExprError};
+use crate::error::ExprError;
 use crate::functions;
 use crate::implicit_parameters::parameter_value;
 use crate::instants::{may_be_marked, takes_instants, to_local};
+use crate::pieces::{self, ColumnSize};
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Kernel};
 use crate::repeats::Repeats;
 use crate::value::{Value, constant_mask, truth};
@@ -208,17 +209,12 @@ impl Expr {
 
     /// Its value for every row of the chunk.
     pub fn eval(&self, ctx: &EvalContext, chunk: &Chunk) -> Result<ArrayRef, ExprError> {
-        self.spread_over(self.eval_value(ctx, chunk)?, chunk.num_rows())
-    }
-
-    fn spread_over(&self, value: Value, rows: usize) -> Result<ArrayRef, ExprError> {
-        if let Value::Constant(Datum::Bytes(bytes)) = &value
-            && rows > 1
-            && bytes.len().saturating_mul(rows) > COLUMN_BYTES_MAX
-        {
-            return Err(ExprError::ChunkTooLarge { rows });
+        let compute =
+            |rows: &Chunk| self.eval_value(ctx, rows)?.spread(self.field_type_ref(), rows.num_rows());
+        match self {
+            Self::Function(_) => pieces::whole_column(ctx, chunk, &compute),
+            _ => compute(chunk),
         }
-        Ok(value.into_array(self.field_type_ref(), rows))
     }
 
     /// As [`Expr::eval`], without spreading constants over all rows.
@@ -251,7 +247,7 @@ impl Expr {
 
     /// As [`Expr::operand_value`], for every row of the chunk.
     pub(crate) fn operand(&self, ctx: &EvalContext, chunk: &Chunk) -> Result<ArrayRef, ExprError> {
-        self.spread_over(self.operand_value(ctx, chunk)?, chunk.num_rows())
+        self.operand_value(ctx, chunk)?.spread(self.field_type_ref(), chunk.num_rows())
     }
 
     /// The value of an expression without columns.
@@ -545,6 +541,10 @@ impl FunctionCall {
     fn run_kernel(&self, ctx: &EvalContext, chunk: &Chunk) -> Result<Value, ExprError> {
         let rows = chunk.num_rows();
         let call = CallContext { eval: ctx, call: self, rows };
+        // Reading a variable has no effect.
+        if self.function.traits.contains(FunctionTraits::VOLATILE) && self.function.name != "getvar" {
+            pieces::note_volatile_call();
+        }
         match self.function.kernel {
             Kernel::Lazy(kernel) => kernel(&call, chunk),
             Kernel::Vector(kernel) => {
@@ -646,17 +646,12 @@ impl FunctionCall {
             return one(0).map(Value::Constant);
         }
         let mut builder = ColumnBuilder::new(&self.field_type, call.rows);
-        let mut bytes = 0;
+        let mut size = ColumnSize::new(call.rows);
         for row in 0..call.rows {
             // One row may take long, and one value may be large.
             call.eval.check_killed()?;
             let value = one(row)?;
-            if let Datum::Bytes(text) = &value {
-                bytes += text.len();
-                if bytes > COLUMN_BYTES_MAX && call.rows > 1 {
-                    return Err(ExprError::ChunkTooLarge { rows: call.rows });
-                }
-            }
+            size.add(&value)?;
             builder.append(&value);
         }
         Ok(Value::Array(builder.finish()))
@@ -666,6 +661,10 @@ impl FunctionCall {
 /// The rows for which all conditions are true (NULL counts as false). A condition that may fail or warn sees only the
 /// rows that earlier ones left.
 pub fn filter_mask(exprs: &[Expr], ctx: &EvalContext, chunk: &Chunk) -> Result<BooleanArray, ExprError> {
+    pieces::whole_mask(ctx, chunk, &|rows| conjunction(exprs, ctx, rows))
+}
+
+fn conjunction(exprs: &[Expr], ctx: &EvalContext, chunk: &Chunk) -> Result<BooleanArray, ExprError> {
     let rows = chunk.num_rows();
     let mut kept: Option<BooleanBuffer> = None;
     for expr in exprs {

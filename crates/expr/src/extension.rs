@@ -8,8 +8,9 @@ use std::sync::Arc;
 use tidewater_chunk::ColumnBuilder;
 use tidewater_types::{Collation, Datum, ErrorCode, EvalType, FieldType, SqlError, TypeCode};
 
+use crate::pieces::ColumnSize;
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kernel, VARIADIC};
-use crate::{COLUMN_BYTES_MAX, Coercibility, EvalContext, Expr, ExprError, Value, cast_to};
+use crate::{Coercibility, EvalContext, Expr, ExprError, Value, cast_to};
 
 const CALL: FunctionDef =
     FunctionDef::new("extension_function", 1, VARIADIC, infer, Kernel::Vector(evaluate))
@@ -146,19 +147,14 @@ fn evaluate(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> 
         return Ok(Value::Array(column.finish()));
     }
     let function = resolve(call.eval, args[0].strings().get(0).unwrap_or_default())?;
-    let mut bytes = 0;
-    let mut count_bytes = |value: &Datum| {
-        bytes += if let Datum::Bytes(text) = value { text.len() } else { 0 };
-        let is_too_large = bytes > COLUMN_BYTES_MAX && call.rows > 1;
-        if is_too_large { Err(ExprError::ChunkTooLarge { rows: call.rows }) } else { Ok(()) }
-    };
+    let mut size = ColumnSize::new(call.rows);
     let width = function.parameters.len();
     let mut values = Vec::with_capacity(call.rows * width);
     for row in 0..call.rows {
         for ((arg, expr), parameter) in args.iter().zip(&call.call.args).skip(1).zip(&function.parameters) {
             let value = parameter.checked(arg.datum(row, expr.field_type_ref()));
             let value = value.ok_or_else(|| ExprError::WrongArguments { function: function.name.clone() })?;
-            count_bytes(&value)?;
+            size.add(&value)?;
             values.push(value);
         }
     }
@@ -172,7 +168,7 @@ fn evaluate(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> 
         let value = function.result.checked(value);
         let value =
             value.ok_or_else(|| function.invalid_result("a value that is not of its declared type"))?;
-        count_bytes(&value)?;
+        size.add(&value)?;
         column.append(&value);
     }
     Ok(Value::Array(column.finish()))

@@ -54,6 +54,7 @@ mod json_table;
 mod kernels;
 mod member_numbers;
 mod named_locks;
+mod pieces;
 pub mod pushdown;
 mod registry;
 mod repeats;
@@ -102,6 +103,7 @@ pub mod internal {
     pub use crate::instants::{
         FLAG_MARKS_PASSES, current_timestamp, in_pass_of, order_keys, sorts_by_instant,
     };
+    pub use crate::pieces::Pieces;
     pub use crate::result_type::{
         WIDE_INTEGER_LENGTH, as_result, byte_length, character_length, is_boolean, merged_type, value_type,
     };

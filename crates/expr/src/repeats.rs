@@ -7,7 +7,7 @@ use arrow::buffer::Buffer;
 use foldhash::fast::FixedState;
 use tidewater_chunk::{longest_text, take_array};
 
-use crate::error::COLUMN_BYTES_MAX;
+use crate::pieces::check_column;
 use crate::value::Value;
 
 /// The search ends after this many rows unless an eighth of them were repeats.
@@ -79,7 +79,9 @@ impl Repeats {
     /// Spreads the results over all rows, unless they might exceed the size of a column.
     pub(crate) fn restore(&self, results: &ArrayRef) -> Option<Value> {
         let bytes_max = results.as_binary_opt().map_or(0, longest_text) * self.positions.len();
-        (bytes_max <= COLUMN_BYTES_MAX).then(|| Value::Array(take_array(results, &self.positions)))
+        check_column(bytes_max, self.positions.len())
+            .ok()
+            .map(|()| Value::Array(take_array(results, &self.positions)))
     }
 }
 

@@ -12,7 +12,11 @@ use arrow::array::{
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{ArrowPrimitiveType, DataType, Float64Type, Int64Type, UInt64Type};
 use tidewater_chunk::{ColumnBuilder, datum_at, is_unsigned_column};
+use tidewater_types::internal::variable_bytes;
 use tidewater_types::{Datum, Decimal, FieldType};
+
+use crate::error::ExprError;
+use crate::pieces::check_column;
 
 /// The result of an expression over a chunk.
 #[derive(Debug, Clone)]
@@ -36,6 +40,14 @@ impl Value {
             Self::Boolean(mask) => Arc::new(mask_to_ints(&mask)),
             Self::Constant(datum) => repeat(&datum, field_type, rows),
         }
+    }
+
+    /// As [`Self::into_array`], but fails if the copies of a constant would be too large for a column.
+    pub(crate) fn spread(self, field_type: &FieldType, rows: usize) -> Result<ArrayRef, ExprError> {
+        if let Self::Constant(datum) = &self {
+            check_column(variable_bytes(datum).saturating_mul(rows), rows)?;
+        }
+        Ok(self.into_array(field_type, rows))
     }
 
     /// One row's value.

@@ -188,6 +188,8 @@ pub(crate) struct Generate {
     pub outer: bool,
     /// No two of all rows are equal.
     pub has_distinct_rows: bool,
+    /// The child's columns that only the arguments read. They are not returned.
+    pub consumed: BTreeSet<u64>,
 }
 
 /// Window functions with the same partitions and order. Gives the child's columns, then theirs.
@@ -324,6 +326,7 @@ impl Logical {
             Logical::With(with) => deeper(|| with.child.schema()),
             Logical::Generate(generate) => {
                 let mut schema = deeper(|| generate.child.schema());
+                schema.retain(|column| !generate.consumed.contains(&column.unique_id));
                 schema.extend(generate.columns.iter().cloned());
                 schema
             }

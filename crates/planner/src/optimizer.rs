@@ -493,6 +493,7 @@ impl<'a> Optimizer<'a> {
         let child = Arc::new(task.close());
         let args = bind_all(generate.args.clone(), child.schema());
         let mut schema = child.schema().to_vec();
+        schema.retain(|column| !generate.consumed.contains(&column.unique_id));
         schema.extend(generate.columns.iter().cloned());
         let (function, outer) = (generate.function.clone(), generate.outer);
         let node = physical::Generate { base: base(rows, schema), child, function, args, outer };

@@ -16,6 +16,7 @@ use tidewater_planner::{self as planner, InsertSource, PhysicalPlan};
 use tidewater_statement::error::{from_table, sql_error};
 use tidewater_statement::{Planned, convert_context};
 use tidewater_table::{AutoId, AutoIdKind, NewPlace, TableLayout, mutation};
+use tidewater_types::internal::variable_bytes;
 use tidewater_types::{Datum, ErrorCode, FieldType, on_heap};
 
 pub use self::load::{LoadStage, continue_at_line};
@@ -35,7 +36,7 @@ use crate::writer::{Change, RowWriter};
 
 /// Rows whose keys are looked up together.
 const LOOKUP_ROWS: usize = 1024;
-/// The size of a query's rows that are converted and written together.
+/// The size of the long values in rows that are written together.
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Everything that inserting into one table needs for one statement.
@@ -113,12 +114,11 @@ pub(crate) async fn insert(
     match &node.source {
         InsertSource::Values(rows) => {
             target.is_multi_row = rows.len() > 1;
-            for batch in rows.chunks(LOOKUP_ROWS) {
+            let mut rows = rows.iter();
+            while rows.len() > 0 {
                 session.check_writer()?;
-                let mut made = Vec::with_capacity(batch.len());
-                let making = batch.iter().try_for_each(|values| {
-                    target.row_of_exprs(&node.columns, values, target.is_multi_row).map(|row| made.push(row))
-                });
+                let make = |values: &Vec<_>| target.row_of_exprs(&node.columns, values, target.is_multi_row);
+                let (made, making) = next_batch(rows.by_ref().take(LOOKUP_ROWS).map(make));
                 target.insert_made(session, made, making).await?;
             }
         }
@@ -194,14 +194,12 @@ impl InsertTarget {
         let mut rows = WriterInput::open(session, query, planned, context).await?;
         let types = query.field_types();
         while let Some(chunk) = rows.next(session).await? {
-            let count = chunk.num_rows();
-            let batch_rows = count.div_ceil(chunk.memory_size() / BATCH_BYTES + 1).max(1);
-            for start in (0..count).step_by(batch_rows) {
+            let mut left = 0..chunk.num_rows();
+            while !left.is_empty() {
                 session.check_writer()?;
-                let mut made = Vec::with_capacity(batch_rows);
-                let making = (start..count.min(start + batch_rows)).try_for_each(|index| {
-                    self.row_of_query(columns, (&chunk, index), &types).map(|row| made.push(row))
-                });
+                let (made, making) = next_batch(
+                    left.by_ref().map(|index| self.row_of_query(columns, (&chunk, index), &types)),
+                );
                 self.insert_made(session, made, making).await?;
             }
         }
@@ -665,6 +663,25 @@ impl InsertTarget {
         self.counts.explicit_id = self.maker.insert_id(&new_row).or(self.counts.explicit_id);
         Ok(())
     }
+}
+
+/// Takes rows until they fill a batch or one fails. Expressions and defaults can make a row much larger than its source.
+fn next_batch(
+    rows: impl ExactSizeIterator<Item = Result<Vec<Datum>, DmlError>>,
+) -> (Vec<Vec<Datum>>, Result<(), DmlError>) {
+    let (mut made, mut bytes) = (Vec::with_capacity(rows.len()), 0);
+    for row in rows {
+        let row = match row {
+            Ok(row) => row,
+            Err(error) => return (made, Err(error)),
+        };
+        bytes += row.iter().map(variable_bytes).sum::<usize>();
+        made.push(row);
+        if bytes >= BATCH_BYTES {
+            break;
+        }
+    }
+    (made, Ok(()))
 }
 
 fn has_trigger(table: &TableInfo, firing: &str) -> bool {

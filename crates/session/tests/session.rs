@@ -60,6 +60,8 @@ mod load_atomicity;
 mod load_data;
 #[path = "session/long_statements.rs"]
 mod long_statements;
+#[path = "session/long_values.rs"]
+mod long_values;
 #[path = "session/lookups.rs"]
 mod lookups;
 #[path = "session/materialized_views.rs"]

@@ -15,6 +15,8 @@ struct StreamingApply {
     /// The outer rows that are left of a chunk; `inner` runs for the first of them.
     rows: Chunk,
     inner: Option<BoxedOperator>,
+    /// The rest of the last chunk of `inner`.
+    unpaired: Option<Chunk>,
 }
 
 impl NestedLoopApply {
@@ -23,7 +25,12 @@ impl NestedLoopApply {
         if self.spec.kind != JoinKind::Inner {
             return Box::new(self);
         }
-        Box::new(StreamingApply { rows: Chunk::empty(&self.outer_schema), apply: self, inner: None })
+        Box::new(StreamingApply {
+            rows: Chunk::empty(&self.outer_schema),
+            apply: self,
+            inner: None,
+            unpaired: None,
+        })
     }
 }
 
@@ -38,16 +45,19 @@ impl Operator for StreamingApply {
     }
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
-        let Self { apply, rows, inner } = self;
+        let Self { apply, rows, inner, unpaired } = self;
         loop {
             apply.ctx.kill.check()?;
             if let Some(running) = inner {
-                let Some(chunk) = running.next().await? else {
+                let chunk = if unpaired.is_some() { unpaired.take() } else { running.next().await? };
+                let Some(chunk) = chunk else {
                     running.close().await;
                     (*inner, *rows) = (None, rows.slice(1, rows.num_rows() - 1));
                     continue;
                 };
-                let pairs = apply.pair(rows, 0, &chunk);
+                let pairs = apply.pair(rows, 0, rows.slice(0, 1).memory_size(), &chunk, 0);
+                let left = chunk.num_rows() - pairs.num_rows();
+                *unpaired = (left > 0).then(|| chunk.slice(pairs.num_rows(), left));
                 let pairs = pairs.filter(&filter_mask(&apply.spec.conditions, &apply.ctx.eval, &pairs)?);
                 if pairs.num_rows() > 0 {
                     return Ok(Some(pairs));

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use tidewater_chunk::Chunk;
+use tidewater_expr::internal::Pieces;
 
 use super::repeats::Repeats;
 use super::{HashJoin, NullAware};
@@ -53,10 +54,14 @@ impl HashJoin {
     async fn split_by_keys(&mut self, held: Vec<Chunk>) -> Result<Vec<HashJoin>, ExecError> {
         let mut builds = Partitions::new(&self.ctx, &self.core.build_schema, self.lineage.level);
         let (mut held, mut rows, mut has_null) = (held.into_iter(), 0, false);
+        let mut pieces = Pieces::default();
         loop {
-            let chunk = if held.len() > 0 { held.next() } else { self.build.next().await? };
-            let Some(chunk) = chunk else { break };
-            let keys = self.core.build_keys.encode(&self.ctx, &chunk)?;
+            let Some((chunk, keys)) = self.core.build_keys.next_piece(&self.ctx, &mut pieces)? else {
+                let chunk = if held.len() > 0 { held.next() } else { self.build.next().await? };
+                let Some(chunk) = chunk else { break };
+                pieces.begin(chunk);
+                continue;
+            };
             if self.core.null_aware.is_some() && !has_null {
                 // NOT IN asks whether there is any build row, and any NULL: each part gets a witness of both.
                 let null = (0..keys.len()).find(|row| keys.has_null(*row));
@@ -71,7 +76,10 @@ impl HashJoin {
         let builds = builds.finish()?;
         let mut probes = Partitions::new(&self.ctx, &self.core.probe_schema, self.lineage.level);
         while let Some(chunk) = self.probe.next().await? {
-            probes.push(&chunk, &self.core.probe_keys.encode(&self.ctx, &chunk)?)?;
+            pieces.begin(chunk);
+            while let Some((piece, keys)) = self.core.probe_keys.next_piece(&self.ctx, &mut pieces)? {
+                probes.push(&piece, &keys)?;
+            }
         }
         let part = |(build, probe): (Arc<Run>, Arc<Run>)| {
             let lineage = Lineage { level: self.lineage.level + 1, is_skewed: build.rows() > rows / 10 * 9 };

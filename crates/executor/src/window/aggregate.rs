@@ -105,7 +105,7 @@ fn level_above(
     schema: Vec<FieldType>,
 ) -> Result<PagedRows, ExecError> {
     let mut level = PagedRows::new(ctx, Some(schema));
-    let (count, step) = (nodes.num_rows() / FAN_OUT, nodes.rows_per_chunk(ctx.max_chunk_rows));
+    let (count, step) = (nodes.num_rows() / FAN_OUT, nodes.rows_per_chunk(ctx, ctx.max_chunk_rows));
     for first in (0..count).step_by(step) {
         let parents = first..count.min(first + step);
         let children = parents.clone().map(|parent| parent * FAN_OUT..(parent + 1) * FAN_OUT);
@@ -128,7 +128,7 @@ fn fold(
     loop {
         ctx.kill.check()?;
         let (positions, ids): (Vec<u32>, Vec<u32>) =
-            pairs.by_ref().take(rows.rows_per_chunk(STEP_ROWS)).unzip();
+            pairs.by_ref().take(rows.rows_per_chunk(ctx, STEP_ROWS)).unzip();
         if ids.is_empty() {
             return Ok(states);
         }

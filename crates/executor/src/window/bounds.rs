@@ -117,6 +117,6 @@ impl Bounds {
     }
 
     fn ordered(&self, ctx: &ExecContext, expr: &Expr, chunk: &Chunk) -> Result<EncodedRows, ExecError> {
-        SortKeys::new(ctx, vec![SortKey { expr: expr.clone(), order: self.order }]).encode(ctx, chunk)
+        Ok(SortKeys::new(ctx, vec![SortKey { expr: expr.clone(), order: self.order }]).encode(ctx, chunk)?)
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, Float64Array, Int64Array, UInt32Array};
 use tidewater_chunk::{Chunk, concat_arrays, take_array};
+use tidewater_expr::internal::Pieces;
 use tidewater_expr::{Expr, WindowCall};
 
 use super::aggregate::FrameAggregates;
@@ -13,7 +14,7 @@ use super::layout::Place;
 use super::paged_rows::PagedRows;
 use crate::context::ExecContext;
 use crate::error::ExecError;
-use crate::pieces::in_pieces;
+use crate::projection::project;
 use crate::sort_key::SortOrder;
 
 pub(super) struct Function {
@@ -46,10 +47,13 @@ impl Function {
             self.starts.push(ctx, &frame.start, chunk)?;
             self.ends.push(ctx, &frame.end, chunk)?;
         }
-        in_pieces(chunk.clone(), |piece| {
-            let columns = self.call.inputs().into_iter().map(|input| input.eval(&ctx.eval, &piece));
-            self.inputs.push(ctx, Chunk::new(columns.collect::<Result<_, _>>()?, piece.num_rows()))
-        })
+        let mut pieces = Pieces::of(chunk.clone());
+        while let Some((_, inputs)) =
+            pieces.next(&ctx.eval, |piece| project(ctx, self.call.inputs(), piece))?
+        {
+            self.inputs.push(ctx, inputs)?;
+        }
+        Ok(())
     }
 
     pub(super) fn finish_input(&mut self) -> Result<(), ExecError> {
@@ -59,13 +63,13 @@ impl Function {
     }
 
     /// For how many of `rows` its values fit into one chunk.
-    pub(super) fn rows_per_chunk(&self, rows: usize) -> usize {
+    pub(super) fn rows_per_chunk(&self, ctx: &ExecContext, rows: usize) -> usize {
         match &self.call {
             // A value may hold the arguments of all rows.
             WindowCall::Aggregate(call, _) if !FrameAggregates::merges(call) => {
-                (self.inputs.rows_per_chunk(usize::MAX) / self.inputs.num_rows()).clamp(1, rows)
+                (self.inputs.rows_per_chunk(ctx, usize::MAX) / self.inputs.num_rows()).clamp(1, rows)
             }
-            _ => self.inputs.rows_per_chunk(rows),
+            _ => self.inputs.rows_per_chunk(ctx, rows),
         }
     }
 

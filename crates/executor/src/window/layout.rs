@@ -4,11 +4,13 @@ use std::ops::Range;
 
 use tidewater_chunk::Chunk;
 use tidewater_expr::Expr;
+use tidewater_expr::internal::Pieces;
 
 use super::WindowSpec;
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::keys::{EncodedRows, KeyKind};
+use crate::projection::project;
 
 /// What begins with a row. A partition begins with a group of peers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,17 +43,18 @@ impl Borders {
         let mut borders = vec![Border::None; chunk.num_rows()];
         for keys in &mut self.0 {
             let kinds: Vec<_> = keys.exprs.iter().map(|expr| KeyKind::of(expr.field_type_ref())).collect();
-            let columns: Result<Vec<_>, _> =
-                keys.exprs.iter().map(|expr| expr.eval(&ctx.eval, chunk)).collect();
-            let encoded = EncodedRows::equality(&kinds, &columns?, chunk.num_rows());
-            let mut before = keys.last.as_deref();
-            for (row, border) in borders.iter_mut().enumerate() {
-                let key = encoded.row(row);
-                if before.replace(key) != Some(key) {
-                    *border = keys.border;
+            let (mut pieces, mut unseen) = (Pieces::of(chunk.clone()), borders.iter_mut());
+            while let Some((_, values)) = pieces.next(&ctx.eval, |piece| project(ctx, &keys.exprs, piece))? {
+                let encoded = EncodedRows::equality(&kinds, values.columns(), values.num_rows());
+                let mut before = keys.last.as_deref();
+                for (row, border) in (0..values.num_rows()).zip(&mut unseen) {
+                    let key = encoded.row(row);
+                    if before.replace(key) != Some(key) {
+                        *border = keys.border;
+                    }
                 }
+                keys.last = before.map(<[u8]>::to_vec);
             }
-            keys.last = before.map(<[u8]>::to_vec);
         }
         Ok(borders)
     }

@@ -9,7 +9,7 @@ use arrow::array::UInt32Array;
 use tidewater_chunk::Chunk;
 use tidewater_types::FieldType;
 
-use crate::buffer::{ChunkBuffer, HeldRows, check_row_count, row_bytes_max, rows_per_chunk};
+use crate::buffer::{ChunkBuffer, HeldRows, check_row_count, row_bytes_max};
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::spill::{Run, RunWriter};
@@ -67,8 +67,8 @@ impl PagedRows {
     }
 
     /// As [`HeldRows::rows_per_chunk`].
-    pub(super) fn rows_per_chunk(&self, rows: usize) -> usize {
-        rows_per_chunk(rows, self.row_bytes_max)
+    pub(super) fn rows_per_chunk(&self, ctx: &ExecContext, rows: usize) -> usize {
+        ctx.rows_per_chunk(rows, self.row_bytes_max)
     }
 
     /// The chunk that has a row, and the row's place in it.

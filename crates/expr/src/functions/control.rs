@@ -249,7 +249,7 @@ fn infer_nullif(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 fn nullif(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
     let equal = truth(&args[1], call.call.args[1].field_type_ref(), call.rows);
-    let array = args[0].clone().into_array(call.field_type(), call.rows);
+    let array = args[0].clone().spread(call.field_type(), call.rows)?;
     let mask = match equal.nulls().map(NullBuffer::inner) {
         Some(valid) => BooleanArray::new(equal.values() & valid, None),
         None => equal,

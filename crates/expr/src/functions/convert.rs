@@ -12,6 +12,7 @@ use crate::charset::is_same_text;
 use crate::collate::Coercibility;
 use crate::error::ExprError;
 use crate::fixed_real::rounds;
+use crate::pieces::ColumnSize;
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kernel};
 use crate::result_type::{byte_length, value_type};
 use crate::value::Value;
@@ -233,9 +234,12 @@ fn cast(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
         _ => {}
     }
     let mut builder = ColumnBuilder::new(to, array.len());
+    let mut size = ColumnSize::new(array.len());
     for row in 0..array.len() {
         let value = tidewater_chunk::datum_at(array.as_ref(), row, from);
-        match cast_datum(&value, from, to, call.eval)? {
+        let value = cast_datum(&value, from, to, call.eval)?;
+        size.add(&value)?;
+        match value {
             Datum::Bytes(bytes) => builder.append_bytes(&bytes),
             other => builder.append(&other),
         }

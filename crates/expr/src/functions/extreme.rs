@@ -89,9 +89,9 @@ fn extreme(call: &CallContext<'_>, args: &[Value], op: Op) -> Result<Value, Expr
     }
     // Of strings that are equal under the collation, MySQL's GREATEST returns the last, and its LEAST the first.
     let op = if op == Op::Gt && ft.is_string() { Op::Ge } else { op };
-    let mut best = args[0].clone().into_array(ft, call.rows);
+    let mut best = args[0].clone().spread(ft, call.rows)?;
     for arg in &args[1..] {
-        let other = arg.clone().into_array(ft, call.rows);
+        let other = arg.clone().spread(ft, call.rows)?;
         let (a, b) = (comparable(&other), comparable(&best));
         let better = compare_values(&a, ft, &b, ft, call.call.collation, op, call.rows);
         let valid = NullBuffer::union(best.nulls(), other.nulls());

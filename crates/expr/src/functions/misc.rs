@@ -9,8 +9,9 @@ use tidewater_types::{Datum, EvalType, FieldType, MAX_PRECISION, TypeCode};
 use super::ip_address;
 use super::string::counts_bytes;
 use crate::Value;
-use crate::error::{COLUMN_BYTES_MAX, ExprError};
+use crate::error::ExprError;
 use crate::expr::Expr;
+use crate::pieces::ColumnSize;
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kernel};
 
 const VOLATILE: FunctionTraits = FunctionTraits::VOLATILE;
@@ -131,17 +132,17 @@ fn infer_setvar(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn setvar(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
     let (name, arg) = (variable_name(&call.call.args).unwrap_or_default(), &call.call.args[1]);
     let before = (call.rows > 1).then(|| call.eval.user_vars().lock().get(&name).cloned()).flatten();
-    let (mut builder, mut bytes) = (ColumnBuilder::new(call.field_type(), call.rows), 0);
+    let (mut builder, mut size) =
+        (ColumnBuilder::new(call.field_type(), call.rows), ColumnSize::new(call.rows));
     for row in 0..call.rows {
         call.eval.check_killed()?;
         let value =
             arg.operand_value(call.eval, &chunk.slice(row, 1))?.without_mask().datum(0, arg.field_type_ref());
-        bytes += if let Datum::Bytes(text) = &value { text.len() } else { 0 };
         let mut variables = call.eval.user_vars().lock();
-        if bytes > COLUMN_BYTES_MAX && call.rows > 1 {
+        if let Err(error) = size.add(&value) {
             // These rows come again, in smaller pieces.
             variables.insert(name, before.unwrap_or((Datum::Null, call.field_type().clone())));
-            return Err(ExprError::ChunkTooLarge { rows: call.rows });
+            return Err(error);
         }
         builder.append(&value);
         variables.insert(name.clone(), (value, call.field_type().clone()));

@@ -7,9 +7,10 @@ use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use tidewater_chunk::text_word;
 use tidewater_types::{Collation, Datum, EvalType, FieldType};
 
-use crate::error::{COLUMN_BYTES_MAX, ExprError};
+use crate::error::ExprError;
 use crate::expr::Expr;
 use crate::kernels;
+use crate::pieces::check_column;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
 use crate::value::{Strings, Value};
 
@@ -394,9 +395,7 @@ fn cut(call: &CallContext<'_>, args: &[Value], part: Cut) -> Result<Value, ExprE
         parts.append_option(
             texts.get(row).and_then(|text| Some(part(text, [number(1, row)?, number(2, row)?], bytewise))),
         );
-        if parts.values_slice().len() > COLUMN_BYTES_MAX && call.rows > 1 {
-            return Err(ExprError::ChunkTooLarge { rows: call.rows });
-        }
+        check_column(parts.values_slice().len(), call.rows)?;
     }
     Ok(Value::Array(Arc::new(parts.finish())))
 }

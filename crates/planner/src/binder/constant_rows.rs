@@ -96,6 +96,7 @@ impl Binder<'_> {
             columns,
             outer: false,
             has_distinct_rows: false,
+            consumed: Default::default(),
         }));
         Ok(Some(Bound { plan, columns: scope }))
     }

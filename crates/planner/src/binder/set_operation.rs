@@ -211,6 +211,7 @@ impl Binder<'_> {
             columns: Vec::new(),
             outer: false,
             has_distinct_rows: false,
+            consumed: Default::default(),
         }));
         Ok(Bound { plan, columns })
     }

@@ -180,6 +180,7 @@ pub(super) fn call_above(
         columns: vec![column.clone()],
         outer: false,
         has_distinct_rows: false,
+        consumed: Default::default(),
     }))
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidewater_expr::{AggregateCall, AggregateFunction, EvalContext, Expr};
+use tidewater_expr::{AggregateCall, AggregateFunction, EvalContext, Expr, TableFunction};
 use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
@@ -150,6 +150,10 @@ fn prune_here(plan: &mut Logical, required: &BTreeSet<u64>, ctx: &EvalContext) -
         Logical::Generate(generate) => {
             let mut used = required.clone();
             generate.args.iter().for_each(|arg| collect_columns(arg, &mut used));
+            // A copy of the document in each of its rows would take quadratic time.
+            if matches!(generate.function, TableFunction::JsonTable(_)) {
+                generate.consumed = &used - required;
+            }
             prune(&mut generate.child, &used, ctx)?;
         }
         Logical::Sort { child, by } | Logical::TopN { child, by, .. } => {

@@ -161,7 +161,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("tidb_prepared_plan_cache_size", Both, Int(1, 100_000), "100"),
     var("tidb_projection_concurrency", Both, Int(-1, 256), "-1"),
     var("tidb_stats_cache_mem_quota", Global, Int(0, 1_099_511_627_776), "0"),
-    var("tidb_tmp_table_max_size", Both, Int(1_048_576, 137_438_953_472), "67108864"),
+    var("tidb_tmp_table_max_size", Both, Int(1_048_576, 137_438_953_472), "137438953472"),
     var("tidb_capture_plan_baselines", Global, Bool, "OFF"),
     var("tidb_current_ts", Session, Kind::Computed, "0"),
     var("tidb_distsql_scan_concurrency", Both, Int(1, 256), "15"),

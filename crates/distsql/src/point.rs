@@ -13,10 +13,10 @@ use bytes::Bytes;
 use tidewater_catalog::TableInfo;
 use tidewater_chunk::Chunk;
 use tidewater_codec::{IndexId, Key, RowPlace, index_value, physical_key};
-use tidewater_executor::{ExecError, Operator};
+use tidewater_executor::{BoxedOperator, ExecError, Operator};
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_meter::{ReadKind, TableRead, record_read};
-use tidewater_plan::{BatchPointGet, LockWait, PointGet, ScanColumn};
+use tidewater_plan::{BatchPointGet, LockWait, PhysicalPlan, PointGet, ScanColumn};
 use tidewater_txn::internal::{KeyPages, lookup, page_bytes};
 use tidewater_txn::{Snapshot, WriteBuffer};
 use tidewater_types::FieldType;
@@ -90,6 +90,20 @@ pub fn row_of(plan: &PointGet, eval: &EvalContext) -> Result<Option<(RowPlace, K
     Ok(Some((place, key)))
 }
 
+/// The keys of the rows that a plan names by their primary key; none for any other plan. It raises no warning.
+pub fn listed_row_keys(plan: &PhysicalPlan, eval: &EvalContext) -> Result<Vec<Key>, ExecError> {
+    let (table, access, keys) = match plan {
+        PhysicalPlan::PointGet(read) => (&read.table, &read.access, std::slice::from_ref(&read.key)),
+        PhysicalPlan::BatchPointGet(read) => (&read.table, &read.access, &read.keys[..]),
+        _ => return Ok(Vec::new()),
+    };
+    let warnings = eval.warnings.count();
+    let targets = Locator { eval, table, access }.targets(keys, None)?;
+    eval.warnings.rewind(warnings);
+    let Targets::Rows(places) = targets else { return Ok(Vec::new()) };
+    Ok(places.iter().map(|place| physical_key::row_key(place.table, &place.handle)).collect())
+}
+
 /// Like [`read_point`], for a value that the caller has obtained with a lock on the key of [`row_of`].
 pub fn point_row(plan: &PointGet, place: RowPlace, key: Key, value: Option<Bytes>) -> PointRow {
     tidewater_meter::record(|usage| usage.keys_read += u64::from(value.is_some()));
@@ -121,7 +135,7 @@ fn record(table: &TableInfo, index: Option<IndexId>, seeks: usize, rows: usize) 
 pub struct PointReader {
     ctx: ReadContext,
     table: Arc<TableInfo>,
-    /// Computed when the reader is built, which is cheaper than copying the plan. Taken by the first read.
+    /// Computed when the reader is built, which is cheaper than copying the plan. Taken as they are read.
     targets: Option<Result<Targets, ExecError>>,
     /// The rows that remain to be read, and the index that has led to them.
     places: std::vec::IntoIter<RowPlace>,
@@ -130,7 +144,16 @@ pub struct PointReader {
     columns: Arc<[ScanColumn]>,
     schema: Vec<FieldType>,
     lock: Option<LockWait>,
+    /// The rows that a limit above a locking read still needs.
+    wanted: Option<usize>,
     output: Vec<Chunk>,
+}
+
+/// The reader of a list of keys below a limit of `rows`. If it locks, it reads no key beyond the last row taken.
+pub fn limited_point_reader(ctx: &ReadContext, plan: &BatchPointGet, rows: u64) -> BoxedOperator {
+    let reader = PointReader::batch(ctx, plan);
+    let wanted = usize::try_from(rows).ok().filter(|_| reader.lock.is_some() && ctx.locker.is_some());
+    Box::new(PointReader { wanted, ..reader })
 }
 
 impl PointReader {
@@ -147,6 +170,7 @@ impl PointReader {
             columns: Arc::clone(&plan.columns),
             schema: plan.base.field_types(),
             lock: plan.lock.or(ctx.lock_points),
+            wanted: None,
             output: Vec::new(),
         }
     }
@@ -168,6 +192,7 @@ impl PointReader {
             columns: Arc::clone(&plan.columns),
             schema: plan.base.field_types(),
             lock: plan.lock.or(ctx.lock_points),
+            wanted: None,
             output: Vec::new(),
         }
     }
@@ -200,6 +225,7 @@ impl PointReader {
             }
         }
         record(&self.table, index, 0, rows.len());
+        self.wanted = self.wanted.map(|wanted| wanted.saturating_sub(rows.len()));
         if rows.is_empty() {
             return Ok(Vec::new());
         }
@@ -300,11 +326,15 @@ impl Operator for PointReader {
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         self.ctx.exec.kill.check()?;
-        if let Some(targets) = self.targets.take() {
-            self.locate(targets?).await?;
-        }
-        while self.output.is_empty() && self.places.len() > 0 {
-            self.output = self.read_page().await?;
+        while self.output.is_empty() {
+            if self.places.len() > 0 {
+                self.output = self.read_page().await?;
+                continue;
+            }
+            let Some(mut targets) = self.targets.take().transpose()? else { break };
+            // After a filter above has rejected rows, any further row can be the last.
+            self.targets = self.wanted.and_then(|wanted| targets.split_off(wanted.max(1))).map(Ok);
+            self.locate(targets).await?;
         }
         Ok(self.output.pop())
     }

@@ -5,7 +5,7 @@ use tidewater_statement::Planned;
 use tidewater_sysvars::{Isolation, SessionVariables};
 
 use crate::plans::{Reading, has_relatives, reading, runs_programs};
-use crate::row_locks::{RangeLocking, ReadLocks};
+use crate::row_locks::{RangeLocking, ReadLocks, TentativeLocks};
 use crate::session::Scope;
 use crate::transaction::WriteTransaction;
 
@@ -67,6 +67,7 @@ fn locks_read_rows(open: &WriteTransaction, planned: &Planned) -> bool {
 /// What the attempts of one UPDATE or DELETE have locked.
 #[derive(Default)]
 pub(crate) struct Attempts {
+    pub(crate) tentative: TentativeLocks,
     /// Attempts that got and kept the locks on all matching rows.
     complete_attempts: u32,
     /// The number of rows that the last of them locked.

@@ -29,7 +29,8 @@ pub(crate) async fn delete(
     let mut deleter = Deleter { targets, writer, counts: Counts::default() };
     if let Some(lookup) = KeyLookup::of(planned, context) {
         session.check_writer()?;
-        if let Some(found) = lookup.find(session.writing()?, &deleter.targets[0], context).await? {
+        let (open, target) = (session.writing()?, &deleter.targets[0]);
+        if let Some(found) = lookup.find(open, target, context, &mut attempts.tentative).await? {
             deleter.delete(session, 0, found.old).await?;
         }
     } else {
@@ -58,6 +59,7 @@ impl Deleter<'_> {
         context: &WriteContext<'_>,
     ) -> Result<(), DmlError> {
         let input = &*node.child;
+        attempts.tentative.note_input(session.writing()?, context, input)?;
         let mut rows = WriterInput::open(session, input, planned, context).await?;
         let finder = |target| ChunkRows::new(target, planned, Vec::new(), context.eval);
         let mut finders: Vec<_> = self.targets.iter().map(finder).collect();

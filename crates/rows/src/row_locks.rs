@@ -5,6 +5,7 @@ mod points;
 mod ranges;
 mod reads;
 mod serializable;
+mod tentative;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
 use tidewater_codec::{Key, physical_key};
-use tidewater_distsql::internal::{ScanLocker, locking_reader, scanned_ranges};
+use tidewater_distsql::internal::{ScanLocker, limited_point_reader, locking_reader, scanned_ranges};
 use tidewater_distsql::{HandleReader, KeyLocker, ReadContext};
 use tidewater_executor::{BoxedOperator, ExecError, Operator};
 use tidewater_planner::{LockTarget, LockWait, PhysicalPlan, SelectLock};
@@ -32,9 +33,10 @@ use backlog::Backlog;
 use points::PointLocks;
 pub(crate) use ranges::RangeLocking;
 use ranges::Scanned;
-use reads::ReadLock;
 pub(crate) use reads::ReadLocks;
+use reads::{PointLimits, ReadLock};
 pub(crate) use serializable::lock_tables;
+pub(crate) use tentative::TentativeLocks;
 
 /// How rows are locked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -153,6 +155,7 @@ pub struct LockList {
     /// Whether a shared locking clause leaves all locking to the readers.
     shares_by_ranges: bool,
     points: PointLocks,
+    point_limits: PointLimits,
     reads: ReadLocks,
     at_once: Option<mpsc::UnboundedSender<LockAtOnce>>,
 }
@@ -195,7 +198,8 @@ impl LockList {
         };
         let shares_by_ranges = locking.covers_scans() && !open.keeps_shared_row_locks;
         let backlog = Arc::new(Backlog::of(&open.txn));
-        Self { noted: Mutex::default(), backlog, locking, shares_by_ranges, points, reads, at_once }
+        let (noted, point_limits) = (Mutex::default(), PointLimits::of(planned));
+        Self { noted, backlog, locking, shares_by_ranges, points, point_limits, reads, at_once }
     }
 
     /// Whether so much is noted that the statement has to call [`Self::lock_page`] before it reads on.
@@ -252,6 +256,13 @@ impl LockList {
         Ok(())
     }
 
+    /// The reader of a list of keys that is locked only as far as a limit takes rows; `None` for any other node.
+    #[doc(hidden)]
+    pub fn limited_point_reader(&self, read: &ReadContext, plan: &PhysicalPlan) -> Option<BoxedOperator> {
+        let PhysicalPlan::BatchPointGet(node) = plan else { return None };
+        self.point_limits.get(plan).map(|rows| limited_point_reader(read, node, rows))
+    }
+
     /// The reader of a scan whose ranges are locked; `None` for any other node. `keys` are those of an index join.
     #[doc(hidden)]
     pub fn scan_reader(
@@ -272,7 +283,10 @@ impl LockList {
         let mut drivers = std::iter::successors(Some(plan), |node| {
             node.children().into_iter().next().map(|child| &**child)
         });
-        drivers.find_map(|node| self.reads.get(node)).is_some_and(|lock| lock.wanted.rows().is_some())
+        let limit = |node| {
+            self.point_limits.get(node).map(Some).or(self.reads.get(node).map(|lock| lock.wanted.rows()))
+        };
+        drivers.find_map(limit).flatten().is_some()
     }
 
     /// Whether any read of a plan locks its ranges or keys.

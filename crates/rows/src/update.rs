@@ -39,7 +39,7 @@ pub(crate) async fn update(
 ) -> Result<Counts, DmlError> {
     let mut updater = Updater::new(session, node, planned, context)?;
     match KeyLookup::of(planned, context) {
-        Some(lookup) => updater.update_by_key(session, &lookup).await?,
+        Some(lookup) => updater.update_by_key(session, attempts, &lookup).await?,
         None => on_heap(|| updater.update_all(session, attempts, planned)).await?,
     }
     if let Some(open) = session.transaction() {
@@ -91,11 +91,15 @@ impl<'a> Updater<'a> {
     async fn update_by_key(
         &mut self,
         session: &mut dyn WriteSession,
+        attempts: &mut Attempts,
         lookup: &KeyLookup<'_>,
     ) -> Result<(), DmlError> {
         session.check_writer()?;
         let found = loop {
-            match lookup.find(session.writing()?, &self.targets[0], self.context).await? {
+            match lookup
+                .find(session.writing()?, &self.targets[0], self.context, &mut attempts.tentative)
+                .await?
+            {
                 Some(found) => break found,
                 // Another transaction may be about to commit the row. The commit of this one would not wait for it.
                 None if session.start_locking(self.context) => {}
@@ -118,6 +122,7 @@ impl<'a> Updater<'a> {
         planned: &Planned,
     ) -> Result<(), DmlError> {
         let (input, context) = (&*self.node.child, self.context);
+        attempts.tentative.note_input(session.writing()?, context, input)?;
         let mut rows = WriterInput::open(session, input, planned, context).await?;
         // As for a single key.
         if rows.stored().is_some_and(StoredRows::is_empty)

@@ -62,10 +62,14 @@ impl Leaves for StatementLeaves {
             }
             plan => match self.locks.scan_reader(&self.read, plan, None)? {
                 Some(reader) => Ok(Some(reader)),
-                None => build_reader(
-                    self.locks.point_context(&self.read, plan).as_ref().unwrap_or(&self.read),
-                    plan,
-                ),
+                None => {
+                    let locking = self.locks.point_context(&self.read, plan);
+                    let read = locking.as_ref().unwrap_or(&self.read);
+                    match self.locks.limited_point_reader(read, plan) {
+                        Some(reader) => Ok(Some(reader)),
+                        None => build_reader(read, plan),
+                    }
+                }
             },
         }
     }

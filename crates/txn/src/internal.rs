@@ -236,6 +236,17 @@ pub fn keep_key_locks(txn: &mut Transaction) {
     txn.keep_key_locks();
 }
 
+/// Whether the transaction has neither locked nor written a key.
+pub fn is_untouched(txn: &Transaction, key: &Key) -> bool {
+    txn.is_untouched(key)
+}
+
+/// Releases the exclusive locks on those of the keys that have not been written. The primary stays as long as other
+/// locks refer to it.
+pub fn release_unwritten(txn: &mut Transaction, keys: Vec<Key>) -> BoxFuture<'_, ()> {
+    on_heap(move || txn.release_unwritten(keys))
+}
+
 /// Releases the locks on those of the keys that neither exist nor have been written.
 pub fn release_vacant(txn: &mut Transaction, keys: Vec<Key>) -> BoxFuture<'_, ()> {
     on_heap(move || txn.release_vacant(keys))

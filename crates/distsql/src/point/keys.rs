@@ -26,6 +26,18 @@ pub(super) enum Targets {
     Entries(IndexId, Vec<Key>),
 }
 
+impl Targets {
+    /// Keeps the first `count` keys, and returns the others if there are any.
+    pub(super) fn split_off(&mut self, count: usize) -> Option<Self> {
+        match self {
+            Self::Rows(places) => (count < places.len()).then(|| Self::Rows(places.split_off(count))),
+            Self::Entries(index, keys) => {
+                (count < keys.len()).then(|| Self::Entries(*index, keys.split_off(count)))
+            }
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sorting {
     Ascending,

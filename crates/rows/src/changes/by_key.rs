@@ -15,14 +15,16 @@ use tidewater_types::{Datum, FieldType, on_heap};
 
 use super::{FoundRow, OldRow, Target, is_changing, read_columns};
 use crate::error::DmlError;
+use crate::key_set::KeySet;
 use crate::large_values::unused_columns;
 use crate::plans::input_types;
-use crate::row_locks::LockKind;
+use crate::row_locks::{LockKind, TentativeLocks};
 use crate::session::{Scope, WriteContext};
 use crate::transaction::WriteTransaction;
 
 /// The input of a statement that consists of a point read and a filter.
 pub(crate) struct KeyLookup<'p> {
+    input: &'p PhysicalPlan,
     point: &'p PointGet,
     conditions: &'p [Expr],
     types: &'p [FieldType],
@@ -54,11 +56,11 @@ impl<'p> KeyLookup<'p> {
             }
             _ => return None,
         };
-        let (input, conditions) = match input {
+        let (read, conditions) = match input {
             PhysicalPlan::Selection(node) => (&*node.child, &node.conditions[..]),
             input => (input, &[][..]),
         };
-        let PhysicalPlan::PointGet(point) = input else { return None };
+        let PhysicalPlan::PointGet(point) = read else { return None };
         if point.lock.is_some() || !context.allows_key_lookups() {
             return None;
         }
@@ -71,17 +73,19 @@ impl<'p> KeyLookup<'p> {
             Some(_) => unused_columns(planned, context.scope),
             None => &columns.omitted_by_delete,
         };
-        Some(Self { point, conditions, types: input_types(planned), columns, omitted })
+        Some(Self { input, point, conditions, types: input_types(planned), columns, omitted })
     }
 
     /// Reads the row. Like a point read of the executor, it locks the keys whether or not a row exists and passes
-    /// the filter, unless the statement is an optimistic transaction of its own.
+    /// the filter, unless the statement is an optimistic transaction of its own. See also [`TentativeLocks`].
     pub(crate) async fn find(
         &self,
         open: &mut WriteTransaction,
         target: &Target<'_>,
         context: &WriteContext<'_>,
+        tentative: &mut TentativeLocks,
     ) -> Result<Option<FoundRow>, DmlError> {
+        tentative.note_input(open, context, self.input)?;
         let locked = match self.omitted.is_empty() && prefers_values_with_locks(&open.txn) {
             true => on_heap(|| self.read_with_lock(open, context)).await?,
             false => None,
@@ -102,7 +106,14 @@ impl<'p> KeyLookup<'p> {
                 found = None;
             }
         }
+        if !self.conditions.is_empty() {
+            tentative.note(open, context, &read.keys);
+        }
         LockKind::EXCLUSIVE.lock_lookup(open, context, read.keys, exists).await?;
+        if found.is_none() && !tentative.is_empty() {
+            let accepted = KeySet::default();
+            on_heap(|| tentative.release(open, &accepted)).await?;
+        }
         Ok(found)
     }
 

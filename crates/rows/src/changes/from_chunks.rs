@@ -52,6 +52,10 @@ pub(crate) async fn lock_targets(
     let Some(open) = session.transaction().filter(|open| open.is_pessimistic()) else { return Ok(()) };
     // Point reads have locked their rows.
     if matches!(reading(plan), Reading::Points) {
+        if !attempts.tentative.is_empty() {
+            let accepted = target_keys(open, targets, finders, rows).await?;
+            attempts.tentative.release(open, &accepted).await?;
+        }
         return Ok(());
     }
 

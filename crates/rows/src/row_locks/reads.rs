@@ -119,6 +119,32 @@ impl ReadLocks {
     }
 }
 
+/// The limits above the lists of keys in a plan, by the address of the node. They apply at every isolation level.
+#[derive(Clone, Default)]
+pub(super) struct PointLimits(Option<Arc<[(usize, u64)]>>);
+
+impl PointLimits {
+    pub(super) fn of(planned: &Planned) -> Self {
+        planned.derived(|| Self::find(&planned.plan.root)).clone()
+    }
+
+    pub(super) fn get(&self, node: &PhysicalPlan) -> Option<u64> {
+        self.0.as_ref()?.iter().find(|(known, _)| *known == address(node)).map(|(_, rows)| *rows)
+    }
+
+    fn find(root: &PhysicalPlan) -> Self {
+        let (mut limits, mut stack) = (Vec::new(), vec![(root, Above::default())]);
+        while let Some((node, above)) = stack.pop() {
+            if matches!(node, PhysicalPlan::BatchPointGet(_)) {
+                limits.extend(above.wanted.rows().map(|rows| (address(node), rows)));
+            }
+            let children = node.children().into_iter().enumerate();
+            stack.extend(children.map(|(position, child)| (&**child, above.of_child(node, position))));
+        }
+        Self((!limits.is_empty()).then(|| limits.into()))
+    }
+}
+
 /// Unless the query needs an order, InnoDB reads an index in the direction in which it was declared.
 fn scan_order(node: &PhysicalPlan) -> ScanOrder {
     let of_index = |scan: &IndexScan| scan.desc || (!scan.keep_order && scan.index.descending.contains(&0));

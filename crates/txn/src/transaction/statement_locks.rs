@@ -102,6 +102,21 @@ impl Transaction {
     }
 
     /// False after a read error.
+    pub(crate) fn is_untouched(&self, key: &Key) -> bool {
+        let bytes = key.as_bytes();
+        matches!((self.held.is_sure(bytes), self.shared.holds(bytes)), (Ok(false), Ok(false)))
+            && self.is_unwritten(bytes)
+    }
+
+    /// Releases the exclusive locks on those of the keys that have not been written.
+    pub(crate) async fn release_unwritten(&mut self, keys: Vec<Key>) {
+        let unwritten =
+            keys.into_iter().filter(|key| self.holds_lock(key) && self.is_unwritten(key.as_bytes()));
+        let unwritten: BTreeSet<_> = unwritten.map(|key| key.into_bytes().into()).collect();
+        self.release_keys(unwritten).await;
+    }
+
+    /// False after a read error.
     pub(super) fn is_unwritten(&self, key: &[u8]) -> bool {
         matches!(self.buffer.lookup(key), Ok(None))
     }

@@ -7,13 +7,16 @@
 use std::sync::Arc;
 
 use tidewater_types::{
-    ConvertContext, Datum, ErrorCode, FieldType, Json, JsonError, JsonPath, JsonRef, JsonType, TypeCode,
-    Warnings,
+    ConvertContext, Datum, ErrorCode, ErrorDefinition, EvalType, FieldType, Json, JsonError, JsonPath,
+    JsonRef, JsonType, TypeCode, Warnings,
 };
 
 use crate::cast::cast_datum;
 use crate::context::EvalContext;
 use crate::error::ExprError;
+
+const OUT_OF_RANGE: ErrorDefinition =
+    ErrorDefinition::new(3669, b"22003", "Value is out of range for JSON_TABLE's column '%s'");
 
 /// The rows that a path leads to, and their columns.
 #[derive(Debug, Clone)]
@@ -152,6 +155,7 @@ fn read(
     let found = row.find_all(path);
     let value = match found.as_slice() {
         [] => Err(Lack::Missing),
+        [value] if value.json_type() == JsonType::Null => Ok(Datum::Null),
         [value] => store(&value.to_json(), name, field_type, ctx),
         // Several values come together, where that is possible.
         values => store(&Json::array(values), name, field_type, ctx),
@@ -163,7 +167,10 @@ fn read(
     let response = if matches!(lack, Lack::Missing) { on_empty } else { on_error };
     match (response, lack) {
         (JsonResponse::Null, _) => Ok(Datum::Null),
-        (JsonResponse::Default(value), _) => store(value, name, field_type, ctx).or(Ok(Datum::Null)),
+        (JsonResponse::Default(value), _) => store(value, name, field_type, ctx).map_err(|lack| match lack {
+            Lack::Unfit(error) => error,
+            Lack::Missing | Lack::Container => ExprError::refused(ErrorCode::InvalidDefault, &[&name]),
+        }),
         (JsonResponse::Error, Lack::Missing) => {
             Err(ExprError::refused(ErrorCode::MissingJsonTableValue, &[&name]))
         }
@@ -197,6 +204,9 @@ fn store(value: &Json, name: &str, to: &FieldType, ctx: &EvalContext) -> Result<
             _ => value.unquote().into_bytes(),
         }),
     };
+    if let Datum::Bytes(text) = &value {
+        check_number(text, name, to).map_err(Lack::Unfit)?;
+    }
     let exact = ConvertContext {
         sql_mode: ctx.sql_mode(),
         strict: true,
@@ -207,7 +217,23 @@ fn store(value: &Json, name: &str, to: &FieldType, ctx: &EvalContext) -> Result<
         row: 1,
     };
     tidewater_types::convert(&value, to, &exact)
-        .map_err(|error| Lack::Unfit(ExprError::Refused(Box::new(error.to_sql_error(name, 1)))))
+        .map_err(|_| Lack::Unfit(ExprError::defined(OUT_OF_RANGE, &[&name])))
+}
+
+/// Fails if the column is numeric and the text is not one of its numbers. Unlike `INSERT`, this does not round "1.5".
+fn check_number(text: &[u8], name: &str, to: &FieldType) -> Result<(), ExprError> {
+    let text = String::from_utf8_lossy(text);
+    let (kind, is_number) = match to.eval_type() {
+        EvalType::Int => ("INTEGER", text.trim_start().parse::<i128>().is_ok()),
+        EvalType::Decimal => ("DECIMAL", text.trim().parse::<f64>().is_ok()),
+        EvalType::Real => ("DOUBLE", text.trim_start().parse::<f64>().is_ok()),
+        _ => return Ok(()),
+    };
+    if is_number {
+        Ok(())
+    } else {
+        Err(ExprError::refused(ErrorCode::InvalidJsonValueForCast, &[&kind, &name, &1]))
+    }
 }
 
 fn in_argument(error: &JsonError) -> ExprError {

@@ -96,11 +96,11 @@ fn find(document: &Datum, path: &JsonPath) -> Result<Option<Json>, ExprError> {
 /// What does not fit the type as it is, is an error.
 fn convert(call: &CallContext<'_>, value: &Json) -> Result<Datum, ExprError> {
     let wanted = call.field_type();
-    if wanted.code == TypeCode::Json {
-        return Ok(Datum::Json(value.clone()));
-    }
     if value.as_ref().json_type() == JsonType::Null {
         return Ok(Datum::Null);
+    }
+    if wanted.code == TypeCode::Json {
+        return Ok(Datum::Json(value.clone()));
     }
     let exact = EvalContext {
         warnings: Warnings::default(),

@@ -6,9 +6,10 @@
 
 use std::sync::Arc;
 
-use tidewater_expr::ColumnRef;
+use tidewater_expr::internal::{as_result, recursive_value};
+use tidewater_expr::{ColumnRef, Expr};
 use tidewater_parser::ast;
-use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeFlags, deeper};
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeCode, TypeFlags, deeper};
 
 use super::aggregate::is_aggregated;
 use super::common_table::{CommonTable, Mentions};
@@ -143,7 +144,8 @@ impl Binder<'_> {
             if bound.columns.len() != types.len() {
                 return Err(PlanError::SetColumnCounts);
             }
-            operands.push(self.operand(bound, &types));
+            let stored = self.stored_in(bound, common, &first, &types);
+            operands.push(self.operand(stored, &types));
         }
         self.common_tables.pop();
         let step = match operands.len() {
@@ -164,6 +166,24 @@ impl Binder<'_> {
             rounds_max: self.rounds_max(),
         };
         Ok(Bound { plan: Logical::Recursion(Box::new(recursion)), columns })
+    }
+
+    /// Converts the rows of a recursive query block, so that a value that does not fit its column is an error.
+    fn stored_in(&mut self, step: Bound, common: &CommonTable, first: &Bound, types: &[FieldType]) -> Bound {
+        let store = |(position, own): (usize, &ScopeColumn)| {
+            let declared = common.definition.columns.get(position).map(|name| name.0.as_str());
+            let name = declared.unwrap_or(&first.columns[position].name);
+            recursive_value(Expr::Column(own.column.clone()), name, &types[position])
+        };
+        let exprs: Vec<Expr> = step.columns.iter().enumerate().map(store).collect();
+        if exprs.iter().all(|expr| matches!(expr, Expr::Column(_))) {
+            return step;
+        }
+        let schema: Vec<ColumnRef> =
+            exprs.iter().map(|expr| self.computed_column(expr.field_type())).collect();
+        let columns = schema.iter().zip(step.columns);
+        let columns = columns.map(|(column, own)| ScopeColumn::computed(column.clone(), own.name)).collect();
+        Bound { plan: Logical::Projection { child: Box::new(step.plan), exprs, schema }, columns }
     }
 
     /// A reference to the recursive table inside its own query.
@@ -203,6 +223,9 @@ impl Binder<'_> {
 /// A column of the first operand as all rounds have it: later rows may hold NULL, and longer texts.
 fn type_of_rounds(field_type: &FieldType) -> FieldType {
     let mut field_type = field_type.clone();
+    if matches!(field_type.code, TypeCode::Enum | TypeCode::Set) {
+        field_type = as_result(field_type);
+    }
     field_type.flags.remove(TypeFlags::NOT_NULL);
     if field_type.is_string() && !field_type.is_blob() {
         field_type = FieldType { length: -1, ..FieldType::string() }.with_collation(field_type.collation);

@@ -32,6 +32,8 @@ use crate::values::Values;
 
 /// Rows the buffer may hold beyond N before it is cut back.
 const SLACK_ROWS_MIN: usize = 128;
+/// Large rows or keys end the slack sooner. A store cannot spill, so it would have to hold them all.
+const SLACK_BYTES_MAX: usize = 4 << 20;
 
 /// `ORDER BY .. LIMIT offset, count`.
 pub struct TopN {
@@ -83,7 +85,7 @@ impl TopN {
 
     async fn collect(&mut self) -> Result<(), ExecError> {
         let capacity = self.wanted.saturating_add(self.wanted.max(SLACK_ROWS_MIN));
-        let mut rows_read = 0;
+        let (mut rows_read, mut bytes_added) = (0, 0);
         while let Some(chunk) = self.child.next().await? {
             self.ctx.kill.check()?;
             rows_read += chunk.num_rows();
@@ -93,13 +95,17 @@ impl TopN {
             }
             let mut pieces = Pieces::of(chunk);
             while let Some((piece, key_bytes)) = self.next_under_the_bar(&mut pieces)? {
-                if self.buffer.must_spill(&self.ctx, piece.memory_size() + key_bytes) {
-                    let is_mostly_slack = self.buffer.rows() / 2 >= self.wanted;
-                    if !is_mostly_slack {
-                        return self.hand_over([Some(piece), pieces.take_rest()]).await;
-                    }
-                    self.cut_back()?;
+                let bytes = piece.memory_size() + key_bytes;
+                let is_mostly_slack = self.buffer.rows() / 2 >= self.wanted;
+                let must_spill = self.buffer.must_spill(&self.ctx, bytes);
+                if must_spill && !is_mostly_slack {
+                    return self.hand_over([Some(piece), pieces.take_rest()]).await;
                 }
+                if must_spill || (is_mostly_slack && bytes_added > SLACK_BYTES_MAX) {
+                    self.cut_back()?;
+                    bytes_added = 0;
+                }
+                bytes_added += bytes;
                 self.buffer.charge(key_bytes)?;
                 self.buffer.push(piece)?;
                 // A first bar saves more than it costs as soon as the input proves long.
@@ -107,6 +113,7 @@ impl TopN {
                     self.bar.is_none() && self.buffer.rows() >= self.wanted && rows_read > capacity;
                 if self.buffer.rows() > capacity || wants_bar {
                     self.cut_back()?;
+                    bytes_added = 0;
                 }
             }
         }
@@ -261,6 +268,24 @@ mod tests {
     use tidewater_expr::Expr;
 
     use super::*;
+
+    #[tokio::test]
+    async fn long_keys_fit_a_quota_without_spilling() {
+        let memory = crate::MemoryTracker::with_quota("statement", 24 << 20);
+        let ctx = ExecContext { memory, spill: None, ..ExecContext::default() };
+        let (schema, row) = (vec![FieldType::int()], |length| vec![Datum::Int(length)]);
+        // Each row displaces the best one so far.
+        let input = Values::from_rows(&ctx, schema.clone(), (400_000..400_100).map(row).collect());
+        let args = vec![
+            Expr::literal(Datum::from("x"), FieldType::varchar(1).with_collation(Collation::Binary)),
+            Expr::column(0, FieldType::int(), "length"),
+        ];
+        let expr = tidewater_expr::build_function("repeat", args, &ctx.eval).unwrap();
+        let mut top =
+            TopN::new(&ctx, Box::new(input), vec![SortKey { expr, order: SortOrder::Descending }], 0, 1);
+        let rows = Chunk::concat(&crate::collect(&mut top).await.unwrap());
+        assert_eq!((rows.num_rows(), rows.row(0, &schema)), (1, row(400_099)));
+    }
 
     #[tokio::test]
     async fn the_bound_passes_the_result_and_few_other_rows() {

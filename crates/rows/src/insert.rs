@@ -665,7 +665,7 @@ impl InsertTarget {
     }
 }
 
-/// Takes rows until they fill a batch or one fails. Expressions and defaults can make a row much larger than its source.
+/// Takes rows until they fill a batch or one fails. Expressions and defaults can make a row larger than its source.
 fn next_batch(
     rows: impl ExactSizeIterator<Item = Result<Vec<Datum>, DmlError>>,
 ) -> (Vec<Vec<Datum>>, Result<(), DmlError>) {

@@ -301,7 +301,11 @@ proptest! {
     }
 
     #[test]
-    fn long_arrays_match_as_their_elements_do(one in any_long_array(), other in any_long_array(), shared in 0..20_usize) {
+    fn long_arrays_match_as_their_elements_do(
+        one in any_long_array(),
+        other in any_long_array(),
+        shared in 0..20_usize
+    ) {
         let part: Vec<_> = one.as_ref().elements().take(shared).chain(other.as_ref().element(0)).collect();
         for other in [other.as_ref(), Json::array(&part).as_ref()] {
             let singles = || other.elements().map(|element| Json::array(&[element]));

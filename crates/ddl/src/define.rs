@@ -29,6 +29,7 @@ pub use column::{ColumnParts, build_column, set_default};
 pub(crate) use column::{check_identifier, check_place, store_literal};
 pub use data_type::{auto_increment_max, build_field_type};
 #[doc(hidden)]
+pub use default_expression::default_inputs;
 pub use default_text::column_expression_text;
 pub(crate) use default_text::parse_expression;
 pub(crate) use expression_index::{current_index_name, drop_hidden_keys, is_hidden_key, rename_hidden_keys};

@@ -44,7 +44,7 @@ mod rollup;
 mod row_query;
 mod scope;
 mod select;
-mod select_list;
+pub(crate) mod select_list;
 mod sequence;
 mod set_operation;
 mod stored_function;

@@ -76,6 +76,7 @@ mod query_blocks;
 mod reader;
 mod rules;
 mod storage;
+mod stored_view;
 mod template;
 mod trace;
 mod traits;
@@ -109,10 +110,12 @@ pub use traits::PlanTraits;
 pub mod internal {
     pub use crate::binder::file::file_table_name;
     pub use crate::binder::origins::ColumnOrigins;
+    pub use crate::binder::select_list::result_column_name;
     pub use crate::materialized::{
         ADDED_ROWS, Groups, REMOVED_ROWS, VIEW_OVERHEAD, ViewPlan, plan_from_view, readable_views,
     };
     pub use crate::plan::plan_with_origins;
+    pub use crate::stored_view::view_output;
 }
 
 /// A planned statement.

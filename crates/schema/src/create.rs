@@ -20,7 +20,7 @@ use crate::jobs::{number_table, run_job, run_job_with, run_undo};
 use crate::lookup::{check_right, define_context, writable_database};
 use crate::policy::check_policies;
 use crate::presplit::split_new_table;
-use crate::selected::selected_column;
+use crate::selected::selected_columns;
 use crate::temporary::{
     COPY, add_temporary_table, check_definition, drop_temporary_table, unsupported_on_temporary,
 };
@@ -162,8 +162,7 @@ async fn create_table_as(
     let Some(query) = &create.query else { return Ok(Outcome::default()) };
     let statement = ast::Statement::Query(query.clone());
     let planned = host.plan(&statement, cx.eval.sql_mode)?;
-    let selected: Vec<_> =
-        planned.plan.output.iter().map(|field| selected_column(cx, host, query, field)).collect();
+    let selected = selected_columns(&host.schema(), query, &planned.plan.output);
     let mut table = define_table(cx, database, create, &selected)?;
     if create.temporary {
         table.ttl = None;

@@ -64,6 +64,8 @@ mod testing;
 mod transactional;
 mod ttl;
 mod view;
+mod view_columns;
+mod view_names;
 mod view_text;
 mod week_mode;
 
@@ -94,6 +96,7 @@ pub mod internal {
     };
     pub use crate::program::variable_type;
     pub use crate::transactional::{check_transactional, commits_implicitly};
+    pub use crate::view_columns::with_current_columns;
 }
 
 /// Runs the examples of the README as documentation tests.

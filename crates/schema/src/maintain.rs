@@ -9,7 +9,8 @@ use tidewater_codec::datum::encode_value_datum;
 use tidewater_codec::{Key, PhysicalTableId, RowPlace, physical_key};
 use tidewater_ddl::table_layout;
 use tidewater_parser::ast::{self, MaintainTable, MaintainVerb};
-use tidewater_statement::error::{from_exec, from_table, from_txn, sql_error};
+use tidewater_planner::internal::view_output;
+use tidewater_statement::error::{from_exec, from_plan, from_table, from_txn, sql_error};
 use tidewater_statement::{ResultTable, StatementContext, text, text_type};
 use tidewater_table::TableLayout;
 use tidewater_txn::Snapshot;
@@ -100,6 +101,17 @@ pub fn maintain_tables<'a>(
                     match check_indexes(cx, &table).await {
                         Ok(()) => push("status", "OK"),
                         Err(error) => push("error", &error.message),
+                    }
+                }
+                Ok((database, table))
+                    if maintain.verb == MaintainVerb::Check && table.is_view() && !table.is_virtual() =>
+                {
+                    match view_output(&schema, &database, &table, cx.eval.services.clone()) {
+                        Ok(_) => push("status", "OK"),
+                        Err(error) => {
+                            push("Error", &from_plan(&error).message);
+                            push("error", "Corrupt");
+                        }
                     }
                 }
                 Ok((database, table))

@@ -1,39 +1,60 @@
 //! The columns that the query of CREATE TABLE .. AS SELECT gives a table.
 
-use tidewater_catalog::ColumnInfo;
+use tidewater_catalog::{ColumnInfo, InfoSchema};
 use tidewater_codec::ColumnId;
-use tidewater_parser::ast::{self, ObjectName};
+use tidewater_ddl::internal::default_inputs;
+use tidewater_parser::ast;
 use tidewater_planner::OutputColumn;
-use tidewater_statement::StatementContext;
 use tidewater_types::{EvalType, FieldType, TypeCode, TypeFlags};
-
-use crate::host::SchemaHost;
 
 const VARCHAR_BYTES_MAX: usize = 65_532;
 
-/// A column of a table keeps its default and its comment. Others that are never NULL get their type's zero.
-pub(crate) fn selected_column(
-    cx: &StatementContext,
-    host: &dyn SchemaHost,
+/// The columns of a new table that holds the result of a query.
+pub(crate) fn selected_columns(
+    schema: &InfoSchema,
     query: &ast::Query,
+    fields: &[OutputColumn],
+) -> Vec<ColumnInfo> {
+    let column = |(position, field): (usize, &OutputColumn)| {
+        let field_type = declared_type(query, field, stored_type(&field.field_type));
+        let mut column = ColumnInfo::new(ColumnId(0), &*field.name, 0, field_type);
+        inherit_attributes(&mut column, schema, field, |name| {
+            fields[..position].iter().any(|earlier| {
+                (&earlier.db, &earlier.table) == (&field.db, &field.table)
+                    && [&earlier.name, &earlier.org_name].iter().all(|own| own.to_lowercase() == name)
+            })
+        });
+        column
+    };
+    fields.iter().enumerate().map(column).collect()
+}
+
+/// A column of a stored table keeps its default, its comment and `ON UPDATE`. Any other that is never NULL gets the zero
+/// of its type. A default expression is kept only if each column that it reads, named in lower case, is `available`.
+pub(crate) fn inherit_attributes(
+    column: &mut ColumnInfo,
+    schema: &InfoSchema,
     field: &OutputColumn,
-) -> ColumnInfo {
-    let field_type = declared_type(query, field, stored_type(&field.field_type));
-    let mut column = ColumnInfo::new(ColumnId(0), &*field.name, 0, field_type);
-    let origin = ObjectName { schema: Some((*field.db).into()), name: (*field.org_table).into() };
-    let table = cx.known_table(&host.schema(), &origin).ok().map(|(_, table)| table);
-    match table.as_ref().and_then(|table| table.public_column(&field.org_name)) {
-        // An expression may name columns that the new table lacks.
-        Some(own) if own.default_is_expr || own.default_sequence.is_some() => {}
-        Some(own) if !own.is_auto_increment() => {
-            column.default_value.clone_from(&own.default_value);
-            column.default_bytes.clone_from(&own.default_bytes);
-            column.comment.clone_from(&own.comment);
-            column.version = own.version;
+    available: impl Fn(&str) -> bool,
+) {
+    let table = schema.table(&field.db, &field.org_table);
+    let origin = table.and_then(|table| table.public_column(&field.org_name));
+    if !table.is_some_and(|table| table.is_base_table()) {
+        column.field_type.flags.remove(TypeFlags::ON_UPDATE_NOW);
+    }
+    if let Some(origin) = origin {
+        column.comment.clone_from(&origin.comment);
+    }
+    match origin {
+        Some(origin) if origin.default_sequence.is_some() => {}
+        Some(origin) if !default_inputs(origin).iter().all(|name| available(name)) => {}
+        Some(origin) if !origin.is_auto_increment() => {
+            column.default_value.clone_from(&origin.default_value);
+            column.default_bytes.clone_from(&origin.default_bytes);
+            (column.default_is_expr, column.version) = (origin.default_is_expr, origin.version);
         }
         _ => column.default_value = zero_of(&column.field_type),
     }
-    column
 }
 
 /// The type that a table or view declares for a column of its query, whose values have the type `own`.

@@ -76,7 +76,7 @@ pub(crate) async fn create_view(
     }
     let home = cx.current_db.as_deref().unwrap_or(database.name.as_str());
     let Definition { select, columns } =
-        view_definition(&create.query, &planned.plan.output, &create.columns, home)?;
+        view_definition(&schema, &create.query, &planned.plan.output, &create.columns, home)?;
     let mut view = TableInfo::new(TableId(new_id(cx).await?), create.name.name.as_str());
     let collation = cx.vars.hot.collation_connection;
     view.charset = collation.charset().name().to_owned();

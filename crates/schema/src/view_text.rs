@@ -2,12 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use tidewater_parser::ast::{self, ColumnName, Expr, JoinConstraint, SelectItem, TableRef};
+use tidewater_catalog::InfoSchema;
+use tidewater_parser::ast::{self, Expr, SelectItem};
 use tidewater_parser::compact;
 use tidewater_parser::visit::{Visitor, qualify, walk};
 use tidewater_planner::OutputColumn;
 use tidewater_statement::error::sql_error;
 use tidewater_types::{ErrorCode, SqlError};
+
+use crate::view_names::pin_names;
 
 /// Longest name of a column, in characters.
 const NAME_MAX: usize = 64;
@@ -34,18 +37,16 @@ pub(crate) fn check_variables(query: &ast::Query) -> Result<(), SqlError> {
     if search.0 { Err(SqlError::with(ErrorCode::ViewSelectVariable, &[])) } else { Ok(()) }
 }
 
-/// The definition of a view whose query gives these fields. All that the text names is qualified and has a name: what
-/// `*` stands for does not change when a table gets another column.
+/// The definition of a view whose query returns these fields. Its text keeps its meaning when a table gets new columns.
 pub(crate) fn view_definition(
+    schema: &InfoSchema,
     query: &ast::Query,
     fields: &[OutputColumn],
     named: &[ast::Ident],
     home: &str,
 ) -> Result<Definition, SqlError> {
     let mut query = query.clone();
-    if let Some(select) = first_select(&mut query.body) {
-        expand_wildcards(select, fields);
-    }
+    pin_names(&mut query, schema, home);
     let items = first_select(&mut query.body).map(|select| &mut select.items);
     let columns = match items {
         _ if !named.is_empty() => named.iter().map(|name| name.0.clone()).collect(),
@@ -96,62 +97,6 @@ fn is_wildcard(item: &SelectItem) -> bool {
     !matches!(item, SelectItem::Expr { .. })
 }
 
-/// Puts the columns that `*` stands for in its place. It stays where tables share columns, which belong to none.
-fn expand_wildcards(select: &mut ast::Select, fields: &[OutputColumn]) {
-    if select.from.iter().any(shares_columns) {
-        return;
-    }
-    let mut expanded = Vec::with_capacity(fields.len());
-    let mut left = fields;
-    for (at, item) in select.items.iter().enumerate() {
-        let behind = &select.items[at + 1..];
-        let count = match item {
-            SelectItem::Expr { .. } => 1,
-            SelectItem::Wildcard if behind.iter().any(is_wildcard) => return,
-            SelectItem::Wildcard => left.len().saturating_sub(behind.len()),
-            SelectItem::QualifiedWildcard(table) => {
-                let is_of_table = |field: &&OutputColumn| table.name.eq_ignore_case(&field.table);
-                left.iter().take_while(is_of_table).count()
-            }
-        };
-        let Some((these, rest)) = left.split_at_checked(count) else { return };
-        left = rest;
-        if !is_wildcard(item) {
-            expanded.push(item.clone());
-            continue;
-        }
-        for field in these {
-            let column = ColumnName {
-                // An alias, or a query of its own, is in no database.
-                schema: (field.table == field.org_table && !field.db.is_empty()).then(|| (*field.db).into()),
-                table: (!field.table.is_empty()).then(|| (*field.table).into()),
-                name: (*field.name).into(),
-            };
-            let alias = Some((*field.name).into());
-            expanded.push(SelectItem::Expr {
-                expr: Expr::Column(column),
-                alias,
-                text: ast::SourceText::default(),
-            });
-        }
-    }
-    if left.is_empty() {
-        select.items = expanded;
-    }
-}
-
-/// Whether a join gives a column only once that both sides have.
-fn shares_columns(table: &TableRef) -> bool {
-    match table {
-        TableRef::Table(_) | TableRef::Derived(_) | TableRef::Json(_) => false,
-        TableRef::Join(join) => {
-            join.natural
-                || matches!(join.constraint, Some(JoinConstraint::Using(_)))
-                || tidewater_types::deeper(|| shares_columns(&join.left) || shares_columns(&join.right))
-        }
-    }
-}
-
 /// The names of the columns. Those that only come from the text of an expression give way to the others.
 fn name_columns(items: &mut [SelectItem]) -> Result<Vec<String>, SqlError> {
     let is_given = |item: &SelectItem| {
@@ -191,8 +136,12 @@ struct NameItems;
 
 impl Visitor for NameItems {
     fn items(&mut self, items: &mut Vec<SelectItem>) {
+        let has_alias = |item: &&SelectItem| matches!(item, SelectItem::Expr { alias: Some(_), .. });
+        let aliases: BTreeSet<_> =
+            items.iter().filter(has_alias).filter_map(|item| Some(item.name()?.to_lowercase())).collect();
         for item in items {
-            let name = item.name().filter(|name| !name.is_empty());
+            // An earlier alias of the same name would take the references of ORDER BY and HAVING.
+            let name = item.name().filter(|name| !name.is_empty() && !aliases.contains(&name.to_lowercase()));
             if let (SelectItem::Expr { alias: alias @ None, .. }, Some(name)) = (item, name) {
                 *alias = Some(name.as_str().into());
             }

@@ -136,6 +136,8 @@ mod tuning;
 mod unique_keys;
 #[path = "session/upgrade.rs"]
 mod upgrade;
+#[path = "session/view_names.rs"]
+mod view_names;
 #[path = "session/view_rewrite.rs"]
 mod view_rewrite;
 #[path = "session/views.rs"]

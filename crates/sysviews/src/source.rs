@@ -1,10 +1,13 @@
 //! What the rows of a table are computed from.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use futures::TryStreamExt;
 use tidewater_accounts::Privileges;
 use tidewater_catalog::{DbInfo, InfoSchema, TableInfo};
+use tidewater_expr::FunctionServices;
+use tidewater_schema::internal::with_current_columns;
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::no_such_table;
 use tidewater_sysvars::Values;
@@ -34,6 +37,8 @@ pub struct Source {
     /// The session's variables.
     pub(crate) session: Values,
     pub(crate) warnings: Warnings,
+    /// Has the extension functions that views may call.
+    pub(crate) functions: Option<Arc<dyn FunctionServices>>,
 }
 
 impl Source {
@@ -44,6 +49,7 @@ impl Source {
             connection: Some(cx.connection_id()),
             session: cx.vars.values().clone(),
             warnings: cx.warnings.shared(),
+            functions: cx.eval.services.clone(),
             ..Self::without_session(node, cx.privileges.clone(), cx.vars.hot.time_zone.clone())
         }
     }
@@ -59,6 +65,7 @@ impl Source {
             connection: None,
             session: node.services.variables.values(),
             warnings: Warnings::default(),
+            functions: None,
         }
     }
 
@@ -106,6 +113,11 @@ impl Source {
             .filter(|(_, table)| self.filter.admits_text(name_column, table.name.as_str()))
             .filter(|(home, table)| self.privileges.sees_table(home.name.lower(), table.name.lower()))
             .collect()
+    }
+
+    /// Returns a table with its current columns, or error 1356 for an invalid view.
+    pub(crate) fn current<'t>(&self, (database, table): Located<'t>) -> Result<Cow<'t, TableInfo>, SqlError> {
+        with_current_columns(&self.schema, database.name.as_str(), table, self.functions.clone())
     }
 
     /// Reads a whole table of `information_schema`.

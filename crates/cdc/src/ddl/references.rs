@@ -7,9 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidewater_catalog::{CiName, InfoSchema, ProgramInfo, TableInfo};
-use tidewater_expr::EvalContext;
-use tidewater_parser::{ParserOptions, parse_one};
-use tidewater_planner::{PlanContext, PlannerVars};
+use tidewater_planner::internal::view_output;
 use tidewater_portable::printable_table;
 
 use super::Difference;
@@ -79,19 +77,5 @@ impl Difference<'_> {
 
 /// Whether the tables and columns of a view exist. Creating it would otherwise stop a replica.
 fn is_valid_view(schema: &InfoSchema, database: &CiName, table: &TableInfo) -> bool {
-    let context = PlanContext {
-        info_schema: schema,
-        stats: &tidewater_stats::PseudoStats,
-        current_db: Some(database.as_str()),
-        eval: &EvalContext::default(),
-        param_types: &[],
-        vars: PlannerVars::default(),
-        dirty_tables: &|_| false,
-        system_variable: &|_, _| None,
-    };
-    let Some(view) = &table.view else { return false };
-    parse_one(&view.select, &ParserOptions::default())
-        .ok()
-        .and_then(|parsed| tidewater_planner::plan(&parsed.statement, &context).ok())
-        .is_some_and(|plan| plan.output.len() == view.columns.len())
+    view_output(schema, database.as_str(), table, None).is_ok()
 }

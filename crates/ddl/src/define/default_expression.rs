@@ -68,11 +68,15 @@ pub(super) fn text(column: &ColumnInfo) -> Option<&str> {
     }
 }
 
+/// The lower-case names of the columns that a column's default reads.
+pub fn default_inputs(column: &ColumnInfo) -> Vec<String> {
+    text(column).and_then(parse_expression).iter().flat_map(|expr| dependencies(expr).into_keys()).collect()
+}
+
 /// A default may read only columns whose values are known by the time it is computed.
 pub(super) fn check_references(table: &TableInfo) -> Result<(), DdlError> {
     for column in table.public_columns() {
-        let Some(expr) = text(column).and_then(parse_expression) else { continue };
-        for name in dependencies(&expr).keys() {
+        for name in &default_inputs(column) {
             let source = table
                 .public_column(name)
                 .ok_or_else(|| refuse(ErrorCode::BadFieldError, &[name, &"default value expression"]))?;

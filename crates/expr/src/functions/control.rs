@@ -6,9 +6,10 @@ use std::cell::LazyCell;
 use arrow::array::{Array, BooleanArray, UInt32Array};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use tidewater_chunk::{Chunk, ColumnBuilder, concat_arrays, mask_of, take_array};
-use tidewater_types::{FieldType, TypeCode};
+use tidewater_types::{Datum, Decimal, FieldType, TypeCode};
 
 use super::logic::cast_condition;
+use crate::build_function;
 use crate::error::ExprError;
 use crate::expr::Expr;
 use crate::infer::build_cast;
@@ -46,6 +47,7 @@ pub(super) fn unify(i: &mut Inference<'_>, results: impl Fn(usize) -> bool) -> F
         field_type = field_type.with_collation(collation);
     }
     for index in (0..i.args.len()).filter(|index| results(*index)) {
+        refuse_overflow(i, index, &field_type);
         let expr = std::mem::replace(&mut i.args[index], Expr::null());
         // Text of any length passes as it is: a cast could only cut it.
         i.args[index] =
@@ -56,6 +58,25 @@ pub(super) fn unify(i: &mut Inference<'_>, results: impl Fn(usize) -> bool) -> F
             };
     }
     field_type
+}
+
+/// Makes a decimal argument fail with error 1690 if it does not fit the result type, whose precision is limited.
+///
+/// The cast to that type would replace it with the largest value. Adding a zero of the type's scale fails instead.
+pub(super) fn refuse_overflow(i: &mut Inference<'_>, index: usize, result: &FieldType) {
+    let whole_digits =
+        |own: &FieldType| (own.code == TypeCode::NewDecimal).then(|| own.length - own.decimals);
+    let is_wider = whole_digits(i.arg(index)).zip(whole_digits(result)).is_some_and(|(own, room)| own > room);
+    if is_wider {
+        let scale = result.decimals.clamp(0, 30) as u8;
+        let zero = Expr::literal(
+            Datum::Decimal(Decimal::from_i128(0, scale)),
+            FieldType::decimal(scale + 1, scale).not_null(),
+        );
+        if let Ok(sum) = build_function("plus", vec![i.args[index].clone(), zero], i.ctx) {
+            i.args[index] = sum;
+        }
+    }
 }
 
 fn infer_case(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {

@@ -26,7 +26,10 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
 fn infer_extreme(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let field_type = common_type_of(&i.args);
     if !field_type.has_charset() && field_type.code != TypeCode::Json {
-        (0..i.args.len()).for_each(|index| i.cast_as(index, field_type.clone()));
+        for index in 0..i.args.len() {
+            super::control::refuse_overflow(i, index, &field_type);
+            i.cast_as(index, field_type.clone());
+        }
         return Ok(field_type);
     }
     i.derive_collation()?;

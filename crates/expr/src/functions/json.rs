@@ -145,7 +145,8 @@ fn wrong_type(i: &Inference<'_>) -> ExprError {
 
 fn infer_unquote(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     match i.arg(0).code {
-        TypeCode::Json | TypeCode::Null | TypeCode::Enum | TypeCode::Set => {}
+        TypeCode::Json | TypeCode::Null => {}
+        TypeCode::Enum | TypeCode::Set => i.cast(0, EvalType::String),
         _ if i.arg(0).is_string() => {}
         _ => return Err(wrong_type(i)),
     }

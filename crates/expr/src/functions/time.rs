@@ -201,6 +201,10 @@ pub(super) fn calendar_arg(call: &CallContext<'_>, datum: &Datum) -> Result<Opti
 /// WEEK() without a mode goes by `default_week_format`, which becomes its argument.
 fn infer_week(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_each(&[EvalType::DateTime, EvalType::Int]);
+    // A NULL mode is mode 0.
+    if i.args.len() == 2 && !i.arg(1).is_not_null() {
+        i.args[1] = crate::build_function("ifnull", vec![i.args[1].clone(), Expr::int(0)], i.ctx)?;
+    }
     if i.name == "week" && i.args.len() == 1 && i.ctx.default_week_format() != 0 {
         i.args.push(Expr::int(i64::from(i.ctx.default_week_format())));
     }

@@ -186,6 +186,9 @@ fn infer_time_format(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 /// A TIME has no date: its specifiers give zeros or NULL.
 fn time_format(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let (Datum::Duration(time), Datum::Bytes(format)) = (&args[0], &args[1]) else { return Ok(Datum::Null) };
+    if format.is_empty() {
+        return Ok(Datum::Null);
+    }
     let mut out = Vec::new();
     if time.is_negative() {
         out.push(b'-');
@@ -372,6 +375,7 @@ impl Parts {
     fn read_all(&mut self, pattern: &[u8], reader: &mut Reader<'_>) -> Option<()> {
         for byte in pattern {
             match byte {
+                _ if reader.0.is_empty() => break,
                 b' ' => reader.skip_spaces(),
                 b':' => reader.literal(b":")?,
                 specifier => self.read_one(*specifier, reader)?,

@@ -146,7 +146,15 @@ pub(super) fn aggregate_function(function: ast::AggregateFunction) -> Result<Agg
 /// Adds the aggregates of an expression, those in subqueries not included: they are the subqueries' own.
 pub(super) fn find_aggregates<'e>(expr: &'e ast::Expr, found: &mut Vec<&'e ast::AggregateCall>) {
     if let ast::Expr::Aggregate(call) = expr {
-        found.push(call);
+        // ANY_VALUE of an aggregate is an ordinary function.
+        let before = found.len();
+        if !forms_group(call) {
+            call.args.iter().for_each(|arg| deeper(|| find_aggregates(arg, found)));
+        }
+        if !found[before..].iter().copied().any(forms_group) {
+            found.truncate(before);
+            found.push(call);
+        }
         return;
     }
     for child in expr.children() {

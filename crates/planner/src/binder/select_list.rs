@@ -168,7 +168,7 @@ impl Binder<'_> {
                 }
                 ast::SelectItem::Expr { expr, alias, .. } => items.push(Item {
                     expr: ItemExpr::Ast(expr),
-                    name: column_name(&item.name().unwrap_or_default()).into(),
+                    name: result_column_name(&item.name().unwrap_or_default()).into(),
                     has_alias: alias.is_some(),
                     key: OnceCell::new(),
                 }),
@@ -334,7 +334,7 @@ pub(super) fn position_meant(key: &ast::Expr, items: &[Item<'_>], scope: &Scope)
 }
 
 /// A name of a result column, cut as MySQL cuts it: an expression over a value of many megabytes is named by its text.
-fn column_name(name: &str) -> &str {
+pub fn result_column_name(name: &str) -> &str {
     let mut ends = (0..=COLUMN_NAME_BYTES_MAX.min(name.len())).rev();
     &name[..ends.find(|end| name.is_char_boundary(*end)).unwrap_or(0)]
 }

@@ -11,8 +11,8 @@ use tidewater_types::{Collation, ErrorCode, SqlError};
 use super::from::{From, name_derived};
 use super::updatable_view::{has_outer_join, is_mergeable};
 use super::written::ViewNote;
-use super::{Binder, Bound};
-use crate::{PlanContext, PlanError, TableAccess};
+use super::{Binder, Bound, ScopeColumn};
+use crate::{OutputColumn, PlanContext, PlanError, TableAccess};
 
 impl Binder<'_> {
     /// A view is the query it stands for. It is bound without the surroundings of the reference, and under the
@@ -58,15 +58,7 @@ impl Binder<'_> {
         self.calls_volatile.set(calls_volatile);
         self.outer = outer;
         self.common_tables = common_tables;
-        let mut bound = match bound {
-            Err(
-                PlanError::UnknownColumn { .. }
-                | PlanError::NoSuchTable { .. }
-                | PlanError::NoSuchFunction(_)
-                | PlanError::UnknownDatabase(_),
-            ) => return Err(invalid()),
-            other => other?,
-        };
+        let mut bound = bound.map_err(|error| if is_unresolved(&error) { invalid() } else { error })?;
         let names: Vec<ast::Ident> = view.columns.iter().map(|name| name.as_str().into()).collect();
         if names.len() != bound.columns.len() {
             return Err(invalid());
@@ -109,6 +101,29 @@ impl Binder<'_> {
         Ok(from)
     }
 
+    /// Binds a view's query alone; see [`crate::internal::view_output`].
+    pub(crate) fn describe_view(
+        &mut self,
+        database: &str,
+        info: &TableInfo,
+    ) -> Result<(Box<ast::Query>, Vec<OutputColumn>), PlanError> {
+        let invalid =
+            || PlanError::InvalidView { database: database.to_owned(), view: info.name.to_string() };
+        let view = info.view.as_ref().ok_or_else(invalid)?;
+        let parsed = parse_one(&view.select, &ParserOptions::default()).map(|parsed| parsed.statement);
+        let Ok(ast::Statement::Query(query)) = parsed else { return Err(invalid()) };
+        self.views.push(info.id);
+        match self.deeper(|binder| binder.bind_query(&query)) {
+            Ok(Bound { columns, .. }) if columns.len() == view.columns.len() => {
+                Ok((query, columns.iter().map(ScopeColumn::output).collect()))
+            }
+            Err(error) if !is_unresolved(&error) && !matches!(error, PlanError::InvalidView { .. }) => {
+                Err(error)
+            }
+            _ => Err(invalid()),
+        }
+    }
+
     /// Runs `bind` with another `collation_connection`.
     #[inline(never)]
     fn bind_under(
@@ -125,4 +140,16 @@ impl Binder<'_> {
         *self = Binder { cx: outer, ..inner };
         bound
     }
+}
+
+/// Whether a change of the schema has left a name of the view's query without its meaning.
+fn is_unresolved(error: &PlanError) -> bool {
+    matches!(
+        error,
+        PlanError::UnknownColumn { .. }
+            | PlanError::AmbiguousColumn { .. }
+            | PlanError::NoSuchTable { .. }
+            | PlanError::NoSuchFunction(_)
+            | PlanError::UnknownDatabase(_)
+    )
 }

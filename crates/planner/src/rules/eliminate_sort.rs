@@ -1,6 +1,6 @@
 //! An order that a join, a union or a grouping takes in does not come out again: no need to make it.
 
-use tidewater_expr::WindowCall;
+use tidewater_expr::{AggregateCall, AggregateFunction, WindowCall};
 use tidewater_types::deeper;
 
 use super::RuleContext;
@@ -17,6 +17,9 @@ fn visit(plan: &mut Logical) {
         return;
     }
     match plan {
+        Logical::Aggregation(aggregation)
+            if aggregation.aggregates.iter().any(|(call, _)| shows_input_order(call))
+                && is_materialized(&aggregation.child) => {}
         Logical::Join(_) | Logical::Union { .. } | Logical::Aggregation(_) | Logical::Sort { .. } => {
             plan.children_mut().into_iter().for_each(strip);
         }
@@ -45,6 +48,22 @@ fn strip(plan: &mut Logical) {
         _ if sets_variable(plan) => {}
         Logical::Projection { child, .. } | Logical::Selection { child, .. } => strip(child),
         _ => {}
+    }
+}
+
+/// `JSON_ARRAYAGG` has no `ORDER BY`, so applications sort its input in a derived table.
+fn shows_input_order(call: &AggregateCall) -> bool {
+    use AggregateFunction as A;
+    matches!(call.function, A::GroupConcat | A::JsonArrayAgg | A::JsonObjectAgg) && call.order_by.is_empty()
+}
+
+/// Whether MySQL would store these rows in their order. It ignores the order of a derived table that it can merge.
+fn is_materialized(plan: &Logical) -> bool {
+    match plan {
+        Logical::Sort { child, .. }
+        | Logical::Projection { child, .. }
+        | Logical::Selection { child, .. } => deeper(|| is_materialized(child)),
+        other => matches!(other, Logical::Aggregation(_) | Logical::Union { .. } | Logical::Window(_)),
     }
 }
 

@@ -1,11 +1,6 @@
 //! The session's part in SHOW and ADMIN: their WHERE clause is a query.
 
-use std::sync::Arc;
-
-use tidewater_catalog::TableInfo;
-use tidewater_parser::ast::{
-    Admin, Expr, ObjectName, Query, QueryBody, Show, ShowFilter, ShowKind, Statement,
-};
+use tidewater_parser::ast::{Admin, Expr, Show, ShowFilter, Statement};
 use tidewater_planner as planner;
 use tidewater_statement::{ResultTable, StatementContext};
 use tidewater_sysviews::{self as sysviews, VirtualRows};
@@ -22,28 +17,10 @@ const HISTORY_JOBS: usize = 10;
 impl Session {
     pub(super) async fn show(&mut self, cx: &StatementContext, show: &Show) -> Result<ResultTable, SqlError> {
         let mut table = sysviews::show(&self.env.db.views, cx, self, show).await?;
-        if let ShowKind::Columns { table: name, .. } = &show.kind {
-            self.check_view(cx, name)?;
-        }
         if let Some(ShowFilter::Where(condition)) = &show.filter {
             self.filter(&mut table, condition).await?;
         }
         Ok(table)
-    }
-
-    /// Error 1356 for a view that refers to objects which no longer exist.
-    fn check_view(&mut self, cx: &StatementContext, name: &ObjectName) -> Result<(), SqlError> {
-        let schema = sysviews::ShowSession::schema(&*self);
-        let is_stored_view = |(_, table): (_, Arc<TableInfo>)| table.is_view() && !table.is_virtual();
-        if !cx.known_table(&schema, name).is_ok_and(is_stored_view) {
-            return Ok(());
-        }
-        let context = self.env.statement(&self.transaction, Vec::new());
-        let query = Statement::Query(Box::new(Query::of(QueryBody::Table(name.clone()))));
-        match self.with_plan_context(&schema, &context, false, |cx| planner::plan(&query, cx)) {
-            Err(error @ planner::PlanError::InvalidView { .. }) => Err(from_plan(&error)),
-            _ => Ok(()),
-        }
     }
 
     pub(super) async fn admin(

@@ -61,6 +61,8 @@ pub(crate) async fn table_rows(source: &Source, only: Option<DbId>) -> Result<Ve
 
         let rows = source.node.statistics.row_count(table.id).unwrap_or(0);
         let (row_bytes, entry_bytes) = sizes(table, &source.node.statistics.table_stats(table.id));
+        let invalid =
+            source.filter.reads("TABLE_COMMENT").then(|| source.current((database, table)).err()).flatten();
         let updated = update_times.get(&table.id).map(|secs| source.time_zone.local_time(secs * 1_000_000));
         vec![
             text("def"),
@@ -83,7 +85,11 @@ pub(crate) async fn table_rows(source: &Source, only: Option<DbId>) -> Result<Ve
             if is_view { Datum::Null } else { text(table.default_collation().name()) },
             Datum::Null,
             if is_view { Datum::Null } else { text(create_options(table, is_encrypted && stored)) },
-            text(if is_view { "VIEW" } else { table.comment.as_str() }),
+            text(
+                invalid
+                    .as_ref()
+                    .map_or(if is_view { "VIEW" } else { &table.comment }, |error| &error.message),
+            ),
             Datum::Int(if table.partition.is_some() { table.id.0 } else { table.whole().0 }),
             optional(sharding(table)),
             optional(handle_kind(table)),

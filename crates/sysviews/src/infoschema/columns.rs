@@ -8,7 +8,9 @@ use super::{Located, Row, Source, optional, text};
 
 pub(super) fn columns(source: &Source, tables: &[Located<'_>]) -> Vec<Row> {
     let mut rows = Vec::new();
-    for (database, table) in tables {
+    for &(database, table) in tables {
+        // As in MySQL, an invalid view has no columns.
+        let Ok(table) = &source.current((database, table)) else { continue };
         for column in table.public_columns() {
             let rights =
                 source.privileges.on_column(database.name.lower(), table.name.lower(), column.name.lower());

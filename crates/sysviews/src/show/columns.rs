@@ -3,6 +3,7 @@
 use tidewater_accounts::Rights;
 use tidewater_catalog::InfoSchema;
 use tidewater_parser::ast::ObjectName;
+use tidewater_schema::internal::with_current_columns;
 use tidewater_statement::StatementContext;
 use tidewater_stats::StatsProvider;
 use tidewater_types::{Datum, FieldType, SqlError, TypeCode};
@@ -20,6 +21,7 @@ pub(super) fn columns(
     full: bool,
 ) -> Result<Table, SqlError> {
     let (database, table) = cx.known_table(schema, name)?;
+    let table = with_current_columns(schema, &database, &table, cx.eval.services.clone())?;
     let privileges = &cx.privileges;
     let rows: Vec<_> = table
         .public_columns()

@@ -1,0 +1,38 @@
+//! The result of a stored view under the current schema.
+
+use std::sync::Arc;
+
+use tidewater_catalog::{InfoSchema, TableInfo};
+use tidewater_expr::{EvalContext, FunctionServices};
+use tidewater_parser::ast;
+use tidewater_types::SqlMode;
+
+use crate::binder::Binder;
+use crate::{OutputColumn, PlanContext, PlanError, PlannerVars};
+
+/// Binds the query of a view without optimizing it, and returns it with its columns. Privileges are not checked.
+///
+/// No session setting applies, so all readers get the same types. `services` has the extension functions. The error is
+/// [`PlanError::InvalidView`] if the query names something that no longer exists.
+pub fn view_output(
+    schema: &InfoSchema,
+    database: &str,
+    view: &TableInfo,
+    services: Option<Arc<dyn FunctionServices>>,
+) -> Result<(Box<ast::Query>, Vec<OutputColumn>), PlanError> {
+    let mut eval = EvalContext { collation: view.default_collation(), services, ..EvalContext::default() };
+    // Grouping and dates are checked under the mode of the session that reads the rows.
+    eval.sql_mode.remove(SqlMode::ONLY_FULL_GROUP_BY | SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE);
+    eval.sql_mode.insert(SqlMode::ALLOW_INVALID_DATES);
+    let cx = PlanContext {
+        info_schema: schema,
+        stats: &tidewater_stats::PseudoStats,
+        current_db: Some(database),
+        eval: &eval,
+        param_types: &[],
+        vars: PlannerVars { reads_past: true, ..PlannerVars::default() },
+        dirty_tables: &|_| false,
+        system_variable: &|_, _| None,
+    };
+    Binder::new(&cx).describe_view(database, view)
+}

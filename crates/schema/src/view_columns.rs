@@ -1,0 +1,40 @@
+//! The columns of a view as they are now. The catalog holds only their types at the time of `CREATE VIEW`.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use tidewater_catalog::{ColumnInfo, InfoSchema, TableInfo};
+use tidewater_expr::FunctionServices;
+use tidewater_planner::PlanError;
+use tidewater_planner::internal::view_output;
+use tidewater_statement::error::from_plan;
+use tidewater_types::SqlError;
+
+use crate::selected::{declared_type, inherit_attributes};
+
+/// Returns a view with the current types, defaults and comments of its columns, and any other table unchanged.
+///
+/// Fails with error 1356 if the view names something that no longer exists.
+pub fn with_current_columns<'t>(
+    schema: &InfoSchema,
+    database: &str,
+    table: &'t TableInfo,
+    services: Option<Arc<dyn FunctionServices>>,
+) -> Result<Cow<'t, TableInfo>, SqlError> {
+    if !table.is_view() || table.is_virtual() {
+        return Ok(Cow::Borrowed(table));
+    }
+    let (query, fields) = match view_output(schema, database, table, services) {
+        Ok(output) => output,
+        Err(error @ PlanError::InvalidView { .. }) => return Err(from_plan(&error)),
+        // Reading the view, or CHECK TABLE, reports the cause.
+        Err(_) => return Ok(Cow::Borrowed(table)),
+    };
+    let mut view = table.clone();
+    for (column, field) in view.columns.iter_mut().zip(&fields) {
+        let field_type = declared_type(&query, field, field.field_type.clone());
+        *column = ColumnInfo::new(column.id, column.name.as_str(), column.offset, field_type);
+        inherit_attributes(column, schema, field, |_| true);
+    }
+    Ok(Cow::Owned(view))
+}

@@ -17,9 +17,19 @@ mod variance;
 
 pub use call::{AggregateCall, AggregateFunction, AggregateMode, SortItem};
 
-use arrow::array::ArrayRef;
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, Float64Array};
 
 use crate::error::ExprError;
+
+/// Fails if a result has overflowed. SQL has no infinity, and neither a column nor a JSON document can hold one.
+fn finite(results: Float64Array, function: AggregateFunction) -> Result<ArrayRef, ExprError> {
+    if results.iter().flatten().all(f64::is_finite) {
+        return Ok(Arc::new(results));
+    }
+    Err(ExprError::OutOfRange { type_name: "DOUBLE", expression: format!("{}()", function.name()) })
+}
 
 /// The states of one aggregate call, one for each group.
 ///

@@ -77,7 +77,7 @@ pub(crate) use literal::{decimal_literal, integer_type, string_literal, type_of_
 pub(crate) use outer_aggregate::{BlockAggregates, OuterBlock};
 pub(crate) use query::{Bound, limit_value};
 pub(crate) use scope::{Scope, ScopeColumn};
-pub use updatable_view::is_updatable;
+pub use updatable_view::{has_outer_join, is_updatable};
 pub(crate) use view_check::BoundViewCheck;
 
 /// Subqueries and views may nest this deep; MySQL allows 63 levels.

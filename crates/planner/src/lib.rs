@@ -109,6 +109,7 @@ pub use traits::PlanTraits;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::binder::file::file_table_name;
+    pub use crate::binder::has_outer_join;
     pub use crate::binder::origins::ColumnOrigins;
     pub use crate::binder::select_list::result_column_name;
     pub use crate::materialized::{

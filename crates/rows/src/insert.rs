@@ -445,6 +445,10 @@ impl InsertTarget {
             match (is_added, value) {
                 (true, Some(_)) => self.counts.generated_id = self.counts.generated_id.or(id),
                 (true, None) => self.counts.explicit_id = id.or(self.counts.explicit_id),
+                // REPLACE reports a row that it did not need to write again.
+                (false, None) if is_valid && matches!(self.mode, OnDuplicate::Replace) => {
+                    self.counts.explicit_id = id.or(self.counts.explicit_id)
+                }
                 (false, Some(value)) if self.may_reuse_value() => unused.push_front(value),
                 (false, _) => {}
             }

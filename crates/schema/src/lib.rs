@@ -96,6 +96,7 @@ pub mod internal {
     };
     pub use crate::program::variable_type;
     pub use crate::transactional::{check_transactional, commits_implicitly};
+    pub use crate::view::is_writable_view;
     pub use crate::view_columns::with_current_columns;
 }
 

@@ -1,11 +1,15 @@
 //! CREATE VIEW and ALTER VIEW.
 
+use std::sync::Arc;
+
 use tidewater_accounts::Rights;
 use tidewater_catalog::{InfoSchema, JobKind, TableInfo, ViewInfo};
 use tidewater_codec::TableId;
 use tidewater_ddl::user_table;
+use tidewater_expr::FunctionServices;
 use tidewater_parser::ast;
 use tidewater_parser::{ParserOptions, parse_one};
+use tidewater_planner::internal::{has_outer_join, view_output};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::{no_such_table, sql_error, wrong_object};
 use tidewater_types::{ErrorCode, SqlError, SqlMode};
@@ -101,7 +105,7 @@ pub(crate) async fn create_view(
         check_option: create.check_option.as_deref().map_or(0, |kind| if kind == "LOCAL" { 2 } else { 1 }),
         columns: view.columns.iter().map(|column| column.name.clone()).collect(),
     });
-    if create.check_option.is_some() && !has_updatable_table(&schema, &view) {
+    if create.check_option.is_some() && !has_updatable_table(&schema, &view, |_| true) {
         return Err(SqlError::with(ErrorCode::ViewNonupdCheck, &[&database.name, &view.name]));
     }
     let kind = JobKind::CreateView { view: Box::new(view.clone()), replaces };
@@ -109,18 +113,35 @@ pub(crate) async fn create_view(
     Ok(Outcome::default())
 }
 
-/// Whether a stored table is reached through updatable views alone. Planning has shown that they form no cycle.
-fn has_updatable_table(schema: &InfoSchema, table: &TableInfo) -> bool {
+/// Whether a view is valid and statements can write through it.
+pub fn is_writable_view(
+    schema: &InfoSchema,
+    database: &str,
+    view: &TableInfo,
+    services: Option<Arc<dyn FunctionServices>>,
+) -> bool {
+    let is_inner =
+        |query: &ast::Query| query.as_select().is_none_or(|select| !select.from.iter().any(has_outer_join));
+    !view.is_virtual()
+        && view_output(schema, database, view, services).is_ok()
+        && has_updatable_table(schema, view, is_inner)
+}
+
+/// Whether a stored table is reached through updatable views that `accepts`. Binding has shown that they form no cycle.
+fn has_updatable_table(schema: &InfoSchema, table: &TableInfo, accepts: fn(&ast::Query) -> bool) -> bool {
     let Some(view) = &table.view else { return table.is_base_table() };
     let parsed = parse_one(&view.select, &ParserOptions::default()).map(|parsed| parsed.statement);
     let mut is_found = false;
     if let Ok(ast::Statement::Query(query)) = parsed
         && tidewater_planner::is_updatable(table)
+        && accepts(&query)
     {
         query.visit_tables(&mut |name, _| {
             let below = name.schema.as_ref().and_then(|database| schema.table(database, &name.name));
             is_found = is_found
-                || below.is_some_and(|below| tidewater_types::deeper(|| has_updatable_table(schema, below)));
+                || below.is_some_and(|below| {
+                    tidewater_types::deeper(|| has_updatable_table(schema, below, accepts))
+                });
         });
     }
     is_found

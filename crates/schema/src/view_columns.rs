@@ -8,7 +8,7 @@ use tidewater_expr::FunctionServices;
 use tidewater_planner::PlanError;
 use tidewater_planner::internal::view_output;
 use tidewater_statement::error::from_plan;
-use tidewater_types::SqlError;
+use tidewater_types::{SqlError, TypeFlags};
 
 use crate::selected::{declared_type, inherit_attributes};
 
@@ -32,7 +32,9 @@ pub fn with_current_columns<'t>(
     };
     let mut view = table.clone();
     for (column, field) in view.columns.iter_mut().zip(&fields) {
-        let field_type = declared_type(&query, field, field.field_type.clone());
+        let mut field_type = declared_type(&query, field, field.field_type.clone());
+        // A join or grouping need not keep the keys of a table.
+        field_type.flags.remove(TypeFlags::PRI_KEY | TypeFlags::UNIQUE_KEY | TypeFlags::MULTIPLE_KEY);
         *column = ColumnInfo::new(column.id, column.name.as_str(), column.offset, field_type);
         inherit_attributes(column, schema, field, |_| true);
     }

@@ -494,7 +494,8 @@ impl Aggregator for DoubleSum {
             .zip(counts)
             .map(|(sum, count)| if average { sum / count.max(1) as f64 } else { sum })
             .collect();
-        Ok(Arc::new(Float64Array::new(values.into(), nulls)))
+        let function = if average { AggregateFunction::Avg } else { AggregateFunction::Sum };
+        super::finite(Float64Array::new(values.into(), nulls), function)
     }
 
     fn finish_partial(&mut self) -> Result<Vec<ArrayRef>, ExprError> {

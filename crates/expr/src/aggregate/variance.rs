@@ -120,7 +120,7 @@ impl Aggregator for Variance {
 
     fn finish(&mut self) -> Result<ArrayRef, ExprError> {
         let states = std::mem::take(&mut self.states);
-        Ok(Arc::new(states.iter().map(|s| s.result(self.function)).collect::<Float64Array>()))
+        super::finite(states.iter().map(|s| s.result(self.function)).collect(), self.function)
     }
 
     fn finish_partial(&mut self) -> Result<Vec<ArrayRef>, ExprError> {

@@ -84,7 +84,8 @@ pub(super) fn unparenthesized(mut query: &ast::Query) -> &ast::Query {
     query
 }
 
-pub(super) fn has_outer_join(table: &ast::TableRef) -> bool {
+/// Whether a member of FROM contains a LEFT or RIGHT JOIN, outside its derived tables.
+pub fn has_outer_join(table: &ast::TableRef) -> bool {
     let ast::TableRef::Join(join) = table else { return false };
     matches!(join.kind, ast::JoinKind::Left | ast::JoinKind::Right)
         || deeper(|| has_outer_join(&join.left) || has_outer_join(&join.right))

@@ -251,6 +251,10 @@ impl Session {
             if !(running.is_nested() && matches!(statement, Some(Statement::GetDiagnostics(_)))) {
                 self.env.statement.row_count = match &result {
                     Ok(StatementResult::Ok(ok)) => i64::try_from(ok.affected_rows).unwrap_or(i64::MAX),
+                    // After its result sets, a procedure reports the count of its last statement.
+                    Ok(_) if matches!(statement, Some(Statement::Call(_))) => {
+                        self.env.statement.row_count.max(0)
+                    }
                     _ => -1,
                 };
             }

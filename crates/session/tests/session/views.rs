@@ -111,3 +111,18 @@ async fn dictionary_views_name_their_own_columns() {
         must(&mut session, "SET tidewater_upper_case_metadata = OFF").await;
     }
 }
+
+#[tokio::test]
+async fn check_table_reports_an_invalid_view() {
+    let database = open(Regions::One).await;
+    let session = &mut root(&database);
+    must(session, TABLE).await;
+    must(session, "CREATE VIEW v AS SELECT twice FROM t; CREATE VIEW above AS SELECT * FROM v").await;
+    assert!(values(session, "CHECK TABLE above").await.ends_with("check status OK"));
+    must(session, "ALTER TABLE t DROP twice").await;
+    for view in ["v", "above"] {
+        let report = values(session, &format!("CHECK TABLE {view}")).await;
+        assert!(report.contains(&format!(".{view}' references invalid table(s)")), "{report}");
+        assert!(report.ends_with("check error Corrupt"), "{report}");
+    }
+}

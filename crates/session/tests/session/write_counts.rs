@@ -3,6 +3,7 @@
 use tidewater_session::{Session, StatementResult};
 
 use crate::harness::{Answer, Regions, open, root, run};
+use crate::nodes::values;
 
 const TABLES: &str = "CREATE DATABASE counts; USE counts;
     CREATE TABLE t (id INT PRIMARY KEY, n INT);
@@ -67,5 +68,28 @@ async fn the_summary_of_an_insert_counts_duplicates_as_mysql_does() {
     ] {
         let Ok(StatementResult::Ok(ok)) = session.execute(sql).await else { panic!("{sql}") };
         assert_eq!(ok.info, format!("Records: 2  Duplicates: {duplicates}  Warnings: {warnings}"), "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn replace_reports_the_id_of_an_identical_row() {
+    let mut session = root(&open(Regions::One).await);
+    run(&mut session, "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, n INT)").await.unwrap();
+    for _ in 0..2 {
+        let result = session.execute("REPLACE INTO t VALUES (9, 1), (7, 1)").await.unwrap();
+        assert!(matches!(result, StatementResult::Ok(ok) if ok.last_insert_id == 7));
+    }
+}
+
+#[tokio::test]
+async fn a_call_with_result_sets_leaves_the_count_of_its_last_statement() {
+    let mut session = root(&open(Regions::One).await);
+    let setup = "CREATE TABLE t (n INT);
+        CREATE PROCEDURE writes_last() BEGIN SELECT 1; INSERT INTO t VALUES (1), (2); END;
+        CREATE PROCEDURE reads_last() BEGIN INSERT INTO t VALUES (1); SELECT 1; END";
+    run(&mut session, setup).await.unwrap();
+    for (procedure, count) in [("writes_last", "2"), ("reads_last", "0")] {
+        run(&mut session, &format!("CALL {procedure}()")).await.unwrap();
+        assert_eq!(values(&mut session, "SELECT ROW_COUNT()").await, count, "{procedure}");
     }
 }

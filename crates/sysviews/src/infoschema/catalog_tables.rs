@@ -6,6 +6,7 @@ use tidewater_catalog::{
     CiName, PartitionMethod, PlacementPolicy, TableInfo, partition_description, quote_identifier,
 };
 use tidewater_codec::{DbId, TimeStamp};
+use tidewater_schema::internal::is_writable_view;
 use tidewater_statement::error::from_table;
 use tidewater_stats::StatsProvider;
 use tidewater_types::{Datum, SqlError, TimeZone};
@@ -198,6 +199,8 @@ pub(super) fn views(source: &Source, tables: &[Located<'_>]) -> Vec<Row> {
         .iter()
         .filter_map(|(database, table)| {
             let Some(view) = &table.view else { return views_row(source, database, table) };
+            let is_updatable = source.filter.reads("IS_UPDATABLE")
+                && is_writable_view(&source.schema, database.name.as_str(), table, source.functions.clone());
             let printable =
                 tidewater_portable::printable_table(&source.schema, database.name.as_str(), table);
             Some(vec![
@@ -206,11 +209,7 @@ pub(super) fn views(source: &Source, tables: &[Located<'_>]) -> Vec<Row> {
                 text(table.name.as_str()),
                 text(super::views::visible_definition(source, database, &printable).unwrap_or_default()),
                 text(view.check_kind().unwrap_or("NONE")),
-                text(if !table.is_virtual() && tidewater_planner::is_updatable(table) {
-                    "YES"
-                } else {
-                    "NO"
-                }),
+                text(if is_updatable { "YES" } else { "NO" }),
                 text(format!("{}@{}", view.definer.user, view.definer.host)),
                 text(if view.security == 0 { "DEFINER" } else { "INVOKER" }),
                 text(table.default_collation().charset().name()),

@@ -29,8 +29,8 @@ pub(crate) fn selected_columns(
     fields.iter().enumerate().map(column).collect()
 }
 
-/// A column of a stored table keeps its default, its comment and `ON UPDATE`. Any other that is never NULL gets the zero
-/// of its type. A default expression is kept only if each column that it reads, named in lower case, is `available`.
+/// A column of a stored table keeps its default, its comment and `ON UPDATE`. Any other that is never NULL gets the
+/// zero of its type. A default expression is kept only if `available` accepts each column that it reads.
 pub(crate) fn inherit_attributes(
     column: &mut ColumnInfo,
     schema: &InfoSchema,

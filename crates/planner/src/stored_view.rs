@@ -20,10 +20,11 @@ pub fn view_output(
     view: &TableInfo,
     services: Option<Arc<dyn FunctionServices>>,
 ) -> Result<(Box<ast::Query>, Vec<OutputColumn>), PlanError> {
-    let mut eval = EvalContext { collation: view.default_collation(), services, ..EvalContext::default() };
     // Grouping and dates are checked under the mode of the session that reads the rows.
-    eval.sql_mode.remove(SqlMode::ONLY_FULL_GROUP_BY | SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE);
-    eval.sql_mode.insert(SqlMode::ALLOW_INVALID_DATES);
+    let strict = SqlMode::ONLY_FULL_GROUP_BY | SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE;
+    let sql_mode = SqlMode::DEFAULT.difference(strict) | SqlMode::ALLOW_INVALID_DATES;
+    let eval =
+        EvalContext { sql_mode, collation: view.default_collation(), services, ..EvalContext::default() };
     let cx = PlanContext {
         info_schema: schema,
         stats: &tidewater_stats::PseudoStats,

@@ -1,9 +1,7 @@
 //! The result of a stored view under the current schema.
 
-use std::sync::Arc;
-
 use tidewater_catalog::{InfoSchema, TableInfo};
-use tidewater_expr::{EvalContext, FunctionServices};
+use tidewater_expr::EvalContext;
 use tidewater_parser::ast;
 use tidewater_types::SqlMode;
 
@@ -12,19 +10,24 @@ use crate::{OutputColumn, PlanContext, PlanError, PlannerVars};
 
 /// Binds the query of a view without optimizing it, and returns it with its columns. Privileges are not checked.
 ///
-/// No session setting applies, so all readers get the same types. `services` has the extension functions. The error is
-/// [`PlanError::InvalidView`] if the query names something that no longer exists.
+/// Of `reader`, only the extension functions and the kill flag are used, so that all sessions get the same types. The
+/// error is [`PlanError::InvalidView`] if the query names something that no longer exists.
 pub fn view_output(
     schema: &InfoSchema,
     database: &str,
     view: &TableInfo,
-    services: Option<Arc<dyn FunctionServices>>,
+    reader: &EvalContext,
 ) -> Result<(Box<ast::Query>, Vec<OutputColumn>), PlanError> {
     // Grouping and dates are checked under the mode of the session that reads the rows.
     let strict = SqlMode::ONLY_FULL_GROUP_BY | SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE;
     let sql_mode = SqlMode::DEFAULT.difference(strict) | SqlMode::ALLOW_INVALID_DATES;
-    let eval =
-        EvalContext { sql_mode, collation: view.default_collation(), services, ..EvalContext::default() };
+    let eval = EvalContext {
+        sql_mode,
+        collation: view.default_collation(),
+        services: reader.services.clone(),
+        kill: reader.kill.clone(),
+        ..EvalContext::default()
+    };
     let cx = PlanContext {
         info_schema: schema,
         stats: &tidewater_stats::PseudoStats,

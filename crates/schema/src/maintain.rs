@@ -10,7 +10,7 @@ use tidewater_codec::{Key, PhysicalTableId, RowPlace, physical_key};
 use tidewater_ddl::table_layout;
 use tidewater_parser::ast::{self, MaintainTable, MaintainVerb};
 use tidewater_planner::internal::view_output;
-use tidewater_statement::error::{from_exec, from_plan, from_table, from_txn, sql_error};
+use tidewater_statement::error::{from_exec, from_expr, from_plan, from_table, from_txn, sql_error};
 use tidewater_statement::{ResultTable, StatementContext, text, text_type};
 use tidewater_table::TableLayout;
 use tidewater_txn::Snapshot;
@@ -106,9 +106,10 @@ pub fn maintain_tables<'a>(
                 Ok((database, table))
                     if maintain.verb == MaintainVerb::Check && table.is_view() && !table.is_virtual() =>
                 {
-                    match view_output(&schema, &database, &table, cx.eval.services.clone()) {
+                    match view_output(&schema, &database, &table, &cx.eval) {
                         Ok(_) => push("status", "OK"),
                         Err(error) => {
+                            cx.eval.check_killed().map_err(|killed| from_expr(&killed))?;
                             push("Error", &from_plan(&error).message);
                             push("error", "Corrupt");
                         }

@@ -1,12 +1,10 @@
 //! CREATE VIEW and ALTER VIEW.
 
-use std::sync::Arc;
-
 use tidewater_accounts::Rights;
 use tidewater_catalog::{InfoSchema, JobKind, TableInfo, ViewInfo};
 use tidewater_codec::TableId;
 use tidewater_ddl::user_table;
-use tidewater_expr::FunctionServices;
+use tidewater_expr::EvalContext;
 use tidewater_parser::ast;
 use tidewater_parser::{ParserOptions, parse_one};
 use tidewater_planner::internal::{has_outer_join, view_output};
@@ -80,7 +78,7 @@ pub(crate) async fn create_view(
     }
     let home = cx.current_db.as_deref().unwrap_or(database.name.as_str());
     let Definition { select, columns } =
-        view_definition(&schema, &create.query, &planned.plan.output, &create.columns, home)?;
+        view_definition(&planned.schema, &create.query, &planned.plan.output, &create.columns, home)?;
     let mut view = TableInfo::new(TableId(new_id(cx).await?), create.name.name.as_str());
     let collation = cx.vars.hot.collation_connection;
     view.charset = collation.charset().name().to_owned();
@@ -114,16 +112,11 @@ pub(crate) async fn create_view(
 }
 
 /// Whether a view is valid and statements can write through it.
-pub fn is_writable_view(
-    schema: &InfoSchema,
-    database: &str,
-    view: &TableInfo,
-    services: Option<Arc<dyn FunctionServices>>,
-) -> bool {
+pub fn is_writable_view(schema: &InfoSchema, database: &str, view: &TableInfo, reader: &EvalContext) -> bool {
     let is_inner =
         |query: &ast::Query| query.as_select().is_none_or(|select| !select.from.iter().any(has_outer_join));
     !view.is_virtual()
-        && view_output(schema, database, view, services).is_ok()
+        && view_output(schema, database, view, reader).is_ok()
         && has_updatable_table(schema, view, is_inner)
 }
 

@@ -1,10 +1,9 @@
 //! The columns of a view as they are now. The catalog holds only their types at the time of `CREATE VIEW`.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use tidewater_catalog::{ColumnInfo, InfoSchema, TableInfo};
-use tidewater_expr::FunctionServices;
+use tidewater_expr::EvalContext;
 use tidewater_planner::PlanError;
 use tidewater_planner::internal::view_output;
 use tidewater_statement::error::from_plan;
@@ -19,12 +18,12 @@ pub fn with_current_columns<'t>(
     schema: &InfoSchema,
     database: &str,
     table: &'t TableInfo,
-    services: Option<Arc<dyn FunctionServices>>,
+    reader: &EvalContext,
 ) -> Result<Cow<'t, TableInfo>, SqlError> {
     if !table.is_view() || table.is_virtual() {
         return Ok(Cow::Borrowed(table));
     }
-    let (query, fields) = match view_output(schema, database, table, services) {
+    let (query, fields) = match view_output(schema, database, table, reader) {
         Ok(output) => output,
         Err(error @ PlanError::InvalidView { .. }) => return Err(from_plan(&error)),
         // Reading the view, or CHECK TABLE, reports the cause.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::TryStreamExt;
 use tidewater_accounts::Privileges;
 use tidewater_catalog::{DbInfo, InfoSchema, TableInfo};
-use tidewater_expr::FunctionServices;
+use tidewater_expr::EvalContext;
 use tidewater_schema::internal::with_current_columns;
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::no_such_table;
@@ -37,8 +37,8 @@ pub struct Source {
     /// The session's variables.
     pub(crate) session: Values,
     pub(crate) warnings: Warnings,
-    /// Has the extension functions that views may call.
-    pub(crate) functions: Option<Arc<dyn FunctionServices>>,
+    /// For binding views.
+    pub(crate) eval: EvalContext,
 }
 
 impl Source {
@@ -49,7 +49,7 @@ impl Source {
             connection: Some(cx.connection_id()),
             session: cx.vars.values().clone(),
             warnings: cx.warnings.shared(),
-            functions: cx.eval.services.clone(),
+            eval: cx.eval.clone(),
             ..Self::without_session(node, cx.privileges.clone(), cx.vars.hot.time_zone.clone())
         }
     }
@@ -65,7 +65,7 @@ impl Source {
             connection: None,
             session: node.services.variables.values(),
             warnings: Warnings::default(),
-            functions: None,
+            eval: EvalContext::default(),
         }
     }
 
@@ -117,7 +117,7 @@ impl Source {
 
     /// Returns a table with its current columns, or error 1356 for an invalid view.
     pub(crate) fn current<'t>(&self, (database, table): Located<'t>) -> Result<Cow<'t, TableInfo>, SqlError> {
-        with_current_columns(&self.schema, database.name.as_str(), table, self.functions.clone())
+        with_current_columns(&self.schema, database.name.as_str(), table, &self.eval)
     }
 
     /// Reads a whole table of `information_schema`.

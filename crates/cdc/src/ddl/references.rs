@@ -77,5 +77,5 @@ impl Difference<'_> {
 
 /// Whether the tables and columns of a view exist. Creating it would otherwise stop a replica.
 fn is_valid_view(schema: &InfoSchema, database: &CiName, table: &TableInfo) -> bool {
-    view_output(schema, database.as_str(), table, None).is_ok()
+    view_output(schema, database.as_str(), table, &Default::default()).is_ok()
 }

@@ -200,7 +200,7 @@ pub(super) fn views(source: &Source, tables: &[Located<'_>]) -> Vec<Row> {
         .filter_map(|(database, table)| {
             let Some(view) = &table.view else { return views_row(source, database, table) };
             let is_updatable = source.filter.reads("IS_UPDATABLE")
-                && is_writable_view(&source.schema, database.name.as_str(), table, source.functions.clone());
+                && is_writable_view(&source.schema, database.name.as_str(), table, &source.eval);
             let printable =
                 tidewater_portable::printable_table(&source.schema, database.name.as_str(), table);
             Some(vec![

@@ -21,7 +21,7 @@ pub(super) fn columns(
     full: bool,
 ) -> Result<Table, SqlError> {
     let (database, table) = cx.known_table(schema, name)?;
-    let table = with_current_columns(schema, &database, &table, cx.eval.services.clone())?;
+    let table = with_current_columns(schema, &database, &table, &cx.eval)?;
     let privileges = &cx.privileges;
     let rows: Vec<_> = table
         .public_columns()

@@ -1,15 +1,19 @@
-"""PD, one store and SQL nodes, on loopback ports."""
+"""PD, stores and SQL nodes, on loopback ports."""
 
 import json
 import re
 import socket
+import ssl
 import subprocess
 import urllib.request
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from upgrade.nodes import HOST, Lab, Node
+from upgrade.nodes import HOST, Lab, Node, wait_until
+
+from .certificates import Certificates
 
 # A single member need not wait three seconds for its election, or lose its lease on a busy machine.
 SINGLE_PD_CONFIGURATION = """
@@ -19,7 +23,7 @@ lease = 30
 """
 PD_CONFIGURATION = """
 [replication]
-max-replicas = 1
+max-replicas = {replicas}
 [dashboard]
 enable-telemetry = false
 [pd-server]
@@ -29,6 +33,8 @@ TIKV_CONFIGURATION = """
 [storage]
 reserve-space = "0"
 reserve-raft-space = "0"
+api-version = {api_version}
+enable-ttl = {has_ttl}
 [storage.block-cache]
 capacity = "128MB"
 [raftstore]
@@ -41,9 +47,20 @@ max-open-files = 256
 """
 
 
-def read_page(port: int, path: str) -> str:
-    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with direct.open(f"http://{HOST}:{port}/{path}", timeout=30) as response:
+@dataclass(frozen=True)
+class Layout:
+    pds: int = 1
+    # Each region has a replica on every store.
+    stores: int = 1
+    has_keyspaces: bool = False
+    has_tls: bool = False
+
+
+def read_page(port: int, path: str, body: object = None, tls: ssl.SSLContext | None = None) -> str:
+    """Posts `body` as JSON, if there is one."""
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
+    url = f"{'https' if tls else 'http'}://{HOST}:{port}/{path}"
+    with direct.open(url, None if body is None else json.dumps(body).encode(), timeout=30) as response:
         return str(response.read().decode())
 
 
@@ -94,16 +111,18 @@ class Service(Node):
 
 
 class Cluster(Lab):
-    def __init__(self, programs: Programs, pd_count: int = 1) -> None:
+    def __init__(self, programs: Programs, layout: Layout) -> None:
         super().__init__(first_port=0)
-        self.programs = programs
-        peer_urls = {f"pd-{number}": f"http://{HOST}:{self._port()}" for number in range(1, pd_count + 1)}
+        self.programs, self.layout = programs, layout
+        self.certificates = Certificates(self.root / "tls") if layout.has_tls else None
+        self.scheme = "https" if layout.has_tls else "http"
+        peer_urls = {f"pd-{number}": f"{self.scheme}://{HOST}:{self._port()}" for number in range(1, layout.pds + 1)}
         self.pds = [self._add_pd(name, peer_urls) for name in peer_urls]
-        self.store = self._add_store()
+        self.stores = [self._add_store(f"store-{number}") for number in range(1, layout.stores + 1)]
 
     def __enter__(self) -> "Cluster":
         try:
-            self.start(*self.pds, self.store)
+            self.start(*self.pds, *self.stores)
         except BaseException as failure:
             self.__exit__(failure)
             raise
@@ -115,6 +134,7 @@ class Cluster(Lab):
             "pd": self.programs.pd,
             "store": self.programs.store,
             "sql": self.programs.tidewater,
+            "serve": self.programs.tidewater,
         }.items():
             group = [node for node in nodes if node.kind == kind]
             for node in group:
@@ -122,41 +142,70 @@ class Cluster(Lab):
             for node in group:
                 node.await_ready()
 
-    def start_sql(self, count: int) -> list[Node]:
+    def start_sql(self, count: int, *options: str) -> list[Node]:
         nodes = [self.add_sql() for _ in range(count)]
+        for node in nodes:
+            node.options += options
         self.start(*nodes)
         return nodes
 
-    def ask_pd(self, path: str) -> Any:
-        return json.loads(read_page(self.pds[0].status_port, f"pd/api/v1/{path}"))
+    def create_keyspace(self, name: str) -> str:
+        """Returns the option that selects it."""
+        self.await_bootstrap()
+        self._ask(self.pds[0].status_port, "v2/keyspaces", {"name": name})
+        return f"--keyspace-name={name}"
+
+    def keyspace_id(self, name: str) -> int:
+        return int(self._ask(self.pds[0].status_port, f"v2/keyspaces/{name}")["id"])
+
+    def await_bootstrap(self) -> None:
+        wait_until("the first region", lambda: "raft_bootstrap_time" in self.ask_pd("cluster/status"))
+
+    def ask_pd(self, path: str, body: object = None) -> Any:
+        return self._ask(self.pds[0].status_port, f"v1/{path}", body)
 
     def pd_leader(self) -> Node:
         name = self.ask_pd("leader")["name"]
         return next(member for member in self.pds if member.name == name)
 
+    def _ask(self, port: int, path: str, body: object = None) -> Any:
+        tls = self.certificates.client_context() if self.certificates else None
+        return json.loads(read_page(port, f"pd/api/{path}", body, tls))
+
     def _add_pd(self, name: str, peer_urls: dict[str, str]) -> Service:
         port, configuration = self._port(), self.root / f"{name}.toml"
         self.pd_addresses.append(f"{HOST}:{port}")
-        configuration.write_text((SINGLE_PD_CONFIGURATION if len(peer_urls) == 1 else "") + PD_CONFIGURATION)
+        timing = SINGLE_PD_CONFIGURATION if len(peer_urls) == 1 else ""
+        configuration.write_text(timing + PD_CONFIGURATION.format(replicas=self.layout.stores))
         options = [f"--name={name}", f"--data-dir={self.root / name}", f"--config={configuration}"]
-        options += [f"--client-urls=http://{HOST}:{port}", f"--peer-urls={peer_urls[name]}"]
+        options += [f"--client-urls={self.scheme}://{HOST}:{port}", f"--peer-urls={peer_urls[name]}"]
         options.append("--initial-cluster=" + ",".join(map("=".join, peer_urls.items())))
+        if files := self.certificates:
+            options += [f"--cacert={files.authority}", f"--cert={files.certificate}", f"--key={files.key}"]
         # This page requires a leader.
-        return self._add_service(name, options, port, lambda: read_page(port, "pd/api/v1/cluster/status"))
+        return self._add_service(name, options, port, lambda: self._ask(port, "v1/cluster/status"))
 
-    def _add_store(self) -> Service:
-        port, data = self._port(), self.root / "store"
+    def _add_store(self, name: str) -> Service:
+        port, data = self._port(), self.root / name
         data.mkdir()
         options = [f"--addr={HOST}:{port}", f"--data-dir={data}"]
         if self.programs.is_unistore:
             # It learns the other members from this one.
             options.append(f"--pd={self.pd_addresses[0]}")
         else:
-            configuration = self.root / "tikv.toml"
-            configuration.write_text(TIKV_CONFIGURATION)
+            configuration = self.root / f"{name}.toml"
+            configuration.write_text(self._tikv_configuration())
             options += [f"--pd-endpoints={','.join(self.pd_addresses)}", f"--config={configuration}"]
             options.append(f"--status-addr={HOST}:{self._port()}")
-        return self._add_service("store", options, port, lambda: socket.create_connection((HOST, port), 5).close())
+        return self._add_service(name, options, port, lambda: socket.create_connection((HOST, port), 5).close())
+
+    def _tikv_configuration(self) -> str:
+        version, has_ttl = (2, "true") if self.layout.has_keyspaces else (1, "false")
+        text = TIKV_CONFIGURATION.format(api_version=version, has_ttl=has_ttl)
+        if files := self.certificates:
+            text += f'[security]\nca-path = "{files.authority}"\n'
+            text += f'cert-path = "{files.certificate}"\nkey-path = "{files.key}"\n'
+        return text
 
     def _add_service(self, name: str, options: list[str], port: int, probe: Callable[[], object]) -> Service:
         service = Service(self.root / f"{name}.log", options, port, probe)

@@ -1,4 +1,4 @@
-"""Reads and writes the store's keys directly. It shares no code with the SQL nodes. Field numbers are kvproto's."""
+"""Accesses the keys of a single store directly. It shares no code with the SQL nodes. Field numbers are kvproto's."""
 
 import struct
 from typing import Any
@@ -8,6 +8,7 @@ from upgrade.nodes import wait_until
 from .cluster import Cluster
 from .rpc import Fields, call, decode, encode
 
+API_V2 = 2
 LOGICAL_BITS = 18
 SCAN_LIMIT = 100
 LOCK_TTL_MS = 3000
@@ -27,6 +28,10 @@ def meta_key(name: bytes) -> bytes:
     return b"m" + comparable(name) + struct.pack(">Q", ord("s"))
 
 
+def keyspace_prefix(keyspace_id: int) -> bytes:
+    return b"x" + keyspace_id.to_bytes(3, "big")
+
+
 def table_prefix(table_id: int) -> bytes:
     return b"t" + struct.pack(">Q", table_id + (1 << 63))
 
@@ -34,7 +39,7 @@ def table_prefix(table_id: int) -> bytes:
 class Keys:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        wait_until("the first region", lambda: "raft_bootstrap_time" in cluster.ask_pd("cluster/status"))
+        cluster.await_bootstrap()
 
     def timestamp(self) -> int:
         header = encode({1: self.cluster.ask_pd("cluster")["id"]})
@@ -79,10 +84,11 @@ class Keys:
             region_end = from_comparable(bytes.fromhex(region["end_key"]))
             epoch = encode({1: region["epoch"]["conf_ver"], 2: region["epoch"]["version"]})
             leader = encode({1: region["leader"]["id"], 2: region["leader"]["store_id"]})
-            fields = {1: encode({1: region["id"], 2: epoch, 3: leader}), **request}
+            api_version = API_V2 if key.startswith(b"x") else 0
+            fields = {1: encode({1: region["id"], 2: epoch, 3: leader, 21: api_version}), **request}
             if end:
                 fields[7] = min(end, region_end or end)
-            response = call(self.cluster.store.status_port, f"/tikvpb.Tikv/{method}", fields)
+            response = call(self.cluster.stores[0].status_port, f"/tikvpb.Tikv/{method}", fields)
             results.append((response, region_end))
             return not response[1]
 

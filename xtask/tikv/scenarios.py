@@ -68,7 +68,7 @@ def kill(cluster: Cluster) -> None:
             time.sleep(OUTAGE_SECONDS)
             bank.await_progress()
             cluster.start(leader)
-        outages: list[list[Node]] = [[*cluster.pds], [cluster.store], cluster.nodes]
+        outages: list[list[Node]] = [[*cluster.pds], [*cluster.stores], cluster.nodes]
         for victims in outages:
             bank.await_progress()
             for victim in victims:
@@ -173,3 +173,12 @@ def completed_rounds(*nodes: Node) -> float:
     pages = (read_page(node.status_port, "metrics") for node in nodes)
     lines = (line for page in pages for line in page.splitlines() if line.startswith("tidewater_gc_rounds_total{"))
     return sum(float(line.split()[1]) for line in lines if 'result="ok"' in line)
+
+
+def tls(cluster: Cluster) -> None:
+    """The load runs with TLS between all processes."""
+    files = cluster.certificates
+    assert files
+    options = f"--cacert={files.authority}", f"--cert={files.certificate}", f"--cert-key={files.key}"
+    with Bank(cluster.start_sql(2, *options)) as bank:
+        bank.await_progress()

@@ -16,7 +16,7 @@ from pymysql.constants import CLIENT, FIELD_TYPE
 from pymysql.cursors import Cursor
 from upgrade.nodes import TIMEOUT_SECONDS, Node, wait_until
 
-from .cluster import Cluster, Programs
+from .cluster import Cluster, Layout, Programs
 
 FILES = Path(__file__).parents[2] / "crates/session/tests/slt"
 DIFFERENCES = Path(__file__).with_name("differences.toml")
@@ -153,13 +153,17 @@ def run_file(node: Node, path: Path, differences: list[Difference]) -> Counter[s
     return counts
 
 
-def run_on_new_cluster(programs: Programs, paths: list[Path], differences: list[Difference]) -> Counter[str]:
+def run_on_new_cluster(
+    programs: Programs, layout: Layout, paths: list[Path], differences: list[Difference]
+) -> Counter[str]:
     counts: Counter[str] = Counter()
-    with Cluster(programs) as cluster:
+    with Cluster(programs, layout) as cluster:
         # The files expect a table to have no region of its own until they split it.
         node, settings = cluster.add_sql(), cluster.root / "sql.toml"
         settings.write_text("split-table = false\n")
         node.options.append(f"--config={settings}")
+        if layout.has_keyspaces:
+            node.options.append(cluster.create_keyspace("files"))
         node.spawn(programs.tidewater)
         # Not `await_ready`, whose query would appear in the statement summaries.
         wait_until(node.name, lambda: "The SQL node is ready" in node.log.read_text(errors="replace"))
@@ -173,7 +177,7 @@ def run_on_new_cluster(programs: Programs, paths: list[Path], differences: list[
     return counts
 
 
-def run_files(programs: Programs, names: list[str] | None) -> None:
+def run_files(programs: Programs, layout: Layout, names: list[str] | None) -> None:
     differences = [
         Difference(group, file, sql)
         for group, files in tomllib.loads(DIFFERENCES.read_text()).items()
@@ -186,7 +190,7 @@ def run_files(programs: Programs, names: list[str] | None) -> None:
     batches = [[path for path in paths if path not in alone], *([path] for path in alone)]
     counts: Counter[str] = Counter()
     for batch in filter(None, batches):
-        counts += run_on_new_cluster(programs, batch, differences)
+        counts += run_on_new_cluster(programs, layout, batch, differences)
     print(f"  {len(paths)} files; records: {dict(counts)}")
     if counts["failed"]:
         raise SystemExit("the SQL files have failed")

@@ -8,7 +8,9 @@ mod security;
 use tidewater_parser::ast::{
     AlterAction, AlterTable, ColumnDef, ColumnOption, CreateTable, IndexKind, Statement, TableConstraint,
 };
-use tidewater_statement::error::{sql_error, tidb_error};
+use tidewater_planner::PlanContext;
+use tidewater_planner::internal::writes_without_key;
+use tidewater_statement::error::{from_plan, sql_error, tidb_error};
 use tidewater_sysvars::Writes;
 use tidewater_types::{ErrorCode, SqlError};
 
@@ -17,11 +19,10 @@ pub use self::security::is_allowed_when_expired;
 use crate::SessionView;
 
 /// Refuses a client's statement that a setting forbids. The statement's hints must have been applied.
+///
+/// Without a planner, it judges `sql_safe_updates` by the text of the condition, and so accepts `WHERE id = id`.
 pub fn check_settings(session: &dyn SessionView, statement: &Statement) -> Result<(), SqlError> {
-    if writes(statement) {
-        check_writable(session)?;
-    }
-    security::check_definition(session, statement)?;
+    check_before_planning(session, statement)?;
     match statement {
         Statement::Update(update) if session.vars().hot.safe_updates && update.limit.is_none() => {
             check_uses_key(session, &update.tables, update.selection.as_ref())
@@ -29,6 +30,17 @@ pub fn check_settings(session: &dyn SessionView, statement: &Statement) -> Resul
         Statement::Delete(delete) if session.vars().hot.safe_updates && delete.limit.is_none() => {
             check_uses_key(session, &delete.from, delete.selection.as_ref())
         }
+        _ => Ok(()),
+    }
+}
+
+/// Like [`check_settings`], but leaves `sql_safe_updates` to [`check_safe_update`].
+pub fn check_before_planning(session: &dyn SessionView, statement: &Statement) -> Result<(), SqlError> {
+    if writes(statement) {
+        check_writable(session)?;
+    }
+    security::check_definition(session, statement)?;
+    match statement {
         Statement::CreateTable(create) if session.vars().hot.require_primary_key => {
             let is_skipped = create.if_not_exists
                 && !create.temporary
@@ -42,6 +54,15 @@ pub fn check_settings(session: &dyn SessionView, statement: &Statement) -> Resul
         }
         _ => Ok(()),
     }
+}
+
+/// Refuses an UPDATE or DELETE that `sql_safe_updates` forbids. The statement must have been planned with `cx`.
+pub fn check_safe_update(statement: &Statement, cx: &PlanContext<'_>) -> Result<(), SqlError> {
+    // Planning has already raised the same warnings.
+    let warned = cx.eval.warnings.count();
+    let is_unsafe = writes_without_key(statement, cx);
+    cx.eval.warnings.rewind(warned);
+    if is_unsafe.map_err(|error| from_plan(&error))? { Err(without_key()) } else { Ok(()) }
 }
 
 /// Fails if the server is read-only for this account.

@@ -25,6 +25,12 @@ pub use restrictions::programs::check_program;
 pub use restrictions::{check_state, is_strict};
 pub use view::SessionView;
 
+/// Items for other Tidewater crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::guards::{check_before_planning, check_safe_update};
+}
+
 /// Runs the examples of the README as documentation tests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

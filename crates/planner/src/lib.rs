@@ -65,6 +65,7 @@ mod fingerprint;
 mod generated;
 mod hint_warnings;
 mod hints;
+mod keyed_writes;
 mod logical;
 mod materialized;
 mod optimizer;
@@ -112,6 +113,7 @@ pub mod internal {
     pub use crate::binder::has_outer_join;
     pub use crate::binder::origins::ColumnOrigins;
     pub use crate::binder::select_list::result_column_name;
+    pub use crate::keyed_writes::writes_without_key;
     pub use crate::materialized::{
         ADDED_ROWS, Groups, REMOVED_ROWS, VIEW_OVERHEAD, ViewPlan, plan_from_view, readable_views,
     };

@@ -57,6 +57,7 @@ use distribution::Spread;
 pub(crate) use index_join::{Lookup, compared_as, looked_up_column, table_of};
 use join_input::ReadColumns;
 use memo::{Memo, Winner};
+pub(crate) use paths::Path;
 use reader::{Node, Task};
 pub(crate) use required::{Required, can_order};
 use stores::MppPolicy;

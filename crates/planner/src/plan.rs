@@ -197,16 +197,7 @@ pub(crate) fn search(
 ) -> Result<Arc<PhysicalPlan>, PlanError> {
     let cx = binder.cx;
     let budget = Budget::new(&cx.vars, cx.eval.clock_for_time_limit());
-    let mut rules = RuleContext {
-        eval: cx.eval,
-        vars: &cx.vars,
-        budget: &budget,
-        next_id: binder.next_column_id(),
-        slot_count: binder.slot_count(),
-        required,
-        output,
-        trace: binder.trace.take(),
-    };
+    let mut rules = rule_context(binder, &budget, required, output);
     check_engines(&plan, cx)?;
     let plan = rewrite(plan, &mut rules)?;
     if let Some(template) = &mut binder.template {
@@ -221,6 +212,25 @@ pub(crate) fn search(
     binder.set_next_column_id(optimizer.next_id);
     binder.cacheable &= !optimizer.wants_values.get();
     Ok(root)
+}
+
+pub(crate) fn rule_context<'a, 'b: 'a>(
+    binder: &mut Binder<'b>,
+    budget: &'a Budget<'a>,
+    required: BTreeSet<u64>,
+    output: Vec<ColumnRef>,
+) -> RuleContext<'a> {
+    let cx = binder.cx;
+    RuleContext {
+        eval: cx.eval,
+        vars: &cx.vars,
+        budget,
+        next_id: binder.next_column_id(),
+        slot_count: binder.slot_count(),
+        required,
+        output,
+        trace: binder.trace.take(),
+    }
 }
 
 fn check_engines(plan: &Logical, cx: &PlanContext<'_>) -> Result<(), PlanError> {
@@ -327,6 +337,11 @@ fn plan_written(
     plan: Logical,
     targets: &[WriteTarget],
 ) -> Result<Arc<PhysicalPlan>, PlanError> {
+    search(binder, plan, written_columns(targets), Vec::new())
+}
+
+/// The columns that a write needs of the rows that it changes.
+pub(crate) fn written_columns(targets: &[WriteTarget]) -> BTreeSet<u64> {
     let mut required = BTreeSet::new();
     for target in targets {
         required.extend(target.columns.iter().flatten().copied());
@@ -340,7 +355,7 @@ fn plan_written(
             }
         }
     }
-    search(binder, plan, required, Vec::new())
+    required
 }
 
 /// In the checks of views, the columns of other tables are those of the child's row, which follows the table's row.

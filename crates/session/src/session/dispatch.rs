@@ -363,7 +363,7 @@ impl Session {
         {
             return Err(SqlError::with(ErrorCode::MustChangePassword, &[]));
         }
-        checks::check_settings(self, statement)?;
+        checks::internal::check_before_planning(self, statement)?;
         // A transaction that wrote before the server became read-only does not become durable after it.
         if matches!(statement, Statement::Commit(_))
             && self.transaction.current.as_ref().is_some_and(|open| open.has_changes())

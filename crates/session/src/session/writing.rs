@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{InfoSchema, TableInfo};
+use tidewater_checks::internal::check_safe_update;
 use tidewater_checks::{check_access, check_within, check_writable, view_definer};
 use tidewater_codec::TableId;
 use tidewater_expr::{Expr, SequenceCall};
@@ -31,7 +32,11 @@ impl DmlSession for Session {
         context: &Statement,
     ) -> Result<planned::Planned, SqlError> {
         let text = self.env.statement.execution.text.clone();
-        self.plan_watched(statement, text.as_deref(), context)
+        let planned = self.plan_watched(statement, text.as_deref(), context)?;
+        if self.env.vars.hot.safe_updates && !self.env.internal {
+            self.with_plan_context(&planned.schema, context, false, |cx| check_safe_update(statement, cx))?;
+        }
+        Ok(planned)
     }
 
     fn plan_generic(

@@ -124,7 +124,7 @@ impl DecimalSum {
     #[cold]
     fn add_wide(&mut self, group: u32, value: Decimal) -> Result<(), ExprError> {
         let total = self.wide.entry(group).or_default();
-        *total = total.checked_add(value).map_err(|_| too_large())?;
+        *total = exact_sum(*total, value, self.scale)?;
         Ok(())
     }
 
@@ -260,10 +260,7 @@ impl DecimalSum {
         let decimal = |value| Decimal::from_i128(value, self.scale);
         let others = [self.carries.get(group).copied().map(decimal), self.wide.get(&(group as u32)).copied()];
         let sum = decimal(self.states[group].sum.into());
-        others
-            .into_iter()
-            .flatten()
-            .try_fold(sum, |sum, other| sum.checked_add(other).map_err(|_| too_large()))
+        others.into_iter().flatten().try_fold(sum, |sum, other| exact_sum(sum, other, self.scale))
     }
 
     fn nulls(&self) -> Option<NullBuffer> {
@@ -335,6 +332,12 @@ fn sum_of_halves(values: &[i64]) -> i128 {
             (i128::from(high) << 32) + i128::from(low)
         },
     )
+}
+
+/// Beyond 65 digits, addition gives up decimal places. A column with `scale` could hold such a sum only by clamping it.
+fn exact_sum(left: Decimal, right: Decimal, scale: u8) -> Result<Decimal, ExprError> {
+    let needed = scale.min(left.scale().max(right.scale()));
+    left.checked_add(right).ok().filter(|sum| sum.scale() >= needed).ok_or_else(too_large)
 }
 
 fn too_large() -> ExprError {

@@ -82,7 +82,8 @@ pub(crate) fn read(bytes: &[u8; DECIMAL_BYTES]) -> Result<Decimal, WireError> {
         return Ok(Decimal::from_i128(if negative { -narrow } else { narrow }, scale));
     }
     let value = if negative { value.wrapping_neg() } else { value };
-    Decimal::from_i256(value, scale).ok_or(malformed)
+    // TiKV's sums can have up to 81 digits.
+    Decimal::from_i256(value, scale).ok_or(WireError::Malformed("decimal of more than 65 digits"))
 }
 
 #[cfg(test)]

@@ -82,6 +82,11 @@ fn for_client(error: &TxnError) -> SqlError {
         }
         TxnError::Unavailable { .. } => tidb_error(9005, format!("Region is unavailable: {error}")),
         TxnError::Pd(_) => tidb_error(9001, format!("PD server timeout: {error}")),
+        // TiKV has no error field for this, and sends the name of its own error.
+        TxnError::Store { reason, .. } if reason.contains("KeyTooLarge") => SqlError::new(
+            ErrorCode::TooLongKey,
+            format!("Specified key was too long for TiKV's storage.max-key-size: {reason}"),
+        ),
         TxnError::Store { .. } | TxnError::Protocol { .. } => match crate::spill::file_failure(error) {
             Some(message) => tidb_error(1878, message),
             None => SqlError::new(ErrorCode::UnknownError, error.to_string()),

@@ -49,7 +49,8 @@ fn filter_for(level: &str) -> anyhow::Result<EnvFilter> {
     // It warns of every message to a member that is away, many times a second; what comes of it is logged by its users.
     // Its API layer logs at ERROR what it also returns, such as a membership change that met a leader transfer and is
     // retried. Fatal errors are logged by its core.
-    EnvFilter::try_new(format!("openraft=error,openraft::raft::=off,{level}"))
+    // The WKT parser warns of a user's invalid text, which is already an error of the statement.
+    EnvFilter::try_new(format!("openraft=error,openraft::raft::=off,wkt=off,{level}"))
         .with_context(|| format!("invalid log level {level:?}"))
 }
 

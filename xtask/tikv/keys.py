@@ -65,6 +65,14 @@ class Keys:
         response, _ = self._send(key, "KvGet", {2: key, 3: self.timestamp()})
         return any(decode(error)[1] for error in response[2])
 
+    def versions(self, key: bytes) -> int:
+        response, _ = self._send(key, "MvccGetByKey", {2: key})
+        return len(decode(response[3][0])[2])
+
+    def compact(self) -> None:
+        """Makes TiKV rewrite all commit records, which removes those below its copy of the safe point."""
+        call(self.cluster.stores[0].status_port, "/debugpb.Debug/Compact", {1: 1, 2: b"write", 5: 1, 6: 1})
+
     def count(self, prefix: bytes) -> int:
         """Counts the keys and locks that have a prefix, up to `SCAN_LIMIT` in each region."""
         start, end, count = prefix, (int.from_bytes(prefix, "big") + 1).to_bytes(len(prefix), "big"), 0

@@ -9,6 +9,8 @@ from .generator import Generator
 from .slt import connect, result_of
 
 STEPS = 150
+# Whether a condition overflows depends on the order of evaluation, which differs between the plans.
+OVERFLOW = "error 1690"
 # Steps of a plan that TiKV must have evaluated, so that a run does not only compare the SQL layer with itself.
 PUSHED_STEPS = ("Selection", "TopN", "Agg", "IndexRangeScan", "IndexFullScan")
 
@@ -43,6 +45,9 @@ def compare(cluster: Cluster, seeds: range) -> None:
             for sql in (*loading, *generator.steps(STEPS)):
                 found, expected = outcome(subject, sql), outcome(baseline, sql)
                 counts["statements"] += 1
+                if found != expected and OVERFLOW in (found, expected):
+                    counts["inconclusive"] += 1
+                    break
                 if found != expected:
                     counts["differences"] += 1
                     print(f"seed {seed}: {sql}\n  on TiKV:    {found!s:.400}\n  standalone: {expected!s:.400}")
@@ -56,4 +61,5 @@ def compare(cluster: Cluster, seeds: range) -> None:
     print(f"  {dict(counts)}")
     assert not counts["differences"], "TiKV has returned other results than the standalone server"
     assert counts["errors"] < counts["statements"] / 5, "too many statements have failed"
+    assert counts["inconclusive"] <= 1 + len(seeds) / 20, "too many statements have overflowed on only one side"
     assert all(counts[step] for step in PUSHED_STEPS), "TiKV has not evaluated every kind of step"

@@ -14,6 +14,7 @@ from .keys import Keys, meta_key, table_prefix
 # Long enough for requests to fail and for locks to expire.
 OUTAGE_SECONDS = 4
 ROWS = 50
+UPDATES = 300
 SCHEMA_CHANGES = (
     "ALTER TABLE test.ledger ADD INDEX by_payee (payee, amount)",
     "ALTER TABLE test.accounts ADD COLUMN note VARCHAR(20) NOT NULL DEFAULT 'none'",
@@ -167,6 +168,25 @@ def gc(cluster: Cluster) -> None:
         assert error_code(node, *old_read) == 9006, "a read below the safe point was not refused"
         assert node.sql("SELECT COUNT(*), (SELECT v FROM test.counter) FROM test.kept") == ((ROWS, 2),)
         node.sql("ADMIN CHECK TABLE test.kept, test.truncated")
+    if not cluster.programs.is_unistore:
+        check_compaction(first, keys)
+
+
+def check_compaction(node: Node, keys: Keys) -> None:
+    """TiKV removes old versions itself, so it must have received the safe point."""
+    ((table_id,),) = node.sql("SELECT tidb_table_id FROM information_schema.tables WHERE table_name = 'counter'")
+    row = table_prefix(table_id) + b"_r" + (1 << 63 | 1).to_bytes(8, "big")
+    # TiKV skips files with few old versions.
+    node.sql("SET GLOBAL tidb_gc_enable = OFF", *["UPDATE test.counter SET v = v + 1"] * UPDATES)
+    assert keys.versions(row) > UPDATES / 2
+    node.sql("SET GLOBAL tidb_gc_enable = ON")
+
+    def has_one_version() -> bool:
+        keys.compact()
+        return keys.versions(row) == 1
+
+    wait_until("the removal of old versions", has_one_version, pause=5)
+    assert node.sql("SELECT v FROM test.counter") == ((UPDATES + 2,),)
 
 
 def completed_rounds(*nodes: Node) -> float:

@@ -24,7 +24,7 @@ LABEL = "tikv"
 # Files expect a new database. Most can share a cluster, but these statements use or leave state outside their schemas.
 NEEDS_OWN_CLUSTER = re.compile(
     r"set (global|persist|@@global)|create (user|role|resource group|global binding)|(into|update) mysql\."
-    r"|ddl.job|recover table|read_staleness",
+    r"|ddl.job|recover table|read_staleness|statement_errors|split region",
     re.IGNORECASE,
 )
 

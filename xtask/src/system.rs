@@ -57,6 +57,8 @@ pub fn ensure_cluster_bench_packages() -> anyhow::Result<()> {
     ensure(BENCH)?;
     ensure(&[
         Package { name: "galera-4", present: || Path::new("/usr/lib/galera/libgalera_smm.so").exists() },
+        // The server can be installed without the scripts by which Galera's members join.
+        Package { name: "mariadb-server", present: || command::exists("wsrep_sst_rsync") },
         Package { name: "iproute2", present: || command::exists("ip") },
         Package { name: "vde-wirefilter", present: || command::exists("wirefilter") },
     ])

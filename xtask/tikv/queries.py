@@ -1,4 +1,7 @@
-"""Compares generated statements on TiKV with a standalone server, whose store shares no code with TiKV."""
+"""Compares generated statements on TiKV with a standalone server.
+
+Both have the same SQL layer, so this checks only what TiKV decodes and evaluates.
+"""
 
 from collections import Counter
 
@@ -45,12 +48,12 @@ def compare(cluster: Cluster, seeds: range) -> None:
             for sql in (*loading, *generator.steps(STEPS)):
                 found, expected = outcome(subject, sql), outcome(baseline, sql)
                 counts["statements"] += 1
-                if found != expected and OVERFLOW in (found, expected):
-                    counts["inconclusive"] += 1
-                    break
+                assert sql not in loading or not isinstance(expected, str), f"seed {seed}: {expected} in {sql:.400}"
                 if found != expected:
-                    counts["differences"] += 1
-                    print(f"seed {seed}: {sql}\n  on TiKV:    {found!s:.400}\n  standalone: {expected!s:.400}")
+                    errors = [each for each in (found, expected) if isinstance(each, str)]
+                    kind = "inconclusive" if errors == [OVERFLOW] and " WHERE " in sql else "differences"
+                    counts[kind] += 1
+                    print(f"seed {seed}, {kind}: {sql}\n  on TiKV:    {found!s:.400}\n  standalone: {expected!s:.400}")
                     print("", *(each for each in loading if each.startswith(("CREATE", "ALTER"))), "", sep="\n  ")
                     # The tables may now differ.
                     break

@@ -104,9 +104,8 @@ pub fn listed_row_keys(plan: &PhysicalPlan, eval: &EvalContext) -> Result<Vec<Ke
     Ok(places.iter().map(|place| physical_key::row_key(place.table, &place.handle)).collect())
 }
 
-/// Like [`read_point`], for a value that the caller has obtained with a lock on the key of [`row_of`].
+/// Like [`read_point`], for a value that the caller has obtained for the key of [`row_of`].
 pub fn point_row(plan: &PointGet, place: RowPlace, key: Key, value: Option<Bytes>) -> PointRow {
-    tidewater_meter::record(|usage| usage.keys_read += u64::from(value.is_some()));
     record(&plan.table.info, None, 1, usize::from(value.is_some()));
     PointRow { keys: vec![key], row: value.map(|value| (place, value)) }
 }

@@ -266,8 +266,12 @@ impl StoreService for Node {
         };
         let (_span, started, context) =
             (Span::start(metrics::SPAN_NAMES[command]), Instant::now(), Some(read.context));
-        let at = self.as_leader(context).ok().filter(|_| self.is_plain_read(context, read.ts))?;
-        read::read(self, &at, read, visit).ok()?;
+        if read.context.replica_read {
+            self.read_closed(read, visit)?;
+        } else {
+            let at = self.as_leader(context).ok().filter(|_| self.is_plain_read(context, read.ts))?;
+            read::read(self, &at, read, visit).ok()?;
+        }
         let elapsed = started.elapsed();
         attribute_to_store(elapsed);
         self.metrics.record(command, elapsed);

@@ -1,5 +1,6 @@
 //! The life of this node's replicas: which run, which are led here, which come and go.
 
+mod closed_ts;
 mod consistency;
 mod damage;
 mod disk;

@@ -15,12 +15,14 @@ use tidewater_txn::internal::uses_range_locks;
 use tidewater_txn::{LockOptions, TxnError};
 use tidewater_types::{Datum, ErrorCode, FieldType, on_heap};
 
+use crate::changes::KeyLookup;
 use crate::contention::Attempts;
 use crate::counts::Counts;
 use crate::delete::delete;
 use crate::error::DmlError;
 use crate::insert::insert;
 use crate::key_query::KeyQuery;
+use crate::locked_row::advance_time;
 use crate::plans::{Reading, reaches_other_rows, reading, runs_programs, writes_only_temporary};
 use crate::row_locks;
 use crate::session::{WriteContext, WriteSession};
@@ -59,7 +61,10 @@ pub async fn write(
             Reading::Rows => true,
         };
         if has_own_time && open.is_pessimistic() && (tries > 0 || is_dated || reaches_other_rows(planned)) {
-            open.txn.refresh_for_update_ts().await?;
+            // UPDATE IGNORE also reads the unique keys that it would take.
+            let reads_one_row = tries == 0 && !reaches_other_rows(planned) && !context.eval.ignore_errors;
+            let row = || reads_one_row.then(|| KeyLookup::of(planned, context))?.map(|lookup| lookup.row());
+            advance_time(open, row).await?;
         }
         let stage = open.undo_point();
         let result = write_plan(session, planned, context, &mut attempts).await;
@@ -182,7 +187,8 @@ pub async fn store_locking(
             }
         }
         if has_own_time && open.is_pessimistic() {
-            open.txn.refresh_for_update_ts().await?;
+            let reads_one_row = tries == 0 && context.allows_key_lookups() && !runs_programs(planned);
+            advance_time(open, || reads_one_row.then(|| KeyQuery::of(planned))??.locked_row()).await?;
         }
         let stage = planned.plan.traits.calls_functions.then(|| open.undo_point());
         let result = read_and_lock(session, planned, context).await;

@@ -13,6 +13,7 @@ use tidewater_statement::Planned;
 use tidewater_txn::{Snapshot, WriteBuffer};
 
 use crate::error::DmlError;
+use crate::locked_row::LockedRow;
 use crate::row_locks::LockKind;
 use crate::session::WriteContext;
 use crate::transaction::WriteTransaction;
@@ -53,13 +54,21 @@ impl<'p> KeyQuery<'p> {
         self.look_up(eval, written, snapshot).await?.to_chunk(self.point, eval)
     }
 
+    /// Returns `None` without a locking clause.
+    pub(crate) fn locked_row(&self) -> Option<LockedRow<'p>> {
+        self.point.lock.map(|wait| LockedRow { point: self.point, omitted: self.omitted, wait })
+    }
+
     /// Reads the newest row, and locks its keys or their absence.
     pub(crate) async fn read_locking(
         &self,
         open: &mut WriteTransaction,
         context: &WriteContext<'_>,
     ) -> Result<Option<Chunk>, DmlError> {
-        let found = self.look_up(context.eval, Some(open.txn.buffer()), open.writer_snapshot()).await?;
+        let found = match self.locked_row() {
+            Some(row) => row.read(open, context.eval).await?,
+            None => self.look_up(context.eval, Some(open.txn.buffer()), open.writer_snapshot()).await?,
+        };
         let row = found.to_chunk(self.point, context.eval)?;
         if let Some(wait) = self.point.lock {
             LockKind { shared: false, wait }.lock_lookup(open, context, found.keys, row.is_some()).await?;

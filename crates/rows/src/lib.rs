@@ -15,8 +15,8 @@
 //! [`write()`] and [`read_locking`] repeat a statement until it meets no conflict. `insert`, `update` and `delete` loop
 //! over its rows, which [`RowMaker`] builds. `writer` passes them to the [`WriteTransaction`] and to `foreign_keys`.
 //! Operators send lock requests to a [`LockList`], and calls of stored functions to [`Calls`]. A statement that names
-//! a unique key has no operators: `changes` finds the row to change, and [`KeyQuery`] the row to return. `duplicate`
-//! turns a key that a store has refused into MySQL's error.
+//! a unique key has no operators: `changes` finds the row to change, and [`KeyQuery`] the row to return. Both read
+//! through `locked_row`. `duplicate` turns a key that a store has refused into MySQL's error.
 
 mod call_order;
 mod calls;
@@ -37,6 +37,7 @@ mod key_query;
 mod key_set;
 mod large_values;
 mod layout;
+mod locked_row;
 mod operators;
 mod plans;
 mod row;

@@ -136,7 +136,7 @@ fn address(node: &PhysicalPlan) -> usize {
     std::ptr::from_ref(node).addr()
 }
 
-fn lock_wait(wait: LockWait) -> tidewater_txn::LockWait {
+pub(crate) fn lock_wait(wait: LockWait) -> tidewater_txn::LockWait {
     match wait {
         LockWait::Default => tidewater_txn::LockWait::Default,
         LockWait::NoWait => tidewater_txn::LockWait::NoWait,

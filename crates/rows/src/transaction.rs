@@ -48,6 +48,8 @@ pub struct WriteTransaction {
     pub(crate) keeps_table_locks: bool,
     /// See [`Self::keep_shared_row_locks`].
     pub(crate) keeps_shared_row_locks: bool,
+    /// The last statement that needed a timestamp has gone without, so it must lock its row before it reads.
+    pub(crate) has_old_time: bool,
     pub(crate) changes: RowChanges,
     pub(crate) incomplete: IncompleteRows,
     /// For what it has written.
@@ -78,6 +80,7 @@ impl WriteTransaction {
             modified: BTreeMap::new(),
             keeps_table_locks: false,
             keeps_shared_row_locks: false,
+            has_old_time: false,
             changes: RowChanges::default(),
             incomplete: IncompleteRows::default(),
             memory,

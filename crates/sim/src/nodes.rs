@@ -33,6 +33,8 @@ pub(crate) enum NodeBug {
     ReadWithoutLease,
     /// A timestamp from the node's own PD member does not check its lease.
     TimestampWithoutLease,
+    /// The node's own follower serves a read although the timestamp is not closed.
+    ReadAboveClosedTs,
 }
 
 /// Crashes a component, which restarts after the given time.
@@ -50,6 +52,8 @@ pub(crate) struct Nodes {
     requests: Mutex<BTreeMap<Place, Arc<RequestCounts>>>,
     /// The direct prewrites of asynchronous commits that have confirmed shared locks, and range locks.
     pub(crate) confirmations: [AtomicU64; 2],
+    /// The direct reads that followers have served.
+    pub(crate) follower_reads: AtomicU64,
 }
 
 impl Nodes {

@@ -29,6 +29,7 @@ use crate::keyspace::{KeyForm, Mode, Prefix};
 use crate::metering::{TxnMetrics, record_request};
 use crate::open_snapshots::OpenSnapshots;
 use crate::oracle::Oracle;
+use crate::own_store::OwnStore;
 use crate::request_counts::RequestCounts;
 use crate::resolver::Outcomes;
 use crate::store_kind::StoreKind;
@@ -55,6 +56,7 @@ pub(crate) struct Cluster {
     pub(crate) branches: crate::branch::Records,
     /// Present on a node that has a store of its own.
     pub(crate) counts: std::sync::OnceLock<Arc<RequestCounts>>,
+    pub(crate) own_store: OwnStore,
     oracle: Oracle,
     /// How many back-offs were made: each gets a seed of its own.
     backoffs: AtomicU64,
@@ -77,6 +79,7 @@ tidewater_types::internal::send_and_sync!(Cluster {
     key_form,
     branches,
     counts,
+    own_store,
     oracle,
     backoffs
 });
@@ -110,6 +113,7 @@ impl Cluster {
             outcomes: Mutex::new(Outcomes::new(config.outcomes_cached_max)),
             backoffs: AtomicU64::new(0),
             counts: Default::default(),
+            own_store: OwnStore::default(),
             branches: Default::default(),
             kept: Arc::default(),
             learners: Learners::default(),
@@ -136,14 +140,19 @@ impl Cluster {
     }
 
     pub(crate) async fn timestamp(&self) -> Result<TimeStamp, TxnError> {
+        match self.local_timestamp() {
+            Some(timestamp) => Ok(timestamp),
+            None => on_heap(|| self.request_timestamp()).await,
+        }
+    }
+
+    /// A timestamp, if it needs no message. The demand is counted in either case, so that it attracts PD's leader.
+    pub(crate) fn local_timestamp(&self) -> Option<TimeStamp> {
         if let Some(counts) = self.counts.get() {
             counts.note_timestamp();
         }
         // A trace shows each request for a timestamp.
-        match current_trace().is_none().then(|| self.oracle.try_timestamp()).flatten() {
-            Some(timestamp) => Ok(timestamp),
-            None => on_heap(|| self.request_timestamp()).await,
-        }
+        current_trace().is_none().then(|| self.oracle.try_timestamp()).flatten()
     }
 
     async fn request_timestamp(&self) -> Result<TimeStamp, TxnError> {
@@ -415,7 +424,7 @@ impl Cluster {
         })
     }
 
-    fn count_request(&self, region_id: u64) {
+    pub(crate) fn count_request(&self, region_id: u64) {
         if let Some(counts) = self.counts.get() {
             counts.note_request(region_id);
         }

@@ -172,9 +172,19 @@ pub fn is_read_directly(txn: &Transaction, key: &Key) -> bool {
     txn.is_read_directly(key)
 }
 
-/// Whether the value of a key has to come from a store, which has not locked it for the transaction yet.
-pub fn is_unseen(txn: &Transaction, key: &Key) -> bool {
-    txn.is_unseen(key)
+/// Whether a key is stored in the cluster, and not yet locked exclusively by the transaction.
+pub fn needs_lock(txn: &Transaction, key: &Key) -> bool {
+    txn.needs_lock(key)
+}
+
+/// Returns the committed value that came with the exclusive lock of a single key, if the transaction has kept it.
+pub fn locked_value(txn: &Transaction, key: &Key) -> Option<Bytes> {
+    txn.locked_value(key)
+}
+
+/// Like [`Transaction::refresh_for_update_ts`], if that needs no message. Returns whether the time has moved.
+pub fn try_refresh_for_update_ts(txn: &mut Transaction) -> bool {
+    txn.try_refresh_for_update_ts()
 }
 
 /// Like [`Transaction::lock_written_since`]. It waits for the keys that `goes_first` selects before it locks others.

@@ -96,6 +96,7 @@ mod metering;
 mod open_snapshots;
 mod oracle;
 mod own_rows;
+mod own_store;
 mod raw;
 mod region;
 mod region_cache;

@@ -75,6 +75,12 @@ impl Region {
         self.peers.get(index).unwrap_or(&self.peers[0])
     }
 
+    /// The voters that have data, except the leader.
+    pub(crate) fn followers(&self) -> impl Iterator<Item = &metapb::Peer> {
+        let leader = self.leader().id;
+        self.peers.iter().filter(move |peer| peer.id != leader && may_serve_reads(peer))
+    }
+
     pub(crate) fn has_peer_on(&self, store_id: u64) -> bool {
         self.peers.iter().any(|peer| peer.store_id == store_id)
     }
@@ -109,8 +115,7 @@ impl Region {
     ) -> u64 {
         let leader = self.leader();
         let may_serve = |peer: &&metapb::Peer| {
-            peer.role == metapb::PeerRole::Voter as i32
-                && !peer.is_witness
+            may_serve_reads(peer)
                 && match replica {
                     ReplicaRead::Leader => peer.id == leader.id,
                     ReplicaRead::Follower => peer.id != leader.id,
@@ -130,6 +135,10 @@ impl Region {
         context.peer = Some(*peer);
         peer.store_id
     }
+}
+
+fn may_serve_reads(peer: &metapb::Peer) -> bool {
+    peer.role == metapb::PeerRole::Voter as i32 && !peer.is_witness
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use crate::grouping::{Batch, Done};
 use crate::key_error::KeyFailure;
 use crate::metering::record_request;
 use crate::open_snapshots::Open;
+use crate::own_store::own_follower;
 use crate::resolver::Passable;
 use crate::scan::{Direction, Scan};
 use crate::{TxnError, branch};
@@ -43,7 +44,7 @@ pub enum Isolation {
 /// same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ReplicaRead {
-    /// The leader.
+    /// The leader. A cluster node also reads from its own follower, if that is known to have the whole snapshot.
     #[default]
     Leader,
     /// A follower; the leader if there is none, or if it does not answer.
@@ -254,8 +255,15 @@ impl Snapshot {
         if self.replica != ReplicaRead::Leader {
             return None;
         }
-        let mut context = self.read_context();
-        let store = self.cluster.local_leader(Shortcut::DirectReads, &mut context, parts.first()?.start())?;
+        let (mut context, key) = (self.read_context(), parts.first()?.start());
+        let store = match self.cluster.local_leader(Shortcut::DirectReads, &mut context, key) {
+            Some(store) => store,
+            // A follower may still have the lock of a commit that the leader has completed, so it must not be passed.
+            None if self.isolation != Isolation::Snapshot || self.stale || self.ts == Self::LATEST => {
+                return None;
+            }
+            None => own_follower(&self.cluster, &mut context, key)?,
+        };
         let omitted = self.omitted.as_deref().unwrap_or_default();
         let read = Read { context: &context, ts: self.ts.into_inner(), parts, omitted, keys_only: false };
         let (mut count, mut is_locked) = (0, false);
@@ -264,6 +272,10 @@ impl Snapshot {
             !is_locked && visit(position, key, entry)
         };
         record_request(None, store.read_now(read, visit)?);
+        if context.replica_read {
+            // The leader should still move here.
+            self.cluster.count_request(context.region_id);
+        }
         (!is_locked && self.is_claimed()).then(|| tidewater_meter::record(|usage| usage.keys_read += count))
     }
 

@@ -12,6 +12,7 @@
 use std::{ops::Deref, sync::Arc, time::Duration};
 
 use tidewater_codec::TimeStamp;
+use tidewater_proto::internal::command::{EntryVisitor, Read};
 use tidewater_proto::{StoreRequest, StoreResponse, coprocessor as wire, errorpb, kvrpcpb};
 use tokio::time::timeout;
 
@@ -151,6 +152,17 @@ impl Node {
             true => Ok(response),
             false => Ok(refuse(*not_ready(check.region.id(), "the replica changed during the read"))),
         }
+    }
+
+    /// Reads at a follower that has closed the timestamp. After `None`, the visited entries are void.
+    pub(super) fn read_closed(&self, read: Read<'_>, visit: &mut EntryVisitor<'_>) -> Option<()> {
+        let context = read.context;
+        if context.stale_read || context.isolation_level() != kvrpcpb::IsolationLevel::Si {
+            return None;
+        }
+        let admitted = self.replicas.as_ref()?.admit_now(context, read.ts)?;
+        super::read::read(self, &ReadAt::Follower(admitted.clone()), read, visit).ok()?;
+        admitted.holds().then(|| metrics::counter!("tidewater_kv_follower_reads_total").increment(1))
     }
 
     /// The leader's side: how far the log has come that a read has to see. With a timestamp the read is announced,

@@ -6,9 +6,11 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use tidewater_proto::{StoreRequest, StoreResponse, errorpb, kvrpcpb, metapb};
 use tidewater_raft::Role;
+use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use super::Replicas;
+use super::closed_ts::{Admission, ClosedTs};
 use super::read_indexes::{ReadIndexes, ScanScope};
 use crate::{
     region::{Region, RegionError, not_leader},
@@ -42,6 +44,7 @@ pub(crate) struct FollowerView {
     /// One question at a time.
     safe: tokio::sync::Mutex<SafeUntil>,
     read_indexes: Mutex<ReadIndexes>,
+    closed: Mutex<ClosedTs>,
 }
 
 /// Up to where a replica serves stale reads.
@@ -105,6 +108,48 @@ impl Replicas {
         Ok(FollowerRead { region, replica, rebuilds, is_stale: context.stale_read })
     }
 
+    /// Admits a read whose timestamp is closed, without waiting. Repeated refusals have it closed in the background.
+    pub(crate) fn admit_now(&self, context: &kvrpcpb::Context, read_ts: u64) -> Option<FollowerRead> {
+        self.regions.check_cluster(context).ok()?;
+        let replica =
+            self.get(context.region_id).filter(|_| self.regions.get(context.region_id).is_none())?;
+        let rebuilds = replica.shape.lock().rebuilds;
+        let region = self.followed_region(&replica).ok()?;
+        self.regions.check_identity(&region, context).ok()?;
+        let admission = replica.follower.closed.lock().admit(version_of(&region), read_ts);
+        match admission {
+            Admission::Serve => return Some(FollowerRead { region, replica, rebuilds, is_stale: false }),
+            Admission::Refuse => {}
+            Admission::RefuseAndClose => {
+                let replicas = self.this.clone();
+                // The compute threads have a low priority, but a direct caller need not have a runtime.
+                Handle::try_current().unwrap_or_else(|_| self.compute.clone()).spawn(async move {
+                    let next = || replica.follower.closed.lock().next();
+                    while let Some((ts, replicas)) = next().zip(replicas.upgrade()) {
+                        if let Err(error) = replicas.close_timestamp(&replica, ts).await {
+                            tracing::debug!(
+                                region = region.id(),
+                                error.message,
+                                "failed to close a timestamp"
+                            );
+                        }
+                    }
+                });
+            }
+        }
+        None
+    }
+
+    async fn close_timestamp(&self, replica: &Replica, ts: u64) -> Result<(), RegionError> {
+        let region = self.followed_region(replica)?;
+        let (start, end) = region.clamp(&[], &[]);
+        let all_keys = kvrpcpb::KeyRange { start_key: start.to_vec().into(), end_key: end.to_vec().into() };
+        let answer = self.ask_leader(replica, &region, ts, vec![all_keys]).await?;
+        wait_for_index(replica, answer.read_index).await?;
+        replica.follower.closed.lock().close(version_of(&region), ts);
+        Ok(())
+    }
+
     /// Waits until the followers and learners in these ranges have applied what their leaders have. It gives up on
     /// those that cannot serve a read.
     pub(crate) async fn catch_up(&self, ranges: &[metapb::Region]) {
@@ -149,8 +194,7 @@ impl Replicas {
         read_ts: u64,
         ranges: Vec<kvrpcpb::KeyRange>,
     ) -> Result<u64, RegionError> {
-        let region_version = region.meta.region_epoch.map_or(0, |epoch| epoch.version);
-        let scope = ScanScope { region_version, read_ts, ranges };
+        let scope = ScanScope { region_version: version_of(region), read_ts, ranges };
         if let Some(index) = replica.follower.read_indexes.lock().find(&scope) {
             return Ok(index);
         }
@@ -196,7 +240,7 @@ impl Replicas {
         region: &Region,
         read_ts: u64,
     ) -> Result<(), RegionError> {
-        let version = region.meta.region_epoch.map_or(0, |epoch| epoch.version);
+        let version = version_of(region);
         let mut safe = replica.follower.safe.lock().await;
         let is_safe = |safe: &SafeUntil| safe.version == version && read_ts <= safe.ts;
         let is_due = safe.asked.is_none_or(|asked| asked.elapsed() >= self.config.safe_ts_age_max);
@@ -220,6 +264,10 @@ impl Replicas {
         drop(safe);
         wait_for_index(replica, index).await
     }
+}
+
+fn version_of(region: &Region) -> u64 {
+    region.meta.region_epoch.map_or(0, |epoch| epoch.version)
 }
 
 async fn wait_for_index(replica: &Replica, index: u64) -> Result<(), RegionError> {

@@ -4,19 +4,17 @@
 //! for the writer to take the values out again, which costs more than the rest of the statement.
 
 use tidewater_codec::{ColumnId, Handle, RowPlace};
-use tidewater_distsql::internal::{point_row, row_of};
-use tidewater_distsql::{PointRow, read_point, unread_large_columns};
+use tidewater_distsql::unread_large_columns;
 use tidewater_expr::Expr;
-use tidewater_planner::{Assignment, PhysicalPlan, PointGet, ScanColumn, WriteTable};
+use tidewater_planner::{Assignment, LockWait, PhysicalPlan, PointGet, ScanColumn, WriteTable};
 use tidewater_statement::Planned;
-use tidewater_txn::LockOptions;
-use tidewater_txn::internal::{is_read_directly, is_unseen, prefers_values_with_locks};
 use tidewater_types::{Datum, FieldType, on_heap};
 
 use super::{FoundRow, OldRow, Target, is_changing, read_columns};
 use crate::error::DmlError;
 use crate::key_set::KeySet;
 use crate::large_values::unused_columns;
+use crate::locked_row::LockedRow;
 use crate::plans::input_types;
 use crate::row_locks::{LockKind, TentativeLocks};
 use crate::session::{Scope, WriteContext};
@@ -76,6 +74,10 @@ impl<'p> KeyLookup<'p> {
         Some(Self { input, point, conditions, types: input_types(planned), columns, omitted })
     }
 
+    pub(crate) fn row(&self) -> LockedRow<'p> {
+        LockedRow { point: self.point, omitted: self.omitted, wait: LockWait::Default }
+    }
+
     /// Reads the row. Like a point read of the executor, it locks the keys whether or not a row exists and passes
     /// the filter, unless the statement is an optimistic transaction of its own. See also [`TentativeLocks`].
     pub(crate) async fn find(
@@ -86,17 +88,7 @@ impl<'p> KeyLookup<'p> {
         tentative: &mut TentativeLocks,
     ) -> Result<Option<FoundRow>, DmlError> {
         tentative.note_input(open, context, self.input)?;
-        let locked = match self.omitted.is_empty() && prefers_values_with_locks(&open.txn) {
-            true => on_heap(|| self.read_with_lock(open, context)).await?,
-            false => None,
-        };
-        let read = match locked {
-            Some(read) => read,
-            None => {
-                let snapshot = open.writer_snapshot().omitting_large_values(self.omitted);
-                read_point(self.point, context.eval, Some(open.txn.buffer()), &snapshot).await?
-            }
-        };
+        let read = self.row().read(open, context.eval).await?;
         let exists = read.row.is_some();
         let mut found = read.row.map(|(place, stored)| self.decode(target, place, &stored)).transpose()?;
         for condition in self.conditions {
@@ -115,22 +107,6 @@ impl<'p> KeyLookup<'p> {
             on_heap(|| tentative.release(open, &accepted)).await?;
         }
         Ok(found)
-    }
-
-    /// Locks the row if it exists, and takes it from the response. Returns `None` if the row needs a read.
-    async fn read_with_lock(
-        &self,
-        open: &mut WriteTransaction,
-        context: &WriteContext<'_>,
-    ) -> Result<Option<PointRow>, DmlError> {
-        let needs_message = |key: &_| !is_read_directly(&open.txn, key) && is_unseen(&open.txn, key);
-        let Some((place, key)) = row_of(self.point, context.eval)?.filter(|(_, key)| needs_message(key))
-        else {
-            return Ok(None);
-        };
-        let options = LockOptions { return_values: true, only_if_exists: true, ..LockOptions::default() };
-        let value = open.lock_keys(vec![key.clone()], options).await?.values.remove(&key);
-        Ok(value.map(|value| point_row(self.point, place, key, value)))
     }
 
     fn decode(&self, target: &Target<'_>, place: RowPlace, stored: &[u8]) -> Result<FoundRow, DmlError> {

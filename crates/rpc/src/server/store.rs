@@ -137,9 +137,11 @@ fn execute(
         let _ = answers.send((id, StoreResponse::Empty(BatchCommandsEmptyResponse::default())));
         return;
     };
-    // A point read is over before a task for it would be made. Appends must reach their group in the order of arrival.
+    // A read or an uncontended lock of one key is over before a task for it would be made. Appends must reach their
+    // group in the order of arrival.
     let starts_here = match &command {
         StoreRequest::Raft(message) => matches!(message.body, Some(RaftBody::Append(_))),
+        StoreRequest::PessimisticLock(request) => request.mutations.len() == 1,
         other => matches!(other, StoreRequest::Get(_) | StoreRequest::RawGet(_)),
     };
     let store = store.clone();

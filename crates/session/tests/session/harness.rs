@@ -30,6 +30,8 @@ pub const NOW_MICROS: i64 = 1_735_689_600_000_000;
 pub enum Regions {
     /// One region holds everything.
     One,
+    /// The same, with a PD that issues no timestamp without a request.
+    OneWithRemotePd,
     /// Every table is cut into many.
     Many,
     /// Every table is cut into many, in a server of one process: commits take one phase, and some work runs beside that
@@ -104,13 +106,14 @@ pub async fn open_behind(
         PlacementDriver::open(PdConfig::default(), Arc::new(MemoryStorage::new()), driver_clock).expect("pd");
     let (pd, connector): (Arc<dyn PdService>, Arc<dyn StoreConnector>) = match regions {
         Regions::Remote => remote_cluster(pd, clock.clone()).await,
-        Regions::One | Regions::Many | Regions::Alone | Regions::Faulty => {
+        Regions::One | Regions::OneWithRemotePd | Regions::Many | Regions::Alone | Regions::Faulty => {
             // Tables of a few rows get into the column cache, in several segments.
             let config = NodeConfig { column_cache_segment_rows: 3, ..NodeConfig::default() };
             let node = Node::open(config, engine, pd.clone() as Arc<dyn PdService>).await.expect("node");
             let direct = Arc::new(Direct(MppStore::new(node, pd.clone(), None, MppConfig::new(""))));
             match regions {
                 Regions::Faulty => (pd, Arc::new(FaultyConnector::new(direct, Faults::default(), 1))),
+                Regions::OneWithRemotePd => (Arc::new(crate::strict::StrictPd::new(pd)), direct),
                 _ => (pd, direct),
             }
         }
@@ -126,7 +129,10 @@ pub async fn open_behind(
         compute: (regions == Regions::Alone).then(tokio::runtime::Handle::current),
         seed: 1,
         server_version: "8.0.11-Tidewater-test".to_owned(),
-        split_tables: if regions == Regions::One { TableSplit::Never } else { TableSplit::Tiny },
+        split_tables: match regions {
+            Regions::One | Regions::OneWithRemotePd => TableSplit::Never,
+            _ => TableSplit::Tiny,
+        },
         gc: false,
         protocol,
         result_cache,

@@ -12,12 +12,22 @@ use crate::random::Client;
 /// `ranges-*` were recorded with `--ranges`, and differ on a server without range locks.
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn results_and_waits_match_mysql() {
+    replay_recordings(Regions::One).await;
+}
+
+/// Statements by primary key then lock their rows without a new timestamp.
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn results_and_waits_match_mysql_with_a_remote_pd() {
+    replay_recordings(Regions::OneWithRemotePd).await;
+}
+
+async fn replay_recordings(regions: Regions) {
     let folder = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("tests/interleavings");
     let mut waits = 0;
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let recording: Recording = std::fs::read_to_string(&path).unwrap().parse().unwrap();
-        let database = open(Regions::One).await;
+        let database = open(regions).await;
         let mut clients: Vec<_> = (0..recording.clients()).map(|_| Client::new(root(&database))).collect();
         let replayed = recording.replay(&mut clients).await;
         waits += replayed.unwrap_or_else(|difference| panic!("{}: {difference}", path.display())).waits;

@@ -23,9 +23,10 @@ use crate::harness::{SimulatedClock, root};
 use crate::nodes::{must, values};
 
 /// `kv` tests the switches of engines. Key lookups differ only in their allocations, which the server's tests count.
-/// Values come with locks only while another shortcut is off. Local calls need a cluster node, appends a
-/// Raft group, and confirming prewrites two regions.
-const TESTED_ELSEWHERE: [Shortcut; 11] = [
+/// Values come with locks only while another shortcut is off. Local calls and own followers need a cluster node,
+/// appends a Raft group, and confirming prewrites two regions.
+const TESTED_ELSEWHERE: [Shortcut; 12] = [
+    Shortcut::OwnFollower,
     Shortcut::LocalCalls,
     Shortcut::DeadSpans,
     Shortcut::EmptyLocks,
@@ -80,6 +81,23 @@ async fn a_lock_returns_the_row_if_a_read_would_need_a_message() {
         assert_eq!(server.run(twice).await.locks_with_values, locks, "{shortcuts:?}");
         assert_eq!(server.text("SELECT v FROM t").await, "10");
     }
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn the_row_of_a_lock_is_reused_until_the_lock_is_released() {
+    let mut server = Server::open(Shortcuts::ALL.without(Shortcut::DirectReads)).await;
+    let mut other = root(server.database.sql());
+    server.run("CREATE TABLE t (id INT PRIMARY KEY, v INT); INSERT INTO t VALUES (1, 1), (2, 2)").await;
+    server.run("SET transaction_isolation = 'READ-COMMITTED'; BEGIN").await;
+    let traffic =
+        server.run("SELECT v FROM t WHERE id = 1 FOR UPDATE; UPDATE t SET v = v + 1 WHERE id = 1").await;
+    assert_eq!((traffic.locks_with_values, traffic.gets), (1, 0));
+
+    // The filter rejects the row, which releases its lock. The scan locks it again without its value.
+    server.run("UPDATE t SET v = 0 WHERE id = 2 AND v = 9").await;
+    must(&mut other, "UPDATE t SET v = 20 WHERE id = 2").await;
+    server.run("SELECT v FROM t WHERE id > 1 FOR UPDATE; UPDATE t SET v = v + 1 WHERE id = 2; COMMIT").await;
+    assert_eq!(server.text("SELECT GROUP_CONCAT(v ORDER BY id) FROM t").await, "2,21");
 }
 
 #[tokio::test(crate = "testkit", start_paused = true)]

@@ -305,7 +305,9 @@ impl StoreService for OwnStore {
     }
 
     fn read_now(&self, read: Read<'_>, visit: &mut EntryVisitor<'_>) -> Option<Duration> {
-        self.counted().read_now(read, visit)
+        self.store
+            .read_now(read, visit)
+            .inspect(|_| self.links.count_call(|counts| &mut counts.requests.local))
     }
 }
 

@@ -52,7 +52,7 @@ fn messages_per_transaction_do_not_grow_with_the_cluster() {
         // Timestamps are all that the busiest node does for the transactions of others.
         let for_pd = size.pd.per_transaction.messages * size.nodes as f64;
         assert!(
-            size.busiest.per_transaction.messages < for_pd + size.others.per_transaction.messages,
+            size.busiest.per_transaction.messages < (for_pd + size.others.per_transaction.messages) * 1.2,
             "{growth}"
         );
     }

@@ -26,11 +26,20 @@ pub(super) enum Kind {
     Delivery,
     /// Inserts a child row, which takes a shared lock on its parent.
     ForeignKey,
+    /// Like TPC-C's new order. For each of three items, it reads a row, locks and updates another, and inserts one.
+    NewOrder,
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 6] =
-        [Self::PointRead, Self::Update, Self::Insert, Self::Sysbench, Self::Delivery, Self::ForeignKey];
+    pub(super) const ALL: [Self; 7] = [
+        Self::PointRead,
+        Self::Update,
+        Self::Insert,
+        Self::Sysbench,
+        Self::Delivery,
+        Self::ForeignKey,
+        Self::NewOrder,
+    ];
 
     pub(super) const fn name(self) -> &'static str {
         match self {
@@ -40,6 +49,7 @@ impl Kind {
             Self::Sysbench => "sysbench",
             Self::Delivery => "range locks",
             Self::ForeignKey => "foreign key",
+            Self::NewOrder => "new order",
         }
     }
 
@@ -76,6 +86,17 @@ impl Kind {
                 format!("UPDATE customers SET balance = balance + 10 WHERE id = {customer}"),
             ],
             Self::ForeignKey => vec![format!("INSERT INTO payments VALUES ({number}, {customer})")],
+            Self::NewOrder => {
+                let item = |line: usize| {
+                    [
+                        point_read(10 + line),
+                        format!("SELECT k FROM {table} WHERE id = {} FOR UPDATE", id(line)),
+                        format!("UPDATE {table} SET pad = 'p{number}' WHERE id = {}", id(line)),
+                        format!("INSERT INTO new_orders VALUES ({}, {number})", 2 + line),
+                    ]
+                };
+                (0..3).flat_map(item).collect()
+            }
         };
         [vec!["BEGIN".to_owned()], body, vec!["COMMIT".to_owned()]].concat()
     }

@@ -130,10 +130,17 @@ impl StoreService for DirectStore {
         let key = read.parts.first()?.start();
         let content = [key, &read.ts.to_be_bytes()].concat();
         network.journal.message(self.way, "read", &content, || format!(" (direct) {}", key.escape_ascii()));
-        if network.nodes.has(NodeBug::ReadWithoutLease) && lacks_only_lease(&node, read) {
+        let is_at_follower = read.context.replica_read;
+        let skips_checks = match is_at_follower {
+            true => network.nodes.has(NodeBug::ReadAboveClosedTs),
+            false => network.nodes.has(NodeBug::ReadWithoutLease) && lacks_only_lease(&node, read),
+        };
+        if skips_checks {
             return read_engine(&node, read, visit);
         }
-        node.read_now(read, visit)
+        let elapsed = node.read_now(read, visit)?;
+        network.nodes.follower_reads.fetch_add(u64::from(is_at_follower), Ordering::Relaxed);
+        Some(elapsed)
     }
 }
 

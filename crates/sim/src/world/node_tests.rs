@@ -10,6 +10,7 @@ use crate::{Failure, SqlTable, judge, simulate, supervise};
 
 /// The seeds among whose runs with nodes a test must succeed.
 const SEEDS: u64 = 15;
+const REPEATED_READS: usize = 3;
 const KEY: &str = "k0";
 /// The request timeout. It is short, so that a client continues to use the components that still respond.
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(40);
@@ -49,9 +50,9 @@ fn leader(world: &World, bug: NodeBug) -> Option<usize> {
     let region: RegionInfo = world.pds.driver()?.region_of_key(wire(KEY).encode().as_bytes())?;
     let voters = region.peers.iter().filter(|peer| peer.role == ReplicaRole::Voter).count();
     (0..REPLICATED_STORES).filter(|_| voters >= 3).find(|index| match bug {
-        NodeBug::ReadWithoutLease => (world.stores.node(*index))
-            .is_some_and(|store| store.served_regions().iter().any(|served| served.id == region.id)),
         NodeBug::TimestampWithoutLease => world.pds.member(*index).is_some_and(|member| member.is_leading()),
+        _ => (world.stores.node(*index))
+            .is_some_and(|store| store.served_regions().iter().any(|served| served.id == region.id)),
     })
 }
 
@@ -110,6 +111,68 @@ fn a_direct_read_without_the_lease_is_found() {
 fn a_local_timestamp_without_the_lease_is_found() {
     let finding = find(NodeBug::TimestampWithoutLease);
     assert!(finding.contains("was given out"), "{finding}");
+}
+
+/// Reads all keys of one snapshot several times, so that the node's follower takes over, and then of the next.
+async fn read_repeatedly(host: Arc<ClientHost>, history: Arc<History>, keys: Vec<String>) {
+    let read_snapshot = async |client: TxnClient| {
+        let began = history.tick();
+        let snapshot = client.snapshot(StartTs(client.current_timestamp().await.ok()?));
+        for _ in 0..REPEATED_READS {
+            let mut reads = BTreeMap::new();
+            for key in &keys {
+                reads.insert(key.clone(), snapshot.get(&wire(key)).await.ok()?.map(text));
+            }
+            let number = history.begin(TxnKind::Optimistic, began, snapshot.ts().into_inner());
+            // Several records have this timestamp.
+            history.note(number, |record| (record.is_stale, record.reads) = (true, reads));
+            sleep(CLIENT_TIMEOUT).await;
+        }
+        Some(())
+    };
+    loop {
+        let (client, _, life) = host.process();
+        tokio::select! {
+            biased;
+            () = life.ended() => {}
+            _ = read_snapshot(client) => {}
+        }
+        sleep(CLIENT_TIMEOUT).await;
+    }
+}
+
+/// Runs a workload under faults in the runs with nodes, and yields the number of reads that followers served directly.
+fn follower_reads(
+    workload: Workload,
+    bug: Option<NodeBug>,
+) -> impl Iterator<Item = Result<u64, Box<Failure>>> {
+    let seeds = std::env::var("FOLLOWER_SEEDS").map_or(SEEDS, |seeds| seeds.parse().expect("a number"));
+    let runs = (0..seeds).map(move |seed| Options::new(seed, workload).replicated());
+    runs.filter(|run| Nodes::of(run).are_colocated).map(move |options| {
+        play(&options, async |world: &mut World| {
+            world.network.nodes.plant(bug);
+            let read = |host| read_repeatedly(Arc::clone(host), world.history.clone(), workload.keys());
+            let readers: Vec<_> = world.clients.iter().map(read).map(tokio::spawn).collect();
+            world.work(&options).await;
+            readers.iter().for_each(JoinHandle::abort);
+            world.network.nodes.follower_reads.load(Ordering::Relaxed)
+        })
+    })
+}
+
+#[test]
+fn own_followers_serve_snapshots_under_faults() {
+    let counts =
+        follower_reads(Workload::Bank, None).map(|run| run.unwrap_or_else(|failure| panic!("{failure}")));
+    let counts: Vec<u64> = counts.collect();
+    println!("{counts:?}");
+    assert!(counts.iter().sum::<u64>() >= 10, "{counts:?}");
+}
+
+#[test]
+fn a_follower_read_above_the_closed_timestamp_is_found() {
+    let failure = follower_reads(Workload::Bank, Some(NodeBug::ReadAboveClosedTs)).find_map(Result::err);
+    println!("{}", failure.expect("a checker finds the bug").finding);
 }
 
 /// A store confirms locks in several regions only if it leads them all, which needs the leaders to gather first.

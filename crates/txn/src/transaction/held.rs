@@ -14,6 +14,8 @@ use crate::spill::{MapCursor, Spill, SpillMap};
 const ENTRY_BYTES: usize = 160;
 /// Locks spill at this fraction of the threshold, because a transaction has several tables of them.
 const THRESHOLD_DIVISOR: usize = 4;
+/// The memory for the values of locked keys. When it is full, all of them are discarded.
+const VALUES_BYTES_MAX: usize = 128 << 10;
 
 /// A lock of the transaction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -36,6 +38,9 @@ pub(super) struct HeldLocks {
     recent: BTreeMap<Bytes, Held>,
     /// With the number of its keys, which is never zero.
     spilled: Option<Box<(SpillMap, usize)>>,
+    /// The committed values that came with sure locks. Any change of a lock discards its value.
+    values: BTreeMap<Bytes, Bytes>,
+    values_bytes: usize,
 }
 
 /// A snapshot of [`HeldLocks`] in key order.
@@ -73,7 +78,8 @@ impl HeldLocks {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.recent.len() * ENTRY_BYTES + self.spilled.as_ref().map_or(0, |spilled| spilled.0.memory_bytes())
+        let spilled = self.spilled.as_ref().map_or(0, |spilled| spilled.0.memory_bytes());
+        self.recent.len() * ENTRY_BYTES + self.values_bytes + spilled
     }
 
     /// All locks, unless some have spilled.
@@ -99,17 +105,46 @@ impl HeldLocks {
 
     /// Sets the lock of a key that has not spilled.
     pub(super) fn insert(&mut self, key: Bytes, held: Held) {
+        self.discard_value(&key);
         self.recent.insert(key, held);
     }
 
     /// Removes the lock of a key that has not spilled.
     pub(super) fn remove(&mut self, key: &[u8]) {
+        self.discard_value(key);
         self.recent.remove(key);
+    }
+
+    /// Keeps the committed value of a key, if its lock is sure and has not spilled.
+    pub(super) fn keep_value(&mut self, key: &Bytes, value: &[u8]) {
+        let bytes = ENTRY_BYTES + value.len();
+        if bytes > VALUES_BYTES_MAX || !self.recent.get(key).is_some_and(|held| held.sure) {
+            return;
+        }
+        self.discard_value(key);
+        if self.values_bytes + bytes > VALUES_BYTES_MAX {
+            (self.values, self.values_bytes) = Default::default();
+        }
+        // The value may be a slice of a message with many responses.
+        self.values.insert(key.clone(), Bytes::copy_from_slice(value));
+        self.values_bytes += bytes;
+    }
+
+    pub(super) fn value(&self, key: &[u8]) -> Option<&Bytes> {
+        self.values.get(key)
+    }
+
+    #[inline]
+    fn discard_value(&mut self, key: &[u8]) {
+        if let Some(value) = self.values.remove(key) {
+            self.values_bytes -= ENTRY_BYTES + value.len();
+        }
     }
 
     /// Removes the sure locks.
     pub(super) fn clear_sure(&mut self) {
         self.spilled = None;
+        (self.values, self.values_bytes) = Default::default();
         self.recent.retain(|_, held| !held.sure);
     }
 
@@ -207,6 +242,40 @@ impl Iterator for HeldCursor {
         match self.spilled.as_mut().and_then(|spilled| spilled.next_if(goes_first)) {
             Some(pair) => Some(pair.map(|(key, bytes)| (key, Held::decode(&bytes)))),
             None => self.recent.next().map(Ok),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEY: Bytes = Bytes::from_static(b"key");
+
+    #[test]
+    fn a_value_lasts_only_as_long_as_its_lock() {
+        let changes: [fn(&mut HeldLocks); 3] =
+            [|locks| locks.remove(&KEY), |locks| locks.insert(KEY, Held::default()), HeldLocks::clear_sure];
+        for change in changes {
+            let mut locks = HeldLocks::default();
+            locks.insert(KEY, Held::SURE);
+            locks.keep_value(&KEY, b"old");
+            assert_eq!(locks.value(&KEY), Some(&Bytes::from("old")));
+            change(&mut locks);
+            locks.keep_value(&KEY, b"unlocked");
+            assert_eq!((locks.value(&KEY), locks.values_bytes), (None, 0));
+        }
+    }
+
+    #[test]
+    fn values_take_bounded_memory() {
+        let mut locks = HeldLocks::default();
+        for number in 0..300_usize {
+            let (key, value) = (Bytes::from(number.to_string()), vec![0; number * 500]);
+            locks.insert(key.clone(), Held::SURE);
+            locks.keep_value(&key, &value);
+            assert_eq!(locks.value(&key).is_some(), ENTRY_BYTES + value.len() <= VALUES_BYTES_MAX);
+            assert!(locks.values.values().map(Bytes::len).sum::<usize>() <= VALUES_BYTES_MAX);
         }
     }
 }

@@ -553,6 +553,10 @@ impl Transaction {
         let error = match self.lock_all(request, wanted).await {
             Ok(got) => {
                 let locked = self.take_in(got, options, mode);
+                // After a conflict it is the newest value too, which the statement's next attempt needs.
+                if let ([key], Some(Some(value))) = (&keys[..], locked.values.values().next()) {
+                    self.held.keep_value(key, value);
+                }
                 match self.check_conflict() {
                     Err(error) if !keeps => error,
                     checked => return checked.map(|()| locked),

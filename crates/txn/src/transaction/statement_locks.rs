@@ -97,8 +97,16 @@ impl Transaction {
         self.cluster.local_leader(Shortcut::DirectReads, &mut Default::default(), key.as_bytes()).is_some()
     }
 
-    pub(crate) fn is_unseen(&self, key: &Key) -> bool {
-        !self.holds_lock(key) && !self.is_own(key.as_bytes()) && self.is_unwritten(key.as_bytes())
+    pub(crate) fn needs_lock(&self, key: &Key) -> bool {
+        !self.holds_lock(key) && !self.is_own(key.as_bytes())
+    }
+
+    pub(crate) fn locked_value(&self, key: &Key) -> Option<Bytes> {
+        self.held.value(key.as_bytes()).cloned()
+    }
+
+    pub(crate) fn try_refresh_for_update_ts(&mut self) -> bool {
+        self.cluster.local_timestamp().inspect(|ts| self.for_update_ts = *ts).is_some()
     }
 
     /// False after a read error.

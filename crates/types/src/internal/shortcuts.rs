@@ -78,7 +78,8 @@ shortcuts! {
     SharedSnapshots "shared-snapshots",
     /// Small commits are synced in the journal instead of RocksDB's log.
     Journal "journal",
-    /// An UPDATE or DELETE by primary key gets its row from the lock request, unless it reads without a message.
+    /// A statement that locks a row by primary key gets the row from the lock request, unless it reads without a
+    /// message. It then requests no timestamp, and later statements of the transaction reuse the row.
     ValuesWithLocks "values-with-locks",
     /// A transaction keeps its writes and locks in memory until they are large, instead of spilling after a few keys.
     WritesInMemory "writes-in-memory",
@@ -92,11 +93,13 @@ shortcuts! {
     ConfirmingPrewrites "confirming-prewrites",
     /// A range lock or a large prewrite does not search for newer versions in a region that is known to have none.
     UnchangedRegions "unchanged-regions",
+    /// A cluster node serves repeated reads of a snapshot from its own follower. It requires [`Self::DirectReads`].
+    OwnFollower "own-follower",
 }
 
 /// The shortcuts that a node uses. The default is all of them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Shortcuts(u32);
+pub struct Shortcuts(u64);
 
 /// A name that is not that of a [`Shortcut`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -105,7 +108,7 @@ pub struct UnknownShortcut(String);
 
 impl Shortcuts {
     /// Every shortcut is enabled, as in production.
-    pub const ALL: Self = Self(u32::MAX >> (u32::BITS as usize - Shortcut::ALL.len()));
+    pub const ALL: Self = Self(u64::MAX >> (u64::BITS as usize - Shortcut::ALL.len()));
     /// Every shortcut is disabled.
     pub const NONE: Self = Self(0);
 

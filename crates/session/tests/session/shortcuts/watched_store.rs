@@ -14,6 +14,7 @@ use tidewater_proto::{Keys, StoreRequest, StoreResponse, StoreService, Transport
 pub struct Traffic {
     /// The table that is watched.
     pub table: Option<PhysicalTableId>,
+    pub gets: usize,
     pub direct_gets: usize,
     /// The direct gets without a timestamp.
     pub latest_gets: usize,
@@ -42,6 +43,9 @@ impl WatchedStore {
 #[async_trait]
 impl StoreService for WatchedStore {
     async fn call(&self, request: StoreRequest) -> Result<StoreResponse, TransportError> {
+        if let StoreRequest::Get(get) = &request {
+            self.record(&get.key, |traffic| traffic.gets += 1);
+        }
         let key = match &request {
             StoreRequest::Coprocessor(request) => request.ranges.first().map(|range| range.start.to_vec()),
             _ => None,

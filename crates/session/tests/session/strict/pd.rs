@@ -25,7 +25,7 @@ struct GcState {
 }
 
 impl StrictPd {
-    pub(super) fn new(inner: Arc<dyn PdService>) -> Self {
+    pub fn new(inner: Arc<dyn PdService>) -> Self {
         Self {
             inner,
             now_ms: AtomicI64::new(0),

@@ -30,8 +30,6 @@ pub const NOW_MICROS: i64 = 1_735_689_600_000_000;
 pub enum Regions {
     /// One region holds everything.
     One,
-    /// The same, with a PD that issues no timestamp without a request.
-    OneWithRemotePd,
     /// Every table is cut into many.
     Many,
     /// Every table is cut into many, in a server of one process: commits take one phase, and some work runs beside that
@@ -97,6 +95,17 @@ pub async fn open_behind(
     result_cache: Option<Arc<ResultCache>>,
     wrap: impl FnOnce(Arc<dyn StoreConnector>) -> Arc<dyn StoreConnector>,
 ) -> Arc<Database> {
+    open_wrapped(regions, protocol, result_cache, wrap, |pd| pd).await
+}
+
+/// Like [`open_behind`], and the SQL layer also reaches PD through a wrapper.
+pub async fn open_wrapped(
+    regions: Regions,
+    protocol: StoreProtocol,
+    result_cache: Option<Arc<ResultCache>>,
+    wrap: impl FnOnce(Arc<dyn StoreConnector>) -> Arc<dyn StoreConnector>,
+    wrap_pd: impl FnOnce(Arc<dyn PdService>) -> Arc<dyn PdService>,
+) -> Arc<Database> {
     let clock: Arc<dyn WallClock> = Arc::new(ManualClock::new(NOW_MICROS));
     let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new());
     // Who lost an answer waits until the driver's time has gone on.
@@ -106,14 +115,13 @@ pub async fn open_behind(
         PlacementDriver::open(PdConfig::default(), Arc::new(MemoryStorage::new()), driver_clock).expect("pd");
     let (pd, connector): (Arc<dyn PdService>, Arc<dyn StoreConnector>) = match regions {
         Regions::Remote => remote_cluster(pd, clock.clone()).await,
-        Regions::One | Regions::OneWithRemotePd | Regions::Many | Regions::Alone | Regions::Faulty => {
+        Regions::One | Regions::Many | Regions::Alone | Regions::Faulty => {
             // Tables of a few rows get into the column cache, in several segments.
             let config = NodeConfig { column_cache_segment_rows: 3, ..NodeConfig::default() };
             let node = Node::open(config, engine, pd.clone() as Arc<dyn PdService>).await.expect("node");
             let direct = Arc::new(Direct(MppStore::new(node, pd.clone(), None, MppConfig::new(""))));
             match regions {
                 Regions::Faulty => (pd, Arc::new(FaultyConnector::new(direct, Faults::default(), 1))),
-                Regions::OneWithRemotePd => (Arc::new(crate::strict::StrictPd::new(pd)), direct),
                 _ => (pd, direct),
             }
         }
@@ -122,17 +130,14 @@ pub async fn open_behind(
     if regions == Regions::Alone {
         config.one_phase_commit = OnePhaseCommit::AcrossRegions;
     }
-    let txn = TxnClient::new(pd, wrap(connector), config);
+    let txn = TxnClient::new(wrap_pd(pd), wrap(connector), config);
     Database::open(DatabaseOptions {
         txn: Arc::new(txn),
         clock,
         compute: (regions == Regions::Alone).then(tokio::runtime::Handle::current),
         seed: 1,
         server_version: "8.0.11-Tidewater-test".to_owned(),
-        split_tables: match regions {
-            Regions::One | Regions::OneWithRemotePd => TableSplit::Never,
-            _ => TableSplit::Tiny,
-        },
+        split_tables: if regions == Regions::One { TableSplit::Never } else { TableSplit::Tiny },
         gc: false,
         protocol,
         result_cache,

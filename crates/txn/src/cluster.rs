@@ -30,6 +30,7 @@ use crate::metering::{TxnMetrics, record_request};
 use crate::open_snapshots::OpenSnapshots;
 use crate::oracle::Oracle;
 use crate::own_store::OwnStore;
+use crate::region_cache::MemberLookups;
 use crate::request_counts::RequestCounts;
 use crate::resolver::Outcomes;
 use crate::store_kind::StoreKind;
@@ -44,6 +45,7 @@ pub(crate) struct Cluster {
     pub(crate) shortcuts: Shortcuts,
     pub(crate) store_kind: StoreKind,
     pub(crate) regions: RegionCache,
+    pub(crate) member_lookups: MemberLookups,
     pub(crate) stores: Stores,
     pub(crate) outcomes: Mutex<Outcomes>,
     pub(crate) kept: Arc<OpenSnapshots>,
@@ -68,6 +70,7 @@ tidewater_types::internal::send_and_sync!(Cluster {
     shortcuts,
     store_kind,
     regions,
+    member_lookups,
     stores,
     outcomes,
     kept,
@@ -110,6 +113,7 @@ impl Cluster {
             oracle: Oracle::new(pd.clone(), config.timestamps_per_call_max),
             stores: Stores::new(pd.clone(), connector),
             regions: RegionCache::new(),
+            member_lookups: MemberLookups::default(),
             outcomes: Mutex::new(Outcomes::new(config.outcomes_cached_max)),
             backoffs: AtomicU64::new(0),
             counts: Default::default(),
@@ -306,7 +310,13 @@ impl Cluster {
             context.is_retry_request = retry || backoff.lost_answers > 0;
             let store_id = match backoff.replica {
                 ReplicaRead::Leader => region.address(context),
-                replica => region.address_read(replica, context, |count| backoff.pick(count)),
+                replica => {
+                    // The region may have been cached before it got its replicas.
+                    if region.followers().next().is_none() && self.member_lookups.is_due() {
+                        self.regions.forget(region);
+                    }
+                    region.address_read(replica, context, |count| backoff.pick(count))
+                }
             };
             if !stale {
                 context.stale_read = false;
@@ -546,7 +556,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn region(
+    pub(crate) fn region(
         &self,
         region: metapb::Region,
         leader: Option<&metapb::Peer>,

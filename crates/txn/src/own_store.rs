@@ -1,24 +1,17 @@
 //! Finds the replica of a region in the store of this process.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use parking_lot::Mutex;
-use tidewater_proto::{StoreService, kvrpcpb};
+use tidewater_proto::{StoreService, kvrpcpb, pdpb};
 use tidewater_types::internal::Shortcut;
-use tokio::time::Instant;
 
 use crate::Region;
 use crate::cluster::Cluster;
-
-/// The pause between attempts to connect to the stores of a region.
-const CONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A client recognizes its own store by the connection, which it may never have needed if that store leads nothing.
 #[derive(Default)]
 pub(crate) struct OwnStore {
     id: OnceLock<u64>,
-    connected_at: Mutex<Option<Instant>>,
 }
 
 /// Addresses a read to the follower of a key in this process, if there is one and the shortcut may be taken.
@@ -33,36 +26,44 @@ pub(crate) fn own_follower(
     }
     let (region, own) = (cluster.regions.find(key)?, &cluster.own_store);
     for peer in region.followers().filter(|peer| own.id.get().is_none_or(|id| *id == peer.store_id)) {
-        match cluster.stores.opened(peer.store_id) {
-            Some(store) if store.is_local() => {
-                own.id.get_or_init(|| peer.store_id);
-                region.address_to(peer, context);
-                context.replica_read = true;
-                return Some(store);
-            }
-            Some(_) => {}
-            None => connect(cluster, &region),
+        if let Some(store) = cluster.stores.opened(peer.store_id).filter(|store| store.is_local()) {
+            own.id.get_or_init(|| peer.store_id);
+            region.address_to(peer, context);
+            context.replica_read = true;
+            return Some(store);
         }
     }
+    look_for_replica(cluster, region, key);
     None
 }
 
-/// Connects to the followers' stores in the background, because a read must not wait for PD.
+/// Looks for a replica in this process, in the background, because a read must not wait for PD. Stores accept requests
+/// that name former members, so nothing else corrects a region that was cached before it got its replicas.
 #[cold]
-fn connect(cluster: &Arc<Cluster>, region: &Arc<Region>) {
+fn look_for_replica(cluster: &Arc<Cluster>, region: Arc<Region>, key: &[u8]) {
     let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-    let mut connected_at = cluster.own_store.connected_at.lock();
-    if connected_at.is_some_and(|at| at.elapsed() < CONNECT_INTERVAL) {
+    if !cluster.member_lookups.is_due() {
         return;
     }
-    *connected_at = Some(Instant::now());
-    let (cluster, stores) =
-        (Arc::clone(cluster), Vec::from_iter(region.followers().map(|peer| peer.store_id)));
+    let request = pdpb::GetRegionRequest { region_key: cluster.key_form.boundary(key), ..Default::default() };
+    let cluster = Arc::clone(cluster);
     runtime.spawn(async move {
-        for store_id in stores {
+        let region = newer_region(&cluster, &region, request).await.unwrap_or(region);
+        for store_id in Vec::from_iter(region.followers().map(|peer| peer.store_id)) {
             if let Err(error) = cluster.stores.open(store_id).await {
                 tracing::debug!(store = store_id, %error, "failed to connect to the store of a follower");
             }
         }
     });
+}
+
+/// A region of the same epoch stays in the cache, because the client may know a newer leader than PD does.
+async fn newer_region(
+    cluster: &Cluster,
+    known: &Region,
+    request: pdpb::GetRegionRequest,
+) -> Option<Arc<Region>> {
+    let response = cluster.pd.get_region(request).await.ok()?;
+    let region = cluster.region(response.region?, response.leader.as_ref()).ok()??;
+    (region.epoch() > known.epoch()).then(|| cluster.regions.insert(region))
 }

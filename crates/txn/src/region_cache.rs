@@ -7,9 +7,11 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
+use tokio::time::Instant;
 
 use crate::Region;
 
@@ -24,6 +26,26 @@ struct Map {
     by_end: BTreeMap<Bytes, Arc<Region>>,
     /// The region whose end is unbounded: its empty end would sort first.
     last: Option<Arc<Region>>,
+}
+
+/// Limits how often a client asks PD whether a region has members that the cache lacks.
+#[derive(Default)]
+pub(crate) struct MemberLookups {
+    last: Mutex<Option<Instant>>,
+}
+
+impl MemberLookups {
+    const INTERVAL: Duration = Duration::from_secs(1);
+
+    /// Whether the caller may ask now. If so, the next interval begins.
+    pub(crate) fn is_due(&self) -> bool {
+        let mut last = self.last.lock();
+        let is_due = last.is_none_or(|at| at.elapsed() >= Self::INTERVAL);
+        if is_due {
+            *last = Some(Instant::now());
+        }
+        is_due
+    }
 }
 
 impl RegionCache {

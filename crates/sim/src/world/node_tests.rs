@@ -2,6 +2,7 @@
 
 use tidewater_pd::{RegionInfo, ReplicaRole};
 use tidewater_txn::Snapshot;
+use tidewater_types::internal::Shortcut;
 use tokio::time::timeout;
 
 use super::*;
@@ -167,6 +168,37 @@ fn own_followers_serve_snapshots_under_faults() {
     let counts: Vec<u64> = counts.collect();
     println!("{counts:?}");
     assert!(counts.iter().sum::<u64>() >= 10, "{counts:?}");
+}
+
+/// The direct reads of followers in a new cluster whose clients all looked up the region before it had replicas.
+fn follower_reads_in_a_new_cluster(shortcuts: Shortcuts) -> u64 {
+    let runs = (0..SEEDS).map(|seed| Options {
+        spared: Incident::ALL.into(),
+        clients: REPLICATED_STORES as u64,
+        ..Options::new(seed, Workload::Registers).replicated()
+    });
+    let options = runs.into_iter().find(|run| Nodes::of(run).are_colocated).expect("a run with nodes");
+    let reads = simulate(&options, async {
+        let world = World::with_shortcuts(&options, shortcuts);
+        world.start().await;
+        let locate = async |host: &Arc<ClientHost>| host.process().0.locate(&wire(KEY)).await;
+        for region in futures::future::join_all(world.clients.iter().map(locate)).await {
+            assert!(region.expect("the first region").epoch().1 <= 2, "the region has only one voter");
+        }
+        let read = |host| read_repeatedly(Arc::clone(host), world.history.clone(), vec![KEY.to_owned(); 2]);
+        let readers: Vec<_> = world.clients.iter().map(read).map(tokio::spawn).collect();
+        sleep(4 * ELECTIONS).await;
+        readers.iter().for_each(JoinHandle::abort);
+        Ok(world.network.nodes.follower_reads.load(Ordering::Relaxed))
+    });
+    reads.unwrap_or_else(|failure| panic!("{failure}"))
+}
+
+#[test]
+fn a_node_finds_the_replica_that_it_receives_later() {
+    let reads = follower_reads_in_a_new_cluster(Shortcuts::ALL);
+    assert!(reads >= 100, "{reads}");
+    assert_eq!(follower_reads_in_a_new_cluster(Shortcuts::ALL.without(Shortcut::OwnFollower)), 0);
 }
 
 #[test]

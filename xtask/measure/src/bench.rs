@@ -105,7 +105,8 @@ enum What {
     Branches,
     /// Transactions per second that insert children of one parent row.
     Children,
-    /// Throughput, p99, memory and disk over `--seconds`, on five times as much data as the cache holds, with plots.
+    /// Throughput, p99, memory and disk over `--seconds`, on five times as much data as the memory limit, with plots.
+    /// For less than 1.25 GiB of data, only the block cache is limited.
     Steady,
     /// TPC-H on columnar replicas beside DuckDB: at rest, beside updates and after a restart. Results are compared.
     Tpch,

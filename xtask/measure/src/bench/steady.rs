@@ -1,4 +1,4 @@
-//! A long run of sysbench on five times as much data as the block cache holds, with default GC and compaction.
+//! A long run of sysbench on five times as much data as the memory limit, with default GC and compaction.
 
 use std::fmt::Write;
 use std::io::{BufRead, BufReader};
@@ -13,6 +13,8 @@ use crate::command;
 
 /// A row of sysbench with its index entry, without the overhead of storage.
 const ROW_BYTES: u64 = 200;
+/// The smallest `--memory` that a server accepts.
+const MEMORY_MIB_MIN: u64 = 256;
 const SAMPLES: u32 = 180;
 const SERIES: [&str; 4] =
     ["transactions per second", "p99 latency (ms)", "resident memory (MiB)", "disk (MiB)"];
@@ -23,15 +25,17 @@ struct Sample {
     values: [f64; 4],
 }
 
-/// Compares the last sixth of the run with the first, and writes all samples as CSV and SVG.
+/// Compares the last sixth of the run with the second, and writes all samples as CSV and SVG. In the first sixth,
+/// caches fill and no version is old enough for GC.
 pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
     let Options { tables, rows, seconds, text, .. } = *options;
     ensure!(seconds >= 10, "--seconds must be at least 10");
     ensure!(options.clients.len() <= 1, "this benchmark takes one number of clients");
     let data_mib = (u64::from(tables) * u64::from(rows) * ROW_BYTES) >> 20;
     ensure!(data_mib >= 40, "--tables times --rows must be at least 210,000");
-    let cache = format!("{}MiB", data_mib / 5);
-    let server = Server::tidewater_with(program, &["--cache-size", &cache])?;
+    let option = if data_mib / 5 >= MEMORY_MIB_MIN { "--memory" } else { "--cache-size" };
+    let limit = format!("{}MiB", data_mib / 5);
+    let server = Server::tidewater_with(program, &[option, &limit])?;
     let sysbench = Sysbench { tables, rows, seconds, text };
     sysbench.prepare(&server)?;
     server.wait_until_idle()?;
@@ -40,12 +44,12 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
     ensure!(samples.len() >= 6, "sysbench reported only {} intervals", samples.len());
 
     println!(
-        "{data_mib} MiB of data, a cache of {cache}, {clients} clients, {seconds} s. Means of the intervals:\n"
+        "{data_mib} MiB of data, {option} {limit}, {clients} clients, {seconds} s. Means of the intervals:\n"
     );
-    println!("| | first sixth | last sixth | ratio |\n| --- | --- | --- | --- |");
+    println!("| | second sixth | last sixth | ratio |\n| --- | --- | --- | --- |");
     let sixth = samples.len() / 6;
     for (series, name) in SERIES.iter().enumerate() {
-        let [first, last] = [&samples[..sixth], &samples[samples.len() - sixth..]]
+        let [first, last] = [&samples[sixth..2 * sixth], &samples[samples.len() - sixth..]]
             .map(|part| part.iter().map(|sample| sample.values[series]).sum::<f64>() / sixth as f64);
         println!("| {name} | {first:.1} | {last:.1} | {:.2} |", last / first);
     }

@@ -4,6 +4,7 @@
 //! plan, because their ranges and conditions depend on the bound values. Outer rows with the same values share a run
 //! while it is in the cache.
 
+mod ahead;
 mod cache;
 mod streaming;
 
@@ -14,7 +15,7 @@ use arrow::array::UInt32Array;
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
 use tidewater_expr::{Expr, build_function, filter_mask};
-use tidewater_types::{Datum, FieldType};
+use tidewater_types::{Datum, FieldType, Warnings};
 
 use crate::buffer::row_bytes_max;
 use crate::context::{CHUNK_BYTES_MIN, ExecContext};
@@ -24,6 +25,8 @@ use crate::join_spec::{JoinKey, JoinKind, shift_columns};
 use crate::keys::{EncodedRows, KeyKind};
 use crate::operator::{BoxedOperator, Operator};
 use crate::semi_output::{any_row_not_false, semi_output};
+use ahead::{Attempt, RunsAhead};
+pub(crate) use ahead::{RunSlots, can_run_ahead};
 use cache::RunCache;
 
 /// Makes the inner operators for the bindings in the given context.
@@ -64,6 +67,7 @@ pub struct NestedLoopApply {
     null_aware: Vec<Expr>,
     schema: Vec<FieldType>,
     cache: RunCache,
+    ahead: Option<Box<RunsAhead>>,
     input: Option<Box<Input>>,
     output: VecDeque<Chunk>,
 }
@@ -108,6 +112,7 @@ impl NestedLoopApply {
             null_aware,
             schema,
             cache: RunCache::new(ctx.memory.child("Apply")),
+            ahead: None,
             input: None,
             output: VecDeque::new(),
         })
@@ -117,6 +122,12 @@ impl NestedLoopApply {
     /// for every outer row.
     pub fn with_cache(mut self, bytes_max: Option<u64>) -> NestedLoopApply {
         self.cache.bytes_max = bytes_max;
+        self
+    }
+
+    /// Lets the runs for several outer rows overlap. The inner plan must satisfy [`can_run_ahead`], and take no locks.
+    pub(crate) fn running_ahead(mut self, slots: RunSlots) -> NestedLoopApply {
+        self.ahead = Some(Box::new(RunsAhead::new(slots, self.ctx.memory.child("Apply"))));
         self
     }
 
@@ -143,8 +154,7 @@ impl NestedLoopApply {
         {
             self.ctx.kill.check()?;
             if input.inner.is_none() {
-                input.inner =
-                    Some((self.run_inner(&input.rows, input.row, input.keys.row(input.row)).await?, 0, 0));
+                input.inner = Some((self.run_inner(input).await?, 0, 0));
             }
             if let Some(chunk) = self.step(input)?.filter(|chunk| !chunk.is_empty()) {
                 (rows, bytes) = (rows + chunk.num_rows(), bytes + chunk.memory_size());
@@ -187,27 +197,72 @@ impl NestedLoopApply {
         Ok(None)
     }
 
-    /// The inner plan's rows for one outer row.
-    async fn run_inner(&mut self, outer: &Chunk, row: usize, key: &[u8]) -> Result<Arc<[Chunk]>, ExecError> {
+    /// The inner plan's rows for the current outer row.
+    async fn run_inner(&mut self, input: &Input) -> Result<Arc<[Chunk]>, ExecError> {
+        let key = input.keys.row(input.row);
         if let Some(chunks) = self.cache.get(key) {
             return Ok(chunks);
         }
+        if self.ahead.as_ref().is_some_and(|ahead| ahead.wanted() > 1 && ahead.get(key).is_none()) {
+            Box::pin(self.run_ahead(input)).await;
+        }
         self.cache.make_room();
-        let mut inner = self.make_inner(&self.bound(outer, row))?;
-        let mut chunks = Vec::new();
-        // EXISTS is answered by the first row.
-        let first_is_enough =
-            self.spec.kind.is_semi() && self.spec.conditions.is_empty() && self.null_aware.is_empty();
-        inner.open().await?;
-        while let Some(chunk) = inner.next().await? {
-            self.ctx.kill.check()?;
-            chunks.push(self.cache.hold(&chunk)?);
-            if first_is_enough {
+        if let Some(ready) = self.ahead.as_ref().and_then(|ahead| ahead.get(key)) {
+            let chunks = ready.iter().map(|chunk| self.cache.hold(chunk)).collect::<Result<_, _>>()?;
+            return self.cache.insert(key, chunks);
+        }
+        let mut inner = self.make_inner(&self.bound(&input.rows, input.row))?;
+        let first_is_enough = self.first_is_enough();
+        let Self { ctx, cache, ahead, .. } = self;
+        let (kill, mut chunks) = (&ctx.kill, Vec::new());
+        let run = async {
+            inner.open().await?;
+            while let Some(chunk) = inner.next().await? {
+                kill.check()?;
+                chunks.push(cache.hold(&chunk)?);
+                if first_is_enough {
+                    break;
+                }
+            }
+            inner.close().await;
+            Ok::<_, ExecError>(())
+        };
+        match ahead {
+            Some(ahead) => ahead.watch(run).await?,
+            None => run.await?,
+        }
+        self.cache.insert(key, chunks)
+    }
+
+    /// Runs the inner plan for the current outer row and the next ones that the cache lacks.
+    async fn run_ahead(&mut self, input: &Input) {
+        let (wanted, first_is_enough) =
+            (self.ahead.as_ref().map_or(0, |ahead| ahead.wanted()), self.first_is_enough());
+        let mut rows: Vec<usize> = Vec::with_capacity(wanted);
+        for row in input.row..input.rows.num_rows() {
+            let key = input.keys.row(row);
+            if rows.len() == wanted {
                 break;
             }
+            if self.cache.get(key).is_none() && rows.iter().all(|other| input.keys.row(*other) != key) {
+                rows.push(row);
+            }
         }
-        inner.close().await;
-        self.cache.insert(key, chunks)
+        let attempt = |row| {
+            let (mut ctx, warnings) = (self.ctx.clone(), Warnings::default());
+            (ctx.eval.correlated, ctx.eval.warnings) =
+                (self.bind(&self.bound(&input.rows, row)), warnings.clone());
+            Some(Attempt { key: input.keys.row(row), inner: (self.factory)(&ctx).ok()?, warnings })
+        };
+        let attempts = rows.into_iter().map(attempt).collect();
+        if let Some(ahead) = &mut self.ahead {
+            ahead.run(attempts, first_is_enough).await;
+        }
+    }
+
+    /// EXISTS is answered by the first row.
+    fn first_is_enough(&self) -> bool {
+        self.spec.kind.is_semi() && self.spec.conditions.is_empty() && self.null_aware.is_empty()
     }
 
     /// The values of an outer row that the inner plan sees.
@@ -301,6 +356,7 @@ impl Operator for NestedLoopApply {
 
     async fn close(&mut self) {
         self.cache.clear();
+        self.ahead.iter_mut().for_each(|ahead| ahead.clear());
         self.input = None;
         self.output.clear();
         self.outer.close().await;

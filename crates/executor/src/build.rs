@@ -13,6 +13,7 @@ use tidewater_expr::{AggregateFunction, StoredFunction, TableFunction};
 use tidewater_plan::{self as plan, CopOp, PhysicalPlan};
 use tidewater_types::{Datum, deeper};
 
+use crate::apply::{RunSlots, can_run_ahead};
 use crate::operator_rows::{OperatorRows, counted};
 use crate::sample::Sample;
 use crate::with_ties::WithTies;
@@ -59,6 +60,11 @@ pub trait Leaves: Clone + Send + 'static {
     fn locks_any_read(&self, _plan: &PhysicalPlan) -> bool {
         false
     }
+    /// Whether plans may be read before their rows are needed, and twice.
+    #[doc(hidden)]
+    fn may_read_ahead(&self) -> bool {
+        false
+    }
     /// Adds the result of a stored function to each of `rows`.
     fn call_function(
         &self,
@@ -84,6 +90,8 @@ pub struct Builder<L> {
     pub projection_workers_max: usize,
     /// Within the inner side of an index join: the keys of its batch.
     lookup_keys: Option<Arc<[Vec<Datum>]>>,
+    /// Within the inner side of an apply that runs ahead: the runs that are left.
+    run_slots: Option<RunSlots>,
     workers: Workers,
     level: Level,
     rows: Option<OperatorRows>,
@@ -136,6 +144,7 @@ impl<L: Leaves> Builder<L> {
             apply_cache_bytes: 0,
             projection_workers_max: usize::MAX,
             lookup_keys: None,
+            run_slots: None,
             workers,
             level: Level::default(),
             rows: None,
@@ -366,10 +375,18 @@ impl<L: Leaves> Builder<L> {
             null_aware_keys: join_keys(&node.null_aware_keys),
             conditions: node.conditions.clone(),
         };
-        let (builder, inner) = (self.alone(), Arc::clone(&node.inner));
+        let (mut builder, inner) = (self.alone(), Arc::clone(&node.inner));
+        let runs_ahead = node.is_cacheable
+            && !node.correlated.is_empty()
+            && self.leaves.may_read_ahead()
+            && can_run_ahead(&inner);
+        let slots = runs_ahead.then(|| builder.run_slots.get_or_insert_default().clone());
         let factory = Box::new(move |ctx: &ExecContext| builder.with_exec(ctx).build(&inner));
-        let apply = NestedLoopApply::new(self.ctx(), outer, factory, spec)?
+        let mut apply = NestedLoopApply::new(self.ctx(), outer, factory, spec)?
             .with_cache(node.is_cacheable.then_some(self.apply_cache_bytes));
+        if let Some(slots) = slots {
+            apply = apply.running_ahead(slots);
+        }
         let is_table = node.inner.children().is_empty()
             || matches!(*node.inner, PhysicalPlan::UnionScan(_) | PhysicalPlan::Selection(_));
         Ok(if is_table && !node.correlated.is_empty() { apply.streaming() } else { Box::new(apply) })

@@ -70,9 +70,22 @@ impl Deleter<'_> {
             session.check_writer()?;
             for (target, finder) in finders.iter_mut().enumerate() {
                 let fresh = finder.fresh_rows(session.writing()?, &self.targets[target], &chunk).await?;
-                for place in fresh.places {
-                    let found = finder.row(&self.targets[target], &chunk, place, &fresh.full);
-                    self.delete(session, target, found.old).await?;
+                let (count, mut places) =
+                    (self.writer.rows_to_expect(session.writing()?), fresh.places.into_iter());
+                let mut next = Vec::new();
+                while places.len() > 0 {
+                    let own = &self.targets[target];
+                    let row = |place| finder.row(own, &chunk, place, &fresh.full).old;
+                    next.extend(places.by_ref().take(count).map(row));
+                    if next.len() > 1 {
+                        let rows: Vec<_> = next.iter().map(|old| &old.row[..]).collect();
+                        self.writer
+                            .expect_changes(session.writing()?, (&own.layout.info, None), &rows)
+                            .await?;
+                    }
+                    for old in next.drain(..) {
+                        self.delete(session, target, old).await?;
+                    }
                 }
             }
         }

@@ -13,6 +13,7 @@ use tidewater_statement::error::sql_error;
 use tidewater_sysvars::Isolation;
 use tidewater_txn::internal::uses_range_locks;
 use tidewater_txn::{LockOptions, TxnError};
+use tidewater_types::internal::Shortcut;
 use tidewater_types::{Datum, ErrorCode, FieldType, on_heap};
 
 use crate::changes::KeyLookup;
@@ -23,7 +24,9 @@ use crate::error::DmlError;
 use crate::insert::insert;
 use crate::key_query::KeyQuery;
 use crate::locked_row::advance_time;
-use crate::plans::{Reading, reaches_other_rows, reading, runs_programs, writes_only_temporary};
+use crate::plans::{
+    Reading, generates_keys, reaches_other_rows, reading, runs_programs, writes_only_temporary,
+};
 use crate::row_locks;
 use crate::session::{WriteContext, WriteSession};
 use crate::source::store_rows;
@@ -67,6 +70,7 @@ pub async fn write(
             advance_time(open, row).await?;
         }
         let stage = open.undo_point();
+        let is_enclosed = std::mem::replace(&mut open.is_within_write, true) && context.is_nested();
         let result = write_plan(session, planned, context, &mut attempts).await;
         // An interrupted function, such as SLEEP, may have returned a value that must not be stored.
         let result =
@@ -74,7 +78,12 @@ pub async fn write(
         let mut result = session.check_definitions(planned).and(result);
         let mut duplicate = None;
         let Some(open) = session.transaction() else { return result };
+        open.is_within_write = is_enclosed;
         let checked = match &result {
+            // A trigger that logs each row would otherwise take a round trip for each.
+            Ok(_) if is_enclosed && generates_keys(planned) && context.shortcuts.has(Shortcut::ReadAhead) => {
+                Ok(())
+            }
             Ok(_) if open.is_pessimistic() => open.lock_written_since(&stage).await,
             Ok(_) if checks_in_place => on_heap(|| open.check_inserted_since(&stage)).await,
             // MySQL would have stopped at a duplicate among the keys that were written before the violation.

@@ -21,6 +21,8 @@ const LOCKED_ROW_BYTES_MAX: usize = 16 << 20;
 #[derive(Default)]
 pub(crate) struct Existing {
     known: StoredValues,
+    /// The rows of unique entries, if those are only read.
+    unlocked: StoredValues,
     /// The statement leaves existing rows as they are, so shared locks on them suffice.
     pub(crate) only_reads: bool,
     /// The columns whose large values are not read.
@@ -76,6 +78,47 @@ impl Existing {
         Ok(())
     }
 
+    /// Whether any of the keys that were fetched exists.
+    pub(crate) fn has_found_any(&self) -> bool {
+        self.known.has_any_value()
+    }
+
+    /// One item for each key of a new row that is known to be taken: the row key that its index entry points to, or
+    /// `None` if that row needs no further read.
+    pub(crate) fn stored_owners(
+        &self,
+        open: &WriteTransaction,
+        layout: &TableLayout,
+        row: &[Datum],
+        place: &NewPlace,
+    ) -> Result<Vec<Option<Key>>, DmlError> {
+        let mut owners = Vec::new();
+        for (key, index) in mutation::unique_keys(layout, row, place)? {
+            match (open.own_write(&key)?, self.known.get(&key)) {
+                (Some(write), _) => owners.extend(write.value.map(|_| None)),
+                (None, Some(value)) if index.is_some() => {
+                    owners.push(entry_place(layout, &key, &value)?.map(|place| layout.key_at(&place)));
+                }
+                (None, value) => owners.extend(value.map(|_| None)),
+            }
+        }
+        Ok(owners)
+    }
+
+    /// Reads the rows of unique entries at once, as [`Self::row_of_entry`] would one by one.
+    pub(crate) async fn fetch_owners(
+        &mut self,
+        open: &mut WriteTransaction,
+        layout: &TableLayout,
+        mut keys: Vec<Key>,
+    ) -> Result<(), DmlError> {
+        keys.retain(|key| !self.known.contains(key));
+        match self.only_reads && !keys.is_empty() {
+            true => self.unlocked.expect(self.snapshot(open), keys).await,
+            false => self.fetch(open, layout, keys).await,
+        }
+    }
+
     fn snapshot(&self, open: &WriteTransaction) -> Snapshot {
         open.writer_snapshot().omitting_large_values(&self.omitted)
     }
@@ -95,6 +138,9 @@ impl Existing {
         key: &Key,
     ) -> Result<Option<Bytes>, DmlError> {
         if self.only_reads && open.own_write(key)?.is_none() && !self.known.contains(key) {
+            if self.unlocked.contains(key) || self.unlocked.read_from(self.snapshot(open), key).await? {
+                return Ok(self.unlocked.get(key));
+            }
             return Ok(self.snapshot(open).get(key).await?);
         }
         self.get(open, layout, key).await
@@ -168,10 +214,7 @@ impl Existing {
                 (RowPlace { table, handle }, value)
             }
             Some(_) => {
-                let (table, ..) = decode(layout, physical_key::decode_index_key(key.as_bytes()))?;
-                let value = decode(layout, index_value::decode(&value))?;
-                let (table, Some(handle)) = (value.row_table(table), value.handle) else { return Ok(None) };
-                let place = RowPlace { table, handle };
+                let Some(place) = entry_place(layout, key, &value)? else { return Ok(None) };
                 let Some(stored) = self.row_of_entry(open, layout, &layout.key_at(&place)).await? else {
                     return Ok(None);
                 };
@@ -181,6 +224,14 @@ impl Existing {
         let row = layout.decode_row(&place.handle, &stored)?;
         Ok(Some(Conflict { place, row, index }))
     }
+}
+
+/// The row that a unique entry points to.
+fn entry_place(layout: &TableLayout, key: &Key, value: &[u8]) -> Result<Option<RowPlace>, DmlError> {
+    let (table, ..) = decode(layout, physical_key::decode_index_key(key.as_bytes()))?;
+    let value = decode(layout, index_value::decode(value))?;
+    let table = value.row_table(table);
+    Ok(value.handle.map(|handle| RowPlace { table, handle }))
 }
 
 /// Whether the rows among these keys can be too large to read at once.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tidewater_catalog::IndexInfo;
 use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, datum, physical_key};
 use tidewater_table::TableLayout;
-use tidewater_txn::internal::lookup;
+use tidewater_txn::internal::{ReadAhead, lookup};
 use tidewater_txn::{Snapshot, Transaction};
 use tidewater_types::{ConvertContext, Datum, FieldType, convert_from};
 
@@ -22,6 +22,7 @@ pub(crate) struct Finder<'a> {
     layout: &'a TableLayout,
     /// The offsets of the columns.
     columns: &'a [usize],
+    ahead: Option<&'a ReadAhead>,
 }
 
 /// Where a search continues.
@@ -35,7 +36,42 @@ pub(crate) struct Position {
 
 impl<'a> Finder<'a> {
     pub(crate) fn new(open: &'a WriteTransaction, layout: &'a TableLayout, columns: &'a [usize]) -> Self {
-        Self { txn: &open.txn, snapshot: open.writer_snapshot(), layout, columns }
+        Self { txn: &open.txn, snapshot: open.writer_snapshot(), layout, columns, ahead: None }
+    }
+
+    /// The same search, which uses what has been read ahead.
+    pub(crate) fn with(self, ahead: &'a ReadAhead) -> Self {
+        Self { ahead: Some(ahead), ..self }
+    }
+
+    /// Reads what the searches for each of these values will read, and returns the places that they find in the
+    /// snapshot. It omits the searches that were read before, so a cycle of references ends.
+    pub(crate) async fn read_ahead(
+        &self,
+        ahead: &mut ReadAhead,
+        searches: &[Vec<Datum>],
+    ) -> Result<Vec<RowPlace>, DmlError> {
+        let (layout, snapshot) = (self.layout, &self.snapshot);
+        let index = layout.info.ordered_indices().find(|index| self.leads(index));
+        if index.is_none() && !self.is_int_handle() {
+            return Ok(Vec::new());
+        }
+        let mut ranges = Vec::with_capacity(searches.len());
+        for values in searches {
+            ranges.extend(self.ranges(values)?);
+        }
+        if self.is_int_handle() {
+            let mut keys: Vec<Key> = ranges.into_iter().map(|range| range.start).collect();
+            keys.retain(|key| ahead.value(snapshot, key).is_none());
+            ahead.read_keys(snapshot, &keys).await?;
+            let stored = keys.iter().filter(|key| matches!(ahead.value(snapshot, key), Some(Some(_))));
+            return stored.map(|key| self.place_of(None, key, &[])).collect();
+        }
+        let entries = index.filter(|index| layout.has_entries(index));
+        ranges.retain(|range| ahead.pairs(snapshot, range).is_none());
+        ahead.read_ranges(snapshot, &ranges, entries.is_none()).await?;
+        let pairs = ranges.iter().filter_map(|range| ahead.pairs(snapshot, range)).flatten();
+        pairs.map(|(key, value)| self.place_of(entries, key, value)).collect()
     }
 
     /// Values of another table in the types of the columns; `None` if no row can have them.
@@ -173,21 +209,36 @@ impl<'a> Finder<'a> {
             None => physical_key::row_prefix(table),
         };
         let start = after.as_ref().map_or_else(|| prefix.clone(), Key::next);
-        let mut pairs = self.txn.scan_over(&self.snapshot, start..prefix.prefix_next());
+        let range = start..prefix.prefix_next();
+        let mut pairs = match self.ahead {
+            Some(ahead) => ahead.scan(self.txn, &self.snapshot, range),
+            None => self.txn.scan_over(&self.snapshot, range),
+        };
+        let entries = index.filter(|index| layout.has_entries(index));
         let mut handles = Vec::new();
         while handles.len() < limit
             && let Some((key, value)) = pairs.next().await?
         {
-            let key = &*after.insert(key);
-            if let Some(index) = index.filter(|index| layout.has_entries(index)) {
-                handles.push(decode(layout, layout.row_of_entry(index, key, &value))?.handle);
+            let place = self.place_of(entries, after.insert(key), &value)?;
+            if index.is_some() {
+                handles.push(place.handle);
                 continue;
             }
-            let (table, handle) = decode(layout, physical_key::decode_row_key(key.as_bytes()))?;
-            let old = OldRow::decode(layout, RowPlace { table, handle }, &value)?;
+            let old = OldRow::decode(layout, place, &value)?;
             handles.extend(self.has(&old.row, values)?.then_some(old.place.handle));
         }
         Ok(handles)
+    }
+
+    /// The place of an entry's row or, without an index, of a row key.
+    fn place_of(&self, index: Option<&IndexInfo>, key: &Key, value: &[u8]) -> Result<RowPlace, DmlError> {
+        let place = match index {
+            Some(index) => self.layout.row_of_entry(index, key, value),
+            None => {
+                physical_key::decode_row_key(key.as_bytes()).map(|(table, handle)| RowPlace { table, handle })
+            }
+        };
+        decode(self.layout, place)
     }
 
     /// Whether the index begins with the columns, whole.
@@ -207,7 +258,10 @@ impl<'a> Finder<'a> {
     async fn get(&self, key: &Key) -> Result<Option<Bytes>, DmlError> {
         match lookup(self.txn.buffer(), key.as_bytes())? {
             Some(write) => Ok(write.value),
-            None => Ok(self.snapshot.get(key).await?),
+            None => match self.ahead.and_then(|ahead| ahead.value(&self.snapshot, key)) {
+                Some(value) => Ok(value.clone()),
+                None => Ok(self.snapshot.get(key).await?),
+            },
         }
     }
 }

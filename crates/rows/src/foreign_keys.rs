@@ -8,6 +8,8 @@
 //! holder's commit as a conflict, so the statement runs again and sees the child. In the other order the first
 //! transaction meets the deletion. If a store loses either lock, at most one of the two commits.
 
+mod lookahead;
+
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
@@ -21,8 +23,10 @@ use tidewater_expr::EvalContext;
 use tidewater_statement::convert_context;
 use tidewater_statement::error::from_plan;
 use tidewater_table::{TableLayout, mutation};
+use tidewater_txn::internal::ReadAhead;
 use tidewater_types::{ConvertContext, Datum, ErrorCode, FieldType, SqlError, TypeCode, TypeFlags};
 
+use self::lookahead::Lookahead;
 use crate::changes::OldRow;
 use crate::error::DmlError;
 use crate::finder::{Finder, Position};
@@ -38,6 +42,8 @@ use crate::writer::Change;
 const CASCADE_DEPTH_MAX: usize = 15;
 /// Parents that one request reads. It returns their rows.
 const PARENTS_PER_READ: usize = 256;
+/// The children of one row that are read together.
+const CHILDREN_PER_READ: usize = 256;
 const LOCK_ATTEMPTS_MAX: usize = 32;
 
 /// Enforces the keys for one statement.
@@ -47,6 +53,8 @@ pub(crate) struct ForeignKeys {
     with_parent: HashSet<(TableId, i64, Vec<u8>)>,
     /// Keys of parents that exist in the statement's snapshot; see [`Self::find_parents`].
     stored_parents: HashSet<Key>,
+    /// What the searches for children are expected to read.
+    ahead: ReadAhead,
     pub(crate) parents_to_lock: KeySet,
     /// Where a search has found no parent or no child.
     pub(crate) gaps_to_lock: Vec<Range<Key>>,
@@ -127,6 +135,7 @@ impl ForeignKeys {
             tables: Tables { eval, convert, known: BTreeMap::new() },
             with_parent: HashSet::new(),
             stored_parents: HashSet::new(),
+            ahead: ReadAhead::default(),
             parents_to_lock: KeySet::default(),
             gaps_to_lock: Vec::new(),
             cause: None,
@@ -157,6 +166,10 @@ impl ForeignKeys {
                 Step::FindChildren => self.find_children(open, reference, row).await,
                 Step::ChangeChildren(mut children) => match children.page.pop() {
                     Some(place) => {
+                        if !children.page.is_empty() {
+                            self.expect_children(schema, open, reference, &row, (&place, &children.page))
+                                .await?;
+                        }
                         let child = (place, &children.values[..]);
                         let next = self.change_child(schema, open, reference, &row, child).await;
                         steps.push((Step::ChangeChildren(children), reference, row));
@@ -227,7 +240,38 @@ impl ForeignKeys {
         std::mem::take(&mut self.parents_to_lock).lock(open, Purpose::Refer).await
     }
 
-    /// Reads the parents of rows that are about to be inserted, so that their checks need no request each.
+    /// Reads the children of rows that are about to change in these columns or, with `None`, to be deleted.
+    pub(crate) async fn expect_changes(
+        &mut self,
+        schema: &InfoSchema,
+        open: &WriteTransaction,
+        (table, changed): (&TableInfo, Option<&[usize]>),
+        rows: &[&[Datum]],
+    ) -> Result<(), DmlError> {
+        let lookahead = Lookahead { schema, open, tables: &mut self.tables, read: &mut self.ahead };
+        lookahead.below_rows(table, changed, rows).await
+    }
+
+    /// Reads the next child together with those that follow it, unless it has been read.
+    async fn expect_children(
+        &mut self,
+        schema: &InfoSchema,
+        open: &WriteTransaction,
+        reference: Reference<'_>,
+        parent: &Written<'_>,
+        (next, page): (&RowPlace, &[RowPlace]),
+    ) -> Result<(), DmlError> {
+        let (snapshot, key) = (open.writer_snapshot(), self.tables.get(reference.1)?.0.key_at(next));
+        if !ReadAhead::is_enabled(&snapshot) || self.ahead.value(&snapshot, &key).is_some() {
+            return Ok(());
+        }
+        let places =
+            std::iter::once(next).chain(page.iter().rev()).take(CHILDREN_PER_READ).cloned().collect();
+        let lookahead = Lookahead { schema, open, tables: &mut self.tables, read: &mut self.ahead };
+        Box::pin(lookahead.children(reference, parent.after.is_none(), places)).await
+    }
+
+    /// Reads the parents of rows that are about to be written, so that their checks need no request each.
     pub(crate) async fn find_parents(
         &mut self,
         schema: &InfoSchema,
@@ -318,7 +362,7 @@ impl ForeignKeys {
         open.touch_to_write(child)?;
         open.txn.require_unbroken_locks();
         let (layout, _) = self.tables.get(child)?;
-        let finder = Finder::new(open, layout, &columns);
+        let finder = Finder::new(open, layout, &columns).with(&self.ahead);
         let Some(values) = finder.fit(values.into_iter()) else { return Ok(Vec::new()) };
         // As in InnoDB, an update that would come back to a table is refused: it might never end.
         let follows = matches!(row.action(key), ForeignKeyInfo::CASCADE | ForeignKeyInfo::SET_NULL)
@@ -371,7 +415,8 @@ impl ForeignKeys {
             return Ok(Vec::new());
         };
         let (layout, maker) = self.tables.get(child)?;
-        let found = Box::pin(Finder::new(open, layout, &columns).row(place, values)).await?;
+        let found =
+            Box::pin(Finder::new(open, layout, &columns).with(&self.ahead).row(place, values)).await?;
         let Some(OldRow { place, row: old }) = found else { return Ok(Vec::new()) };
         let cascades = parent.action(key) == ForeignKeyInfo::CASCADE;
         let (mut new, new_place);

@@ -16,6 +16,7 @@ use tidewater_planner::{self as planner, InsertSource, PhysicalPlan};
 use tidewater_statement::error::{from_table, sql_error};
 use tidewater_statement::{Planned, convert_context};
 use tidewater_table::{AutoId, AutoIdKind, NewPlace, TableLayout, mutation};
+use tidewater_txn::internal::ReadAhead;
 use tidewater_types::internal::variable_bytes;
 use tidewater_types::{Datum, ErrorCode, FieldType, on_heap};
 
@@ -31,6 +32,7 @@ use crate::operators::RowReads;
 use crate::row::RowMaker;
 use crate::session::{WriteContext, WriteSession};
 use crate::source::WriterInput;
+use crate::transaction::WriteTransaction;
 use crate::view_checks::ViewChecks;
 use crate::writer::{Change, RowWriter};
 
@@ -398,7 +400,7 @@ impl InsertTarget {
             let place = self.layout.place_for(row);
             places.push(self.maker.unless_ignored(place)?);
         }
-        self.writer.expect_inserts(session.writing()?, &self.layout.info, &rows).await?;
+        self.writer.expect_references(session.writing()?, &self.layout.info, &rows).await?;
         let mut existing = Existing::default();
         existing.omitted.clone_from(&self.omitted);
         existing.only_reads = matches!(self.mode, OnDuplicate::Skip);
@@ -410,9 +412,13 @@ impl InsertTarget {
                 keys.extend(mutation::unique_keys(&self.layout, row, place)?.into_iter().map(|(key, _)| key));
             }
             let open = session.writing()?;
+            let is_batch = rows.len() > 1 && !fails && ReadAhead::is_enabled(open.txn.snapshot());
             match fails {
                 true => on_heap(|| self.writer.expect_keys(open, keys)).await?,
                 false => existing.fetch(open, &self.layout, keys).await?,
+            }
+            if is_batch && existing.has_found_any() {
+                on_heap(|| self.expect_duplicates(open, &mut existing, &rows, &places)).await?;
             }
         }
         // The generated values of rows that were not added. As in MySQL, the next rows take them.
@@ -458,6 +464,28 @@ impl InsertTarget {
         }
         existing.release_unused(session.writing()?).await;
         Ok(())
+    }
+
+    /// Reads, and unless they are skipped locks, the existing rows that the unique keys of a batch lead to.
+    async fn expect_duplicates(
+        &mut self,
+        open: &mut WriteTransaction,
+        existing: &mut Existing,
+        rows: &[Vec<Datum>],
+        places: &[Option<NewPlace>],
+    ) -> Result<(), DmlError> {
+        let replaces = matches!(self.mode, OnDuplicate::Replace);
+        let (mut owners, mut replacing) = (Vec::new(), Vec::new());
+        for (row, place) in rows.iter().zip(places) {
+            let Some(place) = place else { continue };
+            let found = existing.stored_owners(open, &self.layout, row, place)?;
+            replacing.extend((replaces && !found.is_empty()).then_some(&row[..]));
+            // Only REPLACE goes on after the first duplicate.
+            owners.extend(found.into_iter().take(if replaces { usize::MAX } else { 1 }).flatten());
+        }
+        existing.fetch_owners(open, &self.layout, owners).await?;
+        // Children usually refer to a key that the new row shares with the old one.
+        self.writer.expect_changes(open, (&self.layout.info, None), &replacing).await
     }
 
     /// Returns the duplicate count of one input row, given its affected-row count. As in MySQL, IGNORE counts skipped

@@ -1,9 +1,10 @@
 //! The properties of a plan that decide when it reads and how it locks.
 
+use tidewater_expr::Expr;
 use tidewater_expr::pushdown::can_push_down_bound;
-use tidewater_planner::{InsertSource, JoinKind, LockWait, PhysicalPlan};
+use tidewater_planner::{Insert, InsertSource, JoinKind, LockWait, PhysicalPlan};
 use tidewater_statement::Planned;
-use tidewater_types::{FieldType, deeper};
+use tidewater_types::{Datum, FieldType, TypeFlags, deeper};
 
 use crate::call_order::writes_between_calls;
 use crate::writer;
@@ -42,6 +43,11 @@ pub(crate) fn writes_only_temporary(planned: &Planned) -> bool {
     Facts::of(planned).writes_only_temporary
 }
 
+/// Whether a statement is a plain INSERT whose unique keys all contain a generated value, so that it has no duplicates.
+pub(crate) fn generates_keys(planned: &Planned) -> bool {
+    Facts::of(planned).generates_keys
+}
+
 /// Computed once for each plan.
 struct Facts {
     has_relatives: bool,
@@ -49,6 +55,7 @@ struct Facts {
     skips_locked: bool,
     notes_rows: bool,
     writes_only_temporary: bool,
+    generates_keys: bool,
     input_types: Vec<FieldType>,
 }
 
@@ -76,10 +83,33 @@ impl Facts {
                     || writes_between_calls(&planned.plan),
                 writes_only_temporary: !written.is_empty()
                     && written.iter().all(|own| own.source.info.id.is_of_session()),
+                generates_keys: matches!(&*planned.plan.root, PhysicalPlan::Insert(node) if has_generated_keys(node)),
                 input_types: input.map(|input| input.field_types()).unwrap_or_default(),
             }
         })
     }
+}
+
+fn has_generated_keys(node: &Insert) -> bool {
+    let info = &node.table.source.info;
+    let is_absent =
+        |value: &Option<Expr>| matches!(value, None | Some(Expr::Literal { value: Datum::Null, .. }));
+    let is_generated = |offset: usize| {
+        info.columns[offset].field_type.flags.contains(TypeFlags::AUTO_INCREMENT)
+            && match (node.columns.iter().position(|column| *column == offset), &node.source) {
+                (None, _) => true,
+                (Some(position), InsertSource::Values(rows)) => {
+                    rows.iter().all(|row| row.get(position).is_none_or(is_absent))
+                }
+                (Some(_), InsertSource::Query(_)) => false,
+            }
+    };
+    let mut unique = info.indices.iter().filter(|index| index.unique);
+    !(node.replace || node.ignore)
+        && node.on_duplicate.is_empty()
+        && info.triggers.is_empty()
+        && info.handle_column().is_none_or(|column| is_generated(column.offset))
+        && unique.all(|index| index.columns.iter().any(|part| is_generated(part.offset)))
 }
 
 fn has_skip_locked(plan: &PhysicalPlan) -> bool {

@@ -50,6 +50,8 @@ pub struct WriteTransaction {
     pub(crate) keeps_shared_row_locks: bool,
     /// The last statement that needed a timestamp has gone without, so it must lock its row before it reads.
     pub(crate) has_old_time: bool,
+    /// A statement is running that will lock all writes since its start, including those of its triggers.
+    pub(crate) is_within_write: bool,
     pub(crate) changes: RowChanges,
     pub(crate) incomplete: IncompleteRows,
     /// For what it has written.
@@ -81,6 +83,7 @@ impl WriteTransaction {
             keeps_table_locks: false,
             keeps_shared_row_locks: false,
             has_old_time: false,
+            is_within_write: false,
             changes: RowChanges::default(),
             incomplete: IncompleteRows::default(),
             memory,

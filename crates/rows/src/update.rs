@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use tidewater_catalog::CiName;
 use tidewater_chunk::Chunk;
 use tidewater_codec::{ColumnId, Handle};
 use tidewater_expr::{EvalContext, Expr, pushdown};
 use tidewater_planner as planner;
 use tidewater_statement::Planned;
-use tidewater_table::AutoIdKind;
-use tidewater_types::{Datum, ErrorCode, FieldType, on_heap};
+use tidewater_table::{AutoIdKind, TableLayout};
+use tidewater_types::{ConvertContext, Datum, ErrorCode, FieldType, convert_from, on_heap};
 
 use crate::changes::{
     ChunkRows, FoundRow, KeyLookup, OldRow, Target, lock_targets, read_columns, target_keys,
@@ -24,6 +25,7 @@ use crate::row::Assigned;
 use crate::session::{WriteContext, WriteSession};
 use crate::source::WriterInput;
 use crate::stored_rows::StoredRows;
+use crate::transaction::WriteTransaction;
 use crate::view_checks::ViewChecks;
 use crate::writer::{Change, RowWriter};
 
@@ -149,9 +151,20 @@ impl<'a> Updater<'a> {
                     0 | 1 => Vec::new(),
                     _ => compute_ahead(context.eval, target, &self.node.targets[number].assignments, &chunk),
                 };
-                for (index, place) in fresh.places {
-                    let found = finder.row(&self.targets[number], &chunk, (index, place), &fresh.full);
-                    self.update_row(session, number, found, (&computed, index)).await?;
+                let (count, mut places) =
+                    (self.writer.rows_to_expect(session.writing()?), fresh.places.into_iter());
+                let mut next = Vec::new();
+                while places.len() > 0 {
+                    let target = &self.targets[number];
+                    let row =
+                        |(index, place)| (index, finder.row(target, &chunk, (index, place), &fresh.full));
+                    next.extend(places.by_ref().take(count).map(row));
+                    if next.len() > 1 {
+                        self.expect_rows(session.writing()?, number, &next, &computed).await?;
+                    }
+                    for (index, found) in next.drain(..) {
+                        self.update_row(session, number, found, (&computed, index)).await?;
+                    }
                 }
             }
         }
@@ -167,6 +180,25 @@ impl<'a> Updater<'a> {
             }
         };
         unlocked.lock(session.writing()?, Purpose::Change).await
+    }
+
+    /// Reads what foreign keys will require for these rows, each of which comes with its position in the chunk.
+    async fn expect_rows(
+        &mut self,
+        open: &WriteTransaction,
+        number: usize,
+        rows: &[(usize, FoundRow)],
+        computed: &[Option<Chunk>],
+    ) -> Result<(), DmlError> {
+        let (layout, assignments) = (&self.targets[number].layout, &self.node.targets[number].assignments);
+        let changed: Vec<usize> = assignments.iter().map(|assignment| assignment.column).collect();
+        let old: Vec<_> = rows.iter().map(|(_, found)| &found.old.row[..]).collect();
+        self.writer.expect_changes(open, (&layout.info, Some(&changed)), &old).await?;
+        let predict = |(index, found): &(usize, FoundRow)| {
+            predicted_references(layout, assignments, found, (computed, *index))
+        };
+        let new: Vec<_> = rows.iter().filter_map(predict).collect();
+        self.writer.expect_references(open, &layout.info, &new).await
     }
 
     /// Whether rows that were found but not changed must now be locked. An optimistic commit would not wait for the
@@ -266,6 +298,43 @@ impl<'a> Updater<'a> {
         }
         Ok(())
     }
+}
+
+/// A row with the likely new values of the foreign keys that are assigned, and NULL elsewhere. It is `None` if there are
+/// no such values that are known without evaluating an expression. Constants are left out: they need only one check.
+fn predicted_references(
+    layout: &TableLayout,
+    assignments: &[planner::Assignment],
+    FoundRow { old, input }: &FoundRow,
+    (computed, index): Computed<'_>,
+) -> Option<Vec<Datum>> {
+    let (columns, mut predicted) = (&layout.info.columns, None);
+    let offset = |name: &CiName| layout.info.public_column(name.lower()).map(|column| column.offset);
+    for key in &layout.info.foreign_keys {
+        let offsets = || key.columns.iter().filter_map(offset);
+        let assigned = |at| assignments.iter().rposition(|assignment| assignment.column == at);
+        if offsets().all(|at| assigned(at).is_none()) {
+            continue;
+        }
+        let value = |at: usize| {
+            let Some(position) = assigned(at) else { return Some((at, old.row[at].clone())) };
+            let expr = assignments[position].value.as_ref()?;
+            let value = match (computed.get(position), expr) {
+                (Some(Some(values)), _) => values.datum(index, 0, expr.field_type_ref()),
+                (_, Expr::Column(column)) => input[column.index].clone(),
+                _ => return None,
+            };
+            let exact = ConvertContext { strict: true, ..layout.convert_context() };
+            Some((
+                at,
+                convert_from(&value, Some(expr.field_type_ref()), &columns[at].field_type, &exact).ok()?,
+            ))
+        };
+        for (at, value) in offsets().map(value).collect::<Option<Vec<_>>>().unwrap_or_default() {
+            predicted.get_or_insert_with(|| vec![Datum::Null; old.row.len()])[at] = value;
+        }
+    }
+    predicted
 }
 
 /// The values of each assignment for a whole chunk, as one column. `None` where they have to be computed row by row:

@@ -8,7 +8,7 @@ use tidewater_ddl::StatsScope;
 use tidewater_expr::EvalContext;
 use tidewater_statement::{Planned, convert_context};
 use tidewater_table::{TableLayout, mutation};
-use tidewater_txn::internal::lookup;
+use tidewater_txn::internal::{ReadAhead, lookup};
 use tidewater_txn::{LockOptions, TxnError, Write};
 use tidewater_types::{Datum, Warning, WarningLevel, Warnings, on_heap};
 
@@ -18,6 +18,9 @@ use crate::foreign_keys::{ForeignKeys, lock_removed_references};
 use crate::plans;
 use crate::session::WriteSession;
 use crate::transaction::WriteTransaction;
+
+/// The rows of an UPDATE or DELETE whose relatives are read together.
+const EXPECTED_ROWS_MAX: usize = 128;
 
 type Row<'r> = (&'r [Datum], &'r RowPlace);
 
@@ -258,8 +261,32 @@ impl RowWriter {
         }
     }
 
-    /// Prepares the foreign key checks of rows that are about to be inserted.
-    pub(crate) async fn expect_inserts(
+    /// The number of rows that [`Self::expect_changes`] is to receive at a time.
+    pub(crate) fn rows_to_expect(&self, open: &WriteTransaction) -> usize {
+        match self.keys.is_some() && ReadAhead::is_enabled(open.txn.snapshot()) {
+            true => EXPECTED_ROWS_MAX,
+            false => 1,
+        }
+    }
+
+    /// Prepares the foreign key actions of rows that are about to change in these columns or, with `None`, to be
+    /// deleted.
+    pub(crate) async fn expect_changes(
+        &mut self,
+        open: &WriteTransaction,
+        (table, changed): (&TableInfo, Option<&[usize]>),
+        rows: &[&[Datum]],
+    ) -> Result<(), DmlError> {
+        match &mut self.keys {
+            Some((schema, keys)) if rows.len() > 1 => {
+                on_heap(|| keys.expect_changes(schema, open, (table, changed), rows)).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Prepares the foreign key checks of rows that are about to be written.
+    pub(crate) async fn expect_references(
         &mut self,
         open: &WriteTransaction,
         table: &TableInfo,

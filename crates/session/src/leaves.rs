@@ -32,6 +32,8 @@ pub(crate) struct StatementLeaves {
     pub(crate) lookup_join_concurrency: Option<usize>,
     /// Set if the statement scans a table that has a columnar replica.
     pub(crate) mpp: Option<Arc<MppStatement>>,
+    /// False for statements that write or lock.
+    pub(crate) may_read_ahead: bool,
 }
 
 impl Leaves for StatementLeaves {
@@ -80,6 +82,10 @@ impl Leaves for StatementLeaves {
 
     fn locks_any_read(&self, plan: &PhysicalPlan) -> bool {
         self.locks.locks_any_read(plan)
+    }
+
+    fn may_read_ahead(&self) -> bool {
+        self.may_read_ahead
     }
 
     fn lookup(&self, plan: &PhysicalPlan, keys: &[Vec<Datum>]) -> Result<Option<BoxedOperator>, ExecError> {

@@ -86,6 +86,8 @@ mod programs;
 mod pushdown;
 #[path = "session/random.rs"]
 mod random;
+#[path = "session/read_ahead.rs"]
+mod read_ahead;
 #[path = "session/rebuilds.rs"]
 mod rebuilds;
 #[path = "session/recorded_privileges.rs"]

@@ -39,7 +39,7 @@ pub(crate) const REASONS: &[(&[&str], &str)] = &[
     ),
     (
         &["tidb_enable_parallel_apply"],
-        "A subquery that cannot become a join runs for one outer row at a time.",
+        "A subquery that cannot become a join runs for several outer rows at once only while it waits for a store.",
     ),
     (
         &["tidb_mem_quota_hash_join", "tidb_mem_quota_merge_join"],

@@ -16,6 +16,7 @@ pub use crate::bounded_reads::{KeyPages, get_page, keys_exist, page_bytes};
 pub use crate::buffer::{SecondaryIndex, Writes};
 use crate::cluster::Cluster;
 use crate::keyspace::Mode;
+pub use crate::read_ahead::ReadAhead;
 pub use crate::request_counts::RequestCounts;
 use crate::scan::Direction;
 pub use crate::spill::{MapCursor, Spill, SpillMap, TempSpace};

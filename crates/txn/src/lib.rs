@@ -98,6 +98,7 @@ mod oracle;
 mod own_rows;
 mod own_store;
 mod raw;
+mod read_ahead;
 mod region;
 mod region_cache;
 mod request_counts;

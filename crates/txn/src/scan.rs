@@ -102,6 +102,12 @@ impl Scan {
         }
     }
 
+    /// A forward scan whose pairs have all been read.
+    pub(crate) fn of_pairs(snapshot: Snapshot, pairs: Vec<(Key, Bytes)>) -> Self {
+        let scan = Self::new(snapshot, Key::default()..Key::default(), Direction::Forward);
+        Self { exhausted: true, page: pairs.into(), ..scan }
+    }
+
     /// Another scan with values, in the same direction and with the same pages.
     pub(crate) fn like(&self, snapshot: Snapshot, range: Range<Key>) -> Self {
         Self {

@@ -30,6 +30,10 @@ impl StoredValues {
         self.values.contains_key(key)
     }
 
+    pub(super) fn has_any_value(&self) -> bool {
+        self.values.values().any(Option::is_some)
+    }
+
     /// The value of a key that has just been read. The keys of a temporary table have none.
     pub(super) fn get(&self, key: &Key) -> Option<Bytes> {
         self.values.get(key).cloned().flatten()

@@ -376,7 +376,16 @@ impl Session {
         schema: &Arc<InfoSchema>,
         context: &Statement,
     ) -> Builder {
-        self.builder_with(plan, snapshot, schema, &context.eval, context.uses_result_cache, Hooks::default())
+        let mut builder = self.builder_with(
+            plan,
+            snapshot,
+            schema,
+            &context.eval,
+            context.uses_result_cache,
+            Hooks::default(),
+        );
+        builder.leaves.may_read_ahead = self.env.db.shortcuts.has(Shortcut::ReadAhead);
+        builder
     }
 
     pub(super) fn builder_with(
@@ -438,6 +447,7 @@ impl Session {
                 vector_search_width,
                 lookup_join_concurrency,
                 mpp: None,
+                may_read_ahead: false,
             },
             workers,
         );

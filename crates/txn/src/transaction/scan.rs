@@ -22,6 +22,12 @@ impl<'a> TxnScan<'a> {
         Self { committed: snapshot.scan(range), writes: writes.peekable(), direction: Direction::Forward }
     }
 
+    /// The transaction's writes over a forward scan of a range.
+    pub(crate) fn over(txn: &'a Transaction, committed: Scan, range: &Range<Key>) -> Self {
+        let writes = txn.buffer.scan(range, Direction::Forward);
+        Self { committed, writes: writes.peekable(), direction: Direction::Forward }
+    }
+
     pub(super) fn backward(txn: &'a Transaction, range: Range<Key>) -> Self {
         let writes = txn.buffer.scan(&range, Direction::Backward);
         Self {

@@ -95,6 +95,9 @@ shortcuts! {
     UnchangedRegions "unchanged-regions",
     /// A cluster node serves repeated reads of a snapshot from its own follower. It requires [`Self::DirectReads`].
     OwnFollower "own-follower",
+    /// A write of many rows reads their duplicates, parents and children together, and locks what its triggers insert
+    /// with generated keys at its end. A correlated subquery runs for several rows at once while it waits for a store.
+    ReadAhead "read-ahead",
 }
 
 /// The shortcuts that a node uses. The default is all of them.

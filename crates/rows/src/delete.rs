@@ -1,5 +1,6 @@
 //! DELETE.
 
+use smallvec::SmallVec;
 use tidewater_planner as planner;
 use tidewater_statement::Planned;
 use tidewater_types::on_heap;
@@ -70,9 +71,9 @@ impl Deleter<'_> {
             session.check_writer()?;
             for (target, finder) in finders.iter_mut().enumerate() {
                 let fresh = finder.fresh_rows(session.writing()?, &self.targets[target], &chunk).await?;
-                let (count, mut places) =
-                    (self.writer.rows_to_expect(session.writing()?), fresh.places.into_iter());
-                let mut next = Vec::new();
+                let count =
+                    self.writer.rows_to_expect(session.writing()?, (&self.targets[target].layout.info, None));
+                let (mut places, mut next) = (fresh.places.into_iter(), SmallVec::<[_; 1]>::new());
                 while places.len() > 0 {
                     let own = &self.targets[target];
                     let row = |place| finder.row(own, &chunk, place, &fresh.full).old;

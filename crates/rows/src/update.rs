@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use smallvec::SmallVec;
 use tidewater_catalog::CiName;
 use tidewater_chunk::Chunk;
 use tidewater_codec::{ColumnId, Handle};
@@ -151,16 +152,18 @@ impl<'a> Updater<'a> {
                     0 | 1 => Vec::new(),
                     _ => compute_ahead(context.eval, target, &self.node.targets[number].assignments, &chunk),
                 };
-                let (count, mut places) =
-                    (self.writer.rows_to_expect(session.writing()?), fresh.places.into_iter());
-                let mut next = Vec::new();
+                let changed: Assigned =
+                    self.node.targets[number].assignments.iter().map(|own| own.column).collect();
+                let count =
+                    self.writer.rows_to_expect(session.writing()?, (&target.layout.info, Some(&changed)));
+                let (mut places, mut next) = (fresh.places.into_iter(), SmallVec::<[_; 1]>::new());
                 while places.len() > 0 {
                     let target = &self.targets[number];
                     let row =
                         |(index, place)| (index, finder.row(target, &chunk, (index, place), &fresh.full));
                     next.extend(places.by_ref().take(count).map(row));
                     if next.len() > 1 {
-                        self.expect_rows(session.writing()?, number, &next, &computed).await?;
+                        self.expect_rows(session.writing()?, (number, &changed), &next, &computed).await?;
                     }
                     for (index, found) in next.drain(..) {
                         self.update_row(session, number, found, (&computed, index)).await?;
@@ -186,14 +189,13 @@ impl<'a> Updater<'a> {
     async fn expect_rows(
         &mut self,
         open: &WriteTransaction,
-        number: usize,
+        (number, changed): (usize, &[usize]),
         rows: &[(usize, FoundRow)],
         computed: &[Option<Chunk>],
     ) -> Result<(), DmlError> {
         let (layout, assignments) = (&self.targets[number].layout, &self.node.targets[number].assignments);
-        let changed: Vec<usize> = assignments.iter().map(|assignment| assignment.column).collect();
         let old: Vec<_> = rows.iter().map(|(_, found)| &found.old.row[..]).collect();
-        self.writer.expect_changes(open, (&layout.info, Some(&changed)), &old).await?;
+        self.writer.expect_changes(open, (&layout.info, Some(changed)), &old).await?;
         let predict = |(index, found): &(usize, FoundRow)| {
             predicted_references(layout, assignments, found, (computed, *index))
         };
@@ -300,8 +302,8 @@ impl<'a> Updater<'a> {
     }
 }
 
-/// A row with the likely new values of the foreign keys that are assigned, and NULL elsewhere. It is `None` if there are
-/// no such values that are known without evaluating an expression. Constants are left out: they need only one check.
+/// A row with the likely new values of the foreign keys that are assigned, and NULL elsewhere. It is `None` if no
+/// such value is known without evaluating an expression. Constants are left out: they need only one check.
 fn predicted_references(
     layout: &TableLayout,
     assignments: &[planner::Assignment],

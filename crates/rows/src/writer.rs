@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidewater_catalog::{IndexInfo, InfoSchema, TableInfo};
+use tidewater_catalog::{CiName, IndexInfo, InfoSchema, TableInfo};
 use tidewater_codec::{Key, RowPlace, TableId};
 use tidewater_ddl::StatsScope;
 use tidewater_expr::EvalContext;
@@ -261,12 +261,22 @@ impl RowWriter {
         }
     }
 
-    /// The number of rows that [`Self::expect_changes`] is to receive at a time.
-    pub(crate) fn rows_to_expect(&self, open: &WriteTransaction) -> usize {
-        match self.keys.is_some() && ReadAhead::is_enabled(open.txn.snapshot()) {
-            true => EXPECTED_ROWS_MAX,
-            false => 1,
-        }
+    /// The number of rows that [`Self::expect_changes`] is to receive at a time; one if no foreign key is concerned.
+    pub(crate) fn rows_to_expect(
+        &self,
+        open: &WriteTransaction,
+        (table, changed): (&TableInfo, Option<&[usize]>),
+    ) -> usize {
+        let Some((schema, _)) = &self.keys else { return 1 };
+        let Some((database, _)) = schema.located_table(table.id) else { return 1 };
+        let is_changed = |name: &CiName| {
+            let column = table.public_column(name.lower());
+            changed.is_none_or(|changed| column.is_some_and(|column| changed.contains(&column.offset)))
+        };
+        let references = schema.references_to(database, &table.name);
+        let is_concerned = references.iter().flat_map(|(.., key)| &key.ref_columns).any(is_changed)
+            || (changed.is_some() && table.foreign_keys.iter().flat_map(|key| &key.columns).any(is_changed));
+        if is_concerned && ReadAhead::is_enabled(open.txn.snapshot()) { EXPECTED_ROWS_MAX } else { 1 }
     }
 
     /// Prepares the foreign key actions of rows that are about to change in these columns or, with `None`, to be

@@ -466,7 +466,7 @@ impl InsertTarget {
         Ok(())
     }
 
-    /// Reads, and unless they are skipped locks, the existing rows that the unique keys of a batch lead to.
+    /// Reads the existing rows that have the unique keys of a batch, and locks them if the statement may change them.
     async fn expect_duplicates(
         &mut self,
         open: &mut WriteTransaction,
@@ -480,7 +480,7 @@ impl InsertTarget {
             let Some(place) = place else { continue };
             let found = existing.stored_owners(open, &self.layout, row, place)?;
             replacing.extend((replaces && !found.is_empty()).then_some(&row[..]));
-            // Only REPLACE goes on after the first duplicate.
+            // Only REPLACE continues after the first duplicate.
             owners.extend(found.into_iter().take(if replaces { usize::MAX } else { 1 }).flatten());
         }
         existing.fetch_owners(open, &self.layout, owners).await?;

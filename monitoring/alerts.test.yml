@@ -175,10 +175,14 @@ tests:
     input_series:
       - { series: 'tidewater_gc_rounds_total{result="error",instance="bad"}', values: '0+1x40' }
       - { series: 'tidewater_gc_rounds_total{result="error",instance="good"}', values: '1x40' }
+      - { series: 'tidewater_kv_gc_rounds_total{result="error",instance="store"}', values: '0+1x40' }
+      - { series: 'tidewater_kv_gc_rounds_total{result="ok",instance="good"}', values: '0+1x40' }
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 40m
-        exp_samples: [{ labels: '{alertname="TidewaterGarbageCollectionFailing",instance="bad"}', value: 1 }]
+        exp_samples:
+          - { labels: '{alertname="TidewaterGarbageCollectionFailing",instance="bad"}', value: 1 }
+          - { labels: '{alertname="TidewaterGarbageCollectionFailing",instance="store"}', value: 1 }
   - interval: 1m
     input_series:
       - { series: 'tidewater_statement_log_dropped_total{log="slow",instance="bad"}', values: '0+1x40' }

@@ -134,7 +134,9 @@ groups:
           summary: Many statements wait for row locks. See Sessions and locks on the dashboard.
           runbook: docs/operations/runbooks.md#tidewaterlockcontention
       - alert: TidewaterGarbageCollectionFailing
-        expr: sum by (instance) (increase(tidewater_gc_rounds_total{result="error"}[20m])) > 0
+        expr: |
+          sum by (instance) (increase(tidewater_gc_rounds_total{result="error"}[20m])) > 0
+          or sum by (instance) (increase(tidewater_kv_gc_rounds_total{result="error"}[20m])) > 0
         for: 30m
         labels: { severity: warning }
         annotations:

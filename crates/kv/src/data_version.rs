@@ -32,14 +32,14 @@ impl ApplyObserver for DataVersions {
     type Pending = WriteMarks;
 
     fn before(&self, event: &RegionEvent<'_>) -> Option<WriteMarks> {
-        note_records(event);
+        let records = note_records(event);
         match event {
             RegionEvent::Write { served, .. }
             | RegionEvent::Ingest { served, .. }
             | RegionEvent::IngestLocks { served, .. }
             | RegionEvent::ClearLocks { served, .. }
             | RegionEvent::DeleteRange { served, .. } => {
-                Some(served.iter().map(|region| region.version.begin()).collect())
+                Some(served.iter().map(|region| region.version.begin_with(records)).collect())
             }
             RegionEvent::Role { region, is_leader: false } => {
                 // Later writes are not counted, so reads that are still running must not trust the version.
@@ -62,21 +62,26 @@ impl ApplyObserver for DataVersions {
 }
 
 /// Advances [`DataVersion::newest_record`] before a change becomes visible. Its proposer cannot do that: a deposed
-/// leader can apply the entries of its successor before it stops serving the region.
-fn note_records(event: &RegionEvent<'_>) {
-    let ts_of = |key: &[u8]| split_ts(key).ok().map(|(_, ts)| ts);
+/// leader can apply the entries of its successor before it stops serving the region. Returns the number of records.
+fn note_records(event: &RegionEvent<'_>) -> u64 {
+    let mut count = 0;
+    let mut ts_of = |key: &[u8]| {
+        count += 1;
+        split_ts(key).ok().map(|(_, ts)| ts)
+    };
     let (newest, served) = match event {
         RegionEvent::Write { batch, served } => (record_keys(batch).filter_map(ts_of).max(), served),
         RegionEvent::Ingest { records, served } => {
             (records.iter().filter_map(|(key, _)| ts_of(key)).max(), served)
         }
-        _ => return,
+        _ => return 0,
     };
-    let Some(newest) = newest else { return };
+    let Some(newest) = newest else { return count };
     for region in served.iter() {
         region.version.note_timestamp(newest);
         region.version.newest_record_ts.fetch_max(newest.into_inner(), Ordering::SeqCst);
     }
+    count
 }
 
 /// The keys of the commits and rollbacks that a batch adds.
@@ -99,6 +104,7 @@ pub(crate) struct DataVersion {
     newest_ts: AtomicU64,
     /// Like `newest_ts`, without the writes that have no `write` record.
     newest_record_ts: AtomicU64,
+    records: AtomicU64,
 }
 
 /// A write under way. Forgotten when nobody knows what became of it: nothing is kept of that region any more.
@@ -122,10 +128,16 @@ impl DataVersion {
         WriteMark(self.clone())
     }
 
-    /// The number of writes so far, unless one is in progress.
-    pub(crate) fn finished_writes(&self) -> Option<u64> {
-        let done = self.done.load(Ordering::SeqCst);
-        (self.begun.load(Ordering::SeqCst) == done).then_some(done)
+    fn begin_with(self: &Arc<Self>, records: u64) -> WriteMark {
+        let mark = self.begin();
+        self.records.fetch_add(records, Ordering::SeqCst);
+        mark
+    }
+
+    /// The number of commit and rollback records in the writes that have begun. A write to several regions counts in
+    /// full for each.
+    pub(crate) fn written_records(&self) -> u64 {
+        self.records.load(Ordering::SeqCst)
     }
 
     /// Whether versions are given.

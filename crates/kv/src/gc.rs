@@ -1,4 +1,7 @@
-//! Garbage collection: on request for a region, and for all regions when the safe point moves.
+//! Garbage collection: on request for a region, and in the background for all regions when the safe point moves.
+
+mod pace;
+mod search;
 
 use std::{
     collections::BTreeMap,
@@ -9,10 +12,16 @@ use std::{
 use parking_lot::Mutex;
 use tidewater_codec::TimeStamp;
 use tidewater_proto::{PdService, metapb, pdpb};
+use tokio::{sync::Notify, time::Instant};
 
+pub(crate) use self::pace::Activity;
+use self::{
+    pace::{Pass, Pauses},
+    search::Search,
+};
 use crate::{
     Durability, Engine, EngineError, WriteBatch, WriteCost,
-    commands::gc::{GcKeys, find_garbage},
+    commands::gc::GcKeys,
     error::CommandError,
     meta,
     mvcc::data_range,
@@ -22,19 +31,17 @@ use crate::{
     scheduler::Scheduler,
 };
 
-/// Keys collected under one set of latches.
-const KEYS_PER_BATCH: usize = 256;
-/// Versions looked at before others get their turn.
-const VERSIONS_PER_BATCH: usize = 20_000;
-/// A background round pauses after a batch with little garbage, so that its search takes under a tenth of a core.
-const SEARCH_PAUSE: Duration = Duration::from_millis(50);
-/// Limits the delay of a round on a large store.
-const ROUND_PAUSES_MAX: Duration = Duration::from_secs(180);
+/// How often a round lists the regions, which split and move while it runs.
+const LISTINGS_PER_ROUND: usize = 3;
 
 /// Collects garbage whenever the safe point has moved, until the node is gone.
 pub(crate) async fn follow_safe_point(node: Weak<Node>, collector: Weak<Collector>, interval: Duration) {
+    let wake = Arc::new(Notify::new());
+    if let Some(collector) = collector.upgrade() {
+        *collector.wake.lock() = Arc::downgrade(&wake);
+    }
     loop {
-        tokio::time::sleep(interval).await;
+        let _ = tokio::time::timeout(interval, wake.notified()).await;
         let Some(collector) = collector.upgrade() else { return };
         match collector.pd.get_gc_safe_point(pdpb::GetGcSafePointRequest::default()).await {
             Ok(answer) => collector.collect_all(&node, TimeStamp::new(answer.safe_point)).await,
@@ -48,28 +55,31 @@ pub(crate) struct Collector {
     scheduler: Arc<Scheduler>,
     regions: Arc<RegionTable>,
     pub(crate) pins: PinReader,
-    /// The last safe point for which all regions were collected.
+    pub(crate) activity: Activity,
+    /// Starts a background round, if the store runs them.
+    wake: Mutex<Weak<Notify>>,
+    /// The safe point of the last complete round.
     done: Mutex<TimeStamp>,
     /// The safe point in the engine, from which a lost PD is rebuilt. `None` in a standalone server.
     recorded: Option<tokio::sync::Mutex<TimeStamp>>,
     /// By region ID.
-    passes: Mutex<BTreeMap<u64, Pass>>,
-}
-
-/// The last complete collection of a region.
-struct Pass {
-    region: Weak<Region>,
-    safe_point: TimeStamp,
-    /// The region's count of writes, if every key had a single version then.
-    clean_at: Option<u64>,
+    passes: Mutex<BTreeMap<u64, (Weak<Region>, Pass)>>,
 }
 
 impl Collector {
     pub(crate) fn new(parts: &Parts) -> Arc<Self> {
         let Parts { pd, scheduler, regions, .. } = parts.clone();
-        let recorded = parts.links.has_peers().then(|| tokio::sync::Mutex::new(TimeStamp::ZERO));
-        let (done, passes) = (Mutex::new(TimeStamp::ZERO), Mutex::default());
-        Arc::new(Self { pd, scheduler, regions, pins: PinReader::new(parts), done, recorded, passes })
+        Arc::new(Self {
+            pd,
+            scheduler,
+            regions,
+            pins: PinReader::new(parts),
+            activity: Activity::default(),
+            wake: Mutex::default(),
+            done: Mutex::new(TimeStamp::ZERO),
+            recorded: parts.links.has_peers().then(|| tokio::sync::Mutex::new(TimeStamp::ZERO)),
+            passes: Mutex::default(),
+        })
     }
 
     /// Makes a safe point durable before anything below it is deleted.
@@ -90,11 +100,9 @@ impl Collector {
         Ok(())
     }
 
-    fn last_pass_is(&self, region: &Arc<Region>, test: impl FnOnce(&Pass) -> bool) -> bool {
-        self.passes
-            .lock()
-            .get(&region.id())
-            .is_some_and(|pass| pass.region.as_ptr() == Arc::as_ptr(region) && test(pass))
+    fn last_pass(&self, region: &Arc<Region>) -> Option<Pass> {
+        let passes = self.passes.lock();
+        passes.get(&region.id()).filter(|(of, _)| of.as_ptr() == Arc::as_ptr(region)).map(|(_, pass)| *pass)
     }
 
     /// Keeps work that waits for a disk off the threads that serve requests.
@@ -122,106 +130,145 @@ impl Collector {
         self.off_thread(move |engine| Ok(engine.compact_range(&lower, &upper)?)).await
     }
 
-    async fn collect_all(&self, node: &Weak<Node>, safe_point: TimeStamp) {
-        if safe_point <= *self.done.lock() {
-            return;
+    /// Leaves the collection to a background round. Returns false if the store runs none.
+    pub(crate) fn defer(&self, safe_point: TimeStamp) -> bool {
+        let Some(wake) = self.wake.lock().upgrade() else { return false };
+        if safe_point > *self.done.lock() {
+            wake.notify_one();
         }
-        // A store that leads no region still applies the deletions of others.
-        if let Err(error) = self.record(safe_point).await {
-            return tracing::warn!(%error, "failed to record the GC safe point");
-        }
-        let pins = {
-            let Some(node) = node.upgrade() else { return };
-            match self.pins.at(&*node, safe_point).await {
-                Ok(pins) => pins,
-                Err(error) => return tracing::warn!(%error, "garbage collection is postponed"),
-            }
-        };
-        let (mut is_done, mut pauses_left) = (true, ROUND_PAUSES_MAX);
-        self.passes.lock().retain(|_, pass| pass.region.strong_count() > 0);
-        for region in self.regions.all() {
-            // The SQL node that raised the safe point has usually requested this already.
-            if self.last_pass_is(&region, |pass| pass.safe_point >= safe_point) {
-                continue;
-            }
-            // One that was split or moved meanwhile keeps nobody else from it.
-            if let Err(error) = self.collect_paced(&region, safe_point, &pins, &mut pauses_left).await {
-                tracing::warn!(%error, region = region.id(), "garbage collection failed");
-                is_done = false;
-            }
-        }
-        if is_done {
-            *self.done.lock() = safe_point;
-        }
+        true
     }
 
+    async fn collect_all(&self, node: &Weak<Node>, safe_point: TimeStamp) {
+        let previous = *self.done.lock();
+        if safe_point <= previous {
+            return;
+        }
+        let result = match self.round(node, safe_point, Pauses::between(previous, safe_point)).await {
+            Ok(()) => {
+                *self.done.lock() = safe_point;
+                "ok"
+            }
+            Err(Unfinished::RegionsChanged) => return,
+            Err(Unfinished::Failed) => "error",
+        };
+        metrics::counter!("tidewater_kv_gc_rounds_total", "result" => result).increment(1);
+    }
+
+    async fn round(
+        &self,
+        node: &Weak<Node>,
+        safe_point: TimeStamp,
+        mut pauses: Pauses,
+    ) -> Result<(), Unfinished> {
+        // A store that leads no region still applies the deletions of others.
+        self.record(safe_point).await.map_err(|error| {
+            tracing::warn!(%error, "failed to record the GC safe point");
+            Unfinished::Failed
+        })?;
+        let pins = {
+            let node = node.upgrade().ok_or(Unfinished::RegionsChanged)?;
+            self.pins.at(&*node, safe_point).await.map_err(|error| {
+                tracing::warn!(%error, "garbage collection is postponed");
+                Unfinished::Failed
+            })?
+        };
+        self.passes.lock().retain(|_, (region, _)| region.strong_count() > 0);
+        for _ in 1..LISTINGS_PER_ROUND {
+            match self.collect_outdated(safe_point, &pins, &mut pauses).await {
+                Err(Unfinished::RegionsChanged) => {}
+                result => return result,
+            }
+        }
+        self.collect_outdated(safe_point, &pins, &mut pauses).await
+    }
+
+    async fn collect_outdated(
+        &self,
+        safe_point: TimeStamp,
+        pins: &Arc<Pins>,
+        pauses: &mut Pauses,
+    ) -> Result<(), Unfinished> {
+        let mut unfinished = None;
+        for region in self.regions.all() {
+            if !region.is_current() {
+                unfinished = unfinished.max(Some(Unfinished::RegionsChanged));
+                continue;
+            }
+            let records = region.version.written_records();
+            if self.last_pass(&region).is_some_and(|pass| !pass.is_outdated(records, safe_point)) {
+                continue;
+            }
+            let Err(error) = self.collect_region(&region, safe_point, pins, Some(pauses)).await else {
+                continue;
+            };
+            let reason = if matches!(error, CommandError::Region(_)) {
+                Unfinished::RegionsChanged
+            } else {
+                tracing::warn!(%error, region = region.id(), "garbage collection failed");
+                Unfinished::Failed
+            };
+            unfinished = unfinished.max(Some(reason));
+        }
+        unfinished.map_or(Ok(()), Err)
+    }
+
+    /// Collects all garbage of a region, at full speed.
     pub(crate) async fn collect(
         &self,
         node: &Node,
         region: &Arc<Region>,
         safe_point: TimeStamp,
-    ) -> Result<usize, CommandError> {
-        let mut pauses_left = Duration::ZERO;
+    ) -> Result<(), CommandError> {
         let pins = self.pins.at(node, safe_point).await?;
-        self.collect_paced(region, safe_point, &pins, &mut pauses_left).await
+        self.collect_region(region, safe_point, &pins, None).await
     }
 
-    async fn collect_paced(
+    async fn collect_region(
         &self,
         region: &Arc<Region>,
         safe_point: TimeStamp,
         pins: &Arc<Pins>,
-        pauses_left: &mut Duration,
-    ) -> Result<usize, CommandError> {
+        mut pauses: Option<&mut Pauses>,
+    ) -> Result<(), CommandError> {
         self.record(safe_point).await?;
         self.scheduler.concurrency.note_collection(safe_point);
-        let mut clean_at = region.version.finished_writes();
-        if clean_at.is_some() && self.last_pass_is(region, |pass| pass.clean_at == clean_at) {
-            return Ok(0);
+        let records_before = region.version.written_records();
+        if self.last_pass(region).is_some_and(|pass| pass.changes(records_before) == 0) {
+            return Ok(());
         }
-        let started = tokio::time::Instant::now();
-        let (mut lower, upper) = region.data_range();
-        let mut deleted = 0;
-        loop {
-            // A new snapshot per batch: old ones keep deleted data alive.
-            let (upper, pinned) = (upper.clone(), Arc::clone(pins));
-            let search = move |engine: &dyn Engine| {
-                find_garbage(
-                    &engine.snapshot(),
-                    &lower,
-                    &upper,
-                    safe_point,
-                    &pinned,
-                    KEYS_PER_BATCH,
-                    VERSIONS_PER_BATCH,
-                )
-            };
-            let garbage = self.off_thread(search).await?;
-            clean_at = clean_at.filter(|_| garbage.keys.is_empty() && !garbage.has_recent);
-            let is_sparse = garbage.keys.len() < KEYS_PER_BATCH;
-            let mut command = GcKeys { keys: &garbage.keys, safe_point, pins, resume: None };
-            while !command.keys.is_empty() {
-                let collected = self.scheduler.run(region, &command).await?;
-                deleted += collected.versions;
-                (command.keys, command.resume) = (&command.keys[collected.finished_keys..], collected.resume);
+        // Such a write is counted, but the search may not see it.
+        let is_writing = !region.version.is_quiet();
+        let (started, mut search) =
+            (Instant::now(), Search::new(region.data_range(), safe_point, pins.clone()));
+        while !search.is_finished() {
+            self.activity.take();
+            let (batch_started, garbage_before) = (Instant::now(), search.counts.garbage);
+            let step = move |engine: &dyn Engine| Ok((search.next_batch(&*engine.snapshot())?, search));
+            let garbage;
+            (garbage, search) = self.off_thread(step).await?;
+            if !garbage.is_empty() {
+                self.scheduler.run(region, &GcKeys { garbage: &garbage, pins }).await?;
+                let deleted = search.counts.garbage - garbage_before;
+                metrics::counter!("tidewater_kv_gc_versions_deleted_total").increment(deleted);
             }
-            match garbage.resume {
-                Some(resume) => lower = resume,
-                None => {
-                    self.passes
-                        .lock()
-                        .insert(region.id(), Pass { region: Arc::downgrade(region), safe_point, clean_at });
-                    metrics::counter!("tidewater_kv_gc_versions_deleted_total").increment(deleted as u64);
-                    metrics::histogram!("tidewater_kv_gc_duration_seconds").record(started.elapsed());
-                    return Ok(deleted);
-                }
-            }
-            if is_sparse && let Some(rest) = pauses_left.checked_sub(SEARCH_PAUSE) {
-                *pauses_left = rest;
-                tokio::time::sleep(SEARCH_PAUSE).await;
-            } else {
-                tokio::task::yield_now().await;
+            match pauses.as_deref_mut().filter(|_| self.activity.take()) {
+                Some(pauses) => tokio::time::sleep(pauses.after(batch_started.elapsed())).await,
+                None => tokio::task::yield_now().await,
             }
         }
+        let mut counts = search.counts;
+        counts.undecided = counts.undecided.saturating_add(is_writing.into());
+        let pass = Pass { safe_point, counts, records_before };
+        self.passes.lock().insert(region.id(), (Arc::downgrade(region), pass));
+        metrics::histogram!("tidewater_kv_gc_duration_seconds").record(started.elapsed());
+        Ok(())
     }
+}
+
+/// Why a round has left regions out. The next poll starts another.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Unfinished {
+    RegionsChanged,
+    Failed,
 }

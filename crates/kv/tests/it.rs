@@ -12,6 +12,8 @@ mod clients;
 mod commands;
 #[path = "it/crash.rs"]
 mod crash;
+#[path = "it/garbage.rs"]
+mod garbage;
 #[path = "it/lock_wait.rs"]
 mod lock_wait;
 #[path = "it/membership.rs"]

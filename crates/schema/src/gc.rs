@@ -61,12 +61,30 @@ pub fn gc_interval(services: &Services) -> Duration {
 ///
 /// Returns the ranges of dropped tables and indexes that were removed.
 pub fn collect_garbage(services: &Services) -> BoxFuture<'_, Result<Vec<DeleteRange>, SqlError>> {
+    measured_round(services, Collection::Awaited)
+}
+
+/// Like [`collect_garbage`], but the stores delete old versions afterwards, at a pace that spares their clients.
+pub fn start_collection(services: &Services) -> BoxFuture<'_, Result<Vec<DeleteRange>, SqlError>> {
+    measured_round(services, Collection::Deferred)
+}
+
+#[derive(Clone, Copy)]
+enum Collection {
+    Awaited,
+    Deferred,
+}
+
+fn measured_round(
+    services: &Services,
+    collection: Collection,
+) -> BoxFuture<'_, Result<Vec<DeleteRange>, SqlError>> {
     Box::pin(async move {
         if !services.variables.is_on("tidb_gc_enable") {
             return Ok(Vec::new());
         }
         let started = Instant::now();
-        let collected = round(services).await;
+        let collected = round(services, collection).await;
         metrics::histogram!("tidewater_gc_round_seconds").record(started.elapsed());
         let result = if collected.is_ok() { "ok" } else { "error" };
         metrics::counter!("tidewater_gc_rounds_total", "result" => result).increment(1);
@@ -94,9 +112,13 @@ async fn wanted_safe_point(services: &Services) -> Result<StartTs, SqlError> {
 }
 
 /// One round: everything older than `tidb_gc_life_time` that no running transaction on any node needs.
-async fn round(services: &Services) -> Result<Vec<DeleteRange>, SqlError> {
+async fn round(services: &Services, collection: Collection) -> Result<Vec<DeleteRange>, SqlError> {
     let wanted = wanted_safe_point(services).await?;
-    let safe_point = services.client.collect_garbage(wanted).await.map_err(|error| from_txn(&error))?;
+    let safe_point = match collection {
+        Collection::Awaited => services.client.collect_garbage(wanted).await,
+        Collection::Deferred => tidewater_txn::internal::start_collection(&services.client, wanted).await,
+    };
+    let safe_point = safe_point.map_err(|error| from_txn(&error))?;
     metrics::gauge!("tidewater_gc_safe_point_timestamp_seconds").set(safe_point.0.physical_ms() as f64 / 1e3);
     StagedTable::discard_abandoned(&services.ddl).await.map_err(from_ddl)?;
     // Read after the safe point has risen, so that no later branch can need what was dropped before it.

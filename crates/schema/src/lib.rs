@@ -90,6 +90,7 @@ pub use ttl::{TtlHost, TtlScheduler, TypedValues};
 pub mod internal {
     pub use crate::branch::{BranchOutcome, drop_expired_branches, run_branch, until_next_expiry};
     pub use crate::columnar::automatic::{Action, AutoColumnar, AutoColumnarState, Decision, Phase, Record};
+    pub use crate::gc::start_collection;
     pub use crate::materialized::{
         FeedRequest, Maintainer, Moment, RefreshHost, RowStream, VisitChange, create_text, proposed_view,
         run_materialized_view, schedule_text,

@@ -64,6 +64,7 @@ pub static METRICS: &[Metric] = &[
     gauge("tidewater_kv_engine_write_stopped", &[], "1 while RocksDB has stopped writes."),
     counter("tidewater_kv_follower_reads_total", &[], "Reads served by a follower."),
     histogram("tidewater_kv_gc_duration_seconds", &[], "Time to collect the garbage of one region."),
+    counter("tidewater_kv_gc_rounds_total", &["result"], "Garbage collection rounds of a store."),
     counter("tidewater_kv_gc_versions_deleted_total", &[], "Old versions deleted by garbage collection."),
     histogram("tidewater_kv_latch_wait_duration_seconds", &[], "Waits for another command on the same key."),
     gauge("tidewater_kv_leader_regions", &[], "Regions that the store leads."),

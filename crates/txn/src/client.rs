@@ -250,6 +250,14 @@ impl TxnClient {
     /// end of their transactions may be garbage. And no further than the safe point will rise: their transactions may
     /// be alive.
     pub async fn collect_garbage(&self, safe_point: StartTs) -> Result<StartTs, TxnError> {
+        self.collect_regions(safe_point, &kvrpcpb::Context::default()).await
+    }
+
+    pub(crate) async fn collect_regions(
+        &self,
+        safe_point: StartTs,
+        context: &kvrpcpb::Context,
+    ) -> Result<StartTs, TxnError> {
         let in_force = self.raise_safe_point(safe_point).await?;
         // TiKV has no request for this. It collects by itself, and would not even respond.
         if self.cluster.is_tikv() {
@@ -257,7 +265,7 @@ impl TxnClient {
         }
         let mut from = Bytes::new();
         loop {
-            from = self.collect_region(&from, in_force).await?.end().clone();
+            from = self.collect_region(&from, in_force, context).await?.end().clone();
             if from.is_empty() {
                 return Ok(in_force);
             }
@@ -273,7 +281,7 @@ impl TxnClient {
         }
         let stores = self.cluster.stores.all().await.map_err(TxnError::Pd)?;
         for task in self.split_ranges(ranges).await? {
-            let region = self.collect_region(task.region.start(), in_force).await?;
+            let region = self.collect_region(task.region.start(), in_force, &Default::default()).await?;
             for store_id in stores.iter().copied().filter(|store_id| region.has_peer_on(*store_id)) {
                 let command =
                     Compact { context: kvrpcpb::Context { region_id: region.id(), ..Default::default() } };
@@ -300,8 +308,14 @@ impl TxnClient {
         Ok(StartTs::new(response.new_safe_point).min(safe_point))
     }
 
-    async fn collect_region(&self, key: &[u8], safe_point: StartTs) -> Result<Arc<Region>, TxnError> {
-        let make = || kvrpcpb::GcRequest { safe_point: safe_point.into_inner(), ..Default::default() };
+    async fn collect_region(
+        &self,
+        key: &[u8],
+        safe_point: StartTs,
+        context: &kvrpcpb::Context,
+    ) -> Result<Arc<Region>, TxnError> {
+        let make =
+            || kvrpcpb::GcRequest { safe_point: safe_point.into_inner(), context: Some(context.clone()) };
         loop {
             let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
             let region = self.cluster.locate(key, &mut backoff).await?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tidewater_codec::{Key, Pairs};
+use tidewater_codec::{Key, Pairs, StartTs};
 use tidewater_proto::diagnosticspb::HeldLock;
 pub use tidewater_proto::internal::rangelockpb::{HeldRange, Mode as RangeMode};
 use tidewater_proto::{PdService, StoreConnector};
@@ -46,6 +46,13 @@ pub mod branch {
         Base, Change, Changes, base_of, changes, is_branch, is_marker, is_record, overlaps, physical_id,
         put_base, table_of, values_in_bases,
     };
+}
+
+/// Like [`TxnClient::collect_garbage`], but does not wait for the stores that collect in the background.
+pub async fn start_collection(client: &TxnClient, safe_point: StartTs) -> Result<StartTs, TxnError> {
+    let mut context = tidewater_proto::kvrpcpb::Context::default();
+    tidewater_proto::internal::wire::set_deferrable(&mut context);
+    client.collect_regions(safe_point, &context).await
 }
 
 /// Like [`TxnClient::new`]. The shortcuts apply to the client and to the SQL node that reads through it.

@@ -4,6 +4,7 @@
 //! the key without its timestamp on `write` (an iterator opened for `IteratorUse::Versions` asks it), index and
 //! filter blocks of level 0 kept in the cache. Scans read in total order and ignore the filters.
 
+mod collected;
 #[cfg(test)]
 mod damage_tests;
 mod gauges;
@@ -45,11 +46,12 @@ use tidewater_types::internal::{Shortcut, Shortcuts};
 pub use self::offline::{KeySpan, Loss, OfflineStore, StoreProblem, StoreSurvey};
 pub use self::verify::VerifiedEngine;
 use self::{
+    collected::CollectedVersions,
     ingest::{Ingester, Rewrites},
     journaled::Writer,
     memory::{BlockCache, Memtables},
     quarantine::Quarantine,
-    reclaim::{CollectedVersions, DeletedRanges},
+    reclaim::DeletedRanges,
     settler::Settler,
     snapshot::RocksSnapshot,
 };
@@ -58,8 +60,10 @@ use crate::cache_sizes::CacheSizes;
 
 type Db = DBWithThreadMode<MultiThreaded>;
 
-/// Half of the files in level 0 at which RocksDB delays every write.
-const BACKLOG_FILES: u64 = 10;
+/// The files in level 0 at which RocksDB delays every write. Bulk writes wait long before that.
+const SLOWDOWN_FILES: i32 = 40;
+/// With fewer jobs RocksDB runs one compaction at a time, and a long one lets level 0 of the other families fill.
+const BACKGROUND_JOBS_MIN: u64 = 3;
 const TS_LEN: usize = 8;
 const PREFIX_EXTRACTOR: &str = "tidewater.key-without-timestamp";
 /// All column families, in the order of their RocksDB ids.
@@ -82,10 +86,15 @@ pub struct RocksConfig {
 
 impl Default for RocksConfig {
     fn default() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
         Self {
             block_cache_bytes: CacheSizes::for_library().block as usize,
             memtable_bytes: budget().share(32, 8 << 20, 64 << 20) as usize,
-            background_jobs: 2,
+            background_jobs: budget().share(
+                256 << 20,
+                BACKGROUND_JOBS_MIN,
+                cores.clamp(BACKGROUND_JOBS_MIN, 8),
+            ) as i32,
             wal_bytes_max: 512 << 20,
             open_files_max: 800,
         }
@@ -217,7 +226,9 @@ fn options_of(family: &str, config: &RocksConfig, cache: &Cache) -> Options {
             // The tombstones of a large transaction would rest in a level above its locks.
             Cf::Lock => options.add_compact_on_deletion_collector_factory(1024, 512, 0.5),
             // Compacts files with long runs of tombstones, which slow scans, and files that consist mostly of them.
-            Cf::Default | Cf::Write => options.add_compact_on_deletion_collector_factory(8192, 7680, 0.6),
+            Cf::Default => options.add_compact_on_deletion_collector_factory(8192, 7680, 0.6),
+            // A run of tombstones in a file may be scattered over the data below it. `reclaim` finds the dense ones.
+            Cf::Write => options.add_compact_on_deletion_collector_factory(0, 0, 0.9),
         }
         return options;
     }
@@ -246,6 +257,8 @@ fn family_options(cf: Cf, config: &RocksConfig, cache: &Cache) -> Options {
     options.set_write_buffer_size(memtable_bytes);
     options.set_max_write_buffer_number(memtables_max);
     options.set_level_compaction_dynamic_level_bytes(true);
+    options.set_level_zero_slowdown_writes_trigger(SLOWDOWN_FILES);
+    options.set_level_zero_stop_writes_trigger(SLOWDOWN_FILES + 16);
     options.set_compression_type(if cf == Cf::Lock {
         DBCompressionType::None
     } else {
@@ -424,7 +437,9 @@ impl Engine for RocksEngine {
     fn is_compaction_behind(&self) -> bool {
         let files =
             |cf| self.db.db.property_int_value_cf(self.db.family(cf), "rocksdb.num-files-at-level0").ok()?;
-        Cf::ALL.into_iter().any(|cf| files(cf) >= Some(BACKLOG_FILES))
+        // Every scan seeks in each file of locks.
+        let backlog = |cf| SLOWDOWN_FILES as u64 / if cf == Cf::Lock { 4 } else { 2 };
+        Cf::ALL.into_iter().any(|cf| files(cf) >= Some(backlog(cf)))
     }
 
     fn write_cost(&self) -> WriteCost {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tidewater_codec::TimeStamp;
-use tidewater_proto::internal::command::Output;
+use tidewater_proto::internal::{command::Output, wire};
 use tidewater_proto::kvrpcpb;
 
 use super::{Node, try_command, try_region};
@@ -31,7 +31,10 @@ impl Node {
 
     pub(super) async fn gc_region(&self, request: kvrpcpb::GcRequest) -> kvrpcpb::GcResponse {
         let region = try_region!(self.regions.check(request.context.as_ref()));
-        try_command!(self.collector.collect(self, &region, TimeStamp::new(request.safe_point)).await);
+        let safe_point = TimeStamp::new(request.safe_point);
+        if !(request.context.as_ref().is_some_and(wire::is_deferrable) && self.collector.defer(safe_point)) {
+            try_command!(self.collector.collect(self, &region, safe_point).await);
+        }
         kvrpcpb::GcResponse::default()
     }
 

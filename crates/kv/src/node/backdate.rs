@@ -20,6 +20,9 @@ use crate::{Cf, EngineError, WriteCost};
 impl Node {
     pub(super) async fn backdate(&self, request: kvrpcpb::PrewriteRequest) -> kvrpcpb::PrewriteResponse {
         let context = request.context.as_ref();
+        if !request.backdated_run.is_empty() && !self.is_replicated() {
+            self.scheduler.yield_to_compaction().await;
+        }
         let region = try_region!(self.regions.check(context));
         try_region!(self.check_room(context));
         if !request.backdated_run.is_empty() {

@@ -7,6 +7,7 @@ use metrics::gauge;
 use tidewater_proto::{COMMAND_NAMES, store_commands};
 
 use super::Node;
+use crate::gc::Activity;
 use crate::key_traffic::STEP_SECONDS;
 
 macro_rules! span_names {
@@ -37,11 +38,13 @@ const fn index_of(command: &str) -> usize {
 
 pub(super) struct CommandMetrics {
     handles: [(metrics::Counter, metrics::Histogram); COMMAND_NAMES.len()],
+    activity: Activity,
 }
 
 impl CommandMetrics {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(activity: Activity) -> Self {
         Self {
+            activity,
             handles: COMMAND_NAMES.map(|name| {
                 let count = metrics::counter!("tidewater_kv_command_total", "command" => name);
                 (count, metrics::histogram!("tidewater_kv_command_duration_seconds", "command" => name))
@@ -51,6 +54,7 @@ impl CommandMetrics {
 
     pub(super) fn record(&self, command: usize, duration: Duration) {
         let (count, durations) = &self.handles[command];
+        self.activity.note();
         count.increment(1);
         durations.record(duration.as_secs_f64());
     }

@@ -262,14 +262,15 @@ impl Node {
             tasks.spawn(report_waits(Arc::downgrade(&deadlocks), Reports::new(events)));
         }
         let Parts { config, store_id, pd, scheduler, regions, compute, health, .. } = parts.clone();
+        let collector = Collector::new(&parts);
         Ok(Arc::new(Self {
             manager: RegionManager::start(&parts, replicas.clone(), reports, &tasks),
             feed: ChangeFeed::new(&parts, commits),
             safe_ts: SafeTs::new(&parts),
-            collector: Collector::new(&parts),
             sweeper: RawSweeper::new(&parts),
             traffic: Arc::new(KeyTraffic::new(config.now_unix_s())),
-            metrics: super::metrics::CommandMetrics::new(),
+            metrics: super::metrics::CommandMetrics::new(collector.activity.clone()),
+            collector,
             config,
             shortcuts,
             store_id,

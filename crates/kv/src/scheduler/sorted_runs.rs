@@ -82,6 +82,7 @@ impl Scheduler {
         let mut running = VecDeque::<JoinHandle<Result<(), CommandError>>>::new();
         let result = async {
             loop {
+                self.yield_to_compaction().await;
                 let (rest, bytes) = (from.clone()..upper.clone(), bytes.clone());
                 let find = move |this: &Self| find_run(&*this.engine.snapshot(), &rest, start_ts, &bytes);
                 let Some(run) = self.off_thread(find).await? else { return Ok::<_, CommandError>(()) };

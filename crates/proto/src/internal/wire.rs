@@ -6,7 +6,7 @@
 //! | Fact | Travels as |
 //! | --- | --- |
 //! | The mode of a lock; a claim | a [`LockHint`](crate::LockHint) in the value of a mutation |
-//! | Strict, amend, compact | the start of the `request_source` |
+//! | Strict, amend, compact, deferrable | the start of the `request_source` |
 //! | The bytes after which a read ends | `_bytes` and the number, at the start of the `request_source` |
 //! | Omitted or kept columns | `_omitting`, and `_ID` for each column, at the end of the `request_source` |
 //! | Rows have placeholders | the assertion level -1 |
@@ -24,6 +24,7 @@ use crate::kvrpcpb::{self, Context, KeyError};
 use crate::{COMPACTION_SOURCE, StoreRequest, StoreResponse, errorpb};
 
 const BYTES_MARK: &str = "_bytes";
+const DEFERRABLE_SOURCE: &str = "internal_deferrable";
 const COLUMNS_MARK: &str = "_omitting";
 
 /// What a message asks of a store.
@@ -126,6 +127,16 @@ pub fn set_bytes_max(context: &mut Context, bytes: usize) {
 #[inline]
 pub fn bytes_max(context: &Context) -> Option<usize> {
     context.request_source.strip_prefix(BYTES_MARK)?.split('_').next()?.parse().ok()
+}
+
+/// Permits a store to answer a request for garbage collection at once, and to collect in the background.
+pub fn set_deferrable(context: &mut Context) {
+    DEFERRABLE_SOURCE.clone_into(&mut context.request_source);
+}
+
+/// Whether [`set_deferrable`] was called.
+pub fn is_deferrable(context: &Context) -> bool {
+    context.request_source.starts_with(DEFERRABLE_SOURCE)
 }
 
 impl Form {

@@ -178,11 +178,13 @@ pub(crate) fn start(database: &Arc<Database>) {
             schedule: Schedule::Configured(tidewater_schema::gc_interval),
             scope: Owner,
             run: |db, _| {
-                in_background(db, TaskType::OTHER, Box::pin(tidewater_schema::collect_garbage(&db.services)))
-                    .map_ok(|ranges| {
-                        ranges.into_iter().for_each(|range| db.views.record_deleted_range(range))
-                    })
-                    .boxed()
+                in_background(
+                    db,
+                    TaskType::OTHER,
+                    Box::pin(tidewater_schema::internal::start_collection(&db.services)),
+                )
+                .map_ok(|ranges| ranges.into_iter().for_each(|range| db.views.record_deleted_range(range)))
+                .boxed()
             },
         }
         .start(database, here);

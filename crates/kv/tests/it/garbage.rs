@@ -1,0 +1,131 @@
+//! Garbage collection of many keys, and in the background.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tidewater_kv::{Cf, IteratorOptions, MemoryEngine, NodeConfig};
+use tidewater_proto::internal::wire;
+use tidewater_proto::kvrpcpb::{self, Op};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::call;
+use crate::support::*;
+
+const LONG_LEN: usize = 300;
+
+async fn open(gc_poll_interval: Option<Duration>) -> Store {
+    let config = NodeConfig { gc_poll_interval, ..NodeConfig::default() };
+    Store::open(config, Arc::new(MemoryEngine::new()), Arc::default()).await
+}
+
+/// Puts or deletes keys in one phase.
+async fn change(store: &Store, ts: u64, changes: &BTreeMap<String, Option<String>>) {
+    let mutations = changes.iter().map(|(key, value)| match value {
+        Some(value) => put(key, value),
+        None => mutation(Op::Del, key, ""),
+    });
+    let primary = changes.keys().next().unwrap();
+    let request = kvrpcpb::PrewriteRequest {
+        mutations: mutations.collect(),
+        try_one_pc: true,
+        ..prewrite(ts, &[(primary, "")])
+    };
+    let response = store.prewrite(request).await;
+    assert_eq!((response.errors, response.one_pc_commit_ts > 0), (Vec::new(), true));
+}
+
+async fn overwrite(store: &Store, ts: u64, keys: usize) {
+    change(store, ts, &(0..keys).map(|key| (format!("k{key:05}"), Some(ts.to_string()))).collect()).await;
+}
+
+async fn collect(store: &Store, safe_point: u64, is_deferrable: bool) {
+    store.pd.safe_point.store(safe_point, Ordering::SeqCst);
+    let mut context = store.context(b"k");
+    if is_deferrable {
+        wire::set_deferrable(&mut context);
+    }
+    let response = call!(store, Gc, kvrpcpb::GcRequest { context: Some(context), safe_point });
+    assert_eq!(response, kvrpcpb::GcResponse::default());
+}
+
+fn count(store: &Store, cf: Cf) -> usize {
+    let mut records = store.node.engine().snapshot().iterator(cf, IteratorOptions::default());
+    let (mut is_valid, mut count) = (records.seek(b"z").unwrap(), 0);
+    while is_valid {
+        count += 1;
+        is_valid = records.next().unwrap();
+    }
+    count
+}
+
+/// The histories are long enough for batches to end at every point within a key.
+#[tokio::test]
+async fn exactly_the_visible_versions_of_many_keys_stay() {
+    for seed in 0..3_u64 {
+        let (store, mut draws) = (open(None).await, 0..);
+        let mut random = |count: u64| xxh3_64(&(seed << 32 | draws.next().unwrap()).to_le_bytes()) % count;
+        let mut history = Vec::<BTreeMap<String, Option<String>>>::new();
+        for step in 1..=24_u64 {
+            let mut draw = || {
+                let value = step.to_string() + &" ".repeat(LONG_LEN * random(2) as usize);
+                (format!("k{:03}", random(700)), (random(3) > 0).then_some(value))
+            };
+            history.push((0..400).map(|_| draw()).collect());
+            change(&store, at_ms(step * 10), history.last().unwrap()).await;
+        }
+        for steps in [3, 20, 21, 24] {
+            let safe_point = at_ms(steps as u64 * 10 + 5);
+            collect(&store, safe_point, false).await;
+            let visible: BTreeMap<_, _> = history[..steps].iter().flatten().collect();
+            for (key, value) in &visible {
+                assert_eq!(
+                    store.value(key, safe_point).await,
+                    **value,
+                    "seed {seed}, {key} after {steps} steps"
+                );
+            }
+            let recent = history[steps..].iter().flat_map(|changes| changes.values());
+            let kept: Vec<_> = visible.into_values().filter(|value| value.is_some()).chain(recent).collect();
+            let long = kept.iter().filter(|value| value.as_ref().is_some_and(|value| value.len() > LONG_LEN));
+            assert_eq!([Cf::Write, Cf::Default].map(|cf| count(&store, cf)), [kept.len(), long.count()]);
+        }
+    }
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_deferrable_request_starts_a_round_or_is_executed() {
+    for (interval, versions_at_response) in [(Some(Duration::from_secs(60)), 20), (None, 10)] {
+        let store = open(interval).await;
+        overwrite(&store, at_ms(10), 10).await;
+        overwrite(&store, at_ms(20), 10).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        collect(&store, at_ms(30), true).await;
+        assert_eq!(count(&store, Cf::Write), versions_at_response);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(count(&store, Cf::Write), 10);
+    }
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_round_postpones_a_large_region_with_few_changes() {
+    const KEYS: usize = 30_000;
+    let store = open(Some(Duration::from_secs(1))).await;
+    let garbage_after_round = async |ms: u64, changes: usize| {
+        if changes > 0 {
+            overwrite(&store, at_ms(ms), changes).await;
+        }
+        store.pd.safe_point.store(at_ms(ms + 5), Ordering::SeqCst);
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        count(&store, Cf::Write) - KEYS
+    };
+    assert_eq!(garbage_after_round(10, KEYS).await, 0);
+    assert_eq!(garbage_after_round(20, 60).await, 60);
+    assert_eq!(garbage_after_round(30, 60).await, 0, "changes add up");
+    assert_eq!(garbage_after_round(40, 1).await, 1);
+    assert_eq!(garbage_after_round(600_000, 0).await, 0, "time has passed");
+    assert_eq!(garbage_after_round(600_010, 1).await, 1);
+    collect(&store, at_ms(600_015), false).await;
+    assert_eq!(count(&store, Cf::Write), KEYS, "a request is never postponed");
+}

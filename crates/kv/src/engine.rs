@@ -335,6 +335,9 @@ pub trait Engine: Send + Sync {
     fn is_compaction_behind(&self) -> bool {
         false
     }
+    /// Permits files that release 0.1.1 does not understand.
+    #[doc(hidden)]
+    fn use_finalized_format(&self) {}
     /// The controls of a simulator.
     #[doc(hidden)]
     fn simulated(&self) -> Option<&dyn Simulated> {

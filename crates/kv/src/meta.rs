@@ -13,7 +13,7 @@ pub(crate) const FORMAT_VERSION: u32 = 2;
 pub(crate) const COLUMNAR_FORMAT_VERSION: u32 = 3;
 /// Format 3 once a large value has been stored apart from its row. A store never returns from it.
 pub(crate) const LARGE_VALUES_FORMAT_VERSION: u32 = 4;
-/// Format 4 in a cluster of version 0.2. A store never returns from it.
+/// Format 4 in a cluster of version 0.2, whose table files may be partitioned. A store never returns from it.
 pub(crate) const FINALIZED_FORMAT_VERSION: u32 = 5;
 const FORMAT_MAGIC: &[u8] = b"tidewater-kv\0";
 

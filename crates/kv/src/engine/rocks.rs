@@ -15,6 +15,7 @@ mod journal_tests;
 mod journaled;
 mod memory;
 mod offline;
+mod partitions;
 mod quarantine;
 mod reclaim;
 mod settler;
@@ -50,6 +51,7 @@ use self::{
     ingest::{Ingester, Rewrites},
     journaled::Writer,
     memory::{BlockCache, Memtables},
+    partitions::Partitions,
     quarantine::Quarantine,
     reclaim::DeletedRanges,
     settler::Settler,
@@ -64,6 +66,9 @@ type Db = DBWithThreadMode<MultiThreaded>;
 const SLOWDOWN_FILES: i32 = 40;
 /// With fewer jobs RocksDB runs one compaction at a time, and a long one lets level 0 of the other families fill.
 const BACKGROUND_JOBS_MIN: u64 = 3;
+const OPEN_FILES_MIN: u64 = 800;
+/// Enough for the default number of client connections.
+const DESCRIPTORS_RESERVED: u64 = 10_000;
 const TS_LEN: usize = 8;
 const PREFIX_EXTRACTOR: &str = "tidewater.key-without-timestamp";
 /// All column families, in the order of their RocksDB ids.
@@ -96,9 +101,18 @@ impl Default for RocksConfig {
                 cores.clamp(BACKGROUND_JOBS_MIN, 8),
             ) as i32,
             wal_bytes_max: 512 << 20,
-            open_files_max: 800,
+            open_files_max: open_files_max(),
         }
     }
+}
+
+/// A lookup in a file that is not open takes many times as long. But an open file needs several KiB, and connections
+/// need file descriptors too.
+fn open_files_max() -> i32 {
+    let descriptors =
+        rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX);
+    let spare = descriptors.saturating_sub(DESCRIPTORS_RESERVED) / 2;
+    budget().share(128 << 10, OPEN_FILES_MIN, spare.clamp(OPEN_FILES_MIN, 1 << 18)) as i32
 }
 
 /// The engine on disk.
@@ -149,8 +163,9 @@ impl RocksEngine {
         let watermark = RocksWatermark::start(path, progress).map_err(io_failed("write the watermark"))?;
         let db = OpenDb::new(db, quarantine, watermark, lock, shortcuts)?;
         let writer = Arc::new(journaled::recover(db.clone(), journal, shortcuts.has(Shortcut::Journal))?);
-        let mut run_options = Cf::ALL.map(|cf| family_options(cf, config, cache));
-        run_options.iter_mut().try_for_each(|options| set_encryption(options, path))?;
+        let mut run_options = [false, true]
+            .map(|is_partitioned| Cf::ALL.map(|cf| family_options(cf, config, cache, is_partitioned)));
+        run_options.iter_mut().flatten().try_for_each(|options| set_encryption(options, path))?;
         let ingester = Ingester::new(path, run_options);
         let settler =
             Settler::start(db.clone(), writer.clone(), config.memtable_bytes, settler::LOOK_INTERVAL)?;
@@ -220,7 +235,7 @@ fn data_family(name: &str) -> Option<Cf> {
 
 fn options_of(family: &str, config: &RocksConfig, cache: &Cache) -> Options {
     if let Some(cf) = data_family(family) {
-        let mut options = family_options(cf, config, cache);
+        let mut options = family_options(cf, config, cache, false);
         // Sorted runs have no tombstones, and are written without this check of each key.
         match cf {
             // The tombstones of a large transaction would rest in a level above its locks.
@@ -237,8 +252,11 @@ fn options_of(family: &str, config: &RocksConfig, cache: &Cache) -> Options {
     options
 }
 
-fn family_options(cf: Cf, config: &RocksConfig, cache: &Cache) -> Options {
+fn family_options(cf: Cf, config: &RocksConfig, cache: &Cache, is_partitioned: bool) -> Options {
     let mut table = BlockBasedOptions::default();
+    if is_partitioned {
+        partitions::configure(&mut table);
+    }
     table.set_block_cache(cache);
     // A row that is not cached costs the decompression of its block. Smaller blocks compress less well.
     table.set_block_size(16 << 10);
@@ -442,6 +460,10 @@ impl Engine for RocksEngine {
         Cf::ALL.into_iter().any(|cf| files(cf) >= Some(backlog(cf)))
     }
 
+    fn use_finalized_format(&self) {
+        self.db.partitions.allow();
+    }
+
     fn write_cost(&self) -> WriteCost {
         WriteCost::Device
     }
@@ -474,6 +496,7 @@ struct OpenDb {
     deleted: DeletedRanges,
     collected: CollectedVersions,
     rewrites: Rewrites,
+    partitions: Partitions,
     shortcuts: Shortcuts,
     // After `db`: the watermark covers the final manifest, and the lock is released last.
     watermark: RocksWatermark,
@@ -511,6 +534,7 @@ impl OpenDb {
             deleted: DeletedRanges::default(),
             collected: CollectedVersions::default(),
             rewrites: Rewrites::default(),
+            partitions: Partitions::default(),
             shortcuts,
             watermark,
             _lock: directory_lock,
@@ -518,6 +542,7 @@ impl OpenDb {
     }
 
     fn flush(&self) -> Result<(), rocksdb::Error> {
+        self.partitions.apply(self);
         self.families.iter().try_for_each(|family| self.db.flush_cf(family))?;
         self.watermark.refresh();
         Ok(())

@@ -231,6 +231,10 @@ impl Engine for TrackingEngine {
         self.shared.engine.damaged_files()
     }
 
+    fn use_finalized_format(&self) {
+        self.shared.engine.use_finalized_format();
+    }
+
     fn is_compaction_behind(&self) -> bool {
         self.shared.engine.is_compaction_behind()
     }

@@ -1,6 +1,6 @@
 //! Raises the store's format once the cluster version is 0.2, so that release 0.1.1 refuses the data.
 //!
-//! The Raft log starts to use its journal at the same time.
+//! The Raft log starts to use its journal at the same time, and the engine to partition its table files.
 //!
 //! PD refuses such a release from the moment of the change, so the format may follow a heartbeat interval later.
 
@@ -69,6 +69,7 @@ fn raise_format(
         engine.write(batch, Durability::Sync)?;
     }
     stream.keep_format();
+    engine.use_finalized_format();
     if let Some(log) = log {
         log.enable_journal();
     }

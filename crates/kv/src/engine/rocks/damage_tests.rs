@@ -266,13 +266,18 @@ fn a_compaction_that_finds_damage_stops_writes_only_until_the_next_start() {
 
 #[test]
 fn offline_reading_agrees_with_rocksdb_with_and_without_a_manifest() {
-    plain_and_encrypted(compare_offline_reading);
+    for is_finalized in [false, true] {
+        plain_and_encrypted(|root| compare_offline_reading(root, is_finalized));
+    }
 }
 
-fn compare_offline_reading(root: &Path) {
+fn compare_offline_reading(root: &Path, is_finalized: bool) {
     let directory = TempDir::new_in(root).unwrap();
     let engine = without_compaction(directory.path());
     for round in 0..3 {
+        if is_finalized && round == 2 {
+            engine.use_finalized_format();
+        }
         engine.flush().unwrap();
         commit(&engine, round * 50..round * 50 + 100);
         let mut batch = WriteBatch::new();
@@ -294,6 +299,10 @@ fn compare_offline_reading(root: &Path) {
         run.push(&key(number).with_ts(TimeStamp::new(2)), &write.to_bytes());
     }
     engine.ingest(Cf::Write, &run).unwrap();
+    let (mut locks, lock) =
+        (Pairs::default(), Lock::new(LockType::Delete, vec![1; 1000], StartTs::new(9), 1));
+    (7000..8100).for_each(|number| locks.push(key(number).as_bytes(), &lock.to_bytes()));
+    engine.ingest(Cf::Lock, &locks).unwrap();
     let expected = Cf::ALL.map(|cf| entries(&engine, cf));
     drop(engine);
     for problems in 0..2 {

@@ -18,14 +18,14 @@ const REWRITE_DELAY_SECONDS: u32 = 600;
 pub(super) struct Ingester {
     /// Where files are written, on the device of the database.
     folder: PathBuf,
-    /// By family.
-    options: [Options; 3],
+    /// Without and with partitions, by family.
+    options: [[Options; 3]; 2],
     files: AtomicU64,
 }
 
 impl Ingester {
     /// Removes what an earlier process has left unfinished.
-    pub(super) fn new(database: &Path, options: [Options; 3]) -> Self {
+    pub(super) fn new(database: &Path, options: [[Options; 3]; 2]) -> Self {
         let folder = database.join("ingest");
         let _ = std::fs::remove_dir_all(&folder);
         Self { folder, options, files: AtomicU64::new(0) }
@@ -37,7 +37,8 @@ impl Ingester {
             reason: error.to_string(),
         })?;
         let file = self.folder.join(format!("{}.sst", self.files.fetch_add(1, Ordering::Relaxed)));
-        let ingested = self.write(cf, run, &file).and_then(|()| {
+        let options = &self.options[usize::from(db.partitions.are_allowed(cf))][cf as usize];
+        let ingested = Self::write(options, run, &file).and_then(|()| {
             let mut options = IngestExternalFileOptions::default();
             options.set_move_files(true);
             db.db.ingest_external_file_cf_opts(db.family(cf), &options, vec![&file])
@@ -47,8 +48,8 @@ impl Ingester {
         ingested.map_err(failed("ingest a sorted run"))
     }
 
-    fn write(&self, cf: Cf, run: &Pairs, file: &Path) -> Result<(), rocksdb::Error> {
-        let mut writer = SstFileWriter::create(&self.options[cf as usize]);
+    fn write(options: &Options, run: &Pairs, file: &Path) -> Result<(), rocksdb::Error> {
+        let mut writer = SstFileWriter::create(options);
         writer.open(file)?;
         run.iter().try_for_each(|(key, value)| writer.put(key, value))?;
         writer.finish()

@@ -46,6 +46,7 @@ impl Settler {
             while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
                 writer.db.latest.release();
                 db.quarantine.release_deleted(&db.db);
+                db.partitions.apply(&db);
                 db.deleted.reclaim(&db);
                 db.collected.reclaim(&db);
                 db.rewrites.resume_at_rest(&db);

@@ -2,10 +2,11 @@
 //!
 //! RocksDB's C API can read only a whole database. There, one damaged block hides the same key range in every other
 //! file, and a damaged manifest hides everything. This reader covers just what the engine writes: block-based tables of
-//! format version 5 with XXH3 checksums, LZ4 or no compression, and a single index block.
+//! format version 5 with XXH3 checksums, LZ4 or no compression, and an index and a filter that are single blocks or
+//! partitioned.
 //!
 //! ```text
-//! file:    data-block*  filter  index  range-deletions?  properties  meta-index  footer
+//! file:    data-block*  filter-partition*  filter  index-partition*  index  range-deletions?  properties  meta-index  footer
 //! block:   entry*  restart:u32le*  restarts:u32le, possibly compressed; then compression:u8  checksum:u32le
 //! entry:   shared:varint  unshared:varint  value-length:varint  key-suffix  value
 //! footer:  checksum-type:u8  meta-index-handle  index-handle  padding  version:u32le  magic:u64le
@@ -23,6 +24,7 @@ const FOOTER_BYTES: usize = 53;
 const TRAILER_BYTES: usize = 5;
 const MAGIC: u64 = 0x88e2_41b7_85f4_cff7;
 const VERSION: u32 = 5;
+const PARTITIONED_FILTER: &[u8] = b"partitionedfilter.";
 const UNCOMPRESSED: u8 = 0;
 const LZ4: u8 = 4;
 /// The largest block that is found without an index. The search takes quadratic time.
@@ -73,6 +75,17 @@ impl TableFile {
     /// The data blocks, each with an upper bound of its keys.
     pub(super) fn index(&self) -> io::Result<Vec<(Vec<u8>, Handle)>> {
         let [_, handle] = self.root_handles()?;
+        let root = self.index_block(handle)?;
+        // The first data block begins the file. The property that names the layout could be damaged.
+        if root.first().is_none_or(|(_, first)| first.offset == 0) {
+            return Ok(root);
+        }
+        let partitions: io::Result<Vec<_>> =
+            root.into_iter().map(|(_, handle)| self.index_block(handle)).collect();
+        Ok(partitions?.concat())
+    }
+
+    fn index_block(&self, handle: Handle) -> io::Result<Vec<(Vec<u8>, Handle)>> {
         let parse = |block: &[u8]| {
             let (mut input, mut blocks) = (without_restarts(block)?, Vec::new());
             while !input.is_empty() {
@@ -101,13 +114,19 @@ impl TableFile {
         std::iter::from_fn(next).collect()
     }
 
-    /// The filter, properties and range deletion blocks, by name.
+    /// The filter, properties and range deletion blocks, by name. The partitions of a filter have none.
     pub(super) fn meta_blocks(&self) -> io::Result<Vec<(Vec<u8>, Handle)>> {
         let [handle, _] = self.root_handles()?;
         let entries = self.entries(handle)?.into_iter();
-        let blocks: Option<_> =
+        let blocks: Option<Vec<_>> =
             entries.map(|(name, value)| Some((name, Handle::read(&mut &value[..])?))).collect();
-        blocks.ok_or_else(|| handle.damaged())
+        let mut blocks = blocks.ok_or_else(|| handle.damaged())?;
+        if let Some((_, filter)) = blocks.iter().find(|(name, _)| name.starts_with(PARTITIONED_FILTER)) {
+            // Callers find damage to the filter's own block when they read it.
+            let partitions = self.index_block(*filter).unwrap_or_default();
+            blocks.extend(partitions.into_iter().map(|(_, handle)| (Vec::new(), handle)));
+        }
+        Ok(blocks)
     }
 
     pub(super) fn entries(&self, handle: Handle) -> io::Result<Entries> {

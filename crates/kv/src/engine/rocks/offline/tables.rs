@@ -69,9 +69,12 @@ impl Table {
         let is_ingested = property("rocksdb.external_sst_file.version").is_some();
         let cf = match listed {
             Some(listed) => data_family(&listed.column_family_name),
-            // An ingested file does not name its family. Locks are never ingested.
+            // An ingested file does not name its family.
             None if property("rocksdb.prefix.extractor.name").as_deref() == Some(PREFIX_EXTRACTOR) => {
                 Some(Cf::Write)
+            }
+            None if is_ingested && property("rocksdb.compression").as_deref() == Some("NoCompression") => {
+                Some(Cf::Lock)
             }
             None if is_ingested => Some(Cf::Default),
             None => property("rocksdb.column.family.name").and_then(|name| data_family(&name)),

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 fn main() {
     println!("cargo::rerun-if-changed=src/env.cc");
     println!("cargo::rerun-if-changed=src/log_guard.h");
+    println!("cargo::rerun-if-changed=src/yielding_reads.h");
     println!("cargo::rerun-if-env-changed=ROCKSDB_INCLUDE_DIR");
     let package =
         env::var_os("DEP_ROCKSDB_CARGO_MANIFEST_DIR").expect("librocksdb-sys exports its directory");

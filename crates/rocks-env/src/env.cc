@@ -11,6 +11,7 @@
 #include "rocksdb/env.h"
 #include "rocksdb/env_encryption.h"
 #include "rocksdb/file_system.h"
+#include "yielding_reads.h"
 
 // A copy of the private definition in RocksDB's db/c.cc.
 struct rocksdb_env_t {
@@ -117,8 +118,8 @@ class Provider : public EncryptionProvider {
 // Corrects the encrypted file system, whose sizes underflow for a torn header and whose LOG is not encrypted.
 class Files : public FileSystemWrapper {
  public:
-  explicit Files(const TidewaterCallbacks& callbacks)
-      : FileSystemWrapper(NewEncryptedFS(FileSystem::Default(), std::make_shared<Provider>(callbacks))),
+  Files(const std::shared_ptr<FileSystem>& base, const TidewaterCallbacks& callbacks)
+      : FileSystemWrapper(NewEncryptedFS(base, std::make_shared<Provider>(callbacks))),
         header_bytes_(callbacks.header_bytes) {}
 
   const char* Name() const override { return "TidewaterEncryptedFiles"; }
@@ -158,7 +159,9 @@ class Files : public FileSystemWrapper {
 }  // namespace
 
 // Takes ownership of the keyring. Without callbacks, files are not encrypted. `rocksdb_env_destroy` frees the result.
-extern "C" rocksdb_env_t* tidewater_rocks_env_create(const TidewaterCallbacks* callbacks) noexcept {
-  std::shared_ptr<FileSystem> files = callbacks ? std::make_shared<Files>(*callbacks) : FileSystem::Default();
+extern "C" rocksdb_env_t* tidewater_rocks_env_create(const TidewaterCallbacks* callbacks,
+                                                     TidewaterRuntime runtime) noexcept {
+  std::shared_ptr<FileSystem> files = tidewater::NewYieldingFiles(runtime);
+  if (callbacks != nullptr) files = std::make_shared<Files>(files, *callbacks);
   return new rocksdb_env_t{NewCompositeEnv(std::make_shared<tidewater::GuardedLogs>(files)).release(), false};
 }

@@ -8,6 +8,8 @@ use std::{io, ptr, slice};
 use rocksdb::{Env, Options};
 use tidewater_disk::internal::encryption::{self, Cipher, HEADER_BYTES, Keyring};
 
+use crate::runtime::{Runtime, TOKIO};
+
 /// Gives a database or table writer Tidewater's environment, which encrypts files if `directory` is encrypted.
 ///
 /// # Errors
@@ -24,12 +26,15 @@ pub fn configure(options: &mut Options, directory: &Path) -> io::Result<()> {
     });
     let callbacks = callbacks.as_ref().map_or(ptr::null(), ptr::from_ref);
     // SAFETY: the function copies the callbacks, if any, and returns a new environment that nothing else owns.
-    options.set_env(&unsafe { Env::from_raw(tidewater_rocks_env_create(callbacks.cast())) });
+    options.set_env(&unsafe { Env::from_raw(tidewater_rocks_env_create(callbacks.cast(), TOKIO)) });
     Ok(())
 }
 
 unsafe extern "C" {
-    fn tidewater_rocks_env_create(callbacks: *const std::ffi::c_void) -> *mut librocksdb_sys::rocksdb_env_t;
+    fn tidewater_rocks_env_create(
+        callbacks: *const std::ffi::c_void,
+        runtime: Runtime,
+    ) -> *mut librocksdb_sys::rocksdb_env_t;
 }
 
 /// RocksDB calls these from any thread. `Keyring` and `Cipher` are `Send` and `Sync`.

@@ -3,12 +3,14 @@
 //! Sits above `disk`, which owns the keys and the file format, and below `raft` and `kv`. It has no stable API.
 //!
 //! # Invariants
-//! * **Garbage in a log never hangs RocksDB** (`log_guard.h`). That is all that changes for an unencrypted directory.
+//! * **Garbage in a log never hangs RocksDB** (`log_guard.h`).
+//! * **A task that waits for a table file on a slow disk holds no worker thread** of Tokio (`yielding_reads.h`), on Linux.
 //! * **In an encrypted directory, every file is encrypted**, including `LOG`, in the format that `disk` also reads.
 //! * A file whose header was torn by a crash reads as one that was never written.
 
 mod env;
 mod options;
+mod runtime;
 
 #[doc(hidden)]
 pub mod internal {

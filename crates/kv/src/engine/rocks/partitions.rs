@@ -103,7 +103,8 @@ mod tests {
             write_file(directory.path(), is_finalized, is_ingested);
             let engine = RocksEngine::open(directory.path()).unwrap();
             let find = |number| {
-                let usage = IteratorOptions { usage: IteratorUse::Versions, fill_cache: true, ..Default::default() };
+                let usage =
+                    IteratorOptions { usage: IteratorUse::Versions, fill_cache: true, ..Default::default() };
                 let mut versions = engine.snapshot().iterator(Cf::Write, usage);
                 versions.seek(&key(number, 9)).unwrap() && versions.key() == key(number, 2)
             };

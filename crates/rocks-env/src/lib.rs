@@ -4,7 +4,7 @@
 //!
 //! # Invariants
 //! * **Garbage in a log never hangs RocksDB** (`log_guard.h`).
-//! * **A task that waits for a table file on a slow disk holds no worker thread** of Tokio (`yielding_reads.h`), on Linux.
+//! * **A task that waits for a slow disk holds no worker thread** of Tokio (`yielding_reads.h`), on Linux.
 //! * **In an encrypted directory, every file is encrypted**, including `LOG`, in the format that `disk` also reads.
 //! * A file whose header was torn by a crash reads as one that was never written.
 

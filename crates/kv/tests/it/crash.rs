@@ -85,6 +85,14 @@ async fn only_a_large_commit_waits_for_compaction() {
     };
     tokio::join!(store.prewrite(large(30, &[("e", "1"), ("f", "1")])), catch_up);
     assert_eq!(began.elapsed().as_secs(), 7);
+    engine.is_behind.store(true, Ordering::SeqCst);
+    let commit = kvrpcpb::ResolveLockRequest { start_version: 30, commit_version: 31, ..Default::default() };
+    assert_eq!(store.resolve(commit).await, None);
+    assert_eq!(
+        began.elapsed().as_secs(),
+        17,
+        "the second phase waits before its runs, and before its batches"
+    );
 }
 
 #[tokio::test]

@@ -6,7 +6,8 @@
 //! partitioned.
 //!
 //! ```text
-//! file:    data-block*  filter-partition*  filter  index-partition*  index  range-deletions?  properties  meta-index  footer
+//! file:    data-block*  filter-partition*  filter  index-partition*  index
+//!          range-deletions?  properties  meta-index  footer
 //! block:   entry*  restart:u32le*  restarts:u32le, possibly compressed; then compression:u8  checksum:u32le
 //! entry:   shared:varint  unshared:varint  value-length:varint  key-suffix  value
 //! footer:  checksum-type:u8  meta-index-handle  index-handle  padding  version:u32le  magic:u64le

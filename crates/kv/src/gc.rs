@@ -58,6 +58,8 @@ pub(crate) struct Collector {
     pub(crate) activity: Activity,
     /// Starts a background round, if the store runs them.
     wake: Mutex<Weak<Notify>>,
+    /// The highest safe point of a deferred request. A round with a lower one is late, and no longer pauses.
+    wanted: Mutex<TimeStamp>,
     /// The safe point of the last complete round.
     done: Mutex<TimeStamp>,
     /// The safe point in the engine, from which a lost PD is rebuilt. `None` in a standalone server.
@@ -76,6 +78,7 @@ impl Collector {
             pins: PinReader::new(parts),
             activity: Activity::default(),
             wake: Mutex::default(),
+            wanted: Mutex::new(TimeStamp::ZERO),
             done: Mutex::new(TimeStamp::ZERO),
             recorded: parts.links.has_peers().then(|| tokio::sync::Mutex::new(TimeStamp::ZERO)),
             passes: Mutex::default(),
@@ -133,7 +136,9 @@ impl Collector {
     /// Leaves the collection to a background round. Returns false if the store runs none.
     pub(crate) fn defer(&self, safe_point: TimeStamp) -> bool {
         let Some(wake) = self.wake.lock().upgrade() else { return false };
-        if safe_point > *self.done.lock() {
+        let mut wanted = self.wanted.lock();
+        if safe_point > *wanted {
+            *wanted = safe_point;
             wake.notify_one();
         }
         true
@@ -252,7 +257,8 @@ impl Collector {
                 let deleted = search.counts.garbage - garbage_before;
                 metrics::counter!("tidewater_kv_gc_versions_deleted_total").increment(deleted);
             }
-            match pauses.as_deref_mut().filter(|_| self.activity.take()) {
+            let is_late = *self.wanted.lock() > safe_point;
+            match pauses.as_deref_mut().filter(|_| self.activity.take() && !is_late) {
                 Some(pauses) => tokio::time::sleep(pauses.after(batch_started.elapsed())).await,
                 None => tokio::task::yield_now().await,
             }

@@ -76,7 +76,7 @@ pub(super) struct Pass {
 impl Pass {
     /// The number of versions that may be garbage or hide it, given the number of records written by now.
     pub(super) fn changes(&self, records: u64) -> u64 {
-        self.counts.undecided.saturating_add(records - self.records_before)
+        self.counts.undecided.saturating_add(records.saturating_sub(self.records_before))
     }
 
     /// Whether the changes justify another search, which reads the whole region however few they are.

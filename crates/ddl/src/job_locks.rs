@@ -237,7 +237,11 @@ impl<'d> JobLocks<'d> {
             if ddl.is_stopped() {
                 return Err(DdlError::Stopped);
             }
-            if !ddl.is_owner() {
+            // This node may have regained the ownership after another one continued the job. A request that has been
+            // replaced is never granted, so the job must be read from the queue again.
+            let is_current =
+                || ddl.locks.request_of(self.job).is_some_and(|current| current.id == request.id);
+            if !ddl.is_owner() || (ddl.is_one_of_several() && !is_current()) {
                 return Err(DdlError::NotOwner);
             }
             if cancelled.load(Ordering::Relaxed) && steps::is_reversible(job) {

@@ -5,6 +5,7 @@ use tidewater_accounts::Rights;
 use tidewater_ddl::StatsScope;
 use tidewater_parser::ast::{AlterStats, StatsAction};
 use tidewater_statement::StatementContext;
+use tidewater_statement::internal::after_commit;
 use tidewater_types::{SqlError, Warning, WarningLevel};
 
 use crate::statistics::Statistics;
@@ -61,7 +62,7 @@ pub fn alter_stats<'a>(
             session.execute(&statement, &[]).await?;
         }
         cx.services.notify(|notices| notices.statistics += 1).await?;
-        statistics.reload(&cx.services).await
+        statistics.reload(&cx.services).await.map_err(after_commit)
     })
 }
 

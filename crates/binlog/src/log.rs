@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tidewater_cdc::KeyFeed;
 use tidewater_codec::feed::binlog_range;
 use tidewater_statement::Services;
+use tidewater_statement::internal::after_commit;
 use tidewater_txn::Snapshot;
 use tidewater_txn::internal::Feature;
 use tidewater_types::SqlError;
@@ -219,7 +220,7 @@ impl Binlog {
 
     async fn announce(&self) -> Result<(), SqlError> {
         self.services.notify(|notices| notices.variables += 1).await?;
-        self.reload().await
+        self.reload().await.map_err(after_commit)
     }
 
     async fn cluster_id(&self) -> Result<u64, SqlError> {

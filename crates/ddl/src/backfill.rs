@@ -239,7 +239,7 @@ async fn lock_row(
     txn.refresh_for_update_ts().await?;
     // Ownership is checked after the time as of which the job's record is locked, so a new owner causes a conflict.
     let mut check = begin(&ddl.client).await?;
-    let checked = ddl.check_work(&mut Meta::new(&mut check), job.id).await;
+    let checked = ddl.check_work(&mut Meta::new(&mut check), job).await;
     check.rollback().await?;
     checked?;
     let stage = txn.savepoint();
@@ -281,7 +281,7 @@ async fn begin_batch(
     let mut txn = begin_unless(&ddl.client, cancelled, kind).await?;
     // Writers of rows do not check index entries: they must find themselves above this.
     txn.commit_in_two_phases();
-    if let Err(error) = ddl.check_work(&mut Meta::new(&mut txn), job.id).await {
+    if let Err(error) = ddl.check_work(&mut Meta::new(&mut txn), job).await {
         txn.rollback().await?;
         return Err(error);
     }

@@ -26,7 +26,7 @@ pub enum DdlError {
     /// Whoever wanted the change does not want it any more.
     #[error("Query execution was interrupted")]
     Cancelled,
-    /// Another node carries out the jobs.
+    /// Another node carries out the jobs, or a job has moved on without its worker.
     #[error("another node is the DDL owner")]
     NotOwner,
     /// Other nodes may have changed the schema without our knowing.

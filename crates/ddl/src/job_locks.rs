@@ -23,6 +23,7 @@ use tidewater_codec::TableId;
 use tokio::time::{Instant, timeout};
 
 use crate::error::DdlError;
+use crate::job_record;
 use crate::meta::Meta;
 use crate::metadata_locks::{Request, RequestKind};
 use crate::prepared::PreparedBlockers;
@@ -127,6 +128,16 @@ impl<'d> JobLocks<'d> {
             })
     }
 
+    /// Fails if another owner has replaced the request, which ends its grants.
+    pub(crate) async fn confirm(&self, meta: &mut Meta<'_>) -> Result<(), DdlError> {
+        let Some(request) = self.request.as_ref().filter(|_| self.ddl.is_one_of_several()) else {
+            return Ok(());
+        };
+        let is_stored =
+            meta.lock_requests().await?.get(&self.job).is_some_and(|stored| stored.id == request.id);
+        if is_stored { Ok(()) } else { Err(DdlError::NotOwner) }
+    }
+
     /// Waits until [`satisfy`](Self::satisfy) holds.
     pub(crate) async fn acquire(&mut self, job: &Job, required: &Requirement) -> Result<(), DdlError> {
         let (mut latency, mut shortest) = (Duration::ZERO, Duration::MAX);
@@ -207,19 +218,22 @@ impl<'d> JobLocks<'d> {
         let id = ddl.client.current_timestamp().await?.into_inner();
         let request = Request { id, kind, tables: required.tables.clone(), owner: None };
         let node = ddl.is_one_of_several().then(|| ddl.node());
-        // The client may be told of the failure while the rollback waits, so it has to survive a restart.
-        let failed = Some(job).filter(|job| job.state == JobState::Rollingback);
         ddl.with_meta(|meta| {
-            let (job, request, failed) = (job.id, request.clone(), failed.cloned());
+            let (job, request) = (job.clone(), request.clone());
             Box::pin(async move {
+                let has_failed = job.state == JobState::Rollingback;
+                if node.is_some() || has_failed {
+                    job_record::confirm(meta, &job).await?;
+                }
                 if node.is_some() {
                     if meta.owner().await? != node {
                         return Err(DdlError::NotOwner);
                     }
                     meta.put_owner(node)?;
-                    meta.put_lock_request(job, Some(&request)).await?;
+                    meta.put_lock_request(job.id, Some(&request)).await?;
                 }
-                failed.map_or(Ok(()), |job| meta.put_job(&job))
+                // The client may be told of the failure while the rollback waits, so it has to survive a restart.
+                if has_failed { meta.put_job(&job) } else { Ok(()) }
             })
         })
         .await?;

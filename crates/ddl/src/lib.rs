@@ -38,6 +38,7 @@ pub mod internal;
 mod job_kinds;
 mod job_locks;
 mod job_metrics;
+mod job_record;
 mod job_wait;
 mod layout;
 mod lease_recovery;

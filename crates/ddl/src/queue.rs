@@ -197,14 +197,11 @@ impl Ddl {
             match queued.await {
                 // The store alone knows whether the job is there. If it is, it will be carried out: this is no failure
                 // to report.
-                Err(DdlError::Txn(error @ TxnError::Undetermined { .. })) => match self.stored_job(id).await?
-                {
-                    Some(_) => {
-                        self.signals.broadcast(Topic::Jobs.bit());
-                        Ok(())
-                    }
-                    None => Err(error.into()),
-                },
+                Err(DdlError::Txn(error @ TxnError::Undetermined { .. })) => {
+                    let is_stored = matches!(self.stored_job(id).await, Ok(Some(_)));
+                    self.signals.broadcast(Topic::Jobs.bit());
+                    if is_stored { Ok(()) } else { Err(error.into()) }
+                }
                 queued => queued.inspect_err(|_| self.forget_job(id)),
             }
         })

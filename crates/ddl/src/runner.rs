@@ -16,13 +16,13 @@ use std::time::Duration;
 use futures::FutureExt;
 use tidewater_catalog::{Job, JobError, JobKind, JobState};
 use tidewater_codec::{DbId, TableId};
-use tidewater_txn::TxnError;
 use tidewater_types::ErrorCode;
 use tokio::task::JoinSet;
 
 use crate::error::{DdlError, reject};
 use crate::job_locks::{JobLocks, Requirement};
 use crate::job_metrics::RunningJob;
+use crate::job_record;
 use crate::meta::{Meta, SchemaDiff};
 use crate::queue::give_way;
 use crate::signals::{Listener, Topic};
@@ -171,7 +171,13 @@ impl Ddl {
             match self.advance(&mut job, &mut locks).await {
                 Ok(Outcome::Finished) => break,
                 Ok(Outcome::Next | Outcome::Work(_)) => {}
-                Err(DdlError::NotOwner | DdlError::Stopped) => return,
+                Err(DdlError::Stopped) => return,
+                Err(DdlError::NotOwner) => {
+                    locks.forget();
+                    if !self.is_owner() || !self.reload(&mut job).await {
+                        return;
+                    }
+                }
                 Err(DdlError::Cancelled) if self.is_withdrawn(&job) => {}
                 Err(error) => {
                     locks.forget();
@@ -198,8 +204,7 @@ impl Ddl {
                     error: DdlError::Cancelled.final_error(),
                     ..job.clone()
                 };
-                self.note_end(&ended).await?;
-                *job = ended;
+                self.note_end(job, ended).await?;
                 return Ok(Outcome::Finished);
             }
             let outcome = match Box::pin(self.step(job, locks)).await? {
@@ -232,9 +237,6 @@ impl Ddl {
             final_error => {
                 job.error_count += 1;
                 tracing::warn!(%error, job = job.id, "DDL job failed; retrying");
-                if matches!(error, DdlError::Txn(TxnError::Undetermined { .. })) {
-                    self.read_again(job).await;
-                }
                 let given_up = job.error_count > FAILURES_MAX;
                 if given_up && final_error.is_some() {
                     self.abandon(job).await;
@@ -251,31 +253,39 @@ impl Ddl {
     /// Ends a job that can be neither carried out nor taken back.
     async fn abandon(&self, job: &mut Job) {
         let ended = Job { state: JobState::RollbackDone, ..job.clone() };
-        match self.note_end(&ended).await {
-            Ok(()) => {
-                tracing::error!(job = job.id, "DDL rollback failed; the partial change remains");
-                *job = ended;
-            }
+        match self.note_end(job, ended).await {
+            Ok(()) => tracing::error!(job = job.id, "DDL rollback failed; the partial change remains"),
             Err(error) => tracing::warn!(%error, job = job.id, "failed to record the result of a DDL job"),
         }
     }
 
-    async fn note_end(&self, job: &Job) -> Result<(), DdlError> {
+    async fn note_end(&self, job: &mut Job, ended: Job) -> Result<(), DdlError> {
         let mut txn = begin(&self.client).await?;
         let mut meta = Meta::new(&mut txn);
         self.fence(&mut meta).await?;
-        meta.finish_job(&Job { finish_ts: meta.now(), ..job.clone() })?;
+        job_record::confirm(&mut meta, job).await?;
+        meta.finish_job(&Job { finish_ts: meta.now(), ..ended.clone() })?;
         let topics = meta.topics;
         txn.commit().await?;
+        *job = ended;
         self.signals.broadcast(topics);
         Ok(())
     }
 
-    /// Nobody knows whether the last step happened, except the store.
-    async fn read_again(&self, job: &mut Job) {
-        if let Ok(Some(stored)) = self.stored_job(job.id).await {
-            *job = Job { error_count: job.error_count, ..stored };
+    /// Replaces an outdated copy of a job with the stored record. Returns false if there is none.
+    async fn reload(&self, job: &mut Job) -> bool {
+        match self.stored_job(job.id).await {
+            Ok(None) => return false,
+            Ok(Some(stored)) if job_record::is_behind(job, &stored) => {
+                // The step that this node missed may have moved the counters.
+                self.auto_ids.forget(job.table_id);
+                *job = Job { error_count: job.error_count, ..stored };
+            }
+            Ok(Some(_)) => {}
+            Err(error) => tracing::warn!(%error, job = job.id, "failed to read a DDL job"),
         }
+        tokio::time::sleep(RETRY_PAUSE).await;
+        true
     }
 
     async fn long_work(&self, job: &mut Job, work: &Work) -> Result<(), DdlError> {
@@ -312,7 +322,7 @@ impl Ddl {
             let mut txn = begin(&self.client).await?;
             let mut changed = job.clone();
             let mut meta = Meta::new(&mut txn);
-            let (changes, required) = match self.apply(&mut meta, &mut changed).await {
+            let (changes, required) = match self.apply(&mut meta, &mut changed, locks).await {
                 Ok((changes, required)) if locks.satisfy(&required) => (changes, required),
                 refused => {
                     txn.rollback().await?;
@@ -345,16 +355,24 @@ impl Ddl {
     }
 
     /// Whether a batch of long work should go on; to be asked in its transaction.
-    pub(crate) async fn check_work(&self, meta: &mut Meta<'_>, job: i64) -> Result<(), DdlError> {
+    pub(crate) async fn check_work(&self, meta: &mut Meta<'_>, job: &Job) -> Result<(), DdlError> {
         self.check_owner(meta).await?;
-        if self.members.is_some() && meta.is_cancelled(job).await? {
+        job_record::confirm(meta, job).await?;
+        if self.members.is_some() && meta.is_cancelled(job.id).await? {
             return Err(DdlError::Cancelled);
         }
         Ok(())
     }
 
-    async fn apply(&self, meta: &mut Meta<'_>, job: &mut Job) -> Result<(Changes, Requirement), DdlError> {
+    async fn apply(
+        &self,
+        meta: &mut Meta<'_>,
+        job: &mut Job,
+        locks: &JobLocks<'_>,
+    ) -> Result<(Changes, Requirement), DdlError> {
         self.fence(meta).await?;
+        job_record::confirm(meta, job).await?;
+        locks.confirm(meta).await?;
         let schema = self.schema.get();
         let mut changes = if job.state == JobState::Rollingback {
             steps::roll_back(meta, &schema, job).await?

@@ -17,6 +17,7 @@ use tidewater_observe::Recorders;
 use tidewater_planner::PushdownTarget;
 use tidewater_proto::{SqlPeerConnector, SqlPeerService};
 use tidewater_resource::internal::memory::{Budget, budget};
+use tidewater_statement::internal::after_commit;
 use tidewater_statement::{Services, StatementContext};
 use tidewater_sysviews as sysviews;
 use tidewater_table::AutoIds;
@@ -317,7 +318,7 @@ impl Database {
     /// Calls [`Service::reload`](crate::extensions::Service::reload) on all nodes and waits for them.
     pub async fn reload_services(self: &Arc<Self>, cx: &StatementContext) -> Result<(), SqlError> {
         self.services.notify(|notices| notices.variables += 1).await?;
-        self.load_global_variables().await?;
+        self.load_global_variables().await.map_err(after_commit)?;
         crate::cache_reload::wait_for_acknowledgements(self, &cx.interrupt, &cx.warnings).await;
         Ok(())
     }
@@ -448,7 +449,7 @@ impl Database {
             })
             .await
             .map_err(from_ddl)?;
-        self.load_global_variables().await
+        self.load_global_variables().await.map_err(after_commit)
     }
 
     /// `@@version`.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use tidewater_accounts::{AccountName, Accounts, FailedLogins, Privileges, ResourceUsage};
+use tidewater_statement::internal::after_commit;
 use tidewater_types::SqlError;
 
 use crate::database::Database;
@@ -107,8 +108,11 @@ pub(crate) async fn change<T>(
             Ok((txn, output)) => {
                 let committed = txn.commit().await;
                 // A commit whose response was lost may have succeeded.
-                Box::pin(reload(database)).await?;
-                committed.map(|()| output)
+                let reloaded = Box::pin(reload(database)).await;
+                match committed {
+                    Ok(()) => return reloaded.map(|()| output).map_err(after_commit),
+                    Err(error) => Err(error),
+                }
             }
             Err(error) => Err(error),
         };

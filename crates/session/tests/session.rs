@@ -74,6 +74,8 @@ mod metadata_locks;
 mod named_locks;
 #[path = "session/nodes.rs"]
 mod nodes;
+#[path = "session/outages.rs"]
+mod outages;
 #[path = "session/outfile.rs"]
 mod outfile;
 #[path = "session/plan_dependencies.rs"]

@@ -14,6 +14,8 @@
 mod context;
 mod derived;
 pub mod error;
+#[doc(hidden)]
+pub mod internal;
 mod interrupt;
 mod names;
 mod planned;

@@ -106,8 +106,8 @@ impl Services {
         self.client.current_timestamp().await.map_err(|error| from_txn(&error))
     }
 
-    /// Notifies the other SQL nodes that a cache must be reloaded.
+    /// Notifies the other SQL nodes that a cache must be reloaded, after a committed change.
     pub async fn notify(&self, bump: fn(&mut Notices)) -> Result<(), SqlError> {
-        self.ddl.notify(bump).await.map_err(from_ddl)
+        self.ddl.notify(bump).await.map_err(from_ddl).map_err(crate::internal::after_commit)
     }
 }

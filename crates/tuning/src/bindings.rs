@@ -21,6 +21,7 @@ use tidewater_parser::ast::{
 use tidewater_parser::visit::qualify;
 use tidewater_parser::{ParserOptions, compact, normalize_for_binding, parse_one};
 use tidewater_statement::error::{tidb_error, unsupported};
+use tidewater_statement::internal::after_commit;
 use tidewater_statement::{ResultTable, Services, StatementContext, text};
 use tidewater_sysvars::SessionVariables;
 use tidewater_types::{ErrorCode, SqlError, SqlMode, Warning};
@@ -303,7 +304,7 @@ impl GlobalBindings {
     async fn publish(&self, services: &Services) -> Result<(), SqlError> {
         // They are loaded with the accounts.
         services.notify(|notices| notices.accounts += 1).await?;
-        self.reload(services).await
+        self.reload(services).await.map_err(after_commit)
     }
 }
 

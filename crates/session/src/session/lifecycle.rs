@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use tidewater_meter::{Destination, Trace, poll_start};
 use tidewater_observe::{Origin, StatementKind};
 use tidewater_parser::ast::{Command, Statement};
+use tidewater_statement::internal::after_commit;
 use tidewater_statement::{ResultTable, WarningList};
 use tidewater_tuning::TraceFormat;
 use tidewater_types::{ErrorCode, SqlError, on_heap};
@@ -322,6 +323,9 @@ impl Session {
             Ok(StatementResult::LocalInfile(_)) => {}
             Err(error) => {
                 *error = self.env.process.why_interrupted(error.clone());
+                if running.execution.has_committed_job {
+                    *error = after_commit(error.clone());
+                }
                 running.finish(Some(error));
             }
         }

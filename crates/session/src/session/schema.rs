@@ -119,7 +119,9 @@ impl SchemaHost for Host<'_> {
         }
         let _claim = session.transaction.enter_tables(&session.env, &tables).await?;
         session.env.process.release_query_locks();
-        lock_waiter(&session.env).run_job(job, options).await
+        let job = lock_waiter(&session.env).run_job(job, options).await?;
+        session.env.statement.execution.has_committed_job = true;
+        Ok(job)
     }
 
     fn schema_changes(&mut self) -> Option<&mut SchemaTransaction> {

@@ -121,6 +121,8 @@ pub(crate) struct Execution {
     /// The text of a write or an EXPLAIN, by which plan regressions are looked up.
     pub(crate) text: Option<Arc<str>>,
     pub(crate) is_explain: bool,
+    /// A DDL job of the statement has changed the schema.
+    pub(crate) has_committed_job: bool,
     pub(crate) in_transaction: bool,
     pub(crate) start_ts: u64,
     pub(crate) writes: Vec<TableWrites>,

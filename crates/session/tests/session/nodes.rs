@@ -107,15 +107,25 @@ impl Cluster {
 
     /// Opens one more SQL node.
     pub(crate) async fn sql(&self, number: u64) -> Sql {
+        self.sql_behind(number, TxnConfig::default(), |connector| connector).await
+    }
+
+    /// Opens one more SQL node, which reaches the store through a wrapper.
+    pub(crate) async fn sql_behind(
+        &self,
+        number: u64,
+        config: TxnConfig,
+        wrap: impl Fn(Arc<dyn StoreConnector>) -> Arc<dyn StoreConnector>,
+    ) -> Sql {
         let seed = self.seed * 16 + number;
         loop {
             let direct = Arc::new(Direct(self.store.clone()));
             let network = Arc::new(FaultyConnector::new(direct, self.faults.clone(), seed));
             let plugged = watch::Sender::new(true);
             let cable = Arc::new(Cable { inner: network, plugged: plugged.clone() });
-            let config = TxnConfig { seed, ..TxnConfig::default() };
+            let config = TxnConfig { seed, ..config.clone() };
             let opened = Database::open(DatabaseOptions {
-                txn: Arc::new(TxnClient::new(self.pd.clone(), cable, config)),
+                txn: Arc::new(TxnClient::new(self.pd.clone(), wrap(cable), config)),
                 clock: Arc::clone(&self.clock),
                 compute: self.compute.clone(),
                 seed,

@@ -92,7 +92,12 @@ impl Transaction {
             let (writes, gate) = (self.mutations(), self.commit_gate.clone());
             let created = on_heap(|| prepared.create(&client, writes, gate)).await;
             match (&created, small, large) {
-                (Ok(true), ..) => on_heap(|| client.make_permanent(&prepared)).await?,
+                (Ok(true), ..) => match on_heap(|| client.make_permanent(&prepared)).await {
+                    Err(TxnError::Unavailable { gave_up }) => {
+                        return Err(TxnError::Undetermined { start: self.start_ts, gave_up });
+                    }
+                    result => result?,
+                },
                 (Err(TxnError::Undetermined { .. }), ..) | (_, None, None) => {}
                 (_, Some(locks), _) => on_heap(|| locks.rollback_quietly()).await,
                 (_, None, Some(locks)) => locks.resolve(None).await,

@@ -104,14 +104,22 @@ impl Server {
     }
 }
 
-/// Separates the rejection of a statement from a failure of the connection.
+/// Separates the rejection of a statement from a failure of the connection or of the server, after which the statement
+/// may have taken effect or may succeed later.
 pub(crate) fn rejection<T>(result: Result<T>) -> Result<Result<T, Rejection>> {
     match result {
-        Err(MigrateError::Server { error: ClientError::Server { code, message }, .. }) => {
+        Err(MigrateError::Server { error: ClientError::Server { code, message }, .. })
+            if !is_outage(code) =>
+        {
             Ok(Err(Rejection { code, message }))
         }
         result => result.map(Ok),
     }
+}
+
+/// A shutdown, an expired lease, an unknown commit result, or a timeout within the cluster.
+fn is_outage(code: u16) -> bool {
+    matches!(code, 1053 | 8027 | 8501 | 9001..=9006)
 }
 
 fn failure(label: &str, error: ClientError) -> MigrateError {
@@ -132,4 +140,21 @@ pub(crate) fn literal(text: &str) -> String {
 
 pub(crate) fn list(items: impl Iterator<Item = String>) -> String {
     items.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_is_not_a_rejection() {
+        let is_rejection = |code| {
+            let error = failure("the target", ClientError::Server { code, message: String::new() });
+            rejection::<()>(Err(error)).is_ok()
+        };
+        assert_eq!(
+            [1062, 1524, 1053, 8027, 8501, 9005].map(is_rejection),
+            [true, true, false, false, false, false]
+        );
+    }
 }

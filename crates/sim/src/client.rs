@@ -11,8 +11,8 @@ use tidewater_codec::{Key, StartTs, TimeStamp};
 use tidewater_txn::fault::{FaultyConnector, Trace};
 use tidewater_txn::internal::{Spill, enable_spill, new_client};
 use tidewater_txn::{
-    AsyncCommit, LockOptions, OnePhaseCommit, RawClient, Remedy, ReplicaRead, Snapshot, Transaction,
-    TxnClient, TxnConfig, TxnError, TxnKind, TxnOptions,
+    AsyncCommit, LockOptions, OnePhaseCommit, Patience, RawClient, Remedy, ReplicaRead, Snapshot,
+    Transaction, TxnClient, TxnConfig, TxnError, TxnKind, TxnOptions,
 };
 use tidewater_types::internal::Shortcut;
 use tokio::time::Instant;
@@ -88,6 +88,7 @@ impl Running {
             lock_ttl: Duration::from_millis(1_500),
             heart_beat_interval: Duration::from_millis(500),
             lock_wait_timeout: Duration::from_secs(4),
+            patience: patience(seed),
             // Different clients commit in different ways.
             one_phase_commit: match (number + runs) % 4 {
                 3 => OnePhaseCommit::Never,
@@ -385,6 +386,17 @@ impl Worker {
             }
         }
     }
+}
+
+/// The retry limits of a client process. The default ones outlast every incident, so some processes give up early: only
+/// then do commits end with an unknown outcome, and cleanups fail.
+pub(crate) fn patience(seed: u64) -> Patience {
+    let limit = match seed % 5 {
+        0 => Duration::from_millis(150),
+        1 => Duration::from_millis(700),
+        _ => return Patience::default(),
+    };
+    Patience { timestamp: limit, read: limit, lock: limit, prewrite: limit, commit: limit }
 }
 
 /// Runs something, or loses patience with it.

@@ -166,7 +166,8 @@ impl SqlHost {
         let network = FaultyConnector::new(wire, self.stores.faults.clone(), seed);
         self.traces.lock().push(network.trace());
         let connector = store_route(&self.stores, self.place, life, Arc::new(network), seed);
-        let client = new_client(pd, connector, txn_config(seed), self.stores.shortcuts);
+        let config = TxnConfig { patience: crate::client::patience(seed), ..txn_config(seed) };
+        let client = new_client(pd, connector, config, self.stores.shortcuts);
         self.stores.network.nodes.count_requests(self.place, &client);
         let caches_all = Features::of_cluster(self.stores.seed).extended;
         DatabaseOptions {

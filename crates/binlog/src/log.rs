@@ -113,7 +113,8 @@ impl Binlog {
         Box::pin(async move {
             Feature::BinaryLog.require(&self.services.client)?;
             self.reload().await?;
-            if self.is_enabled() { Ok(()) } else { self.create(None).await }
+            // An earlier attempt may have failed between its commit and its notice.
+            if self.is_enabled() { self.announce().await } else { self.create(None).await }
         })
     }
 
@@ -122,7 +123,7 @@ impl Binlog {
         Box::pin(async move {
             let head = loop {
                 let mut txn = self.store.begin().await?;
-                let Some(head) = Head::read(txn.snapshot()).await? else { return Ok(()) };
+                let Some(head) = Head::read(txn.snapshot()).await? else { return self.announce().await };
                 delete_log(&mut txn).await?;
                 if try_commit(txn).await? {
                     break head;
@@ -178,9 +179,10 @@ impl Binlog {
                 break;
             }
         }
-        stream.feed().hold_gc(GC_HOLD).await.map_err(failure)?;
+        let held = stream.feed().hold_gc(GC_HOLD).await;
         self.announce().await?;
-        if replaced.is_some() { self.store.purge(log, 1).await } else { Ok(()) }
+        held.map_err(failure)?;
+        if replaced.is_some() { self.store.purge(log, 1).await.map_err(after_commit) } else { Ok(()) }
     }
 
     /// Returns a head that includes all commits so far and lies after the file `close_file`.

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tidewater_catalog::{Job, JobError, JobKind, JobState};
-use tidewater_codec::{StartTs, TableId};
+use tidewater_codec::{Key, StartTs, TableId};
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::time::{Instant, sleep};
 
@@ -41,6 +42,9 @@ pub struct JobOptions<'a> {
     /// A job that creates a database fills it with this clone. One that drops a database replaces it with the clone.
     #[doc(hidden)]
     pub database_clone: Option<Arc<DatabaseClone>>,
+    /// The job is queued only if this key has this value, and otherwise fails with [`DdlError::NotOwner`].
+    #[doc(hidden)]
+    pub precondition: Option<(Key, Bytes)>,
     /// Called periodically with the tables whose locks the job waits for, or with none.
     pub on_lock_wait: Option<WaitObserver<'a>>,
 }

@@ -588,6 +588,15 @@ impl Ddl {
         self.wait_for_all(version, || true).await
     }
 
+    /// Waits until every node has loaded the schema that this node has.
+    #[doc(hidden)]
+    pub async fn wait_for_peers(&self) -> Result<(), DdlError> {
+        if self.members.is_none() {
+            return Ok(());
+        }
+        self.wait_for_all(self.schema.get().version(), || true).await
+    }
+
     /// Asks for the end of a job that another node carries out.
     pub(crate) async fn cancel_elsewhere(&self, id: i64) -> Result<(), DdlError> {
         if self.members.is_none() {

@@ -52,7 +52,8 @@ impl Ddl {
             Box::pin(async move {
                 for name in &names {
                     let held = meta.named_lock(name).await?;
-                    if held.is_some_and(|held| held.node == node && held.connection == connection) {
+                    // Deleting an absent record makes a delayed commit of its acquisition conflict.
+                    if held.is_none_or(|held| held.node == node && held.connection == connection) {
                         meta.put_named_lock(name, None)?;
                     }
                 }
@@ -113,7 +114,8 @@ impl Ddl {
             let wait = wait.clone();
             Box::pin(async move {
                 let mut waits = meta.named_lock_waits().await?;
-                if waits.remove(&connection) == Some(wait) {
+                // As in a release, the write also stops a delayed commit.
+                if waits.remove(&connection).is_none_or(|stored| stored == wait) {
                     meta.put_named_lock_waits(&waits)
                 } else {
                     Ok(())

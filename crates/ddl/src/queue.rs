@@ -173,7 +173,7 @@ impl Ddl {
 
     fn enqueue<'a>(&'a self, job: &'a Job, options: &JobOptions<'a>) -> BoxFuture<'a, Result<(), DdlError>> {
         let JobOptions { planned, is_staged, later_tables, .. } = *options;
-        let database_clone = options.database_clone.clone();
+        let (database_clone, precondition) = (options.database_clone.clone(), options.precondition.clone());
         Box::pin(async move {
             let id = job.id;
             if self.members.is_none() {
@@ -182,9 +182,12 @@ impl Ddl {
             let queued = self.with_meta(|meta| {
                 let (mut job, plan) =
                     (job.clone(), Plan { planned_ts: planned, later_tables: later_tables.to_vec() });
-                let database_clone = database_clone.clone();
+                let (database_clone, precondition) = (database_clone.clone(), precondition.clone());
                 Box::pin(async move {
                     job.start_ts = meta.now();
+                    if let Some((key, value)) = precondition {
+                        meta.require_value(key, value).await?;
+                    }
                     if let Some(clone) = database_clone {
                         meta.queue_clone(job.id, &clone)?;
                     }

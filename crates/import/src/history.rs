@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,7 @@ const ATTEMPTS_MAX: usize = 100;
 const MESSAGE_CHARACTERS_MAX: usize = 1024;
 /// The number of recent schema changes that are searched for the one that published a table.
 const SCHEMA_JOBS_SEARCHED: usize = 1000;
+const SETTLE_INTERVAL: Duration = Duration::from_secs(1);
 const LOST: &str =
     "The import was interrupted by the end of its SQL node or connection; no rows were imported";
 
@@ -81,7 +83,9 @@ pub(crate) struct Entry {
     running: Arc<RunningJobs>,
     record: Record,
     progress: Arc<AtomicU64>,
+    /// The stored record has the outcome.
     has_ended: bool,
+    error: Option<SqlError>,
 }
 
 impl Entry {
@@ -113,7 +117,7 @@ impl Entry {
         let running: Arc<RunningJobs> = host.database().and_then(|db| db.extension()).unwrap_or_default();
         let progress = Arc::<AtomicU64>::default();
         running.0.lock().insert(record.token, Arc::clone(&progress));
-        let mut entry = Self { services, running, record, progress, has_ended: false };
+        let mut entry = Self { services, running, record, progress, has_ended: false, error: None };
         entry.store().await?;
         Ok(entry)
     }
@@ -128,8 +132,19 @@ impl Entry {
     }
 
     pub(crate) async fn enter(&mut self, phase: Phase, table: TableId) -> Result<(), SqlError> {
+        self.check_running().await?;
         (self.record.phase, self.record.table_id) = (phase, Some(table.0));
         self.store().await
+    }
+
+    /// Fails if another node has reported the job as lost, because this one had no lease.
+    pub(crate) async fn check_running(&self) -> Result<(), SqlError> {
+        let snapshot = self.services.client.snapshot(StartTs(self.services.current_ts().await?));
+        let stored = snapshot.get(&key(self.record.id)).await.map_err(|error| from_txn(&error))?;
+        match stored.map(|value| Record::parse(&value)).transpose()? {
+            Some(record) if record.status != Status::Running => Err(failure(LOST.to_owned())),
+            _ => Ok(()),
+        }
     }
 
     /// Makes the job finished if this transaction commits.
@@ -138,15 +153,15 @@ impl Entry {
         Record { status: Status::Finished, end_micros, ..self.record.clone() }.put(txn)
     }
 
-    /// Records the outcome. If that fails, a later reader settles the record.
+    /// Records the outcome. If that fails, or the outcome is not known yet, a background task does.
     pub(crate) async fn end(mut self, error: Option<&SqlError>) {
         (self.record.status, self.record.end_micros) =
             (Status::Finished, Some(self.services.clock.now_micros()));
-        let stored = match error {
-            None => self.store().await,
-            Some(error) => settle(&self.services, self.record.id, Some(error)).await.map(drop),
+        self.error = error.cloned();
+        self.has_ended = match error {
+            None => self.store().await.is_ok(),
+            Some(_) => try_settle(&self.services, self.record.id, error).await,
         };
-        self.has_ended = stored.is_ok();
     }
 
     /// Writes the record. The first time, it takes the next id and removes the oldest records.
@@ -188,7 +203,12 @@ impl Drop for Entry {
             (self.has_ended, self.record.id, tokio::runtime::Handle::try_current())
         {
             let (services, id) = (Arc::clone(&self.services), self.record.id);
-            runtime.spawn(async move { settle(&services, id, None).await.map(drop) });
+            let error = self.error.take();
+            runtime.spawn(async move {
+                while !try_settle(&services, id, error.as_ref()).await && !services.ddl.is_stopped() {
+                    tokio::time::sleep(SETTLE_INTERVAL).await;
+                }
+            });
         }
     }
 }
@@ -219,6 +239,12 @@ impl RunningJobs {
     }
 }
 
+/// Returns whether the job has an outcome.
+async fn try_settle(services: &Services, id: u64, error: Option<&SqlError>) -> bool {
+    let settled = settle(services, id, error).await;
+    settled.is_ok_and(|record| record.is_none_or(|record| record.status != Status::Running))
+}
+
 /// Determines the outcome of a job that has ended with this error, or was lost, and tries to store it.
 async fn settle(services: &Services, id: u64, error: Option<&SqlError>) -> Result<Option<Record>, SqlError> {
     let mut txn = begin(services).await.map_err(|error| from_txn(&error))?;
@@ -235,7 +261,8 @@ async fn settle(services: &Services, id: u64, error: Option<&SqlError>) -> Resul
             JobKind::CreateTable { table: created } => created.id == table,
             _ => false,
         });
-        if error.is_none() && publication.is_some_and(|job| !job.state.is_final()) {
+        // A queued job goes on, even if its statement has failed.
+        if publication.is_some_and(|job| !job.state.is_final()) {
             return Ok(Some(record));
         }
         // The table may have been dropped since. After an error, the import itself has emptied it again.

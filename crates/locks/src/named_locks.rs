@@ -5,6 +5,7 @@
 //! cannot remove a lock that was taken again, and a late acquisition cannot leave one behind.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use tidewater_ddl::{Ddl, DdlError};
 use tidewater_expr::{Answer, LockAuthority, NamedLocks};
 use tokio::runtime::Handle;
 
-/// Connections share this many latches.
+/// Connections share this many latches, and so do names.
 const LATCH_COUNT: usize = 32;
 /// The pause before a failed release is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,6 +31,8 @@ struct State {
     wanted: Mutex<BTreeMap<(String, u64), Progress>>,
     waiting: Mutex<BTreeSet<(String, u64)>>,
     latches: [tokio::sync::Mutex<()>; LATCH_COUNT],
+    /// An acquisition replaces any record of this node, so an abandoned one must not overtake the next connection's.
+    name_latches: [tokio::sync::Mutex<()>; LATCH_COUNT],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,6 +49,7 @@ impl StoredLocks {
             wanted: Mutex::default(),
             waiting: Mutex::default(),
             latches: Default::default(),
+            name_latches: Default::default(),
         }))
     }
 
@@ -121,7 +125,8 @@ impl LockAuthority for StoredLocks {
 
 impl State {
     async fn acquire(&self, lock: (String, u64)) -> Result<bool, DdlError> {
-        let latched = self.latch(lock.1).await;
+        let name = BuildHasherDefault::<DefaultHasher>::default().hash_one(&lock.0);
+        let latched = (self.latch(lock.1).await, self.name_latches[latch_index(name)].lock().await);
         let is_wanted = self.wanted.lock().contains_key(&lock);
         if !is_wanted {
             return Ok(false);
@@ -176,6 +181,6 @@ impl State {
     }
 }
 
-fn latch_index(connection: u64) -> usize {
-    connection as usize % LATCH_COUNT
+fn latch_index(key: u64) -> usize {
+    key as usize % LATCH_COUNT
 }

@@ -9,6 +9,7 @@ use tidewater_parser::ast::{Command, ReplicaAction, ReplicaCommand};
 use tidewater_session::Database;
 use tidewater_session::extensions::{CommandHandler, Effect, ResultTable, StatementContext, async_trait};
 use tidewater_statement::error::{from_exec, unsupported};
+use tidewater_statement::internal::after_commit;
 use tidewater_types::{ErrorCode, ErrorDefinition, SqlError};
 
 use crate::config::Until;
@@ -207,13 +208,14 @@ async fn stop(db: &Arc<Database>, cx: &StatementContext, name: &str) -> Result<(
     locked.commit().await?;
     db.reload_services(cx).await?;
     while store::channels(client)
-        .await?
+        .await
+        .map_err(after_commit)?
         .iter()
         .any(|channel| channel.name == name && channel.state == State::Stopping)
     {
         cx.interrupt.interruptible(tokio::time::sleep(STOP_POLL_INTERVAL)).await.map_err(from_exec)?;
     }
-    if store::progress(client, name).await?.partial.is_some() {
+    if store::progress(client, name).await.map_err(after_commit)?.partial.is_some() {
         let message =
             format!("Channel '{name}' has applied only a part of a transaction; START REPLICA completes it");
         cx.warnings.push(tidewater_types::Warning::new(ErrorCode::UnknownError, message));

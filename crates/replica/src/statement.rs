@@ -31,6 +31,7 @@ use tidewater_types::SqlError;
 use crate::failure::{Failure, fatal};
 use crate::progress::{Intent, Progress, Unit};
 use crate::run::Context;
+use crate::store;
 use crate::worker::Worker;
 use local::Local;
 use probe::Probe;
@@ -157,6 +158,8 @@ impl Replay<'_> {
         self.intent.is_settled = false;
         // This commit also proves that the run has not been superseded.
         self.record().await?;
+        // After a stall, another run may have applied the statement and later transactions.
+        applier.require_for_schema_changes(self.worker.progress_key(), store::encode(self.progress)?.into());
         let result =
             applier.session().next_result(&mut Batch::single(&local.sql)).await.transpose().map(drop);
         match result.map_err(Failure::from) {

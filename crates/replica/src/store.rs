@@ -138,9 +138,13 @@ pub(crate) async fn get<T: DeserializeOwned>(txn: &Transaction, key: &Key) -> Re
 }
 
 pub(crate) fn put(txn: &mut Transaction, key: Key, record: &impl Serialize) -> Result<(), SqlError> {
+    txn.put(key, encode(record)?).map_err(|error| from_txn(&error))
+}
+
+pub(crate) fn encode(record: &impl Serialize) -> Result<Vec<u8>, SqlError> {
     let mut value = vec![FORMAT_VERSION];
     serde_json::to_writer(&mut value, record).map_err(fatal)?;
-    txn.put(key, value).map_err(|error| from_txn(&error))
+    Ok(value)
 }
 
 async fn get_for_update<T: DeserializeOwned>(

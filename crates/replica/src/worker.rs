@@ -129,8 +129,7 @@ impl Worker {
         turn: u64,
         after: &Progress,
     ) -> Result<(), Failure> {
-        let (key, on_mismatch) =
-            (store::progress_key(&self.cx.channel.name, self.number), self.on_mismatch());
+        let (key, on_mismatch) = (self.progress_key(), self.on_mismatch());
         let txn = self.applier.transaction().await?;
         // A higher sequence would mean that an attempt committed although it reported an error.
         let stored: Option<Progress> = store::get(txn, &key).await?;
@@ -152,6 +151,10 @@ impl Worker {
         }
         timeout(TURN_TIMEOUT, self.order.turn(turn)).await.map_err(fatal)?;
         Ok(self.applier.commit().await?)
+    }
+
+    pub(crate) fn progress_key(&self) -> tidewater_codec::Key {
+        store::progress_key(&self.cx.channel.name, self.number)
     }
 
     fn on_mismatch(&self) -> OnMismatch {

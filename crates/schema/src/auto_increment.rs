@@ -99,12 +99,14 @@ pub(crate) async fn number_back(
         return Ok(false);
     }
     let restart = async {
+        // If this node loses its lease, and with it the lock, others take values that must not be reissued.
+        let reserved = counter.reserved().await.map_err(from_table)?;
         let last = last_number(host, &schema, [home, &table.name, &column.name]).await?;
         let last = last.max(next.saturating_sub(1));
         // The job has all nodes forget their ranges.
         let job = JobKind::RebaseAutoIncrement { next: last.saturating_add(1) };
         run_job(cx, host, job, database, Some(table), sql).await?;
-        counter.restart_behind(last).await.map_err(from_table)
+        counter.restart_unless_advanced(last, reserved).await.map_err(from_table)
     };
     let restarted = restart.await;
     if lock == TableLock::Acquired {

@@ -17,6 +17,7 @@ use tidewater_ddl::internal::{BranchChange, DatabaseClone, Source, change_branch
 use tidewater_ddl::{AlterContext, JobOptions, foreign_keys};
 use tidewater_parser::ast::{BranchCommand, CloneDatabase};
 use tidewater_statement::error::{from_ddl, sql_error, unknown_database, unsupported, wrong_object};
+use tidewater_statement::internal::after_commit;
 use tidewater_statement::{ResultTable, StatementContext};
 use tidewater_types::{ErrorCode, SqlError};
 
@@ -179,32 +180,45 @@ async fn detach(
     sql: &str,
 ) -> Result<(), SqlError> {
     cx.privileges.check_database(&name.to_lowercase(), Rights::ALTER)?;
-    let (ddl, schema) = (&cx.services.ddl, cx.services.schema());
+    let schema = cx.services.schema();
     let database = writable_database(cx, &schema, Some(name))?;
     match schema.branch(database.id) {
-        // The database must not expire while it is being copied.
-        Some(branch) if branch.expire_micros.is_some() => set_expiry(cx, name, None).await?,
-        None if !schema.tables(name).any(|table| has_base(table)) => return Err(not_a_branch(&database)),
-        _ => {}
+        Some(branch) if branch.expire_micros.is_some() => {
+            // The database must not expire while it is being copied.
+            set_expiry(cx, name, None).await?;
+            copy_base(cx, host, &database, sql).await.map_err(after_commit)
+        }
+        None if !schema.tables(name).any(|table| has_base(table)) => Err(not_a_branch(&database)),
+        _ => copy_base(cx, host, &database, sql).await,
     }
+}
+
+/// Gives each table its own copy of the rows, and makes the database an ordinary one.
+async fn copy_base(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    database: &DbInfo,
+    sql: &str,
+) -> Result<(), SqlError> {
+    let (name, is_branch) = (database.name.lower(), cx.services.schema().branch(database.id).is_some());
     loop {
         let schema = cx.services.schema();
         let Some(table) = schema.tables(name).find(|table| has_base(table)).cloned() else { break };
         host.wait_for_background_job(&table).await?;
         let kind = plan_detach(
             &AlterContext {
-                define: define_context(cx, &database),
+                define: define_context(cx, database),
                 database_id: &|_| None,
                 table: &|_| Err(unsupported("another table")),
             },
-            &database,
+            database,
             &table,
         );
         let kind = kind.map_err(from_ddl)?;
-        run_planned_job(cx, host, kind, &database, Some(&*table), Some(table.update_ts), sql).await?;
+        run_planned_job(cx, host, kind, database, Some(&*table), Some(table.update_ts), sql).await?;
     }
-    if schema.branch(database.id).is_some() {
-        change_branch(ddl, database.id, BranchChange::Forget).await.map_err(from_ddl)?;
+    if is_branch {
+        change_branch(&cx.services.ddl, database.id, BranchChange::Forget).await.map_err(from_ddl)?;
     }
     Ok(())
 }

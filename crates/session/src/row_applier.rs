@@ -44,6 +44,12 @@ impl RowApplier {
         Ok(Self { session })
     }
 
+    /// Makes the session's schema changes fail unless this key still has this value when they are queued.
+    #[doc(hidden)]
+    pub fn require_for_schema_changes(&mut self, key: tidewater_codec::Key, value: bytes::Bytes) {
+        self.session.state().0.job_precondition = Some(Box::new((key, value)));
+    }
+
     /// Returns the session, for statements outside the transactions of this applier.
     pub fn session(&mut self) -> &mut Session {
         &mut self.session

@@ -313,7 +313,9 @@ impl Session {
                 }
             };
             if let Some(running) = infile.running {
-                self.conclude(running, &mut result.clone().map(StatementResult::Ok));
+                let mut concluded = result.clone().map(StatementResult::Ok);
+                self.conclude(running, &mut concluded);
+                concluded?;
             }
             result
         })

@@ -114,6 +114,8 @@ mod slt;
 mod spilled_writes;
 #[path = "session/staged_tables.rs"]
 mod staged_tables;
+#[path = "session/stale_owner.rs"]
+mod stale_owner;
 #[path = "session/standalone.rs"]
 mod standalone;
 #[path = "session/statistics.rs"]

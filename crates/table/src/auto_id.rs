@@ -340,6 +340,12 @@ impl AutoId {
         self.move_counter(|_| last).await.map(drop)
     }
 
+    /// Like [`Self::restart_behind`], unless a node has taken values beyond `reserved`.
+    #[doc(hidden)]
+    pub async fn restart_unless_advanced(&self, last: u64, reserved: u64) -> Result<(), TableError> {
+        self.move_counter(|stored| if stored > reserved { stored.max(last) } else { last }).await.map(drop)
+    }
+
     /// Reserves a range that holds the requested values, and takes them.
     async fn fetch(&self, request: Request) -> Result<u64, TableError> {
         let _guard = self.refill.lock().await;

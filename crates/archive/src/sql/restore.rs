@@ -8,6 +8,8 @@ use tidewater_ddl::{JobOptions, SchemaImage, StagedTable};
 use tidewater_parser::ast::Ident;
 use tidewater_schema::{adapt_database, adapt_table};
 use tidewater_statement::StatementContext;
+use tidewater_statement::error::from_ddl;
+use tidewater_statement::internal::after_commit;
 use tidewater_types::{ErrorCode, SqlError};
 
 use super::names;
@@ -163,16 +165,19 @@ impl Restore<'_> {
         }
         // A replica can create a view only after its tables.
         jobs.sort_by_key(|job| matches!(&job.kind, JobKind::CreateTable { table } if table.is_view()));
-        for job in jobs {
+        for (published, job) in jobs.into_iter().enumerate() {
             let mut options = JobOptions::default();
             options.is_staged = matches!(job.kind, JobKind::CreateTable { .. });
             options.lock_wait_timeout = Some(self.cx.lock_wait_timeout());
-            ddl.run_with(job, options, self.cx.interrupt.query_killed()).await?;
+            let ran = ddl.run_with(job, options, self.cx.interrupt.query_killed()).await.map_err(from_ddl);
+            ran.map_err(|error| if published > 0 { after_commit(error) } else { error })?;
         }
         for Target { database, tables, .. } in &self.targets {
             for (table, replica) in tables {
                 if let Some(replica) = replica {
-                    tidewater_schema::copy_replica(self.cx, database, table.id, replica).await?;
+                    tidewater_schema::copy_replica(self.cx, database, table.id, replica)
+                        .await
+                        .map_err(after_commit)?;
                 }
             }
         }

@@ -50,6 +50,14 @@ impl Meta<'_> {
         self.put_json(lock_requests_key(), &requests)
     }
 
+    /// Fails unless a key has this value. It is written again, so that a concurrent change conflicts.
+    pub(crate) async fn require_value(&mut self, key: Key, value: bytes::Bytes) -> Result<(), DdlError> {
+        if self.txn.get(&key).await?.as_ref() != Some(&value) {
+            return Err(DdlError::NotOwner);
+        }
+        Ok(self.txn.put(key, value)?)
+    }
+
     pub(crate) async fn staged_tables(&mut self) -> Result<Vec<StagedRecord>, DdlError> {
         self.scan_with(meta_key::hash_prefix(STAGED_TABLES), |_| true, parse_staged).await
     }

@@ -56,6 +56,20 @@ impl Meta<'_> {
         self.get_json(&key(database, LAST_RUN, event)).await
     }
 
+    /// Like [`Self::claim_run`], and also `false` if the event has since been altered or dropped, which erases its
+    /// last run.
+    #[doc(hidden)]
+    pub async fn claim_run_of(
+        &mut self,
+        database: DbId,
+        event: &ProgramInfo,
+        due: i64,
+    ) -> Result<bool, DdlError> {
+        let stored = self.program(database, ProgramKind::Event, &event.name).await?;
+        Ok(stored.is_some_and(|stored| stored.id == event.id)
+            && self.claim_run(database, &event.name, due).await?)
+    }
+
     /// Notes that an event runs for one of its times; `false` if a node has claimed that or a later one.
     pub async fn claim_run(&mut self, database: DbId, event: &CiName, due: i64) -> Result<bool, DdlError> {
         if self.last_run(database, event).await? >= Some(due) {

@@ -142,12 +142,13 @@ fn try_everywhere(call: &CallContext<'_>, name: &str) -> Result<Option<bool>, Ex
     let answer = authority.acquire(name, connection);
     let taken = wait_for(call, &answer);
     if !matches!(taken, Ok(Some(true))) {
-        locks.release(name, connection);
         answer.give_up();
         // Without a clear refusal, the lock may have been recorded.
         if !matches!(taken, Ok(Some(false))) {
             drop(authority.release(vec![name.to_owned()], connection));
         }
+        // Last, so that the next connection cannot ask while this request is still wanted.
+        locks.release(name, connection);
     }
     taken
 }

@@ -48,8 +48,14 @@ pub fn until_next_expiry(services: &Services) -> Option<Duration> {
 /// Drops all expired branches. One node of a cluster is enough.
 pub fn drop_expired_branches(services: &Services) -> BoxFuture<'_, Result<(), SqlError>> {
     Box::pin(async move {
-        let schema = services.schema();
-        let expired = schema.branches().filter(|(_, branch)| has_expired(services, branch));
+        if !services.schema().branches().any(|(_, branch)| has_expired(services, branch)) {
+            return Ok(());
+        }
+        // A node that is out of contact does not know that an expiry has been removed.
+        let now = services.clock.now_micros();
+        let schema = services.ddl.load_latest().await.map_err(from_ddl)?;
+        let expired =
+            schema.branches().filter(|(_, branch)| branch.expire_micros.is_some_and(|at| at <= now));
         let expired: Vec<DbInfo> = expired.map(|(database, _)| DbInfo::clone(database)).collect();
         let mut result = Ok(());
         for database in expired {

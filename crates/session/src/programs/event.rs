@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tidewater_catalog::{DbInfo, ProgramInfo, Schedule};
 use tidewater_executor::TimeSliced;
+use tidewater_statement::internal::is_outage;
 use tidewater_types::SqlError;
 use tokio::task::JoinHandle;
 
@@ -26,6 +28,14 @@ struct Run {
     /// Its last time then, and whether it had no more.
     moment: (i64, bool),
     task: JoinHandle<()>,
+    /// An outage may have prevented the claim, or the end of the event. The claim keeps the body from running twice.
+    must_repeat: Arc<AtomicBool>,
+}
+
+impl Run {
+    fn covers(&self, moment: (i64, bool)) -> bool {
+        !self.task.is_finished() || (self.moment == moment && !self.must_repeat.load(Ordering::Relaxed))
+    }
 }
 
 /// Starts the events that are due, each on a task of its own.
@@ -56,16 +66,18 @@ fn start_due(database: &Arc<Database>, mut before: BTreeMap<i64, Run>) -> BTreeM
             let Some(moment) = schedule.last_due(now).map(|due| (due, schedule.is_over(now))) else {
                 continue;
             };
-            let last =
-                before.remove(&event.id).filter(|last| last.moment == moment || !last.task.is_finished());
+            let last = before.remove(&event.id).filter(|last| last.covers(moment));
             runs.insert(event.id, last.unwrap_or_else(|| {
                 let (database, home, event) = (Arc::clone(database), Arc::clone(home), Arc::clone(event));
+                let must_repeat = Arc::<AtomicBool>::default();
+                let repeat = Arc::clone(&must_repeat);
                 let task = tokio::spawn(TimeSliced::new(Box::pin(async move {
                     if let Err(error) = run(&database, &home, &event, schedule, moment).await {
                         tracing::warn!(%error, database = %home.name, event = %event.name, "scheduled event failed");
+                        repeat.store(is_outage(&error), Ordering::Relaxed);
                     }
                 })));
-                Run { moment, task }
+                Run { moment, task, must_repeat }
             }));
         }
     }
@@ -85,8 +97,8 @@ async fn run(
     state.env.vars.set_known("autocommit", "ON");
     state.env.vars.set_known("time_zone", &schedule.time_zone);
     let claim = database.ddl().with_meta(|meta| {
-        let (home, name) = (home.id, event.name.clone());
-        Box::pin(async move { meta.claim_run(home, &name, due).await })
+        let (home, event) = (home.id, Arc::clone(event));
+        Box::pin(async move { meta.claim_run_of(home, &event, due).await })
     });
     let is_due = due + SECOND > event.altered && claim.await.map_err(from_ddl)?;
     let outcome = if is_due { run_event(&mut session, home, event).await } else { Ok(()) };

@@ -42,7 +42,7 @@ pub(super) async fn run(
     let ts = past.as_ref().map(|snapshot| snapshot.ts());
     let outcome = run_branch(cx, &mut schema::Host(session), command, ts, sql).await?;
     Ok(match outcome {
-        BranchOutcome::Done => None,
+        BranchOutcome::Done => schema::Host(session).await_other_nodes().await.map(|()| None)?,
         BranchOutcome::Rows(table) => Some(table),
         BranchOutcome::Cloned(clone) => {
             let statistics = &session.env.db.stats;

@@ -286,6 +286,9 @@ impl Session {
         if let Command::MaterializedView(command) = command {
             self.guard(&super::materialized_views::equivalent(command)).await?;
             let table = on_heap(|| super::materialized_views::run(self, command, sql)).await?;
+            if table.is_none() {
+                schema::Host(self).await_other_nodes().await?;
+            }
             return Ok(self.computed_result(table));
         }
         // The same limits apply as to any statement that uses no table. TRACE is checked as its statement.

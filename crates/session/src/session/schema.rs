@@ -50,6 +50,9 @@ impl Host<'_> {
                 break outcome?;
             }
         };
+        if statement.commits_implicitly() && self.0.transaction.schema_changes().is_none() {
+            self.await_other_nodes().await?;
+        }
         let env = &mut self.0.env;
         if matches!(statement, Statement::DropDatabase(_)) {
             env.statement.execution.status |= StatusFlags::DB_DROPPED;
@@ -60,6 +63,17 @@ impl Host<'_> {
             env.process.update(|info| info.db = None);
         }
         Ok(OkResult { affected_rows, last_insert_id, info, ..env.ok() })
+    }
+
+    /// A statement with `IF [NOT] EXISTS` runs no job if another statement has made its change. It must still not
+    /// return before every node has loaded that change.
+    pub(crate) async fn await_other_nodes(&mut self) -> Result<(), SqlError> {
+        let env = &self.0.env;
+        if env.statement.execution.has_committed_job || !env.db.ddl().is_one_of_several() {
+            return Ok(());
+        }
+        let loaded = Box::pin(env.db.ddl().wait_for_peers());
+        env.process.interrupt.interruptible(loaded).await.map_err(from_exec)?.map_err(from_ddl)
     }
 
     /// Runs a statement atomically. Whenever it needs another table, it is undone and run again under that lock.
@@ -119,6 +133,8 @@ impl SchemaHost for Host<'_> {
         }
         let _claim = session.transaction.enter_tables(&session.env, &tables).await?;
         session.env.process.release_query_locks();
+        let mut options = options;
+        options.precondition = session.env.job_precondition.as_deref().cloned();
         let job = lock_waiter(&session.env).run_job(job, options).await?;
         session.env.statement.execution.has_committed_job = true;
         Ok(job)

@@ -245,6 +245,24 @@ async fn fill(session: &mut Session, rows: u32) {
     }
 }
 
+#[test]
+fn a_statement_that_finds_its_change_made_waits_for_the_other_nodes() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let (a, b, behind) = (cluster.sql(0).await, cluster.sql(1).await, cluster.sql(2).await);
+        for sql in ["CREATE TABLE IF NOT EXISTS t (a INT)", "CREATE DATABASE IF NOT EXISTS d CLONE test"] {
+            behind.plug(false);
+            let first = a.spawn(sql);
+            sleep(Duration::from_secs(2)).await;
+            let second = b.spawn(sql);
+            sleep(Duration::from_secs(2)).await;
+            assert!(!second.is_finished(), "{sql}");
+            behind.plug(true);
+            assert!(second.await.unwrap().is_ok() && first.await.unwrap().is_ok());
+        }
+    });
+}
+
 /// Writes all the time, until told to stop; gives how many transactions committed.
 async fn write(sql: Arc<Database>, number: u32, rows: u32, done: Arc<AtomicBool>) -> u32 {
     let mut session = root(&sql);

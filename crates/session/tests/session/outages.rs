@@ -163,7 +163,7 @@ impl Case {
 }
 
 /// Gives up early, so that a short outage outlasts several attempts in a row.
-fn impatient() -> TxnConfig {
+pub(crate) fn impatient() -> TxnConfig {
     let limit = Duration::from_secs(2);
     let patience = Patience { timestamp: limit, read: limit, lock: limit, prewrite: limit, commit: limit };
     TxnConfig { patience, lock_ttl: 2 * limit, heart_beat_interval: limit / 2, ..TxnConfig::default() }
@@ -227,7 +227,7 @@ fn a_batch_whose_response_was_lost_is_not_repeated() {
 
 #[test]
 fn a_node_that_regains_a_job_continues_where_its_peer_stopped() {
-    check("ADD PARTITION", &[(Fate::Lost, Peer::Leaves)]);
+    check("MODIFY a VARCHAR", &[(Fate::AnsweredLate, Peer::Leaves)]);
 }
 
 #[test]
@@ -243,7 +243,8 @@ fn all_cases() {
         (Fate::Executed, Peer::Absent),
         (Fate::Answered, Peer::Absent),
         (Fate::Delayed(20), Peer::Stays),
-        (Fate::Executed, Peer::Leaves),
+        (Fate::Lost, Peer::Leaves),
+        (Fate::AnsweredLate, Peer::Leaves),
     ];
     check(&std::env::var("TIDEWATER_OUTAGE_CASE").unwrap_or_default(), &variants);
 }

@@ -12,6 +12,8 @@ use tokio::time::{Instant, sleep};
 
 /// Longer than a SQL node's lease, and than its wait for a renewal.
 pub const OUTAGE_LENGTH: Duration = Duration::from_secs(25);
+/// The time in which a node renews its lease and takes the jobs over.
+const RENEWAL_TIME: Duration = Duration::from_secs(3);
 /// How long a caller waits for a response during an outage.
 const TIMEOUT: Duration = Duration::from_millis(10);
 
@@ -23,6 +25,8 @@ pub enum Fate {
     Executed,
     /// It is the last request that gets a response.
     Answered,
+    /// Its response arrives when the node has recovered from the outage.
+    AnsweredLate,
     /// It is executed after the outage, behind this many other requests.
     Delayed(usize),
 }
@@ -67,29 +71,33 @@ impl Link {
         Arc::new(Behind(self.clone(), connector))
     }
 
-    /// Returns the requests that the store executes now, and whether the response to the last one arrives.
-    fn carry(&self, request: StoreRequest) -> (Vec<StoreRequest>, bool) {
+    /// Returns the requests that the store executes now, and when the response to the last one arrives, if ever.
+    fn carry(&self, request: StoreRequest) -> (Vec<StoreRequest>, Option<Duration>) {
         let mut state = self.0.lock();
         match &mut *state {
             State::Planned(outage) if outage.position == 0 && is_commit(&request) => {
                 let (executed, delayed) = match outage.fate {
                     Fate::Lost => (Vec::new(), None),
-                    Fate::Executed | Fate::Answered => (vec![request], None),
+                    Fate::Executed | Fate::Answered | Fate::AnsweredLate => (vec![request], None),
                     Fate::Delayed(behind) => (Vec::new(), Some((request, behind))),
                 };
-                let is_answered = outage.fate == Fate::Answered;
+                let delay = match outage.fate {
+                    Fate::Answered => Some(Duration::ZERO),
+                    Fate::AnsweredLate => Some(OUTAGE_LENGTH + RENEWAL_TIME),
+                    _ => None,
+                };
                 *state = State::Down { until: Instant::now() + OUTAGE_LENGTH, delayed };
-                return (executed, is_answered);
+                return (executed, delay);
             }
             State::Planned(outage) if is_commit(&request) => outage.position -= 1,
-            State::Down { until, .. } if Instant::now() < *until => return (Vec::new(), false),
+            State::Down { until, .. } if Instant::now() < *until => return (Vec::new(), None),
             State::Down { delayed, .. } => match delayed.take() {
-                Some((late, 0)) => return (vec![late, request], true),
+                Some((late, 0)) => return (vec![late, request], Some(Duration::ZERO)),
                 other => *delayed = other.map(|(late, behind)| (late, behind - 1)),
             },
             State::Up | State::Planned(_) => {}
         }
-        (vec![request], true)
+        (vec![request], Some(Duration::ZERO))
     }
 }
 
@@ -110,15 +118,19 @@ impl StoreConnector for Behind<Arc<dyn StoreConnector>> {
 #[async_trait]
 impl StoreService for Behind<Arc<dyn StoreService>> {
     async fn call(&self, request: StoreRequest) -> Result<StoreResponse, TransportError> {
-        let (requests, is_answered) = self.0.carry(request);
+        let (requests, delay) = self.0.carry(request);
         let mut response = Err(TransportError::Timeout);
         for request in requests {
             response = self.1.call(request).await;
         }
-        if is_answered {
-            return response;
+        match delay {
+            Some(Duration::ZERO) => {}
+            Some(delay) => sleep(delay).await,
+            None => {
+                sleep(TIMEOUT).await;
+                return Err(TransportError::Timeout);
+            }
         }
-        sleep(TIMEOUT).await;
-        Err(TransportError::Timeout)
+        response
     }
 }

@@ -1,0 +1,108 @@
+//! A disconnected node still believes that it owns the background work. What it began then must not take effect later.
+
+use std::time::Duration;
+
+use tidewater_codec::{Key, meta_key};
+use tidewater_session::RowApplier;
+use tidewater_table::AutoIdKind;
+use tidewater_txn::{TxnKind, TxnOptions};
+use tokio::time::sleep;
+
+use crate::harness::{Regions, code, open, root};
+use crate::nodes::{Cluster, Sql, calm, must, simulate, values};
+
+/// The owner and a second node.
+async fn nodes() -> (Cluster, Sql, Sql) {
+    let cluster = Cluster::new(1, calm()).await;
+    let (owner, other) = (cluster.sql(0).await, cluster.sql(1).await);
+    assert!(owner.database.services().ddl.is_owner());
+    (cluster, owner, other)
+}
+
+async fn reconnect_after(node: &Sql, seconds: u64) {
+    sleep(Duration::from_secs(seconds)).await;
+    node.plug(true);
+    sleep(Duration::from_secs(15)).await;
+}
+
+const CREATE_EVENT: &str =
+    "CREATE EVENT once ON SCHEDULE AT NOW() + INTERVAL 3 SECOND DO INSERT INTO test.runs VALUES (1)";
+const RUNS_AND_EVENTS: &str = "SELECT COUNT(*), (SELECT COUNT(*) FROM information_schema.events) FROM runs";
+
+async fn schedule_event(node: &Sql) {
+    let mut session = node.session();
+    for sql in ["SET GLOBAL event_scheduler = ON", "CREATE TABLE runs (a INT)", CREATE_EVENT] {
+        must(&mut session, sql).await;
+    }
+}
+
+#[test]
+fn an_event_that_the_next_owner_has_run_and_dropped_does_not_run_again() {
+    simulate(1, async {
+        let (_cluster, owner, other) = nodes().await;
+        schedule_event(&owner).await;
+        owner.plug(false);
+        reconnect_after(&owner, 20).await;
+        assert_eq!(values(&mut other.session(), RUNS_AND_EVENTS).await, "1 0");
+    });
+}
+
+#[test]
+fn an_event_that_was_due_during_an_outage_runs_afterward() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let node = cluster.sql_behind(0, crate::outages::impatient(), |connector| connector).await;
+        schedule_event(&node).await;
+        node.plug(false);
+        reconnect_after(&node, 30).await;
+        assert_eq!(values(&mut node.session(), RUNS_AND_EVENTS).await, "1 0");
+    });
+}
+
+#[test]
+fn a_branch_whose_expiry_was_removed_is_not_dropped() {
+    simulate(1, async {
+        let (_cluster, owner, other) = nodes().await;
+        let mut session = other.session();
+        must(&mut session, "CREATE DATABASE b CLONE test EXPIRE AFTER 15 SECOND").await;
+        sleep(Duration::from_secs(2)).await;
+        owner.plug(false);
+        must(&mut session, "ALTER DATABASE b EXPIRE NEVER").await;
+        reconnect_after(&owner, 15).await;
+        assert_eq!(values(&mut session, "SHOW DATABASES LIKE 'b'").await, "b");
+    });
+}
+
+#[tokio::test]
+async fn a_superseded_applier_cannot_change_the_schema() {
+    let database = open(Regions::One).await;
+    let key: Key = meta_key::hash_key(b"Test", b"epoch");
+    let store = async |value: &'static str| {
+        let options = TxnOptions { kind: TxnKind::Optimistic, ..TxnOptions::default() };
+        let mut txn = database.services().client.begin(options).await.unwrap();
+        txn.put(key.clone(), value.as_bytes().to_vec()).unwrap();
+        txn.commit().await.unwrap();
+    };
+    let mut applier = RowApplier::new(&database).unwrap();
+    applier.require_for_schema_changes(key.clone(), "1".into());
+    store("1").await;
+    assert_eq!(code(applier.session(), "CREATE TABLE test.t (a INT)").await, 0);
+    store("2").await;
+    assert_eq!(code(applier.session(), "DROP TABLE test.t").await, 1105);
+    assert_eq!(values(&mut root(&database), "SHOW TABLES").await, "t");
+}
+
+#[tokio::test]
+async fn a_counter_is_not_lowered_below_values_that_were_taken_meanwhile() {
+    let database = open(Regions::One).await;
+    must(&mut root(&database), "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY)").await;
+    let schema = database.services().schema();
+    let (home, table) = (schema.database("test").unwrap(), schema.table("test", "t").unwrap());
+    let counter = database.services().auto_ids.counter(home.id, table.id, AutoIdKind::of_column(table));
+    counter.rebase(100).await.unwrap();
+    let reserved = counter.reserved().await.unwrap();
+    counter.restart_unless_advanced(7, reserved - 1).await.unwrap();
+    assert_eq!(counter.reserved().await.unwrap(), reserved);
+    counter.restart_unless_advanced(7, reserved).await.unwrap();
+    assert_eq!(counter.reserved().await.unwrap(), 7);
+}

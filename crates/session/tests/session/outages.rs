@@ -3,7 +3,7 @@
 //! The oracle is the same statement without an outage. After success, the database must be as it is then. After an
 //! error it must be unchanged, unless the error says that the outcome is unknown; then it may be either.
 //!
-//! The ignored test runs all of `outages/cases.txt`, or the cases that contain the text in `TIDEWATER_OUTAGE_CASE`.
+//! `TIDEWATER_OUTAGE_CASE=text` makes `every_kind_of_outage` run the cases in `outages/cases.txt` with that text.
 
 #[path = "outages/link.rs"]
 mod link;
@@ -237,8 +237,7 @@ fn a_failure_after_the_commit_is_not_reported_as_a_rollback() {
 }
 
 #[test]
-#[ignore = "takes about half an hour"]
-fn all_cases() {
+fn every_kind_of_outage() {
     let variants = [
         (Fate::Executed, Peer::Absent),
         (Fate::Answered, Peer::Absent),
@@ -246,5 +245,5 @@ fn all_cases() {
         (Fate::Lost, Peer::Leaves),
         (Fate::AnsweredLate, Peer::Leaves),
     ];
-    check(&std::env::var("TIDEWATER_OUTAGE_CASE").unwrap_or_default(), &variants);
+    check(std::env::var("TIDEWATER_OUTAGE_CASE").as_deref().unwrap_or("=> UPDATE t"), &variants);
 }

@@ -45,6 +45,8 @@ pub(crate) use run::{SqlRun, failed_at_end};
 const SERVER_VERSION: &str = "8.0.11-Tidewater-simulated";
 /// How long a machine takes to start its node again.
 const START_PAUSE: Duration = Duration::from_millis(200);
+/// Later starts of a node have the default retry limits, so that a long run with many crashes makes progress.
+const IMPATIENT_STARTS: u64 = 4;
 /// Between looks for a node that runs.
 const LOOK: Duration = Duration::from_millis(50);
 /// About the duration of a commit in two phases.
@@ -166,7 +168,10 @@ impl SqlHost {
         let network = FaultyConnector::new(wire, self.stores.faults.clone(), seed);
         self.traces.lock().push(network.trace());
         let connector = store_route(&self.stores, self.place, life, Arc::new(network), seed);
-        let config = TxnConfig { patience: crate::client::patience(seed), ..txn_config(seed) };
+        let mut config = txn_config(seed);
+        if runs < IMPATIENT_STARTS {
+            config.patience = crate::client::patience(seed);
+        }
         let client = new_client(pd, connector, config, self.stores.shortcuts);
         self.stores.network.nodes.count_requests(self.place, &client);
         let caches_all = Features::of_cluster(self.stores.seed).extended;

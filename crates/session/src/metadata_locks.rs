@@ -51,7 +51,7 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
         transaction.lock_set(env).show_staged(database, &table);
     }
     let mut wait: Option<StatementWait> = None;
-    let mut warnings = context.eval.warnings.count();
+    let (mut warnings, mut has_confirmed_lease) = (context.eval.warnings.count(), false);
     loop {
         let planned = plan(session, context);
         let (env, transaction) = session.state();
@@ -60,6 +60,17 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
             context.eval.warnings.rewind(warnings);
             on_heap(|| crate::files::examine_wanted(env, transaction)).await?;
             warnings = context.eval.warnings.count();
+            continue;
+        }
+        // Schema changes do not wait for a node without a lease, so it cannot tell that a name does not exist.
+        if planned.as_ref().is_err_and(is_unknown_name)
+            && !env.internal
+            && env.db.ddl().is_one_of_several()
+            && !std::mem::replace(&mut has_confirmed_lease, true)
+        {
+            let now = on_heap(|| env.db.services.current_ts()).await?;
+            on_heap(|| transaction.await_schema(env, StartTs(now))).await?;
+            context.eval.warnings.rewind(warnings);
             continue;
         }
         let planned = planned?;
@@ -199,4 +210,9 @@ fn plan_read<S: DmlSession + ?Sized>(
     let planned = plan(session, context);
     session.state().1.metadata.snapshot_schema = None;
     planned.map_err(|_| SqlError::with(ErrorCode::TableDefChanged, &[]))
+}
+
+/// An unknown database, column, table, index or function.
+fn is_unknown_name(error: &SqlError) -> bool {
+    matches!(error.code, 1049 | 1054 | 1146 | 1176 | 1305)
 }

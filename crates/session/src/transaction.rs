@@ -340,7 +340,7 @@ impl TransactionState {
     }
 
     /// Waits until rows as of this time may be read by the schema, but not beyond a KILL.
-    async fn await_schema(&self, env: &Environment, read: StartTs) -> Result<(), SqlError> {
+    pub(crate) async fn await_schema(&self, env: &Environment, read: StartTs) -> Result<(), SqlError> {
         tokio::select! {
             biased;
             done = env.db.ddl().await_schema(read) => done.map_err(from_ddl),

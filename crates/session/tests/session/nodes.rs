@@ -263,6 +263,22 @@ fn a_statement_that_finds_its_change_made_waits_for_the_other_nodes() {
     });
 }
 
+#[test]
+fn a_node_without_a_lease_does_not_deny_that_a_table_exists() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let (a, behind) = (cluster.sql(0).await, cluster.sql(1).await);
+        behind.plug(false);
+        must(&mut a.session(), "CREATE TABLE t (a INT)").await;
+        assert_eq!(behind.spawn("SELECT a FROM t").await.unwrap().unwrap_err().code, 8027);
+        let insert = behind.spawn("INSERT INTO t VALUES (1)");
+        sleep(Duration::from_secs(2)).await;
+        behind.plug(true);
+        assert_eq!(insert.await.unwrap().unwrap(), Answer::Ok(1));
+        assert_eq!(behind.spawn("SELECT a FROM missing").await.unwrap().unwrap_err().code, 1146);
+    });
+}
+
 /// Writes all the time, until told to stop; gives how many transactions committed.
 async fn write(sql: Arc<Database>, number: u32, rows: u32, done: Arc<AtomicBool>) -> u32 {
     let mut session = root(&sql);

@@ -237,6 +237,27 @@ fn a_failure_after_the_commit_is_not_reported_as_a_rollback() {
 }
 
 #[test]
+fn a_delayed_commit_does_not_take_a_named_lock_after_its_release() {
+    let holder = |is_released: bool| {
+        simulate(1, async {
+            let (cluster, link) = (cluster().await, Link::default());
+            let node = cluster.sql_behind(0, impatient(), |connector| link.wrap(connector)).await;
+            let ddl = &node.database.services().ddl;
+            sleep(Duration::from_millis(100)).await;
+            link.plan(Outage { position: 0, fate: Fate::Delayed(100) });
+            assert!(ddl.take_named_lock("x", 7).await.is_err());
+            sleep_until(link.end_of_outage().expect("it has begun")).await;
+            if is_released {
+                ddl.release_named_locks(&["x".to_owned()], 7).await.unwrap();
+            }
+            sleep(2 * RECOVERY).await;
+            ddl.named_lock_holder("x").await.unwrap()
+        })
+    };
+    assert_eq!([holder(false), holder(true)], [Some(7), None]);
+}
+
+#[test]
 fn every_kind_of_outage() {
     let variants = [
         (Fate::Executed, Peer::Absent),

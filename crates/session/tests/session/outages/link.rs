@@ -45,7 +45,7 @@ enum State {
     Planned(Outage),
     Down {
         until: Instant,
-        delayed: Option<(StoreRequest, usize)>,
+        delayed: Option<(Box<StoreRequest>, usize)>,
     },
 }
 
@@ -79,7 +79,7 @@ impl Link {
                 let (executed, delayed) = match outage.fate {
                     Fate::Lost => (Vec::new(), None),
                     Fate::Executed | Fate::Answered | Fate::AnsweredLate => (vec![request], None),
-                    Fate::Delayed(behind) => (Vec::new(), Some((request, behind))),
+                    Fate::Delayed(behind) => (Vec::new(), Some((Box::new(request), behind))),
                 };
                 let delay = match outage.fate {
                     Fate::Answered => Some(Duration::ZERO),
@@ -92,7 +92,7 @@ impl Link {
             State::Planned(outage) if is_commit(&request) => outage.position -= 1,
             State::Down { until, .. } if Instant::now() < *until => return (Vec::new(), None),
             State::Down { delayed, .. } => match delayed.take() {
-                Some((late, 0)) => return (vec![late, request], Some(Duration::ZERO)),
+                Some((late, 0)) => return (vec![*late, request], Some(Duration::ZERO)),
                 other => *delayed = other.map(|(late, behind)| (late, behind - 1)),
             },
             State::Up | State::Planned(_) => {}

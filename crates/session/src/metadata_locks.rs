@@ -62,14 +62,10 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
             warnings = context.eval.warnings.count();
             continue;
         }
-        // Schema changes do not wait for a node without a lease, so it cannot tell that a name does not exist.
-        if planned.as_ref().is_err_and(is_unknown_name)
-            && !env.internal
-            && env.db.ddl().is_one_of_several()
+        if planned.as_ref().is_err_and(|error| may_be_outdated(env, error))
             && !std::mem::replace(&mut has_confirmed_lease, true)
         {
-            let now = on_heap(|| env.db.services.current_ts()).await?;
-            on_heap(|| transaction.await_schema(env, StartTs(now))).await?;
+            on_heap(|| confirm_lease(env, transaction)).await?;
             context.eval.warnings.rewind(warnings);
             continue;
         }
@@ -212,7 +208,15 @@ fn plan_read<S: DmlSession + ?Sized>(
     planned.map_err(|_| SqlError::with(ErrorCode::TableDefChanged, &[]))
 }
 
-/// An unknown database, column, table, index or function.
-fn is_unknown_name(error: &SqlError) -> bool {
+/// Whether an error reports an unknown database, column, table, index or function that another node may have created.
+/// Schema changes do not wait for a node without a lease, so the name is looked up again after [`confirm_lease`].
+pub(crate) fn may_be_outdated(env: &Environment, error: &SqlError) -> bool {
     matches!(error.code, 1049 | 1054 | 1146 | 1176 | 1305)
+        && !env.internal
+        && env.db.ddl().is_one_of_several()
+}
+
+/// Waits until this node has loaded every schema change that was acknowledged before the call.
+pub(crate) async fn confirm_lease(env: &Environment, transaction: &TransactionState) -> Result<(), SqlError> {
+    transaction.await_schema(env, StartTs(env.db.services.current_ts().await?)).await
 }

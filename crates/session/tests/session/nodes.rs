@@ -271,6 +271,10 @@ fn a_node_without_a_lease_does_not_deny_that_a_table_exists() {
         behind.plug(false);
         must(&mut a.session(), "CREATE TABLE t (a INT)").await;
         assert_eq!(behind.spawn("SELECT a FROM t").await.unwrap().unwrap_err().code, 8027);
+        assert_eq!(
+            behind.session().prepare("SELECT a FROM t").await.err().map(|error| error.code),
+            Some(8027)
+        );
         let insert = behind.spawn("INSERT INTO t VALUES (1)");
         sleep(Duration::from_secs(2)).await;
         behind.plug(true);

@@ -38,22 +38,24 @@ fn with_writes_half_way(before: &str, alter: &str, writes: &str) -> (Result<Answ
 async fn pause_after_first_rows(client: &mut Session) -> String {
     let jobs =
         "SELECT job_id, row_count FROM information_schema.ddl_jobs WHERE state IN ('running', 'paused')";
-    loop {
+    let job = loop {
         if let Answer::Rows(rows) = must(client, jobs).await
-            && let Some([job, count]) = rows.first().map(Vec::as_slice)
+            && let Some(row) = rows.first()
         {
-            run(client, &format!("ADMIN PAUSE DDL JOBS {job}")).await.unwrap();
-            sleep(Duration::from_secs(1)).await;
-            let paused = values(client, jobs).await;
-            if paused != format!("{job} 0") {
-                assert_eq!(paused, format!("{job} 2048"), "before: {count}");
-                return job.clone();
-            }
-            // Long enough for the job to notice, and too short for a batch.
-            run(client, &format!("ADMIN RESUME DDL JOBS {job}")).await.unwrap();
-            sleep(Duration::from_millis(20)).await;
+            break row[0].clone();
         }
         sleep(Duration::from_millis(1)).await;
+    };
+    loop {
+        run(client, &format!("ADMIN PAUSE DDL JOBS {job}")).await.unwrap();
+        sleep(Duration::from_millis(300)).await;
+        let paused = values(client, jobs).await;
+        if paused != format!("{job} 0") {
+            assert_eq!(paused, format!("{job} 2048"));
+            return job;
+        }
+        // The job may notice this before the next pause, but has no time to finish a batch.
+        run(client, &format!("ADMIN RESUME DDL JOBS {job}")).await.unwrap();
     }
 }
 

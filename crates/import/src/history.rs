@@ -261,7 +261,7 @@ async fn settle(services: &Services, id: u64, error: Option<&SqlError>) -> Resul
             JobKind::CreateTable { table: created } => created.id == table,
             _ => false,
         });
-        // A queued job goes on, even if its statement has failed.
+        // A queued job continues even if its statement has failed.
         if publication.is_some_and(|job| !job.state.is_final()) {
             return Ok(Some(record));
         }

@@ -106,12 +106,18 @@ impl Chain {
     /// Returns the restorable times in ascending order.
     pub(crate) fn restorable(&self) -> Vec<Span> {
         let mut spans: Vec<Span> = Vec::new();
+        let fulls: Vec<u64> = self.full_times().collect();
         for &Segment { after, until, kind } in &self.0 {
-            let entry = spans.iter().find(|(_, last)| after <= *last).map(|(first, _)| after.max(*first));
+            let is_reached = spans.iter().any(|&(first, last)| (first..=last).contains(&after));
             spans.extend(match kind {
                 Kind::Full => Some((until, until)),
-                Kind::Incremental => (entry == Some(after)).then_some((until, until)),
-                Kind::Log => entry.filter(|entry| *entry <= until).map(|entry| (entry, until)),
+                Kind::Incremental => is_reached.then_some((until, until)),
+                Kind::Log if is_reached => Some((after, until)),
+                // A restore can enter a log segment midway from a full backup, but not from an incremental one.
+                Kind::Log => {
+                    let next_full = fulls.get(fulls.partition_point(|full| *full < after));
+                    next_full.filter(|full| **full <= until).map(|full| (*full, until))
+                }
             });
             spans.sort_unstable();
             spans.dedup_by(|next, kept| {
@@ -121,6 +127,18 @@ impl Chain {
             });
         }
         spans
+    }
+
+    /// Returns the time from which a log that continues at `checkpoint` is restorable without interruption.
+    pub(crate) fn start_of_log(&self, checkpoint: u64) -> Option<u64> {
+        let span = self.restorable().into_iter().find(|&(first, last)| (first..=last).contains(&checkpoint));
+        // PURGE deletes the whole log if a full backup is newer than the checkpoint. The next segment joins that one.
+        span.map(|(first, _)| first).or_else(|| self.full_times().find(|full| *full > checkpoint))
+    }
+
+    /// Returns the times of the full backups in ascending order.
+    fn full_times(&self) -> impl Iterator<Item = u64> + '_ {
+        self.0.iter().filter(|segment| segment.kind == Kind::Full).map(|segment| segment.until)
     }
 }
 

@@ -5,6 +5,8 @@
 //!
 //! While nothing is committed, the periodic flush only notes that in the record. The next segment covers the idle time.
 
+mod check;
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -13,6 +15,8 @@ use tidewater_cdc::KeyFeed;
 use tidewater_codec::meta_key;
 use tidewater_txn::{Remedy, TxnClient};
 
+use self::check::Check;
+pub(crate) use self::check::Gap;
 use crate::archive::{Archive, Origin};
 use crate::capture::{Capture, whole_cluster};
 use crate::chain::{Kind, Segment};
@@ -42,12 +46,14 @@ pub(crate) struct LogTask {
     pub interval_secs: u64,
     /// The earliest time from which every moment is restorable.
     pub start: Option<u64>,
-    /// The latest restorable time; `None` until the first backup is complete.
+    /// The end of the log, restorable unless there is a gap; `None` until the first backup is complete.
     pub checkpoint: Option<u64>,
     pub error: Option<String>,
     /// No data was committed between the checkpoint and this time.
     #[serde(default)]
     idle_until: Option<u64>,
+    #[serde(default)]
+    last_check: Option<Check>,
 }
 
 impl LogTask {
@@ -82,6 +88,7 @@ impl LogTask {
             checkpoint: None,
             error: None,
             idle_until: None,
+            last_check: None,
         };
         let replace = |stored: Option<Self>| match stored.filter(|other| other.checkpoint.is_some()) {
             Some(other) => {
@@ -148,15 +155,16 @@ impl LogTask {
         Ok(true)
     }
 
-    /// Writes the idle time at the end of the log, if that is at this location and lacks `time`.
+    /// Writes the idle time at the end of the log, if the log lacks `time` and may be at this location.
     pub(crate) async fn cover(client: &TxnClient, location: &Location, time: u64) -> Result<()> {
         match Self::load(client).await? {
-            Some((task, now))
-                if task.location.to_string() == location.to_string()
-                    && task.checkpoint < Some(time)
-                    && task.complete_until() >= Some(time) =>
-            {
-                task.flush(client, now, Patience::Long).await
+            Some((task, now)) if task.checkpoint < Some(time) && task.complete_until() >= Some(time) => {
+                if task.location.to_string() == location.to_string() {
+                    return task.flush(client, now, Patience::Long).await;
+                }
+                // Another URL can name the same archive. If it does not, the failure concerns only the task.
+                let _ = task.flush(client, now, Patience::Short).await;
+                Ok(())
             }
             _ => Ok(()),
         }

@@ -1,4 +1,4 @@
-//! Registers the statements, the status table and the job of log backup.
+//! Registers the statements, the status table and the jobs of log backup.
 
 mod names;
 mod options;
@@ -23,6 +23,7 @@ use tidewater_types::SqlError;
 
 use crate::error::{ArchiveError, Result};
 use crate::log::LogTask;
+use crate::storage::Patience;
 use crate::time::micros;
 
 /// Adds `BACKUP`, `RESTORE` and log backup to a SQL node.
@@ -36,6 +37,22 @@ pub fn register(extensions: &mut Extensions) {
         let backups = Arc::clone(&backups);
         Box::pin(async move { Ok(backups.round(&db).await?) })
     });
+    // Listing a large archive takes long, and must not delay the flushes.
+    extensions.add_job("log_backup_check", Duration::from_secs(60), JobScope::EveryNode, move |db| {
+        Box::pin(async move { Ok(check_log(&db).await?) })
+    });
+}
+
+async fn check_log(db: &Database) -> Result<()> {
+    let services = db.services();
+    if services.ddl.is_owner()
+        && let Some((task, now)) = LogTask::load(&services.client).await?
+        && let Some(checkpoint) = task.checkpoint
+        && task.is_check_due(now)
+    {
+        task.check(&services.client, checkpoint, Patience::Short).await?;
+    }
+    Ok(())
 }
 
 #[derive(Default)]
@@ -56,7 +73,7 @@ impl Backups {
             return Ok(());
         };
         let seconds_since = |ts| (micros(now) - micros(ts)) as f64 / 1e6;
-        lag.set(seconds_since(complete));
+        lag.set(seconds_since(task.protected_until().unwrap_or(complete)));
         if seconds_since(complete.max(*self.attempted.lock())) < task.interval_secs as f64 {
             return Ok(());
         }

@@ -1,5 +1,7 @@
 //! Backups and restores of an embedded database.
 
+#[path = "archive/gaps.rs"]
+mod gaps;
 #[cfg(feature = "s3")]
 #[path = "archive/mock_s3.rs"]
 mod mock_s3;
@@ -412,6 +414,8 @@ async fn an_idle_log_writes_nothing_and_stays_restorable() {
         }
     };
     let time = tokio::time::timeout(Duration::from_secs(60), idle).await.unwrap();
+    // The spelling of the path does not matter.
+    fixture.url.push('/');
     let restore =
         format!("RESTORE TABLE t AS copy FROM $archive RESTORED_TS = {time}; SELECT SUM(v) FROM copy");
     assert_eq!(fixture.run(&restore).await, ["6"]);

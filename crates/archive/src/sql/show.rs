@@ -15,7 +15,7 @@ use super::statements::warn;
 use crate::archive::Archive;
 use crate::chain::Span;
 use crate::error::{Result, invalid};
-use crate::log::LogTask;
+use crate::log::{Gap, LogTask};
 use crate::time::micros;
 
 const LOG_COLUMNS: &[(&str, Column)] = &[
@@ -47,20 +47,23 @@ pub(super) async fn log(cx: &StatementContext) -> Result<ResultTable> {
 
 async fn log_rows(client: &TxnClient, zone: &TimeZone) -> Result<Vec<Row>> {
     let Some((task, now)) = LogTask::load(client).await? else { return Ok(Vec::new()) };
-    let state = match (task.checkpoint, &task.error) {
-        (None, _) => "starting",
-        (_, None) => "running",
-        (_, Some(_)) => "retrying",
+    let gap = task.gap();
+    let state = match (task.checkpoint, &task.error, gap) {
+        (None, _, _) => "starting",
+        (_, Some(_), _) => "retrying",
+        (_, None, Some(_)) => "broken",
+        (_, None, None) => "running",
     };
+    let restorable = gap.map_or(task.start.zip(task.checkpoint), |gap| gap.intact);
     Ok(vec![vec![
         text(task.location.to_string()),
         text(state),
-        task.start.map_or(Datum::Null, |start| first_time(zone, start)),
-        task.checkpoint.map_or(Datum::Null, |checkpoint| time(zone, micros(checkpoint))),
+        restorable.map_or(Datum::Null, |(first, _)| first_time(zone, first)),
+        restorable.map_or(Datum::Null, |(_, last)| time(zone, micros(last))),
         task.checkpoint.map_or(Datum::Null, Datum::UInt),
-        task.complete_until()
+        task.protected_until()
             .map_or(Datum::Null, |complete| Datum::Double((micros(now) - micros(complete)) as f64 / 1e6)),
-        optional(task.error),
+        optional(task.error.or_else(|| gap.map(Gap::message))),
     ]])
 }
 

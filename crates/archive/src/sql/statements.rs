@@ -53,7 +53,7 @@ pub(super) async fn run(cx: &StatementContext, command: &BackupCommand) -> Resul
         }
         BackupCommand::FlushLog => {
             let (task, now) = running_log(cx).await?;
-            return killable(cx, task.flush(&cx.services.client, now, Patience::Long).boxed())
+            return killable(cx, task.flush_checked(&cx.services.client, now, Patience::Long).boxed())
                 .await
                 .map(|()| None);
         }
@@ -140,6 +140,14 @@ async fn backup(options: &Options<'_>, scope: &Scope, transfer: &Transfer<'_>) -
     if is_verified {
         verify(options, until).await?;
     }
+    if !is_incremental
+        && scope.is_everything()
+        && let Ok(Some((task, now))) = LogTask::load(client).await
+        && task.gap().is_some()
+        && let Err(error) = task.flush_checked(client, now, Patience::Short).boxed().await
+    {
+        warn(options.cx, format!("The log backup to {} is still broken: {error}", task.location));
+    }
     Ok(until)
 }
 
@@ -177,27 +185,42 @@ async fn running_log(cx: &StatementContext) -> Result<(LogTask, u64)> {
 async fn stop_log(cx: &StatementContext) -> Result<()> {
     let (task, now) = running_log(cx).await?;
     let patience = if task.error.is_some() { Patience::Short } else { Patience::Long };
-    if let Some(checkpoint) = task.checkpoint
-        && let Err(error) = killable(cx, task.flush(&cx.services.client, now, patience).boxed()).await
-    {
-        warn(cx, format!("The log ends at {}: {error}", describe(checkpoint)));
+    let client = &cx.services.client;
+    if let Some(checkpoint) = task.checkpoint {
+        if let Err(error) = killable(cx, task.flush(client, now, patience).boxed()).await {
+            warn(cx, format!("The log ends at {}: {error}", describe(checkpoint)));
+            if let Some(gap) = task.gap() {
+                warn(cx, format!("The check of the log failed: {}", gap.message()));
+            }
+        } else if let Err(error) = killable(cx, task.check(client, now, patience).boxed()).await {
+            warn(cx, format!("The check of the log failed: {error}"));
+        }
     }
-    task.remove(&cx.services.client).await
+    task.remove(client).await
 }
 
 async fn purge(options: &Options<'_>) -> Result<()> {
     let time = options.time("UNTIL_TS")?.ok_or_else(|| invalid("PURGE BACKUP LOGS requires UNTIL_TS"))?;
     let (client, archive) = (&options.cx.services.client, Archive::open(&options.location).await?);
-    let mut task = LogTask::load(client).await?.map(|(task, _)| task);
-    task.take_if(|task| task.location.to_string() != options.location.to_string());
     let Some(base) = archive.oldest_needed(time).await? else {
         warn(options.cx, format!("Nothing was purged: there is no full backup before {}", describe(time)));
         return Ok(());
     };
     // Older backups are the last resort if this one is damaged.
     verify(options, base.until).await?;
-    if let Some(task) = task {
+    let task = LogTask::load(client).await?.map(|(task, _)| task);
+    if let Some(task) = &task
+        && task.location.to_string() == options.location.to_string()
+    {
         task.update(client, &|task| task.start = task.start.map(|start| start.max(base.until))).await?;
     }
-    archive.delete_before(base).await
+    let deleted = archive.delete_before(base).await;
+    // Another URL can name the same archive, and a copy has the same header. Only the log's own listing tells.
+    if let Some(task) = &task
+        && let Some(checkpoint) = task.checkpoint
+        && let Err(error) = task.check(client, checkpoint, Patience::Short).boxed().await
+    {
+        warn(options.cx, format!("The check of the log in {} failed: {error}", task.location));
+    }
+    deleted
 }

@@ -74,7 +74,7 @@ enum Request {
     Regions(regions::ListOptions),
     /// Show the region of an id, or the one that holds a key.
     Region(regions::RegionOptions),
-    /// Have the replicas of regions compared.
+    /// Have the replicas of regions compared. Fails unless all of them agree.
     Check(check::Options),
     /// List what is under way with regions, have something done, or give it up.
     Operators(operators::Options),

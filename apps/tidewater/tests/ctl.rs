@@ -122,6 +122,7 @@ async fn an_operator_sees_and_changes_a_cluster() {
     until("its operator is over", || ctl.text(&["operators", "history"]).matches("admin").count() == 3).await;
     cut_and_merge(&ctl, &first).await;
 
+    until("all replicas can be compared", || ctl.run(&["check", &first]).status.success()).await;
     let checked = ctl.text(&["check", &first]);
     assert_eq!(checked.lines().filter(|line| line.trim_end().ends_with("ok")).count(), 3, "{checked}");
     let report = ctl.json(&["check", &first]);

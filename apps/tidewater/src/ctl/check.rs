@@ -3,12 +3,14 @@
 use anyhow::{Context, ensure};
 use clap::Args;
 use hyper::Method;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::Answer;
 use super::http::Client;
 use super::page::field;
 use super::table::Table;
+
+const OK: &str = "ok";
 
 #[derive(Debug, Args)]
 pub(super) struct Options {
@@ -20,24 +22,41 @@ pub(super) struct Options {
 /// Has the leader of each region compare its replicas, and tells what each peer has found.
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<Answer> {
     let mut reports = Vec::new();
-    let mut table = Table::new(&["#region", "#index", "#peer", "finding", "verdict"]);
     for region in &options.regions {
-        let report = check(client, *region).await?;
-        let findings = report.get("findings").and_then(Value::as_object).into_iter().flatten();
-        for (peer, finding) in findings {
+        reports.push((*region, check(client, *region).await?));
+    }
+    Ok(answer(&reports))
+}
+
+/// Fails unless each region has findings, and all of them are `ok`.
+fn answer(reports: &[(u64, Value)]) -> Answer {
+    let mut table = Table::new(&["#region", "#index", "#peer", "finding", "verdict"]);
+    let mut problems = Vec::new();
+    for (region, report) in reports {
+        let findings = report.get("findings").and_then(Value::as_object);
+        if findings.is_none_or(|findings| findings.is_empty()) {
+            problems.push(format!("region {region}: no findings"));
+        }
+        for (peer, finding) in findings.into_iter().flatten() {
             let (found, verdict) = verdict(finding, report.get("agreed"));
+            if verdict != OK {
+                problems.push(format!("region {region}, peer {peer}: {verdict}"));
+            }
             table.push([
                 region.to_string(),
-                field(&report, "/index"),
+                field(report, "/index"),
                 peer.clone(),
                 found,
                 verdict.to_owned(),
             ]);
         }
-        reports.push(report);
     }
-    let text = table.to_text();
-    Ok(Answer::Page(json!(reports), text))
+    let page = Value::Array(reports.iter().map(|(_, report)| report.clone()).collect());
+    if problems.is_empty() {
+        Answer::Page(page, table.to_text())
+    } else {
+        Answer::Failed(page, table.to_text(), problems.join("; "))
+    }
 }
 
 async fn check(client: &Client, region: u64) -> anyhow::Result<Value> {
@@ -55,7 +74,7 @@ async fn check(client: &Client, region: u64) -> anyhow::Result<Value> {
 /// What a peer has found, and what that means.
 fn verdict(finding: &Value, agreed: Option<&Value>) -> (String, &'static str) {
     match (finding, finding.get("hash"), agreed) {
-        (_, Some(hash), Some(agreed)) if hash == agreed => (super::page::text(hash), "ok"),
+        (_, Some(hash), Some(agreed)) if hash == agreed => (super::page::text(hash), OK),
         (_, Some(hash), Some(Value::String(_))) => (super::page::text(hash), "damaged"),
         (_, Some(hash), _) => (super::page::text(hash), "no majority agrees"),
         (other, None, _) => (super::page::text(other), "not compared"),
@@ -64,7 +83,28 @@ fn verdict(finding: &Value, agreed: Option<&Value>) -> (String, &'static str) {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn the_check_fails_unless_every_peer_is_ok() {
+        let good = json!({ "agreed": "aa", "findings": { "1": { "hash": "aa" } } });
+        assert!(matches!(answer(&[(7, good.clone())]), Answer::Page(..)));
+        for (agreed, findings, expected) in [
+            (json!("aa"), json!({ "2": { "hash": "ab" } }), "region 8, peer 2: damaged"),
+            (Value::Null, json!({ "2": { "hash": "ab" } }), "region 8, peer 2: no majority agrees"),
+            (json!("aa"), json!({ "2": "absent" }), "region 8, peer 2: not compared"),
+            (Value::Null, json!({}), "region 8: no findings"),
+        ] {
+            let bad = json!({ "agreed": agreed, "findings": findings });
+            let Answer::Failed(page, table, failure) = answer(&[(7, good.clone()), (8, bad.clone())]) else {
+                panic!("{bad} has passed");
+            };
+            assert_eq!((page, failure.as_str()), (json!([good, bad]), expected));
+            assert!(table.contains(OK), "{table}");
+        }
+    }
 
     #[test]
     fn a_peer_is_judged_by_the_majority() {

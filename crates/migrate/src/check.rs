@@ -3,6 +3,8 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidewater_accounts::Rights;
+
 use crate::accounts::rights::{self, Object, Right};
 use crate::error::{MigrateError, Result};
 use crate::inventory::{Inventory, Table};
@@ -110,18 +112,27 @@ pub(crate) async fn binary_log(source: &mut Server, report: &mut Report) -> Resu
         report
             .error("with binlog_row_value_options = PARTIAL_JSON, binlog_row_image must be FULL".to_owned());
     }
-    if !own_rights(source).await?.iter().any(|right| right.name == "REPLICATION SLAVE") {
+    if !own_rights(source).await?.granted.iter().any(|right| right.name == "REPLICATION SLAVE") {
         report.error("the source account needs the REPLICATION SLAVE privilege".to_owned());
     }
     Ok(())
 }
 
 /// A server hides objects without an error, so a comparison proves nothing about what the account cannot see.
-pub(crate) async fn visibility(source: &mut Server, databases: &[String], report: &mut Report) -> Result<()> {
+pub(crate) async fn visibility(
+    source: &mut Server,
+    scope: &Scope,
+    databases: &[String],
+    report: &mut Report,
+) -> Result<()> {
     let rights = own_rights(source).await?;
-    let holds =
-        |name: &str, database: &str| rights.iter().any(|right| right.name == name && right.covers(database));
-    let sees_all_routines = rights.iter().any(|right| match &right.object {
+    if scope.databases.is_empty() && !rights.lists_all_databases() {
+        let text = "the source account lacks SHOW DATABASES, so whole databases may be left out; grant it, or name \
+                    the databases with --databases";
+        report.differ("privileges", text.to_owned());
+    }
+    let holds = |name: &str, database: &str| rights.holds(name, database);
+    let sees_all_routines = rights.granted.iter().any(|right| match &right.object {
         Object::Server => ["SELECT", "SHOW_ROUTINE"].contains(&right.name.as_str()),
         Object::Named { database, name, .. } => {
             right.name == "SELECT" && database == "mysql" && name == "proc"
@@ -148,9 +159,45 @@ pub(crate) async fn visibility(source: &mut Server, databases: &[String], report
     Ok(())
 }
 
-async fn own_rights(server: &mut Server) -> Result<Vec<Right>> {
-    let lines = server.rows::<1>("SHOW GRANTS").await?.into_flattened();
-    Ok(lines.iter().filter_map(|line| rights::parse(line)).flat_map(|(_, rights)| rights).collect())
+async fn own_rights(server: &mut Server) -> Result<OwnRights> {
+    Ok(OwnRights::parse(&server.rows::<1>("SHOW GRANTS").await?.into_flattened()))
+}
+
+/// The rights of a session, including those of its active roles.
+struct OwnRights {
+    granted: Vec<Right>,
+    /// MySQL's partial revokes, which take a global privilege away in one database.
+    revoked: Vec<Right>,
+}
+
+impl OwnRights {
+    fn parse(lines: &[String]) -> Self {
+        let (mut granted, mut revoked) = (Vec::new(), Vec::new());
+        let rights_of = |line: &str| rights::parse(line).map(|(_, rights)| rights).unwrap_or_default();
+        for line in lines {
+            match line.strip_prefix("REVOKE ").and_then(|rest| rest.rsplit_once(".* FROM ")) {
+                Some((what, account)) => revoked.extend(rights_of(&format!("GRANT {what}.* TO {account}"))),
+                None => granted.extend(rights_of(line)),
+            }
+        }
+        Self { granted, revoked }
+    }
+
+    fn holds(&self, name: &str, database: &str) -> bool {
+        let applies = |right: &Right| right.name == name && right.covers(database);
+        self.granted.iter().any(applies) && !self.revoked.iter().any(applies)
+    }
+
+    /// Without `SHOW DATABASES`, a server lists only the databases in which the account has a privilege. A global one
+    /// counts if it can also be granted on a database, so `SELECT` does and `RELOAD` does not.
+    fn lists_all_databases(&self) -> bool {
+        let revealing = (Rights::DATABASE | Rights::SHOW_DATABASES).names();
+        self.granted.iter().any(|right| {
+            right.object == Object::Server
+                && revealing.contains(&right.name.as_str())
+                && !self.revoked.iter().any(|revoked| revoked.name == right.name)
+        })
+    }
 }
 
 /// Finds names that differ only in case. They are two objects on the source, but one on the target.
@@ -225,4 +272,19 @@ pub(crate) fn tables(tables: &[Table], report: &mut Report) {
 pub(crate) async fn variable(server: &mut Server, name: &str) -> Result<String> {
     let [_, value] = server.row(&format!("SHOW GLOBAL VARIABLES LIKE {}", literal(name))).await?;
     Ok(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The expectations are what MySQL 8.4.2 shows to such accounts.
+    #[test]
+    fn a_partial_revoke_hides_a_database() {
+        let grant = "GRANT SELECT, RELOAD ON *.* TO `a`@`%`".to_owned();
+        assert!(OwnRights::parse(std::slice::from_ref(&grant)).lists_all_databases());
+        let rights = OwnRights::parse(&[grant, "REVOKE SELECT ON `hidden`.* FROM `a`@`%`".to_owned()]);
+        assert!(!rights.lists_all_databases());
+        assert!(rights.holds("SELECT", "shop") && !rights.holds("SELECT", "hidden"));
+    }
 }

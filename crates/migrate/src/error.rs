@@ -51,6 +51,15 @@ pub enum MigrateError {
     /// The rows are equal, but this many definitions, accounts or settings are not.
     #[error("differences found: {0}; do not switch until they are corrected")]
     Differences(usize),
+    /// The switch has passed the point of no return, and this error has kept it from finishing.
+    #[error(
+        "{0}\nThe switch is unfinished and replication has ended: writes to the source no longer reach the target.\n\
+         To finish it, stop those writes, repeat on the target any that it has missed, and run the command with \
+         --switch.\n\
+         To begin again, first make sure that the source does not replicate from the target. Then, on the target, \
+         drop the moved databases and accounts and the table mysql.tidewater_migration."
+    )]
+    SwitchUnfinished(Box<MigrateError>),
 }
 
 pub(crate) type Result<T, E = MigrateError> = std::result::Result<T, E>;

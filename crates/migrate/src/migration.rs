@@ -24,12 +24,15 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let mut migration = Migration::connect(options.plan()?).await?;
     let mut earlier = State::load(&mut migration.target).await?;
     if let Some(state) = earlier.as_mut().filter(|state| state.baseline.is_none()) {
-        let baseline = migration.baseline(&state.databases, &state.accounts).await?;
-        state.baseline = Some(Baseline { runs_events: true, ..baseline });
+        let baseline = migration.reconstruct_baseline(state).await;
+        let is_switching = state.phase == Phase::Switching;
+        state.baseline =
+            Some(baseline.map_err(|error| if is_switching { switch::unfinished(error) } else { error })?);
     }
-    let is_discarded = |state: &mut State| {
-        state.phase == Phase::Checking || (options.restart && state.phase < Phase::Switching)
-    };
+    if let Some(state) = earlier.take_if(|state| state.phase == Phase::Switching) {
+        return Box::pin(switch::resume(&mut migration, state, options)).await.map_err(switch::unfinished);
+    }
+    let is_discarded = |state: &mut State| state.phase == Phase::Checking || options.restart;
     if let Some(mut state) = earlier.take_if(is_discarded) {
         if state.phase >= Phase::Following {
             let inventory = migration.inventory().await.ok().filter(|_| state.scope == migration.plan.scope);
@@ -47,9 +50,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
                 "the target has an unfinished migration from {source}; repeat its options, or use --restart"
             ));
         }
-        Some(state)
-            if state.phase == Phase::Switching || (options.switch && state.phase == Phase::Verified) =>
-        {
+        Some(state) if options.switch && state.phase == Phase::Verified => {
             let rows = if options.no_row_comparison { Rows::Trusted } else { Rows::Compared };
             return Box::pin(switch::switch(&mut migration, state, rows)).await;
         }
@@ -111,6 +112,16 @@ impl Migration {
         Ok(baseline)
     }
 
+    /// Returns the baseline for a state of release 0.1.1, which stored none.
+    async fn reconstruct_baseline(&mut self, state: &State) -> Result<Baseline> {
+        let mut baseline = self.baseline(&state.databases, &state.accounts).await?;
+        // That release also went on without the accounts if it could not read them.
+        if baseline.has_accounts && state.accounts.is_empty() {
+            baseline.has_accounts = rejection(accounts::names(&mut self.source).await)?.is_ok();
+        }
+        Ok(Baseline { runs_events: true, ..baseline })
+    }
+
     /// Reports incompatibilities. If there are none, the target is left with the definitions but no rows.
     /// Also returns the number of differences that prevent only the switch.
     async fn create_schema(&mut self) -> Result<(Inventory, State, usize)> {
@@ -132,6 +143,7 @@ impl Migration {
             replaced: empty_databases(target, &inventory.databases).await?,
             baseline: Some(baseline.clone()),
             way_back: None,
+            source_mark: None,
         };
         state.enter(target, Phase::Checking).await?;
         drop_databases(target, &state).await?;
@@ -161,7 +173,7 @@ impl Migration {
         let Self { plan, source, target, report } = self;
         check::binary_log(source, report).await?;
         settings::compare(source, target, report).await?;
-        check::visibility(source, &inventory.databases, report).await?;
+        check::visibility(source, &plan.scope, &inventory.databases, report).await?;
         check::names(source, &plan.scope, inventory, report).await?;
         check::tables(&inventory.tables, report);
         inventory.unreadable.iter().for_each(|text| report.error(text.clone()));

@@ -29,6 +29,19 @@ pub(crate) struct State {
     /// From the switch: the file and offset of the target's log at which its own writes begin.
     #[serde(default)]
     pub(crate) way_back: Option<(String, u64)>,
+    /// From the switch: the source as it was when the target had all of it. Release 0.1.1 did not store this.
+    #[serde(default)]
+    pub(crate) source_mark: Option<SourceMark>,
+}
+
+/// Differs after any write to the source, even one to a database that is not moved.
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(crate) struct SourceMark {
+    /// The end of the binary log.
+    pub(crate) file: String,
+    pub(crate) offset: u64,
+    /// Covers what the log may lack, such as the accounts of a Tidewater source.
+    pub(crate) fingerprint: u64,
 }
 
 /// What the check has found, and later steps can no longer see.

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use crate::check::{Report, variable};
-use crate::error::{Result, refuse};
+use crate::error::{MigrateError, Result, refuse};
 use crate::inventory::{Definition, Inventory};
 use crate::migration::Migration;
+use crate::options::Options;
 use crate::server::{Server, literal, qualified};
 use crate::snapshot::Coordinates;
-use crate::state::{self, Phase, State};
+use crate::state::{self, Phase, SourceMark, State};
 use crate::verify::{self, Changes, Proof, Rows};
 use crate::{channel, inventory, tokens, way_back};
 
@@ -18,11 +19,68 @@ const STILL_WRITTEN: &str =
     "the source is still being written to; stop all writers and events, then try again";
 
 pub(crate) async fn switch(migration: &mut Migration, mut state: State, rows: Rows) -> Result<()> {
-    if state.phase < Phase::Switching {
-        Box::pin(prepare(migration, &mut state, rows)).await?;
-        state.enter(&mut migration.target, Phase::Switching).await?;
+    Box::pin(prepare(migration, &mut state, rows)).await?;
+    // A signal ends the program without an error message.
+    println!("Replication has ended. If this command fails, keep the source's writes stopped and repeat it.");
+    state.enter(&mut migration.target, Phase::Switching).await.map_err(unfinished)?;
+    channel::remove(&mut migration.target).await.map_err(unfinished)?;
+    Box::pin(finish(migration, state)).await.map_err(unfinished)
+}
+
+/// Continues after the point of no return. Either server may have been written to since.
+pub(crate) async fn resume(migration: &mut Migration, mut state: State, options: &Options) -> Result<()> {
+    if options.restart {
+        return refuse(
+            "--restart drops nothing after a switch, because the target may have writes of its own",
+        );
+    }
+    if state.scope != migration.plan.scope {
+        return refuse(format!("the switch from {} had other options; repeat them", state.scope.address));
+    }
+    if !options.switch {
+        return refuse("an earlier switch was interrupted, and only --switch continues it");
     }
     channel::remove(&mut migration.target).await?;
+    require_read_only(migration).await?;
+    let mark = source_mark(migration).await?;
+    if state.source_mark.as_ref() != Some(&mark) {
+        Box::pin(compare_again(migration, &mut state, mark)).await?;
+    }
+    Box::pin(finish(migration, state)).await
+}
+
+/// Adds to an error after the point of no return that replication has ended, and what to do.
+pub(crate) fn unfinished(error: MigrateError) -> MigrateError {
+    MigrateError::SwitchUnfinished(Box::new(error))
+}
+
+/// Proves without the channel that the target lacks nothing. No earlier comparison of the rows can be trusted.
+async fn compare_again(migration: &mut Migration, state: &mut State, mark: SourceMark) -> Result<()> {
+    println!("The source may have changed since replication ended, so the servers are compared again");
+    tokio::time::sleep(QUIET_PERIOD).await;
+    let proof = match Box::pin(verify::verify(migration, state, Rows::Compared)).await {
+        // Their advice includes --restart, which is no longer possible.
+        Err(MigrateError::Mismatch(_) | MigrateError::Differences(_)) => {
+            return refuse("the servers are no longer equal; see the errors above");
+        }
+        result => result?,
+    };
+    // Only the channel's filter could tell the writes to the moved databases from the others.
+    if source_mark(migration).await? != mark {
+        return refuse(
+            "the source was written to during the comparison; stop all its writers, also those of other databases, \
+             or finish by hand as the manual describes under \"An interrupted switch\"",
+        );
+    }
+    raise_counters(&mut migration.target, &proof).await?;
+    // The way back must not send the source what was repeated on the target to make them equal.
+    state.way_back = proof.target_log.map(|start| (start.position.file.to_string(), start.position.offset));
+    state.source_mark = Some(mark);
+    state.enter(&mut migration.target, Phase::Switching).await
+}
+
+/// The steps after the removal of the channel. Each can be repeated.
+async fn finish(migration: &mut Migration, mut state: State) -> Result<()> {
     way_back::announce(migration, state.way_back.take()).await?;
     let Migration { plan, source, target, .. } = migration;
     let databases = inventory::databases(source, &plan.scope).await?;
@@ -51,12 +109,7 @@ pub(crate) async fn switch(migration: &mut Migration, mut state: State, rows: Ro
 
 /// Everything before the point of no return. After a failure, the target is still a replica.
 async fn prepare(migration: &mut Migration, state: &mut State, rows: Rows) -> Result<()> {
-    let is_whole_server = migration.plan.scope.databases.is_empty();
-    if is_whole_server && variable(&mut migration.source, "read_only").await? == "OFF" {
-        return refuse(
-            "the source still accepts writes; stop the application and run SET GLOBAL read_only = ON there",
-        );
-    }
+    require_read_only(migration).await?;
     migration.start_channel(state).await?;
     way_back::check(migration).await?;
     migration.report.conclude()?;
@@ -67,10 +120,10 @@ async fn prepare(migration: &mut Migration, state: &mut State, rows: Rows) -> Re
         return refuse(STILL_WRITTEN);
     }
     let proof = Box::pin(verify::verify(migration, state, rows)).await?;
-    let now = Box::pin(Inventory::read(&mut migration.source, &migration.plan.scope, &mut Report::default()))
-        .await?;
+    // It is read before the last changes are applied, so that it covers nothing that the target lacks.
+    let mark = source_mark(migration).await?;
     if catch_up(migration, &proof.source.databases).await? != proof.changes
-        || now.fingerprint() != proof.source.fingerprint()
+        || mark.fingerprint != proof.source.fingerprint()
     {
         return refuse(STILL_WRITTEN);
     }
@@ -84,7 +137,26 @@ async fn prepare(migration: &mut Migration, state: &mut State, rows: Rows) -> Re
         return Err(error);
     }
     state.way_back = proof.target_log.map(|start| (start.position.file.to_string(), start.position.offset));
+    state.source_mark = Some(mark);
     Ok(())
+}
+
+async fn require_read_only(migration: &mut Migration) -> Result<()> {
+    let is_whole_server = migration.plan.scope.databases.is_empty();
+    if is_whole_server && variable(&mut migration.source, "read_only").await? == "OFF" {
+        return refuse(
+            "the source still accepts writes; stop the application and run SET GLOBAL read_only = ON there",
+        );
+    }
+    Ok(())
+}
+
+async fn source_mark(migration: &mut Migration) -> Result<SourceMark> {
+    let Migration { plan, source, .. } = migration;
+    let fingerprint =
+        Box::pin(Inventory::read(source, &plan.scope, &mut Report::default())).await?.fingerprint();
+    let position = Coordinates::current(source).await?.position;
+    Ok(SourceMark { file: position.file.to_string(), offset: position.offset, fingerprint })
 }
 
 async fn catch_up(migration: &mut Migration, databases: &[String]) -> Result<Changes> {

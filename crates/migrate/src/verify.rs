@@ -37,16 +37,24 @@ pub(crate) enum Rows {
 }
 
 /// Prints the differences. If there are any, the migration is no longer verified.
+/// In `Phase::Switching` there is no channel, so the servers are compared as they are, and the phase stays.
 pub(crate) async fn verify(migration: &mut Migration, state: &mut State, rows: Rows) -> Result<Proof> {
     let baseline = state.baseline.clone().unwrap_or_default();
-    let (proof, mut snapshot, mut replicas) = align(migration, &baseline).await?;
+    let (proof, mut snapshot, mut replicas) = align(migration, &baseline, state.phase).await?;
     let Migration { plan, source, target, report } = migration;
     settings::compare(source, target, report).await?;
-    check::visibility(source, &proof.source.databases, report).await?;
+    check::visibility(source, &plan.scope, &proof.source.databases, report).await?;
     check::names(source, &plan.scope, &proof.source, report).await?;
     definitions::compare(plan, source, &proof.source, &proof.target.definitions, report).await?;
     schema::check_definers(target, report).await?;
     let mut compared = format!("{} definitions", proof.source.definitions.len());
+    for (side, inventory) in [("source", &proof.source), ("target", &proof.target)] {
+        if baseline.has_accounts && inventory.accounts.is_none() {
+            report.error(format!(
+                "the accounts were copied, but cannot be compared; the {side} account needs SELECT on mysql.*"
+            ));
+        }
+    }
     if let (Some(ours), true) =
         (&proof.target.accounts, proof.source.accounts.is_some() && baseline.has_accounts)
     {
@@ -62,7 +70,9 @@ pub(crate) async fn verify(migration: &mut Migration, state: &mut State, rows: R
         Rows::Trusted => None,
     };
     let count = report.conclude_comparison();
-    state.enter(target, if count > 0 { Phase::Following } else { state.phase }).await?;
+    if state.phase < Phase::Switching {
+        state.enter(target, if count > 0 { Phase::Following } else { state.phase }).await?;
+    }
     let (position, tables) = (&snapshot.coordinates.position, proof.source.tables.len());
     match outcome {
         Some(outcome) if outcome.different_tables > 0 => {
@@ -78,15 +88,23 @@ pub(crate) async fn verify(migration: &mut Migration, state: &mut State, rows: R
 
 /// Returns the definitions of both servers, a snapshot of the source, and connections that see the same transactions
 /// on the target.
-async fn align(migration: &mut Migration, baseline: &Baseline) -> Result<(Proof, Snapshot, Vec<Server>)> {
+async fn align(
+    migration: &mut Migration,
+    baseline: &Baseline,
+    phase: Phase,
+) -> Result<(Proof, Snapshot, Vec<Server>)> {
     let Migration { plan, source, target, report } = migration;
     for _ in 0..ATTEMPTS_MAX {
         // Definitions have no snapshot, so they are read before and after the one of the rows.
         let before = Box::pin(Inventory::read(source, &plan.scope, report)).await?;
         let fingerprint = before.fingerprint();
-        channel::stop(target).await?;
-        let aligned = Box::pin(align_stopped(plan, target, before, baseline, report)).await;
-        channel::start(target).await?;
+        if phase < Phase::Switching {
+            channel::stop(target).await?;
+        }
+        let aligned = Box::pin(align_stopped(plan, target, before, baseline, phase, report)).await;
+        if phase < Phase::Switching {
+            channel::start(target).await?;
+        }
         let aligned = aligned?;
         if Box::pin(Inventory::read(source, &plan.scope, &mut Report::default())).await?.fingerprint()
             == fingerprint
@@ -103,10 +121,13 @@ async fn align_stopped(
     target: &mut Server,
     source: Inventory,
     baseline: &Baseline,
+    phase: Phase,
     report: &mut Report,
 ) -> Result<(Proof, Snapshot, Vec<Server>)> {
     let (snapshot, mut replicas) = (Snapshot::take(plan, &source.tables).await?, Vec::new());
-    channel::advance_to(target, &snapshot.coordinates).await?;
+    if phase < Phase::Switching {
+        channel::advance_to(target, &snapshot.coordinates).await?;
+    }
     let changes = Changes::read(target, &source.databases).await?;
     let has_log = variable(target, "log_bin").await? == "ON";
     let target_log = if has_log { Some(Coordinates::current(target).await?) } else { None };

@@ -17,6 +17,12 @@ const SHOP: &str = "CREATE DATABASE shop COLLATE utf8mb4_bin; USE shop;
     GRANT SELECT ON shop.* TO app;
     SET GLOBAL event_scheduler = OFF, GLOBAL server_id = 7";
 
+const SMALL_SHOP: &str = "CREATE DATABASE shop; CREATE TABLE shop.t (id INT PRIMARY KEY);
+    INSERT INTO shop.t VALUES (1); SET GLOBAL server_id = 7";
+/// An account that has no global privilege on data.
+const MOVER: &str = "CREATE USER mover; GRANT ALL ON shop.* TO mover; GRANT SELECT ON mysql.* TO mover;
+    GRANT RELOAD, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO mover";
+
 #[derive(Parser)]
 struct Command {
     #[command(flatten)]
@@ -55,9 +61,36 @@ impl Node {
 }
 
 async fn migrate(source: &Node, target: &Node, arguments: &[&str]) -> Result<(), MigrateError> {
-    let common = ["migrate", "--threads=1", "--databases=shop", "--from", &source.url, "--to", &target.url];
+    migrate_as("root", source, target, &[&["--databases=shop"][..], arguments].concat()).await
+}
+
+async fn migrate_as(
+    user: &str,
+    source: &Node,
+    target: &Node,
+    arguments: &[&str],
+) -> Result<(), MigrateError> {
+    let from = source.url.replace("root", user);
+    let common = ["migrate", "--threads=1", "--from", &from, "--to", &target.url];
     let command = Command::parse_from(common.iter().chain(arguments));
     tokio::task::spawn_blocking(move || tidewater_migrate::run(&command.options)).await.unwrap()
+}
+
+/// Returns a source with `SMALL_SHOP` and the setup, and an empty target.
+async fn small_servers(setup: &str) -> (Node, Node) {
+    let (source, target) = (Node::start(SMALL_SHOP).await, Node::start("SET GLOBAL server_id = 8").await);
+    source.run(setup).await;
+    source.database.sql().binlog().enable().await.unwrap();
+    (source, target)
+}
+
+/// Returns why a switch is unfinished.
+#[track_caller]
+fn cause(result: Result<(), MigrateError>) -> MigrateError {
+    let error = result.unwrap_err();
+    assert!(error.to_string().contains("replication has ended"), "{error}");
+    let MigrateError::SwitchUnfinished(cause) = error else { panic!("{error}") };
+    *cause
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,4 +118,74 @@ async fn the_switch_needs_equal_servers_at_that_moment() {
     assert_eq!(target.text("SELECT status FROM information_schema.events").await, "DISABLED");
     target.run("INSERT INTO shop.t () VALUES ()").await;
     assert_eq!(target.text("SELECT IF(MAX(id) >= 90000, 'unused', 'reused') FROM shop.t").await, "unused");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resumed_switch_without_a_record_of_the_source_compares_again() {
+    let (source, target) = small_servers("INSERT INTO shop.t VALUES (2)").await;
+    migrate(&source, &target, &[]).await.unwrap();
+    let interruption = r#"STOP REPLICA FOR CHANNEL 'migrate'; UPDATE mysql.tidewater_migration
+        SET state = REPLACE(REPLACE(state, '"Verified"', '"Switching"'), ',"source_mark":null', '')"#;
+    target.run(interruption).await;
+    source.run("INSERT INTO shop.t VALUES (3)").await;
+    for (arguments, expected) in [
+        (&["--switch", "--no-row-comparison"][..], "no longer equal"),
+        (&["--switch", "--no-accounts"][..], "other options"),
+        (&["--restart"][..], "--restart drops nothing"),
+        (&["--check"][..], "only --switch"),
+        (&[][..], "only --switch"),
+    ] {
+        let reason = cause(migrate(&source, &target, arguments).await).to_string();
+        assert!(reason.contains(expected), "{arguments:?}: {reason}");
+    }
+
+    target.run("INSERT INTO shop.t VALUES (3)").await;
+    migrate(&source, &target, &["--switch"]).await.unwrap();
+    assert_eq!(target.text("SELECT CONCAT(id) FROM shop.t ORDER BY id").await, "123");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resumed_switch_notices_whether_the_source_has_changed() {
+    let event = "CREATE EVENT shop.sweep ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DELETE FROM shop.t;
+        SET GLOBAL event_scheduler = ON";
+    let (source, target) = small_servers(event).await;
+    migrate(&source, &target, &[]).await.unwrap();
+    // Enabling the missing event fails after the point of no return.
+    target.run("DROP EVENT shop.sweep").await;
+    let switch = ["--switch", "--accept=shop.sweep"];
+    let error = cause(migrate(&source, &target, &switch).await);
+    assert!(matches!(error, MigrateError::Server { .. }), "{error}");
+
+    // The target's own writes are no obstacle, so the switch gets as far again.
+    target.run("INSERT INTO shop.t VALUES (2)").await;
+    let error = cause(migrate(&source, &target, &switch).await);
+    assert!(matches!(error, MigrateError::Server { .. }), "{error}");
+
+    source.run("INSERT INTO shop.t VALUES (3)").await;
+    let error = cause(migrate(&source, &target, &switch).await);
+    assert!(error.to_string().contains("no longer equal"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_whole_server_needs_an_account_that_lists_all_databases() {
+    let setup = format!(
+        "{MOVER}; CREATE DATABASE hidden; CREATE TABLE hidden.t (id INT PRIMARY KEY); INSERT INTO hidden.t VALUES (5);
+        CREATE ROLE reader; GRANT SELECT, TRIGGER, EVENT ON *.* TO reader; GRANT reader TO mover"
+    );
+    let (source, target) = small_servers(&setup).await;
+    let result = migrate_as("mover", &source, &target, &["--no-accounts"]).await;
+    assert!(matches!(result, Err(MigrateError::Differences(1))), "{result:?}");
+
+    source.run("SET DEFAULT ROLE reader TO mover").await;
+    migrate_as("mover", &source, &target, &["--no-accounts", "--restart"]).await.unwrap();
+    assert_eq!(target.text("SELECT CONCAT(id) FROM hidden.t").await, "5");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn accounts_that_can_no_longer_be_read_prevent_the_switch() {
+    let (source, target) = small_servers(MOVER).await;
+    migrate_as("mover", &source, &target, &["--databases=shop"]).await.unwrap();
+    source.run("REVOKE SELECT ON mysql.* FROM mover").await;
+    let result = migrate_as("mover", &source, &target, &["--databases=shop", "--switch"]).await;
+    assert!(matches!(result, Err(MigrateError::Differences(1))), "{result:?}");
 }

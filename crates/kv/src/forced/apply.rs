@@ -9,7 +9,7 @@ use tidewater_raft::{Applied, DeviceError, LogDevice, Spools, Urgency};
 use tokio::sync::oneshot;
 
 use super::replay::{Data, Replay};
-use super::{ForcedError, Loss, Plan, Survivor, survey};
+use super::{ForcedError, Plan, Survivor, survey};
 use crate::apply::{ApplyStream, RegionEvent};
 use crate::columnar::ColumnStore;
 use crate::generation::accept_directory;
@@ -157,8 +157,8 @@ fn delete_other_data(
     engine: &dyn Engine,
     stream: &ApplyStream,
 ) -> Result<(), EngineError> {
-    let others =
-        plan.regions.iter().filter(|new| new.store_id != own.store_id || new.loss == Loss::Everything);
+    // The loss does not decide this: one that comes from an earlier plan may concern only a part of the region.
+    let others = plan.regions.iter().filter(|new| new.store_id != own.store_id || new.source_id.is_none());
     let mut spans: Vec<metapb::Region> = others.map(|new| plan.region(new)).collect();
     spans.dedup_by(|next, span| {
         let is_adjacent = span.end_key == next.start_key;

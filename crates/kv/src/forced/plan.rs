@@ -5,6 +5,9 @@
 //!
 //! Regions whose replicas overlap, because some have not applied a split or merge, form a *zone*. A zone is either left
 //! alone or rebuilt as a whole. Otherwise a lagging replica could later split off a second owner of rebuilt keys.
+//!
+//! The ranges of an earlier plan that a survivor still holds are rebuilt again, and keep their losses. Their regions
+//! look complete, but that plan may not have reached the other survivors, and no table has been repaired.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,6 +86,17 @@ pub enum Loss {
     Everything,
 }
 
+impl Loss {
+    fn worse(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Everything, _) | (_, Self::Everything) => Self::Everything,
+            (Self::Damaged, _) | (_, Self::Damaged) => Self::Damaged,
+            (Self::After(one), Self::After(another)) => Self::After(one.min(another)),
+            (Self::Nothing, loss) | (loss, Self::Nothing) => loss,
+        }
+    }
+}
+
 impl Plan {
     /// A new region as its store and PD record it.
     pub fn region(&self, new: &NewRegion) -> metapb::Region {
@@ -101,6 +115,11 @@ impl Plan {
         self.regions[self.regions.partition_point(is_before)..]
             .iter()
             .take_while(|new| new.range.overlaps(range))
+    }
+
+    /// Whether the plan gives up a store, which no survivor need know of. A higher ID is that of a later store.
+    fn excludes(&self, store_id: u64) -> bool {
+        store_id <= self.last_id && self.survivors.iter().all(|survivor| survivor.store_id != store_id)
     }
 
     /// Refuses a plan that the planner cannot have made.
@@ -295,6 +314,16 @@ fn check_reports(reports: &[&StoreReport]) -> Result<(), String> {
             return Err(format!("store {one} is given twice"));
         }
     }
+    for report in reports {
+        let Some(earlier) = &report.earlier_plan else { continue };
+        if let Some(excluded) = reports.iter().find(|other| earlier.excludes(other.store_id)) {
+            let (applied, lost) = (report.store_id, excluded.store_id);
+            return Err(format!(
+                "a plan that treats store {lost} as lost has been applied to store {applied}, whose rebuilt \
+                 regions would replace the data of store {lost}; leave out one of the two"
+            ));
+        }
+    }
     let is_valid = |replica: &ReplicaReport| {
         !replica.range.is_empty() && !replica.extent.is_empty() && replica.version <= NUMBER_MAX
     };
@@ -317,6 +346,12 @@ pub fn plan(reports: &[StoreReport]) -> Result<Plan, ForcedError> {
     let groups = Groups::new(&reports);
     let (candidates, zone_starts) = (groups.candidates(), groups.zone_starts());
     let replicas = || reports.iter().flat_map(|report| &report.replicas);
+    let earlier_plans: Vec<_> = reports.iter().filter_map(|report| report.earlier_plan.as_ref()).collect();
+    earlier_plans.iter().try_for_each(|earlier| earlier.validate())?;
+    let earlier_loss = |range: &KeyRange| {
+        let rebuilt = earlier_plans.iter().flat_map(|earlier| earlier.overlapping(range));
+        rebuilt.map(|region| region.loss).reduce(Loss::worse)
+    };
     // A columnar store has no voters, and should not get the empty regions.
     let voters = |report: &StoreReport| report.replicas.iter().filter(|replica| is_voter(replica)).count();
     let fallback = reports.iter().max_by_key(|report| voters(report)).map_or(0, |report| report.store_id);
@@ -325,7 +360,8 @@ pub fn plan(reports: &[StoreReport]) -> Result<Plan, ForcedError> {
     let mut regions = Vec::new();
     let candidate_of = |piece: &Piece| piece.1.map(|index| candidates[index]);
     for zone in divide(&candidates, &zone_starts).chunk_by(|_, next| !zone_starts.contains(&next.0.start)) {
-        if zone.iter().all(|piece| groups.is_available(candidate_of(piece))) {
+        let was_rebuilt = zone.iter().any(|piece| earlier_loss(&piece.0).is_some());
+        if !was_rebuilt && zone.iter().all(|piece| groups.is_available(candidate_of(piece))) {
             continue;
         }
         for piece in zone {
@@ -335,7 +371,7 @@ pub fn plan(reports: &[StoreReport]) -> Result<Plan, ForcedError> {
                 range: piece.0.clone(),
                 store_id: candidate.map_or(fallback, |candidate| candidate.holder.0),
                 source_id: candidate.map(|candidate| candidate.holder.1.region_id),
-                loss: groups.loss(candidate),
+                loss: groups.loss(candidate).worse(earlier_loss(&piece.0).unwrap_or(Loss::Nothing)),
             });
             last_id += 2;
         }
@@ -352,7 +388,7 @@ pub fn plan(reports: &[StoreReport]) -> Result<Plan, ForcedError> {
     };
     let survivors: Vec<_> = reports.iter().map(survivor).collect();
     let mut lost: BTreeSet<_> = replicas().flat_map(|replica| replica.members.values().copied()).collect();
-    lost.extend(reports.iter().flat_map(|report| &report.lost_stores));
+    lost.extend(earlier_plans.iter().flat_map(|earlier| &earlier.lost_stores));
     lost.retain(|store_id| survivors.iter().all(|survivor| survivor.store_id != *store_id));
     let plan = Plan {
         cluster_id: reports[0].cluster_id,

@@ -8,9 +8,9 @@ use tidewater_proto::metapb;
 use tidewater_raft::{LogDevice, Spools};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::ForcedError;
 use super::apply::{Stage, load_progress};
 use super::replay::{Data, Replay};
+use super::{ForcedError, Plan};
 use crate::apply::ApplyStream;
 use crate::replica::installed_shape;
 use crate::row_cache::RowCache;
@@ -130,8 +130,8 @@ pub struct StoreReport {
     pub fingerprint: u64,
     /// Whether the store has recorded cluster version 0.2.
     pub is_finalized: bool,
-    /// The stores that an earlier plan has declared lost, if PD does not know that yet.
-    pub lost_stores: Vec<u64>,
+    /// The plan that has been applied to the store since it last ran. The replicas do not show what it has lost.
+    pub earlier_plan: Option<Plan>,
     /// The highest ID of a store, region or peer.
     pub highest_id: u64,
     /// The newest timestamp in the logs.
@@ -193,14 +193,14 @@ pub fn survey(
         ids.push(replica.region_id);
         ids.extend(replica.members.iter().map(|(peer_id, store_id)| *peer_id.max(store_id)));
     }
-    let earlier = progress.map(|progress| progress.plan).unwrap_or_default();
+    let earlier_plan = progress.map(|progress| progress.plan);
     Ok(StoreReport {
         cluster_id,
         store_id,
         fingerprint: hash.digest(),
         is_finalized: meta::is_finalized(engine)?,
-        highest_id: ids.into_iter().fold(earlier.last_id, u64::max),
-        lost_stores: earlier.lost_stores,
+        highest_id: ids.into_iter().fold(earlier_plan.as_ref().map_or(0, |plan| plan.last_id), u64::max),
+        earlier_plan,
         newest_ts: replayed.newest_ts,
         replicas: replayed.replicas,
     })

@@ -8,20 +8,20 @@ mod world;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 use rand::RngExt;
-use tidewater_trust::internal::{NodeId, Token};
+use tidewater_trust::internal::{Fingerprint, NodeId, Token};
 
 use crate::agent::{Agent, Role};
 use crate::directory::NodeDirectory;
 use crate::error::{ClusterError, Refusal, Result};
 use crate::link::{Store, StoreState};
-use crate::operator::{begin_rotation, create_token};
+use crate::operator::{begin_rotation, continue_rotation, create_token};
 use crate::records;
-use crate::registry::{Profile, Registry};
+use crate::registry::{Node, Profile, Registry};
 use world::{Bug, Host, Issued, MACHINES, PdData, Shared, World, address, pause};
 
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
@@ -208,6 +208,17 @@ impl Run {
         }
     }
 
+    /// Runs a command to its end, interleaved with the nodes.
+    fn finish<T>(&mut self, command: impl Future<Output = Result<T>>) -> T {
+        let mut command = std::pin::pin!(command);
+        loop {
+            if let Poll::Ready(result) = command.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                return result.unwrap();
+            }
+            self.step();
+        }
+    }
+
     fn disturb(&mut self) {
         let machine = self.below(MACHINES);
         match self.below(100) {
@@ -356,4 +367,47 @@ fn a_member_that_lost_its_data_is_replaced() {
     run.settle();
     let world = run.world.lock();
     assert_eq!((&world.violation, world.counts.get("member removed")), (&None, Some(&1)));
+}
+
+#[test]
+fn a_removal_during_a_rotation_causes_another() {
+    let mut run = Run::new(0, None);
+    run.world.lock().has_faults = false;
+    (0..200).for_each(|_| run.step());
+    let host = run.host(0);
+    let (directory, now) = (NodeDirectory::open_files(Box::new(host.clone())).unwrap(), host.lock().now());
+    let (mut stopped, removed) = (Node::new(b"stopped", profile(1)), Node::new(b"removed", profile(2)));
+    // An earlier rotation waits in its last step for a node that still trusts two authorities.
+    stopped.report.trusts = vec![Fingerprint::of(b"old"), Fingerprint::of(b"new")];
+    let add = |registry: &mut Registry| -> Result<()> {
+        registry.nodes.extend([stopped.clone(), removed.clone()]);
+        Ok(())
+    };
+    let exposed = run.finish(records::update(&host, &[], &add)).trust.fingerprints();
+
+    run.finish(create_token(&host, now, CERTIFICATE_LIFETIME, 1));
+    let registry = run.finish(begin_rotation(&host, &directory, now));
+    assert!(registry.tokens.is_empty());
+    assert_eq!(registry.trust.fingerprints(), exposed, "without a removal, the command only waits");
+
+    let deny = |registry: &mut Registry| -> Result<()> {
+        registry.deny(removed.id, removed.member.clone());
+        Ok(())
+    };
+    run.finish(records::update(&host, &[], &deny));
+    run.finish(begin_rotation(&host, &directory, now));
+    let step = run.finish(continue_rotation(&host, &directory, now)).unwrap();
+    assert_eq!((step.number, step.is_exposed), (3, true));
+
+    // The stopped node has no agent that could take part in the next rotation.
+    let forget = |registry: &mut Registry| -> Result<()> {
+        registry.nodes.retain(|node| node.id != stopped.id);
+        Ok(())
+    };
+    run.finish(records::update(&host, &[], &forget));
+    assert!((0..2_000).any(|_| run.finish(continue_rotation(&host, &directory, now)).is_none()));
+    let trust = run.finish(records::load(&host)).registry.trust;
+    assert!(trust.settled().is_some_and(|authority| !exposed.contains(&authority)));
+    assert!(!run.finish(records::update(&host, &[], &deny)).trust.is_exposed, "a restored denial is not new");
+    assert_eq!(run.world.lock().violation, None);
 }

@@ -168,17 +168,17 @@ impl Operator {
         })
     }
 
-    /// Begins to replace the authority, unless that is already in progress. The nodes finish by themselves.
+    /// Revokes all tokens, and begins to replace the authority unless that is already in progress.
     pub fn begin_rotation(&self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(begin_rotation(&*self.link, &self.directory, now(&SystemClock)))
+        Box::pin(
+            async move { begin_rotation(&*self.link, &self.directory, now(&SystemClock)).await.map(drop) },
+        )
     }
 
-    /// The current step of the rotation; `None` once it has finished.
-    pub fn rotation_step(&self) -> BoxFuture<'_, Result<Option<RotationStep>>> {
-        Box::pin(async move {
-            let registry = self.registry().await?;
-            Ok(registry.trust.step(&registry.nodes))
-        })
+    /// Returns the current step, or `None` once the cluster has an authority that no removed node could read. The
+    /// nodes finish a rotation by themselves, but only this call begins another if a node was removed during it.
+    pub fn continue_rotation(&self) -> BoxFuture<'_, Result<Option<RotationStep>>> {
+        Box::pin(continue_rotation(&*self.link, &self.directory, now(&SystemClock)))
     }
 
     async fn registry(&self) -> Result<Registry> {
@@ -267,15 +267,30 @@ pub(crate) async fn begin_rotation(
     link: &dyn Link,
     directory: &NodeDirectory,
     now: SystemTime,
-) -> Result<()> {
+) -> Result<Registry> {
     let authority = directory.new_authority(now)?;
     let begin = |registry: &mut Registry| -> Result<()> {
         if registry.trust.step(&registry.nodes).is_none() {
             registry.begin_rotation(&authority);
+        } else {
+            // The last step of a rotation allows new tokens.
+            registry.tokens.clear();
         }
         Ok(())
     };
-    records::update(link, &[&authority], &begin).await.map(drop)
+    records::update(link, &[&authority], &begin).await
+}
+
+pub(crate) async fn continue_rotation(
+    link: &dyn Link,
+    directory: &NodeDirectory,
+    now: SystemTime,
+) -> Result<Option<RotationStep>> {
+    let mut registry = records::load(link).await?.registry;
+    if registry.trust.is_exposed && registry.trust.step(&registry.nodes).is_none() {
+        registry = begin_rotation(link, directory, now).await?;
+    }
+    Ok(registry.trust.step(&registry.nodes))
 }
 
 pub(crate) fn find(registry: &Registry, name: &str) -> Result<NodeId> {

@@ -189,7 +189,7 @@ impl Registry {
 
     pub(crate) fn deny(&mut self, id: NodeId, member: String) {
         self.nodes.retain(|node| node.id != id);
-        self.denied.insert(id, member);
+        self.trust.is_exposed |= self.denied.insert(id, member).is_none();
         self.invited.take_if(|invited| *invited == id);
     }
 

@@ -22,6 +22,9 @@ pub(crate) struct Trust {
     pub(crate) signer: Option<Fingerprint>,
     /// Becomes the signer when all nodes trust it.
     pub(crate) next: Option<Fingerprint>,
+    /// Whether a node has been removed since the newest authority was created. That node may have read its key.
+    #[serde(default)]
+    pub(crate) is_exposed: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -40,11 +43,13 @@ pub struct RotationStep {
     pub action: &'static str,
     /// The nodes that have not done it yet.
     pub waiting_for: Vec<NodeId>,
+    /// Whether a node was removed during this rotation, so that another is needed.
+    pub is_exposed: bool,
 }
 
 impl Trust {
     pub(crate) fn new(authority: &Certificate) -> Self {
-        let mut trust = Self { authorities: Vec::new(), signer: None, next: None };
+        let mut trust = Self { authorities: Vec::new(), signer: None, next: None, is_exposed: false };
         trust.propose(authority);
         trust.signer = trust.next.take();
         trust
@@ -53,6 +58,7 @@ impl Trust {
     pub(crate) fn propose(&mut self, authority: &Certificate) {
         self.authorities.push(Trusted { fingerprint: authority.fingerprint(), pem: authority.to_pem() });
         self.next = Some(authority.fingerprint());
+        self.is_exposed = false;
     }
 
     pub(crate) fn fingerprints(&self) -> Vec<Fingerprint> {
@@ -73,7 +79,7 @@ impl Trust {
     pub(crate) fn step(&self, nodes: &[Node]) -> Option<RotationStep> {
         let step = |number: u8, action: &'static str, is_done: &dyn Fn(&Node) -> bool| {
             let waiting_for = nodes.iter().filter(|node| !is_done(node)).map(|node| node.id).collect();
-            RotationStep { number, action, waiting_for }
+            RotationStep { number, action, waiting_for, is_exposed: self.is_exposed }
         };
         if let Some(next) = self.next {
             return Some(step(1, "trust the new authority", &|node| node.report.trusts.contains(&next)));

@@ -49,10 +49,14 @@ pub(super) async fn remove(operator: &Operator, directory: &NodeDirectory, id: N
 pub(super) async fn rotate_authority(operator: &Operator) -> anyhow::Result<()> {
     persist(async || operator.begin_rotation().await).await?;
     let mut progress = Progress::default();
-    while let Some(step) = persist(async || operator.rotation_step().await).await? {
+    while let Some(step) = persist(async || operator.continue_rotation().await).await? {
         let nodes: Vec<_> = step.waiting_for.iter().map(NodeId::to_string).collect();
         let waiting = if nodes.is_empty() { "the PD leader".to_owned() } else { nodes.join(", ") };
-        progress.wait(format!("Step {} of 3, {}: waiting for {waiting}.", step.number, step.action)).await;
+        let mut line = format!("Step {} of 3, {}: waiting for {waiting}.", step.number, step.action);
+        if step.is_exposed {
+            line += " A node was removed during this rotation, so another will follow.";
+        }
+        progress.wait(line).await;
     }
     announce("The authority has been replaced.");
     Ok(())

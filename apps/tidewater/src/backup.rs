@@ -28,6 +28,11 @@ use tokio_util::sync::CancellationToken;
 use crate::control;
 use crate::tls::ClusterTls;
 
+/// The target may not be marked yet. Then nothing keeps a SQL node from starting, and `--resume` starts from the
+/// beginning.
+const RESTORE_INTERRUPTED: &str =
+    "interrupted; start no SQL node on the target, and repeat the command with --resume";
+
 /// Which database is meant.
 #[derive(Args)]
 struct Place {
@@ -223,7 +228,7 @@ pub fn run_restore(options: Restore) -> anyhow::Result<()> {
         };
         tokio::select! {
             done = job.run(&*opened.pd, restore_from(&opened.client, &source, &wanted, &show)) => done?,
-            () = stop.cancelled() => bail!("interrupted; continue with --resume"),
+            () = stop.cancelled() => bail!("{RESTORE_INTERRUPTED}"),
         }
         bar.finish_and_clear();
         println!(
@@ -253,7 +258,7 @@ async fn restore_archive(options: Restore, compute: Handle, stop: &CancellationT
     };
     let restoring = job.run(&*opened.pd, plan.restore_cluster(&opened.client, options.resume, &show));
     let restored = stop.run_until_cancelled(restoring).await;
-    let restored = restored.with_context(|| format!("interrupted; continue with --resume --at {time}"))??;
+    let restored = restored.with_context(|| format!("{RESTORE_INTERRUPTED} --at {time}"))??;
     bar.finish_and_clear();
     println!("Restored {} from {location} as of timestamp {time}.", Size::b(restored.bytes));
     Ok(())

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tidewater_backup::internal::BackupSource;
+use tidewater_backup::internal::{BackupSource, source_identity, source_identity_key};
 use tidewater_backup::{Blocks, FileEntry, KeyspaceEntry, Progress, RestoreTarget, Space};
 use tidewater_codec::feed::Change;
 use tidewater_codec::{Key, TimeStamp, meta_key};
@@ -118,7 +118,7 @@ impl RestorePlan {
     }
 
     /// Restores everything, including accounts and settings, into an empty cluster. With `resume`, the cluster may
-    /// also hold an interrupted restore to the same time.
+    /// also hold an interrupted restore of the same backup to the same time.
     pub fn restore_cluster<'a>(
         &'a self,
         client: &'a TxnClient,
@@ -131,18 +131,21 @@ impl RestorePlan {
                     "this is not an archive of the whole cluster; use the RESTORE statement",
                 ));
             }
-            let target = RestoreTarget::check(client, self.time(), &self.keyspaces, resume).await?;
+            let identity = Some(self.identity());
+            let target =
+                RestoreTarget::check_for(client, self.time(), &self.keyspaces, resume, identity).await?;
             let transfer = Transfer::new(report);
             transfer.update(|progress| progress.total = 2 * self.part_count(None));
             self.verify(None, &transfer).await?;
             // Garbage collection removes dropped tables and indexes without commits, so the log still has their keys.
             let destroyed = Ranges::from_iter(self.schema().await?.destroyed_ranges()?);
             let (version_key, version) = (meta_key::bootstrap(), Mutex::new(None));
+            let reserved = [meta_key::bootstrap(), source_identity_key()];
             let sink = |mut writes: Vec<Write>| {
                 if let Some((_, value)) = writes.iter().rfind(|(key, _)| *key == version_key) {
                     *version.lock() = value.clone();
                 }
-                writes.retain(|(key, _)| *key != version_key && !destroyed.contains(key.as_bytes()));
+                writes.retain(|(key, _)| !reserved.contains(key) && !destroyed.contains(key.as_bytes()));
                 commit(client, &transfer, writes).boxed()
             };
             target.begin().await?;
@@ -151,6 +154,16 @@ impl RestorePlan {
             target.finish(version).await?;
             Ok(transfer.progress())
         })
+    }
+
+    /// Covers the parts rather than the archive: a newer full backup in the same archive does not delete the keys that
+    /// an interrupted restore took from an older one.
+    fn identity(&self) -> Bytes {
+        source_identity(self.layers.iter().flat_map(|layer| &layer.parts).map(|part| match part {
+            // The name has a random component.
+            Part::Object(_, object) => object.name.as_str(),
+            Part::File(_, entry) => entry.sha256.as_str(),
+        }))
     }
 
     pub(crate) async fn schema(&self) -> Result<SchemaImage> {

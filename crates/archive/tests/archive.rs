@@ -5,6 +5,8 @@ mod gaps;
 #[cfg(feature = "s3")]
 #[path = "archive/mock_s3.rs"]
 mod mock_s3;
+#[path = "archive/restores.rs"]
+mod restores;
 #[cfg(feature = "s3")]
 #[path = "archive/s3.rs"]
 mod s3;

@@ -51,7 +51,7 @@ pub mod internal {
     pub use crate::credentials::{REPLICA_CHANNELS, without_credentials};
     pub use crate::jobs::jobs_of;
     pub use crate::key::{BackupEncryption, BackupKey, uses_encryption};
-    pub use crate::restore::restore_from;
+    pub use crate::restore::{restore_from, source_identity, source_identity_key};
     pub use crate::source::BackupSource;
 }
 

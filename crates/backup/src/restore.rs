@@ -4,18 +4,21 @@
 //! mark ── keyspaces ── regions ── files, several at a time ── the version of the system tables in place of the mark
 //! ```
 //! The mark is a negative number where SQL nodes look for that version: the timestamp of the backup. They refuse to
-//! serve as long as it is there, and by it a restore that goes on knows what it finds.
+//! serve as long as it is there, and by it a restore that goes on knows what it finds. Different backups can have
+//! the same timestamp, so the identity of the source is stored beside the mark, for as long as the mark is there.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
+use sha2::{Digest, Sha256};
 use tidewater_codec::{Key, StartTs, TimeStamp, meta_key};
 use tidewater_disk::internal::encryption::key_source;
 use tidewater_proto::PdService;
 use tidewater_txn::internal::{Feature, check_restored_key, is_tikv, owned_ranges};
-use tidewater_txn::{RawClient, Ttl, TxnClient, TxnError, TxnKind, TxnOptions};
+use tidewater_txn::{RawClient, Transaction, Ttl, TxnClient, TxnError, TxnKind, TxnOptions};
 
 use crate::{
     BackupError, FileEntry, KeyspaceEntry, Manifest, Progress,
@@ -74,9 +77,10 @@ pub async fn restore_from(
         let bounds = [&file.first_key, &file.last_key].map(|key| hex::decode(key).unwrap_or_default());
         check_keys(client, source, file, bounds.iter().map(Vec::as_slice))?;
     }
+    let at = TimeStamp::new(manifest.backup_ts);
+    let identity = source_identity(manifest.files.iter().map(|file| file.sha256.as_str()));
     let target =
-        RestoreTarget::check(client, TimeStamp::new(manifest.backup_ts), &manifest.keyspaces, options.resume)
-            .await?;
+        RestoreTarget::check_for(client, at, &manifest.keyspaces, options.resume, Some(identity)).await?;
     target.begin().await?;
     let first_keys = manifest.files.iter().filter_map(|file| {
         let key = hex::decode(&file.first_key).ok()?;
@@ -116,6 +120,9 @@ pub struct RestoreTarget<'a> {
     client: &'a TxnClient,
     at: TimeStamp,
     keyspaces: &'a [KeyspaceEntry],
+    identity: Option<Bytes>,
+    /// Whether the cluster had the mark of this restore at the check, or has got it from [`Self::begin`].
+    is_marked: AtomicBool,
 }
 
 impl<'a> RestoreTarget<'a> {
@@ -126,22 +133,97 @@ impl<'a> RestoreTarget<'a> {
         keyspaces: &'a [KeyspaceEntry],
         resume: bool,
     ) -> Result<Self, BackupError> {
+        Self::check_for(client, at, keyspaces, resume, None).await
+    }
+
+    /// Like [`Self::check`]. An unfinished restore must also be that of the source with this identity.
+    #[doc(hidden)]
+    pub async fn check_for(
+        client: &'a TxnClient,
+        at: TimeStamp,
+        keyspaces: &'a [KeyspaceEntry],
+        resume: bool,
+        identity: Option<Bytes>,
+    ) -> Result<Self, BackupError> {
         // Only SQL data is restored to TiKV, and that belongs to none of the backup's keyspaces.
-        let target = Self { client, at, keyspaces: if is_tikv(client) { &[] } else { keyspaces } };
-        check_cluster(&target, resume).await?;
+        let keyspaces: &[KeyspaceEntry] = if is_tikv(client) { &[] } else { keyspaces };
+        let now = timestamp_after(client, at).await?;
+        check_keyspaces(&**client.pd(), keyspaces).await?;
+        let mut target = Self { client, at, keyspaces, identity, is_marked: AtomicBool::new(false) };
+        let is_marked = target.check_contents(now, resume).await?;
+        target.is_marked = AtomicBool::new(is_marked);
         Ok(target)
     }
 
-    /// Keeps SQL nodes from starting, and creates the keyspaces.
+    /// Keeps SQL nodes from starting, and creates the keyspaces. Fails if the cluster has come into use since the
+    /// check.
     pub async fn begin(&self) -> Result<(), BackupError> {
-        put_version(self.client, Some(format!("-{}", self.at.into_inner()).into())).await?;
+        let mut txn = optimistic(self.client).await?;
+        // A version or mark that is written after this snapshot makes the commit fail.
+        self.check_contents(txn.start_ts(), self.is_marked.load(Ordering::Relaxed)).await?;
+        txn.put(meta_key::bootstrap(), format!("-{}", self.at.into_inner()))?;
+        if let Some(identity) = &self.identity {
+            txn.put(source_identity_key(), identity.clone())?;
+        }
+        txn.commit().await?;
+        self.is_marked.store(true, Ordering::Relaxed);
         make_keyspaces(&**self.client.pd(), self.keyspaces).await
     }
 
     /// Ends the restore with the backup's value of `meta_key::bootstrap`, which the caller must not write itself.
     pub async fn finish(self, version: Option<Bytes>) -> Result<(), BackupError> {
-        put_version(self.client, version).await
+        let mut txn = optimistic(self.client).await?;
+        // A SQL node that looked for the mark just before it was written replaces it with its own version.
+        if self.is_marked.load(Ordering::Relaxed)
+            && unfinished(self.client, txn.start_ts()).await? != Some(self.at)
+        {
+            return Err(BackupError::NotEmptyCluster);
+        }
+        match version {
+            Some(version) => txn.put(meta_key::bootstrap(), Bytes::copy_from_slice(&version))?,
+            None => txn.delete(meta_key::bootstrap())?,
+        }
+        txn.delete(source_identity_key())?;
+        txn.commit().await?;
+        Ok(())
     }
+
+    /// Fails unless the cluster is empty or, with `resume`, has the mark of this restore. Returns whether it has.
+    async fn check_contents(&self, now: StartTs, resume: bool) -> Result<bool, BackupError> {
+        let client = self.client;
+        if let Some(begun) = unfinished(client, now).await? {
+            let stored = client.snapshot(now).get(&source_identity_key()).await?;
+            // Release 0.1.1 stored no identity.
+            let is_same = begun == self.at && (stored.is_none() || stored == self.identity);
+            return if resume && is_same { Ok(true) } else { Err(BackupError::Unfinished { at: begun }) };
+        }
+        for &space in Space::of(client) {
+            for range in owned_ranges(client) {
+                if Reader::new(client, space, now).pages(range).next().await?.is_some() {
+                    return Err(BackupError::NotEmptyCluster);
+                }
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Identifies a source by the checksums or unique names of its parts, which a move or a copy keeps. This is a stored
+/// format.
+pub fn source_identity<'p>(parts: impl Iterator<Item = &'p str>) -> Bytes {
+    let mut hash = Sha256::new();
+    for part in parts {
+        hash.update(part.as_bytes());
+        hash.update(b"\n");
+    }
+    hex::encode(hash.finalize()).into()
+}
+
+/// Holds the [`source_identity`] of an unfinished restore. It must not be restored from a backup, which can have it if
+/// release 0.1.1 finished a restore that a later one began.
+pub fn source_identity_key() -> Key {
+    // It sorts right after the mark, so that the two share a region.
+    meta_key::string_key(b"BootstrapSource")
 }
 
 /// The timestamp of the backup whose restore has begun and not ended.
@@ -152,8 +234,8 @@ pub(crate) async fn unfinished(client: &TxnClient, now: StartTs) -> Result<Optio
     Ok(digits.map(|digits| TimeStamp::new(digits.parse().unwrap_or_default())))
 }
 
-async fn check_cluster(target: &RestoreTarget<'_>, resume: bool) -> Result<(), BackupError> {
-    let RestoreTarget { client, at, keyspaces } = *target;
+/// Returns a current timestamp that is later than `at`.
+async fn timestamp_after(client: &TxnClient, at: TimeStamp) -> Result<StartTs, BackupError> {
     let mut now = client.current_timestamp().await?;
     let lead = Duration::from_millis(at.physical_ms().saturating_sub(now.physical_ms()) + 1);
     if now <= at && lead <= CLOCK_WAIT_MAX {
@@ -163,21 +245,7 @@ async fn check_cluster(target: &RestoreTarget<'_>, resume: bool) -> Result<(), B
     if now <= at {
         return Err(BackupError::ClockBehind { now, at });
     }
-    check_keyspaces(&**client.pd(), keyspaces).await?;
-    let now = StartTs(now);
-    match unfinished(client, now).await? {
-        Some(begun) if resume && begun == at => return Ok(()),
-        Some(begun) => return Err(BackupError::Unfinished { at: begun }),
-        None => {}
-    }
-    for &space in Space::of(client) {
-        for range in owned_ranges(client) {
-            if Reader::new(client, space, now).pages(range).next().await?.is_some() {
-                return Err(BackupError::NotEmptyCluster);
-            }
-        }
-    }
-    Ok(())
+    Ok(StartTs(now))
 }
 
 /// Whether those that are there have the ids of the backup.
@@ -246,6 +314,8 @@ async fn write_file(
                 if let Some(index) = pairs.iter().position(|(key, _)| key[..] == *version_key.as_bytes()) {
                     version = Some(pairs.remove(index).1);
                 }
+                let identity_key = source_identity_key();
+                pairs.retain(|(key, _)| key[..] != *identity_key.as_bytes());
                 write(client, pairs).await?;
             }
         }
@@ -258,7 +328,7 @@ async fn write(client: &TxnClient, pairs: Vec<Pair>) -> Result<(), BackupError> 
     if pairs.is_empty() {
         return Ok(());
     }
-    let mut txn = client.begin(TxnOptions { kind: TxnKind::Optimistic, ..TxnOptions::default() }).await?;
+    let mut txn = optimistic(client).await?;
     for (key, value) in pairs {
         txn.put(Key::new(Vec::from(key)), Bytes::copy_from_slice(&value))?;
     }
@@ -290,13 +360,6 @@ async fn write_raw(
     Ok(raw.batch_put_with_ttls(entries).await?)
 }
 
-/// Notes the version of the system tables, or that there are none.
-async fn put_version(client: &TxnClient, version: Option<Bytes>) -> Result<(), BackupError> {
-    let mut txn = client.begin(TxnOptions { kind: TxnKind::Optimistic, ..TxnOptions::default() }).await?;
-    match version {
-        Some(version) => txn.put(meta_key::bootstrap(), Bytes::copy_from_slice(&version))?,
-        None => txn.delete(meta_key::bootstrap())?,
-    }
-    txn.commit().await?;
-    Ok(())
+async fn optimistic(client: &TxnClient) -> Result<Transaction, BackupError> {
+    Ok(client.begin(TxnOptions { kind: TxnKind::Optimistic, ..TxnOptions::default() }).await?)
 }

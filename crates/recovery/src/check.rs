@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use tidewater_backup::{Space, is_backup};
+use tidewater_codec::meta_key;
+use tidewater_disk::internal::encryption::INCOMPLETE;
 use tidewater_embedded::DataDirectory;
 use tidewater_kv::{OfflineStore, StoreSurvey, VerifiedEngine};
 use tidewater_pd::{FileStorage, StorageError};
@@ -12,11 +14,21 @@ use tidewater_raft::{FileDevice, RocksDevice};
 use crate::schema::{ANY_TABLE, KEY_PREFIX, RAW_KEYS, Schema};
 use crate::{RecoveryError, Report};
 
+pub(crate) const UNFINISHED_RESTORE: &str =
+    "a restore was interrupted; continue it with `tidewater restore --resume`";
+
 /// Reads and verifies every file of a backup, or of the data directory of a stopped server, store, placement driver or
 /// playground. It does not compare rows with indexes; `ADMIN CHECK TABLE` does.
 pub fn check(path: &Path) -> Result<Report, RecoveryError> {
     if is_backup(path) {
         return survey_backup(path, None);
+    }
+    let mut report = Report::default();
+    // The marker of a conversion is a file, and a conversion checks its own copy while that exists.
+    if path.join(INCOMPLETE).is_dir() {
+        let name = path.display();
+        report.add(format!("{name} is an unfinished salvage; remove it and salvage again"), Vec::new());
+        return Ok(report);
     }
     let mut directories = vec![path.to_owned()];
     // A playground has a subdirectory for each process.
@@ -29,19 +41,38 @@ pub fn check(path: &Path) -> Result<Report, RecoveryError> {
     if directories.is_empty() {
         return Err(RecoveryError::NoData(path.to_owned()));
     }
-    let mut report = Report::default();
     for directory in directories {
         if is_pd(&directory) {
             check_pd(&directory, &mut report)?;
             continue;
         }
         if has_engine(&directory) {
-            let survey = OfflineStore::open(directory.join("kv"))?.survey(KEY_PREFIX, None)?;
-            report_store(&survey, &Schema::of_store(&survey), &mut report);
+            check_engine(&directory, &mut report)?;
         }
         check_logs(&directory, &mut report)?;
     }
     Ok(report)
+}
+
+fn check_engine(path: &Path, report: &mut Report) -> Result<(), RecoveryError> {
+    // A survey returns the values of one prefix, and all metadata may not fit in memory. The schema is needed only to
+    // describe damage, so an intact store is read once.
+    let version_key = meta_key::bootstrap();
+    let mut survey = OfflineStore::open(path.join("kv"))?.survey(version_key.as_bytes(), None)?;
+    if survey.values.remove(version_key.as_bytes()).is_some_and(|version| is_restore_mark(&version)) {
+        let doubt = if is_cluster_store(path) { " (unless this store lags behind its cluster)" } else { "" };
+        report.add(format!("{}: {UNFINISHED_RESTORE}{doubt}", path.display()), Vec::new());
+    }
+    if !survey.problems.is_empty() {
+        survey = OfflineStore::open(path.join("kv"))?.survey(KEY_PREFIX, None)?;
+    }
+    report_store(&survey, &Schema::of_store(&survey), report);
+    Ok(())
+}
+
+/// An unfinished restore keeps a negative number in place of the version of the system tables.
+pub(crate) fn is_restore_mark(version: &[u8]) -> bool {
+    version.starts_with(b"-")
 }
 
 pub(crate) fn survey_backup(path: &Path, target: Option<&Path>) -> Result<Report, RecoveryError> {

@@ -12,6 +12,7 @@ use tidewater_kv::{DiskWatch, FolderDisk};
 use tidewater_txn::internal::branch::{is_branch, physical_id};
 use tidewater_txn::{Transaction, TxnError, TxnKind, TxnOptions};
 
+use crate::check::is_restore_mark;
 use crate::schema::{Schema, Table, with_prefix};
 use crate::{RecoveryError, Report};
 
@@ -38,7 +39,16 @@ impl Mode {
     }
 }
 
-/// Restores what the SQL layer needs in order to start, to reach every table and to allocate unused ids.
+/// Whether the copy is that of an unfinished restore.
+pub(crate) async fn has_restore_mark(path: &Path) -> Result<bool, RecoveryError> {
+    let store = KeyValueStore::open(options(path)).await?;
+    let txn = store.client.begin(TxnOptions { kind: TxnKind::Optimistic, ..TxnOptions::default() }).await?;
+    let version = txn.get(&meta_key::bootstrap()).await?;
+    Ok(version.is_some_and(|version| is_restore_mark(&version)))
+}
+
+/// Restores what the SQL layer needs in order to start, to reach every table and to allocate unused ids. It must not
+/// run on a copy that [`has_restore_mark`].
 pub(crate) async fn metadata(
     path: &Path,
     schema: &mut Schema,
@@ -60,7 +70,6 @@ pub(crate) async fn metadata(
             .repairs
             .push("all accounts were lost: created root WITHOUT A PASSWORD; set one now".to_owned());
     } else if number(&mut txn, &meta_key::bootstrap()).await?.is_none_or(|version| version > 0) {
-        // A negative version marks an unfinished restore, and stays.
         txn.put(meta_key::bootstrap(), SYSTEM_TABLES_BASE_VERSION.as_bytes().to_vec())?;
     }
     txn.commit().await?;

@@ -1,12 +1,17 @@
 //! Builds a new standalone data directory from the readable records of a store.
+//!
+//! Until the last step, the target has a directory `INCOMPLETE`, for which the commands refuse it. The placement
+//! driver's log is kept in there, because the library ignores that name but opens no store without the log. The repairs
+//! open `INCOMPLETE` as their data directory, with a link to the store.
 
-use std::fs::ReadDir;
+use std::fs::{self, File, ReadDir};
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::sync::Arc;
 
 use tidewater_codec::TimeStamp;
 use tidewater_disk::create_private_directory;
-use tidewater_disk::internal::encryption::KEYRING;
+use tidewater_disk::internal::encryption::{INCOMPLETE, KEYRING};
 use tidewater_embedded::OpenError;
 use tidewater_kv::internal::{forced, stored_metadata};
 use tidewater_kv::{
@@ -18,7 +23,9 @@ use tidewater_raft::internal::ReadOnlyLog;
 use tidewater_raft::{LogDevice, RocksDevice};
 use tidewater_types::clock::SystemClock;
 
-use crate::check::{check_logs, has_engine, is_cluster_store, report_store, survey_backup};
+use crate::check::{
+    UNFINISHED_RESTORE, check_logs, has_engine, is_cluster_store, report_store, survey_backup,
+};
 use crate::schema::{KEY_PREFIX, Schema, may_be_lost, metadata_range};
 use crate::{RecoveryError, Report, repair};
 
@@ -39,7 +46,8 @@ pub fn salvage(source: &Path, target: &Path) -> Result<Report, RecoveryError> {
         return survey_backup(source, Some(target));
     }
     let store = OfflineStore::open(source.join("kv"))?;
-    create_private_directory(target)?;
+    let staging = target.join(INCOMPLETE);
+    create_private_directory(&staging)?;
     let engine = RocksEngine::open(target.join("kv"))?;
     let mut pd_records = run(bootstrap(&engine))?;
     let mut survey = store.survey(KEY_PREFIX, Some(&engine))?;
@@ -76,18 +84,29 @@ pub fn salvage(source: &Path, target: &Path) -> Result<Report, RecoveryError> {
     }
     pd_records
         .extend(FileStorage::salvage(source.join("pd")).portable_records(survey.newest_ts.physical_ms()));
-    FileStorage::open(target.join("pd"))?.write(pd_records)?;
+    FileStorage::open(staging.join("pd"))?.write(pd_records)?;
 
     let is_lost = |range: &_| is_partial || may_be_lost(&survey, range);
     let has_sql_data = !schema.tables.is_empty() || !schema.databases.is_empty();
     if has_sql_data && is_lost(&Default::default()) {
-        let is_schema_lost = is_lost(&metadata_range());
-        if is_schema_lost || schema.accounts().is_none_or(|rows| is_lost(&rows)) {
-            run(repair::metadata(target, &mut schema, &mut report))?;
+        symlink("../kv", staging.join("kv"))?;
+        // Repairs would make half a database look complete, and the resumed restore writes every key again.
+        if run(repair::has_restore_mark(&staging))? {
+            report.add(UNFINISHED_RESTORE, Vec::new());
+        } else {
+            let is_schema_lost = is_lost(&metadata_range());
+            if is_schema_lost || schema.accounts().is_none_or(|rows| is_lost(&rows)) {
+                run(repair::metadata(&staging, &mut schema, &mut report))?;
+            }
+            // A lost definition can leave any table with an outdated list of indexes.
+            run(repair::tables(&staging, &schema, |range| is_schema_lost || is_lost(range), &mut report))?;
         }
-        // A lost definition can leave any table with an outdated list of indexes.
-        run(repair::tables(target, &schema, |range| is_schema_lost || is_lost(range), &mut report))?;
     }
+    fs::rename(staging.join("pd"), target.join("pd"))?;
+    File::open(target)?.sync_all()?;
+    // This does not follow the link.
+    fs::remove_dir_all(&staging)?;
+    File::open(target)?.sync_all()?;
     Ok(report)
 }
 

@@ -2,8 +2,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
+use tidewater_catalog::DbInfo;
+use tidewater_codec::{DbId, Key, meta_key};
 use tidewater_embedded::blocking::Database;
+use tidewater_embedded::{KeyValueStore, OpenOptions};
 use tidewater_kv::{Cf, Engine, RocksEngine};
+use tidewater_txn::TxnOptions;
 
 use crate::{RecoveryError, check, salvage};
 
@@ -36,6 +40,18 @@ fn directories() -> (TempDir, TempDir) {
         ],
     );
     (source, TempDir::new().unwrap())
+}
+
+fn put(path: &Path, key: Key, value: Vec<u8>) {
+    let write = async {
+        let options = OpenOptions { path: Some(path.to_owned()), ..OpenOptions::default() };
+        let store = KeyValueStore::open(options).await?;
+        let mut txn = store.client.begin(TxnOptions::default()).await?;
+        txn.put(key, value)?;
+        txn.commit().await?;
+        Ok::<_, RecoveryError>(())
+    };
+    crate::salvage::run(write).unwrap();
 }
 
 fn flip_in_largest_table(source: &TempDir, percent: usize) -> PathBuf {
@@ -113,6 +129,36 @@ fn rows_without_a_definition_are_listed_and_the_copy_starts() {
     let report = salvage(source.path(), target.path()).unwrap().to_string();
     assert!(report.contains("the table with id") && report.contains("WITHOUT A PASSWORD"), "{report}");
     assert_eq!(run(target.path(), &["CREATE TABLE test.big (n INT)", "SELECT COUNT(*) FROM test.big"]), 0);
+}
+
+#[test]
+fn a_salvage_that_stops_in_its_repairs_leaves_a_copy_that_is_refused() {
+    let (source, target) = directories();
+    // The SQL layer refuses this version, so the repair of the indexes fails.
+    put(source.path(), meta_key::bootstrap(), b"999".to_vec());
+    flip_in_largest_table(&source, 50);
+    assert!(matches!(salvage(source.path(), target.path()), Err(RecoveryError::Open(_))));
+    let report = check(target.path()).unwrap().to_string();
+    assert!(report.contains("unfinished salvage"), "{report}");
+    assert!(tidewater_disk::internal::encryption::unlock(target.path(), None).is_err());
+    assert!(tidewater_embedded::DataDirectory::verify(target.path()).is_err());
+}
+
+#[test]
+fn an_unfinished_restore_is_reported_and_stays_unfinished_in_a_copy() {
+    let [source, target] = [(); 2].map(|()| TempDir::new().unwrap());
+    let definition = serde_json::to_vec(&DbInfo::new(DbId(1), "shop".to_owned())).unwrap();
+    put(source.path(), meta_key::database(DbId(1)), definition);
+    put(source.path(), meta_key::bootstrap(), b"-7".to_vec());
+    let report = check(source.path()).unwrap().to_string();
+    assert!(report.contains("--resume"), "{report}");
+
+    // Any key may be missing from a store of a cluster, so its copy is due for repairs.
+    fs::create_dir(source.path().join("snap")).unwrap();
+    let report = salvage(source.path(), target.path()).unwrap();
+    assert!(report.repairs.is_empty() && report.to_string().contains("--resume"), "{report}");
+    let report = check(target.path()).unwrap().to_string();
+    assert!(report.contains("--resume"), "{report}");
 }
 
 #[test]

@@ -167,6 +167,7 @@ impl Collector {
         mut pauses: Pauses,
     ) -> Result<(), Unfinished> {
         // A store that leads no region still applies the deletions of others.
+        self.scheduler.concurrency.note_collection(safe_point);
         self.record(safe_point).await.map_err(|error| {
             tracing::warn!(%error, "failed to record the GC safe point");
             Unfinished::Failed

@@ -142,6 +142,21 @@ impl Backoff {
         Self { waited, ..self }
     }
 
+    /// Pauses after a store has not answered an attempt that began at `started`.
+    ///
+    /// A timeout can be far longer than a pause, so it counts as waiting. The first does not: it can exceed the whole
+    /// budget, and another replica may have taken over meanwhile.
+    pub(crate) async fn pause_after_silence(
+        &mut self,
+        started: Instant,
+        error: impl fmt::Display,
+    ) -> Result<(), TxnError> {
+        if self.attempts(Pause::Transport) > 0 {
+            self.waited += started.elapsed();
+        }
+        self.pause(Pause::Transport, error).await
+    }
+
     /// Counts an attempt that needs no pause.
     pub(crate) fn note(&mut self, kind: Pause) {
         self.attempts[kind.index()] += 1;
@@ -324,6 +339,22 @@ mod tests {
             retries += 1;
         }
         assert_eq!(retries, 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn timeouts_of_a_store_use_up_the_budget() {
+        for (timeout, expected) in [(60, 2), (15, 4)] {
+            let (mut backoff, mut attempts) = (Backoff::new(Duration::from_secs(40), 1), 0);
+            loop {
+                let started = Instant::now();
+                tokio::time::sleep(Duration::from_secs(timeout)).await;
+                attempts += 1;
+                if backoff.pause_after_silence(started, "timed out").await.is_err() {
+                    break;
+                }
+            }
+            assert_eq!(attempts, expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -166,6 +166,7 @@ impl Cluster {
             match self.oracle.timestamp().await {
                 Ok(timestamp) => {
                     self.metrics.record_timestamp(started.elapsed());
+                    self.kept.observe(timestamp);
                     return Ok(timestamp);
                 }
                 Err(error) => {
@@ -360,13 +361,14 @@ impl Cluster {
         }
         let connection = match self.stores.opened(store_id) {
             Some(connection) => connection,
-            None => match on_heap(|| self.stores.open(store_id)).await {
-                Ok(connection) => connection,
-                Err(error) => {
+            None => match (Instant::now(), on_heap(|| self.stores.open(store_id)).await) {
+                (_, Ok(connection)) => connection,
+                (started, Err(error)) => {
                     self.regions.forget(region);
-                    let kind =
-                        if matches!(error, ConnectError::Pd(_)) { Pause::Pd } else { Pause::Transport };
-                    Box::pin(backoff.pause(kind, error)).await?;
+                    match error {
+                        ConnectError::Pd(_) => Box::pin(backoff.pause(Pause::Pd, error)).await?,
+                        _ => Box::pin(backoff.pause_after_silence(started, error)).await?,
+                    }
                     return Ok(None);
                 }
             },
@@ -410,7 +412,7 @@ impl Cluster {
                 drop(span);
                 self.stores.forget(store_id);
                 self.regions.forget(region);
-                Box::pin(backoff.pause(Pause::Transport, error)).await?;
+                Box::pin(backoff.pause_after_silence(started, error)).await?;
                 Ok(None)
             }
         }

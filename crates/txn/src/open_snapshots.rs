@@ -8,6 +8,10 @@
 //! followed by a look at the claim, which costs no request while it holds; else the placement driver is asked how far
 //! it has come. That is after the answer, which is complete if the safe point has not come so far even then.
 //!
+//! A commit needs the same protection. Garbage collection removes the deletions and rollback records that a prewrite
+//! conflicts with, and the commit record by which a repeated request is recognized. So a transaction must not commit
+//! once the safe point has reached its start, and a refusal no longer proves that it has not committed.
+//!
 //! What we leave out: a request of ours that arrives a minute late can raise the claim above a snapshot of the past
 //! that was begun since, until the next renewal.
 
@@ -26,7 +30,7 @@ use crate::{TxnClient, TxnError};
 /// How long a claim lasts that is not renewed.
 const CLAIM_TTL: Duration = Duration::from_secs(600);
 /// What the client does not use of it: the placement driver goes by another clock.
-const CLAIM_MARGIN: Duration = Duration::from_secs(60);
+pub(crate) const CLAIM_MARGIN: Duration = Duration::from_secs(60);
 /// A claim stays so far behind the present: a timestamp may be on its way to the snapshot that it is for.
 const BEHIND: Duration = Duration::from_secs(60);
 /// Whoever collects garbage says so under this name, as TiDB does: PD then takes no claim below what is being
@@ -51,6 +55,10 @@ pub(crate) struct OpenSnapshots {
 struct Claim {
     from: TimeStamp,
     until: Instant,
+    /// The same by PD's clock. This machine's clock stands still while it is suspended.
+    until_ts: TimeStamp,
+    /// A renewal gives up the snapshots that are older than this.
+    longest: Duration,
 }
 
 /// An open snapshot, counted.
@@ -91,6 +99,26 @@ impl OpenSnapshots {
             || self.claim.read().is_none_or(|claim| claim.from <= ts.0 && Instant::now() < claim.until)
     }
 
+    /// Whether the safe point stays below the start of a transaction of this age for another [`CLAIM_MARGIN`].
+    pub(crate) fn protects(&self, start: StartTs, age: Duration) -> bool {
+        self.claim.read().is_none_or(|claim| {
+            claim.from < start.0 && Instant::now() < claim.until && age + CLAIM_MARGIN < claim.longest
+        })
+    }
+
+    pub(crate) fn has_claim(&self) -> bool {
+        self.claim.read().is_some()
+    }
+
+    /// Ends the claim if it has expired by this timestamp.
+    pub(crate) fn observe(&self, now: TimeStamp) {
+        let has_expired = self.claim.read().is_some_and(|claim| claim.until_ts <= now);
+        if has_expired && let Some(claim) = self.claim.write().as_mut().filter(|claim| claim.until_ts <= now)
+        {
+            claim.until = Instant::now();
+        }
+    }
+
     /// From where on versions are needed.
     fn needed(&self, now: TimeStamp, longest: Duration) -> TimeStamp {
         let ago = |span: Duration| {
@@ -112,6 +140,20 @@ impl Cluster {
         }
         let safe_point = Box::pin(self.gc_safe_point()).await?;
         if safe_point > ts.0 { Err(TxnError::Collected { start: ts, safe_point }) } else { Ok(()) }
+    }
+
+    /// Error [`TxnError::Collected`] if records may be missing that decide about the commit of a transaction.
+    pub(crate) async fn check_commit_records(&self, start: StartTs, age: Duration) -> Result<(), TxnError> {
+        if self.kept.protects(start, age) {
+            return Ok(());
+        }
+        Box::pin(self.check_above_safe_point(start)).await
+    }
+
+    /// Like [`Self::check_commit_records`], without relying on the claim.
+    pub(crate) async fn check_above_safe_point(&self, start: StartTs) -> Result<(), TxnError> {
+        let safe_point = self.gc_safe_point().await?;
+        if safe_point >= start.0 { Err(TxnError::Collected { start, safe_point }) } else { Ok(()) }
     }
 
     pub(crate) async fn gc_safe_point(&self) -> Result<TimeStamp, TxnError> {
@@ -182,13 +224,16 @@ impl TxnClient {
         let kept = &cluster.kept;
         let _claiming = kept.claiming.lock().await;
         let asked = Instant::now();
-        let needed = kept.needed(cluster.timestamp().await?, longest);
+        let now = cluster.timestamp().await?;
+        let needed = kept.needed(now, longest);
         // Should the answer be lost, the placement driver may have raised the claim all the same.
         if let Some(claim) = &mut *kept.claim.write() {
             claim.from = claim.from.max(needed);
         }
         let (from, _) = cluster.claim(name, CLAIM_TTL.as_secs() as i64, needed).await?;
-        *kept.claim.write() = Some(Claim { from, until: asked + CLAIM_TTL - CLAIM_MARGIN });
+        let life = CLAIM_TTL - CLAIM_MARGIN;
+        let until_ts = TimeStamp::compose(now.physical_ms() + life.as_millis() as u64, 0);
+        *kept.claim.write() = Some(Claim { from, until: asked + life, until_ts, longest });
         Ok(())
     }
 

@@ -26,6 +26,8 @@ mod guarded;
 mod large_commits;
 #[path = "it/large_locks.rs"]
 mod large_locks;
+#[path = "it/late_commits.rs"]
+mod late_commits;
 #[path = "it/locking.rs"]
 mod locking;
 #[path = "it/ownership.rs"]

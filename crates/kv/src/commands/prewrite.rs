@@ -169,6 +169,7 @@ impl WriteCommand for Prewrite {
             };
             return Ok((MvccTxn::default(), answer));
         }
+        self.check_not_collected(context)?;
         if locked.is_empty() && !new_locks.is_empty() {
             match context
                 .ranges
@@ -334,6 +335,15 @@ impl Prewrite {
                 Err(self.conflict(key, &unknown, CommitTs(commit_ts), ConflictReason::Optimistic))
             }
         }
+    }
+
+    /// Garbage collection removes the records that would stop a delayed or repeated request. This must follow the reads.
+    fn check_not_collected(&self, context: &CommandContext<'_>) -> Result<(), CommandError> {
+        let safe_point = context.concurrency.collected();
+        if !safe_point.is_zero() && self.start_ts.0 <= safe_point {
+            return Err(CommandError::Invalid { reason: "the transaction began before the GC safe point" });
+        }
+        Ok(())
     }
 
     fn must_check_newer(&self, mutation: &Mutation, is_primary: bool) -> bool {

@@ -145,7 +145,11 @@ impl TwoPhase {
         }
         match self.settle(backoff.interrupt.clone()).await {
             Ok(Outcome::Committed(commit)) => Ok(commit),
-            Ok(Outcome::RolledBack) => Err(error),
+            // The claim may have expired unnoticed while this machine was suspended.
+            Ok(Outcome::RolledBack) => match self.cluster.check_above_safe_point(self.start).await {
+                Ok(()) => Err(error),
+                Err(unproven) => Err(self.undetermined(unproven, backoff)),
+            },
             Err(unsettled) => {
                 tracing::warn!(start = %self.start, %unsettled, "failed to determine the outcome of an async commit");
                 Err(self.undetermined(error, backoff))

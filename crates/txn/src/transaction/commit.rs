@@ -71,6 +71,8 @@ pub(super) struct TwoPhase {
     pub(super) called: Instant,
     /// How long from then on it waits for locks of others.
     pub(super) lock_wait_timeout: Duration,
+    /// Its locks are permanent, so garbage collection does not concern it.
+    pub(super) is_prepared: bool,
     /// Where it is committed, from the moment of truth on.
     committed: OnceLock<CommitTs>,
 }
@@ -117,7 +119,9 @@ impl Transaction {
                 }
                 return confirmed.map(|()| CommitTs(self.start_ts.0));
             }
+            let kept = self.cluster.check_commit_records(self.start_ts, self.begun.elapsed()).await;
             let locked = match self.kind {
+                _ if kept.is_err() => kept,
                 TxnKind::Optimistic if self.shared.is_empty() => Ok(()),
                 TxnKind::Optimistic => on_heap(|| self.lock_deferred()).await,
                 TxnKind::Pessimistic => self.lock_inserts_taken_back().await,
@@ -139,7 +143,7 @@ impl Transaction {
                 return on_heap(|| self.commit_large()).await;
             }
             let two_phase = Arc::new(self.two_phase());
-            self.two_phases |= two_phase.needs_two_phases();
+            self.two_phases |= two_phase.needs_two_phases() || !two_phase.is_protected();
             let span = Span::start("txn.commit_protocol");
             let result = span.around(std::pin::pin!(self.run(&two_phase))).await;
             let result =
@@ -192,7 +196,9 @@ impl Transaction {
         if claims.is_empty() {
             return Ok(());
         }
-        ranges::confirm(&self.cluster, self.start_ts, claims, CommitTs(self.cluster.timestamp().await?)).await
+        let now = CommitTs(self.cluster.timestamp().await?);
+        ranges::confirm(&self.cluster, self.start_ts, claims, now).await?;
+        self.cluster.check_commit_records(self.start_ts, self.begun.elapsed()).await
     }
 
     fn enter_mode(&mut self, mode: CommitMode) {
@@ -365,6 +371,7 @@ impl Transaction {
             kept_columns: self.kept_columns.clone(),
             called: Instant::now(),
             lock_wait_timeout: self.lock_wait_timeout,
+            is_prepared: false,
             committed: OnceLock::new(),
         }
     }
@@ -385,6 +392,11 @@ impl TwoPhase {
         !self.claims.is_empty() || !self.range_claims.is_empty()
     }
 
+    /// Whether garbage collection cannot have reached the transaction, and will not during a request.
+    pub(super) fn is_protected(&self) -> bool {
+        self.is_prepared || self.cluster.kept.protects(self.start, self.begun.elapsed())
+    }
+
     /// Whether one store leads all batches and holds all claimed locks, so that its prewrites can confirm these.
     /// This is only a forecast: a store that cannot do so asks for two phases.
     fn is_confirmed_by(&self, batches: &[Batch<Mutation>]) -> bool {
@@ -401,13 +413,14 @@ impl TwoPhase {
     }
 
     /// Whether a request for two phases may conceal a commit. A store of release 0.1.1 makes it for every prewrite with
-    /// shared locks, even if an earlier copy was confirmed by a newer leader whose response was lost.
+    /// shared locks, even if an earlier copy was confirmed by a newer leader whose response was lost. So does
+    /// TiKV if it has collected the record of that commit.
     fn doubts_fallback(&self, backoff: &Backoff) -> bool {
-        !self.claims.is_empty() && backoff.lost_answers > 0
+        backoff.lost_answers > 0 && (!self.claims.is_empty() || !self.is_protected())
     }
 
     async fn settle_fallback(self: &Arc<Self>, backoff: &Backoff) -> Result<CommitTs, TxnError> {
-        let error = rolled_back(self.start, "its shared locks were not confirmed after a response was lost");
+        let error = rolled_back(self.start, "its locks were not confirmed after a response was lost");
         self.after_failure(error, backoff).await
     }
 
@@ -502,16 +515,10 @@ impl TwoPhase {
                 {
                     return Ok(OnePhase::Committed(conflict_commit));
                 }
-                Err(error) => {
-                    // A refusal makes up for lost answers: the store knows its own commits. Not if it did not look, say
-                    // because its disk failed under the attempt before.
-                    if !matches!(error, TxnError::Store { .. }) {
-                        backoff.lost_answers = 0;
-                    }
-                    return Err(error);
-                }
+                // This does not make up for lost answers: the record of our commit may have been collected.
+                Err(error) => return Err(error),
             };
-            // This does not: after our commit the next transaction may have locked the key.
+            // Nor does this: after our commit the next transaction may have locked the key.
             Box::pin(self.clear_way(locks, &mut waiting, asked, None, backoff)).await?;
         }
     }
@@ -574,7 +581,6 @@ impl TwoPhase {
                     commit = self.confirm_all_claims(spilled).await?;
                 }
                 Some(KeyFailure::LockNotFound | KeyFailure::TxnNotFound) => {
-                    backoff.lost_answers = 0;
                     return Err(rolled_back(self.start, "primary lock not found"));
                 }
                 // It may not have looked, say because its disk failed under the attempt before.

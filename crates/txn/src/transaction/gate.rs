@@ -23,6 +23,8 @@ use super::prewrite::Floor;
 use crate::backoff::Backoff;
 use crate::cluster::{Cluster, Sent};
 use crate::command::Command;
+use crate::key_error::rolled_back;
+use crate::open_snapshots::CLAIM_MARGIN;
 use crate::{Region, TxnError};
 
 /// Decides whether a transaction may become visible, for example against the schema version it was planned for.
@@ -103,7 +105,14 @@ impl TwoPhase {
         at: CommitAt<'_>,
         make: impl Fn(u64) -> C,
     ) -> Result<Sent<C::Response>, TxnError> {
-        let Some(gate) = &self.gate else { return self.cluster.send(region, backoff, || make(0)).await };
+        let Some(gate) = &self.gate else {
+            let latest = match at {
+                CommitAt::Above(floor) if self.cluster.kept.has_claim() => floor.in_future(CLAIM_MARGIN),
+                _ => TimeStamp::ZERO,
+            };
+            self.check_not_collected(at).await?;
+            return self.cluster.send(region, backoff, || make(latest.into_inner())).await;
+        };
         let earliest = match at {
             CommitAt::Known(commit) => commit,
             CommitAt::Above(floor) => floor.at_least,
@@ -113,6 +122,8 @@ impl TwoPhase {
             CommitAt::Known(commit) => commit.0,
             CommitAt::Above(floor) => self.max_commit_ts(floor, &pass),
         };
+        // After `latest` is fixed, so that a stall from here on makes the stores ask for two phases.
+        self.check_not_collected(at).await?;
         let mut passage = Passage { cluster: self.cluster.clone(), latest, pass: Some(pass) };
         let lost_before = backoff.lost_answers;
         backoff.reports_pauses = true;
@@ -138,6 +149,20 @@ impl TwoPhase {
                 Ok(Sent::RegionChanged)
             }
             sent => sent,
+        }
+    }
+
+    /// Fails if garbage collection may have removed what the prewrites conflict with; see `open_snapshots`.
+    async fn check_not_collected(&self, at: CommitAt<'_>) -> Result<(), TxnError> {
+        match at {
+            _ if self.is_protected() => Ok(()),
+            // All keys are locked, so a later round finds them and rolls the transaction back.
+            CommitAt::Known(_) => {
+                Box::pin(self.cluster.check_commit_records(self.start, self.begun.elapsed())).await
+            }
+            CommitAt::Above(_) => {
+                Err(rolled_back(self.start, "its protection from garbage collection has expired"))
+            }
         }
     }
 }

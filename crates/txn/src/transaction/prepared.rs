@@ -76,6 +76,7 @@ impl Transaction {
                     (locks.primary.clone(), Some(locks))
                 }
             };
+            self.cluster.check_commit_records(self.start_ts, self.begun.elapsed()).await?;
             // The transaction now has all its locks, so it is serialized before any later writer to its ranges.
             on_heap(|| self.confirm_ranges_now()).await?;
             if self.ranges.is_empty() {
@@ -157,7 +158,8 @@ fn without_value(write: Mutation) -> Mutation {
 
 impl TxnClient {
     /// Commits or rolls back a prepared transaction. Returns what happened to it, which differs from `decision` if
-    /// another client decided first or its preparation had failed; `None` if it no longer exists.
+    /// another client decided first or its preparation had failed; `None` if it no longer exists, or if garbage
+    /// collection has removed the record of its outcome.
     pub fn finish_prepared<'a>(
         &'a self,
         prepared: &'a PreparedTransaction,
@@ -167,19 +169,19 @@ impl TxnClient {
             let Some((decision, writes)) = on_heap(|| prepared.decide(self, decision)).await? else {
                 return Ok(None);
             };
-            let decision = on_heap(|| self.carry_out(prepared, decision, writes)).await?;
+            let outcome = on_heap(|| self.carry_out(prepared, decision, writes)).await?;
             on_heap(|| prepared.delete(self)).await?;
-            Ok(Some(decision))
+            Ok(outcome)
         })
     }
 
-    /// Commits or rolls back all locks. Returns which it was.
+    /// Commits or rolls back all locks. Returns which it was, unless the record of that has been collected.
     async fn carry_out(
         &self,
         prepared: &PreparedTransaction,
         decision: Decision,
         mut writes: StoredWrites,
-    ) -> Result<Decision, TxnError> {
+    ) -> Result<Option<Decision>, TxnError> {
         let mut locks = LargeLocks::new(&self.cluster, prepared.start, prepared.primary.clone());
         let (mut size, mut last, mut chunks) = (ChunkSize::new(&self.cluster), None, 0);
         let mut is_filled = decision == Decision::Commit;
@@ -194,9 +196,13 @@ impl TxnClient {
             }
             (last, chunks) = (Some(part), chunks + 1);
         }
-        let Some(last) = last else { return Ok(decision) };
+        let Some(last) = last else { return Ok(Some(decision)) };
         let commit = match decision {
-            Decision::Commit => on_heap(|| self.commit_prepared_primary(prepared, is_filled)).await?,
+            Decision::Commit => match on_heap(|| self.commit_prepared_primary(prepared, is_filled)).await {
+                // The same round of garbage collection has resolved all locks.
+                Err(TxnError::Collected { .. }) => return Ok(None),
+                result => result?,
+            },
             Decision::Rollback => None,
         };
         match commit {
@@ -209,7 +215,7 @@ impl TxnClient {
                 on_heap(|| locks.try_resolve(Some(Outcome::RolledBack))).await?;
             }
         }
-        Ok(if commit.is_some() { Decision::Commit } else { Decision::Rollback })
+        Ok(Some(if commit.is_some() { Decision::Commit } else { Decision::Rollback }))
     }
 
     /// Completes interrupted preparations, commits and rollbacks. Returns the transactions that are not finished.
@@ -245,6 +251,7 @@ impl TxnClient {
     }
 
     /// Commits the primary if all locks have their values. Returns the commit timestamp, or `None` if there is none.
+    /// Fails with [`TxnError::Collected`] if the record of an earlier commit may be gone.
     async fn commit_prepared_primary(
         &self,
         prepared: &PreparedTransaction,
@@ -252,9 +259,11 @@ impl TxnClient {
     ) -> Result<Option<CommitTs>, TxnError> {
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
         let primary = self.resume(prepared, prepared.primary_lock());
+        let mut own_commit = None;
         if is_filled {
             match primary.commit_primary(primary.next_commit_ts().await?, None, &mut backoff).await {
-                Ok(_) | Err(TxnError::RolledBack { .. }) => {}
+                Ok((commit, _)) => own_commit = Some(commit),
+                Err(TxnError::RolledBack { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -267,14 +276,21 @@ impl TxnClient {
         };
         let status = self.cluster.send_to_key(&prepared.primary, &mut backoff, request).await?;
         refuse(status.error, prepared.start)?;
+        let commit =
+            (status.commit_version != 0).then(|| CommitTs::new(status.commit_version)).or(own_commit);
         // If the primary is still locked, a secondary lock is missing, and no client can commit.
-        Ok((status.commit_version != 0).then(|| CommitTs::new(status.commit_version)))
+        if commit.is_none() && status.lock_ttl == 0 {
+            self.cluster.check_above_safe_point(prepared.start).await?;
+        }
+        Ok(commit)
     }
 
     fn resume(&self, prepared: &PreparedTransaction, mutations: Vec<Mutation>) -> TwoPhase {
         let mut resumed = Transaction::new(self.cluster.clone(), prepared.start, &TxnOptions::default());
         resumed.commit_on_full_disk();
-        resumed.two_phase_of(prepared.primary.clone(), mutations, 0)
+        let mut locks = resumed.two_phase_of(prepared.primary.clone(), mutations, 0);
+        locks.is_prepared = true;
+        locks
     }
 }
 

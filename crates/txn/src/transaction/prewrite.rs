@@ -45,6 +45,14 @@ pub(super) struct Floor {
     fetched: Instant,
 }
 
+impl Floor {
+    /// Estimates the timestamp that PD issues after this much more time.
+    pub(super) fn in_future(&self, ahead: Duration) -> TimeStamp {
+        let since_floor = millis(self.fetched.elapsed() + ahead);
+        TimeStamp::compose(self.at_least.0.physical_ms().saturating_add(since_floor), 0)
+    }
+}
+
 /// Mutations as a store receives them. No deletion from a branch table can be sent without becoming a marker.
 pub(super) struct Stored<'m>(Cow<'m, [Mutation]>);
 
@@ -57,9 +65,7 @@ impl TwoPhase {
     /// What the gate let through now may commit a little later, but not long after: a request that got lost in the
     /// network and arrives when the gate's word is stale asks in vain.
     pub(super) fn max_commit_ts(&self, floor: &Floor, pass: &CommitPass) -> TimeStamp {
-        let window = floor.fetched.elapsed() + self.cluster.config.commit_window;
-        let physical_ms = floor.at_least.0.physical_ms().saturating_add(millis(window));
-        TimeStamp::compose(physical_ms, 0).min(pass.latest.0)
+        floor.in_future(self.cluster.config.commit_window).min(pass.latest.0)
     }
 
     /// Locks everything for a commit in two phases.

@@ -78,6 +78,7 @@ impl Prewrite {
                 txn.acquired.push((new.key, self.start_ts));
             }
         }
+        self.check_not_collected(context)?;
         if !locked.is_empty() {
             return refusal(locked);
         }

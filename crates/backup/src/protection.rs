@@ -11,6 +11,7 @@ use crate::BackupError;
 /// How long the placement driver keeps garbage for a backup that gives no sign of life, and how often it does.
 const PROTECTION: Duration = Duration::from_secs(600);
 const RENEWAL: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A claim on what was there at a timestamp.
 pub(crate) struct Protection<'p> {
@@ -32,8 +33,18 @@ pub async fn holding_gc<T>(
 ) -> Result<T, BackupError> {
     let protection = Protection { pd, at, reader };
     protection.renew().await?;
+    let confirmed = async {
+        let output = work.await;
+        // The process may have stalled beyond its claim, with no renewal since.
+        loop {
+            match protection.confirm().await {
+                Err(BackupError::Pd(_)) => sleep(RETRY_PAUSE).await,
+                result => return result.map(|()| output),
+            }
+        }
+    };
     let outcome = tokio::select! {
-        output = work => Ok(output),
+        outcome = confirmed => outcome,
         lost = protection.hold() => Err(lost),
     };
     protection.end().await;
@@ -51,12 +62,20 @@ impl Protection<'_> {
             Ok(_) => return Ok(()),
             Err(error) => error,
         };
-        let known = self.pd.get_gc_safe_point(pdpb::GetGcSafePointRequest::default()).await;
-        match known.map(|known| TimeStamp::new(known.safe_point)) {
-            Ok(safe_point) if safe_point > self.at.0 => {
-                Err(BackupError::Collected { at: self.at.0, safe_point })
-            }
+        match self.confirm().await {
+            Err(collected @ BackupError::Collected { .. }) => Err(collected),
             _ => Err(error.into()),
+        }
+    }
+
+    /// Fails unless everything that has been read so far was complete.
+    async fn confirm(&self) -> Result<(), BackupError> {
+        let known = self.pd.get_gc_safe_point(pdpb::GetGcSafePointRequest::default()).await?;
+        let safe_point = TimeStamp::new(known.safe_point);
+        if safe_point > self.at.0 {
+            Err(BackupError::Collected { at: self.at.0, safe_point })
+        } else {
+            Ok(())
         }
     }
 

@@ -253,7 +253,8 @@ async fn damage_is_found_before_anything_is_written() {
     fs::remove_file(&path).unwrap();
     assert!(matches!(restore(&other, &options, &|_| ()).await, Err(BackupError::Io { .. })));
     let found = content(&other, None).await;
-    assert!(matches!(&found[..], [(only, _)] if *only == meta_key::bootstrap()), "{found:?}");
+    let keys: Vec<_> = found.iter().map(|(key, _)| key.clone()).collect();
+    assert_eq!(keys, [meta_key::bootstrap(), tidewater_backup::internal::source_identity_key()]);
 
     // Nor is every directory a backup.
     let manifest_path = folder.path().join("backup.json");
@@ -285,6 +286,19 @@ async fn the_past_has_to_be_there() {
     let result = backup(&client, &*pd, &options, &|_| ()).await;
     assert!(matches!(result, Err(BackupError::Collected { .. })), "{result:?}");
     assert!(matches!(Manifest::load(folder.path()), Err(BackupError::NoManifest(_))));
+}
+
+#[tokio::test]
+async fn a_backup_that_stalls_beyond_its_claim_fails() {
+    let clock = Arc::new(ManualClock::new(START_MICROS));
+    let (client, pd) = cluster_by(clock.clone()).await;
+    let at = StartTs(client.current_timestamp().await.unwrap());
+    let stall = async {
+        clock.advance_micros(900_000_000);
+        client.collect_garbage(StartTs(client.current_timestamp().await.unwrap())).await.unwrap();
+    };
+    let result = tidewater_backup::holding_gc(&*pd, at, "", stall).await;
+    assert!(matches!(result, Err(BackupError::Collected { .. })), "{result:?}");
 }
 
 #[tokio::test]

@@ -104,8 +104,7 @@ pub(crate) async fn write(
             }
         }
         host.report_progress("import: committing".to_owned());
-        entry.check_running().await?;
-        entry.finish_in(&mut host.append_transaction()?.txn).map_err(|error| from_txn(&error))
+        entry.finish_in(&mut host.append_transaction()?.txn).await
     };
     let written = written.await;
     host.end_append(written).await

@@ -132,25 +132,17 @@ impl Entry {
     }
 
     pub(crate) async fn enter(&mut self, phase: Phase, table: TableId) -> Result<(), SqlError> {
-        self.check_running().await?;
         (self.record.phase, self.record.table_id) = (phase, Some(table.0));
         self.store().await
     }
 
-    /// Fails if another node has reported the job as lost, because this one had no lease.
-    pub(crate) async fn check_running(&self) -> Result<(), SqlError> {
-        let snapshot = self.services.client.snapshot(StartTs(self.services.current_ts().await?));
-        let stored = snapshot.get(&key(self.record.id)).await.map_err(|error| from_txn(&error))?;
-        match stored.map(|value| Record::parse(&value)).transpose()? {
-            Some(record) if record.status != Status::Running => Err(failure(LOST.to_owned())),
-            _ => Ok(()),
-        }
-    }
-
-    /// Makes the job finished if this transaction commits.
-    pub(crate) fn finish_in(&self, txn: &mut Transaction) -> Result<(), TxnError> {
+    /// Makes the job finished if this pessimistic transaction commits.
+    pub(crate) async fn finish_in(&self, txn: &mut Transaction) -> Result<(), SqlError> {
+        let stored = txn.get_for_update(&key(self.record.id)).await.map_err(|error| from_txn(&error))?;
+        require_running(stored.as_deref())?;
         let end_micros = Some(self.services.clock.now_micros());
-        Record { status: Status::Finished, end_micros, ..self.record.clone() }.put(txn)
+        let record = Record { status: Status::Finished, end_micros, ..self.record.clone() };
+        record.put(txn).map_err(|error| from_txn(&error))
     }
 
     /// Records the outcome. If that fails, or the outcome is not known yet, a background task does.
@@ -177,15 +169,19 @@ impl Entry {
                     let outdated = key(0)..key((record.id + 1).saturating_sub(JOBS_KEPT).max(1));
                     let outdated = txn.scan(outdated).collect(JOBS_KEPT as usize).await?;
                     outdated.into_iter().try_for_each(|(key, _)| txn.delete(key))?;
+                } else if record.status == Status::Running
+                    && let Err(lost) = require_running(txn.get(&key(record.id)).await?.as_deref())
+                {
+                    return Ok(Err(lost));
                 }
                 record.put(&mut txn)?;
                 txn.commit().await?;
-                Ok::<u64, TxnError>(record.id)
+                Ok::<_, TxnError>(Ok(record.id))
             };
             attempts += 1;
             match attempt.await {
                 Ok(id) => {
-                    self.record.id = id;
+                    self.record.id = id?;
                     return Ok(());
                 }
                 Err(error) if error.remedy() == Remedy::RestartTransaction && attempts < ATTEMPTS_MAX => {}
@@ -239,6 +235,14 @@ impl RunningJobs {
     }
 }
 
+/// Fails if another node has reported the job as lost, because this one had no lease.
+fn require_running(stored: Option<&[u8]>) -> Result<(), SqlError> {
+    match stored.map(Record::parse).transpose()? {
+        Some(record) if record.status != Status::Running => Err(failure(LOST.to_owned())),
+        _ => Ok(()),
+    }
+}
+
 /// Returns whether the job has an outcome.
 async fn try_settle(services: &Services, id: u64, error: Option<&SqlError>) -> bool {
     let settled = settle(services, id, error).await;
@@ -281,9 +285,14 @@ async fn settle(services: &Services, id: u64, error: Option<&SqlError>) -> Resul
     }
     record.put(&mut txn).map_err(|error| from_txn(&error))?;
     match txn.commit().await {
-        // A reader can show the outcome without storing it, and conflicts with others who do the same.
-        Err(failure) if error.is_some() => Err(from_txn(&failure)),
-        _ => Ok(Some(record)),
+        Ok(_) => Ok(Some(record)),
+        // Another reader has stored the outcome, or the job's node has returned and continued it.
+        Err(failure) if failure.remedy() == Remedy::RestartTransaction && error.is_none() => {
+            let snapshot = services.client.snapshot(StartTs(services.current_ts().await?));
+            let stored = snapshot.get(&key(id)).await.map_err(|error| from_txn(&error))?;
+            stored.map(|value| Record::parse(&value)).transpose()
+        }
+        Err(failure) => Err(from_txn(&failure)),
     }
 }
 

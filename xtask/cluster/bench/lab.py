@@ -22,11 +22,11 @@ PASSWORD = "bench"
 MEMBERS = 3
 
 
-def output(command: Sequence[object], directory: Path | None = None) -> str:
-    """Runs a command that must succeed, and returns its standard output."""
+def output(command: Sequence[object], directory: Path | None = None, statuses: Sequence[int] = (0,)) -> str:
+    """Runs a command that must exit with one of the statuses, and returns its standard output."""
     words = [str(word) for word in command]
     result = subprocess.run(words, cwd=directory, capture_output=True, text=True, errors="replace")
-    assert result.returncode == 0, f"{' '.join(words)} failed:\n{result.stdout}{result.stderr}"
+    assert result.returncode in statuses, f"{' '.join(words)} failed:\n{result.stdout}{result.stderr}"
     return result.stdout
 
 

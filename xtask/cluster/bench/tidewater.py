@@ -102,7 +102,7 @@ class Tidewater(System):
 
     def _compare_replicas(self, region: int) -> bool:
         """Returns false if a replica cannot be compared yet."""
-        (report,) = self._ctl("check", region)
+        (report,) = self._ctl("check", region, statuses=(0, 1))
         hashes = [finding["hash"] for finding in report["findings"].values() if isinstance(finding, dict)]
         assert len(set(hashes)) <= 1, f"the replicas of region {region} differ: {report}"
         return len(hashes) == MEMBERS
@@ -120,12 +120,12 @@ class Tidewater(System):
         options = [f"--data={self.members[0].data}", "--json", f"--wait={TIMEOUT_SECONDS}s"]
         return json.loads(output([self.program, "cluster", "status", *options]))
 
-    def _ctl(self, *arguments: object) -> Any:
+    def _ctl(self, *arguments: object, statuses: tuple[int, ...] = (0,)) -> Any:
         first = self.members[0]
         files = {"cacert": "ca.pem", "cert": "node.pem", "cert-key": "node.key"}
         tls = [f"--{option}={first.data / 'tls' / name}" for option, name in files.items()]
-        text = output([self.program, "ctl", f"--pd=https://{first.host}:{PD_PORT}", *tls, "--json", *arguments])
-        return json.loads(text)
+        command = [self.program, "ctl", f"--pd=https://{first.host}:{PD_PORT}", *tls, "--json", *arguments]
+        return json.loads(output(command, statuses=statuses))
 
     @staticmethod
     def _log_syncs(member: Member) -> int:

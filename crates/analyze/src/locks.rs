@@ -57,11 +57,8 @@ pub fn alter_stats<'a>(
             StatsAction::Unlock => vec![delete("stats_table_locked")],
             StatsAction::Drop => vec![delete("table_stats"), delete("partition_stats")],
         };
-        let mut session = cx.services.system_sql()?;
-        for statement in statements {
-            session.execute(&statement, &[]).await?;
-        }
-        cx.services.notify(|notices| notices.statistics += 1).await?;
+        let statements = statements.into_iter().map(|sql| (sql, Vec::new())).collect();
+        cx.services.change_and_notify(statements, |notices| notices.statistics += 1).await?;
         statistics.reload(&cx.services).await.map_err(after_commit)
     })
 }

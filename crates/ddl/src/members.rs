@@ -276,8 +276,12 @@ impl Ddl {
     }
 
     /// Whether this node carries out the jobs, and whatever else only one node should do.
+    ///
+    /// This ends with the lease, before another node can take over. A caller can stall after asking, so a write that
+    /// must not be repeated still needs a check within its transaction.
     pub fn is_owner(&self) -> bool {
         self.members.as_ref().is_none_or(|members| members.is_owner.load(Ordering::Relaxed))
+            && self.has_lease()
     }
 
     /// The id of the node that carries out the jobs, if there is one.
@@ -479,9 +483,9 @@ impl Ddl {
         if previous != renewed.acknowledged {
             self.signals.broadcast(Topic::Progress.bit());
         }
+        let was_owner = self.is_owner();
         if members.is_owner.swap(renewed.is_owner, Ordering::Relaxed) != renewed.is_owner {
             tracing::info!(node = members.node, is_owner = renewed.is_owner, "DDL ownership changed");
-            self.signals.wake(Topic::Jobs);
         }
         if renewed.counts {
             members.was_absent.store(false, Ordering::Relaxed);
@@ -490,6 +494,9 @@ impl Ddl {
                 self.recover_lease().await?;
             }
             members.lease.send_replace(Lease { until, until_ts: renewed.expires_ts });
+        }
+        if self.is_owner() != was_owner {
+            self.signals.wake(Topic::Jobs);
         }
         Ok(renewed.counts)
     }

@@ -150,7 +150,7 @@ fn unlock_or_create(directory: &Path, key: Option<&MasterKey>, may_create: bool)
     if directory.join(INCOMPLETE).exists() {
         let name = directory.display();
         return Err(io::Error::other(format!(
-            "{name} is an unfinished conversion; remove it and convert again"
+            "{name} is an unfinished conversion or salvage; remove it and repeat that command"
         )));
     }
     let is_keyed = match fs::symlink_metadata(directory.join(KEYRING)) {

@@ -12,6 +12,7 @@ use tidewater_ddl::internal::SchemaTransaction;
 use tidewater_ddl::{HeldLock, JobOptions, LockMode};
 use tidewater_statement::Interrupt;
 use tidewater_statement::error::{SCHEMA_CHANGED, from_ddl, from_exec};
+use tidewater_statement::internal::from_job_wait;
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -72,7 +73,7 @@ impl LockWaiter {
         let mut options = options;
         options.on_lock_wait = Some(&show);
         options.lock_wait_timeout = Some(self.timeout);
-        self.node.ddl.run_with(job, options, self.interrupt.query_killed()).await.map_err(from_ddl)
+        self.node.ddl.run_with(job, options, self.interrupt.query_killed()).await.map_err(from_job_wait)
     }
 
     /// Waits until a transaction has locked tables for its schema changes.

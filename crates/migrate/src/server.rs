@@ -1,6 +1,7 @@
 //! Sessions on the source and the target, and the quoting of what is sent to them.
 
 use tidewater_binlog_client::{ClientError, ConnectOptions, Connection, Row};
+use tidewater_types::internal::outage::is_outage;
 
 use crate::error::{MigrateError, Result};
 use crate::options::Plan;
@@ -115,11 +116,6 @@ pub(crate) fn rejection<T>(result: Result<T>) -> Result<Result<T, Rejection>> {
         }
         result => result.map(Ok),
     }
-}
-
-/// A shutdown, an expired lease, an unknown commit result, or a timeout within the cluster.
-fn is_outage(code: u16) -> bool {
-    matches!(code, 1053 | 8027 | 8501 | 9001..=9006)
 }
 
 fn failure(label: &str, error: ClientError) -> MigrateError {

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use tidewater_binlog_client::ClientError;
 use tidewater_statement::error::tidb_error;
 use tidewater_types::SqlError;
+use tidewater_types::internal::outage::is_outage;
 
 const SOURCE_CANNOT_READ_LOG: u16 = 1236;
 const CANNOT_CONNECT: u16 = 2003;
@@ -50,11 +51,7 @@ impl Failure {
 
 impl From<SqlError> for Failure {
     fn from(error: SqlError) -> Self {
-        match error.code {
-            // Shutdown, an expired schema lease, an unknown commit result, and timeouts of PD and the stores.
-            1053 | 8027 | 8501 | 9001..=9005 => Self::Unavailable(error),
-            _ => Self::Apply(error),
-        }
+        if is_outage(error.code) { Self::Unavailable(error) } else { Self::Apply(error) }
     }
 }
 

@@ -44,6 +44,8 @@ pub(crate) struct Partial {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Intent {
+    /// The [`Unit::identity`] of the statement. Absent in the records of release 0.1.1.
+    pub(crate) unit: Option<String>,
     /// The statement's jobs finish after this.
     pub(crate) timestamp: u64,
     /// The text that ran. That of an account statement is not stored, because it may contain a password.
@@ -101,7 +103,29 @@ pub(crate) enum End {
     Idle,
 }
 
+impl Unit {
+    /// Distinguishes a statement from those of any other source. One with a GTID keeps this after a failover.
+    fn identity(&self) -> String {
+        match (&self.origin.gtid, &self.end) {
+            (Some(gtid), _) => gtid.to_string(),
+            (None, End::Committed(at) | End::Skipped(at) | End::Partial(Partial { start: at, .. })) => {
+                format!("{at} {}", self.origin.timestamp)
+            }
+            (None, End::Idle) => String::new(),
+        }
+    }
+}
+
 impl Progress {
+    /// Returns how far a statement has been applied. The stored intent belongs to another one if the channel has been
+    /// given a new source or position.
+    pub(crate) fn intent_for(&self, unit: &Unit) -> Intent {
+        let identity = unit.identity();
+        let stored =
+            self.intent.clone().filter(|intent| intent.unit.as_ref().is_none_or(|own| *own == identity));
+        Intent { unit: Some(identity), ..stored.unwrap_or(Intent { is_settled: true, ..Intent::default() }) }
+    }
+
     pub(crate) fn advance(&mut self, unit: &Unit) {
         self.sequence += 1;
         self.rows += unit.row_count;

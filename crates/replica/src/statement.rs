@@ -71,7 +71,7 @@ pub(crate) async fn apply(
 ) -> Result<(), Failure> {
     let query = unit.statement.as_deref().expect("the pipeline passes only statements");
     let sql = settings::text(query);
-    let intent = progress.intent.clone().unwrap_or(Intent { is_settled: true, ..Intent::default() });
+    let intent = progress.intent_for(unit);
     let mut replay = Replay { cx, query, worker: &mut *worker, progress: &mut *progress, intent };
     replay.run(&sql).await.map_err(|failure| with_statement(failure, query))?;
     progress.advance(unit);
@@ -159,7 +159,13 @@ impl Replay<'_> {
         // This commit also proves that the run has not been superseded.
         self.record().await?;
         // After a stall, another run may have applied the statement and later transactions.
-        applier.require_for_schema_changes(self.worker.progress_key(), store::encode(self.progress)?.into());
+        let done = Intent { step: self.intent.step + 1, is_settled: true, ..self.intent.clone() };
+        let after = store::encode(&Progress { intent: Some(done), ..self.progress.clone() })?;
+        applier.set_checkpoint(
+            self.worker.progress_key(),
+            store::encode(self.progress)?.into(),
+            after.into(),
+        );
         let result =
             applier.session().next_result(&mut Batch::single(&local.sql)).await.transpose().map(drop);
         match result.map_err(Failure::from) {

@@ -23,14 +23,19 @@ pub fn run_admin<'a>(
                 let schema = cx.services.schema();
                 for name in tables {
                     let (_, table) = cx.known_table(&schema, name)?;
-                    check_indexes(cx, &table).await?;
+                    check_indexes(cx, &table, None).await?;
                 }
                 Ok(None)
             }
-            Admin::CheckIndex { table, .. } => {
+            Admin::CheckIndex { table, index } => {
                 let schema = cx.services.schema();
                 let (_, table) = cx.known_table(&schema, table)?;
-                check_indexes(cx, &table).await?;
+                let found = table.public_indices().find(|own| own.name.matches(index));
+                let is_row_key = table.pk_is_handle && index.eq_ignore_ascii_case("PRIMARY");
+                if found.is_none() && !is_row_key {
+                    return Err(SqlError::with(ErrorCode::KeyDoesNotExist, &[index, &table.name]));
+                }
+                check_indexes(cx, &table, found.map(|found| found.id)).await?;
                 Ok(None)
             }
             Admin::ShowDdlJobQueries(ids) => {

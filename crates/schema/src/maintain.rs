@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
-use tidewater_catalog::TableInfo;
+use tidewater_catalog::{IndexInfo, TableInfo};
 use tidewater_codec::datum::encode_value_datum;
-use tidewater_codec::{Key, PhysicalTableId, RowPlace, physical_key};
+use tidewater_codec::{IndexId, Key, PhysicalTableId, RowPlace, physical_key};
 use tidewater_ddl::table_layout;
 use tidewater_parser::ast::{self, MaintainTable, MaintainVerb};
 use tidewater_planner::internal::view_output;
@@ -98,7 +98,7 @@ pub fn maintain_tables<'a>(
                     push("status", "Operation failed");
                 }
                 Ok((_, table)) if maintain.verb == MaintainVerb::Check && table.is_base_table() => {
-                    match check_indexes(cx, &table).await {
+                    match check_indexes(cx, &table, None).await {
                         Ok(()) => push("status", "OK"),
                         Err(error) => push("error", &error.message),
                     }
@@ -171,14 +171,20 @@ async fn checksum(cx: &StatementContext, table: &Arc<TableInfo>) -> Result<u64, 
     Ok(sum.into())
 }
 
-/// Compares every index with the rows, both ways, in one snapshot.
-pub(crate) async fn check_indexes(cx: &StatementContext, table: &Arc<TableInfo>) -> Result<(), SqlError> {
+/// Compares one index or all with the rows, both ways, in one snapshot.
+pub(crate) async fn check_indexes(
+    cx: &StatementContext,
+    table: &Arc<TableInfo>,
+    only: Option<IndexId>,
+) -> Result<(), SqlError> {
     let ts = cx.services.current_ts().await?;
     let snapshot = cx.services.client.snapshot(tidewater_codec::StartTs(ts));
     let layout = table_layout(table, &TimeZone::utc());
-    let mut expected = EntryCounts::new();
+    let is_checked = |index: &&IndexInfo| layout.has_entries(index) && only.is_none_or(|id| id == index.id);
+    let (indexes, mut expected) =
+        (Vec::from_iter(table.public_indices().filter(is_checked)), EntryCounts::new());
     for physical in table.physical_tables() {
-        check_physical(&snapshot, &layout, physical, &mut expected).await?;
+        check_physical(&snapshot, &layout, &indexes, physical, &mut expected).await?;
     }
     for ((place, index), rows) in expected {
         let (mut scan, mut entries) = (snapshot.scan(physical_key::index_range(place, index)), 0);
@@ -195,12 +201,13 @@ pub(crate) async fn check_indexes(cx: &StatementContext, table: &Arc<TableInfo>)
     Ok(())
 }
 
-type EntryCounts = std::collections::BTreeMap<(PhysicalTableId, tidewater_codec::IndexId), u64>;
+type EntryCounts = std::collections::BTreeMap<(PhysicalTableId, IndexId), u64>;
 
 /// Looks up the entries of each row of a table, or of one of its partitions, and counts them.
 async fn check_physical(
     snapshot: &Snapshot,
     layout: &TableLayout,
+    indexes: &[&IndexInfo],
     physical: PhysicalTableId,
     expected: &mut EntryCounts,
 ) -> Result<(), SqlError> {
@@ -216,7 +223,7 @@ async fn check_physical(
             let row = layout.decode_row(&handle, &value).map_err(from_table)?;
             let (row, _) = layout.complete_stored(&row);
             let place = RowPlace { table: physical, handle };
-            for index in table.public_indices().filter(|index| layout.has_entries(index)) {
+            for &index in indexes {
                 for entry in layout.entries_at(index, &row, &place).map_err(from_table)? {
                     *expected.entry((table.place_of_entries(index, physical), index.id)).or_default() += 1;
                     batch.push((
@@ -242,7 +249,7 @@ async fn check_physical(
             break;
         }
     }
-    for index in table.public_indices().filter(|index| layout.has_entries(index)) {
+    for &index in indexes {
         expected.entry((table.place_of_entries(index, physical), index.id)).or_default();
     }
     Ok(())

@@ -234,10 +234,8 @@ async fn create_root(database: &Arc<Database>, new: &NewDatabase) -> Result<(), 
     };
     let now = database.options.clock.now_micros();
     // An interrupted start may have created root with a password that was never printed.
-    privileges::change(database, &env.process, |stored| {
-        Ok((stored.with_root(plugin, auth_string.clone(), now), ()))
-    })
-    .await?;
+    privileges::change(env, None, |stored| Ok((stored.with_root(plugin, auth_string.clone(), now), ())))
+        .await?;
     session.close().await;
     Ok(())
 }

@@ -43,8 +43,7 @@ pub(crate) struct Environment {
     pub(crate) is_password_expired: bool,
     /// The server itself uses the session, so privileges are not checked.
     pub(crate) internal: bool,
-    /// The `precondition` of the session's DDL jobs.
-    pub(crate) job_precondition: Option<Box<(tidewater_codec::Key, bytes::Bytes)>>,
+    pub(crate) checkpoint: Option<Box<crate::row_applier::Checkpoint>>,
     pub(crate) statement: StatementState,
     pub(crate) observers: Arc<Observers>,
     pub(crate) tracker: crate::tracking::Tracker,
@@ -65,7 +64,7 @@ tidewater_types::internal::send_and_sync!(Environment {
     active_roles,
     is_password_expired,
     internal,
-    job_precondition,
+    checkpoint,
     statement,
     observers,
     tracker,
@@ -90,7 +89,7 @@ impl Environment {
             handles: Handles::new(&db),
             groups: resource_groups::of(&db),
             internal: process.recorder.is_none(),
-            job_precondition: None,
+            checkpoint: None,
             user_vars: Arc::clone(&process.holdings.user_vars),
             db,
             process,

@@ -14,6 +14,7 @@ use tidewater_ddl::{Ddl, LockConflict, LockScope, LockSet};
 use tidewater_locks::{
     StatementWait, TableUse, has_newer_tables, require_readable, snapshot_versions, tables_of,
 };
+use tidewater_parser::ast::{self, ShowKind};
 use tidewater_planner::PhysicalPlan;
 use tidewater_rows::DmlError;
 use tidewater_txn::TxnError;
@@ -214,6 +215,38 @@ pub(crate) fn may_be_outdated(env: &Environment, error: &SqlError) -> bool {
     matches!(error.code, 1049 | 1054 | 1146 | 1176 | 1305)
         && !env.internal
         && env.db.ddl().is_one_of_several()
+}
+
+/// Whether a statement answers from this node's copy of the schema or the accounts, which is current only with a
+/// lease. Statements that show the node's own state must work without one.
+pub(crate) fn shows_definitions(statement: &ast::Statement) -> bool {
+    use ShowKind as K;
+    let ast::Statement::Show(show) = statement else {
+        return matches!(statement, ast::Statement::DescribeTable(_));
+    };
+    matches!(
+        show.kind,
+        K::Databases
+            | K::Tables { .. }
+            | K::TableStatus { .. }
+            | K::Columns { .. }
+            | K::Indexes { .. }
+            | K::CreateTable(_)
+            | K::CreateView(_)
+            | K::CreateDatabase { .. }
+            | K::CreateUser(_)
+            | K::CreateProcedure(_)
+            | K::CreateFunction(_)
+            | K::CreateTrigger(_)
+            | K::CreateEvent(_)
+            | K::CreateSequence(_)
+            | K::CreatePlacementPolicy(_)
+            | K::Grants { .. }
+            | K::Triggers { .. }
+            | K::Events { .. }
+            | K::ProcedureStatus
+            | K::FunctionStatus
+    )
 }
 
 /// Waits until this node has loaded every schema change that was acknowledged before the call.

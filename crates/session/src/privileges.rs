@@ -11,8 +11,9 @@ use tidewater_statement::internal::after_commit;
 use tidewater_types::SqlError;
 
 use crate::database::Database;
+use crate::environment::Environment;
 use crate::error::{from_ddl, from_exec};
-use crate::processes::Process;
+use crate::row_applier::Checkpoint;
 use crate::session::system_sql::SystemSession;
 pub(crate) use crate::session::system_sql::read_rows;
 
@@ -93,15 +94,15 @@ pub(crate) async fn reload(database: &Arc<Database>) -> Result<(), SqlError> {
 
 /// Changes the stored accounts atomically and reloads this node's copy. KILL applies until the commit begins.
 pub(crate) async fn change<T>(
-    database: &Arc<Database>,
-    process: &Process,
+    env: &Environment,
+    checkpoint: Option<&Checkpoint>,
     edit: impl Fn(&Arc<Accounts>) -> Result<(Accounts, T), SqlError>,
 ) -> Result<T, SqlError> {
-    let mut attempts = 1;
+    let (database, process, mut attempts) = (&env.db, &env.process, 1);
     loop {
         let result = match process
             .interrupt
-            .interruptible(Box::pin(write(database, &edit)))
+            .interruptible(Box::pin(write(database, checkpoint, &edit)))
             .await
             .map_err(from_exec)?
         {
@@ -125,16 +126,18 @@ pub(crate) async fn change<T>(
 
 async fn write<T>(
     database: &Arc<Database>,
+    checkpoint: Option<&Checkpoint>,
     edit: &impl Fn(&Arc<Accounts>) -> Result<(Accounts, T), SqlError>,
 ) -> Result<(SystemSession, T), SqlError> {
     let mut txn = SystemSession::begin(database).await?;
     txn.meta().await?.lock_accounts().await.map_err(from_ddl)?;
+    if let Some(checkpoint) = checkpoint {
+        txn.record(checkpoint).await?;
+    }
     let stored = load(database, &mut txn).await?;
     let (next, output) = edit(&stored)?;
     next.save(&mut txn, &stored).await?;
-    if database.ddl().is_one_of_several() {
-        txn.meta().await?.bump_notice(|notices| notices.accounts += 1).await.map_err(from_ddl)?;
-    }
+    txn.notify(|notices| notices.accounts += 1).await?;
     Ok((txn, output))
 }
 

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_catalog::TableInfo;
+use tidewater_codec::Key;
 use tidewater_parser::ast::{Ident, ObjectName};
 use tidewater_planner::{PhysicalPlan, WriteTable};
 use tidewater_rows::{ImageChange, OnMismatch, apply_images};
@@ -25,6 +27,13 @@ pub struct RowApplier {
     session: Box<Session>,
 }
 
+/// The progress record of a replication channel, before and after a replicated statement.
+pub(crate) struct Checkpoint {
+    pub(crate) key: Key,
+    pub(crate) before: Bytes,
+    pub(crate) after: Bytes,
+}
+
 impl RowApplier {
     /// Opens the session.
     pub fn new(database: &Arc<Database>) -> Result<Self, SqlError> {
@@ -44,10 +53,11 @@ impl RowApplier {
         Ok(Self { session })
     }
 
-    /// Makes the session's schema changes fail unless this key still has this value when they are queued.
+    /// Makes the session's schema changes and account statements fail unless `key` still has the value `before`. An
+    /// account statement also replaces that with `after`, in its transaction.
     #[doc(hidden)]
-    pub fn require_for_schema_changes(&mut self, key: tidewater_codec::Key, value: bytes::Bytes) {
-        self.session.state().0.job_precondition = Some(Box::new((key, value)));
+    pub fn set_checkpoint(&mut self, key: Key, before: Bytes, after: Bytes) {
+        self.session.state().0.checkpoint = Some(Box::new(Checkpoint { key, before, after }));
     }
 
     /// Returns the session, for statements outside the transactions of this applier.

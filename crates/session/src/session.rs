@@ -37,6 +37,7 @@ use crate::database::Database;
 use crate::environment::Environment;
 use crate::error::sql_error;
 use crate::infile::{Destination, LocalInfile};
+use crate::metadata_locks::{confirm_lease, may_be_outdated};
 use crate::prepared::PreparedStatements;
 use crate::processes::{KillTarget, Killed, Killer, Process, ProcessInfo};
 use crate::programs::{ProgramSession, Programs};
@@ -344,7 +345,23 @@ impl Session {
     /// `COM_INIT_DB`.
     pub async fn use_database(&mut self, database: &str) -> Result<OkResult, SqlError> {
         self.begin_command();
-        self.env.run_use(database)
+        self.with_current_names(|session| session.env.run_use(database)).await
+    }
+
+    /// Runs `resolve`. If it does not know a name, runs it again on a schema that is known to be current.
+    async fn with_current_names<T>(
+        &mut self,
+        resolve: impl Fn(&mut Self) -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
+        let warnings = self.env.statement.warnings.shared();
+        let count = warnings.count();
+        match resolve(self) {
+            Err(error) if may_be_outdated(&self.env, &error) => {}
+            result => return result,
+        }
+        Box::pin(confirm_lease(&self.env, &self.transaction)).await?;
+        warnings.rewind(count);
+        resolve(self)
     }
 
     /// `COM_RESET_CONNECTION`: as a fresh session of the same user.

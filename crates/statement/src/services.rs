@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use tidewater_accounts::SystemSql;
 use tidewater_catalog::InfoSchema;
 use tidewater_codec::TimeStamp;
@@ -15,7 +16,8 @@ use tidewater_types::SqlError;
 use tidewater_types::clock::WallClock;
 use tokio::runtime::Handle;
 
-use crate::error::{from_ddl, from_txn};
+use crate::error::{from_ddl, from_txn, unsupported};
+use crate::internal::BoundSql;
 
 /// Storage, catalog, settings and clock of one SQL node.
 #[non_exhaustive]
@@ -58,6 +60,16 @@ tidewater_types::internal::send_and_sync!(Services {
 pub trait SystemSessions: Send + Sync {
     /// Opens a session in autocommit mode. Dropping it rolls back a transaction that it has begun.
     fn open(&self) -> Result<Box<dyn SystemSql>, SqlError>;
+
+    /// Implements [`Services::change_and_notify`].
+    #[doc(hidden)]
+    fn change_and_notify(
+        &self,
+        _statements: Vec<BoundSql>,
+        _bump: fn(&mut Notices),
+    ) -> BoxFuture<'_, Result<(), SqlError>> {
+        Box::pin(async { Err(unsupported("changing system tables in this program")) })
+    }
 }
 
 impl Services {
@@ -104,6 +116,16 @@ impl Services {
     /// Fetches a new timestamp.
     pub async fn current_ts(&self) -> Result<TimeStamp, SqlError> {
         self.client.current_timestamp().await.map_err(|error| from_txn(&error))
+    }
+
+    /// Changes system tables, and notifies the other SQL nodes in the same transaction, so that none misses it.
+    #[doc(hidden)]
+    pub fn change_and_notify(
+        &self,
+        statements: Vec<BoundSql>,
+        bump: fn(&mut Notices),
+    ) -> BoxFuture<'_, Result<(), SqlError>> {
+        self.sessions.change_and_notify(statements, bump)
     }
 
     /// Notifies the other SQL nodes that a cache must be reloaded, after a committed change.

@@ -336,6 +336,10 @@ impl AutoId {
 
     /// Has the next range begin behind `last`, even if larger values were taken. All nodes must have
     /// [forgotten](AutoIds::forget) their ranges, and none may take one meanwhile.
+    #[deprecated(
+        since = "0.1.2",
+        note = "a delayed call can reissue values; use `ALTER TABLE .. AUTO_INCREMENT`"
+    )]
     pub async fn restart_behind(&self, last: u64) -> Result<(), TableError> {
         self.move_counter(|_| last).await.map(drop)
     }

@@ -9,7 +9,7 @@ pub static METRICS: &[Metric] = &[
     counter("tidewater_analyze_jobs_total", &["type", "result"], "Tables analyzed, automatically or manually."),
     counter("tidewater_analyze_rows_total", &[], "Rows scanned by ANALYZE."),
     counter("tidewater_backup_log_bytes_total", &[], "Bytes of keys and values written by log backup."),
-    counter("tidewater_backup_log_errors_total", &[], "Failed flushes of log backup."),
+    counter("tidewater_backup_log_errors_total", &[], "Failed flushes and checks of log backup."),
     gauge("tidewater_backup_log_lag_seconds", &[], "Age of the latest restorable time, on the DDL owner."),
     gauge("tidewater_binlog_consumers", &[], "Connections that read the binary log from this node."),
     counter("tidewater_binlog_errors_total", &[], "Failed attempts to write the binary log."),

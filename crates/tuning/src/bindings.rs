@@ -21,7 +21,7 @@ use tidewater_parser::ast::{
 use tidewater_parser::visit::qualify;
 use tidewater_parser::{ParserOptions, compact, normalize_for_binding, parse_one};
 use tidewater_statement::error::{tidb_error, unsupported};
-use tidewater_statement::internal::after_commit;
+use tidewater_statement::internal::{BoundSql, after_commit};
 use tidewater_statement::{ResultTable, Services, StatementContext, text};
 use tidewater_sysvars::SessionVariables;
 use tidewater_types::{ErrorCode, SqlError, SqlMode, Warning};
@@ -296,23 +296,21 @@ impl GlobalBindings {
     }
 
     async fn change(&self, services: &Services, start: &str, values: &[String]) -> Result<(), SqlError> {
-        execute_with_values(services, start, values).await?;
-        self.publish(services).await
+        self.publish(services, vec![with_values(start, values)]).await
     }
 
-    /// Makes all nodes read the global bindings again.
-    async fn publish(&self, services: &Services) -> Result<(), SqlError> {
+    /// Changes the global bindings, and makes all nodes read them again.
+    async fn publish(&self, services: &Services, statements: Vec<BoundSql>) -> Result<(), SqlError> {
         // They are loaded with the accounts.
-        services.notify(|notices| notices.accounts += 1).await?;
+        services.change_and_notify(statements, |notices| notices.accounts += 1).await?;
         self.reload(services).await.map_err(after_commit)
     }
 }
 
-/// Runs a statement that ends in a list of values.
-async fn execute_with_values(services: &Services, start: &str, values: &[String]) -> Result<(), SqlError> {
+/// Completes a statement that ends in a list of values.
+fn with_values(start: &str, values: &[String]) -> BoundSql {
     let sql = format!("{start} ({})", vec!["?"; values.len()].join(", "));
-    let values: Vec<_> = values.iter().cloned().map(Some).collect();
-    services.system_sql()?.execute(&sql, &values).await
+    (sql, values.iter().cloned().map(Some).collect())
 }
 
 fn digests_of(cx: &StatementContext, target: &BindingTarget) -> Vec<String> {

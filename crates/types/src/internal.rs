@@ -1,5 +1,6 @@
 //! Items that only other Tidewater crates use. They are not part of the stable API.
 
+pub mod outage;
 mod shortcuts;
 mod thread_safety;
 

@@ -8,8 +8,7 @@ use tidewater_ddl::{JobOptions, SchemaImage, StagedTable};
 use tidewater_parser::ast::Ident;
 use tidewater_schema::{adapt_database, adapt_table};
 use tidewater_statement::StatementContext;
-use tidewater_statement::error::from_ddl;
-use tidewater_statement::internal::after_commit;
+use tidewater_statement::internal::{after_commit, from_job_wait};
 use tidewater_types::{ErrorCode, SqlError};
 
 use super::names;
@@ -169,7 +168,8 @@ impl Restore<'_> {
             let mut options = JobOptions::default();
             options.is_staged = matches!(job.kind, JobKind::CreateTable { .. });
             options.lock_wait_timeout = Some(self.cx.lock_wait_timeout());
-            let ran = ddl.run_with(job, options, self.cx.interrupt.query_killed()).await.map_err(from_ddl);
+            let ran =
+                ddl.run_with(job, options, self.cx.interrupt.query_killed()).await.map_err(from_job_wait);
             ran.map_err(|error| if published > 0 { after_commit(error) } else { error })?;
         }
         for Target { database, tables, .. } in &self.targets {

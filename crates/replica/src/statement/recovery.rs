@@ -1,7 +1,7 @@
 //! Finds out whether a statement ran before a crash.
 //!
-//! Schema changes are durable jobs that continue after a restart, and their history has the statement's text. Account
-//! statements are atomic, and repeating one either changes nothing or fails in a known way.
+//! Schema changes are durable jobs that continue after a restart, and their history has the statement's text. An
+//! account statement commits together with the channel's progress. Only one that release 0.1.1 began can be repeated.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ pub(super) fn is_due_to_repetition(local: &Local, error: &SqlError) -> bool {
     is_on_accounts(&local.statement) && matches!(error.code, 1396 | 1141 | 1147 | 1403 | 3638)
 }
 
-/// Whether the statement's job may go on despite the error: after KILL, or when the node stops.
+/// Whether the statement's job may go on despite the error: after KILL, or when the run is superseded.
 pub(super) fn is_undecided(error: &SqlError) -> bool {
     matches!(error.code, 1105 | 1317)
 }

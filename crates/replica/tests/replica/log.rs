@@ -99,6 +99,11 @@ impl Log {
         self
     }
 
+    /// Returns the port of a source with this log.
+    pub fn serve(self) -> u16 {
+        crate::source::serve(self.bytes, UNINTERRUPTED, self.answers)
+    }
+
     /// Returns a stopped replica that has run `setup` in its database `d`.
     pub async fn replica(self, setup: &str) -> Replica {
         let mut replica = Replica::with_answers(self.bytes, UNINTERRUPTED, self.answers).await;

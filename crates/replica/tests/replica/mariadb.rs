@@ -143,6 +143,20 @@ async fn rows_that_a_statement_changes_are_computed_or_stop_the_channel() {
 }
 
 #[tokio::test]
+async fn an_unfinished_statement_does_not_replace_that_of_another_source() {
+    let log = Log::mariadb().run("CREATE OR REPLACE TABLE t (a INT, FOREIGN KEY (a) REFERENCES parent (id))");
+    let mut replica = log.replica("CREATE TABLE t (a INT)").await;
+    replica.assert_stops("parent").await;
+    assert_eq!(replica.run("SHOW TABLES").await, "");
+    let other = Log::mariadb().run("CREATE TABLE other (a INT)");
+    let (end, port) = (other.offset(), other.serve());
+    replica.run("CREATE TABLE parent (id INT PRIMARY KEY); RESET REPLICA").await;
+    replica.run(&format!("CHANGE MASTER TO MASTER_PORT = {port}")).await;
+    assert_eq!(replica.replicate_to(end as usize).await, "0");
+    assert_eq!(replica.run("SHOW TABLES").await, "other\nparent");
+}
+
+#[tokio::test]
 async fn accounts_keep_their_passwords_and_rights() {
     let statements = "
         CREATE OR REPLACE USER ann IDENTIFIED VIA unix_socket OR mysql_native_password USING PASSWORD('x');

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use tidewater_catalog::{IndexInfo, quote_identifier};
-use tidewater_types::{ErrorDefinition, SqlError};
+use tidewater_types::internal::outage::is_outage;
+use tidewater_types::{ErrorCode, ErrorDefinition, SqlError};
 
 use crate::database::Database;
 use crate::session::Session;
@@ -27,8 +28,10 @@ pub(super) async fn recompute(database: &Arc<Database>) -> Result<(), SqlError> 
     for index in computed_indexes(database) {
         replace_entries(&mut session, &index).await?;
         // Corrected values can collide in a unique index. Only a running server lets the operator resolve that.
-        if let Err(error) = check(&mut session, &index).await {
-            incomplete(&index, &error);
+        match check(&mut session, &index).await {
+            Ok(()) => {}
+            Err(error) if is_transient(&error) => return Err(error),
+            Err(error) => drop(incomplete(&index, &error)),
         }
     }
     session.close().await;
@@ -48,7 +51,12 @@ pub(crate) async fn recompute_online(database: &Arc<Database>) -> Result<Vec<Sql
             Ok(()) => check(&mut session, &index).await,
             failed => failed,
         };
-        failures.extend(repaired.err().map(|error| incomplete(&index, &error)));
+        match repaired {
+            Ok(()) => {}
+            // The upgrade must stay unfinished, because only then is the repair repeated.
+            Err(error) if is_transient(&error) => return Err(error),
+            Err(error) => failures.push(incomplete(&index, &error)),
+        }
     }
     session.close().await;
     Ok(failures)
@@ -80,6 +88,13 @@ async fn replace_entries(session: &mut Session, index: &str) -> Result<(), SqlEr
 
 async fn check(session: &mut Session, index: &str) -> Result<(), SqlError> {
     read_rows(session, &format!("ADMIN CHECK INDEX {index}")).await.map(drop)
+}
+
+/// Whether an error says nothing about the index.
+fn is_transient(error: &SqlError) -> bool {
+    use ErrorCode::{InfoSchemaChanged, QueryInterrupted};
+    is_outage(error.code)
+        || [InfoSchemaChanged, QueryInterrupted].map(ErrorCode::number).contains(&error.code)
 }
 
 fn incomplete(index: &str, error: &SqlError) -> SqlError {

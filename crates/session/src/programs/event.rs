@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tidewater_catalog::{DbInfo, ProgramInfo, Schedule};
 use tidewater_executor::TimeSliced;
-use tidewater_statement::internal::is_outage;
 use tidewater_types::SqlError;
+use tidewater_types::internal::outage::is_outage;
 use tokio::task::JoinHandle;
 
 use super::ProgramSession;
@@ -74,7 +74,7 @@ fn start_due(database: &Arc<Database>, mut before: BTreeMap<i64, Run>) -> BTreeM
                 let task = tokio::spawn(TimeSliced::new(Box::pin(async move {
                     if let Err(error) = run(&database, &home, &event, schedule, moment).await {
                         tracing::warn!(%error, database = %home.name, event = %event.name, "scheduled event failed");
-                        repeat.store(is_outage(&error), Ordering::Relaxed);
+                        repeat.store(is_outage(error.code), Ordering::Relaxed);
                     }
                 })));
                 Run { moment, task, must_repeat }

@@ -19,6 +19,7 @@ use crate::error::{sql_error, unsupported};
 use crate::extensions::binlog;
 use crate::extensions::{CommandHandler, Effect, resource_groups};
 use crate::infile::{Destination, LocalInfile};
+use crate::metadata_locks::{confirm_lease, shows_definitions};
 use crate::processes::KillTarget;
 use crate::query_end::QueryEnd;
 use crate::result::{OkResult, RecordSet, StatementResult};
@@ -34,6 +35,9 @@ impl Session {
     ) -> Result<StatementResult, SqlError> {
         if !self.env.db.ddl().has_lease() {
             Box::pin(lost_locks::confirm(&self.env, &self.transaction.table_locks)).await?;
+            if shows_definitions(statement) {
+                Box::pin(confirm_lease(&self.env, &self.transaction)).await?;
+            }
         }
         if matches!(statement, Statement::Show(_) | Statement::Admin(_) | Statement::Flush(_)) {
             let command = Box::new(Command::Statement(statement.clone()));
@@ -78,7 +82,9 @@ impl Session {
             Statement::SetTransaction(set) => {
                 on_heap(|| set::run_set_transaction(env, transaction, set)).await
             }
-            Statement::Use(name) => env.run_use(name),
+            Statement::Use(name) => {
+                on_heap(|| self.with_current_names(|session| session.env.run_use(name))).await
+            }
             Statement::Begin(begin) => on_heap(|| transactions::run_begin(self, begin)).await,
             Statement::Commit(completion) => on_heap(|| transactions::run_commit(self, *completion)).await,
             Statement::Rollback(completion) => {
@@ -93,7 +99,9 @@ impl Session {
             Statement::ReleaseSavepoint(name) => transactions::run_release(env, transaction, name),
             Statement::LockTables(lock) => on_heap(|| table_locks::lock_tables(self, lock)).await,
             Statement::UnlockTables => on_heap(|| transaction.unlock_tables(env)).await,
-            Statement::Prepare(prepare) => self.run_prepare(prepare),
+            Statement::Prepare(prepare) => {
+                on_heap(|| self.with_current_names(|session| session.run_prepare(prepare))).await
+            }
             Statement::Execute(_) => unreachable!("the statement that it names is run in its place"),
             Statement::Deallocate(name) => self.run_deallocate(name),
             Statement::Kill(kill) => on_heap(|| self.run_kill(kill)).await,

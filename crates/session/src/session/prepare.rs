@@ -11,7 +11,6 @@ use tidewater_tuning::{PlanInput, Template};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeFlags};
 
 use crate::error::{from_plan, sql_error};
-use crate::metadata_locks::{confirm_lease, may_be_outdated};
 use crate::planned::result_fields;
 use crate::prepared::{Parameter, Prepared, PreparedInfo, unknown_handler};
 use crate::result::{OkResult, ResultField};
@@ -25,14 +24,7 @@ impl Session {
     pub async fn prepare(&mut self, sql: &str) -> Result<PreparedInfo, SqlError> {
         self.env.statement.warnings = WarningList::default();
         self.begin_command();
-        match self.prepare_text(sql) {
-            Err(error) if may_be_outdated(&self.env, &error) => {
-                Box::pin(confirm_lease(&self.env, &self.transaction)).await?;
-                self.env.statement.warnings = WarningList::default();
-                self.prepare_text(sql)
-            }
-            result => result,
-        }
+        self.with_current_names(|session| session.prepare_text(sql)).await
     }
 
     fn prepare_text(&mut self, sql: &str) -> Result<PreparedInfo, SqlError> {

@@ -134,7 +134,7 @@ impl SchemaHost for Host<'_> {
         let _claim = session.transaction.enter_tables(&session.env, &tables).await?;
         session.env.process.release_query_locks();
         let mut options = options;
-        options.precondition = session.env.job_precondition.as_deref().cloned();
+        options.precondition = session.env.checkpoint.as_ref().map(|at| (at.key.clone(), at.before.clone()));
         let job = lock_waiter(&session.env).run_job(job, options).await?;
         session.env.statement.execution.has_committed_job = true;
         Ok(job)

@@ -3,13 +3,17 @@
 use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use tidewater_accounts::SystemSql;
-use tidewater_ddl::Meta;
+use tidewater_ddl::{DdlError, Meta, Notices};
 use tidewater_statement::SystemSessions;
+use tidewater_statement::internal::BoundSql;
 use tidewater_statement::optional;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 
 use crate::database::Database;
+use crate::error::{from_ddl, from_txn};
+use crate::row_applier::Checkpoint;
 use crate::session::{Session, SessionOptions};
 
 impl Database {
@@ -44,10 +48,32 @@ impl Database {
 /// Opens the internal sessions of a database, which owns this value.
 pub(crate) struct InternalSessions(pub(crate) Weak<Database>);
 
+impl InternalSessions {
+    fn session(&self) -> Result<SystemSession, SqlError> {
+        let database = self.0.upgrade().ok_or_else(|| SqlError::with(ErrorCode::ServerShutdown, &[]))?;
+        Ok(SystemSession(Box::new(database.internal_session()?)))
+    }
+}
+
 impl SystemSessions for InternalSessions {
     fn open(&self) -> Result<Box<dyn SystemSql>, SqlError> {
-        let database = self.0.upgrade().ok_or_else(|| SqlError::with(ErrorCode::ServerShutdown, &[]))?;
-        Ok(Box::new(SystemSession(Box::new(database.internal_session()?))))
+        Ok(Box::new(self.session()?))
+    }
+
+    fn change_and_notify(
+        &self,
+        statements: Vec<BoundSql>,
+        bump: fn(&mut Notices),
+    ) -> BoxFuture<'_, Result<(), SqlError>> {
+        Box::pin(async move {
+            let mut session = self.session()?;
+            session.query("BEGIN PESSIMISTIC").await?;
+            for (sql, parameters) in statements {
+                session.execute(&sql, &parameters).await?;
+            }
+            session.notify(bump).await?;
+            session.commit().await
+        })
     }
 }
 
@@ -77,6 +103,24 @@ impl SystemSession {
 
     pub(crate) async fn meta(&mut self) -> Result<Meta<'_>, SqlError> {
         Ok(Meta::new(&mut self.0.transaction.open(&self.0.env).await?.txn))
+    }
+
+    /// Makes the commit notify the other nodes, if there can be any.
+    pub(crate) async fn notify(&mut self, bump: fn(&mut Notices)) -> Result<(), SqlError> {
+        if !self.0.env.db.ddl().is_one_of_several() {
+            return Ok(());
+        }
+        self.meta().await?.bump_notice(bump).await.map_err(from_ddl)
+    }
+
+    /// Makes the commit advance the progress of a replication channel.
+    pub(crate) async fn record(&mut self, checkpoint: &Checkpoint) -> Result<(), SqlError> {
+        let txn = &mut self.0.transaction.open(&self.0.env).await?.txn;
+        let stored = txn.get_for_update(&checkpoint.key).await.map_err(|error| from_txn(&error))?;
+        if stored.as_ref() != Some(&checkpoint.before) {
+            return Err(from_ddl(DdlError::NotOwner));
+        }
+        txn.put(checkpoint.key.clone(), checkpoint.after.clone()).map_err(|error| from_txn(&error))
     }
 
     pub(crate) async fn commit(mut self) -> Result<(), SqlError> {

@@ -28,7 +28,8 @@ pub(crate) async fn run(
     if let Ok(chars) = env.vars.by_name("generated_random_password_length").parse() {
         ctx.random_password_chars = chars;
     }
-    let outcome = privileges::change(db, &env.process, |stored| stored.execute(&ctx, statement)).await?;
+    let outcome =
+        privileges::change(env, env.checkpoint.as_deref(), |stored| stored.execute(&ctx, statement)).await?;
     outcome.warnings.into_iter().for_each(|warning| env.statement.warnings.push(warning));
     // As in MySQL, a password that expires during a session restricts only later sessions.
     env.is_password_expired &= db.is_password_expired(env.options.account.as_ref());
@@ -57,7 +58,7 @@ pub(crate) async fn forget_routines(env: &Environment, path: &[&str]) -> Result<
     if env.db.accounts().without_routine_grants(path).is_none() {
         return Ok(());
     }
-    privileges::change(&env.db, &env.process, |stored| {
+    privileges::change(env, None, |stored| {
         Ok((stored.without_routine_grants(path).unwrap_or_else(|| Accounts::clone(stored)), ()))
     })
     .await?;

@@ -106,3 +106,21 @@ fn the_future_cannot_be_named() {
         node.database.close().await;
     });
 }
+
+#[test]
+fn a_transaction_that_garbage_collection_has_passed_cannot_commit() {
+    simulate(1, async {
+        let (_cluster, nodes) = open(1).await;
+        let (mut old, mut other) = (nodes[0].session(), nodes[0].session());
+        must(&mut other, "SET GLOBAL tidb_gc_max_wait_time = 600").await;
+        must(&mut other, "CREATE TABLE t (id INT PRIMARY KEY, k INT UNIQUE, v INT)").await;
+        must(&mut other, "INSERT INTO t VALUES (1, 1, 1)").await;
+        must(&mut old, "BEGIN OPTIMISTIC").await;
+        must(&mut old, "UPDATE t SET v = 2 WHERE id = 1").await;
+        must(&mut other, "DELETE FROM t").await;
+        sleep(2 * SOME_ROUNDS).await;
+        assert_eq!(run(&mut old, "COMMIT").await.map_err(|error| error.code), Err(9006));
+        assert_eq!(must(&mut other, "SELECT v FROM t").await, Answer::Rows(Vec::new()));
+        nodes[0].database.close().await;
+    });
+}

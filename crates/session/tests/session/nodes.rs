@@ -270,7 +270,24 @@ fn a_node_without_a_lease_does_not_deny_that_a_table_exists() {
         let (a, behind) = (cluster.sql(0).await, cluster.sql(1).await);
         behind.plug(false);
         must(&mut a.session(), "CREATE TABLE t (a INT)").await;
-        assert_eq!(behind.spawn("SELECT a FROM t").await.unwrap().unwrap_err().code, 8027);
+        must(&mut a.session(), "CREATE DATABASE d").await;
+        for sql in [
+            "SELECT a FROM t",
+            "USE d",
+            "PREPARE s FROM 'SELECT a FROM t'",
+            "SHOW TABLES",
+            "SHOW CREATE TABLE t",
+            "DESCRIBE t",
+            "DROP TABLE t",
+            "ALTER TABLE t ADD b INT",
+            "SELECT COUNT(*) FROM information_schema.tables WHERE table_name = 't'",
+        ] {
+            assert_eq!(behind.spawn(sql).await.unwrap().map_err(|error| error.code), Err(8027), "{sql}");
+        }
+        for sql in ["USE test", "SHOW PROCESSLIST", "SHOW VARIABLES", "SELECT 1"] {
+            behind.spawn(sql).await.unwrap().expect(sql);
+        }
+        assert_eq!(behind.session().use_database("d").await.err().map(|error| error.code), Some(8027));
         assert_eq!(
             behind.session().prepare("SELECT a FROM t").await.err().map(|error| error.code),
             Some(8027)

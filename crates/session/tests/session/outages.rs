@@ -237,6 +237,11 @@ fn a_failure_after_the_commit_is_not_reported_as_a_rollback() {
 }
 
 #[test]
+fn a_committed_change_reaches_the_other_nodes() {
+    check("GLOBAL BINDING", &[(Fate::Answered, Peer::Stays)]);
+}
+
+#[test]
 fn a_delayed_commit_does_not_take_a_named_lock_after_its_release() {
     let holder = |is_released: bool| {
         simulate(1, async {

@@ -1,4 +1,4 @@
-//! A disconnected node still believes that it owns the background work. What it began then must not take effect later.
+//! A disconnected node loses the ownership of the background work. What it has begun must not take effect later.
 
 use std::time::Duration;
 
@@ -74,7 +74,7 @@ fn a_branch_whose_expiry_was_removed_is_not_dropped() {
 }
 
 #[tokio::test]
-async fn a_superseded_applier_cannot_change_the_schema() {
+async fn a_superseded_applier_cannot_change_the_schema_or_the_accounts() {
     let database = open(Regions::One).await;
     let key: Key = meta_key::hash_key(b"Test", b"epoch");
     let store = async |value: &'static str| {
@@ -84,12 +84,67 @@ async fn a_superseded_applier_cannot_change_the_schema() {
         txn.commit().await.unwrap();
     };
     let mut applier = RowApplier::new(&database).unwrap();
-    applier.require_for_schema_changes(key.clone(), "1".into());
+    applier.set_checkpoint(key.clone(), "1".into(), "done".into());
     store("1").await;
     assert_eq!(code(applier.session(), "CREATE TABLE test.t (a INT)").await, 0);
     store("2").await;
     assert_eq!(code(applier.session(), "DROP TABLE test.t").await, 1105);
+    assert_eq!(code(applier.session(), "CREATE USER ann").await, 1105);
     assert_eq!(values(&mut root(&database), "SHOW TABLES").await, "t");
+    store("1").await;
+    assert_eq!(code(applier.session(), "CREATE USER ann").await, 0);
+    // That statement has advanced the checkpoint.
+    assert_eq!(code(applier.session(), "DROP USER ann").await, 1105);
+}
+
+#[test]
+fn two_nodes_never_both_say_that_they_are_the_owner() {
+    simulate(1, async {
+        let (_cluster, owner, other) = nodes().await;
+        let roles = || [&owner, &other].map(|node| node.database.services().ddl.is_owner());
+        owner.plug(false);
+        for _ in 0..150 {
+            sleep(Duration::from_millis(100)).await;
+            assert_ne!(roles(), [true, true]);
+        }
+        assert_eq!(roles(), [false, true]);
+    });
+}
+
+#[test]
+fn an_owner_whose_lease_lapses_continues_its_job() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let owner = cluster.sql(0).await;
+        let mut holder = owner.session();
+        for sql in ["CREATE TABLE t (a INT)", "BEGIN", "INSERT INTO t VALUES (1)"] {
+            must(&mut holder, sql).await;
+        }
+        let alter = owner.spawn("ALTER TABLE t ADD INDEX (a)");
+        sleep(Duration::from_secs(1)).await;
+        owner.plug(false);
+        reconnect_after(&owner, 12).await;
+        must(&mut holder, "ROLLBACK").await;
+        alter.await.unwrap().unwrap();
+    });
+}
+
+#[test]
+fn a_job_that_outlives_its_node_is_not_reported_as_failed() {
+    simulate(1, async {
+        let (_cluster, owner, other) = nodes().await;
+        let mut holder = owner.session();
+        for sql in ["CREATE TABLE t (a INT)", "BEGIN", "INSERT INTO t VALUES (1)"] {
+            must(&mut holder, sql).await;
+        }
+        let alter = other.spawn("ALTER TABLE t ADD b INT");
+        sleep(Duration::from_secs(1)).await;
+        other.database.close().await;
+        let error = alter.await.unwrap().unwrap_err();
+        must(&mut holder, "COMMIT").await;
+        sleep(Duration::from_secs(15)).await;
+        assert_eq!((error.code, &*values(&mut holder, "SELECT * FROM t").await), (8501, "1 NULL"), "{error}");
+    });
 }
 
 #[tokio::test]

@@ -119,6 +119,10 @@ fn a_damaged_index_is_repaired() {
         txn.delete(entry).unwrap();
         txn.delete(physical_key::row_key(table, &Handle::Int(3))).unwrap();
         txn.commit().await.unwrap();
+        must(&mut session, "CREATE INDEX intact ON t (k, id)").await;
+        for (index, expected) in [("K", 8003), ("intact", 0), ("missing", 1176)] {
+            assert_eq!(code(&mut session, &format!("ADMIN CHECK INDEX t {index}")).await, expected);
+        }
         for (repair, counts) in [("ADMIN CLEANUP INDEX t k", "1"), ("ADMIN RECOVER INDEX t k", "1 2")] {
             assert_eq!(code(&mut session, "ADMIN CHECK TABLE t").await, 8003);
             assert_eq!(values(&mut session, repair).await, counts);

@@ -5,7 +5,7 @@ use tidewater_statement::{Services, StatementContext};
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
 use super::from_history::with_hints_of;
-use super::{GlobalBindings, Identity, NewBinding, execute_with_values, hints};
+use super::{GlobalBindings, Identity, NewBinding, hints, with_values};
 use crate::regressions::PlanSample;
 use crate::{PlanInput, Regressions};
 
@@ -42,16 +42,15 @@ impl GlobalBindings {
             );
             cx.warnings.push(Warning::new(ErrorCode::UnknownError, message));
         }
-        let mut has_stored = false;
+        let mut inserts = Vec::new();
         for candidate in &candidates {
             let Some(new) = exact_binding(input, &candidate.sample) else { continue };
             let row = new.row(cx, candidate.sample.database.as_deref(), "capture");
             // An existing binding wins, even one that another node has just created.
-            execute_with_values(&cx.services, "INSERT IGNORE INTO mysql.bind_info VALUES", &row).await?;
-            has_stored = true;
+            inserts.push(with_values("INSERT IGNORE INTO mysql.bind_info VALUES", &row));
         }
-        if has_stored {
-            self.publish(&cx.services).await?;
+        if !inserts.is_empty() {
+            self.publish(&cx.services, inserts).await?;
         }
         for candidate in candidates {
             candidate.dismiss();

@@ -150,8 +150,7 @@ impl GlobalBindings {
         let update = "UPDATE mysql.bind_info SET bind_sql = ?, plan_digest = ?, source = 'evolve', \
                       update_time = CURRENT_TIMESTAMP(3) WHERE sql_digest = ? AND bind_sql = ?";
         let values = [text.clone(), plan_digest, digest.clone(), old_text.clone()].map(Some);
-        services.system_sql()?.execute(update, &values).await?;
-        self.publish(services).await?;
+        self.publish(services, vec![(update.to_owned(), values.to_vec())]).await?;
         self.evolution.rejected.lock().remove(digest);
         if self.current.load().get(digest).is_none_or(|stored| stored.row[BIND_SQL] != text) {
             return Err(kept("it was replaced or dropped during the trial"));

@@ -80,6 +80,19 @@ pub fn first_start(
     }
 }
 
+/// Prints a generated password as soon as the database has it, because the rest of the start can fail.
+///
+/// Scripts connect once they see the `password:` line of [`FirstStart::report`], so this line must not resemble it.
+pub fn report_new_password(start: &FirstStart, database: &Database) {
+    if let Some(password) = &start.database.root_password
+        && !start.is_given
+        && database.was_made()
+        && !root_uses_socket(database)
+    {
+        announce(format!("Generated the password {password} for root. Keep it even if this start fails."));
+    }
+}
+
 /// The first password of `root`: the one from a file, or else the one in the environment.
 pub fn given_root_password(from_file: Option<&str>) -> anyhow::Result<Option<String>> {
     let password = match (from_file, std::env::var_os(PASSWORD_VARIABLE)) {

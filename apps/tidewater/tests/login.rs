@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, rustls};
 
+use crate::nodes::word_after;
 use crate::server_process::ServerProcess;
 
 pub async fn read_packet(socket: &mut (impl AsyncReadExt + Unpin)) -> Vec<u8> {
@@ -223,4 +224,26 @@ async fn a_new_server_takes_the_password_of_root_from_a_file_or_the_environment(
             assert_eq!(login.is_ok(), password == expected, "{options:?} with {password:?}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_first_start_that_fails_prints_the_generated_password() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    let fail = || {
+        let mut command = ServerProcess::command(&data);
+        command.args(["--mysql-defaults", "--set-global", "no_such=1"]).env_remove("TIDEWATER_ROOT_PASSWORD");
+        let output = command.output().unwrap();
+        let text = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && text.contains("no_such"), "{text}");
+        text
+    };
+    let (first, second) = (fail(), fail());
+    assert!(!first.contains("password: "), "scripts take this for a server that is ready: {first}");
+    assert!(!second.contains("Generated the password"), "{second}");
+
+    let server = ServerProcess::start_with(&data, &["--mysql-defaults"]);
+    assert!(Conn::new(server.options()).await.is_err());
+    let password = word_after(&first, "Generated the password ");
+    Conn::new(OptsBuilder::from_opts(server.options()).pass(Some(password))).await.unwrap();
 }

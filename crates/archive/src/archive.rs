@@ -1,5 +1,6 @@
 //! The objects of an archive: its header, manifests and data.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::FutureExt;
@@ -11,7 +12,7 @@ use tidewater_disk::internal::encryption::key_source;
 use tidewater_txn::{TxnClient, TxnError};
 use tokio::task::spawn_blocking;
 
-use crate::chain::{Chain, Segment};
+use crate::chain::{Chain, Kind, Segment};
 use crate::error::{ArchiveError, Result, invalid};
 use crate::keys::{self, ArchiveKey};
 use crate::location::Location;
@@ -76,6 +77,19 @@ pub(crate) struct DataObject {
     pub name: String,
     pub first_key: Key,
     pub last_key: Key,
+}
+
+/// The names of all objects of an archive.
+pub(crate) struct Listing(BTreeSet<String>);
+
+impl Listing {
+    pub(crate) fn chain(&self) -> Chain {
+        let objects = self.0.iter().filter_map(|name| Segment::of_object(name));
+        let mut segments: Vec<_> =
+            objects.filter(|(_, suffix)| *suffix == MANIFEST_SUFFIX).map(|(it, _)| it).collect();
+        segments.sort_unstable();
+        Chain(segments)
+    }
 }
 
 pub(crate) struct Archive {
@@ -192,13 +206,12 @@ impl Archive {
         }
     }
 
+    pub(crate) async fn list(&self) -> Result<Listing> {
+        Ok(Listing(self.storage.list().await.map_err(failure(&self.location))?.into_iter().collect()))
+    }
+
     pub(crate) async fn chain(&self) -> Result<Chain> {
-        let names = self.storage.list().await.map_err(failure(&self.location))?;
-        let objects = names.iter().filter_map(|name| Segment::of_object(name));
-        let mut segments: Vec<_> =
-            objects.filter(|(_, suffix)| *suffix == MANIFEST_SUFFIX).map(|(it, _)| it).collect();
-        segments.sort_unstable();
-        Ok(Chain(segments))
+        Ok(self.list().await?.chain())
     }
 
     pub(crate) async fn manifest(&self, segment: Segment) -> Result<Manifest> {
@@ -208,6 +221,35 @@ impl Archive {
     /// Makes a segment a part of the archive.
     pub(crate) async fn commit(&self, segment: Segment, manifest: &Manifest) -> Result<()> {
         self.write(segment.object(MANIFEST_SUFFIX), serde_json::to_vec(manifest)?).await
+    }
+
+    /// Commits a full or incremental backup, unless a concurrent `PURGE` has deleted something that it needs.
+    pub(crate) async fn commit_checked(&self, segment: Segment, manifest: &Manifest) -> Result<()> {
+        // The first check keeps a ruined backup from ever being listed. The second covers a PURGE since the first.
+        self.check_restorable(segment, manifest).await?;
+        self.commit(segment, manifest).await?;
+        let Err(error) = self.check_restorable(segment, manifest).await else { return Ok(()) };
+        let name = segment.object(MANIFEST_SUFFIX);
+        let withdrawn = async {
+            self.delete(&name).await?;
+            self.sync_deletes().await
+        };
+        match withdrawn.await {
+            Ok(()) => Err(error),
+            Err(cause) => Err(invalid(format!("{error}; failed to delete {name}: {cause}"))),
+        }
+    }
+
+    async fn check_restorable(&self, segment: Segment, manifest: &Manifest) -> Result<()> {
+        let listing = self.list().await?;
+        let lost = if manifest.objects.iter().any(|object| !listing.0.contains(&object.name)) {
+            "a part of this backup"
+        } else if segment.kind != Kind::Full && listing.chain().path_to(segment.after).is_err() {
+            "the base of this backup"
+        } else {
+            return Ok(());
+        };
+        Err(invalid(format!("{lost} was deleted while it ran, for example by PURGE; repeat the backup")))
     }
 
     pub(crate) async fn read(&self, name: String) -> Result<Vec<u8>> {
@@ -223,30 +265,35 @@ impl Archive {
         self.storage.create(&name, stored).await.map_err(failure(&self.location))
     }
 
-    /// Returns the newest full backup that suffices for all restorable times from `time` on.
-    pub(crate) async fn oldest_needed(&self, time: u64) -> Result<Option<Segment>> {
-        let chain = self.chain().await?;
-        let from_then = |chain: &Chain| -> Vec<_> {
-            let spans = chain.restorable().into_iter().filter(|(_, last)| *last >= time);
-            spans.map(|(first, last)| (first.max(time), last)).collect()
-        };
-        let kept =
-            |base: &Segment| Chain(chain.0.iter().copied().filter(|it| it.until >= base.until).collect());
-        Ok(chain.bases(time).find(|base| from_then(&kept(base)) == from_then(&chain)))
-    }
-
-    /// Deletes the segments that end before `base`, and the objects of failed backups among them.
-    pub(crate) async fn delete_before(&self, base: Segment) -> Result<()> {
-        let mut names = self.storage.list().await.map_err(failure(&self.location))?;
-        names.retain(|name| Segment::of_object(name).is_some_and(|(segment, _)| segment.until < base.until));
-        // Manifests go first, so that an interruption leaves no segment without its data.
-        let (manifests, data): (Vec<_>, Vec<_>) =
-            names.iter().partition(|name| name.ends_with(MANIFEST_SUFFIX));
-        for names in [manifests, data] {
-            let deletes: Vec<_> = names.into_iter().map(|name| self.delete(name).boxed()).collect();
+    /// Deletes the listed segments that end before `base`, and the objects of unfinished backups among them.
+    pub(crate) async fn delete_before(&self, listing: &Listing, base: Segment) -> Result<()> {
+        let (mut manifests, mut data, mut unfinished) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        for name in &listing.0 {
+            let Some((segment, _)) = Segment::of_object(name).filter(|(it, _)| it.until < base.until) else {
+                continue;
+            };
+            let manifest = segment.object(MANIFEST_SUFFIX);
+            if *name == manifest {
+                manifests.insert(manifest);
+                continue;
+            }
+            data.insert(name.clone());
+            if !listing.0.contains(&manifest) {
+                unfinished.insert(manifest);
+            }
+        }
+        // Manifests go first, so that an interruption leaves no segment without its data. An unfinished backup may
+        // commit while its objects are deleted, so its manifest goes last. If it commits later, it notices the loss.
+        for names in [manifests, data, unfinished] {
+            let deletes: Vec<_> = names.iter().map(|name| self.delete(name).boxed()).collect();
             Transfer::of_small_requests().run_all(deletes).await?;
+            self.sync_deletes().await?;
         }
         Ok(())
+    }
+
+    async fn sync_deletes(&self) -> Result<()> {
+        self.storage.sync_deletes().await.map_err(failure(&self.location))
     }
 
     async fn delete(&self, name: &str) -> Result<()> {

@@ -91,7 +91,13 @@ impl Capture<'_> {
             manifest.keyspaces = keyspaces.into_iter().map(KeyspaceEntry::from).collect();
         }
         manifest.keyspaces.sort_by_key(|keyspace| keyspace.id);
-        self.archive.commit(self.segment, &manifest).await
+        match self.segment.kind {
+            // A listing is too expensive for each flush. The log has a periodic check instead.
+            Kind::Log => self.archive.commit(self.segment, &manifest).await,
+            Kind::Full | Kind::Incremental => {
+                self.archive.commit_checked(self.segment, &manifest).boxed().await
+            }
+        }
     }
 
     async fn copy_scope(&self) -> Result<Manifest> {

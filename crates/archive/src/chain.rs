@@ -71,6 +71,19 @@ impl Chain {
             .filter(move |segment| segment.kind == Kind::Full && segment.until <= time)
     }
 
+    /// Returns the full backups that suffice for all restorable times from `time` on, newest first.
+    pub(crate) fn sufficient_bases(&self, time: u64) -> impl Iterator<Item = Segment> + '_ {
+        let from_then = move |chain: &Self| -> Vec<Span> {
+            let spans = chain.restorable().into_iter().filter(|(_, last)| *last >= time);
+            spans.map(|(first, last)| (first.max(time), last)).collect()
+        };
+        let needed = from_then(self);
+        self.bases(time).filter(move |base| {
+            let kept = self.0.iter().copied().filter(|it| it.until >= base.until).collect();
+            from_then(&Self(kept)) == needed
+        })
+    }
+
     /// Returns the segments to apply, in order, to reach a time.
     pub(crate) fn path_to(&self, time: u64) -> Result<Vec<Segment>> {
         self.bases(time).find_map(|base| self.path_from(base, time)).ok_or_else(|| {

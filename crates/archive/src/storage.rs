@@ -35,6 +35,11 @@ pub(crate) trait Storage: Send + Sync {
 
     async fn delete(&self, name: &str) -> io::Result<()>;
 
+    /// Makes the preceding deletes durable. Object storage has done so before it responds.
+    async fn sync_deletes(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     async fn list(&self) -> io::Result<Vec<String>>;
 }
 

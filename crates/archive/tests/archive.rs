@@ -5,6 +5,8 @@ mod gaps;
 #[cfg(feature = "s3")]
 #[path = "archive/mock_s3.rs"]
 mod mock_s3;
+#[path = "archive/purges.rs"]
+mod purges;
 #[path = "archive/restores.rs"]
 mod restores;
 #[cfg(feature = "s3")]

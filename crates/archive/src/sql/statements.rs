@@ -202,19 +202,31 @@ async fn stop_log(cx: &StatementContext) -> Result<()> {
 async fn purge(options: &Options<'_>) -> Result<()> {
     let time = options.time("UNTIL_TS")?.ok_or_else(|| invalid("PURGE BACKUP LOGS requires UNTIL_TS"))?;
     let (client, archive) = (&options.cx.services.client, Archive::open(&options.location).await?);
-    let Some(base) = archive.oldest_needed(time).await? else {
-        warn(options.cx, format!("Nothing was purged: there is no full backup before {}", describe(time)));
-        return Ok(());
+    let mut listing = archive.list().await?;
+    let base = loop {
+        let Some(base) = listing.chain().sufficient_bases(time).next() else {
+            warn(
+                options.cx,
+                format!("Nothing was purged: there is no full backup before {}", describe(time)),
+            );
+            return Ok(());
+        };
+        // Older backups are the last resort if this one is damaged.
+        verify(options, base.until).await?;
+        // That takes long, and an incremental backup that needs an older base may have finished meanwhile.
+        listing = archive.list().await?;
+        let is_sufficient = listing.chain().sufficient_bases(time).any(|other| other == base);
+        if is_sufficient {
+            break base;
+        }
     };
-    // Older backups are the last resort if this one is damaged.
-    verify(options, base.until).await?;
     let task = LogTask::load(client).await?.map(|(task, _)| task);
     if let Some(task) = &task
         && task.location.to_string() == options.location.to_string()
     {
         task.update(client, &|task| task.start = task.start.map(|start| start.max(base.until))).await?;
     }
-    let deleted = archive.delete_before(base).await;
+    let deleted = archive.delete_before(&listing, base).await;
     // Another URL can name the same archive, and a copy has the same header. Only the log's own listing tells.
     if let Some(task) = &task
         && let Some(checkpoint) = task.checkpoint

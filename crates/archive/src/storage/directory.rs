@@ -42,6 +42,11 @@ impl Storage for Directory {
         if_found(spawn_blocking(move || fs::remove_file(path)).await?).map(drop)
     }
 
+    async fn sync_deletes(&self) -> io::Result<()> {
+        let directory = self.0.clone();
+        spawn_blocking(move || File::open(directory)?.sync_all()).await?
+    }
+
     async fn list(&self) -> io::Result<Vec<String>> {
         let directory = self.0.clone();
         let list = move || -> io::Result<Vec<String>> {

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tidewater_disk::internal::encryption::{Keyring, SEALED_LINE_START, log_keyring, seal_line};
+use tidewater_types::clock::WallClock;
 
-use crate::record::LINE_START;
+use crate::record::{self, LINE_START};
 
 pub(crate) const FILES_MAX: u32 = 1000;
 
@@ -23,6 +24,10 @@ pub(crate) struct LogFile {
     path: PathBuf,
     file: File,
     keyring: Option<Arc<Keyring>>,
+    /// The number of records that were written since the last sync.
+    unsynced: u64,
+    /// The number of records whose sync failed. The kernel may have dropped their pages, yet a later sync succeeds.
+    lost: u64,
 }
 
 impl LogFile {
@@ -51,13 +56,18 @@ impl LogFile {
         if last != *b"\n" {
             file.write_all(b"\n")?;
         }
-        Ok(Self { path: path.to_owned(), file, keyring })
+        // This also covers the renames of a rotation.
+        sync_parent(path)?;
+        Ok(Self { path: path.to_owned(), file, keyring, unsynced: 0, lost: 0 })
     }
 
     /// Writes whole lines and removes them from `lines`. After an error, the rest can be retried.
     pub(crate) fn append(&mut self, lines: &mut Vec<u8>, rotation: Rotation) -> io::Result<()> {
         // An operator may have moved or deleted the file.
         if fs::metadata(&self.path).ok().map(|named| named.ino()) != Some(self.file.metadata()?.ino()) {
+            if self.unsynced > 0 {
+                self.sync()?;
+            }
             *self = Self::open(&self.path)?;
         }
         if let Some(keyring) = &self.keyring {
@@ -80,13 +90,30 @@ impl LogFile {
                 self.file.set_len(length)?;
                 return Err(error);
             }
-            lines.drain(..=end);
+            self.unsynced += lines.drain(..=end).filter(is_end).count() as u64;
         }
         Ok(())
     }
 
-    pub(crate) fn sync(&self) -> io::Result<()> {
-        self.file.sync_data()
+    pub(crate) fn sync(&mut self) -> io::Result<()> {
+        let (result, records) = (self.file.sync_data(), std::mem::take(&mut self.unsynced));
+        if result.is_err() {
+            self.lost += records;
+        }
+        result
+    }
+
+    /// Writes and syncs a `lost` record if a sync has failed. This must succeed before other lines are appended.
+    pub(crate) fn report_lost(&mut self, clock: &dyn WallClock, rotation: Rotation) -> io::Result<()> {
+        let lost = self.lost;
+        if lost == 0 {
+            return Ok(());
+        }
+        let result =
+            self.append(&mut record::lost(clock.now_micros(), lost), rotation).and_then(|()| self.sync());
+        // A failed report is repeated with the same number; it does not count as a lost record itself.
+        self.lost = if result.is_ok() { 0 } else { lost };
+        result.inspect(|()| metrics::counter!("tidewater_server_audit_records_lost_total").increment(lost))
     }
 
     fn rotate(&mut self, files_max: u32) -> io::Result<()> {
@@ -110,6 +137,16 @@ impl LogFile {
             name.push(format!(".{age}"));
         }
         name.into()
+    }
+}
+
+/// Makes the name of a file durable, unless its directory is not readable or the file system cannot sync directories.
+fn sync_parent(path: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+    let path = Path::new(".").join(path);
+    match File::open(path.parent().unwrap_or(&path)).and_then(|directory| directory.sync_all()) {
+        Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput | Unsupported) => Ok(()),
+        result => result,
     }
 }
 

@@ -66,7 +66,7 @@ impl Writer {
             let mut batch = Batch::default();
             while !batch.is_last {
                 shared.refill(&mut batch, &*clock);
-                let result = batch.write(&mut file, rotation()).map_err(|error| error.to_string());
+                let result = batch.write(&mut file, &*clock, rotation()).map_err(|error| error.to_string());
                 match (shared.is_failing.swap(result.is_err(), Relaxed), &result) {
                     (false, Err(error)) => tracing::error!(error, "failed to write the audit log; retrying"),
                     (true, Ok(())) => tracing::info!("resumed writing the audit log"),
@@ -167,7 +167,8 @@ struct Batch {
 }
 
 impl Batch {
-    fn write(&mut self, file: &mut LogFile, rotation: Rotation) -> io::Result<()> {
+    fn write(&mut self, file: &mut LogFile, clock: &dyn WallClock, rotation: Rotation) -> io::Result<()> {
+        file.report_lost(clock, rotation)?;
         if !self.lines.is_empty() || self.urgency == Urgency::Synced {
             file.append(&mut self.lines, rotation)?;
         }

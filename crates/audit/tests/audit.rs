@@ -118,6 +118,19 @@ fn records_survive_a_failure_during_which_strict_mode_refuses_statements() {
 }
 
 #[test]
+fn a_moved_log_keeps_its_records_and_none_is_reported_lost() {
+    let mut log = Audited::new();
+    log.run("SET GLOBAL audit_log_classes = 'other'");
+    let moved = log.path.with_extension("moved");
+    log.sql.execute("DO 1", ()).unwrap();
+    fs::rename(&log.path, &moved).unwrap();
+    log.sql.execute("DO 2", ()).unwrap();
+    log.sql.execute(FLUSH, ()).unwrap();
+    let all = [records(&moved).split_off(log.seen), records(&log.path)].concat();
+    assert_eq!(Vec::from_iter(all.iter().map(|record| record["sql"].as_str())), [Some("DO 1"), Some("DO 2")]);
+}
+
+#[test]
 fn a_torn_line_is_ended_and_a_file_has_one_writer() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("audit.log");

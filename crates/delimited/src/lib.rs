@@ -15,6 +15,8 @@ mod decoder;
 mod files;
 mod first_look;
 mod format;
+#[doc(hidden)]
+pub mod internal;
 mod mapping;
 mod outfile;
 mod reader;

@@ -9,9 +9,10 @@ use tidewater_expr::write_datum;
 use tidewater_parser::ast::{FieldsFormat, LinesFormat, SelectInto};
 use tidewater_statement::error::{sql_error, unsupported};
 use tidewater_types::{Charset, Datum, ErrorCode, FieldType, SqlError};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::decoder::charset_of_file;
-use crate::files::{cannot_create, statement_file};
+use crate::files::{cannot_create, statement_file, sync_parent};
 
 /// The file that a query writes. It is removed again unless it is finished.
 pub struct Outfile {
@@ -58,9 +59,16 @@ impl Outfile {
         Ok(())
     }
 
-    /// Flushes and keeps the file. Returns the number of rows.
+    /// Syncs and keeps the file. Returns the number of rows.
     pub fn finish(self) -> Result<u64, SqlError> {
-        self.file.finish()?;
+        // A sync can take seconds, so the worker hands its other tasks over. A runtime with one thread, as in the
+        // simulator, cannot do that.
+        match Handle::try_current()
+            .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
+        {
+            true => tokio::task::block_in_place(|| self.file.finish())?,
+            false => self.file.finish()?,
+        }
         Ok(self.written)
     }
 }
@@ -178,7 +186,8 @@ impl NewFile {
     }
 
     fn finish(mut self) -> Result<(), SqlError> {
-        self.file.flush().map_err(|error| self.failed(&error))?;
+        let synced = self.file.flush().and_then(|()| self.file.get_ref().sync_all());
+        synced.and_then(|()| sync_parent(&self.path)).map_err(|error| self.failed(&error))?;
         self.is_finished = true;
         Ok(())
     }

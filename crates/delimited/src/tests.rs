@@ -1,3 +1,5 @@
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use tidewater_catalog::TableInfo;
@@ -7,6 +9,7 @@ use tidewater_parser::ast::Statement;
 use tidewater_parser::{ParserOptions, parse_one};
 use tidewater_statement::text;
 use tidewater_types::{Datum, FieldType, SqlError, Warnings};
+use tokio::runtime::Builder;
 
 use crate::{LineReader, Outfile, statement_file};
 
@@ -88,6 +91,20 @@ fn a_failure_leaves_no_file_and_overwrites_none() {
     write("DUMPFILE", &path, "", &rows[..1]).unwrap();
     assert_eq!(write("OUTFILE", &path, "", &rows).unwrap_err().code, 1086);
     assert_eq!(std::fs::read(path).unwrap(), b"ab");
+}
+
+#[test]
+fn a_file_is_finished_on_any_runtime_in_a_directory_that_is_not_readable() {
+    for mut builder in [Builder::new_current_thread(), Builder::new_multi_thread()] {
+        let (folder, runtime) = (tempfile::tempdir().unwrap(), builder.build().unwrap());
+        std::fs::set_permissions(folder.path(), Permissions::from_mode(0o300)).unwrap();
+        let path = folder.path().join("dump");
+        let task = runtime.spawn(async move { write("DUMPFILE", &path, "", &[vec![text("a"), text("b")]]) });
+        let written = runtime.block_on(task).unwrap();
+        std::fs::set_permissions(folder.path(), Permissions::from_mode(0o700)).unwrap();
+        assert_eq!(written.unwrap(), 1);
+        assert_eq!(std::fs::read(folder.path().join("dump")).unwrap(), b"ab");
+    }
 }
 
 #[test]

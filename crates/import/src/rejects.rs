@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use tidewater_accounts::Rights;
+use tidewater_delimited::internal::sync_parent;
 use tidewater_delimited::statement_file;
 use tidewater_session::extensions::ImportHost;
 use tidewater_statement::{ResultTable, Row, StatementContext, text};
@@ -130,7 +131,8 @@ fn write(path: &Path, rows: &[Row]) -> Result<(), SqlError> {
             writer.write(&Vec::from_iter(row.iter().map(|value| Some(value.to_text().into_owned()))))?;
         }
         writer.finish()?;
-        Ok(file.sync_all()?)
+        file.sync_all()?;
+        Ok(sync_parent(path)?)
     };
     fill().map_err(|error| {
         _ = std::fs::remove_file(path);

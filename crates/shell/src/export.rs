@@ -1,6 +1,6 @@
 //! `tidewater export`: writes a table or the result of a query to a file.
 
-use std::fs::Permissions;
+use std::fs::{File, Permissions};
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -123,7 +123,18 @@ impl Destination {
         let Some((file, path)) = self.file else { return Ok(None) };
         file.as_file().sync_all()?;
         file.persist_noclobber(&path).map_err(|failed| unwritable(&path, failed.error))?;
+        sync_parent(&path).map_err(|error| unwritable(&path, error))?;
         Ok(Some(path))
+    }
+}
+
+/// Makes the name of a file durable, unless its directory is not readable or the file system cannot sync directories.
+fn sync_parent(path: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+    let path = Path::new(".").join(path);
+    match File::open(path.parent().unwrap_or(&path)).and_then(|directory| directory.sync_all()) {
+        Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput | Unsupported) => Ok(()),
+        result => result,
     }
 }
 
@@ -214,4 +225,20 @@ pub(crate) fn text(column: &Column, value: Value) -> Option<Vec<u8>> {
         }
     };
     Some(text.into_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_kept_in_a_directory_that_is_not_readable() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::set_permissions(folder.path(), Permissions::from_mode(0o300)).unwrap();
+        let path = folder.path().join("rows.csv");
+        let kept = Destination::create(&path).and_then(Destination::keep);
+        std::fs::set_permissions(folder.path(), Permissions::from_mode(0o700)).unwrap();
+        assert!(path.exists());
+        assert_eq!(kept.unwrap(), Some(path));
+    }
 }

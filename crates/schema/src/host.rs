@@ -26,7 +26,8 @@ pub trait SchemaHost: Send + Sync {
     fn change_temporary(&mut self, change: TemporaryChange<'_>);
 
     /// Commits if the session holds metadata locks, waits for other sessions' LOCK TABLES on the job's table, and runs
-    /// the job subject to KILL and `lock_wait_timeout`.
+    /// the job subject to KILL and `lock_wait_timeout`. A job with [`JobOptions::is_undo`] does not wait for LOCK
+    /// TABLES, and is never cancelled.
     async fn run_job(&mut self, job: Job, options: JobOptions<'_>) -> Result<Job, SqlError>;
 
     /// Returns the schema changes of the session's transaction, if [`Self::run_job`] adds to them instead.

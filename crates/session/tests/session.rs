@@ -44,6 +44,8 @@ mod harness;
 mod hints;
 #[path = "session/interleavings.rs"]
 mod interleavings;
+#[path = "session/interrupted_ddl.rs"]
+mod interrupted_ddl;
 #[path = "session/isolation.rs"]
 mod isolation;
 #[path = "session/keyed_statements.rs"]

@@ -40,9 +40,9 @@ pub(super) async fn run(
         on_heap(|| crate::upgrade::require_finalized(&session.env.db, "Branches")).await?;
     }
     let ts = past.as_ref().map(|snapshot| snapshot.ts());
-    let outcome = run_branch(cx, &mut schema::Host(session), command, ts, sql).await?;
+    let outcome = run_branch(cx, &mut schema::Host::new(session), command, ts, sql).await?;
     Ok(match outcome {
-        BranchOutcome::Done => schema::Host(session).await_other_nodes().await.map(|()| None)?,
+        BranchOutcome::Done => schema::Host::new(session).await_other_nodes().await.map(|()| None)?,
         BranchOutcome::Rows(table) => Some(table),
         BranchOutcome::Cloned(clone) => {
             let statistics = &session.env.db.stats;

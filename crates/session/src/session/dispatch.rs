@@ -188,7 +188,7 @@ impl Session {
                 on_heap(|| tidewater_schema::maintain_tables(cx, maintain)).await.map(Some)
             }
             Statement::SplitTable(split) => {
-                let host = &mut schema::Host(self);
+                let host = &mut schema::Host::new(self);
                 on_heap(|| tidewater_schema::split_table(cx, host, split)).await.map(Some)
             }
             _ => {
@@ -198,7 +198,7 @@ impl Session {
                 } else if let Some(tables) = alter.and_then(tidewater_analyze::analysis_of) {
                     on_heap(|| analyze::Host(&mut *self).analyze(cx, &tables)).await.map(|_| None)
                 } else {
-                    return on_heap(|| schema::Host(self).define(cx, statement, sql))
+                    return on_heap(|| schema::Host::new(self).define(cx, statement, sql))
                         .await
                         .map(StatementResult::Ok);
                 }
@@ -266,7 +266,7 @@ impl Session {
         self.guard(&equivalent).await?;
         on_heap(|| self.transaction.commit(&self.env)).await?;
         let cx = self.env.context(&self.transaction);
-        let outcome = tidewater_schema::run_columnar(&cx, &schema::Host(self), command).await?;
+        let outcome = tidewater_schema::run_columnar(&cx, &schema::Host::new(self), command).await?;
         Ok(OkResult { info: outcome.info, ..self.env.ok() })
     }
 
@@ -295,7 +295,7 @@ impl Session {
             self.guard(&super::materialized_views::equivalent(command)).await?;
             let table = on_heap(|| super::materialized_views::run(self, command, sql)).await?;
             if table.is_none() {
-                schema::Host(self).await_other_nodes().await?;
+                schema::Host::new(self).await_other_nodes().await?;
             }
             return Ok(self.computed_result(table));
         }
@@ -321,7 +321,7 @@ impl Session {
                 self.guard(&Statement::AlterDatabase(AlterDatabase { name: None, options: Vec::new() }))
                     .await?;
                 on_heap(|| self.transaction.commit(&self.env)).await?;
-                tidewater_schema::flashback(cx, &mut schema::Host(self), command, sql).await?;
+                tidewater_schema::flashback(cx, &mut schema::Host::new(self), command, sql).await?;
                 return Ok(StatementResult::Ok(self.env.ok()));
             }
             (Command::Branch(command), _) => {

@@ -54,7 +54,7 @@ pub(super) async fn begin(session: &mut Session, command: &Import) -> Result<Sta
         on_heap(|| session.transaction.commit(&session.env)).await?;
     }
     let cx = session.env.context(&session.transaction);
-    let import = importer(&cx, &Host(session), command)?;
+    let import = importer(&cx, &Host::new(session), command)?;
     if command.local {
         return LocalInfile::request(&session.env, &command.path, Destination::Import(import));
     }
@@ -72,8 +72,8 @@ pub(super) async fn finish(
     let cx = session.env.context(&session.transaction);
     let mut state = String::new();
     session.env.process.update(|info| state = info.state.to_string());
-    let outcome = import.run(&cx, &mut Host(session)).await;
-    Host(session).report_progress(state);
+    let outcome = import.run(&cx, &mut Host::new(session)).await;
+    Host::new(session).report_progress(state);
     outcome.map(|outcome| OkResult {
         affected_rows: outcome.affected_rows,
         info: outcome.info,
@@ -88,7 +88,7 @@ impl ImportHost for Host<'_> {
         insert: &Statement,
         parameters: usize,
     ) -> Result<(Plan, EvalContext), SqlError> {
-        let session = &mut *self.0;
+        let session = &mut *self.session;
         let field = Parameter { value: Datum::Null, field_type: FieldType::string() };
         let mut context = session.env.statement(&session.transaction, vec![field; parameters]);
         context.eval.in_dml = true;
@@ -102,11 +102,11 @@ impl ImportHost for Host<'_> {
     }
 
     fn report_progress(&self, state: String) {
-        self.0.env.process.update(|info| info.state = state.into());
+        self.session.env.process.update(|info| info.state = state.into());
     }
 
     fn count_rows(&self, table: &TableInfo, partition: PhysicalTableId, rows: u64) {
-        let (db, scopes) = (&self.0.env.db, [None, table.partition.as_ref().map(|_| partition)]);
+        let (db, scopes) = (&self.session.env.db, [None, table.partition.as_ref().map(|_| partition)]);
         db.stats.count_modified(
             &scopes.map(|partition| (StatsScope { table: table.id, partition }, rows)).into(),
         );
@@ -118,7 +118,7 @@ impl ImportHost for Host<'_> {
         insert: &'a Statement,
     ) -> BoxFuture<'a, Result<Arc<InfoSchema>, SqlError>> {
         Box::pin(async move {
-            let session: &mut Session = &mut *self.0;
+            let session: &mut Session = &mut *self.session;
             let mut context = session.env.statement(&session.transaction, Vec::new());
             context.eval.in_dml = true;
             session.transaction.next.pessimistic = Some(true);
@@ -131,12 +131,12 @@ impl ImportHost for Host<'_> {
     }
 
     fn append_transaction(&mut self) -> Result<&mut WriteTransaction, SqlError> {
-        Ok(&mut **self.0.transaction.writing()?)
+        Ok(&mut **self.session.transaction.writing()?)
     }
 
     fn end_append(&mut self, written: Result<(), SqlError>) -> BoxFuture<'_, Result<(), SqlError>> {
         Box::pin(async move {
-            let session = &mut *self.0;
+            let session = &mut *self.session;
             if written.is_ok() {
                 tidewater_txn::internal::complete_early_prewrites(&mut session.transaction.writing()?.txn);
                 return session.transaction.commit(&session.env).await;
@@ -147,14 +147,14 @@ impl ImportHost for Host<'_> {
     }
 
     fn database(&self) -> Option<&Database> {
-        Some(&self.0.env.db)
+        Some(&self.session.env.db)
     }
 
     fn keep_preview(&mut self, preview: ResultTable) {
-        self.0.import_reports.get_or_insert_default().preview = Some(preview);
+        self.session.import_reports.get_or_insert_default().preview = Some(preview);
     }
 
     fn keep_errors(&mut self, errors: ResultTable) {
-        self.0.import_reports.get_or_insert_default().errors = Some(errors);
+        self.session.import_reports.get_or_insert_default().errors = Some(errors);
     }
 }

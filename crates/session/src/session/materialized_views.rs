@@ -69,7 +69,7 @@ pub(super) async fn run(
     let (cx, mut refresher) = (session.env.context(&session.transaction), Host::new(&session.env.db));
     tidewater_schema::internal::run_materialized_view(
         &cx,
-        &mut schema::Host(session),
+        &mut schema::Host::new(session),
         &mut refresher,
         command,
         sql,

@@ -7,7 +7,7 @@ use tidewater_catalog::{Definer, InfoSchema, Job, ProgramInfo, TableInfo};
 use tidewater_codec::StartTs;
 use tidewater_ddl::JobOptions;
 use tidewater_ddl::internal::SchemaTransaction;
-use tidewater_locks::{Mode, Tables, tables_of};
+use tidewater_locks::{Claim, Mode, Tables, tables_of};
 use tidewater_parser::ast::{Expr, Statement};
 use tidewater_schema::{Fill, Outcome, SchemaHost, TableLock, TableRegions, TemporaryChange};
 use tidewater_statement::error::{SCHEMA_CHANGED, from_ddl, from_exec, from_plan, tidb_error};
@@ -21,39 +21,55 @@ use crate::result::{OkResult, StatusFlags};
 use crate::session::Session;
 use crate::table_locks::lock_waiter;
 
-pub(crate) struct Host<'a>(pub(crate) &'a mut Session);
+pub(crate) struct Host<'a> {
+    pub(crate) session: &'a mut Session,
+    /// Whether a claim outlasts its job. It must not if the statement waits for other sessions that write, as that of
+    /// a materialized view does: they would queue behind a table lock that waits for the claim.
+    keeps_claim: bool,
+    /// The table of the last job. No LOCK TABLES is granted before the statement's next job on it.
+    claim: Option<(Tables, Claim)>,
+}
 
-impl Host<'_> {
+impl<'a> Host<'a> {
+    pub(crate) fn new(session: &'a mut Session) -> Self {
+        Self { session, keeps_claim: false, claim: None }
+    }
+
     pub(crate) async fn define(
         mut self,
         cx: &StatementContext,
         statement: &Statement,
         sql: &str,
     ) -> Result<OkResult, SqlError> {
+        self.keeps_claim = true;
         match statement {
-            Statement::CreateTable(_) => self.0.transaction.refuse_writes_in_stale_read()?,
+            Statement::CreateTable(_) => self.session.transaction.refuse_writes_in_stale_read()?,
             // Other sessions could not read a view over this session's registered tables.
-            Statement::CreateView(_) => self.0.env.statement.execution.files = Some(Box::default()),
+            Statement::CreateView(_) => self.session.env.statement.execution.files = Some(Box::default()),
             Statement::CreateProgram(program) | Statement::AlterProgram(program) => {
-                tidewater_checks::check_program(self.0, program)?
+                tidewater_checks::check_program(self.session, program)?
             }
             _ => {}
         }
         let Outcome { affected_rows, last_insert_id, info, dropped_current_database, .. } = loop {
-            let outcome = match statement.commits_implicitly() && self.0.transaction.keeps_ddl(&self.0.env) {
+            let outcome = match statement.commits_implicitly()
+                && self.session.transaction.keeps_ddl(&self.session.env)
+            {
                 true => on_heap(|| self.define_in_transaction(cx, statement, sql)).await,
                 false => tidewater_schema::define(cx, &mut self, statement, sql).await,
             };
             // The query of a new table is planned before anything is created.
             let reads_files = outcome.is_err() && matches!(statement, Statement::CreateTable(_));
-            if !reads_files || !crate::files::examine_wanted(&mut self.0.env, &self.0.transaction).await? {
+            if !reads_files
+                || !crate::files::examine_wanted(&mut self.session.env, &self.session.transaction).await?
+            {
                 break outcome?;
             }
         };
-        if statement.commits_implicitly() && self.0.transaction.schema_changes().is_none() {
+        if statement.commits_implicitly() && self.session.transaction.schema_changes().is_none() {
             self.await_other_nodes().await?;
         }
-        let env = &mut self.0.env;
+        let env = &mut self.session.env;
         if matches!(statement, Statement::DropDatabase(_)) {
             env.statement.execution.status |= StatusFlags::DB_DROPPED;
         }
@@ -68,7 +84,7 @@ impl Host<'_> {
     /// A statement with `IF [NOT] EXISTS` runs no job if another statement has made its change. It must still not
     /// return before every node has loaded that change.
     pub(crate) async fn await_other_nodes(&mut self) -> Result<(), SqlError> {
-        let env = &self.0.env;
+        let env = &self.session.env;
         if env.statement.execution.has_committed_job || !env.db.ddl().is_one_of_several() {
             return Ok(());
         }
@@ -85,16 +101,17 @@ impl Host<'_> {
     ) -> Result<Outcome, SqlError> {
         let (mut cx, warnings) = (cx.clone(), cx.eval.warnings.count());
         loop {
-            let checkpoint = self.0.transaction.begin_ddl(&self.0.env).await?;
+            let checkpoint = self.session.transaction.begin_ddl(&self.session.env).await?;
             cx.private_schema =
-                self.0.transaction.schema_changes().map(|changes| Arc::clone(changes.schema()));
+                self.session.transaction.schema_changes().map(|changes| Arc::clone(changes.schema()));
             let outcome = tidewater_schema::define(&cx, self, statement, sql).await;
-            let wanted = self.0.transaction.end_ddl(&self.0.env, outcome.is_err().then_some(checkpoint));
+            let wanted =
+                self.session.transaction.end_ddl(&self.session.env, outcome.is_err().then_some(checkpoint));
             if outcome.is_ok() || wanted.is_empty() {
                 return outcome;
             }
             cx.eval.warnings.rewind(warnings);
-            self.0.transaction.lock_for_ddl(&self.0.env, &wanted).await?;
+            self.session.transaction.lock_for_ddl(&self.session.env, &wanted).await?;
         }
     }
 }
@@ -102,19 +119,19 @@ impl Host<'_> {
 #[async_trait]
 impl SchemaHost for Host<'_> {
     fn schema(&self) -> Arc<InfoSchema> {
-        self.0.transaction.newest_schema(&self.0.env)
+        self.session.transaction.newest_schema(&self.session.env)
     }
 
     fn temporary_table(&self, database: &str, table: &str) -> Option<Arc<TableInfo>> {
-        self.0.transaction.temporary.find(database, table).cloned()
+        self.session.transaction.temporary.find(database, table).cloned()
     }
 
     fn change_temporary(&mut self, change: TemporaryChange<'_>) {
-        self.0.transaction.change_temporary(change);
+        self.session.transaction.change_temporary(change);
     }
 
     async fn run_job(&mut self, job: Job, options: JobOptions<'_>) -> Result<Job, SqlError> {
-        let session = &mut *self.0;
+        let session = &mut *self.session;
         if let Some(changes) = session.transaction.schema_changes() {
             // The failed statement is undone as a whole.
             if options.is_undo {
@@ -131,7 +148,14 @@ impl SchemaHost for Host<'_> {
         if !job.table_name.is_empty() {
             tables.insert((job.schema_name.as_str().into(), job.table_name.as_str().into()), Mode::Write);
         }
-        let _claim = session.transaction.enter_tables(&session.env, &tables).await?;
+        // A claim on another table ends first, because one LOCK TABLES may want both.
+        self.claim.take_if(|(claimed, _)| *claimed != tables);
+        // The wait obeys KILL and `lock_wait_timeout`, neither of which may stop an undo.
+        if self.claim.is_none() && !options.is_undo {
+            let claim = session.transaction.enter_tables(&session.env, &tables).await?;
+            self.claim = claim.map(|claim| (tables, claim));
+        }
+        let _claim = if self.keeps_claim { None } else { self.claim.take() };
         session.env.process.release_query_locks();
         let mut options = options;
         options.precondition = session.env.checkpoint.as_ref().map(|at| (at.key.clone(), at.before.clone()));
@@ -141,25 +165,27 @@ impl SchemaHost for Host<'_> {
     }
 
     fn schema_changes(&mut self) -> Option<&mut SchemaTransaction> {
-        self.0.transaction.schema_changes_mut()
+        self.session.transaction.schema_changes_mut()
     }
 
     async fn wait_for_background_job(&self, table: &TableInfo) -> Result<(), SqlError> {
-        if let Some(changes) = self.0.transaction.schema_changes() {
+        if let Some(changes) = self.session.transaction.schema_changes() {
             return changes.require([table.id]).map_err(from_ddl);
         }
-        lock_waiter(&self.0.env).for_background_job(table).await
+        lock_waiter(&self.session.env).for_background_job(table).await
     }
 
     async fn lock_table(&mut self, database: &str, table: &str) -> Result<TableLock, SqlError> {
         let name = (Arc::from(database), Arc::from(table));
-        let locks = &mut self.0.transaction.table_locks;
+        let locks = &mut self.session.transaction.table_locks;
         Ok(match locks.locked_tables() {
             Some(own) if own.get(&name) == Some(&Mode::Write) => TableLock::AlreadyHeld,
             Some(_) => TableLock::Unavailable,
             None => {
+                // A lock also waits for the claims of its own session.
+                self.claim = None;
                 locks
-                    .lock_tables(&lock_waiter(&self.0.env), Tables::from([(name, Mode::Write)]).into())
+                    .lock_tables(&lock_waiter(&self.session.env), Tables::from([(name, Mode::Write)]).into())
                     .await?;
                 TableLock::Acquired
             }
@@ -167,15 +193,15 @@ impl SchemaHost for Host<'_> {
     }
 
     fn unlock_table(&mut self) {
-        self.0.transaction.table_locks.unlock_tables();
+        self.session.transaction.table_locks.unlock_tables();
     }
 
     fn plan(&mut self, query: &Statement, mode: SqlMode) -> Result<Planned, SqlError> {
-        let arguments = self.0.env.statement.arguments.clone();
-        let mut context = self.0.env.statement(&self.0.transaction, arguments);
+        let arguments = self.session.env.statement.arguments.clone();
+        let mut context = self.session.env.statement(&self.session.transaction, arguments);
         context.eval.sql_mode = mode;
-        let planned = self.0.plan_statement(query, &context)?.base;
-        let Session { env, transaction, .. } = &mut *self.0;
+        let planned = self.session.plan_statement(query, &context)?.base;
+        let Session { env, transaction, .. } = &mut *self.session;
         if transaction.schema_changes().is_some() {
             // A new view must still have its tables when the transaction commits, or replicas could not create it.
             let tables = transaction.shared_tables(tables_of(&planned, None));
@@ -186,7 +212,9 @@ impl SchemaHost for Host<'_> {
     }
 
     async fn fill(&mut self, insert: &Statement, target: Fill) -> Result<Outcome, SqlError> {
-        let session = &mut *self.0;
+        // The INSERT would queue behind a table lock that waits for the claim.
+        self.claim = None;
+        let session = &mut *self.session;
         let commits = !matches!(target, Fill::Temporary) && session.transaction.schema_changes().is_none();
         let mut saved_mode = None;
         match target {
@@ -217,11 +245,11 @@ impl SchemaHost for Host<'_> {
     }
 
     async fn evaluate(&mut self, expr: &Expr) -> Result<(Datum, FieldType), SqlError> {
-        self.0.evaluate(expr).await
+        self.session.evaluate(expr).await
     }
 
     async fn first_value(&mut self, schema: &Arc<InfoSchema>, query: &Statement) -> Result<Datum, SqlError> {
-        let session = &mut *self.0;
+        let session = &mut *self.session;
         let context = session.env.statement(&session.transaction, Vec::new());
         let plan = session
             .with_plan_context(schema, &context, false, |cx| {
@@ -241,21 +269,21 @@ impl SchemaHost for Host<'_> {
     }
 
     fn check_program(&mut self, program: &ProgramInfo, table: Option<&TableInfo>) -> Result<(), SqlError> {
-        let compiled = self.0.programs.compile(&Arc::new(program.clone()), &self.0.env.vars)?;
+        let compiled = self.session.programs.compile(&Arc::new(program.clone()), &self.session.env.vars)?;
         let Some(table) = table else { return Ok(()) };
         compiled.body.variables.iter().try_for_each(|variable| row_column(table, variable).map(drop))
     }
 
     fn check_definer(&self, definer: &Definer) -> Result<(), SqlError> {
-        tidewater_checks::definer_account(&self.0.env.db.accounts(), definer).map(drop)
+        tidewater_checks::definer_account(&self.session.env.db.accounts(), definer).map(drop)
     }
 
     async fn forget_routine_grants(&self, path: &[&str]) -> Result<(), SqlError> {
-        crate::statements::accounts::forget_routines(&self.0.env, path).await
+        crate::statements::accounts::forget_routines(&self.session.env, path).await
     }
 
     fn table_regions(&self) -> TableRegions {
-        match self.0.env.db.options.split_tables {
+        match self.session.env.db.options.split_tables {
             TableSplit::Never => TableRegions::Shared,
             TableSplit::Apart => TableRegions::Separate,
             TableSplit::Tiny => TableRegions::Tiny,

@@ -72,7 +72,7 @@ pub(crate) fn lock_waiter(env: &Environment) -> LockWaiter {
     LockWaiter::new(&env.db.locks, env.process.id, &env.process.interrupt, lock_wait_timeout(env))
 }
 
-fn lock_wait_timeout(env: &Environment) -> Duration {
+pub(crate) fn lock_wait_timeout(env: &Environment) -> Duration {
     Duration::from_secs(env.vars.by_name("lock_wait_timeout").parse().unwrap_or(1))
 }
 

@@ -19,7 +19,7 @@ use crate::database::TableSplit;
 use crate::programs::row_column;
 use crate::result::{OkResult, StatusFlags};
 use crate::session::Session;
-use crate::table_locks::lock_waiter;
+use crate::table_locks::{lock_wait_timeout, lock_waiter};
 
 pub(crate) struct Host<'a> {
     pub(crate) session: &'a mut Session,
@@ -28,11 +28,13 @@ pub(crate) struct Host<'a> {
     keeps_claim: bool,
     /// The table of the last job. No LOCK TABLES is granted before the statement's next job on it.
     claim: Option<(Tables, Claim)>,
+    /// Whether the session's table lock is that of [`SchemaHost::lock_table`], which must not outlast the statement.
+    owns_table_lock: bool,
 }
 
 impl<'a> Host<'a> {
     pub(crate) fn new(session: &'a mut Session) -> Self {
-        Self { session, keeps_claim: false, claim: None }
+        Self { session, keeps_claim: false, claim: None, owns_table_lock: false }
     }
 
     pub(crate) async fn define(
@@ -116,6 +118,12 @@ impl<'a> Host<'a> {
     }
 }
 
+impl Drop for Host<'_> {
+    fn drop(&mut self) {
+        self.unlock_table();
+    }
+}
+
 #[async_trait]
 impl SchemaHost for Host<'_> {
     fn schema(&self) -> Arc<InfoSchema> {
@@ -177,23 +185,26 @@ impl SchemaHost for Host<'_> {
 
     async fn lock_table(&mut self, database: &str, table: &str) -> Result<TableLock, SqlError> {
         let name = (Arc::from(database), Arc::from(table));
-        let locks = &mut self.session.transaction.table_locks;
-        Ok(match locks.locked_tables() {
-            Some(own) if own.get(&name) == Some(&Mode::Write) => TableLock::AlreadyHeld,
-            Some(_) => TableLock::Unavailable,
-            None => {
-                // A lock also waits for the claims of its own session.
-                self.claim = None;
-                locks
-                    .lock_tables(&lock_waiter(&self.session.env), Tables::from([(name, Mode::Write)]).into())
-                    .await?;
-                TableLock::Acquired
-            }
-        })
+        let Session { env, transaction, .. } = &mut *self.session;
+        match transaction.table_locks.locked_tables() {
+            Some(own) if own.get(&name) == Some(&Mode::Write) => return Ok(TableLock::AlreadyHeld),
+            Some(_) => return Ok(TableLock::Unavailable),
+            None => {}
+        }
+        // A lock also waits for the claims of its own session.
+        self.claim = None;
+        let tables = Tables::from([(name, Mode::Write)]);
+        transaction.table_locks.lock_tables(&lock_waiter(env), tables.into()).await?;
+        self.owns_table_lock = true;
+        // A prepared XA transaction has no claim, but may still commit rows.
+        on_heap(|| transaction.wait_for_prepared(env, lock_wait_timeout(env))).await?;
+        Ok(TableLock::Acquired)
     }
 
     fn unlock_table(&mut self) {
-        self.session.transaction.table_locks.unlock_tables();
+        if std::mem::take(&mut self.owns_table_lock) {
+            self.session.transaction.table_locks.unlock_tables();
+        }
     }
 
     fn plan(&mut self, query: &Statement, mode: SqlMode) -> Result<Planned, SqlError> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use crate::harness::root;
+use crate::harness::{code, root};
 use crate::metadata_locks::{blocked, ok, on_each_topology};
 use crate::nodes::values;
 
@@ -31,5 +31,38 @@ fn lock_tables_is_not_granted_between_the_jobs_of_a_statement() {
         }
         let definition = values(&mut holder, "SHOW CREATE TABLE t").await;
         assert!(definition.contains("CHECK") && !definition.contains("FOREIGN KEY"), "{definition}");
+    });
+}
+
+const NUMBERED: &str = "CREATE TABLE n (id INT AUTO_INCREMENT PRIMARY KEY); INSERT INTO n VALUES ()";
+const PREPARE: &str = "XA START 'x'; INSERT INTO n VALUES (); XA END 'x'; XA PREPARE 'x'";
+
+#[test]
+fn a_lowered_counter_stays_behind_the_rows_of_a_prepared_transaction() {
+    on_each_topology(async |a, b| {
+        let (mut holder, mut admin) = (root(b), root(a));
+        ok(&mut holder, NUMBERED).await;
+        ok(&mut holder, PREPARE).await;
+        let alter = tokio::spawn(async move { code(&mut admin, "ALTER TABLE n AUTO_INCREMENT = 1").await });
+        sleep(Duration::from_secs(2)).await;
+        ok(&mut holder, "XA COMMIT 'x'").await;
+        assert_eq!(alter.await.unwrap(), 0);
+        assert_eq!(
+            values(&mut holder, "INSERT INTO n VALUES (); SELECT id FROM n ORDER BY id").await,
+            "1 2 3"
+        );
+    });
+}
+
+#[test]
+fn a_dropped_statement_releases_its_table_lock() {
+    on_each_topology(async |a, b| {
+        let (mut holder, mut admin) = (root(b), root(a));
+        ok(&mut holder, NUMBERED).await;
+        ok(&mut holder, PREPARE).await;
+        let alter = code(&mut admin, "ALTER TABLE n AUTO_INCREMENT = 1");
+        assert!(timeout(Duration::from_secs(2), alter).await.is_err());
+        ok(&mut holder, "XA COMMIT 'x'").await;
+        ok(&mut holder, "SET lock_wait_timeout = 5; INSERT INTO n VALUES ()").await;
     });
 }

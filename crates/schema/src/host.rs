@@ -63,7 +63,8 @@ pub trait SchemaHost: Send + Sync {
     /// Fails with error 1449 unless an account matches the definer.
     fn check_definer(&self, definer: &Definer) -> Result<(), SqlError>;
 
-    /// Revokes the grants on the routines of `[database]`, or on `[database, name, kind]`.
+    /// Revokes the grants on the routines of `[database]`, or on `[database, name, kind]`. These have been dropped, so
+    /// KILL must not stop it.
     async fn forget_routine_grants(&self, path: &[&str]) -> Result<(), SqlError>;
 
     /// Returns how new tables are split.

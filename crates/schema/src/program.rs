@@ -202,13 +202,16 @@ async fn change_program(
         // What is stored has to compile.
         host.check_program(new, table)?;
     }
-    if let (Some(old), None) = (old, &new) {
+    let dropped = old.filter(|_| new.is_none());
+    let old = old.map(|old| (old.kind, old.name.clone(), old.id));
+    let kind = JobKind::ChangeProgram { old, new: new.map(Box::new), position: position.unwrap_or(0) };
+    run_planned_job(cx, host, kind, database, table, table.map(|table| table.update_ts), sql).await?;
+    // Not before the job: a routine that stays keeps its grants.
+    if let Some(old) = dropped {
         let path = [database.name.as_str(), old.name.as_str(), &old.kind.to_string()];
         host.forget_routine_grants(&path).await?;
     }
-    let old = old.map(|old| (old.kind, old.name.clone(), old.id));
-    let kind = JobKind::ChangeProgram { old, new: new.map(Box::new), position: position.unwrap_or(0) };
-    run_planned_job(cx, host, kind, database, table, table.map(|table| table.update_ts), sql).await
+    Ok(())
 }
 
 fn note(cx: &StatementContext, error: SqlError) -> Result<(), SqlError> {

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use tidewater_accounts::{AccountName, Accounts, FailedLogins, Privileges, ResourceUsage};
+use tidewater_statement::Interrupt;
 use tidewater_statement::internal::after_commit;
 use tidewater_types::SqlError;
 
@@ -98,10 +99,19 @@ pub(crate) async fn change<T>(
     checkpoint: Option<&Checkpoint>,
     edit: impl Fn(&Arc<Accounts>) -> Result<(Accounts, T), SqlError>,
 ) -> Result<T, SqlError> {
-    let (database, process, mut attempts) = (&env.db, &env.process, 1);
+    change_unless(&env.db, &env.process.interrupt, checkpoint, edit).await
+}
+
+/// Like [`change`], but only `interrupt` stops it.
+pub(crate) async fn change_unless<T>(
+    database: &Arc<Database>,
+    interrupt: &Interrupt,
+    checkpoint: Option<&Checkpoint>,
+    edit: impl Fn(&Arc<Accounts>) -> Result<(Accounts, T), SqlError>,
+) -> Result<T, SqlError> {
+    let mut attempts = 1;
     loop {
-        let result = match process
-            .interrupt
+        let result = match interrupt
             .interruptible(Box::pin(write(database, checkpoint, &edit)))
             .await
             .map_err(from_exec)?

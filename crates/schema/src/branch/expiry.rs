@@ -45,8 +45,12 @@ pub fn until_next_expiry(services: &Services) -> Option<Duration> {
     Some(Duration::from_micros(micros).clamp(PAUSE_MIN, PAUSE_MAX))
 }
 
-/// Drops all expired branches. One node of a cluster is enough.
-pub fn drop_expired_branches(services: &Services) -> BoxFuture<'_, Result<(), SqlError>> {
+/// Drops all expired branches. One node of a cluster is enough. `forget_grants` revokes the grants on the routines of
+/// a dropped database.
+pub fn drop_expired_branches<'a>(
+    services: &'a Services,
+    forget_grants: &'a (dyn Fn(String) -> BoxFuture<'static, Result<(), SqlError>> + Sync),
+) -> BoxFuture<'a, Result<(), SqlError>> {
     Box::pin(async move {
         if !services.schema().branches().any(|(_, branch)| has_expired(services, branch)) {
             return Ok(());
@@ -65,7 +69,10 @@ pub fn drop_expired_branches(services: &Services) -> BoxFuture<'_, Result<(), Sq
             options.lock_wait_timeout = Some(LOCK_WAIT_TIMEOUT);
             let job = Job::new(JobKind::DropDatabase, &database, None, sql);
             match services.ddl.run_with(job, options, std::future::pending()).await.map_err(from_ddl) {
-                Ok(_) => tracing::info!(database = %database.name, "dropped an expired branch"),
+                Ok(_) => {
+                    tracing::info!(database = %database.name, "dropped an expired branch");
+                    result = forget_grants(database.name.as_str().to_owned()).await.and(result);
+                }
                 Err(error) if error.code == ErrorCode::DbDropExists.number() => {}
                 Err(error) => result = Err(error),
             }

@@ -122,7 +122,7 @@ pub(crate) fn start(database: &Arc<Database>) {
             retry: Duration::from_secs(5),
         },
         scope: Owner,
-        run: |db, _| tidewater_schema::internal::drop_expired_branches(&db.services),
+        run: |db, _| crate::statements::accounts::expire_branches(db).boxed(),
     }
     .start(database, here);
     Job::<()> {

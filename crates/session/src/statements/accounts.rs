@@ -1,11 +1,17 @@
 //! Connects a session to the statements of `tidewater_accounts`.
 
+use std::sync::Arc;
+
+use futures::FutureExt;
 use tidewater_accounts::{Accounts, Context, Rights};
 use tidewater_parser::ast::{RoleSelection, Statement};
-use tidewater_statement::{ResultTable, text, text_type};
+use tidewater_schema::internal::drop_expired_branches;
+use tidewater_statement::internal::after_commit;
+use tidewater_statement::{Interrupt, ResultTable, text, text_type};
 use tidewater_types::{Datum, FieldType, SqlError};
 
 use crate::cache_reload::wait_for_other_nodes;
+use crate::database::Database;
 use crate::environment::Environment;
 use crate::privileges;
 use crate::result::OkResult;
@@ -55,15 +61,30 @@ pub(crate) fn set_role(env: &mut Environment, selection: &RoleSelection) -> Resu
 
 /// Removes the grants on dropped routines, so that later routines with the same names do not inherit them.
 pub(crate) async fn forget_routines(env: &Environment, path: &[&str]) -> Result<(), SqlError> {
-    if env.db.accounts().without_routine_grants(path).is_none() {
-        return Ok(());
+    if remove_routine_grants(&env.db, path).await.map_err(after_commit)? {
+        wait_for_other_nodes(env).await;
     }
-    privileges::change(env, None, |stored| {
-        Ok((stored.without_routine_grants(path).unwrap_or_else(|| Accounts::clone(stored)), ()))
-    })
-    .await?;
-    wait_for_other_nodes(env).await;
     Ok(())
+}
+
+/// Drops the branches that have expired, with the grants on their routines.
+pub(crate) async fn expire_branches(database: &Arc<Database>) -> Result<(), SqlError> {
+    let forget_grants = |name: String| {
+        let database = Arc::clone(database);
+        async move { remove_routine_grants(&database, &[name.as_str()]).await.map(|_| ()) }.boxed()
+    };
+    drop_expired_branches(&database.services, &forget_grants).await
+}
+
+/// Returns whether there were any grants. KILL does not apply, because the routines are gone already.
+async fn remove_routine_grants(database: &Arc<Database>, path: &[&str]) -> Result<bool, SqlError> {
+    if database.accounts().without_routine_grants(path).is_none() {
+        return Ok(false);
+    }
+    privileges::change_unless(database, &Interrupt::default(), None, |stored| {
+        Ok((stored.without_routine_grants(path).unwrap_or_else(|| Accounts::clone(stored)), true))
+    })
+    .await
 }
 
 /// Checks the privilege for a FLUSH option other than TABLES, and runs the options that concern accounts.

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use tidewater_codec::meta_key;
+use tidewater_session::RowApplier;
 use tokio::time::{sleep, timeout};
 
-use crate::harness::{code, root};
+use crate::harness::{Regions, code, open, root};
 use crate::metadata_locks::{blocked, ok, on_each_topology};
-use crate::nodes::values;
+use crate::nodes::{Cluster, calm, simulate, values};
 
 #[test]
 fn lock_tables_is_not_granted_between_the_jobs_of_a_statement() {
@@ -64,5 +66,53 @@ fn a_dropped_statement_releases_its_table_lock() {
         assert!(timeout(Duration::from_secs(2), alter).await.is_err());
         ok(&mut holder, "XA COMMIT 'x'").await;
         ok(&mut holder, "SET lock_wait_timeout = 5; INSERT INTO n VALUES ()").await;
+    });
+}
+
+async fn has_routine_grant(session: &mut tidewater_session::Session) -> bool {
+    values(session, "SHOW GRANTS FOR ann").await.contains("EXECUTE")
+}
+
+#[tokio::test]
+async fn a_routine_that_could_not_be_dropped_keeps_its_grants() {
+    let database = open(Regions::One).await;
+    let mut admin = root(&database);
+    for sql in ["CREATE USER ann", "CREATE PROCEDURE p() DO 1", "GRANT EXECUTE ON PROCEDURE test.p TO ann"] {
+        ok(&mut admin, sql).await;
+    }
+    // No such checkpoint is stored, so the job is refused.
+    let mut applier = RowApplier::new(&database).unwrap();
+    applier.set_checkpoint(meta_key::hash_key(b"Test", b"epoch"), "1".into(), "done".into());
+    assert_eq!(code(applier.session(), "DROP PROCEDURE test.p").await, 1105);
+    assert!(has_routine_grant(&mut admin).await);
+    ok(&mut admin, "DROP PROCEDURE p").await;
+    assert!(!has_routine_grant(&mut admin).await);
+}
+
+#[test]
+fn routine_grants_end_with_their_database_after_a_late_kill_or_an_expiry() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let node = cluster.sql(0).await;
+        let (mut admin, mut dropper) = (node.session(), node.session());
+        let grant = ["CREATE PROCEDURE d.p() DO 1", "GRANT EXECUTE ON PROCEDURE d.p TO ann"];
+        for sql in ["CREATE USER ann", "CREATE DATABASE d"].into_iter().chain(grant) {
+            ok(&mut admin, sql).await;
+        }
+        let kill = format!("KILL QUERY {}", dropper.id());
+        let dropping = tokio::spawn(async move { (code(&mut dropper, "DROP DATABASE d").await, dropper) });
+        while node.database.services().schema().database("d").is_some() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        ok(&mut admin, &kill).await;
+        assert_eq!(dropping.await.unwrap().0, 0);
+        assert!(!has_routine_grant(&mut admin).await);
+
+        for sql in ["CREATE DATABASE d CLONE test EXPIRE AFTER 10 SECOND"].into_iter().chain(grant) {
+            ok(&mut admin, sql).await;
+        }
+        assert!(has_routine_grant(&mut admin).await);
+        sleep(Duration::from_secs(15)).await;
+        assert!(!has_routine_grant(&mut admin).await);
     });
 }

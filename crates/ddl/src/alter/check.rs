@@ -2,7 +2,7 @@
 //!
 //! A constraint that is to be enforced on a table with rows takes three steps: writers obey it; the stored rows are
 //! looked at; it is there for all. If a row breaks it, it is taken back. (A node that dies between the steps leaves a
-//! constraint that is obeyed but not shown; DROP CHECK knows it.)
+//! constraint that is obeyed but not shown; DROP CHECK and ALTER CHECK know it.)
 
 use tidewater_catalog::{CheckInfo, CiName, JobKind, SchemaState};
 use tidewater_parser::ast::CheckConstraint;
@@ -40,8 +40,9 @@ impl Planner<'_> {
             return Err(raise(codes::ENFORCEMENT_NOT_SUPPORTED, &[&name]));
         }
         let old = self.check(name)?.clone();
-        if old.enforced != enforced {
-            let new = CheckInfo { enforced, ..old.clone() };
+        // An interrupted statement may have left the constraint obeyed, but neither validated nor shown.
+        if old.enforced != enforced || !old.state.is_public() {
+            let new = CheckInfo { enforced, state: SchemaState::Public, ..old.clone() };
             self.put_check(new, JobKind::PutCheck { check: old });
         }
         Ok(())

@@ -116,3 +116,28 @@ fn routine_grants_end_with_their_database_after_a_late_kill_or_an_expiry() {
         assert!(!has_routine_grant(&mut admin).await);
     });
 }
+
+#[test]
+fn repeating_an_interrupted_alter_check_validates_and_publishes_it() {
+    const ENFORCE: &str = "ALTER TABLE t ALTER CHECK c ENFORCED";
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let (owner, other) = (cluster.sql(0).await, cluster.sql(1).await);
+        let mut session = owner.session();
+        ok(&mut session, "CREATE TABLE t (a INT, CONSTRAINT c CHECK (a > 0) NOT ENFORCED)").await;
+        ok(&mut session, "BEGIN; INSERT INTO t VALUES (0)").await;
+        let alter = other.spawn(ENFORCE);
+        sleep(Duration::from_secs(1)).await;
+        other.database.close().await;
+        alter.await.unwrap().unwrap_err();
+        ok(&mut session, "COMMIT").await;
+        sleep(Duration::from_secs(15)).await;
+        assert_eq!(code(&mut session, "INSERT INTO t VALUES (0)").await, 3819);
+
+        assert_eq!(code(&mut session, ENFORCE).await, 3819);
+        ok(&mut session, "DELETE FROM t").await;
+        ok(&mut session, ENFORCE).await;
+        let definition = values(&mut session, "SHOW CREATE TABLE t").await;
+        assert!(definition.contains("CHECK") && !definition.contains("NOT ENFORCED"), "{definition}");
+    });
+}

@@ -12,12 +12,14 @@ use tidewater_statement::StatementContext;
 use tidewater_statement::error::from_ddl;
 use tidewater_types::{ErrorCode, SqlError};
 
-use crate::auto_increment::{newly_numbered, number_back, number_behind_rows, wanted_next};
+use crate::auto_increment::{
+    newly_numbered, number_back, number_back_or_warn, number_behind_rows, wanted_next,
+};
 use crate::charsets::with_new_collations_named;
 use crate::check::{verify_check, verify_exchange, verify_foreign_key};
 use crate::define::{Outcome, Plans};
 use crate::host::SchemaHost;
-use crate::jobs::{run_planned_job, run_undo};
+use crate::jobs::{run_planned_job, run_to_completion, run_undo};
 use crate::lookup::{base_table, check_rename_rights, check_right, define_context, writable_database};
 use crate::policy::check_policies_of;
 use crate::temporary::{alter_temporary_table, unsupported_on_temporary};
@@ -209,20 +211,37 @@ async fn run_steps(
     let mut planned = Some(table.update_ts);
     // A job that fails takes itself back, but not the jobs before it.
     let (mut notes, mut way_back) = (Vec::new(), None);
-    for step in steps {
+    // Nothing takes a rebuild back, so the jobs behind it must end too. Not those before a validation: they could
+    // go on in the background, and the validation would then come too early.
+    let mut is_rebuilt = false;
+    let last_validation = steps.iter().rposition(|step| match step {
+        AlterStep::VerifyCheck { .. } => true,
+        AlterStep::VerifyForeignKey { .. } => cx.vars.hot.foreign_key_checks,
+        AlterStep::Job(_) | AlterStep::Note { .. } => false,
+    });
+    for (position, step) in steps.into_iter().enumerate() {
         match step {
             AlterStep::Job(kind) => {
                 // Later jobs find what the first has made of the table.
                 let planned = planned.take();
                 let numbered = newly_numbered(&kind, table);
                 let mut next = wanted_next(&kind);
-                if let Some(next) = next.take_if(|_| matches!(kind, JobKind::RebaseAutoIncrement { .. }))
-                    && Box::pin(number_back(cx, host, table, next, sql)).await?
-                {
-                    continue;
+                if let Some(next) = next.take_if(|_| matches!(kind, JobKind::RebaseAutoIncrement { .. })) {
+                    let is_done = match planned {
+                        Some(_) => Box::pin(number_back(cx, host, table, next, sql)).await?,
+                        None => Box::pin(number_back_or_warn(cx, host, table, next, sql)).await?,
+                    };
+                    if is_done {
+                        continue;
+                    }
                 }
-                if let Err(error) = run_planned_job(cx, host, kind, database, Some(table), planned, sql).await
-                {
+                let must_complete = is_rebuilt && last_validation.is_none_or(|last| last < position);
+                is_rebuilt |= matches!(kind, JobKind::RebuildTable { .. });
+                let done = match must_complete {
+                    true => run_to_completion(cx, host, kind, database, table, sql).await,
+                    false => run_planned_job(cx, host, kind, database, Some(table), planned, sql).await,
+                };
+                if let Err(error) = done {
                     if let Some(undo) = way_back {
                         run_undo(cx, host, undo, database, table, sql).await?;
                     }
@@ -232,7 +251,7 @@ async fn run_steps(
                     number_behind_rows(cx, host, database, table, &column, sql).await?;
                 }
                 if let Some(next) = next {
-                    Box::pin(number_back(cx, host, table, next, sql)).await?;
+                    Box::pin(number_back_or_warn(cx, host, table, next, sql)).await?;
                 }
             }
             AlterStep::VerifyCheck { check, undo } => {
@@ -242,12 +261,14 @@ async fn run_steps(
                 }
                 way_back = Some(undo);
             }
-            AlterStep::VerifyForeignKey { .. } if !cx.vars.hot.foreign_key_checks => {}
             AlterStep::VerifyForeignKey { key, undo } => {
-                if let Err(error) = verify_foreign_key(cx, host, table.id, &key).await {
+                if cx.vars.hot.foreign_key_checks
+                    && let Err(error) = verify_foreign_key(cx, host, table.id, &key).await
+                {
                     run_undo(cx, host, undo, database, table, sql).await?;
                     return Err(error);
                 }
+                way_back = Some(undo);
             }
             AlterStep::Note { code, message } => notes.push((code, message)),
         }

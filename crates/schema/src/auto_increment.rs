@@ -4,14 +4,15 @@
 use std::sync::Arc;
 
 use tidewater_catalog::{CiName, DbInfo, InfoSchema, JobKind, TableInfo, quote_identifier};
+use tidewater_parser::ast::Statement;
+use tidewater_parser::{ParserOptions, parse_one};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::from_table;
 use tidewater_table::AutoIdKind;
-use tidewater_types::{Datum, SqlError};
+use tidewater_types::{Datum, ErrorCode, SqlError, Warning, WarningLevel};
 
-use crate::check::first_value_now;
 use crate::host::{SchemaHost, TableLock};
-use crate::jobs::run_job;
+use crate::jobs::{run_job, run_to_completion};
 
 /// The `n` of `AUTO_INCREMENT = n` in a job.
 pub(crate) fn wanted_next(kind: &JobKind) -> Option<u64> {
@@ -51,12 +52,36 @@ pub(crate) async fn number_behind_rows(
     let schema = cx.schema();
     // The same statement may have renamed the table.
     let Some((home, current)) = schema.located_table(table.id) else { return Ok(()) };
-    let last = last_number(host, &schema, [home, &current.name, column]).await?;
+    // The table has been rebuilt for good. Stopping here would leave a counter that repeats the numbers of its rows.
+    let query = last_number_query([home, &current.name, column])?;
+    let last = positive(host.first_value_despite_kill(&schema, &query).await?);
     if last == 0 {
         return Ok(());
     }
     let next = JobKind::RebaseAutoIncrement { next: last.saturating_add(1) };
-    run_job(cx, host, next, database, Some(current), sql).await
+    run_to_completion(cx, host, next, database, current, sql).await
+}
+
+/// [`number_back`] for a statement that has changed the table already. A gap in the numbers is no reason to fail it.
+pub(crate) async fn number_back_or_warn(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    table: &TableInfo,
+    next: u64,
+    sql: &str,
+) -> Result<bool, SqlError> {
+    let is_committed = host.schema_changes().is_none();
+    match number_back(cx, host, table, next, sql).await {
+        Err(error)
+            if is_committed
+                && (error.is(ErrorCode::QueryInterrupted) || error.is(ErrorCode::LockWaitTimeout)) =>
+        {
+            let message = format!("AUTO_INCREMENT was not lowered: {}", error.message);
+            cx.warnings.push(Warning { level: WarningLevel::Warning, code: error.code, message });
+            Ok(false)
+        }
+        result => result,
+    }
 }
 
 /// Has numbers go on at `next`, or behind the rows, if nodes have reserved larger ones; tells whether it did. The
@@ -121,12 +146,23 @@ async fn last_number(
     schema: &Arc<InfoSchema>,
     names: [&CiName; 3],
 ) -> Result<u64, SqlError> {
+    let query = last_number_query(names)?;
+    host.first_value(schema, &query).await.map(positive)
+}
+
+fn last_number_query(names: [&CiName; 3]) -> Result<Statement, SqlError> {
     let [home, table, column] = names.map(|name| quote_identifier(name.as_str(), '`'));
-    Ok(match first_value_now(host, schema, &format!("SELECT MAX({column}) FROM {home}.{table}")).await? {
+    let text = format!("SELECT MAX({column}) FROM {home}.{table}");
+    let parsed = parse_one(&text, &ParserOptions::default()).map_err(|error| error.to_sql_error())?;
+    Ok(parsed.statement)
+}
+
+fn positive(value: Datum) -> u64 {
+    match value {
         Datum::Int(last) => u64::try_from(last).unwrap_or(0),
         Datum::UInt(last) => last,
         Datum::Float(last) => last as u64,
         Datum::Double(last) => last as u64,
         _ => 0,
-    })
+    }
 }

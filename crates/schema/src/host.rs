@@ -57,6 +57,16 @@ pub trait SchemaHost: Send + Sync {
     /// Returns the first value of a query, or NULL, from a new snapshot and without privilege checks or locks.
     async fn first_value(&mut self, schema: &Arc<InfoSchema>, query: &Statement) -> Result<Datum, SqlError>;
 
+    /// Like [`Self::first_value`], for a short query that completes a committed change. KILL does not stop it.
+    #[doc(hidden)]
+    async fn first_value_despite_kill(
+        &mut self,
+        schema: &Arc<InfoSchema>,
+        query: &Statement,
+    ) -> Result<Datum, SqlError> {
+        self.first_value(schema, query).await
+    }
+
     /// Fails unless a program compiles and, for a trigger, `table` has its OLD and NEW columns.
     fn check_program(&mut self, program: &ProgramInfo, table: Option<&TableInfo>) -> Result<(), SqlError>;
 

@@ -35,6 +35,22 @@ pub(crate) async fn run_undo(
     run_job_with(cx, host, kind, database, Some(table), options, sql).await
 }
 
+/// Runs a job that completes a change which cannot be undone, even after KILL. Like an undo, it goes on in the
+/// background if its client stops waiting.
+pub(crate) async fn run_to_completion(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    kind: JobKind,
+    database: &DbInfo,
+    table: &TableInfo,
+    sql: &str,
+) -> Result<(), SqlError> {
+    let mut options = JobOptions::default();
+    // A transaction undoes a failed statement as a whole, and skips such jobs.
+    options.is_undo = host.schema_changes().is_none();
+    run_job_with(cx, host, kind, database, Some(table), options, sql).await
+}
+
 /// Runs a job that was planned by looking at its table, whose `update_ts` is told.
 pub(crate) async fn run_planned_job(
     cx: &StatementContext,

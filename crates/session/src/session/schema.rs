@@ -279,6 +279,20 @@ impl SchemaHost for Host<'_> {
         Ok(first.map_or(Datum::Null, |chunk| chunk.datum(0, 0, &plan.root.field_types()[0])))
     }
 
+    async fn first_value_despite_kill(
+        &mut self,
+        schema: &Arc<InfoSchema>,
+        query: &Statement,
+    ) -> Result<Datum, SqlError> {
+        // Nothing is committed yet, and no other session could read the rows.
+        if self.session.transaction.schema_changes().is_some() {
+            return self.first_value(schema, query).await;
+        }
+        let mut session = Box::new(self.session.env.db.internal_session()?);
+        let mut host = Host::new(&mut session);
+        host.first_value(schema, query).await
+    }
+
     fn check_program(&mut self, program: &ProgramInfo, table: Option<&TableInfo>) -> Result<(), SqlError> {
         let compiled = self.session.programs.compile(&Arc::new(program.clone()), &self.session.env.vars)?;
         let Some(table) = table else { return Ok(()) };

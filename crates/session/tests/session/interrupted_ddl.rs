@@ -141,3 +141,66 @@ fn repeating_an_interrupted_alter_check_validates_and_publishes_it() {
         assert!(definition.contains("CHECK") && !definition.contains("NOT ENFORCED"), "{definition}");
     });
 }
+
+#[test]
+fn a_failed_last_job_undoes_the_foreign_key() {
+    on_each_topology(async |a, b| {
+        let mut holder = root(b);
+        let before = values(&mut holder, "SHOW CREATE TABLE t").await;
+        ok(&mut holder, "BEGIN; UPDATE t SET s = 'c' WHERE id = 1").await;
+        let (_, alter) =
+            blocked(a, "ALTER TABLE t ADD FOREIGN KEY (v) REFERENCES other (id), RENAME TO u").await;
+        ok(&mut root(a), "CREATE TABLE u (a INT)").await;
+        ok(&mut holder, "COMMIT").await;
+        assert_eq!(alter.await.unwrap(), 1050);
+        assert_eq!(values(&mut holder, "SHOW CREATE TABLE t").await, before);
+    });
+}
+
+#[test]
+fn a_kill_after_a_rebuild_does_not_skip_the_remaining_clauses() {
+    const ALTER: &str = "ALTER TABLE t MODIFY id INT AUTO_INCREMENT, RENAME TO u";
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let node = cluster.sql(0).await;
+        let (mut admin, mut changer) = (node.session(), node.session());
+        ok(&mut admin, "CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (7)").await;
+        let kill = format!("KILL QUERY {}", changer.id());
+        let alter = tokio::spawn(async move { (code(&mut changer, ALTER).await, changer) });
+        let is_unchanged = || {
+            let schema = node.database.services().schema();
+            schema.table("test", "t").is_some_and(|table| table.auto_increment_column().is_none())
+        };
+        while is_unchanged() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        ok(&mut admin, &kill).await;
+        assert_eq!(alter.await.unwrap().0, 0);
+        assert_eq!(
+            values(&mut admin, "INSERT INTO u VALUES (); SELECT MIN(id), COUNT(*) FROM u").await,
+            "7 2"
+        );
+    });
+}
+
+#[test]
+fn a_counter_that_cannot_be_lowered_does_not_fail_the_changes_before_it() {
+    on_each_topology(async |a, b| {
+        let (mut holder, mut admin) = (root(b), root(a));
+        ok(&mut holder, NUMBERED).await;
+        ok(&mut holder, "BEGIN; INSERT INTO n VALUES ()").await;
+        let (id, alter) = blocked(a, "ALTER TABLE n COMMENT 'changed', AUTO_INCREMENT = 1").await;
+        // This lock is granted when the statement asks for its own.
+        let mut locker = root(a);
+        let lock = tokio::spawn(async move {
+            ok(&mut locker, "LOCK TABLES n READ").await;
+            locker
+        });
+        sleep(Duration::from_millis(500)).await;
+        ok(&mut holder, "COMMIT").await;
+        let _locker = lock.await.unwrap();
+        ok(&mut admin, &format!("KILL QUERY {id}")).await;
+        assert_eq!(alter.await.unwrap(), 0);
+        assert!(values(&mut admin, "SHOW CREATE TABLE n").await.contains("changed"));
+    });
+}

@@ -30,6 +30,19 @@ pub trait TtlHost: Send {
 
     /// Runs a DELETE in autocommit mode, under the restrictions of a client. Returns the number of deleted rows.
     async fn delete(&mut self, sql: &str, parameters: TypedValues) -> Result<u64, SqlError>;
+
+    /// Like [`Self::delete`], but fails unless the name of `table` in `database` still means this version of it for
+    /// the transaction that deletes.
+    #[doc(hidden)]
+    async fn delete_if_unchanged(
+        &mut self,
+        _database: &str,
+        _table: &TableInfo,
+        sql: &str,
+        parameters: TypedValues,
+    ) -> Result<u64, SqlError> {
+        self.delete(sql, parameters).await
+    }
 }
 
 /// When each table's last job finished. A new owner begins with a job for each table.
@@ -85,7 +98,11 @@ fn is_wanted(services: &Services, table: &TableInfo) -> bool {
     table.ttl.as_ref().is_some_and(|ttl| ttl.enabled)
         && services.ddl.is_owner()
         && services.variables.is_on("tidb_ttl_job_enable")
-        && services.schema().table_by_id(table.id).is_some_and(|now| now.update_ts == table.update_ts)
+        && is_unchanged(services, table)
+}
+
+fn is_unchanged(services: &Services, table: &TableInfo) -> bool {
+    services.schema().table_by_id(table.id).is_some_and(|now| now.update_ts == table.update_ts)
 }
 
 async fn expire(
@@ -126,7 +143,11 @@ async fn expire(
                 "DELETE {hint}IGNORE {expired} AND ({key}) IN ({})",
                 vec![marks.as_str(); batch.len()].join(", ")
             );
-            let deleted = host.delete(&sql, batch.concat()).await?;
+            // The text holds the name and the lifetime, either of which can change while the statement waits.
+            let deleted = match host.delete_if_unchanged(home, table, &sql, batch.concat()).await {
+                Err(_) if !is_unchanged(services, table) => return Ok(()),
+                deleted => deleted?,
+            };
             metrics::counter!("tidewater_ttl_deleted_rows_total").increment(deleted);
         }
     }

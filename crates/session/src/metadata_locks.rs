@@ -39,6 +39,24 @@ pub(crate) struct SessionMetadata {
     pub(crate) refreshes: Option<tidewater_codec::TableId>,
     /// Replaces the session's schema while a query is planned for a snapshot older than its tables.
     pub(crate) snapshot_schema: Option<Arc<InfoSchema>>,
+    /// The session's writes fail unless they find this table.
+    pub(crate) required: Option<Box<RequiredTable>>,
+}
+
+/// The version of a table that a name must still mean. A statement that has been planned with it locks it, and its
+/// commit is refused if the lock was lost.
+pub(crate) struct RequiredTable {
+    pub(crate) database: String,
+    pub(crate) name: String,
+    pub(crate) id: TableId,
+    pub(crate) update_ts: u64,
+}
+
+impl RequiredTable {
+    fn is_in(&self, schema: &InfoSchema) -> bool {
+        let found = schema.table(&self.database, &self.name);
+        found.is_some_and(|table| table.id == self.id && table.update_ts == self.update_ts)
+    }
 }
 
 /// Plans a statement and returns once it holds the locks on all tables that it uses.
@@ -82,6 +100,10 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
             );
         if writes && planned.schema.has_materialized_views() {
             crate::session::materialized_views::check_writes(&planned, transaction.metadata.refreshes)?;
+        }
+        if writes && transaction.metadata.required.as_ref().is_some_and(|table| !table.is_in(&planned.schema))
+        {
+            return Err(SqlError::with(ErrorCode::TableDefChanged, &[]).into());
         }
         // This comes first, because the holder of LOCK TABLES may run DDL on its tables.
         if writes || env.db.locks.has_table_locks() {

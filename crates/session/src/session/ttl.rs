@@ -5,11 +5,13 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use tidewater_catalog::TableInfo;
 use tidewater_chunk::Chunk;
 use tidewater_schema::{TtlHost, TypedValues};
 use tidewater_types::SqlError;
 
 use crate::database::Database;
+use crate::metadata_locks::RequiredTable;
 use crate::prepared::Parameter;
 use crate::result::StatementResult;
 use crate::session::{Session, SessionOptions};
@@ -63,5 +65,22 @@ impl TtlHost for Host {
             StatementResult::Ok(ok) => Ok(ok.affected_rows),
             _ => Ok(0),
         }
+    }
+
+    async fn delete_if_unchanged(
+        &mut self,
+        database: &str,
+        table: &TableInfo,
+        sql: &str,
+        parameters: TypedValues,
+    ) -> Result<u64, SqlError> {
+        let [_, writer] = self.sessions.as_deref_mut().expect("a job scans before it deletes");
+        writer.transaction.metadata.required = Some(Box::new(RequiredTable {
+            database: database.to_owned(),
+            name: table.name.as_str().to_owned(),
+            id: table.id,
+            update_ts: table.update_ts,
+        }));
+        self.delete(sql, parameters).await
     }
 }

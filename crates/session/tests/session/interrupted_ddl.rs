@@ -204,3 +204,31 @@ fn a_counter_that_cannot_be_lowered_does_not_fail_the_changes_before_it() {
         assert!(values(&mut admin, "SHOW CREATE TABLE n").await.contains("changed"));
     });
 }
+
+#[test]
+fn a_delayed_ttl_batch_is_not_deleted_under_an_outdated_rule() {
+    for (change, left) in [("TTL_ENABLE = 'OFF'", "1"), ("TTL = seen + INTERVAL 100 YEAR", "1"), ("", "0")] {
+        simulate(1, async {
+            let cluster = Cluster::new(1, calm()).await;
+            let (_owner, other) = (cluster.sql(0).await, cluster.sql(1).await);
+            let mut session = other.session();
+            for sql in [
+                "SET GLOBAL tidb_ttl_job_enable = OFF",
+                "CREATE TABLE t (id INT PRIMARY KEY, seen DATETIME) TTL = seen + INTERVAL 1 DAY",
+                "INSERT INTO t VALUES (1, 20200101)",
+                // The job finds the row, and its DELETE waits.
+                "LOCK TABLES t WRITE",
+            ] {
+                ok(&mut session, sql).await;
+            }
+            ok(&mut other.session(), "SET GLOBAL tidb_ttl_job_enable = ON").await;
+            sleep(Duration::from_secs(15)).await;
+            if !change.is_empty() {
+                ok(&mut session, &format!("ALTER TABLE t {change}")).await;
+            }
+            ok(&mut session, "UNLOCK TABLES").await;
+            sleep(Duration::from_secs(3)).await;
+            assert_eq!(values(&mut session, "SELECT COUNT(*) FROM t").await, left, "{change}");
+        });
+    }
+}

@@ -284,16 +284,16 @@ pub trait Engine: Send + Sync {
     }
     /// Removes all keys in `start..end` for good, without regard to snapshots of it.
     fn delete_range(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<(), EngineError>;
-    /// Removes the keys of [`Cf::Lock`] in `start..end` as a buffered write; snapshots keep them. The caller must
-    /// exclude concurrent writes to that range.
+    /// Removes the keys in `start..end` as a buffered write; snapshots keep them. The caller must exclude concurrent
+    /// writes to that range.
     #[doc(hidden)]
-    fn clear_locks(&self, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
+    fn clear_range(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
         let range = IteratorOptions::range(start.to_vec(), Some(end.to_vec()));
-        let (mut locks, mut batch) = (self.snapshot().iterator(Cf::Lock, range), WriteBatch::new());
-        locks.seek(start)?;
-        while locks.valid() {
-            batch.delete(Cf::Lock, locks.key().to_vec());
-            locks.next()?;
+        let (mut keys, mut batch) = (self.snapshot().iterator(cf, range), WriteBatch::new());
+        keys.seek(start)?;
+        while keys.valid() {
+            batch.delete(cf, keys.key().to_vec());
+            keys.next()?;
         }
         self.write(batch, Durability::Buffered)
     }

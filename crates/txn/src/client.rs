@@ -218,28 +218,33 @@ impl TxnClient {
             let reason = "TiKV cannot destroy an unbounded range".to_owned();
             return Err(self.cluster.backoff(std::time::Duration::ZERO).refused(Some(range.start), reason));
         }
+        let command = kvrpcpb::UnsafeDestroyRangeRequest { context: None, start_key: start, end_key: end };
+        // A store that fails must not hold up the others, whose replicas would differ for as long as it is down.
+        let mut result = Ok(());
         for store_id in self.cluster.stores.all().await.map_err(TxnError::Pd)? {
-            let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
-            loop {
-                // Any region serves to carry the context; the store ignores it here.
-                let region = self.cluster.locate(&start, &mut backoff).await?;
-                let command = kvrpcpb::UnsafeDestroyRangeRequest {
-                    context: None,
-                    start_key: start.clone(),
-                    end_key: end.clone(),
-                };
-                backoff.store_id = Some(store_id);
-                let Some(response) = self.cluster.call(store_id, &region, command, &mut backoff).await?
-                else {
-                    continue;
-                };
-                if !response.error.is_empty() {
-                    return Err(backoff.refused(Some(range.start), response.error));
+            result = result.and(self.destroy_on(store_id, &command).await);
+        }
+        result
+    }
+
+    async fn destroy_on(
+        &self,
+        store_id: u64,
+        command: &kvrpcpb::UnsafeDestroyRangeRequest,
+    ) -> Result<(), TxnError> {
+        let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
+        loop {
+            // Any region serves to carry the context; the store ignores it here.
+            let region = self.cluster.locate(&command.start_key, &mut backoff).await?;
+            backoff.store_id = Some(store_id);
+            match self.cluster.call(store_id, &region, command.clone(), &mut backoff).await? {
+                Some(response) if response.error.is_empty() => return Ok(()),
+                Some(response) => {
+                    return Err(backoff.refused(Some(Key::new(&command.start_key[..])), response.error));
                 }
-                break;
+                None => {}
             }
         }
-        Ok(())
     }
 
     /// Collects garbage: settles every lock older than `safe_point`, raises the cluster's safe point, and has each

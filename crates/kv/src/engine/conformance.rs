@@ -174,7 +174,7 @@ fn cleared_locks_stay_in_snapshots(engine: &dyn Engine) {
     let keys: Vec<_> = (0..20_000).map(|number| format!("z{number:05}").into_bytes()).collect();
     engine.ingest(Cf::Lock, &keys.iter().map(|key| (&key[..], &[7; 100][..])).collect()).unwrap();
     let before = engine.snapshot();
-    engine.clear_locks(&keys[1], &keys[19_999]).unwrap();
+    engine.clear_range(Cf::Lock, &keys[1], &keys[19_999]).unwrap();
     engine.write(batch(&[(Cf::Lock, &keys[5], Some(b"again"))]), Durability::Buffered).unwrap();
     engine.compact_range(b"z", b"{").unwrap();
     let left = forward(&*engine.snapshot(), Cf::Lock, IteratorOptions::default());

@@ -413,19 +413,16 @@ impl Engine for RocksEngine {
             .db
             .delete_file_in_range_cf(self.db.family(cf), start, &last)
             .map_err(failed("delete files"))?;
-        let mut writes = rocksdb::WriteBatch::default();
-        writes.delete_range_cf(self.db.family(cf), start, end);
-        self.writer.write(writes, Durability::Buffered)?;
+        self.clear_range(cf, start, end)?;
         self.writer.db.latest.release();
-        self.db.deleted.add(cf, start, end);
         Ok(())
     }
 
-    fn clear_locks(&self, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
+    fn clear_range(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
         let mut writes = rocksdb::WriteBatch::default();
-        writes.delete_range_cf(self.db.family(Cf::Lock), start, end);
+        writes.delete_range_cf(self.db.family(cf), start, end);
         self.writer.write(writes, Durability::Buffered)?;
-        self.db.deleted.add(Cf::Lock, start, end);
+        self.db.deleted.add(cf, start, end);
         Ok(())
     }
 
@@ -608,6 +605,24 @@ mod tests {
         let mut cursor = engine.snapshot().iterator(Cf::Write, IteratorOptions::range(b"z".to_vec(), None));
         assert!(matches!(cursor.seek(b"z"), Err(EngineError::Corrupt { .. })));
         assert_eq!(engine.corruptions(), 2);
+    }
+
+    #[test]
+    fn a_snapshot_keeps_the_files_of_a_cleared_range() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(dir.path()).unwrap();
+        for (key, keeps) in [(b"b", true), (b"c", false)] {
+            let mut batch = WriteBatch::new();
+            batch.put(Cf::Write, key.to_vec(), Vec::new());
+            engine.write(batch, Durability::Buffered).unwrap();
+            engine.flush().unwrap();
+            engine.compact();
+            let snapshot = engine.snapshot();
+            let remove = if keeps { RocksEngine::clear_range } else { RocksEngine::delete_range };
+            remove(&engine, Cf::Write, b"a", b"z").unwrap();
+            assert_eq!(engine.get(Cf::Write, key).unwrap(), None);
+            assert_eq!(snapshot.get(Cf::Write, key).unwrap().is_some(), keeps);
+        }
     }
 
     /// RocksDB would drop a whole file whose last key is the end of the range.

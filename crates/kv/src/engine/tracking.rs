@@ -175,8 +175,8 @@ impl Engine for TrackingEngine {
         self.shared.locks.around_write(cf == Cf::Lock, || self.shared.engine.delete_range(cf, start, end))
     }
 
-    fn clear_locks(&self, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
-        self.shared.locks.around_write(true, || self.shared.engine.clear_locks(start, end))
+    fn clear_range(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
+        self.shared.locks.around_write(cf == Cf::Lock, || self.shared.engine.clear_range(cf, start, end))
     }
 
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {

@@ -22,6 +22,15 @@ const STALE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Replicas of one check. All sleeping followers take turns, and a store may have thousands.
 const STALE_CHECKS_MAX: usize = 64;
 
+/// How the data of a replica is deleted.
+#[derive(Clone, Copy)]
+enum Removal {
+    /// Engine snapshots may still be read: by a request, or for a Raft snapshot of the region before a split.
+    KeepSnapshots,
+    /// No compaction can remove a damaged file.
+    DropFiles,
+}
+
 /// Asks the placement driver about replicas that hear no leader, until the node is gone.
 pub(super) async fn check_stale_replicas(replicas: Weak<Replicas>) {
     let mut next_region_id = 0;
@@ -87,11 +96,15 @@ impl Replicas {
         if let Some(replica) = &replica {
             replica.retire().await;
         }
-        let region = match &replica {
+        let (region, removal) = match replica.as_ref().map(|replica| replica.shape.lock()) {
             // One that shows no region has none: another one has taken it in, and has its data.
-            Some(replica) => replica.shape.lock().region.take(),
-            None => meta::load_region(&**engine, region_id)?,
+            Some(shape) if !shape.is_damaged => (shape.region.clone(), Removal::KeepSnapshots),
+            Some(shape) => (shape.region.clone(), Removal::DropFiles),
+            None => (meta::load_region(&**engine, region_id)?, Removal::DropFiles),
         };
+        // First, because without its region the replica no longer holds up the snapshots of others.
+        self.arrivals.lock().deleting.clone_from(&region);
+        replica.iter().for_each(|replica| replica.shape.lock().region = None);
         let mut batch = WriteBatch::new();
         meta::delete_region(&mut batch, region_id);
         meta::delete_applied(&mut batch, region_id);
@@ -101,8 +114,9 @@ impl Replicas {
         meta::put_tombstone(&mut batch, region_id, own);
         engine.write(batch, Durability::Sync)?;
         if let Some(region) = region {
-            self.delete_data(region)?;
+            self.delete_data(region, removal)?;
         }
+        self.arrivals.lock().deleting = None;
         self.raft.remove(region_id).await?;
         self.table.write().remove(&region_id);
         self.arrivals.lock().abandon(region_id);
@@ -111,11 +125,16 @@ impl Replicas {
         Ok(())
     }
 
-    fn delete_data(&self, region: metapb::Region) -> Result<(), NodeError> {
+    fn delete_data(&self, region: metapb::Region, removal: Removal) -> Result<(), NodeError> {
         let engine = &self.scheduler.engine;
         let store_id = region.peers.first().map_or(self.store_id, |peer| peer.store_id);
         for (lower, upper) in Region::new(region, store_id)?.engine_ranges() {
-            let delete = || Cf::ALL.into_iter().try_for_each(|cf| engine.delete_range(cf, &lower, &upper));
+            let delete = || {
+                Cf::ALL.into_iter().try_for_each(|cf| match removal {
+                    Removal::KeepSnapshots => engine.clear_range(cf, &lower, &upper),
+                    Removal::DropFiles => engine.delete_range(cf, &lower, &upper),
+                })
+            };
             let event = RegionEvent::DeleteRange { lower: &lower, upper: &upper, served: &[] };
             self.scheduler.stream.apply(&event, delete)?;
         }
@@ -127,7 +146,7 @@ impl Replicas {
         let _lives = self.lives.lock().await;
         let mut batch = WriteBatch::new();
         if has_moved {
-            self.delete_data(region.clone())?;
+            self.delete_data(region.clone(), Removal::KeepSnapshots)?;
             meta::delete_region(&mut batch, region.id);
             meta::put_gone(&mut batch, region.id, region.region_epoch.unwrap_or_default().conf_ver);
         }

@@ -19,6 +19,8 @@ pub(super) struct Arrivals {
     /// By the first piece that came last.
     coming: BTreeMap<u64, metapb::Region>,
     installing: BTreeMap<u64, metapb::Region>,
+    /// The region whose data is being deleted from this store.
+    pub(super) deleting: Option<metapb::Region>,
 }
 
 /// The region that a snapshot is installed of, for as long as this lives.
@@ -56,11 +58,11 @@ impl Arrivals {
         self.coming.remove(&region_id);
     }
 
-    /// Notes that a snapshot is about to be installed, unless another one is in its way.
+    /// Notes that a snapshot is about to be installed, unless another one or a deletion is in its way.
     fn land(this: &Arc<Mutex<Self>>, region: &metapb::Region) -> Result<Option<Landing>, u64> {
         let mut arrivals = this.lock();
         let in_the_way = |other: &&metapb::Region| other.id != region.id && have_common_keys(other, region);
-        if let Some(other) = arrivals.installing.values().find(in_the_way) {
+        if let Some(other) = arrivals.installing.values().chain(&arrivals.deleting).find(in_the_way) {
             return Err(other.id);
         }
         // The last piece came twice: whoever came first watches over it.
@@ -107,7 +109,9 @@ impl Replicas {
                 format!("the snapshot overlaps region {}, which is not running on this store", other.id);
             return Err((Reason::NotReady, reason));
         }
+        let mut sources = Vec::new();
         for other in self.overlapping(&region) {
+            sources.push(other.meta());
             if !self.is_taken_in(&other, &region).await {
                 let reason = format!(
                     "the snapshot overlaps region {}, which has not yet applied a split or merge",
@@ -119,10 +123,18 @@ impl Replicas {
         if !piece.is_last {
             return Ok(None);
         }
-        let landing = Arrivals::land(&self.arrivals, &region);
-        landing.map_err(|other| {
-            (Reason::NotReady, format!("the snapshot overlaps region {other}, which is applying a snapshot"))
-        })
+        let changing = |other: u64| {
+            (
+                Reason::NotReady,
+                format!("the snapshot overlaps region {other}, which is being installed or deleted"),
+            )
+        };
+        let landing = Arrivals::land(&self.arrivals, &region).map_err(changing)?;
+        // Another snapshot may have been installed since the first look, which can have waited for PD.
+        match self.overlapping(&region).iter().find(|other| !sources.contains(&other.meta())) {
+            Some(other) => Err(changing(other.group.id())),
+            None => Ok(landing),
+        }
     }
 }
 
@@ -146,5 +158,7 @@ mod tests {
         assert!(Arrivals::land(&arrivals, &region(5, "d", "")).is_ok_and(|landing| landing.is_some()));
         drop(first);
         assert!(Arrivals::land(&arrivals, &region(2, "c", "d")).is_ok());
+        arrivals.lock().deleting = Some(region(6, "a", "z"));
+        assert_eq!(Arrivals::land(&arrivals, &region(2, "c", "d")).err(), Some(6));
     }
 }

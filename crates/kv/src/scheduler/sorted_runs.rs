@@ -170,7 +170,7 @@ impl Scheduler {
             if !values.is_empty() {
                 self.engine.write(values, Durability::Buffered)?;
             }
-            self.engine.clear_locks(&span.start, &span.end)
+            self.engine.clear_range(Cf::Lock, &span.start, &span.end)
         };
         self.stream.apply(&event, clear).inspect_err(|error| self.replication.stop_writes(error))?;
         let committed = versions.iter().flat_map(|(key, _)| split_ts(key)).map(|(key, _)| key);

@@ -84,6 +84,7 @@ impl Run {
         let store = Store::open(NodeConfig::default(), Arc::new(remains), pd).await;
         model.now += 1;
         model.max_ts = model.now;
+        model.known_safe_point = 0;
         let mut differences = Vec::new();
         let mut run = Self { store, model };
         // If several states fit, nothing that is stored tells them apart.

@@ -183,6 +183,8 @@ pub struct Model {
     pub now: u64,
     pub max_ts: u64,
     pub safe_point: u64,
+    /// The safe point since the last restart.
+    pub known_safe_point: u64,
     pub txns: [Txn; 5],
     pub next_value: u64,
 }
@@ -284,6 +286,9 @@ impl Model {
         }
         if let Some(commit) = committed {
             return Ok((commit, if request.try_one_pc { commit } else { 0 }));
+        }
+        if start <= self.known_safe_point {
+            return Err(vec!["the transaction began before the GC safe point".into()]);
         }
         if !locked.is_empty() {
             return Err(locked);
@@ -474,6 +479,7 @@ impl Model {
 
     pub fn gc(&mut self, safe_point: u64) {
         self.safe_point = self.safe_point.max(safe_point);
+        self.known_safe_point = self.known_safe_point.max(safe_point);
         for state in self.keys.values_mut() {
             let below = state
                 .records

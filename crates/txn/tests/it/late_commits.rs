@@ -50,6 +50,10 @@ impl StoreConnector for Behind<Arc<dyn StoreConnector>> {
 impl StoreService for Behind<Arc<dyn StoreService>> {
     async fn call(&self, request: StoreRequest) -> Result<StoreResponse, TransportError> {
         let Self(link, store) = self;
+        // A stalled client sends none.
+        if matches!(request, StoreRequest::TxnHeartBeat(_)) {
+            return Err(TransportError::Timeout);
+        }
         if link.countdown.fetch_sub(1, Ordering::Relaxed) != 0 {
             return store.call(request).await;
         }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tidewater_disk::internal::encryption::{Keyring, SEALED_LINE_START, log_keyring, seal_line};
+use tidewater_disk::internal::sync_output_name;
 use tidewater_types::clock::WallClock;
 
 use crate::record::{self, LINE_START};
@@ -57,7 +58,7 @@ impl LogFile {
             file.write_all(b"\n")?;
         }
         // This also covers the renames of a rotation.
-        sync_parent(path)?;
+        sync_output_name(path)?;
         Ok(Self { path: path.to_owned(), file, keyring, unsynced: 0, lost: 0 })
     }
 
@@ -137,16 +138,6 @@ impl LogFile {
             name.push(format!(".{age}"));
         }
         name.into()
-    }
-}
-
-/// Makes the name of a file durable, unless its directory is not readable or the file system cannot sync directories.
-fn sync_parent(path: &Path) -> io::Result<()> {
-    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
-    let path = Path::new(".").join(path);
-    match File::open(path.parent().unwrap_or(&path)).and_then(|directory| directory.sync_all()) {
-        Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput | Unsupported) => Ok(()),
-        result => result,
     }
 }
 

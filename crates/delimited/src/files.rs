@@ -1,7 +1,5 @@
 //! Files on the server that statements read and write.
 
-use std::fs::File;
-use std::io;
 use std::path::{Path, PathBuf};
 
 use tidewater_statement::error::sql_error;
@@ -23,16 +21,6 @@ pub fn statement_file(allowed: &str, path: &str) -> Result<PathBuf, SqlError> {
     Err(SqlError::with(ErrorCode::OptionPreventsStatement, &[&"--secure-file-priv"]))
 }
 
-/// Makes the name of a file durable, unless its directory is not readable or the file system cannot sync directories.
-pub fn sync_parent(path: &Path) -> io::Result<()> {
-    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
-    let path = Path::new(".").join(path);
-    match File::open(path.parent().unwrap_or(&path)).and_then(|directory| directory.sync_all()) {
-        Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput | Unsupported) => Ok(()),
-        result => result,
-    }
-}
-
 /// Where a path leads, all links followed. The file itself need not be there.
 fn real_place(path: &Path) -> Option<PathBuf> {
     if let Ok(place) = path.canonicalize() {
@@ -46,7 +34,7 @@ fn real_place(path: &Path) -> Option<PathBuf> {
 }
 
 /// MySQL's error for a file that cannot be made. It is one of the system library's, with a number of these.
-pub(crate) fn cannot_create(path: &Path, error: &io::Error) -> SqlError {
+pub(crate) fn cannot_create(path: &Path, error: &std::io::Error) -> SqlError {
     let message = format!(
         "Can't create/write to file '{}' (OS errno {} - {})",
         path.display(),

@@ -15,8 +15,6 @@ mod decoder;
 mod files;
 mod first_look;
 mod format;
-#[doc(hidden)]
-pub mod internal;
 mod mapping;
 mod outfile;
 mod reader;

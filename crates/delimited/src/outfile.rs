@@ -5,6 +5,7 @@ use std::io::{BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use tidewater_chunk::Chunk;
+use tidewater_disk::internal::sync_output_name;
 use tidewater_expr::write_datum;
 use tidewater_parser::ast::{FieldsFormat, LinesFormat, SelectInto};
 use tidewater_statement::error::{sql_error, unsupported};
@@ -12,7 +13,7 @@ use tidewater_types::{Charset, Datum, ErrorCode, FieldType, SqlError};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::decoder::charset_of_file;
-use crate::files::{cannot_create, statement_file, sync_parent};
+use crate::files::{cannot_create, statement_file};
 
 /// The file that a query writes. It is removed again unless it is finished.
 pub struct Outfile {
@@ -187,7 +188,7 @@ impl NewFile {
 
     fn finish(mut self) -> Result<(), SqlError> {
         let synced = self.file.flush().and_then(|()| self.file.get_ref().sync_all());
-        synced.and_then(|()| sync_parent(&self.path)).map_err(|error| self.failed(&error))?;
+        synced.and_then(|()| sync_output_name(&self.path)).map_err(|error| self.failed(&error))?;
         self.is_finished = true;
         Ok(())
     }

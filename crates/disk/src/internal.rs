@@ -1,5 +1,7 @@
 //! Items that only Tidewater's crates use. They are not part of the stable API.
 
+pub use crate::directory::sync_output_name;
+
 pub mod encryption {
     //! Encryption at rest, for whole directories.
 

@@ -5,8 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use tidewater_accounts::Rights;
-use tidewater_delimited::internal::sync_parent;
 use tidewater_delimited::statement_file;
+use tidewater_disk::internal::sync_output_name;
 use tidewater_session::extensions::ImportHost;
 use tidewater_statement::{ResultTable, Row, StatementContext, text};
 use tidewater_tabular::{Batch, Format, OutputType, Writer};
@@ -132,7 +132,7 @@ fn write(path: &Path, rows: &[Row]) -> Result<(), SqlError> {
         }
         writer.finish()?;
         file.sync_all()?;
-        Ok(sync_parent(path)?)
+        Ok(sync_output_name(path)?)
     };
     fill().map_err(|error| {
         _ = std::fs::remove_file(path);

@@ -1,6 +1,6 @@
 //! `tidewater export`: writes a table or the result of a query to a file.
 
-use std::fs::{File, Permissions};
+use std::fs::Permissions;
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -10,6 +10,7 @@ use mysql_async::consts::{ColumnFlags, ColumnType};
 use mysql_async::prelude::{Protocol, Queryable};
 use mysql_async::{Column, QueryResult, Value};
 use tempfile::NamedTempFile;
+use tidewater_disk::internal::sync_output_name;
 use tidewater_tabular::internal::WriterOptions;
 use tidewater_tabular::{Format, OutputType, Writer};
 use tokio::runtime::Builder;
@@ -123,18 +124,8 @@ impl Destination {
         let Some((file, path)) = self.file else { return Ok(None) };
         file.as_file().sync_all()?;
         file.persist_noclobber(&path).map_err(|failed| unwritable(&path, failed.error))?;
-        sync_parent(&path).map_err(|error| unwritable(&path, error))?;
+        sync_output_name(&path).map_err(|error| unwritable(&path, error))?;
         Ok(Some(path))
-    }
-}
-
-/// Makes the name of a file durable, unless its directory is not readable or the file system cannot sync directories.
-fn sync_parent(path: &Path) -> io::Result<()> {
-    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
-    let path = Path::new(".").join(path);
-    match File::open(path.parent().unwrap_or(&path)).and_then(|directory| directory.sync_all()) {
-        Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput | Unsupported) => Ok(()),
-        result => result,
     }
 }
 

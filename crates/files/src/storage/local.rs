@@ -12,6 +12,7 @@ use bytes::Bytes;
 use tempfile::NamedTempFile;
 use tidewater_delimited::statement_file;
 use tidewater_disk::internal::encryption::FileCursor;
+use tidewater_disk::internal::sync_output_name;
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::from_exec;
 use tidewater_types::SqlError;
@@ -164,8 +165,7 @@ impl NewObject for NewFile {
                 ErrorKind::AlreadyExists => already_exists(&name),
                 _ => cannot_write(&name, failed.error),
             })?;
-            let directory = File::open(path.parent().unwrap_or(&path));
-            directory.and_then(|directory| directory.sync_all()).map_err(|error| cannot_write(&name, error))
+            sync_output_name(&path).map_err(|error| cannot_write(&name, error))
         })
         .await
     }

@@ -42,8 +42,8 @@
 //!
 //! # What we leave out
 //! A lease of its own for the owner (TiDB asks etcd); a read of one key at the newest timestamp, which costs no request
-//! to the placement driver, checks no lease (the session only sees that the schema it has did not change meanwhile): a
-//! node out of touch may answer it by an old one. All other reads wait for the lease ([`Ddl::await_schema`]).
+//! to the placement driver, checks the lease only beforehand and by this machine's clock: a node that stalls within it
+//! may answer by an old schema. All other reads wait for a lease that covers their timestamp ([`Ddl::await_schema`]).
 
 pub(crate) mod versions;
 

@@ -239,12 +239,15 @@ pub(crate) fn may_be_outdated(env: &Environment, error: &SqlError) -> bool {
         && env.db.ddl().is_one_of_several()
 }
 
-/// Whether a statement answers from this node's copy of the schema or the accounts, which is current only with a
+/// Whether a statement without a plan depends on this node's copy of the schema or the accounts, which is current only with a
 /// lease. Statements that show the node's own state must work without one.
-pub(crate) fn shows_definitions(statement: &ast::Statement) -> bool {
+pub(crate) fn uses_definitions(statement: &ast::Statement) -> bool {
     use ShowKind as K;
-    let ast::Statement::Show(show) = statement else {
-        return matches!(statement, ast::Statement::DescribeTable(_));
+    let show = match statement {
+        ast::Statement::Show(show) => show,
+        ast::Statement::DescribeTable(_) => return true,
+        ast::Statement::Begin(_) | ast::Statement::Flush(_) => return false,
+        _ => return statement.commits_implicitly(),
     };
     matches!(
         show.kind,

@@ -511,10 +511,11 @@ impl TransactionState {
             let ts = env.db.services.current_ts().await?;
             return Ok(self.open(env).await?.txn.snapshot_at(StartTs(ts), ReadIsolation::Snapshot));
         }
-        // Only a timestamp shows whether the rows are newer than a transaction's schema changes.
+        // Only a timestamp shows whether the rows are newer than a transaction's schema changes, or than the lease.
         if reads == Reads::OneKey
             && env.db.shortcuts.has(Shortcut::LatestReads)
             && !env.db.ddl().metadata_locks().has_owned_requests()
+            && env.db.ddl().has_lease()
         {
             return Ok(env.db.client().snapshot(Snapshot::LATEST));
         }

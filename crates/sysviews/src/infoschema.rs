@@ -25,6 +25,28 @@ use crate::{Columns, INFORMATION_SCHEMA, PERFORMANCE_SCHEMA, Privilege, Row, Row
 const BY_TABLE: [&str; 2] = ["TABLE_SCHEMA", "TABLE_NAME"];
 const BY_CONSTRAINT: [&str; 2] = ["CONSTRAINT_SCHEMA", "TABLE_NAME"];
 
+/// The tables by which applications learn the schema. Unlike those on the state of the node, they need its lease.
+const DEFINITIONS: [&str; 14] = [
+    "CHECK_CONSTRAINTS",
+    "COLUMNS",
+    "EVENTS",
+    "KEY_COLUMN_USAGE",
+    "PARAMETERS",
+    "PARTITIONS",
+    "REFERENTIAL_CONSTRAINTS",
+    "ROUTINES",
+    "SCHEMATA",
+    "STATISTICS",
+    "TABLES",
+    "TABLE_CONSTRAINTS",
+    "TRIGGERS",
+    "VIEWS",
+];
+
+pub(crate) fn has_definitions(table: &VirtualTable) -> bool {
+    table.schema == INFORMATION_SCHEMA && DEFINITIONS.contains(&table.name.as_str())
+}
+
 pub(crate) fn tables() -> Vec<VirtualTable> {
     let table = |name, columns: Columns, rows| VirtualTable::new(INFORMATION_SCHEMA, name, columns, rows);
     let of_cluster = |name, columns, rows| table(name, columns, rows).requiring(Privilege::Process);

@@ -10,6 +10,7 @@ use tidewater_planner::{ScanColumn, VirtualTableScan};
 use tidewater_statement::error::no_such_table;
 use tidewater_types::{Datum, FieldType};
 
+use crate::infoschema::has_definitions;
 use crate::{Batches, Filter, Row, Source};
 
 /// Where the virtual tables of one statement get their rows.
@@ -61,7 +62,11 @@ impl Operator for Scan {
                 let scanned = &self.plan.table;
                 let table = source.node.registry.get(scanned.info.id);
                 let table = table.ok_or_else(|| no_such_table(&scanned.database, scanned.info.name.as_str()));
-                let batches = table.and_then(|table| table.read(Source { filter, ..Source::clone(source) }));
+                let table = table.map_err(ExecError::Sql)?;
+                if !source.node.services.ddl.has_lease() && has_definitions(table) {
+                    source.confirm_schema().await.map_err(ExecError::Sql)?;
+                }
+                let batches = table.read(Source { filter, ..Source::clone(source) });
                 batches.map_err(ExecError::Sql)?.fuse().boxed()
             }
         };

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use futures::TryStreamExt;
 use tidewater_accounts::Privileges;
 use tidewater_catalog::{DbInfo, InfoSchema, TableInfo};
+use tidewater_ddl::DdlError;
 use tidewater_expr::EvalContext;
 use tidewater_schema::internal::with_current_columns;
 use tidewater_statement::StatementContext;
-use tidewater_statement::error::no_such_table;
+use tidewater_statement::error::{from_ddl, no_such_table};
 use tidewater_sysvars::Values;
 use tidewater_types::{Datum, ErrorCode, SqlError, TimeZone, Warning, WarningLevel, Warnings};
 
@@ -87,6 +88,16 @@ impl Source {
             code: ErrorCode::UnknownError.number(),
             message,
         });
+    }
+
+    /// Waits for the node's lease, and fails if the schema has changed while there was none.
+    pub(crate) async fn confirm_schema(&self) -> Result<(), SqlError> {
+        let services = &self.node.services;
+        services.ddl.await_lease().await.map_err(from_ddl)?;
+        if services.schema().version() > self.schema.version() {
+            return Err(from_ddl(DdlError::OutOfDate));
+        }
+        Ok(())
     }
 
     /// Returns the recorder of the reader's session.

@@ -169,13 +169,14 @@ async fn a_resumed_switch_notices_whether_the_source_has_changed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_whole_server_needs_an_account_that_lists_all_databases() {
     let setup = format!(
-        "{MOVER}; CREATE DATABASE hidden; CREATE TABLE hidden.t (id INT PRIMARY KEY); INSERT INTO hidden.t VALUES (5);
+        "{MOVER}; DROP DATABASE test;
         CREATE ROLE reader; GRANT SELECT, TRIGGER, EVENT ON *.* TO reader; GRANT reader TO mover"
     );
     let (source, target) = small_servers(&setup).await;
     let result = migrate_as("mover", &source, &target, &["--no-accounts"]).await;
     assert!(matches!(result, Err(MigrateError::Differences(1))), "{result:?}");
 
+    source.run("CREATE DATABASE hidden; CREATE TABLE hidden.t (id INT PRIMARY KEY); INSERT INTO hidden.t VALUES (5)").await;
     source.run("SET DEFAULT ROLE reader TO mover").await;
     migrate_as("mover", &source, &target, &["--no-accounts", "--restart"]).await.unwrap();
     assert_eq!(target.text("SELECT CONCAT(id) FROM hidden.t").await, "5");

@@ -19,7 +19,7 @@ use crate::error::{sql_error, unsupported};
 use crate::extensions::binlog;
 use crate::extensions::{CommandHandler, Effect, resource_groups};
 use crate::infile::{Destination, LocalInfile};
-use crate::metadata_locks::{confirm_lease, shows_definitions};
+use crate::metadata_locks::{confirm_lease, uses_definitions};
 use crate::processes::KillTarget;
 use crate::query_end::QueryEnd;
 use crate::result::{OkResult, RecordSet, StatementResult};
@@ -35,7 +35,7 @@ impl Session {
     ) -> Result<StatementResult, SqlError> {
         if !self.env.db.ddl().has_lease() {
             Box::pin(lost_locks::confirm(&self.env, &self.transaction.table_locks)).await?;
-            if shows_definitions(statement) {
+            if uses_definitions(statement) {
                 Box::pin(confirm_lease(&self.env, &self.transaction)).await?;
             }
         }

@@ -268,9 +268,13 @@ fn a_node_without_a_lease_does_not_deny_that_a_table_exists() {
     simulate(1, async {
         let cluster = Cluster::new(1, calm()).await;
         let (a, behind) = (cluster.sql(0).await, cluster.sql(1).await);
+        for sql in ["CREATE TABLE old (id INT PRIMARY KEY)", "INSERT INTO old VALUES (1)"] {
+            must(&mut behind.session(), sql).await;
+        }
         behind.plug(false);
-        must(&mut a.session(), "CREATE TABLE t (a INT)").await;
-        must(&mut a.session(), "CREATE DATABASE d").await;
+        for sql in ["CREATE TABLE t (a INT)", "CREATE DATABASE d", "TRUNCATE old"] {
+            must(&mut a.session(), sql).await;
+        }
         for sql in [
             "SELECT a FROM t",
             "USE d",
@@ -279,6 +283,8 @@ fn a_node_without_a_lease_does_not_deny_that_a_table_exists() {
             "SHOW CREATE TABLE t",
             "DESCRIBE t",
             "DROP TABLE t",
+            "DROP TABLE IF EXISTS t",
+            "SELECT id FROM old WHERE id = 1",
             "ALTER TABLE t ADD b INT",
             "SELECT COUNT(*) FROM information_schema.tables WHERE table_name = 't'",
         ] {

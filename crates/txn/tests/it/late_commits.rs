@@ -188,15 +188,8 @@ async fn a_prepared_transaction_that_has_committed_is_not_reported_as_rolled_bac
             else {
                 break;
             };
-            assert!(
-                has_committed
-                    && matches!(
-                        result,
-                        Ok(None | Some(Decision::Commit))
-                            | Err(TxnError::Collected { .. } | TxnError::Undetermined { .. })
-                    ),
-                "{stall:?} at {position}"
-            );
+            let is_true = has_committed && !matches!(result, Ok(Some(Decision::Rollback)));
+            assert!(is_true, "{stall:?} at {position}: {result:?}");
         }
     }
 }

@@ -4,7 +4,7 @@
 //! mark ── keyspaces ── regions ── files, several at a time ── the version of the system tables in place of the mark
 //! ```
 //! The mark is a negative number where SQL nodes look for that version: the timestamp of the backup. They refuse to
-//! serve as long as it is there, and by it a restore that goes on knows what it finds. Different backups can have
+//! serve as long as it is there, and a resumed restore recognizes its own work by it. Different backups can have
 //! the same timestamp, so the identity of the source is stored beside the mark, for as long as the mark is there.
 
 use std::path::{Path, PathBuf};

@@ -211,8 +211,8 @@ async fn run_steps(
     let mut planned = Some(table.update_ts);
     // A job that fails takes itself back, but not the jobs before it.
     let (mut notes, mut way_back) = (Vec::new(), None);
-    // Nothing takes a rebuild back, so the jobs behind it must end too. Not those before a validation: they could
-    // go on in the background, and the validation would then come too early.
+    // A rebuild cannot be undone, so the jobs after it must complete too. Not those before a validation: they could
+    // continue in the background, and the validation would then come too early.
     let mut is_rebuilt = false;
     let last_validation = steps.iter().rposition(|step| match step {
         AlterStep::VerifyCheck { .. } => true,

@@ -52,7 +52,7 @@ pub(crate) async fn number_behind_rows(
     let schema = cx.schema();
     // The same statement may have renamed the table.
     let Some((home, current)) = schema.located_table(table.id) else { return Ok(()) };
-    // The table has been rebuilt for good. Stopping here would leave a counter that repeats the numbers of its rows.
+    // The rebuild is committed. Stopping here would leave a counter that repeats the numbers of its rows.
     let query = last_number_query([home, &current.name, column])?;
     let last = positive(host.first_value_despite_kill(&schema, &query).await?);
     if last == 0 {

@@ -35,7 +35,7 @@ pub(crate) async fn run_undo(
     run_job_with(cx, host, kind, database, Some(table), options, sql).await
 }
 
-/// Runs a job that completes a change which cannot be undone, even after KILL. Like an undo, it goes on in the
+/// Runs a job that completes a change which cannot be undone, even after KILL. Like an undo, it continues in the
 /// background if its client stops waiting.
 pub(crate) async fn run_to_completion(
     cx: &StatementContext,

@@ -85,7 +85,10 @@ impl TtlScheduler {
                         message: format!("TTL job of {}.{}: {}", home.name, table.name, error.message),
                         ..error
                     }));
-                    finished.insert(table.id, Instant::now());
+                    // A lapse of the lease ends a job early.
+                    if services.ddl.is_owner() {
+                        finished.insert(table.id, Instant::now());
+                    }
                 }
             }
             outcome

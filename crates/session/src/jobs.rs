@@ -137,6 +137,14 @@ impl<S: Send + 'static> Job<S> {
             let Some(database) = database.upgrade().filter(|database| !database.ddl().is_stopped()) else {
                 return;
             };
+            // An owner whose lease has lapsed for a moment must not skip a whole interval.
+            if self.scope == Scope::Owner && !database.ddl().has_lease() {
+                tokio::select! {
+                    biased;
+                    _ = stopped.wait_for(|is_stopped| *is_stopped) => return,
+                    _ = database.ddl().await_lease() => {}
+                }
+            }
             last = Some(match self.scope {
                 Scope::Owner if !database.ddl().is_owner() => Ok(()),
                 _ => recorded(&database, slot, (self.run)(&database, &mut state)).await,

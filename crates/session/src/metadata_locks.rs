@@ -239,8 +239,8 @@ pub(crate) fn may_be_outdated(env: &Environment, error: &SqlError) -> bool {
         && env.db.ddl().is_one_of_several()
 }
 
-/// Whether a statement without a plan depends on this node's copy of the schema or the accounts, which is current only with a
-/// lease. Statements that show the node's own state must work without one.
+/// Whether a statement without a plan depends on this node's copy of the schema or the accounts, which is current only
+/// with a lease. Statements that show the node's own state must work without one.
 pub(crate) fn uses_definitions(statement: &ast::Statement) -> bool {
     use ShowKind as K;
     let show = match statement {

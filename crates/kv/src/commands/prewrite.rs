@@ -337,7 +337,7 @@ impl Prewrite {
         }
     }
 
-    /// Garbage collection removes the records that would stop a delayed or repeated request. This must follow the reads.
+    /// Garbage collection removes the records that would stop a delayed or repeated request. Call it after the reads.
     fn check_not_collected(&self, context: &CommandContext<'_>) -> Result<(), CommandError> {
         let safe_point = context.concurrency.collected();
         if !safe_point.is_zero() && self.start_ts.0 <= safe_point {

@@ -176,8 +176,8 @@ async fn a_whole_server_needs_an_account_that_lists_all_databases() {
     let result = migrate_as("mover", &source, &target, &["--no-accounts"]).await;
     assert!(matches!(result, Err(MigrateError::Differences(1))), "{result:?}");
 
-    source.run("CREATE DATABASE hidden; CREATE TABLE hidden.t (id INT PRIMARY KEY); INSERT INTO hidden.t VALUES (5)").await;
-    source.run("SET DEFAULT ROLE reader TO mover").await;
+    source.run("CREATE DATABASE hidden; CREATE TABLE hidden.t (id INT PRIMARY KEY)").await;
+    source.run("INSERT INTO hidden.t VALUES (5); SET DEFAULT ROLE reader TO mover").await;
     migrate_as("mover", &source, &target, &["--no-accounts", "--restart"]).await.unwrap();
     assert_eq!(target.text("SELECT CONCAT(id) FROM hidden.t").await, "5");
 }

@@ -50,7 +50,7 @@ pub(super) fn is_due_to_repetition(local: &Local, error: &SqlError) -> bool {
     is_on_accounts(&local.statement) && matches!(error.code, 1396 | 1141 | 1147 | 1403 | 3638)
 }
 
-/// Whether the statement's job may go on despite the error: after KILL, or when the run is superseded.
+/// Whether the statement's job may continue despite the error: after KILL, or when the run is superseded.
 pub(super) fn is_undecided(error: &SqlError) -> bool {
     matches!(error.code, 1105 | 1317)
 }

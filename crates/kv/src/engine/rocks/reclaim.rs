@@ -12,7 +12,7 @@ use crate::Cf;
 /// Less than this does not justify rewriting the files that a range shares with its neighbors.
 const RECLAIMED_BYTES_MIN: u64 = 1 << 20;
 
-/// Ranges that were deleted since the last call of [`Self::reclaim`].
+/// Deleted ranges whose space has not been reclaimed.
 #[derive(Default)]
 pub(super) struct DeletedRanges(Mutex<Vec<Deleted>>);
 
@@ -28,13 +28,15 @@ impl DeletedRanges {
     }
 
     pub(super) fn reclaim(&self, db: &OpenDb) {
-        let ranges = std::mem::take(&mut *self.0.lock());
+        let is_ready = |range: &mut Deleted| !db.quarantine.affects(range.cf.name());
+        let ranges: Vec<_> = self.0.lock().extract_if(.., is_ready).collect();
         if ranges.is_empty() {
             return;
         }
         // A write-ahead log is deleted only after every family has been flushed.
         if let Err(error) = db.flush() {
             tracing::warn!(%error, "failed to reclaim the space of deleted data");
+            self.0.lock().extend(ranges);
             return;
         }
         let size = |range: &Deleted| {

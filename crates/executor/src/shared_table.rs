@@ -4,9 +4,11 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use futures::lock::Mutex;
+use futures::future::{BoxFuture, Shared};
+use futures::{FutureExt, TryFutureExt};
+use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
-use tidewater_types::FieldType;
+use tidewater_types::{FieldType, SqlError};
 
 use crate::context::ExecContext;
 use crate::error::ExecError;
@@ -16,41 +18,44 @@ use crate::values::Values;
 
 /// See the module documentation.
 pub struct SharedTable {
-    ctx: ExecContext,
-    state: Mutex<State>,
+    /// Any reader continues the work: the one that began it may be in a worker that a `LIMIT` has ended.
+    rows: Shared<BoxFuture<'static, Result<Arc<Run>, Arc<Failure>>>>,
 }
 
-enum State {
-    /// No scan has been opened yet.
-    Waiting(BoxedOperator),
-    Ready(Arc<Run>),
-    /// The plan failed, and the statement with it.
-    Failed,
+/// The error of the plan. Errors cannot be cloned, so only the first reader receives the original.
+struct Failure {
+    original: Mutex<Option<ExecError>>,
+    copy: Option<SqlError>,
+}
+
+impl Failure {
+    fn new(error: ExecError) -> Arc<Failure> {
+        Arc::new(Failure { copy: error.to_sql_error(), original: Mutex::new(Some(error)) })
+    }
+
+    fn report(&self) -> ExecError {
+        let error = self.original.lock().take().or_else(|| self.copy.clone().map(ExecError::Sql));
+        error.unwrap_or(ExecError::InvalidPlan {
+            reason: "a common table expression was read again after it failed",
+        })
+    }
 }
 
 impl SharedTable {
     /// The rows that `plan` gives.
-    pub fn new(ctx: &ExecContext, plan: BoxedOperator) -> Arc<SharedTable> {
-        Arc::new(SharedTable { ctx: ctx.clone(), state: Mutex::new(State::Waiting(plan)) })
+    pub fn new(ctx: &ExecContext, mut plan: BoxedOperator) -> Arc<SharedTable> {
+        let ctx = ctx.clone();
+        let rows = async move {
+            plan.open().await?;
+            let rows = RunWriter::new(&ctx, plan.schema()).drain(&mut plan).await?;
+            plan.close().await;
+            Ok(rows)
+        };
+        Arc::new(SharedTable { rows: rows.map_err(Failure::new).boxed().shared() })
     }
 
     async fn rows(&self) -> Result<Arc<Run>, ExecError> {
-        let mut state = self.state.lock().await;
-        match std::mem::replace(&mut *state, State::Failed) {
-            State::Waiting(mut plan) => {
-                plan.open().await?;
-                let rows = RunWriter::new(&self.ctx, plan.schema()).drain(&mut plan).await?;
-                plan.close().await;
-                *state = State::Ready(rows);
-            }
-            other => *state = other,
-        }
-        match &*state {
-            State::Ready(rows) => Ok(Arc::clone(rows)),
-            State::Waiting(_) | State::Failed => Err(ExecError::InvalidPlan {
-                reason: "a common table expression was read again after it failed",
-            }),
-        }
+        self.rows.clone().await.map_err(|failure| failure.report())
     }
 }
 
@@ -99,6 +104,7 @@ impl Operator for SharedScan {
 
 #[cfg(test)]
 mod tests {
+    use futures::channel::oneshot;
     use tidewater_types::Datum;
 
     use super::*;
@@ -114,6 +120,40 @@ mod tests {
             let mut scan = SharedScan::new(&ctx, Arc::clone(&table), vec![0], schema.clone());
             let chunks = futures::executor::block_on(collect(&mut scan)).unwrap();
             assert_eq!(chunks.iter().map(Chunk::num_rows).sum::<usize>(), 2);
+        }
+    }
+
+    /// Waits for the result of its `open`, and has no rows.
+    struct Waiting(oneshot::Receiver<Result<(), ExecError>>);
+
+    #[async_trait]
+    impl Operator for Waiting {
+        fn schema(&self) -> &[FieldType] {
+            &[]
+        }
+
+        async fn open(&mut self) -> Result<(), ExecError> {
+            (&mut self.0).await.unwrap()
+        }
+
+        async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
+            Ok(None)
+        }
+
+        async fn close(&mut self) {}
+    }
+
+    #[test]
+    fn later_readers_get_the_outcome_of_an_abandoned_one() {
+        for (outcome, expected) in [(Ok(()), None), (Err(ExecError::Killed), Some(1317))] {
+            let (sender, receiver) = oneshot::channel();
+            let table = SharedTable::new(&ExecContext::default(), Box::new(Waiting(receiver)));
+            assert!(table.rows().now_or_never().is_none());
+            assert!(sender.send(outcome).is_ok());
+            for _ in 0..2 {
+                let rows = futures::executor::block_on(table.rows());
+                assert_eq!(rows.err().and_then(|error| error.code()), expected);
+            }
         }
     }
 }

@@ -25,40 +25,19 @@ use crate::{Columns, INFORMATION_SCHEMA, PERFORMANCE_SCHEMA, Privilege, Row, Row
 const BY_TABLE: [&str; 2] = ["TABLE_SCHEMA", "TABLE_NAME"];
 const BY_CONSTRAINT: [&str; 2] = ["CONSTRAINT_SCHEMA", "TABLE_NAME"];
 
-/// The tables by which applications learn the schema. Unlike those on the state of the node, they need its lease.
-const DEFINITIONS: [&str; 14] = [
-    "CHECK_CONSTRAINTS",
-    "COLUMNS",
-    "EVENTS",
-    "KEY_COLUMN_USAGE",
-    "PARAMETERS",
-    "PARTITIONS",
-    "REFERENTIAL_CONSTRAINTS",
-    "ROUTINES",
-    "SCHEMATA",
-    "STATISTICS",
-    "TABLES",
-    "TABLE_CONSTRAINTS",
-    "TRIGGERS",
-    "VIEWS",
-];
-
-pub(crate) fn has_definitions(table: &VirtualTable) -> bool {
-    table.schema == INFORMATION_SCHEMA && DEFINITIONS.contains(&table.name.as_str())
-}
-
 pub(crate) fn tables() -> Vec<VirtualTable> {
     let table = |name, columns: Columns, rows| VirtualTable::new(INFORMATION_SCHEMA, name, columns, rows);
+    let of_catalog = |name, columns, rows| VirtualTable { needs_lease: true, ..table(name, columns, rows) };
     let of_cluster = |name, columns, rows| table(name, columns, rows).requiring(Privilege::Process);
     let tables = vec![
         table("ADMINISTRABLE_ROLE_AUTHORIZATIONS", ROLE_AUTHORIZATIONS, Rows::Empty),
-        table(
+        of_catalog(
             "APPLICABLE_ROLES",
             ROLE_AUTHORIZATIONS,
             Rows::computed(|source| source.privileges.applicable_role_rows()),
         ),
         table("CHARACTER_SETS", CHARACTER_SETS, Rows::computed(|_| server_tables::character_sets())),
-        table(
+        of_catalog(
             "CHECK_CONSTRAINTS",
             CHECK_CONSTRAINTS,
             Rows::per_table(BY_CONSTRAINT, keys::check_constraints),
@@ -75,8 +54,8 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
             COLLATION_CHARACTER_SET_APPLICABILITY,
             Rows::computed(|_| server_tables::applicability()),
         ),
-        table("COLUMNS", COLUMNS, Rows::per_table(BY_TABLE, columns::columns)),
-        table(
+        of_catalog("COLUMNS", COLUMNS, Rows::per_table(BY_TABLE, columns::columns)),
+        of_catalog(
             "COLUMN_PRIVILEGES",
             COLUMN_PRIVILEGES,
             Rows::computed(|source| source.privileges.column_privilege_rows()),
@@ -85,40 +64,48 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
         table("DDL_JOBS", DDL_JOBS, Rows::fetched(jobs::rows)),
         table("ENABLED_ROLES", ENABLED_ROLES, Rows::computed(|source| source.privileges.enabled_role_rows())),
         table("ENGINES", ENGINES, Rows::computed(|_| server_tables::engines())),
-        table("EVENTS", EVENTS, Rows::fetched(programs::events)),
+        of_catalog("EVENTS", EVENTS, Rows::fetched(programs::events)),
         table("FILES", FILES, Rows::Empty),
         table("KEYWORDS", KEYWORDS, Rows::computed(|_| server_tables::keywords())),
-        table("KEY_COLUMN_USAGE", KEY_COLUMN_USAGE, Rows::per_table(BY_TABLE, keys::key_column_usage)),
-        table("MYSQL_INCOMPATIBILITIES", incompatibilities::COLUMNS, Rows::computed(incompatibilities::rows))
-            .requiring(Privilege::Process),
+        of_catalog("KEY_COLUMN_USAGE", KEY_COLUMN_USAGE, Rows::per_table(BY_TABLE, keys::key_column_usage)),
+        of_catalog(
+            "MYSQL_INCOMPATIBILITIES",
+            incompatibilities::COLUMNS,
+            Rows::computed(incompatibilities::rows),
+        )
+        .requiring(Privilege::Process),
         table("OPTIMIZER_TRACE", OPTIMIZER_TRACE, Rows::Empty),
-        table("PARAMETERS", PARAMETERS, Rows::computed(programs::parameters)),
-        table("PARTITIONS", PARTITIONS, Rows::per_table(BY_TABLE, catalog_tables::partitions)),
-        table("PLACEMENT_POLICIES", PLACEMENT_POLICIES, Rows::computed(catalog_tables::placement_policies)),
+        of_catalog("PARAMETERS", PARAMETERS, Rows::computed(programs::parameters)),
+        of_catalog("PARTITIONS", PARTITIONS, Rows::per_table(BY_TABLE, catalog_tables::partitions)),
+        of_catalog(
+            "PLACEMENT_POLICIES",
+            PLACEMENT_POLICIES,
+            Rows::computed(catalog_tables::placement_policies),
+        ),
         table("PLAN_HISTORY", PLAN_HISTORY, Rows::computed(server_tables::plan_history)),
         table("PLAN_REGRESSIONS", PLAN_REGRESSIONS, Rows::computed(server_tables::plan_regressions)),
         table("PLUGINS", PLUGINS, Rows::computed(server_tables::plugins)),
-        table(
+        of_catalog(
             "REFERENTIAL_CONSTRAINTS",
             REFERENTIAL_CONSTRAINTS,
             Rows::per_table(BY_CONSTRAINT, keys::referential_constraints),
         ),
         table("ROLE_COLUMN_GRANTS", ROLE_COLUMN_GRANTS, Rows::Empty),
         table("ROLE_TABLE_GRANTS", ROLE_TABLE_GRANTS, Rows::Empty),
-        table("ROUTINES", ROUTINES, Rows::computed(programs::routines)),
-        table("SCHEMATA", SCHEMATA, Rows::computed(catalog_tables::schemata)),
-        table(
+        of_catalog("ROUTINES", ROUTINES, Rows::computed(programs::routines)),
+        of_catalog("SCHEMATA", SCHEMATA, Rows::computed(catalog_tables::schemata)),
+        of_catalog(
             "SCHEMA_PRIVILEGES",
             SCHEMA_PRIVILEGES,
             Rows::computed(|source| source.privileges.schema_privilege_rows()),
         ),
-        table(
+        of_catalog(
             "SEQUENCES",
             SEQUENCES,
             Rows::per_table(["SEQUENCE_SCHEMA", "SEQUENCE_NAME"], catalog_tables::sequences),
         ),
-        table("STATISTICS", STATISTICS, Rows::per_table(BY_TABLE, keys::statistics)),
-        table(
+        of_catalog("STATISTICS", STATISTICS, Rows::per_table(BY_TABLE, keys::statistics)),
+        of_catalog(
             "ST_GEOMETRY_COLUMNS",
             ST_GEOMETRY_COLUMNS,
             Rows::per_table(BY_TABLE, columns::geometry_columns),
@@ -129,42 +116,46 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
             Rows::computed(|_| spatial::reference_systems()),
         ),
         table("ST_UNITS_OF_MEASURE", ST_UNITS_OF_MEASURE, Rows::computed(|_| spatial::units())),
-        table("TABLES", TABLES, Rows::fetched(catalog_tables::tables)),
+        of_catalog("TABLES", TABLES, Rows::fetched(catalog_tables::tables)),
         table("TABLESPACES", TABLESPACES, Rows::Empty),
-        table("TABLE_CONSTRAINTS", TABLE_CONSTRAINTS, Rows::per_table(BY_TABLE, keys::table_constraints)),
-        table(
+        of_catalog(
+            "TABLE_CONSTRAINTS",
+            TABLE_CONSTRAINTS,
+            Rows::per_table(BY_TABLE, keys::table_constraints),
+        ),
+        of_catalog(
             "TABLE_PRIVILEGES",
             TABLE_PRIVILEGES,
             Rows::computed(|source| source.privileges.table_privilege_rows()),
         ),
-        table(
+        of_catalog(
             "TIDB_CHECK_CONSTRAINTS",
             TIDB_CHECK_CONSTRAINTS,
             Rows::per_table(BY_CONSTRAINT, keys::tidb_check_constraints),
         ),
-        table("TIDB_INDEXES", TIDB_INDEXES, Rows::per_table(BY_TABLE, keys::tidb_indexes)),
+        of_catalog("TIDB_INDEXES", TIDB_INDEXES, Rows::per_table(BY_TABLE, keys::tidb_indexes)),
         of_cluster("TIKV_REGION_PEERS", TIKV_REGION_PEERS, Rows::fetched(cluster_tables::region_peers)),
         of_cluster("TIKV_REGION_STATUS", TIKV_REGION_STATUS, Rows::fetched(cluster_tables::region_status)),
         of_cluster("TIKV_STORE_STATUS", TIKV_STORE_STATUS, Rows::fetched(cluster_tables::store_status)),
-        table(
+        of_catalog(
             "TRIGGERS",
             TRIGGERS,
             Rows::per_table(["TRIGGER_SCHEMA", "EVENT_OBJECT_TABLE"], programs::triggers),
         ),
-        table(
+        of_catalog(
             "USER_ATTRIBUTES",
             USER_ATTRIBUTES,
             Rows::computed(|source| source.privileges.user_attribute_rows()),
         ),
-        table(
+        of_catalog(
             "USER_PRIVILEGES",
             USER_PRIVILEGES,
             Rows::computed(|source| source.privileges.user_privilege_rows()),
         ),
         table("VARIABLES_INFO", VARIABLES_INFO, Rows::computed(server_tables::variables_info)),
-        table("VIEWS", VIEWS, Rows::per_table(BY_TABLE, catalog_tables::views)),
-        table("VIEW_ROUTINE_USAGE", VIEW_ROUTINE_USAGE, Rows::per_table(BY_TABLE, views::routine_usage)),
-        table(
+        of_catalog("VIEWS", VIEWS, Rows::per_table(BY_TABLE, catalog_tables::views)),
+        of_catalog("VIEW_ROUTINE_USAGE", VIEW_ROUTINE_USAGE, Rows::per_table(BY_TABLE, views::routine_usage)),
+        of_catalog(
             "VIEW_TABLE_USAGE",
             VIEW_TABLE_USAGE,
             Rows::per_table(["VIEW_SCHEMA", "VIEW_NAME"], views::table_usage),

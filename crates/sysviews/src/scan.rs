@@ -10,7 +10,6 @@ use tidewater_planner::{ScanColumn, VirtualTableScan};
 use tidewater_statement::error::no_such_table;
 use tidewater_types::{Datum, FieldType};
 
-use crate::infoschema::has_definitions;
 use crate::{Batches, Filter, Row, Source};
 
 /// Where the virtual tables of one statement get their rows.
@@ -63,7 +62,7 @@ impl Operator for Scan {
                 let table = source.node.registry.get(scanned.info.id);
                 let table = table.ok_or_else(|| no_such_table(&scanned.database, scanned.info.name.as_str()));
                 let table = table.map_err(ExecError::Sql)?;
-                if !source.node.services.ddl.has_lease() && has_definitions(table) {
+                if table.needs_lease && !source.node.services.ddl.has_lease() {
                     source.confirm_schema().await.map_err(ExecError::Sql)?;
                 }
                 let batches = table.read(Source { filter, ..Source::clone(source) });

@@ -22,7 +22,9 @@ pub struct VirtualTable {
     pub(crate) privilege: Privilege,
     pub(crate) rows: Rows,
     pub(crate) has_cluster_form: bool,
-    is_across_nodes: bool,
+    pub(crate) is_across_nodes: bool,
+    /// Whether the rows come from the node's copy of the schema or the grants, which is current only under its lease.
+    pub(crate) needs_lease: bool,
     /// The number of final columns that `SELECT *` omits.
     pub(crate) invisible_columns: usize,
 }
@@ -39,6 +41,7 @@ impl VirtualTable {
             rows,
             has_cluster_form: false,
             is_across_nodes: false,
+            needs_lease: false,
             invisible_columns: 0,
         }
     }

@@ -287,6 +287,8 @@ fn a_node_without_a_lease_does_not_deny_that_a_table_exists() {
             "SELECT id FROM old WHERE id = 1",
             "ALTER TABLE t ADD b INT",
             "SELECT COUNT(*) FROM information_schema.tables WHERE table_name = 't'",
+            "SELECT COUNT(*) FROM information_schema.tidb_indexes",
+            "SELECT COUNT(*) FROM information_schema.user_privileges",
         ] {
             assert_eq!(behind.spawn(sql).await.unwrap().map_err(|error| error.code), Err(8027), "{sql}");
         }

@@ -137,11 +137,12 @@ impl SqlHost {
         let host = self.clone();
         tokio::spawn(async move {
             tokio::time::sleep(pause).await;
-            loop {
+            // With one seed, every attempt would lose the same messages.
+            for start in runs.. {
                 let opened = tokio::select! {
                     biased;
                     () = life.ended() => return,
-                    opened = Database::open(host.options(&life, runs)) => opened,
+                    opened = Database::open(host.options(&life, start)) => opened,
                 };
                 match opened {
                     Ok(database) => {

@@ -118,12 +118,18 @@ impl KeySpace {
             let mut batch = Batch::new();
             changes.iter().for_each(|change| record::write(change, &mut batch));
             space.store.write(batch).await.map_err(|error| storage_failed(&error))?;
+            let grants = changes.iter().any(|change| matches!(change, Change::Grant { .. }));
             let revision = {
                 let mut state = space.state.write();
+                // The caller may be gone by now, so the deadlines cannot be left to it.
+                changes.iter().for_each(|change| space.deadlines.lock().apply(change));
                 changes.into_iter().for_each(|change| state.apply(change));
                 state.revision()
             };
             space.revision.send_replace(revision);
+            if grants {
+                space.watch_leases();
+            }
             Ok(Ok(answer))
         };
         self.store.run(work).await?
@@ -220,8 +226,6 @@ impl KeyValues for KeySpace {
                 Ok((Some(Change::Grant { id, ttl }), (id, ttl)))
             })
             .await?;
-        self.deadlines.lock().renew(id, ttl);
-        self.watch_leases();
         Ok(etcd::LeaseGrantResponse { header: self.header(), id, ttl, error: String::new() })
     }
 
@@ -235,7 +239,6 @@ impl KeyValues for KeySpace {
             None => Err(KeyValueError::LeaseNotFound),
         })
         .await?;
-        self.deadlines.lock().forget(id);
         Ok(etcd::LeaseRevokeResponse { header: self.header() })
     }
 

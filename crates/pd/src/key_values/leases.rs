@@ -8,6 +8,7 @@ use tidewater_proto::KeyValueError;
 use tokio::time::Instant;
 
 use super::KeySpace;
+use super::change::Change;
 use super::state::Lease;
 
 /// Between looks at the leases, at least.
@@ -45,8 +46,17 @@ impl Deadlines {
         is_there
     }
 
-    pub(super) fn forget(&mut self, id: i64) {
-        self.by_id.remove(&id);
+    /// Follows the leases that a change begins or ends.
+    pub(super) fn apply(&mut self, change: &Change) {
+        match change {
+            Change::Grant { id, ttl } => self.renew(*id, *ttl),
+            Change::Revoke { ids, .. } => {
+                for id in ids {
+                    self.by_id.remove(id);
+                }
+            }
+            Change::Write { .. } | Change::Compact { .. } => {}
+        }
     }
 
     /// Whole seconds that a lease has.

@@ -396,6 +396,21 @@ async fn a_lease_takes_its_keys_along_unless_it_is_kept_alive() {
     assert_eq!(space.put(late).await.unwrap_err(), KeyValueError::LeaseNotFound);
 }
 
+#[tokio::test]
+async fn a_lease_has_a_deadline_even_if_its_caller_has_gone() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::Local(Arc::new(crate::FileStorage::open(folder.path()).unwrap()));
+    let space = KeySpace::load(&BTreeMap::new(), store, Arc::new(ManualClock::new(1))).unwrap();
+    tokio::select! {
+        biased;
+        _ = space.lease_grant(etcd::LeaseGrantRequest { ttl: 600, id: 7 }) => panic!("the write takes time"),
+        () = std::future::ready(()) => {}
+    }
+    // Changes are applied in order.
+    space.put(put("later", "")).await.unwrap();
+    assert_eq!(space.lease_keep_alive(etcd::LeaseKeepAliveRequest { id: 7 }).await.unwrap().ttl, 600);
+}
+
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn what_cannot_be_is_refused() {
     let space = open(&Arc::default());

@@ -3,7 +3,7 @@
 //! Timestamps never go back, so a leader whose clock is days ahead would put them there for good, within the moment
 //! that it leads. The members compare their clocks all the time, and one that differs from the majority's is not
 //! believed: theirs counts, extended by the time that passes. Where no majority answers, or agrees, what was agreed on
-//! last goes on.
+//! last goes on. Before the first agreement, the earliest clock counts: one that is behind only slows timestamps down.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -20,12 +20,24 @@ pub(crate) struct AgreedClock {
     own: Arc<dyn WallClock>,
     /// What the majority's time of day is ahead of the own steady time.
     ahead_micros: AtomicI64,
+    /// The same for the earliest clock that another member has shown; `i64::MAX` if none has.
+    earliest_micros: AtomicI64,
     is_wrong: AtomicBool,
 }
 
 impl AgreedClock {
     pub(crate) fn new(own: Arc<dyn WallClock>) -> Self {
-        Self { own, ahead_micros: AtomicI64::new(UNKNOWN), is_wrong: AtomicBool::new(false) }
+        Self {
+            own,
+            ahead_micros: AtomicI64::new(UNKNOWN),
+            earliest_micros: AtomicI64::new(i64::MAX),
+            is_wrong: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether a majority has agreed on the time since this member started.
+    pub(crate) fn is_agreed(&self) -> bool {
+        self.ahead_micros.load(Ordering::Relaxed) != UNKNOWN
     }
 
     /// What this machine's clock shows, right or wrong.
@@ -35,6 +47,9 @@ impl AgreedClock {
 
     /// Takes in what the clocks of some of so many members have just shown.
     pub(crate) fn compare(&self, mut others: Vec<i64>, members: usize) {
+        if let Some(earliest) = others.iter().min() {
+            self.earliest_micros.fetch_min(earliest.saturating_sub(self.steady_micros()), Ordering::Relaxed);
+        }
         let own = self.shown_micros();
         others.push(own);
         others.sort_unstable();
@@ -60,7 +75,9 @@ impl WallClock for AgreedClock {
     fn now_micros(&self) -> i64 {
         let own = self.shown_micros();
         let agreed = match self.ahead_micros.load(Ordering::Relaxed) {
-            UNKNOWN => return own,
+            UNKNOWN => {
+                own.min(self.steady_micros().saturating_add(self.earliest_micros.load(Ordering::Relaxed)))
+            }
             ahead => self.steady_micros().saturating_add(ahead),
         };
         if own.abs_diff(agreed) <= DISTANCE_MAX_MICROS { own } else { agreed }
@@ -95,6 +112,18 @@ mod tests {
         assert!(clock.now_micros() <= right + 6 * SECOND);
         clock.compare(vec![right + 2 * DAY], 3);
         assert_eq!(clock.now_micros(), right + 2 * DAY + 5 * SECOND, "two of three are a majority");
+    }
+
+    #[test]
+    fn the_earliest_clock_counts_until_a_majority_agrees() {
+        for (own, other) in [(DAY, 2 * DAY), (2 * DAY, DAY)] {
+            let clock = AgreedClock::new(Arc::new(ManualClock::new(own)));
+            clock.compare(vec![other], 3);
+            clock.compare(Vec::new(), 3);
+            assert_eq!((clock.now_micros(), clock.is_agreed()), (DAY, false));
+            clock.compare(vec![other, 2 * DAY], 3);
+            assert_eq!((clock.now_micros(), clock.is_agreed()), (2 * DAY, true));
+        }
     }
 
     #[test]

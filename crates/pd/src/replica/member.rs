@@ -1,6 +1,6 @@
 //! A member: it follows, or leads and answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,6 +13,7 @@ use tidewater_proto::{PdPeer, PdPeerConnector, TransportError, raftpb};
 use tidewater_raft::{Group, GroupError, LogDevice, Observer, RaftNode, Role, Spools, Status};
 use tidewater_types::clock::WallClock;
 use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::clock::AgreedClock;
@@ -39,6 +40,8 @@ const LEADERLESS_PATIENCE: Duration = Duration::from_secs(5);
 const SUSPICION_TURN: Duration = Duration::from_secs(1);
 /// A member that has not answered for this long does not count when another one is to be removed.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// How long the voters that would remain after a removal have to show that they work.
+const EVIDENCE_PATIENCE: Duration = Duration::from_secs(1);
 /// Entries that a newcomer may be behind when it gets its vote.
 const CATCH_UP_LAG: u64 = 16;
 /// How long a leader that resigns waits for the other one to take over.
@@ -392,6 +395,8 @@ impl Member {
     }
 
     async fn begin(&self, term: u64) -> Result<Session, OpenError> {
+        // The first window of timestamps follows from the clock, and cannot be taken back.
+        self.check_clock().await;
         let number = self.sessions.fetch_add(1, Ordering::Relaxed) + 1;
         let leadership = Arc::new(Leadership::new(
             self.group.clone(),
@@ -425,18 +430,21 @@ impl Member {
             tracing::info!(member = ready, "promoting PD member to voter");
             return self.group.change_voters([*ready], []).await;
         }
-        match membership.members.keys().find(|id| !wanted.contains(id)) {
-            None => Ok(()),
-            // The next leader does it.
-            Some(leaver) if *leaver == self.id => {
+        for leaver in membership.members.keys().copied().filter(|id| !wanted.contains(id)) {
+            // A voter may have failed since the removal was accepted.
+            if let Err(reason) = self.check_majority_without(leaver).await {
+                tracing::debug!(member = leaver, %reason, "postponing the removal of a PD member");
+                continue;
+            }
+            if leaver == self.id {
+                // The next leader does it.
                 self.resign().await;
-                Ok(())
+                return Ok(());
             }
-            Some(leaver) => {
-                tracing::info!(member = leaver, "removing PD member");
-                self.group.change_voters([], [*leaver]).await
-            }
+            tracing::info!(member = leaver, "removing PD member");
+            return self.group.change_voters([], [leaver]).await;
         }
+        Ok(())
     }
 
     /// Tells the cluster where this member is and which data it runs on.
@@ -543,7 +551,7 @@ impl Member {
             Err(reason) => return answer(Outcome::Refused, reason),
         };
         if matches!(change, Change::Remove(_))
-            && let Err(reason) = self.check_majority_without(member_id)
+            && let Err(reason) = self.check_majority_without(member_id).await
         {
             return answer(Outcome::Refused, reason);
         }
@@ -563,22 +571,43 @@ impl Member {
         }
     }
 
-    /// Whether the others could go on by themselves.
-    fn check_majority_without(&self, leaver: u64) -> Result<(), String> {
-        let membership = self.group.status().membership;
-        let silent = self.group.silent_members(SILENCE_MAX);
-        let rest: Vec<_> =
-            membership.members.keys().filter(|id| **id != leaver && membership.is_voter(**id)).collect();
-        let alive = rest.iter().filter(|id| silent.iter().all(|(silent, _)| silent != **id)).count();
-        match membership.is_voter(leaver) && alive * 2 <= rest.len() {
-            true => Err(format!(
-                "of the {} remaining members, only {alive} would be reachable: restart or remove the \
-                 unreachable members first",
-                rest.len()
-            )),
-            false => Ok(()),
+    /// Whether the others could go on by themselves. Only voters that respond now count: Raft notices silence late, and
+    /// a new leader measures it from its election.
+    async fn check_majority_without(&self, leaver: u64) -> Result<(), String> {
+        let mut rest: BTreeSet<u64> = self.group.status().membership.voters.into_iter().flatten().collect();
+        if !rest.remove(&leaver) {
+            return Ok(());
         }
+        let mut asked = JoinSet::new();
+        for id in rest.iter().copied().filter(|id| *id != self.id) {
+            asked.spawn(timeout(EVIDENCE_PATIENCE, is_working(self.group.clone(), self.links.clone(), id)));
+        }
+        let mut alive = usize::from(rest.contains(&self.id));
+        while alive * 2 <= rest.len() {
+            let Some(response) = asked.join_next().await else {
+                return Err(format!(
+                    "of the {} remaining members, only {alive} would be reachable: restart or remove the \
+                     unreachable members first",
+                    rest.len()
+                ));
+            };
+            alive += usize::from(matches!(response, Ok(Ok(true))));
+        }
+        Ok(())
     }
+}
+
+/// Whether another member responds. If it does, waits until it follows this leader's log.
+async fn is_working(group: Arc<Group>, links: Arc<Links>, member_id: u64) -> bool {
+    if links.describe(member_id).await.is_err() {
+        return false;
+    }
+    while !group.is_caught_up(member_id, CATCH_UP_LAG)
+        || group.silent_members(SILENCE_MAX).iter().any(|(silent, _)| *silent == member_id)
+    {
+        sleep(Duration::from_millis(5)).await;
+    }
+    true
 }
 
 fn stopped(error: &dyn std::error::Error) -> MemberError {

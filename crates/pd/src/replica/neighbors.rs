@@ -11,6 +11,7 @@ use tidewater_raft::Position;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::clock::AgreedClock;
 use super::member::Member;
 use super::{MemberError, roster};
 
@@ -38,27 +39,44 @@ pub(super) async fn watch(member: Weak<Member>) {
         if !member.goes_on() {
             return;
         }
-        member.look_at_neighbors().await;
+        member.look_at_neighbors(|_| false).await;
         drop(member);
         sleep(LOOK_TURN).await;
     }
 }
 
 impl Member {
-    async fn look_at_neighbors(&self) {
+    /// Compares the clocks, unless a majority has agreed before. Waits for silent members only if the others disagree.
+    pub(super) async fn check_clock(&self) {
+        if !self.clock.is_agreed() {
+            self.look_at_neighbors(AgreedClock::is_agreed).await;
+        }
+    }
+
+    async fn look_at_neighbors(&self, is_enough: fn(&AgreedClock) -> bool) {
         let members = roster::members(&self.state.read().records);
         let mut asked = JoinSet::new();
         for id in members.iter().map(|member| member.id).filter(|id| *id != self.id()) {
             let links = self.links.clone();
             asked.spawn(async move { (id, timeout(LOOK_PATIENCE, links.describe(id)).await) });
         }
+        // A newcomer that does not find itself in its records does not know yet how many make a majority.
+        let is_listed = members.iter().any(|member| member.id == self.id());
         let mut clocks = Vec::new();
         while let Some(answered) = asked.join_next().await {
             let Ok((id, Ok(Ok(told)))) = answered else { continue };
             self.neighbors.0.lock().insert(id, Instant::now());
             clocks.extend((told.now_micros != 0).then_some(told.now_micros));
+            if is_listed && !self.clock.is_agreed() {
+                self.clock.compare(clocks.clone(), members.len());
+            }
+            if is_enough(&self.clock) {
+                return;
+            }
         }
-        self.clock.compare(clocks, members.len());
+        if is_listed {
+            self.clock.compare(clocks, members.len());
+        }
     }
 
     /// Why a candidate gets no vote, if it gets none.

@@ -47,6 +47,8 @@ pub(crate) enum Condition {
     Unknown,
     /// It takes part, but is damaged, or no leader confirms that it has caught up.
     Behind,
+    /// It has caught up, but its store reports a problem, so writes cannot depend on it.
+    Impaired,
     /// It has caught up, but its disk is full, so writes cannot depend on it.
     Full,
     Current,
@@ -90,7 +92,7 @@ pub(crate) fn assess(facts: &Facts, stopping: Option<&Selection>) -> ClusterStat
     for (region, required) in groups.regions.iter().zip(&facts.regions) {
         let caught_up = |is_voter: bool| {
             let peers = region.peers.iter().filter(|peer| peer.votes() == is_voter);
-            peers.filter(|peer| peer.condition >= Condition::Full).count()
+            peers.filter(|peer| peer.condition >= Condition::Impaired).count()
         };
         let is_unavailable = !has_majority(&region.peers, |peer| peer.condition >= Condition::Unknown);
         if is_unavailable {
@@ -221,6 +223,7 @@ impl Groups {
 struct Reports<'a> {
     unknown_stores: BTreeSet<u64>,
     full_stores: BTreeSet<u64>,
+    impaired_stores: BTreeSet<u64>,
     /// Pairs of a store ID and a peer ID.
     connected: BTreeSet<(u64, u64)>,
     damaged: BTreeSet<(u64, u64)>,
@@ -236,6 +239,7 @@ impl<'a> Reports<'a> {
             reports.unknown_stores.extend((store.status.state == Liveness::Unknown).then_some(id));
             let Some(report) = &store.report else { continue };
             reports.full_stores.extend(report.is_full.then_some(id));
+            reports.impaired_stores.extend((!report.problem.is_empty()).then_some(id));
             reports.connected.extend(report.connected_peers.iter().map(|peer| (id, *peer)));
             reports.damaged.extend(report.damaged_peers.iter().map(|peer| (id, *peer)));
             for leader in &report.leaders {
@@ -269,6 +273,8 @@ impl<'a> Reports<'a> {
                 Condition::Behind
             } else if self.full_stores.contains(&peer.store_id) {
                 Condition::Full
+            } else if self.impaired_stores.contains(&peer.store_id) {
+                Condition::Impaired
             } else {
                 Condition::Current
             };
@@ -314,6 +320,7 @@ impl Condition {
             Self::Down => "is down or disconnected",
             Self::Unknown => "has not reported yet",
             Self::Behind => "is not known to be up to date",
+            Self::Impaired => "reports a problem",
             Self::Full => "has a full disk",
             Self::Current => "is up to date",
         }

@@ -19,6 +19,8 @@ const STORES: usize = 5;
 enum Store {
     Running,
     Full,
+    /// It reports, but its engine does not respond.
+    Hung,
     Dead,
     NotHeardYet,
 }
@@ -70,7 +72,8 @@ fn world() -> impl Strategy<Value = World> {
         replicas[leader] = Some((PeerRole::Voter, InSync));
         Region { replicas, leader, deposed: deposed.filter(|store| *store != leader), required }
     });
-    let stores = vec(mostly(&[Store::Running, Store::Full, Store::Dead, Store::NotHeardYet]), STORES);
+    let stores =
+        vec(mostly(&[Store::Running, Store::Full, Store::Hung, Store::Dead, Store::NotHeardYet]), STORES);
     let members = vec((role(), mostly(&[Condition::Current, Condition::Behind, Condition::Down])), 1..6);
     (stores, vec(region, 1..4), members).prop_map(|(stores, regions, members)| World {
         stores,
@@ -85,12 +88,16 @@ fn peer_id(region: usize, store: usize) -> u64 {
 
 impl World {
     fn responds(&self, store: usize) -> bool {
-        matches!(self.stores[store], Store::Running | Store::Full)
+        matches!(self.stores[store], Store::Running | Store::Full | Store::Hung)
     }
 
     fn report(&self, store: usize) -> StoreReport {
         let is_full = self.stores[store] == Store::Full;
-        let problem = if is_full { "disk full".to_owned() } else { String::new() };
+        let problem = match self.stores[store] {
+            Store::Full => "disk full".to_owned(),
+            Store::Hung => "the storage engine does not respond".to_owned(),
+            _ => String::new(),
+        };
         let mut report = StoreReport { is_full, problem, ..StoreReport::default() };
         for (index, region) in self.regions.iter().enumerate() {
             let Some((_, own)) = region.replicas[store] else { continue };
@@ -116,7 +123,7 @@ impl World {
     fn facts(&self) -> Facts {
         let stores = (0..STORES).map(|store| {
             let state = match self.stores[store] {
-                Store::Running | Store::Full => Liveness::Up,
+                Store::Running | Store::Full | Store::Hung => Liveness::Up,
                 Store::Dead => Liveness::Down,
                 Store::NotHeardYet => Liveness::Unknown,
             };
@@ -168,7 +175,7 @@ impl World {
         use Replica::*;
         let roles: Vec<_> = region.replicas.iter().map(|replica| replica.map(|(role, _)| role)).collect();
         let is_led = self.responds(region.leader);
-        let is_up = |store| matches!(store, Store::Running | Store::Full);
+        let is_up = |store| matches!(store, Store::Running | Store::Full | Store::Hung);
         let working = self
             .stores_where(region, |store, it| is_up(store) && it != Restarted && !(is_led && it == Muted));
         let unheard =

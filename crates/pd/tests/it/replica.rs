@@ -364,6 +364,26 @@ async fn what_cannot_be_is_refused_with_advice() {
 }
 
 #[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_member_that_has_just_died_does_not_count_for_a_removal() {
+    const NAMES: [&str; 3] = ["pd-1", "pd-2", "pd-3"];
+    for kills_leader in [true, false] {
+        let members = Members::start(3).await;
+        members.settled(&NAMES).await;
+        sleep(Duration::from_secs(1)).await;
+        let (first, _) = members.leader().await;
+        let dead = NAMES.into_iter().find(|name| (*name == first) == kills_leader).unwrap();
+        members.kill(dead).await;
+        let (leader, _) = members.leader().await;
+        let follower = NAMES.into_iter().find(|name| *name != dead && *name != leader).unwrap();
+        let answer = members.remove(&leader, follower).await;
+        assert!(answer.reason.contains("only 1 would be reachable"), "{answer:?}");
+        assert_eq!(members.remove(&leader, dead).await.outcome(), Outcome::Done);
+        members.settled(&[&leader, follower]).await;
+        put_store(&members, 1).await;
+    }
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_founder_that_has_lost_its_data_unseen_gives_no_vote() {
     let mut members = Members::start(3).await;
     members.settled(&["pd-1", "pd-2", "pd-3"]).await;
@@ -401,6 +421,29 @@ async fn a_clock_that_the_others_contradict_moves_no_timestamps() {
             let gone_on = timestamp(&members).await.0 - before;
             assert!((gone_on - passed).abs() < 1_000, "{gone_on} ms in {passed} ms");
         }
+    }
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_wrong_clock_moves_no_timestamps_after_a_restart_without_the_third_member() {
+    const HOUR_MILLIS: i64 = 3_600_000;
+    let members = Members::start(3).await;
+    members.settled(&["pd-1", "pd-2", "pd-3"]).await;
+    sleep(Duration::from_secs(1)).await;
+    let before = timestamp(&members).await.0;
+    for name in ["pd-1", "pd-2", "pd-3"] {
+        members.kill(name).await;
+    }
+    members.machines["pd-1"].clock.offset_micros.store(8 * HOUR_MILLIS * 1_000, Ordering::Relaxed);
+    for name in ["pd-1", "pd-2"] {
+        members.boot(name).await.unwrap();
+    }
+    // Each of the two leads in turn.
+    for _ in 0..3 {
+        let gone_on = timestamp(&members).await.0 - before;
+        assert!(gone_on < HOUR_MILLIS, "{gone_on} ms");
+        sleep(Duration::from_secs(1)).await;
+        members.leader().await.1.resign().await;
     }
 }
 

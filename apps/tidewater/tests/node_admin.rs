@@ -1,6 +1,6 @@
 //! `tidewater cluster` against running nodes: tokens, renewal, rotation of the authority, and removal.
 
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
@@ -75,8 +75,20 @@ async fn running_and_dead_nodes_are_removed_for_good() {
     await_nodes(&b, |nodes| nodes.len() == 3 && member_count(nodes) == 3).await;
 
     c.await_redundancy().await;
+    // The first removal waits for this silence until it is canceled.
+    b.ctl(&["config", "set", "max-store-silence", "600s"]);
     c.kill();
     await_nodes(&b, |nodes| nodes[1]["state"] == "down").await;
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tidewater"));
+    command.args(["cluster", "remove", id(2), "--data"]).arg(&b.data).stderr(Stdio::piped());
+    let removal = command.spawn().unwrap();
+    await_nodes(&b, |nodes| nodes[1]["state"] == "leaving").await;
+    cluster(&d, &["remove", id(2), "--cancel"]).unwrap();
+    let output = removal.wait_with_output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("was canceled"), "{output:?}");
+    await_nodes(&b, |nodes| nodes[1]["state"] == "down").await;
+
+    b.ctl(&["config", "set", "max-store-silence", "30s"]);
     cluster(&b, &["remove", id(2)]).unwrap();
     await_nodes(&b, |nodes| nodes.len() == 2).await;
     assert_eq!(d.insert(&password, 2).await, [1, 2]);

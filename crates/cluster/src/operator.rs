@@ -1,6 +1,6 @@
 //! The commands of an operator, which run with the certificate of any node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -119,8 +119,8 @@ impl Operator {
         })
     }
 
-    /// Begins or continues the removal of a node. Call it until it returns [`RemovalStep::Done`].
-    pub fn remove(&self, id: NodeId) -> BoxFuture<'_, Result<RemovalStep>> {
+    /// Marks a node as leaving, unless its removal has already begun.
+    pub fn begin_removal(&self, id: NodeId) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             if id == self.directory.id() {
                 return Err(ClusterError::Rejected(format!(
@@ -137,12 +137,21 @@ impl Operator {
                 }
                 Ok(())
             };
-            let step = facts.step(&records::update(&*self.link, &[], &begin).await?, id)?;
+            records::update(&*self.link, &[], &begin).await.map(drop)
+        })
+    }
+
+    /// Continues a removal. Call it until it returns [`RemovalStep::Done`]. It fails if the removal was canceled.
+    pub fn continue_removal(&self, id: NodeId) -> BoxFuture<'_, Result<RemovalStep>> {
+        Box::pin(async move {
+            let facts = self.facts(id).await?;
+            let step = facts.step(&self.registry_unless_canceled(id).await?, id)?;
             // Only after the member has moved, because the node stops when its store is empty.
             if let (RemovalStep::MoveReplicas(_), Some(store)) = (&step, facts.store_of(id))
                 && store.state == StoreState::Up
             {
                 self.set_state(store, metapb::StoreState::Offline).await?;
+                self.registry_unless_canceled(id).await?;
             }
             Ok(step)
         })
@@ -151,20 +160,15 @@ impl Operator {
     /// Keeps a leaving node in the cluster, unless its store is already gone.
     pub fn cancel_removal(&self, id: NodeId) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            let too_late =
-                || ClusterError::Rejected(format!("the removal of node {id} can no longer be canceled"));
-            let mut stores = self.link.stores().await?;
-            stores.retain(|store| store.node == Some(id));
-            match stores.iter().find(|store| store.can_return()) {
-                Some(store) => self.set_state(store, metapb::StoreState::Up).await?,
-                None if stores.is_empty() => {}
-                None => return Err(too_late()),
-            }
+            // Before the flag is cleared, because it may be too late, and after, because a running removal may have
+            // taken the store offline again.
+            self.keep_store(id).await?;
             let cancel = |registry: &mut Registry| -> Result<()> {
-                registry.node_mut(id).ok_or_else(too_late)?.is_leaving = false;
+                registry.node_mut(id).ok_or_else(|| too_late(id))?.is_leaving = false;
                 Ok(())
             };
-            records::update(&*self.link, &[], &cancel).await.map(drop)
+            records::update(&*self.link, &[], &cancel).await?;
+            self.keep_store(id).await
         })
     }
 
@@ -185,6 +189,26 @@ impl Operator {
         Ok(records::load(&*self.link).await?.registry)
     }
 
+    /// If the removal was canceled, also restores the store, which this command may have taken offline since.
+    async fn registry_unless_canceled(&self, id: NodeId) -> Result<Registry> {
+        let registry = self.registry().await?;
+        if registry.node(id).is_some_and(|node| !node.is_leaving) {
+            self.keep_store(id).await?;
+            return Err(ClusterError::Rejected(format!("the removal of node {id} was canceled")));
+        }
+        Ok(registry)
+    }
+
+    async fn keep_store(&self, id: NodeId) -> Result<()> {
+        let mut stores = self.link.stores().await?;
+        stores.retain(|store| store.node == Some(id));
+        match stores.iter().find(|store| store.can_return()) {
+            Some(store) => self.set_state(store, metapb::StoreState::Up).await,
+            None if stores.is_empty() => Ok(()),
+            None => Err(too_late(id)),
+        }
+    }
+
     async fn set_state(&self, store: &Store, state: metapb::StoreState) -> Result<()> {
         self.link.call(self.link.pd().await?.change_store_state(store.id, state)).await
     }
@@ -202,33 +226,56 @@ impl Operator {
         let config = link.call(pd.get_cluster_config(pdpb::GetClusterConfigRequest::default())).await?;
         let own: Vec<_> =
             stores.iter().filter(|store| store.node == Some(id)).map(|store| store.id).collect();
+        let regions = self.regions_on(&own).await?;
+        let replicas_default = config.cluster.map_or(1, |cluster| cluster.max_peer_count as usize);
+        let (roster, live) = (link.roster().await?, link.live_nodes().await?);
+        let metas = regions.iter().filter_map(|found| found.region.as_ref());
         Ok(Facts {
-            regions: self.regions_on(&own).await?,
-            roster: link.roster().await?,
-            live: link.live_nodes().await?,
-            replicas_wanted: config.cluster.map_or(1, |cluster| cluster.max_peer_count as usize),
+            regions: metas.map(|region| (region.id, voters(region))).collect(),
+            roster,
+            live,
+            replicas_wanted: replicas_wanted(replicas_default, &regions),
             stores,
             heard,
         })
     }
 
-    async fn regions_on(&self, stores: &[u64]) -> Result<BTreeMap<u64, Vec<u64>>> {
-        let (pd, mut found) = (self.link.pd().await?, BTreeMap::new());
-        let mut request = pdpb::ScanRegionsRequest { limit: REGIONS_PER_PAGE, ..Default::default() };
+    async fn regions_on(&self, stores: &[u64]) -> Result<Vec<pdpb::Region>> {
+        let (pd, mut found) = (self.link.pd().await?, Vec::new());
+        let mut request =
+            pdpb::ScanRegionsRequest { limit: REGIONS_PER_PAGE, with_statistics: true, ..Default::default() };
+        let is_there = |found: &pdpb::Region| {
+            found.region.iter().flat_map(|region| &region.peers).any(|peer| stores.contains(&peer.store_id))
+        };
         loop {
-            let page = self.link.call(pd.scan_regions(request.clone())).await?.region_metas;
-            for region in &page {
-                if region.peers.iter().any(|peer| stores.contains(&peer.store_id)) {
-                    let voters = region.peers.iter().filter(|peer| peer.role() != metapb::PeerRole::Learner);
-                    found.insert(region.id, voters.map(|peer| peer.store_id).collect());
-                }
-            }
-            match page.last() {
+            let page = self.link.call(pd.scan_regions(request.clone())).await?;
+            found.extend(page.regions.into_iter().filter(is_there));
+            match page.region_metas.last() {
                 Some(last) if !last.end_key.is_empty() => request.start_key = last.end_key.clone(),
                 _ => return Ok(found),
             }
         }
     }
+}
+
+fn too_late(id: NodeId) -> ClusterError {
+    ClusterError::Rejected(format!("the removal of node {id} can no longer be canceled"))
+}
+
+/// The stores of a region's voters.
+fn voters(region: &metapb::Region) -> Vec<u64> {
+    let voters = region.peers.iter().filter(|peer| peer.role() != metapb::PeerRole::Learner);
+    voters.map(|peer| peer.store_id).collect()
+}
+
+/// The most voters that one of the regions needs. A placement rule can ask for more than the default, which shows in
+/// the regions that PD is not changing; one that is moving has a spare voter.
+pub(crate) fn replicas_wanted(default: usize, regions: &[pdpb::Region]) -> usize {
+    let settled = regions.iter().filter(|found| found.statistics.as_ref().is_some_and(|it| !it.is_scheduled));
+    settled
+        .filter_map(|found| found.region.as_ref())
+        .map(|region| voters(region).len())
+        .fold(default, usize::max)
 }
 
 pub(crate) async fn create_token(

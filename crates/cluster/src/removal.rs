@@ -69,7 +69,7 @@ impl Facts {
             let (left, wanted) = (self.stores_left(registry, id), self.replicas_wanted);
             if left < wanted && !store.is_columnar && !self.regions.is_empty() {
                 return Err(ClusterError::Rejected(format!(
-                    "cannot remove the running node {id}: each region needs {wanted} replicas, but only {left} \
+                    "cannot remove the running node {id}: its regions need {wanted} replicas, but only {left} \
                      running stores would remain; add a node first (a stopped node counts as running for about \
                      10 seconds)"
                 )));

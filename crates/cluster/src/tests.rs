@@ -5,13 +5,14 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use tidewater_disk::internal::encryption;
+use tidewater_proto::{metapb, pdpb};
 use tidewater_rpc::internal::Door;
 use tidewater_trust::internal::{Authority, Fingerprint, NodeId, NodeKey, Token};
 
 use crate::internal::{Agent, ClusterError, NodeDirectory, Profile, Refusal, RemovalStep};
 use crate::link::{Seat, Store, StoreState};
 use crate::members::{self, Change, Situation};
-use crate::operator::find;
+use crate::operator::{find, replicas_wanted};
 use crate::registry::{FORMAT, Node, Registry, TokenRecord};
 use crate::removal::Facts;
 use crate::rotation::Trust;
@@ -178,6 +179,17 @@ fn a_removal_needs_room_for_the_replicas_or_a_majority_without_them() {
     let mut other_is_leaving = registry(4);
     other_is_leaving.nodes[0].is_leaving = true;
     assert!(facts(4, &[]).check(&other_is_leaving, NodeId(3)).is_err());
+}
+
+#[test]
+fn a_settled_region_can_need_more_replicas_than_the_default() {
+    let region = |voters: usize, is_scheduled| pdpb::Region {
+        region: Some(metapb::Region { peers: vec![metapb::Peer::default(); voters], ..Default::default() }),
+        statistics: Some(pdpb::RegionStatistics { is_scheduled, ..Default::default() }),
+        ..Default::default()
+    };
+    assert_eq!(replicas_wanted(3, &[region(3, false), region(5, false)]), 5);
+    assert_eq!(replicas_wanted(3, &[region(1, false), region(4, true)]), 3);
 }
 
 #[test]

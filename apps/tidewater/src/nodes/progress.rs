@@ -17,9 +17,10 @@ const WRITE_OFF_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 pub(super) async fn remove(operator: &Operator, directory: &NodeDirectory, id: NodeId) -> anyhow::Result<()> {
     let client = Client::with_security(&directory.pd_endpoints(), &directory.security())?;
+    persist(async || operator.begin_removal(id).await).await?;
     let (mut progress, mut refused_since) = (Progress::default(), None);
     loop {
-        let line = match persist(async || operator.remove(id).await).await? {
+        let line = match persist(async || operator.continue_removal(id).await).await? {
             RemovalStep::Done { regions_short } => {
                 announce(format!("Node {id} has been removed."));
                 if regions_short > 0 {

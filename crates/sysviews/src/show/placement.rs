@@ -6,7 +6,7 @@ use tidewater_accounts::Rights;
 use tidewater_catalog::{CiName, DbInfo, PlacementPolicy, Replicas, TableInfo, quote_identifier};
 use tidewater_codec::{PhysicalTableId, physical_key};
 use tidewater_parser::ast::{Ident, ObjectName};
-use tidewater_proto::metapb;
+use tidewater_proto::{metapb, pdpb};
 use tidewater_statement::StatementContext;
 use tidewater_types::{Datum, ErrorCode, SqlError};
 
@@ -28,7 +28,14 @@ enum State {
 /// Looks at the cluster for one statement.
 struct Survey<'a> {
     source: &'a Source,
-    stores: Vec<metapb::Store>,
+    stores: Stores,
+}
+
+struct Stores {
+    /// Those that can hold replicas: not leaving, destroyed or lost.
+    usable: Vec<metapb::Store>,
+    /// The IDs of all columnar stores.
+    columnar: BTreeSet<u64>,
 }
 
 pub(super) fn create(source: &Source, name: &Ident) -> Result<Table, SqlError> {
@@ -41,7 +48,8 @@ pub(super) fn create(source: &Source, name: &Ident) -> Result<Table, SqlError> {
 
 pub(super) async fn labels(source: &Source) -> Result<Table, SqlError> {
     let mut values: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for label in Survey::new(source).await?.stores.into_iter().flat_map(|store| store.labels) {
+    let stores = crate::cluster::stores(&source.node.services).await?;
+    for label in stores.into_iter().filter_map(|found| found.store).flat_map(|store| store.labels) {
         values.entry(label.key).or_default().insert(label.value);
     }
     let row = |(key, values): (String, BTreeSet<String>)| {
@@ -106,11 +114,7 @@ pub(super) async fn of_table(
 
 impl<'a> Survey<'a> {
     async fn new(source: &'a Source) -> Result<Self, SqlError> {
-        let stores = crate::cluster::stores(&source.node.services)
-            .await?
-            .into_iter()
-            .filter_map(|answer| answer.store)
-            .collect();
+        let stores = Stores::new(crate::cluster::stores(&source.node.services).await?);
         Ok(Survey { source, stores })
     }
 
@@ -146,8 +150,8 @@ impl<'a> Survey<'a> {
         let Some(policy) = policy.and_then(|name| schema.policy(name)) else { return Ok(None) };
         let mut state = State::Scheduled;
         for (id, name) in parts {
-            let wanted = schema.policy(name).and_then(|policy| policy.replicas().ok()).unwrap_or_default();
-            state = state.min(self.state(id, wanted).await?);
+            let Some(policy) = schema.policy(name) else { continue };
+            state = state.min(self.state(id, policy).await?);
         }
         let state = match state {
             State::Pending => "PENDING",
@@ -157,25 +161,51 @@ impl<'a> Survey<'a> {
         Ok(Some(vec![text(target), text(policy.to_string()), text(state)]))
     }
 
-    async fn state(&self, id: PhysicalTableId, wanted: Vec<Replicas>) -> Result<State, SqlError> {
+    async fn state(&self, id: PhysicalTableId, policy: &PlacementPolicy) -> Result<State, SqlError> {
+        let wanted = policy.replicas().unwrap_or_default();
         let seats: Vec<&Replicas> =
             wanted.iter().flat_map(|own| std::iter::repeat_n(own, own.count as usize)).collect();
-        if !can_fill(seats.len(), self.stores.len(), &|seat, store| accepts(seats[seat], &self.stores[store]))
-        {
+        if !self.stores.suffice(&seats) {
             return Ok(State::Pending);
         }
         let regions =
             crate::cluster::regions(&self.source.node.services, &physical_key::table_range(id)).await?;
-        let is_placed = |region: &metapb::Region| {
-            let fits = |seat: usize, peer: usize| {
-                let (seat, peer) = (seats[seat], &region.peers[peer]);
-                seat.are_learners == (peer.role() == metapb::PeerRole::Learner)
-                    && self.stores.iter().any(|store| store.id == peer.store_id && accepts(seat, store))
-            };
-            region.peers.len() == seats.len() && can_fill(seats.len(), seats.len(), &fits)
-        };
-        let are_placed = regions.iter().filter_map(|found| found.region.as_ref()).all(is_placed);
+        let is_placed = |found: &pdpb::Region| self.stores.is_placed(found, &seats, policy.places_leader());
+        let are_placed = !regions.is_empty() && regions.iter().all(is_placed);
         Ok(if are_placed { State::Scheduled } else { State::InProgress })
+    }
+}
+
+impl Stores {
+    fn new(mut all: Vec<pdpb::GetStoreResponse>) -> Self {
+        let stores = all.iter().filter_map(|found| found.store.as_ref());
+        let columnar = stores.filter(|store| is_columnar(store)).map(|store| store.id).collect();
+        all.retain(|found| found.statistics.is_none_or(|statistics| !statistics.is_lost));
+        let stays =
+            |store: &metapb::Store| store.state() == metapb::StoreState::Up && !store.physically_destroyed;
+        Self { usable: all.into_iter().filter_map(|found| found.store).filter(stays).collect(), columnar }
+    }
+
+    fn suffice(&self, seats: &[&Replicas]) -> bool {
+        can_fill(seats.len(), self.usable.len(), &|seat, store| accepts(seats[seat], &self.usable[store]))
+    }
+
+    /// Whether each seat has a working replica and none is left over. If `places_leader`, the first is the leader's.
+    fn is_placed(&self, found: &pdpb::Region, seats: &[&Replicas], places_leader: bool) -> bool {
+        let Some(region) = &found.region else { return false };
+        let down = found.down_peers.iter().filter_map(|down| down.peer.as_ref());
+        let lagging: Vec<u64> = down.chain(&found.pending_peers).map(|peer| peer.id).collect();
+        let fits = |seat: usize, peer: usize| {
+            let (must_lead, seat, peer) = (places_leader && seat == 0, seats[seat], &region.peers[peer]);
+            seat.are_learners == (peer.role() == metapb::PeerRole::Learner)
+                && !lagging.contains(&peer.id)
+                && (!must_lead || found.leader.is_some_and(|leader| leader.id == peer.id))
+                && self.usable.iter().any(|store| store.id == peer.store_id && accepts(seat, store))
+        };
+        // Columnar replicas have rules of their own, beside the policy.
+        let row_replicas = region.peers.iter().filter(|peer| !self.columnar.contains(&peer.store_id)).count();
+        row_replicas == seats.iter().filter(|seat| !wants_columnar(seat)).count()
+            && can_fill(seats.len(), region.peers.len(), &fits)
     }
 }
 
@@ -183,7 +213,21 @@ fn accepts(replicas: &Replicas, store: &metapb::Store) -> bool {
     let has = |(key, value): &(String, String)| {
         store.labels.iter().any(|own| own.key == *key && own.value == *value)
     };
-    replicas.required.iter().all(has) && !replicas.forbidden.iter().any(has)
+    (wants_columnar(replicas) || !is_columnar(store))
+        && replicas.required.iter().all(has)
+        && !replicas.forbidden.iter().any(has)
+}
+
+fn wants_columnar(replicas: &Replicas) -> bool {
+    replicas.are_learners && replicas.required.iter().any(|(key, value)| is_columnar_label(key, value))
+}
+
+fn is_columnar(store: &metapb::Store) -> bool {
+    store.labels.iter().any(|label| is_columnar_label(&label.key, &label.value))
+}
+
+fn is_columnar_label(key: &str, value: &str) -> bool {
+    key == "engine" && matches!(value, "tiflash" | "columnar")
 }
 
 /// Whether each seat can have a candidate of its own: a bipartite matching by augmenting paths.
@@ -206,4 +250,45 @@ fn can_fill(seats: usize, candidates: usize, fits: &dyn Fn(usize, usize) -> bool
     }
     let mut taken = vec![None; candidates];
     (0..seats).all(|seat| fill(seat, &mut taken, &mut vec![false; candidates], fits))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Stores 1 and 2 have the disks `ssd` and `hdd`, and store 3 is columnar.
+    fn stores(change: fn(&mut pdpb::GetStoreResponse)) -> Stores {
+        let store = |(id, key, value): (u64, &str, &str)| {
+            let labels = vec![metapb::StoreLabel { key: key.to_owned(), value: value.to_owned() }];
+            let store = Some(metapb::Store { id, labels, ..Default::default() });
+            pdpb::GetStoreResponse { store, ..Default::default() }
+        };
+        let mut all = [(1, "disk", "ssd"), (2, "disk", "hdd"), (3, "engine", "columnar")].map(store);
+        change(&mut all[1]);
+        Stores::new(all.into())
+    }
+
+    #[test]
+    fn only_stores_that_stay_fill_seats() {
+        let any = Replicas::default();
+        let suffice = |change: fn(&mut pdpb::GetStoreResponse)| stores(change).suffice(&[&any, &any]);
+        assert!(suffice(|_| {}));
+        assert!(!suffice(|found| found.store.as_mut().unwrap().physically_destroyed = true));
+        assert!(!suffice(|found| found.store.as_mut().unwrap().set_state(metapb::StoreState::Offline)));
+        assert!(!suffice(|found| found.statistics.get_or_insert_default().is_lost = true));
+    }
+
+    #[test]
+    fn a_region_is_placed_when_its_replicas_work_and_the_right_one_leads() {
+        let any = Replicas::default();
+        let fast = Replicas { required: vec![("disk".to_owned(), "ssd".to_owned())], ..Replicas::default() };
+        let is_placed = |found: &pdpb::Region| stores(|_| {}).is_placed(found, &[&fast, &any], true);
+        let mut peers = [1, 2, 3].map(|id| metapb::Peer { id, store_id: id, ..Default::default() });
+        peers[2].set_role(metapb::PeerRole::Learner);
+        let region = Some(metapb::Region { peers: peers.into(), ..Default::default() });
+        let placed = pdpb::Region { region, leader: Some(peers[0]), ..Default::default() };
+        assert!(is_placed(&placed));
+        assert!(!is_placed(&pdpb::Region { leader: Some(peers[1]), ..placed.clone() }));
+        assert!(!is_placed(&pdpb::Region { pending_peers: vec![peers[1]], ..placed }));
+    }
 }

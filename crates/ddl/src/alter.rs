@@ -299,6 +299,10 @@ impl<'a> Planner<'a> {
     /// The rules that apply to the result of all clauses.
     fn check_result(&self, old: &TableInfo) -> Result<(), DdlError> {
         definitions(self.actions).try_for_each(|definition| check_generated(&self.table, definition))?;
+        // A column may have become generated behind one that reads it. Other changes are allowed on such a table.
+        if definitions(self.actions).next().is_some() {
+            self.check_order()?;
+        }
         if self.table.primary_key_columns().iter().any(|column| self.declared_null.contains(&column.name)) {
             return Err(crate::define::primary_cant_be_null());
         }

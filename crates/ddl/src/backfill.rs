@@ -10,6 +10,7 @@
 
 mod backdated;
 mod copier;
+mod exchange;
 mod locked;
 pub(crate) mod numbering;
 mod rebuild;
@@ -20,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::BoxFuture;
-use tidewater_catalog::{Job, JobError, JobKind, PartitionInfo, Storage, TableInfo};
+use tidewater_catalog::{Job, JobError, PartitionInfo, Storage, TableInfo};
 use tidewater_codec::{IndexId, Key, PhysicalTableId, RowPlace, StartTs, TableId, index_value, physical_key};
 use tidewater_expr::Expr;
 use tidewater_resource::internal::memory::budget;
@@ -29,11 +30,11 @@ use tidewater_txn::internal::lookup;
 use tidewater_txn::{Isolation, LockOptions, LockWait, Stage, Transaction, TxnError, TxnKind};
 use tidewater_types::{ErrorCode, TimeZone};
 
-use crate::define::refuse;
-use crate::error::{DdlError, outdated, reject};
+use crate::error::{DdlError, reject};
 use crate::meta::Meta;
 use crate::worker::{Ddl, begin, begin_unless, may_retry};
 
+pub(crate) use exchange::places;
 pub(crate) use locked::copy_locked;
 pub(crate) use rebuild::{complete_copy, copy_beside_writers};
 
@@ -75,22 +76,6 @@ pub(crate) async fn copies(ddl: &Ddl, job: &mut Job) -> Result<(), DdlError> {
     let places = info.physical_tables().filter(|place| !kept.contains(place));
     let rows = Rows { layout: layout(&info)?, ranges: places.map(physical_key::row_range).collect() };
     batches(ddl, job, rows, |batch| Box::pin(batch.copy())).await
-}
-
-/// Looks whether the rows of a table belong into the partition whose place they are to take.
-pub(crate) async fn places(ddl: &Ddl, job: &mut Job) -> Result<(), DdlError> {
-    let JobKind::ExchangePartition { partition, table_id, .. } = &job.kind else { return Ok(()) };
-    let info = table(ddl, job.table_id)?;
-    let position = info.partition.as_ref().and_then(|info| info.position(partition.as_str()));
-    let named = position.map(|position| Arc::from([position]));
-    let values = info.partition.as_ref().map(|partitions| partition_values(&info, partitions)).transpose()?;
-    let partitioner = Partitioner::new(&info, values.unwrap_or_default().into(), named, &TimeZone::utc());
-    let rows = Rows::of(&table(ddl, *table_id)?)?;
-    batches(ddl, job, rows, move |batch| {
-        let partitioner = partitioner.clone();
-        Box::pin(async move { batch.check_places(partitioner.as_ref()) })
-    })
-    .await
 }
 
 fn table(ddl: &Ddl, id: TableId) -> Result<Arc<TableInfo>, DdlError> {
@@ -418,21 +403,6 @@ impl Batch<'_> {
         let present = snapshot.batch_get(keys).await?;
         for (_, row, place) in copies.iter().filter(|(key, ..)| !present.contains_key(key)) {
             mutation::put_copy(self.txn, self.layout, row, place)?;
-        }
-        Ok(())
-    }
-
-    fn check_places(&self, partitioner: Option<&Partitioner>) -> Result<(), DdlError> {
-        let Some(partitioner) = partitioner else { return Err(outdated()) };
-        for (key, value) in &self.rows {
-            let handle = place_of(key)?.handle;
-            let row = self.layout.decode_row(&handle, value)?;
-            match partitioner.physical_table(&row) {
-                Err(TableError::NoPartition { .. } | TableError::OutsideOfPartitions) => {
-                    return Err(refuse(ErrorCode::RowDoesNotMatchPartition, &[]));
-                }
-                place => drop(place?),
-            }
         }
         Ok(())
     }

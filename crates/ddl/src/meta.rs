@@ -314,16 +314,22 @@ impl<'t> Meta<'t> {
     /// Lets two tables that exchange rows both go on behind the numbers of either.
     pub(crate) async fn level_counters(
         &mut self,
-        one: (DbId, TableId),
-        other: (DbId, TableId),
+        one: (DbId, &TableInfo),
+        other: (DbId, &TableInfo),
     ) -> Result<(), DdlError> {
         for key in [meta_key::auto_increment, meta_key::row_id] {
-            let keys = [key(one.0, one.1), key(other.0, other.1)];
+            let keys = [key(one.0, one.1.id), key(other.0, other.1.id)];
             let stored: [i128; 2] = [self.number(&keys[0]).await?, self.number(&keys[1]).await?];
             let largest = stored[0].max(stored[1]);
             for (key, _) in keys.into_iter().zip(stored).filter(|(_, stored)| *stored < largest) {
                 self.txn.put(key, largest.to_string().into_bytes())?;
             }
+        }
+        if one.1.counts_apart() != other.1.counts_apart() {
+            // The table that counts apart does not read the key under which the other has counted.
+            let (database, table) = if one.1.counts_apart() { one } else { other };
+            let last: i128 = self.number(&meta_key::row_id(database, table.id)).await?;
+            self.raise_auto_increment(database, table, u64::try_from(last).unwrap_or(0)).await?;
         }
         Ok(())
     }
@@ -461,11 +467,11 @@ impl<'t> Meta<'t> {
         Ok(())
     }
 
-    /// Notes the entries of an index to be removed later.
+    /// Notes the entries of an index to be removed later. An index that `table` no longer has may have been global.
     pub async fn drop_entries(&mut self, table: &TableInfo, index: IndexId) -> Result<(), DdlError> {
-        // The index has left the description: it may have been a global one.
-        for physical in table.physical_tables().chain(table.partition.as_ref().map(|_| table.global_place()))
-        {
+        // Without a global index that place is the table's id, which may now be a partition of another table.
+        let is_global = table.partition.is_some() && table.index_by_id(index).is_none_or(|own| own.global);
+        for physical in table.physical_tables().chain(is_global.then(|| table.global_place())) {
             self.add_delete_range(physical_key::index_range(physical, index)).await?;
         }
         Ok(())

@@ -278,7 +278,9 @@ impl Ddl {
             Ok(None) => return false,
             Ok(Some(stored)) if job_record::is_behind(job, &stored) => {
                 // The step that this node missed may have moved the counters.
-                self.auto_ids.forget(job.table_id);
+                for table in Reach::of(job).tables {
+                    self.auto_ids.forget(table);
+                }
                 *job = Job { error_count: job.error_count, ..stored };
             }
             Ok(Some(_)) => {}

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use tidewater_catalog::{InfoSchema, Job, JobKind, TableInfo};
-use tidewater_codec::physical_key::table_prefix;
+use tidewater_codec::physical_key::{index_range, table_of, table_prefix};
 use tidewater_codec::{DbId, Key, TableId};
 
 use crate::error::DdlError;
@@ -122,19 +122,22 @@ fn shares_storage(schema: &InfoSchema, staged: &TableInfo) -> bool {
         .is_some_and(|storage| published.any(|table| table.all_physical_tables().contains(&storage)))
 }
 
-/// Withdraws the ranges that hold the rows of a published table. Release 0.1.1 could note one when it discarded a
-/// record that [`shares_storage`].
+/// Withdraws the ranges that hold the rows or an index of a published table. Release 0.1.1 could note one when it
+/// discarded a record that [`shares_storage`], or dropped an index of a table whose storage was exchanged.
 pub(crate) async fn spare_published(ddl: &Ddl, ranges: &mut Vec<(Key, DeleteRange)>) -> Result<(), DdlError> {
     let schema = ddl.load_latest().await?;
-    let tables = schema.databases().flat_map(|database| schema.tables(database.name.lower()));
-    let published: BTreeSet<Key> = tables
-        .filter_map(|table| table.stored_as.filter(|_| table.partition.is_none()))
-        .map(table_prefix)
-        .collect();
+    let affected: BTreeSet<_> = ranges.iter().filter_map(|(_, range)| table_of(&range.start)).collect();
+    let mut published = BTreeSet::new();
+    for table in schema.databases().flat_map(|database| schema.tables(database.name.lower())) {
+        for place in table.all_physical_tables().into_iter().filter(|place| affected.contains(place)) {
+            published.insert(table_prefix(place));
+            published.extend(table.indices.iter().map(|index| index_range(place, index.id).start));
+        }
+    }
     let spared: Vec<_> =
         ranges.extract_if(.., |(_, range)| published.contains(&Key::new(&range.start[..]))).collect();
     for (key, _) in spared {
-        tracing::warn!(%key, "canceled the removal of the rows of a table that exists");
+        tracing::warn!(%key, "canceled the removal of a table or index that exists");
         ddl.with_meta(|meta| {
             let key = key.clone();
             Box::pin(async move { meta.forget_delete_range(key) })

@@ -138,7 +138,7 @@ pub(crate) async fn apply(
         JobKind::MoveRows { to, .. } => partition::move_rows(meta, job, &to).await,
         JobKind::ExchangePartition { partition, schema_id, table_id, validates } => {
             let with = partition::Exchange { partition: &partition, schema_id, table_id, validates };
-            partition::exchange(meta, job, with).await
+            partition::exchange(meta, schema, job, with).await
         }
         JobKind::MultiSchemaChange { changes } => multi::advance(meta, schema, job, changes).await,
     }
@@ -198,7 +198,7 @@ pub(crate) async fn roll_back(
         }
         JobKind::ExchangePartition { partition, schema_id, table_id, validates } => {
             let with = partition::Exchange { partition: &partition, schema_id, table_id, validates };
-            partition::end_exchange(meta, job, with).await
+            partition::end_exchange(meta, schema, job, with).await
         }
         JobKind::MultiSchemaChange { changes } => multi::take_back(meta, schema, job, changes).await,
     }

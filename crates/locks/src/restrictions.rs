@@ -3,7 +3,9 @@
 
 use tidewater_accounts::is_virtual_database;
 use tidewater_catalog::InfoSchema;
-use tidewater_parser::ast::{FlushTarget, Ident, ObjectName, ProgramKind, Statement, TableFactor, TableRef};
+use tidewater_parser::ast::{
+    AlterAction, FlushTarget, Ident, ObjectName, ProgramKind, Statement, TableFactor, TableRef,
+};
 use tidewater_parser::visit::{self, Visitor};
 use tidewater_statement::Names;
 use tidewater_types::{ErrorCode, SqlError};
@@ -149,7 +151,13 @@ fn redefined_tables(statement: &Statement) -> Vec<&ObjectName> {
     match statement {
         Statement::CreateTable(create) if statement.commits_implicitly() => vec![&create.name],
         Statement::DropTable(drop) if statement.commits_implicitly() => drop.tables.iter().collect(),
-        Statement::AlterTable(alter) => vec![&alter.table],
+        Statement::AlterTable(alter) => {
+            let exchanged = alter.actions.iter().filter_map(|action| match action {
+                AlterAction::ExchangePartition { table, .. } => Some(table),
+                _ => None,
+            });
+            std::iter::once(&alter.table).chain(exchanged).collect()
+        }
         Statement::TruncateTable(name) => vec![name],
         Statement::CreateIndex(create) => vec![&create.table],
         Statement::DropIndex(drop) => vec![&drop.table],

@@ -71,6 +71,7 @@ pub(crate) async fn alter_table(
         return Err(from_ddl(refuse_on_branch("EXCHANGE PARTITION", based)));
     }
     tidewater_ddl::check_new_name(&schema, &table, &steps).map_err(from_ddl)?;
+    // The job verifies the rows again, for what clients write meanwhile.
     if let [AlterStep::Job(JobKind::ExchangePartition { partition, table_id, validates: true, .. })] =
         &steps[..]
     {

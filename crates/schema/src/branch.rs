@@ -117,8 +117,7 @@ async fn reset(
         foreign_keys::check_drop(&schema, &database, table, |home, _| home.id == database.id)
             .map_err(from_ddl)?;
     }
-    let (_source, mut clone) = prepare(cx, branch.parent.as_str(), database.name.as_str(), as_of).await?;
-    clone.branch.expire_micros = branch.expire_micros;
+    let (_source, clone) = prepare(cx, branch.parent.as_str(), database.name.as_str(), as_of).await?;
     let outcome = publish(cx, host, JobKind::DropDatabase, &database, clone, sql).await;
     // Another reset may have replaced the database under the same name.
     outcome.map_err(|error| match error.code == ErrorCode::DbDropExists.number() {

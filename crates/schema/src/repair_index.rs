@@ -4,13 +4,14 @@
 //! batch conflicts with it and looks again.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tidewater_catalog::IndexInfo;
-use tidewater_codec::{Key, RowPlace, physical_key};
+use tidewater_codec::{Key, RowPlace, TableId, physical_key};
 use tidewater_ddl::table_layout;
 use tidewater_parser::ast::ObjectName;
-use tidewater_statement::error::{from_expr, from_table};
+use tidewater_statement::error::{from_ddl, from_expr, from_table};
 use tidewater_statement::{ResultTable, StatementContext};
 use tidewater_table::{IndexEntry, TableLayout};
 use tidewater_txn::internal::KeyPages;
@@ -20,6 +21,7 @@ use tidewater_types::{Datum, ErrorCode, Failure, FieldType, SqlError, TimeZone};
 use crate::maintain::inconsistent;
 
 const BATCH_KEYS: u32 = 1024;
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy)]
 pub(crate) enum Repair {
@@ -81,6 +83,7 @@ pub(crate) async fn repair_index(
             }
         }
     }
+    expire_cached_reads(cx, table.id).await?;
     let counts = match repair {
         Repair::AddMissing => vec![("ADDED_COUNT", repaired), ("SCAN_COUNT", scanned)],
         Repair::RemoveStray => vec![("REMOVED_COUNT", repaired)],
@@ -88,6 +91,19 @@ pub(crate) async fn repair_index(
     let (columns, row): (Vec<_>, _) =
         counts.into_iter().map(|(name, count)| ((name, FieldType::int()), Datum::Int(count))).unzip();
     Ok(ResultTable::new(&columns, vec![row]))
+}
+
+/// Waits until no node answers from what it has cached of a table before now.
+async fn expire_cached_reads(cx: &StatementContext, table: TableId) -> Result<(), SqlError> {
+    if cx.services.schema().table_by_id(table).is_none_or(|table| table.caching.is_off()) {
+        return Ok(());
+    }
+    let lease = cx.services.ddl.lease_for_writes(table).await.map_err(from_ddl)?;
+    while cx.services.current_ts().await?.into_inner() <= lease.reads_until {
+        cx.eval.check_killed().map_err(|error| from_expr(&error))?;
+        tokio::time::sleep(LEASE_POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 impl Batch<'_> {

@@ -80,6 +80,8 @@ mod nodes;
 mod outages;
 #[path = "session/outfile.rs"]
 mod outfile;
+#[path = "session/partition_exchange.rs"]
+mod partition_exchange;
 #[path = "session/plan_dependencies.rs"]
 mod plan_dependencies;
 #[path = "session/plans.rs"]

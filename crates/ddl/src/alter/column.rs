@@ -137,7 +137,7 @@ impl Planner<'_> {
 
     /// Refuses a table in which a generated column stands before one that it reads and that is generated, too: they are
     /// computed in their order.
-    fn check_order(&self) -> Result<(), DdlError> {
+    pub(super) fn check_order(&self) -> Result<(), DdlError> {
         let generated: Vec<&ColumnInfo> =
             self.table.public_columns().filter(|column| column.is_generated()).collect();
         let reads_later = |(at, column): (usize, &&ColumnInfo)| {

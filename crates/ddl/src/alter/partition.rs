@@ -395,7 +395,10 @@ fn check_alike(table: &TableInfo, other: &TableInfo) -> Result<(), DdlError> {
         if of_column(own) != of_column(column) {
             return Err(different());
         }
-        if own.id != column.id || own.origin_default != column.origin_default {
+        if own.id != column.id
+            || own.origin_default != column.origin_default
+            || own.origin_default_bytes != column.origin_default_bytes
+        {
             let attribute = format!("column: {}", own.name);
             return Err(refuse(ErrorCode::PartitionExchangeDifferentOption, &[&attribute]));
         }

@@ -12,7 +12,7 @@ use tidewater_types::ErrorDefinition;
 
 use super::{Meta, SchemaDiff, parse};
 use crate::branches::{ClonedTable, DatabaseClone, counter_keys};
-use crate::error::{DdlError, raise};
+use crate::error::{DdlError, outdated, raise};
 
 /// The parts of queued clones, by job and number.
 const QUEUED: &[u8] = b"BranchClones";
@@ -76,11 +76,21 @@ impl Meta<'_> {
         Ok(())
     }
 
-    /// Creates the clone that was queued with a job, if there is one, and adds its objects to `diff`.
-    pub(crate) async fn publish_clone(&mut self, job: i64, diff: &mut SchemaDiff) -> Result<(), DdlError> {
+    /// Creates the clone that was queued with a job, if there is one, and adds its objects to `diff`. It inherits the
+    /// expiry of the branch that it replaces.
+    pub(crate) async fn publish_clone(
+        &mut self,
+        job: i64,
+        replaces: Option<DbId>,
+        diff: &mut SchemaDiff,
+    ) -> Result<(), DdlError> {
         let parts = self.clone_parts(part_key(job, 0)..part_key(job + 1, 0)).await?;
         let Some((_, Part::Database(head))) = parts.first() else { return Ok(()) };
-        let (database, branch) = (**head).clone();
+        let (database, mut branch) = (**head).clone();
+        if let Some(replaced) = replaces {
+            // EXPIRE and DETACH do not queue behind the job, so either may have come first.
+            branch.expire_micros = self.branch(replaced).await?.ok_or_else(outdated)?.expire_micros;
+        }
         self.check_base(&branch, &parts).await?;
         self.put_database(&database)?;
         self.set_branch(database.id, Some(&Branch { create_ts: self.now(), ..branch }))?;

@@ -266,17 +266,14 @@ async fn change_over(
     // The copies of the indexes take the names and places of the old ones.
     let (copies, others) = table.indices.drain(..).partition::<Vec<_>, _>(is_copy);
     table.indices = others;
-    let mut replaced = Vec::with_capacity(copies.len());
     let old_name = table.columns[at].name.clone();
     for copy in copies {
         let original = &copy.name.as_str()[CHANGING_PREFIX.len()..];
-        let Some(index) = table.indices.iter_mut().find(|index| index.name.matches(original)) else {
+        let Some(replaced) = table.indices.iter().position(|index| index.name.matches(original)) else {
             continue;
         };
-        replaced.push(std::mem::replace(&mut index.id, copy.id));
-    }
-    for index in replaced {
-        meta.drop_entries(&table, index).await?;
+        meta.drop_entries(&table, table.indices[replaced].id).await?;
+        table.indices[replaced].id = copy.id;
     }
     debug_assert_eq!(table.columns[at].name, old_name);
     replace(&mut table, at, new, position);

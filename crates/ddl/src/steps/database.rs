@@ -21,7 +21,7 @@ pub(super) async fn create(
     }
     meta.put_database(database)?;
     let mut changes = changed(database.id);
-    Box::pin(meta.publish_clone(job, &mut changes.diff)).await?;
+    Box::pin(meta.publish_clone(job, None, &mut changes.diff)).await?;
     changes.diff.databases.dedup();
     Ok(changes)
 }
@@ -44,9 +44,9 @@ pub(super) async fn drop(meta: &mut Meta<'_>, schema: &InfoSchema, job: &Job) ->
         meta.drop_rows(table).await?;
         changes.forget_counters.push(table.id);
     }
-    meta.drop_database(job.schema_id).await?;
     // The reset of a branch puts a new clone in its place.
-    Box::pin(meta.publish_clone(job.id, &mut changes.diff)).await?;
+    Box::pin(meta.publish_clone(job.id, Some(job.schema_id), &mut changes.diff)).await?;
+    meta.drop_database(job.schema_id).await?;
     Ok(changes)
 }
 

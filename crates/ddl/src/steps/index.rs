@@ -106,9 +106,9 @@ pub(super) async fn drop(meta: &mut Meta<'_>, job: &mut Job, name: &CiName) -> R
     };
     job.schema_state = state;
     if state == SchemaState::None {
+        meta.drop_entries(&table, table.indices[position].id).await?;
         drop_hidden_keys(&mut table, name);
-        let index = table.indices.remove(position);
-        meta.drop_entries(&table, index.id).await?;
+        table.indices.remove(position);
         put(meta, job.schema_id, &mut table)?;
         return Ok(finished(job.schema_id, table.id));
     }

@@ -17,12 +17,16 @@
 use std::collections::BTreeSet;
 
 use tidewater_catalog::{
-    CiName, Job, PartitionChange, PartitionDefinition, PartitionInfo, SchemaState, Storage, TableInfo,
+    CiName, InfoSchema, Job, PartitionChange, PartitionDefinition, PartitionInfo, SchemaState, Storage,
+    TableInfo,
 };
 use tidewater_codec::{DbId, PhysicalTableId, TableId, physical_key};
+use tidewater_types::ErrorCode;
 
 use crate::alter::check_exchange;
+use crate::define::refuse;
 use crate::error::{DdlError, outdated};
+use crate::foreign_keys::references_to;
 use crate::meta::Meta;
 use crate::runner::{Changes, Outcome, Work};
 
@@ -187,6 +191,7 @@ pub(super) struct Exchange<'j> {
 /// A partition and a table change places while neither table can be written to.
 pub(super) async fn exchange(
     meta: &mut Meta<'_>,
+    schema: &InfoSchema,
     job: &mut Job,
     with: Exchange<'_>,
 ) -> Result<Changes, DdlError> {
@@ -196,6 +201,7 @@ pub(super) async fn exchange(
     match job.schema_state {
         SchemaState::None => {
             check_exchange(&table, &other, with.partition.as_str())?;
+            check_no_references(schema, with.schema_id, &other)?;
             (table.writes_wait, other.writes_wait) = (true, true);
             job.schema_state = SchemaState::WriteOnly;
             if with.validates {
@@ -207,11 +213,13 @@ pub(super) async fn exchange(
             return Ok(Changes { outcome: Some(Outcome::Work(Work::CheckRows)), ..Changes::default() });
         }
         SchemaState::WriteOnly => {
+            // The job of another table may have added one since.
+            check_no_references(schema, with.schema_id, &other)?;
             change_places(&mut table, &mut other, with.partition)?;
             job.schema_state = SchemaState::WriteReorg;
         }
         _ => {
-            meta.level_counters((job.schema_id, table.id), (with.schema_id, other.id)).await?;
+            meta.level_counters((job.schema_id, &table), (with.schema_id, &other)).await?;
             (table.writes_wait, other.writes_wait) = (false, false);
             job.schema_state = SchemaState::Public;
             outcome = Outcome::Finished;
@@ -222,7 +230,17 @@ pub(super) async fn exchange(
     let mut changes = next(job.schema_id, table.id);
     changes.diff.tables.push((with.schema_id, other.id));
     changes.outcome = Some(outcome);
+    // The exchanged rows may have numbers from the ranges that this node has reserved.
+    changes.forget_counters = vec![table.id, other.id];
     Ok(changes)
+}
+
+fn check_no_references(schema: &InfoSchema, database: DbId, table: &TableInfo) -> Result<(), DdlError> {
+    let database = schema.database_by_id(database).ok_or_else(outdated)?;
+    if references_to(schema, database, table).next().is_some() {
+        return Err(refuse(ErrorCode::PartitionExchangeForeignKey, &[&table.name]));
+    }
+    Ok(())
 }
 
 fn change_places(table: &mut TableInfo, other: &mut TableInfo, name: &CiName) -> Result<(), DdlError> {
@@ -235,19 +253,24 @@ fn change_places(table: &mut TableInfo, other: &mut TableInfo, name: &CiName) ->
     info.set_definitions(definitions);
     other.set_storage(Storage::Whole(of_partition));
     table.row_ids_repeat |= has_row_ids;
+    // Storage keeps the values of dropped columns, and for a while the entries of dropped indexes, under their ids.
+    table.max_column_id = table.max_column_id.max(other.max_column_id);
+    table.max_index_id = table.max_index_id.max(other.max_index_id);
+    (other.max_column_id, other.max_index_id) = (table.max_column_id, table.max_index_id);
     Ok(())
 }
 
 /// Ends an exchange that cannot be made: the tables are as they were, or it is completed.
 pub(super) async fn end_exchange(
     meta: &mut Meta<'_>,
+    schema: &InfoSchema,
     job: &mut Job,
     with: Exchange<'_>,
 ) -> Result<Changes, DdlError> {
     match job.schema_state {
         SchemaState::WriteReorg => {
             job.error = None;
-            exchange(meta, job, with).await
+            exchange(meta, schema, job, with).await
         }
         SchemaState::WriteOnly => {
             let mut changes = nothing_left();

@@ -124,6 +124,25 @@ fn a_reset_waits_for_transactions_and_leaves_no_pins_if_it_fails() {
 }
 
 #[test]
+fn a_waiting_reset_keeps_a_later_change_of_the_expiry() {
+    simulate(1, async {
+        let node = Cluster::new(1, calm()).await.sql(1).await;
+        let (mut reader, mut other) = (node.session(), node.session());
+        must(&mut other, PARENT).await;
+        must(&mut other, "CREATE DATABASE b CLONE a EXPIRE AFTER 1 MINUTE").await;
+        must(&mut reader, "BEGIN; SELECT * FROM b.t").await;
+        let reset = node.spawn("ALTER DATABASE b RESET");
+        sleep(Duration::from_secs(2)).await;
+        must(&mut other, "ALTER DATABASE b EXPIRE NEVER").await;
+        assert!(!reset.is_finished());
+        must(&mut reader, "COMMIT").await;
+        reset.await.unwrap().unwrap();
+        assert_eq!(values(&mut other, &format!("{BRANCHES} WHERE expire_time IS NULL")).await, "b");
+        node.database.close().await;
+    });
+}
+
+#[test]
 fn a_branch_expires_although_its_node_has_stopped() {
     simulate(1, async {
         let cluster = Cluster::new(1, calm()).await;

@@ -57,10 +57,21 @@ struct Flights {
     count: AtomicUsize,
     /// The region is about to leave: nothing new begins.
     closed: AtomicBool,
+    /// Splits that are proposed and neither applied nor refused. Shared like `is_current`.
+    splits: Arc<AtomicU32>,
     /// What the region was made of: commands may be under way there, too.
     ancestors: Vec<Weak<Region>>,
     /// Their writes may go on after the commands have ended.
     ancestor_versions: Vec<(Weak<Region>, Arc<DataVersion>)>,
+}
+
+/// Suspends the service of a region for as long as this lives.
+pub(crate) struct PendingSplit(Arc<AtomicU32>);
+
+impl Drop for PendingSplit {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::SeqCst);
+    }
 }
 
 /// Which boundaries a key is compared with.
@@ -152,6 +163,7 @@ impl Region {
         region.lead = self.lead.clone();
         if !is_cut {
             region.is_current = self.is_current.clone();
+            region.flights.splits = self.flights.splits.clone();
             region.version = self.version.clone();
             region.columns = self.columns.clone();
             let pairs = [
@@ -200,9 +212,10 @@ impl Region {
     /// Whether commands may go on by way of this object: those that have waited, and those that write nothing, learn by
     /// nothing else that they may not.
     pub(crate) fn check_service(&self) -> Result<(), RegionError> {
-        if !self.is_open() {
+        if !self.is_open() || self.is_splitting() {
+            let change = if self.is_open() { "being split" } else { "moving to another store" };
             return Err(Box::new(errorpb::Error {
-                message: format!("region {} is moving to another store", self.id()),
+                message: format!("region {} is {change}", self.id()),
                 stale_command: Some(errorpb::StaleCommand {}),
                 ..Default::default()
             }));
@@ -241,6 +254,17 @@ impl Region {
     /// Whether commands may begin.
     pub(crate) fn is_open(&self) -> bool {
         !self.flights.closed.load(Ordering::SeqCst)
+    }
+
+    /// To be called before a split is proposed. Other stores may apply it first and elect leaders for the new parts,
+    /// which this region's lease does not prevent.
+    pub(crate) fn begin_split(&self) -> PendingSplit {
+        self.flights.splits.fetch_add(1, Ordering::SeqCst);
+        PendingSplit(self.flights.splits.clone())
+    }
+
+    pub(crate) fn is_splitting(&self) -> bool {
+        self.flights.splits.load(Ordering::SeqCst) > 0
     }
 
     /// Whether all commands that had begun are over.

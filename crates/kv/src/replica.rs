@@ -10,8 +10,8 @@
 //!   between.
 //! * How far a replica has applied its log is written with what it applied, in one batch. A snapshot too large for one
 //!   batch is noted first.
-//! * A split changes the table of served regions before the entry is answered: nobody reads a part of which another may
-//!   have become the leader.
+//! * A region is not served from the proposal of a split until the entry is answered, and by then the split has changed
+//!   the table of served regions: nobody reads a part of which another may have become the leader.
 //! * Peer ids are not used twice. A store that had a peer of a region, and lost it, remembers its id.
 
 mod command;

@@ -89,7 +89,7 @@ pub(crate) struct Replicas {
     merging: Mutex<BTreeSet<u64>>,
     /// Regions that may have moved away before an upgrade. They hold their keys but do not run.
     undecided: Mutex<BTreeMap<u64, metapb::Region>>,
-    /// Snapshots that come.
+    /// Snapshots that come. It is locked before the table and the shapes.
     arrivals: Arc<Mutex<Arrivals>>,
     /// Those that are not to be used.
     damages: Mutex<Damages>,
@@ -584,6 +584,8 @@ impl Replicas {
         let begin = async |(part, is_led): (&metapb::Region, bool)| {
             if let Err(error) = self.begin_part(part, is_led).await {
                 tracing::error!(%error, region = part.id, "failed to create a replica after a region split");
+                // The part keeps its keys, and only a restart can start it.
+                self.health.note_failure(error.to_string());
             }
         };
         futures::stream::iter(parts).for_each_concurrent(PARTS_UNDER_WAY, begin).await;
@@ -591,24 +593,34 @@ impl Replicas {
 
     async fn begin_part(
         self: &Arc<Self>,
-
         part: &metapb::Region,
         whole_is_led: bool,
     ) -> Result<(), NodeError> {
+        let release = || self.arrivals.lock().release_part(part.id);
+        // If the split was replayed when the store opened, the part has been started or left out.
+        let is_idle = self.damages.lock().idle_peer(part.id).is_some();
+        if is_idle || self.get(part.id).is_some_and(|existing| existing.meta().is_some()) {
+            release();
+            return Ok(());
+        }
         if let Some(existing) = self.get(part.id) {
-            if existing.meta().is_some() {
-                return Ok(());
-            }
             // It was created by a message from another member, and has nothing yet: what is needed is here now.
             self.raft.stop(part.id).await;
+            existing.retire().await;
             self.table.write().remove(&part.id);
         }
         let engine = &self.scheduler.engine;
-        let Some(stored) = meta::load_region(&**engine, part.id)? else { return Ok(()) };
+        let Some(stored) = meta::load_region(&**engine, part.id)? else {
+            release();
+            return Ok(());
+        };
         self.found_replica(&stored).await?;
         self.start_replica(part.id, Some(stored)).await?;
+        // A peer that was removed meanwhile does not start. It keeps its keys until `destroy_replica` has deleted them.
+        let Some(replica) = self.get(part.id) else { return Ok(()) };
+        release();
         // Nobody leads it yet, and everybody knows who would: the one where the whole was led.
-        if let (true, Some(replica)) = (whole_is_led, self.get(part.id)) {
+        if whole_is_led {
             let _ = replica.group.campaign().await;
         }
         Ok(())

@@ -285,6 +285,7 @@ impl Hooks for Offline {
     }
 
     fn reached(&self, _: u64) {}
+    fn reserve_part(&self, _: &metapb::Region) {}
     fn reshaped(&self, _: &metapb::Region) {}
     fn removed(&self) {}
     fn installed(&self, _: &metapb::Region) {}

@@ -282,7 +282,10 @@ impl RegionManager {
         match &region.lead {
             Some(lead) => {
                 let command = encode_split(&region.meta, metas.clone());
-                let proposed = propose(lead, region.id(), command, Box::new(|_| ())).await;
+                // The entry can outlive this call. When it is released, the split has replaced the region, or was
+                // refused, or the lease of this term is gone for good.
+                let pending = region.begin_split();
+                let proposed = propose(lead, region.id(), command, Box::new(move |_| drop(pending))).await;
                 proposed.map_err(WriteError::into_engine_error)?;
                 // With its parts in the table, as far as they are led here.
                 self.report_split(&metas).await;

@@ -30,6 +30,9 @@ pub(crate) trait Hooks: Send + Sync {
     /// An entry of this term was applied, and what follows is told of it.
     fn reached(&self, term: u64);
 
+    /// The region is about to give up the keys of this new part. [`Self::split`] follows unless the engine fails.
+    fn reserve_part(&self, part: &metapb::Region);
+
     /// The region was cut; the engine has the parts, and nobody was answered yet.
     fn split(&self, parts: &[metapb::Region]);
 
@@ -207,12 +210,14 @@ impl RegionMachine {
         // Else commands for the whole region would go on.
         assert!(new > old, "region {} was cut, and goes from version {old} to {new}", self.region_id);
         meta::put_region(batch, &own);
+        let mut created = Vec::new();
         for part in &parts[1..] {
             // A part that came by another way, and is further, stays as it is.
             if meta::load_applied(&*self.engine, part.id)?.is_none() {
                 // A member that was not one yet at that time has no part in the parts.
                 let own = part.peers.iter().find(|peer| peer.store_id == self.store_id);
                 let Some(own) = own.map(|own| own.id) else { continue };
+                created.push(part);
                 meta::put_region(batch, part);
                 meta::put_applied(batch, part.id, own, &Applied::origin(members_of(part)), 0);
                 if self.shape.lock().is_damaged {
@@ -221,6 +226,7 @@ impl RegionMachine {
                 }
             }
         }
+        created.into_iter().for_each(|part| self.hooks.reserve_part(part));
         self.shape.lock().region = Some(own);
         news.push(News::Split(parts));
         Ok(None)
@@ -362,6 +368,10 @@ impl StateMachine for RegionMachine {
                 answers.push(encode_index(position.index));
             } else {
                 answers.push(encode_answer(refusal));
+            }
+            if matches!(news.last(), Some(News::Split(_))) {
+                // If a later entry failed first, the reserved parts would never start.
+                self.pass_on(&mut batch, &mut news)?;
             }
         }
         self.pass_on(&mut batch, &mut news)?;

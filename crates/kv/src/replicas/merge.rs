@@ -14,7 +14,7 @@ use tidewater_proto::{StoreRequest, StoreResponse, metapb, pdpb, regionpb};
 use tidewater_raft::GroupError;
 use tokio::time::{Instant, sleep};
 
-use super::{Event, Replicas, hand_over::SILENCE_MAX};
+use super::{Event, Replicas, hand_over::SILENCE_MAX, snapshots::have_common_keys};
 use crate::{
     Durability, WriteBatch, meta,
     node::current_ts,
@@ -340,13 +340,24 @@ impl Replicas {
         self.was_merged(replica).await && (is_prepared || self.forget_merged(replica, None).await)
     }
 
-    /// A replica whose region the placement driver does not know any more may be a part of another one, of which there
-    /// is no replica here.
+    /// A replica whose region the placement driver does not know any more may be a part of another one, of which no
+    /// replica here will take it in.
     pub(super) async fn ask_about_merge(&self, replica: &Replica) {
         let target = replica.merging_into().map(|target| target.id);
         if self.was_merged(replica).await {
             self.forget_merged(replica, target).await;
         }
+    }
+
+    /// Whether this store's replica of a target may still take a merged source in, or has done so. It will not if a
+    /// snapshot without the source's keys has taken it past the version at which its log has the commit.
+    pub(super) fn may_absorb(&self, target_id: u64, source_id: u64) -> bool {
+        let Some(target) = self.get(target_id) else { return false };
+        // The target first: a source that is taken in loses its region before the target's version changes.
+        let (Some(target), Some(source)) = (target.meta(), self.get(source_id)) else { return true };
+        let shape = source.shape.lock();
+        let (Some(own), Some(wanted)) = (&shape.region, &shape.merging_into) else { return true };
+        wanted.id != target_id || version_of(&target) <= version_of(wanted) || have_common_keys(own, &target)
     }
 
     async fn forget_merged(&self, replica: &Replica, unless: Option<u64>) -> bool {

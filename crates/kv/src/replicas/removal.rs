@@ -11,7 +11,7 @@ use std::{
 
 use tidewater_proto::{metapb, pdpb};
 
-use super::{NodeError, Replicas};
+use super::{NodeError, Replicas, snapshots::have_common_keys};
 use crate::{
     Cf, Durability, WriteBatch, apply::RegionEvent, legacy_move, meta, region::Region, replica::Replica,
     replication::WriteError,
@@ -72,9 +72,29 @@ fn is_unled(replica: &Replica) -> bool {
     replica.group.is_unled_for(STALE_CHECK_INTERVAL) && !replica.group.has_lease()
 }
 
+/// The ranges of a region that belong to none of the others.
+fn uncovered_ranges(region: metapb::Region, others: &[metapb::Region]) -> Vec<metapb::Region> {
+    let mut ranges = vec![region];
+    for other in others {
+        for range in std::mem::take(&mut ranges) {
+            if !have_common_keys(&range, other) {
+                ranges.push(range);
+                continue;
+            }
+            if range.start_key < other.start_key {
+                ranges.push(metapb::Region { end_key: other.start_key.clone(), ..range.clone() });
+            }
+            if !other.end_key.is_empty() && (range.end_key.is_empty() || other.end_key < range.end_key) {
+                ranges.push(metapb::Region { start_key: other.end_key.clone(), ..range });
+            }
+        }
+    }
+    ranges
+}
+
 impl Replicas {
     /// Removes a replica with its data: its peer, which has a smaller id than `before`, is not a member any more.
-    /// Nothing happens while there is a replica of the region `unless`, which may have taken the data over.
+    /// Nothing happens while this store's replica of the region `unless` may take the data over, or has done so.
     pub(super) async fn destroy_replica(
         &self,
         region_id: u64,
@@ -82,7 +102,7 @@ impl Replicas {
         unless: Option<u64>,
     ) -> Result<(), NodeError> {
         let _lives = self.lives.lock().await;
-        if unless.is_some_and(|other| self.get(other).is_some()) {
+        if unless.is_some_and(|target_id| self.may_absorb(target_id, region_id)) {
             return Ok(());
         }
         let replica = self.get(region_id);
@@ -114,7 +134,16 @@ impl Replicas {
         meta::put_tombstone(&mut batch, region_id, own);
         engine.write(batch, Durability::Sync)?;
         if let Some(region) = region {
-            self.delete_data(region, removal)?;
+            // A half-installed replica is stored with its former range, parts of which others may have received since.
+            let others =
+                if replica.is_none() { meta::load_regions(&*engine.snapshot())? } else { Vec::new() };
+            for range in uncovered_ranges(region, &others) {
+                self.delete_data(range, removal)?;
+            }
+        }
+        if replica.is_none() {
+            // An empty member's removal releases nothing: the split may not have stored its part yet.
+            self.arrivals.lock().release_part(region_id);
         }
         self.arrivals.lock().deleting = None;
         self.raft.remove(region_id).await?;
@@ -246,5 +275,29 @@ impl Replicas {
         let known = self.pd.get_region_by_id(request).await.ok()?.region;
         let mut peers = known.into_iter().flat_map(|region| region.peers);
         Some(peers.any(|peer| peer.id == peer_id && peer.store_id == self.store_id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn region((start, end): (&'static str, &'static str)) -> metapb::Region {
+        metapb::Region { start_key: start.into(), end_key: end.into(), ..Default::default() }
+    }
+
+    #[test]
+    fn the_keys_of_other_regions_are_not_deleted() {
+        for (own, others, expected) in [
+            (("b", "y"), vec![("", "b"), ("y", "")], vec![("b", "y")]),
+            (("b", "y"), vec![("m", "y")], vec![("b", "m")]),
+            (("b", "y"), vec![("", "c"), ("m", "")], vec![("c", "m")]),
+            (("", ""), vec![("m", "t"), ("c", "d")], vec![("", "c"), ("d", "m"), ("t", "")]),
+            (("b", ""), vec![("b", "")], vec![]),
+        ] {
+            let others: Vec<_> = others.into_iter().map(region).collect();
+            let expected: Vec<_> = expected.into_iter().map(region).collect();
+            assert_eq!(uncovered_ranges(region(own), &others), expected);
+        }
     }
 }

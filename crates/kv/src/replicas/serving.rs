@@ -53,7 +53,7 @@ enum Standing {
     Settled,
     /// It is led here, and the lease has lapsed or was given up.
     Unleased(Lead),
-    /// It is led here, and not served yet; or it is served, and is about to become a part of its neighbor.
+    /// It is led here, and not served yet; or it is served, and is about to be split or merged.
     Between,
 }
 
@@ -89,7 +89,9 @@ impl Replicas {
     fn standing(&self, context: &kvrpcpb::Context) -> Standing {
         if let Some(region) = self.regions.get(context.region_id) {
             let standing = match &region.lead {
-                Some(lead) if lead.may_read() && region.is_open() => return Standing::Settled,
+                Some(lead) if lead.may_read() && region.is_open() && !region.is_splitting() => {
+                    return Standing::Settled;
+                }
                 Some(lead) if lead.may_read() => Standing::Between,
                 Some(lead) if lead.group.is_leading() => Standing::Unleased(lead.clone()),
                 _ => return Standing::Settled,

@@ -4,6 +4,8 @@
 //! a split or a merge that it has not heard of. That is looked at before the first piece is taken, so that nothing is
 //! sent in vain, and before the last one, with which the snapshot becomes a replica: both may be minutes apart. Two
 //! snapshots with keys in common are never installed at the same time.
+//!
+//! A part that a split has created holds its keys before it has a replica, because it will apply its log to them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,6 +21,8 @@ pub(super) struct Arrivals {
     /// By the first piece that came last.
     coming: BTreeMap<u64, metapb::Region>,
     installing: BTreeMap<u64, metapb::Region>,
+    /// The parts of splits, from before their parents shrink until they are in the table of replicas or deleted.
+    parts: BTreeMap<u64, metapb::Region>,
     /// The region whose data is being deleted from this store.
     pub(super) deleting: Option<metapb::Region>,
 }
@@ -58,9 +62,27 @@ impl Arrivals {
         self.coming.remove(&region_id);
     }
 
-    /// Notes that a snapshot is about to be installed, unless another one or a deletion is in its way.
-    fn land(this: &Arc<Mutex<Self>>, region: &metapb::Region) -> Result<Option<Landing>, u64> {
+    pub(super) fn reserve_part(&mut self, part: &metapb::Region) {
+        self.parts.insert(part.id, part.clone());
+    }
+
+    pub(super) fn release_part(&mut self, region_id: u64) {
+        self.parts.remove(&region_id);
+    }
+
+    /// Notes that a snapshot is about to be installed, unless another one, a deletion, a part or a replica is in its
+    /// way. `find_replica` runs under the lock, so that no keys pass between a replica and a part unseen.
+    fn land(
+        this: &Arc<Mutex<Self>>,
+        region: &metapb::Region,
+        find_replica: impl FnOnce() -> Option<u64>,
+    ) -> Result<Option<Landing>, u64> {
         let mut arrivals = this.lock();
+        // A part's own snapshot waits too: it would go to an empty member that is about to be replaced.
+        let part = arrivals.parts.values().find(|part| have_common_keys(part, region));
+        if let Some(other_id) = part.map(|part| part.id).or_else(find_replica) {
+            return Err(other_id);
+        }
         let in_the_way = |other: &&metapb::Region| other.id != region.id && have_common_keys(other, region);
         if let Some(other) = arrivals.installing.values().chain(&arrivals.deleting).find(in_the_way) {
             return Err(other.id);
@@ -81,12 +103,12 @@ impl Replicas {
         if piece.number > 0 && !piece.is_last {
             return Ok(None);
         }
+        // Damaged on the way it is wanted again, and is examined then.
+        if crc32fast::hash(&piece.data) != piece.checksum {
+            return Ok(None);
+        }
         let region = match piece.number {
             0 => {
-                // Damaged on the way it is wanted again.
-                if crc32fast::hash(&piece.data) != piece.checksum {
-                    return Ok(None);
-                }
                 let region = first_piece_region(&piece.data).filter(|region| region.id == region_id);
                 let region = region.ok_or((
                     Reason::Malformed,
@@ -103,6 +125,7 @@ impl Replicas {
         };
         let mut idle = self.damages.lock().idle_regions();
         idle.extend(self.undecided.lock().values().cloned());
+        idle.extend(self.arrivals.lock().parts.values().cloned());
         let in_the_way = |other: &&metapb::Region| other.id != region_id && have_common_keys(other, &region);
         if let Some(other) = idle.iter().find(in_the_way) {
             let reason =
@@ -126,15 +149,15 @@ impl Replicas {
         let changing = |other: u64| {
             (
                 Reason::NotReady,
-                format!("the snapshot overlaps region {other}, which is being installed or deleted"),
+                format!("the snapshot overlaps region {other}, which is being created, installed or deleted"),
             )
         };
-        let landing = Arrivals::land(&self.arrivals, &region).map_err(changing)?;
         // Another snapshot may have been installed since the first look, which can have waited for PD.
-        match self.overlapping(&region).iter().find(|other| !sources.contains(&other.meta())) {
-            Some(other) => Err(changing(other.group.id())),
-            None => Ok(landing),
-        }
+        let find_replica = || {
+            let found = self.overlapping(&region).into_iter().find(|other| !sources.contains(&other.meta()));
+            found.map(|other| other.group.id())
+        };
+        Arrivals::land(&self.arrivals, &region, find_replica).map_err(changing)
     }
 }
 
@@ -147,18 +170,34 @@ mod tests {
         metapb::Region { id, start_key, end_key, ..Default::default() }
     }
 
+    fn land(arrivals: &Arc<Mutex<Arrivals>>, region: &metapb::Region) -> Result<Option<Landing>, u64> {
+        Arrivals::land(arrivals, region, || None)
+    }
+
+    #[test]
+    fn no_snapshot_lands_in_a_reserved_part() {
+        let arrivals = Arc::<Mutex<Arrivals>>::default();
+        arrivals.lock().reserve_part(&region(2, "m", ""));
+        assert_eq!(land(&arrivals, &region(2, "m", "t")).err(), Some(2));
+        assert_eq!(land(&arrivals, &region(3, "t", "")).err(), Some(2));
+        assert!(land(&arrivals, &region(1, "", "m")).is_ok());
+        arrivals.lock().release_part(2);
+        assert_eq!(Arrivals::land(&arrivals, &region(3, "t", ""), || Some(2)).err(), Some(2));
+        assert!(land(&arrivals, &region(3, "t", "")).is_ok_and(|landing| landing.is_some()));
+    }
+
     #[test]
     fn snapshots_with_common_keys_land_one_after_the_other() {
         let arrivals = Arc::default();
-        let first = Arrivals::land(&arrivals, &region(1, "b", "d")).ok().flatten().expect("nobody is there");
-        assert!(Arrivals::land(&arrivals, &region(1, "b", "d")).is_ok_and(|again| again.is_none()));
-        assert_eq!(Arrivals::land(&arrivals, &region(2, "c", "")).err(), Some(1));
-        assert_eq!(Arrivals::land(&arrivals, &region(3, "", "")).err(), Some(1));
-        assert!(Arrivals::land(&arrivals, &region(4, "", "b")).is_ok());
-        assert!(Arrivals::land(&arrivals, &region(5, "d", "")).is_ok_and(|landing| landing.is_some()));
+        let first = land(&arrivals, &region(1, "b", "d")).ok().flatten().expect("nobody is there");
+        assert!(land(&arrivals, &region(1, "b", "d")).is_ok_and(|again| again.is_none()));
+        assert_eq!(land(&arrivals, &region(2, "c", "")).err(), Some(1));
+        assert_eq!(land(&arrivals, &region(3, "", "")).err(), Some(1));
+        assert!(land(&arrivals, &region(4, "", "b")).is_ok());
+        assert!(land(&arrivals, &region(5, "d", "")).is_ok_and(|landing| landing.is_some()));
         drop(first);
-        assert!(Arrivals::land(&arrivals, &region(2, "c", "d")).is_ok());
+        assert!(land(&arrivals, &region(2, "c", "d")).is_ok());
         arrivals.lock().deleting = Some(region(6, "a", "z"));
-        assert_eq!(Arrivals::land(&arrivals, &region(2, "c", "d")).err(), Some(6));
+        assert_eq!(land(&arrivals, &region(2, "c", "d")).err(), Some(6));
     }
 }

@@ -38,6 +38,12 @@ impl Hooks for Ties {
         }
     }
 
+    fn reserve_part(&self, part: &metapb::Region) {
+        if let Some(replicas) = self.replicas.upgrade() {
+            replicas.arrivals.lock().reserve_part(part);
+        }
+    }
+
     fn split(&self, parts: &[metapb::Region]) {
         let Some(replicas) = self.replicas.upgrade() else { return };
         if let Some(own) = parts.first() {

@@ -72,6 +72,85 @@ async fn parts_that_a_power_failure_has_taken_back_are_there_when_the_store_open
     assert_eq!(stores.value("x").await.as_deref(), Some("1"));
 }
 
+/// Waits until a store has applied as much of the region of a key as its leader.
+async fn catch_up(stores: &Stores, index: usize, key: &str) {
+    let (leader, region_id) = (stores.leader(key).await, stores.pd.region_of(key.as_bytes()).id);
+    let applied = |index: usize| stores.machines[index].replica(region_id)?.applied;
+    stores.wait("it stays behind", || applied(index).filter(|own| Some(*own) >= applied(leader))).await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn no_snapshot_is_installed_into_a_part_that_has_not_started() {
+    let stores = Stores::start(3).await;
+    let whole = stores.pd.regions()[0].id;
+    let index = (stores.leader("x").await + 1) % 3;
+    let machine = &stores.machines[index];
+    let version = |region_id| machine.replica(region_id).map(|replica| replica.version);
+    let before = version(whole);
+    stores.network.cut_regions.lock().insert((machine.address.clone(), whole));
+    let part = stores.split("m").await;
+    stores.write("x", "1").await;
+    let part_of_part = stores.split("t").await;
+    stores.write("x", "2").await;
+    stores.wait("no empty member is created", || version(part_of_part)).await;
+    machine.device.hold(part);
+    stores.network.cut_regions.lock().clear();
+    stores.wait("the split is not applied", || (version(whole) > before).then_some(())).await;
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(version(part_of_part), Some(0));
+    machine.device.release();
+    catch_up(&stores, index, "m").await;
+    catch_up(&stores, index, "x").await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_region_is_not_read_while_its_split_is_undecided() {
+    let stores = Stores::start(3).await;
+    stores.write("x", "1").await;
+    let leader = stores.leader("x").await;
+    let (machine, context) = (&stores.machines[leader], stores.context(leader, "x"));
+    let get = kvrpcpb::GetRequest { context: context.clone(), key: bytes("x"), version: stores.ts().await };
+    let split = kvrpcpb::SplitRegionRequest { context, split_keys: vec![bytes("m")], ..Default::default() };
+    // The lease outlasts both requests, and the entry outlasts its caller.
+    let moment = Duration::from_millis(20);
+    stores.network.cut.lock().insert(machine.address.clone());
+    assert!(timeout(moment, machine.call(StoreRequest::SplitRegion(split))).await.is_err());
+    assert!(timeout(moment, machine.call(StoreRequest::Get(get))).await.is_err(), "the read does not wait");
+    stores.network.cut.lock().clear();
+    stores.wait("the region is not split", || (stores.pd.regions().len() == 2).then_some(())).await;
+    assert_eq!(stores.value("a").await, None);
+    assert_eq!(stores.value("x").await.as_deref(), Some("1"));
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_merged_source_is_deleted_when_a_snapshot_takes_its_target_past_the_merge() {
+    let raft = RaftConfig { log_entries_max: 16, log_entries_kept: 1, ..RaftConfig::default() };
+    let stores = Stores::start_with(vec![None; 3], raft).await;
+    let (target, source) = (stores.pd.regions()[0].id, stores.split("m").await);
+    let leader = stores.leader("a").await;
+    stores.transfer(source, leader).await;
+    let index = (leader + 1) % 3;
+    let machine = &stores.machines[index];
+    stores.write("x", "1").await;
+    catch_up(&stores, index, "x").await;
+    // The store confirms that its source is prepared, and misses the commit.
+    stores.network.cut_regions.lock().insert((machine.address.clone(), target));
+    let merge = || {
+        *stores.pd.merges.lock() = vec![(source, target)];
+        stores.pd.region_by_id(source).is_none().then_some(())
+    };
+    stores.wait("the regions are not merged", merge).await;
+    stores.split("c").await;
+    for number in 0..64 {
+        stores.write("a", &number.to_string()).await;
+    }
+    sleep(Duration::from_secs(15)).await;
+    assert!(machine.replica(source).is_some(), "the target may still need its source");
+    stores.network.cut_regions.lock().clear();
+    catch_up(&stores, index, "x").await;
+    assert!(machine.replica(source).is_none());
+}
+
 fn held(request: kvrpcpb::PrewriteRequest, for_update_ts: u64) -> kvrpcpb::PrewriteRequest {
     let action = kvrpcpb::prewrite_request::PessimisticAction::DoPessimisticCheck;
     let pessimistic_actions = vec![action.into(); request.mutations.len()];

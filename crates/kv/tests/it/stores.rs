@@ -14,7 +14,9 @@ use tidewater_proto::{
     pdpb,
     raftpb::{self, request::Body},
 };
-use tidewater_raft::MemoryDevice;
+use tidewater_raft::{
+    DeviceError, KeyAndValue, KeysAndValues, LogDevice, LogOp, MemoryDevice, RaftConfig, Urgency, Written,
+};
 use tidewater_types::clock::WallClock;
 use tokio::time::{Instant, sleep};
 
@@ -39,6 +41,8 @@ pub struct Network {
     nodes: Mutex<BTreeMap<String, Arc<Node>>>,
     /// Stores that no other one reaches, nor they any other.
     pub cut: Mutex<BTreeSet<String>>,
+    /// Like `cut`, for the messages of one region on a store.
+    pub cut_regions: Mutex<BTreeSet<(String, u64)>>,
     /// Stores that ask nobody for votes.
     pub modest: Mutex<BTreeSet<String>>,
     /// Pieces of snapshots from this number on are lost.
@@ -79,6 +83,13 @@ impl StoreService for Line {
         {
             return Err(TransportError::Closed);
         }
+        if let StoreRequest::Raft(request) = &request
+            && [&self.from, &self.to]
+                .into_iter()
+                .any(|store| self.network.cut_regions.lock().contains(&(store.clone(), request.group_id)))
+        {
+            return Err(TransportError::Closed);
+        }
         if is_cut || (asks_for_votes && self.network.modest.lock().contains(&self.from)) {
             return Err(TransportError::Closed);
         }
@@ -87,11 +98,57 @@ impl StoreService for Line {
     }
 }
 
+/// A log device that can delay the completion of one region's writes.
+pub struct SlowLog {
+    inner: Arc<MemoryDevice>,
+    held: Mutex<Option<(u64, Vec<Written>)>>,
+}
+
+impl SlowLog {
+    pub fn hold(&self, region_id: u64) {
+        *self.held.lock() = Some((region_id, Vec::new()));
+    }
+
+    pub fn release(&self) {
+        let (_, held) = self.held.lock().take().expect("a region is held");
+        for written in held {
+            written(Ok(()));
+        }
+    }
+}
+
+impl LogDevice for SlowLog {
+    fn submit(&self, ops: Vec<LogOp>, urgency: Urgency, written: Written) {
+        if let Some((region_id, held)) = &mut *self.held.lock()
+            && matches!(ops.first(), Some(LogOp::Put(key, _)) if key.starts_with(&region_id.to_be_bytes()))
+        {
+            held.push(written);
+            self.inner.submit(ops, urgency, Box::new(|_| ()));
+            return;
+        }
+        self.inner.submit(ops, urgency, written);
+    }
+
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, DeviceError> {
+        self.inner.get(key)
+    }
+
+    fn scan(&self, start: &[u8], end: &[u8], bytes_max: usize) -> Result<KeysAndValues, DeviceError> {
+        self.inner.scan(start, end, bytes_max)
+    }
+
+    fn last(&self, start: &[u8], end: &[u8]) -> Result<Option<KeyAndValue>, DeviceError> {
+        self.inner.last(start, end)
+    }
+}
+
 /// What a store is on, and the store while it runs.
 pub struct Machine {
     pub address: String,
     pub engine: Arc<Faulty>,
     pub log: Arc<MemoryDevice>,
+    /// The way to `log`.
+    pub device: Arc<SlowLog>,
     pub disk: Option<DiskWatch>,
     pub node: Option<Arc<Node>>,
 }
@@ -121,6 +178,7 @@ pub struct Stores {
     pub pd: Arc<TestPd>,
     pub network: Arc<Network>,
     pub machines: Vec<Machine>,
+    raft: RaftConfig,
 }
 
 impl Stores {
@@ -130,11 +188,16 @@ impl Stores {
     }
 
     pub async fn start_on(disks: Vec<Option<DiskWatch>>) -> Self {
-        let mut stores = Self { pd: Arc::default(), network: Arc::default(), machines: Vec::new() };
+        Self::start_with(disks, RaftConfig::default()).await
+    }
+
+    pub async fn start_with(disks: Vec<Option<DiskWatch>>, raft: RaftConfig) -> Self {
+        let mut stores = Self { pd: Arc::default(), network: Arc::default(), machines: Vec::new(), raft };
         for (index, disk) in disks.into_iter().enumerate() {
             let (engine, log) = (Faulty::new(WriteCost::Memory), Arc::new(MemoryDevice::new()));
             let address = format!("store {index}");
-            stores.machines.push(Machine { address, engine, log, disk, node: None });
+            let device = Arc::new(SlowLog { inner: log.clone(), held: Mutex::default() });
+            stores.machines.push(Machine { address, engine, log, device, disk, node: None });
             stores.boot(index).await;
         }
         let region_id = stores.pd.regions()[0].id;
@@ -145,10 +208,10 @@ impl Stores {
     }
 
     pub async fn boot(&mut self, index: usize) {
-        let Machine { address, engine, log, disk, .. } = &self.machines[index];
+        let Machine { address, engine, device, disk, .. } = &self.machines[index];
         let config = NodeConfig {
             address: address.clone(),
-            raft: Some(RaftSettings::new(log.clone())),
+            raft: Some(RaftSettings { config: self.raft.clone(), ..RaftSettings::new(device.clone()) }),
             heartbeat_interval: Duration::from_millis(100),
             gc_poll_interval: None,
             raw_sweep_interval: None,

@@ -9,6 +9,7 @@ use crate::changes::{ChunkRows, KeyLookup, OldRow, Target, lock_targets};
 use crate::contention::Attempts;
 use crate::counts::Counts;
 use crate::error::DmlError;
+use crate::plans::filters_points;
 use crate::session::{WriteContext, WriteSession};
 use crate::source::WriterInput;
 use crate::writer::{Change, RowWriter};
@@ -60,6 +61,9 @@ impl Deleter<'_> {
         context: &WriteContext<'_>,
     ) -> Result<(), DmlError> {
         let input = &*node.child;
+        if filters_points(input) {
+            session.start_locking(context);
+        }
         attempts.tentative.note_input(session.writing()?, context, input)?;
         let mut rows = WriterInput::open(session, input, planned, context).await?;
         let finder = |target| ChunkRows::new(target, planned, Vec::new(), context.eval);

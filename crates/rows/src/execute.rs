@@ -25,7 +25,8 @@ use crate::insert::insert;
 use crate::key_query::KeyQuery;
 use crate::locked_row::advance_time;
 use crate::plans::{
-    Reading, generates_keys, reaches_other_rows, reading, runs_programs, writes_only_temporary,
+    Reading, generates_keys, may_assign_variables, reaches_other_rows, reading, runs_programs,
+    writes_only_temporary,
 };
 use crate::row_locks;
 use crate::session::{WriteContext, WriteSession};
@@ -242,23 +243,25 @@ async fn read_and_lock(
 pub struct Effects {
     warnings: usize,
     user_vars: Option<BTreeMap<String, (Datum, FieldType)>>,
+    /// The argument of LAST_INSERT_ID(n).
+    next_last_insert_id: Option<u64>,
 }
 
 impl Effects {
-    /// Records the warnings and user variables before the first attempt.
+    /// Records the warnings, the user variables and the last insert id before the first attempt.
     pub fn save(planned: &Planned, context: &WriteContext<'_>) -> Self {
-        // Single-row statements without programs do not pay for the copy.
-        let may_count = !context.is_nested()
-            && (runs_programs(planned) || matches!(reading(&planned.plan.root), Reading::Rows));
+        let may_count = !context.is_nested() && may_assign_variables(planned);
         Self {
             warnings: context.eval.warnings.count(),
             user_vars: may_count.then(|| context.eval.user_vars.lock().clone()),
+            next_last_insert_id: *context.eval.session.next_last_insert_id.lock(),
         }
     }
 
     /// Discards what an attempt has changed.
     pub fn restore(&self, context: &WriteContext<'_>) {
         context.eval.warnings.rewind(self.warnings);
+        *context.eval.session.next_last_insert_id.lock() = self.next_last_insert_id;
         if let Some(user_vars) = &self.user_vars {
             context.eval.user_vars.lock().clone_from(user_vars);
         }

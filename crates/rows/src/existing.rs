@@ -1,5 +1,6 @@
 //! Rows that are there already: for INSERT IGNORE, REPLACE and ON DUPLICATE KEY UPDATE, which must look.
 
+mod kept;
 mod stored_values;
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use tidewater_txn::internal::{release_vacant, uses_range_locks};
 use tidewater_txn::{LockOptions, Snapshot};
 use tidewater_types::{Datum, FieldType, TypeCode};
 
+pub(crate) use self::kept::KeptDuplicates;
 use self::stored_values::StoredValues;
 use crate::error::DmlError;
 use crate::transaction::{WriteTransaction, is_row_key};
@@ -35,6 +37,8 @@ pub(crate) struct Existing {
 pub(crate) struct Conflict {
     pub(crate) place: RowPlace,
     pub(crate) row: Vec<Datum>,
+    /// The row key or unique entry that both rows have.
+    pub(crate) key: Key,
     /// The name of the key, for messages: `None` is the primary key.
     pub(crate) index: Option<IndexInfo>,
 }
@@ -222,7 +226,7 @@ impl Existing {
             }
         };
         let row = layout.decode_row(&place.handle, &stored)?;
-        Ok(Some(Conflict { place, row, index }))
+        Ok(Some(Conflict { place, row, key: key.clone(), index }))
     }
 }
 

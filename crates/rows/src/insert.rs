@@ -25,7 +25,8 @@ use self::numbering::{Numbering, assign_generated};
 use self::reservation::Demand;
 use crate::counts::Counts;
 use crate::error::DmlError;
-use crate::existing::{Conflict, Existing};
+use crate::existing::{Conflict, Existing, KeptDuplicates};
+use crate::key_set::Purpose;
 use crate::large_values::unused_columns;
 use crate::layout::{column_types, layout_of};
 use crate::operators::RowReads;
@@ -52,6 +53,7 @@ pub struct InsertTarget {
     is_value_taken: bool,
     row_ids: Option<Arc<AutoId>>,
     mode: OnDuplicate,
+    kept: KeptDuplicates,
     /// The columns in which existing rows may have placeholders instead of large values.
     omitted: Vec<ColumnId>,
     counts: Counts,
@@ -128,6 +130,7 @@ pub(crate) async fn insert(
             on_heap(|| target.insert_query(session, &node.columns, child, planned, context)).await?
         }
     }
+    target.lock_kept(session).await?;
     Ok(target.counts)
 }
 
@@ -165,6 +168,7 @@ impl InsertTarget {
             is_value_taken: false,
             row_ids,
             mode,
+            kept: KeptDuplicates::new(context),
             omitted: planned
                 .map(|planned| unused_columns(planned, context.scope).to_vec())
                 .unwrap_or_default(),
@@ -466,6 +470,12 @@ impl InsertTarget {
         Ok(())
     }
 
+    /// Locks the duplicates that were left as they are. As in InnoDB, only IGNORE shares them.
+    async fn lock_kept(&mut self, session: &mut dyn WriteSession) -> Result<(), DmlError> {
+        let purpose = if matches!(self.mode, OnDuplicate::Skip) { Purpose::Refer } else { Purpose::Change };
+        self.kept.lock(session.writing()?, purpose).await
+    }
+
     /// Reads the existing rows that have the unique keys of a batch, and locks them if the statement may change them.
     async fn expect_duplicates(
         &mut self,
@@ -573,6 +583,7 @@ impl InsertTarget {
             OnDuplicate::Skip => {
                 let error = self.layout.duplicate(conflict.index.as_ref(), row);
                 self.maker.warn(ErrorCode::DupEntry, from_table(error).message);
+                self.kept.note(session.writing()?, conflict.key)?;
                 Ok(false)
             }
             OnDuplicate::Replace => {
@@ -583,6 +594,7 @@ impl InsertTarget {
                         // it.
                         let is_updated = self.is_last_unique_key(old.index.as_ref());
                         self.counts.affected += if is_updated { 1 } else { 2 };
+                        self.kept.note(session.writing()?, self.layout.key_at(&old.place))?;
                         return Ok(false);
                     }
                     if !self
@@ -598,7 +610,9 @@ impl InsertTarget {
                 Ok(true)
             }
             OnDuplicate::Update { .. } => {
+                let key = self.layout.key_at(&conflict.place);
                 self.update_conflicting(session, existing, conflict, row).await?;
+                self.kept.note(session.writing()?, key)?;
                 Ok(false)
             }
         }
@@ -678,9 +692,10 @@ impl InsertTarget {
                 (&new_row, &new_place),
             )
             .await?;
-        if let (Some(other), true) = (&other, self.maker.eval.ignore_errors) {
+        if let (Some(other), true) = (other, self.maker.eval.ignore_errors) {
             let error = self.layout.duplicate(other.index.as_ref(), &new_row);
             self.maker.warn(ErrorCode::DupEntry, from_table(error).message);
+            self.kept.note(session.writing()?, other.key)?;
             return Ok(());
         }
         let change = Change::Update((&old_row, &conflict.place), (&new_row, &new_place));

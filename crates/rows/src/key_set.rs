@@ -33,7 +33,7 @@ pub(crate) struct KeySet {
 pub(crate) enum Purpose {
     /// They are rows that the statement has read and may change.
     Change,
-    /// They are parents of the statement's rows.
+    /// They must stay as they are: parents of the statement's rows, or duplicates that it has skipped.
     Refer,
 }
 

@@ -2,7 +2,7 @@
 
 use tidewater_expr::Expr;
 use tidewater_expr::pushdown::can_push_down_bound;
-use tidewater_planner::{Insert, InsertSource, JoinKind, LockWait, PhysicalPlan};
+use tidewater_planner::{Assignment, Insert, InsertSource, JoinKind, LockWait, PhysicalPlan};
 use tidewater_statement::Planned;
 use tidewater_types::{Datum, FieldType, TypeFlags, deeper};
 
@@ -48,6 +48,11 @@ pub(crate) fn generates_keys(planned: &Planned) -> bool {
     Facts::of(planned).generates_keys
 }
 
+/// Whether a statement may assign a user variable.
+pub(crate) fn may_assign_variables(planned: &Planned) -> bool {
+    Facts::of(planned).may_assign_variables
+}
+
 /// Computed once for each plan.
 struct Facts {
     has_relatives: bool,
@@ -56,6 +61,7 @@ struct Facts {
     notes_rows: bool,
     writes_only_temporary: bool,
     generates_keys: bool,
+    may_assign_variables: bool,
     input_types: Vec<FieldType>,
 }
 
@@ -74,16 +80,17 @@ impl Facts {
             };
             let tables: Vec<_> = planned.tables().chain(written.iter().map(|own| &own.source.info)).collect();
             let traits = &planned.plan.traits;
+            let runs_programs = traits.calls_functions || tables.iter().any(|table| !table.triggers.is_empty());
             Self {
                 has_relatives: tables.iter().any(|table| writer::has_relatives(&planned.schema, table.id)),
-                runs_programs: traits.calls_functions
-                    || tables.iter().any(|table| !table.triggers.is_empty()),
+                runs_programs,
                 skips_locked: traits.takes_locks && has_skip_locked(&planned.plan.root),
                 notes_rows: input.is_some_and(|input| may_repeat_rows(input))
                     || writes_between_calls(&planned.plan),
                 writes_only_temporary: !written.is_empty()
                     && written.iter().all(|own| own.source.info.id.is_of_session()),
                 generates_keys: matches!(&*planned.plan.root, PhysicalPlan::Insert(node) if has_generated_keys(node)),
+                may_assign_variables: runs_programs || may_assign(&planned.plan.root),
                 input_types: input.map(|input| input.field_types()).unwrap_or_default(),
             }
         })
@@ -110,6 +117,33 @@ fn has_generated_keys(node: &Insert) -> bool {
         && info.triggers.is_empty()
         && info.handle_column().is_none_or(|column| is_generated(column.offset))
         && unique.all(|index| index.columns.iter().any(|part| is_generated(part.offset)))
+}
+
+/// It is exact only for statements with VALUES or unique keys, to which a copy of the variables would matter.
+fn may_assign(plan: &PhysicalPlan) -> bool {
+    let assigns = |assignment: &Assignment| assignment.value.as_ref().is_some_and(Expr::sets_variable);
+    match plan {
+        PhysicalPlan::Insert(node) => match &node.source {
+            InsertSource::Values(rows) if node.reads.is_none() => {
+                rows.iter().flatten().flatten().any(Expr::sets_variable)
+                    || node.on_duplicate.iter().any(assigns)
+            }
+            _ => true,
+        },
+        PhysicalPlan::Update(node) => {
+            node.targets.iter().any(|target| target.assignments.iter().any(assigns))
+                || may_assign(&node.child)
+        }
+        PhysicalPlan::Delete(node) => may_assign(&node.child),
+        PhysicalPlan::Selection(node) => {
+            node.conditions.iter().any(Expr::sets_variable) || deeper(|| may_assign(&node.child))
+        }
+        PhysicalPlan::Projection(node) => {
+            node.exprs.iter().any(Expr::sets_variable) || deeper(|| may_assign(&node.child))
+        }
+        PhysicalPlan::PointGet(_) | PhysicalPlan::BatchPointGet(_) => false,
+        _ => true,
+    }
 }
 
 fn has_skip_locked(plan: &PhysicalPlan) -> bool {
@@ -155,6 +189,15 @@ fn may_repeat_rows(mut plan: &PhysicalPlan) -> bool {
         }
         let Some(child) = plan.children().into_iter().next() else { return true };
         plan = child;
+    }
+}
+
+/// Whether a plan finds rows by unique keys and may reject some. An optimistic commit would not check those.
+pub(crate) fn filters_points(plan: &PhysicalPlan) -> bool {
+    match plan {
+        PhysicalPlan::Selection(node) => matches!(reading(&node.child), Reading::Points),
+        PhysicalPlan::Projection(node) => filters_points(&node.child),
+        _ => false,
     }
 }
 

@@ -18,10 +18,10 @@ use crate::changes::{
 use crate::contention::Attempts;
 use crate::counts::Counts;
 use crate::error::DmlError;
-use crate::existing::Existing;
+use crate::existing::{Existing, KeptDuplicates};
 use crate::key_set::Purpose;
 use crate::large_values::unused_columns;
-use crate::plans::{Reading, input_types, reading};
+use crate::plans::{Reading, filters_points, input_types, reading};
 use crate::row::Assigned;
 use crate::session::{WriteContext, WriteSession};
 use crate::source::WriterInput;
@@ -46,6 +46,7 @@ pub(crate) async fn update(
         None => on_heap(|| updater.update_all(session, attempts, planned)).await?,
     }
     if let Some(open) = session.transaction() {
+        updater.kept.lock(open, Purpose::Refer).await?;
         updater.writer.lock_parents(open).await?;
     }
     Ok(updater.counts)
@@ -62,6 +63,7 @@ struct Updater<'a> {
     view_checks: Vec<ViewChecks>,
     /// What UPDATE IGNORE has looked up for the current chunk: rows in the way are kept, with a warning.
     existing: Existing,
+    kept: KeptDuplicates,
     writer: RowWriter,
     counts: Counts,
 }
@@ -87,7 +89,8 @@ impl<'a> Updater<'a> {
         writer.meets_own_changes = count > 1;
         let (omitted, existing, counts) =
             (unused_columns(planned, context.scope), Existing::default(), Counts::default());
-        Ok(Self { node, context, types, omitted, targets, view_checks, existing, writer, counts })
+        let kept = KeptDuplicates::new(context);
+        Ok(Self { node, context, types, omitted, targets, view_checks, existing, kept, writer, counts })
     }
 
     /// Updates at most one row.
@@ -125,6 +128,9 @@ impl<'a> Updater<'a> {
         planned: &Planned,
     ) -> Result<(), DmlError> {
         let (input, context) = (&*self.node.child, self.context);
+        if filters_points(input) {
+            session.start_locking(context);
+        }
         attempts.tentative.note_input(session.writing()?, context, input)?;
         let mut rows = WriterInput::open(session, input, planned, context).await?;
         // As for a single key.
@@ -283,6 +289,7 @@ impl<'a> Updater<'a> {
             && let Some(other) = on_heap(|| self.existing.other_owner(open, layout, before, after)).await?
         {
             maker.warn(ErrorCode::DupEntry, layout.duplicate(other.index.as_ref(), new_row).to_string());
+            self.kept.note(open, other.key)?;
             return Ok(());
         }
         let omitted = open.before_update(layout, &old.place, self.omitted)?;

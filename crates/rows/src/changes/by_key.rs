@@ -79,7 +79,8 @@ impl<'p> KeyLookup<'p> {
     }
 
     /// Reads the row. Like a point read of the executor, it locks the keys whether or not a row exists and passes
-    /// the filter, unless the statement is an optimistic transaction of its own. See also [`TentativeLocks`].
+    /// the filter, but an optimistic autocommit statement leaves a row that passes to its commit. See also
+    /// [`TentativeLocks`].
     pub(crate) async fn find(
         &self,
         open: &mut WriteTransaction,
@@ -97,6 +98,10 @@ impl<'p> KeyLookup<'p> {
             {
                 found = None;
             }
+        }
+        // Another transaction may be about to make the row match. The commit of this one would not wait for it.
+        if exists && found.is_none() && context.is_autocommit() {
+            open.txn.try_make_pessimistic();
         }
         if !self.conditions.is_empty() {
             tentative.note(open, context, &read.keys);

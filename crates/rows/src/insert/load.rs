@@ -92,6 +92,9 @@ impl InsertTarget {
         // An interrupted function, such as SLEEP, may have returned a value that must not be stored.
         let mut result =
             self.insert_rows(session, rows).await.and_then(|()| Ok(session.interrupt().check()?));
+        if result.is_ok() {
+            result = self.lock_kept(session).await;
+        }
         if let Some(open) = session.transaction() {
             if result.is_ok() && open.is_pessimistic() {
                 result = open.lock_written_since(&stage).await;

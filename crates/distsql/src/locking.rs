@@ -27,6 +27,7 @@ use crate::by_key::reads_by_key;
 use crate::context::{DirtyPage, DirtyRows, ReadContext};
 use crate::error::ReadError;
 use crate::key_ranges::KeyRanges;
+use crate::lookup::{IndexLookUpReader, SeenRows};
 use crate::reader::{index_scan_ranges, planned_ranges, rows_wanted};
 use crate::scan::Pairs;
 
@@ -107,9 +108,10 @@ pub fn locking_reader(
         let unreported = Some((locker, ranges));
         return Ok(reader.map(|reader| Box::new(WholeReader { reader, unreported }) as BoxedOperator));
     };
-    let mut plan = plan.clone();
+    let (mut plan, mut seen) = (plan.clone(), None);
     if let PhysicalPlan::IndexLookUp(node) = &mut plan {
         node.limit = None;
+        seen = SeenRows::of(ctx, node);
     }
     let mut ranges = VecDeque::from(ranges);
     if desc {
@@ -136,6 +138,7 @@ pub fn locking_reader(
         schema,
         locker,
         slices,
+        seen,
         wanted,
         trial_keys_max: TRIAL_KEYS_MAX,
         tried: VecDeque::new(),
@@ -251,6 +254,8 @@ struct SlicedReader {
     schema: Vec<FieldType>,
     locker: Arc<dyn ScanLocker>,
     slices: Slices,
+    /// The entries of one row may lie in several slices.
+    seen: Option<SeenRows>,
     /// The rows that are certain to be taken. After them, a filter above may ask for one more at a time.
     wanted: u64,
     /// It is halved by each trial that reaches the limit.
@@ -347,7 +352,8 @@ impl SlicedReader {
         let scanned = self.slices.scanned;
         let mut grown = if scanned < EXACT_KEYS_MAX { 1 } else { scanned / SLICE_GROWTH_DIVISOR };
         // Beyond the rows that are certain to be taken, any row may be the last. Trials would find them one by one.
-        let may_try = (1..=TRIAL_ROWS_MAX).contains(&self.wanted);
+        // The rows of a discarded trial would count as seen.
+        let may_try = (1..=TRIAL_ROWS_MAX).contains(&self.wanted) && self.seen.is_none();
         if may_try {
             grown = grown.min(self.trial_keys_max);
         }
@@ -363,8 +369,14 @@ impl SlicedReader {
             return Ok(true);
         }
         self.locker.note_ranges(&slice);
-        self.current =
-            range_reader(&self.ctx, &self.plan, (slice, pairs), false, Some(Arc::clone(&self.locker)))?;
+        let locker = Some(Arc::clone(&self.locker));
+        self.current = match (&self.plan, &self.seen) {
+            (PhysicalPlan::IndexLookUp(node), Some(seen)) => {
+                let reader = IndexLookUpReader::over(&self.ctx, node, slice, pairs)?;
+                Some(Box::new(reader.reporting_to(locker).continuing(seen.clone())) as BoxedOperator)
+            }
+            (plan, _) => range_reader(&self.ctx, plan, (slice, pairs), false, locker)?,
+        };
         if let Some(reader) = &mut self.current {
             reader.open().await?;
         }

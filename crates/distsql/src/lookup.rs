@@ -11,6 +11,7 @@ use arrow::array::UInt32Array;
 use async_trait::async_trait;
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
 use tidewater_codec::RowPlace;
 use tidewater_executor::{ExecError, MemoryReservation, Operator};
@@ -61,14 +62,31 @@ pub struct IndexLookUpReader {
     batches_ahead: usize,
     pending: Vec<RowPlace>,
     index_done: bool,
-    /// Where a row may have several entries: the rows so far, and their charge.
-    seen: Option<(HashSet<RowPlace>, MemoryReservation)>,
+    seen: Option<SeenRows>,
     in_flight: FuturesOrdered<Prefetch<Batch>>,
     /// The rest of a batch that was too large. It precedes the batches in flight.
     unread: Vec<RowPlace>,
     ready: std::collections::VecDeque<Chunk>,
     memory: MemoryReservation,
     locker: Option<Arc<dyn ScanLocker>>,
+}
+
+/// The rows that a scan has met, and their charge. Clones share them.
+#[derive(Clone)]
+pub(crate) struct SeenRows(Arc<Mutex<(HashSet<RowPlace>, MemoryReservation)>>);
+
+impl SeenRows {
+    /// Returns `None` if each row has exactly one entry in the index.
+    pub(crate) fn of(ctx: &ReadContext, plan: &IndexLookUp) -> Option<Self> {
+        (!plan.index_scan.index.is_ordered())
+            .then(|| Self(Arc::new(Mutex::new((HashSet::new(), ctx.exec.memory.reservation())))))
+    }
+
+    fn remove_repeats(&self, places: &mut Vec<RowPlace>) -> Result<(), ExecError> {
+        let (seen, memory) = &mut *self.0.lock();
+        places.retain(|place| seen.insert(place.clone()));
+        memory.resize(seen.capacity() * size_of::<RowPlace>())
+    }
 }
 
 /// To keep their order, the rows of a fragment carry their handles after the wanted columns.
@@ -141,8 +159,7 @@ impl IndexLookUpReader {
             batches_ahead: if plan.keep_order { 1 } else { ctx.lookup_concurrency.max(1) },
             pending: Vec::new(),
             index_done: false,
-            seen: (!plan.index_scan.index.is_ordered())
-                .then(|| (HashSet::new(), ctx.exec.memory.reservation())),
+            seen: SeenRows::of(ctx, plan),
             in_flight: FuturesOrdered::new(),
             unread: Vec::new(),
             ready: std::collections::VecDeque::new(),
@@ -154,6 +171,11 @@ impl IndexLookUpReader {
     /// Reports each row that is fetched.
     pub(crate) fn reporting_to(self, locker: Option<Arc<dyn ScanLocker>>) -> Self {
         Self { locker, ..self }
+    }
+
+    /// Leaves out the rows that the readers of earlier ranges have met.
+    pub(crate) fn continuing(self, seen: SeenRows) -> Self {
+        Self { seen: Some(seen), ..self }
     }
 
     fn affordable_rows(&self, wanted: usize) -> usize {
@@ -180,9 +202,8 @@ impl IndexLookUpReader {
                 break;
             };
             let mut places = self.handles.places(&chunk, &self.index_schema).map_err(ExecError::from)?;
-            if let Some((seen, memory)) = &mut self.seen {
-                places.retain(|place| seen.insert(place.clone()));
-                memory.resize(seen.capacity() * size_of::<RowPlace>())?;
+            if let Some(seen) = &self.seen {
+                seen.remove_repeats(&mut places)?;
             }
             let skip = self.skip.min(places.len() as u64);
             self.skip -= skip;

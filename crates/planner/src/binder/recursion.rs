@@ -32,7 +32,14 @@ pub(super) struct WorkingRows {
 impl Binder<'_> {
     /// The query of a table that reads itself.
     pub(super) fn bind_recursion(&mut self, common: &CommonTable) -> Result<Bound, PlanError> {
-        let query = super::updatable_view::unparenthesized(&common.definition.query);
+        self.bind_recursive_query(common, &common.definition.query)
+    }
+
+    fn bind_recursive_query(&mut self, common: &CommonTable, query: &ast::Query) -> Result<Bound, PlanError> {
+        let query = super::updatable_view::unparenthesized(query);
+        if let Some(query) = super::locking::with_locks_on_last_block(query) {
+            return self.deeper(|binder| binder.bind_recursive_query(common, &query));
+        }
         let refused = |code: ErrorCode, reason: &str| {
             let table = &common.name;
             let text = format!("Recursive Common Table Expression '{table}' should {reason}");
@@ -54,7 +61,7 @@ impl Binder<'_> {
             return Err(refused(ErrorCode::CteRecursiveRequiresUnion, "contain a UNION"));
         }
         for step in steps {
-            let body = super::query::without_parentheses(&step.body);
+            let body = without_locks(&step.body);
             check_reference(body, &common.name)?;
             let is_restricted = match body {
                 ast::QueryBody::Select(select) => select.distinct,
@@ -218,6 +225,17 @@ impl Binder<'_> {
             _ => ROUNDS_MAX,
         }
     }
+}
+
+/// The body within parentheses that add nothing but locking clauses.
+fn without_locks(mut body: &ast::QueryBody) -> &ast::QueryBody {
+    while let ast::QueryBody::Query(query) = body
+        && let ast::Query { with: None, body: inner, order_by, limit: None, into: None, .. } = &**query
+        && order_by.is_empty()
+    {
+        body = inner;
+    }
+    body
 }
 
 /// A column of the first operand as all rounds have it: later rows may hold NULL, and longer texts.

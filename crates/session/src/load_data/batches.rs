@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tidewater_parser::ast::LoadConflict;
 use tidewater_planner::{InsertSource, PhysicalPlan};
 use tidewater_rows::internal::continue_at_line;
-use tidewater_rows::{Counts, DmlError, InsertTarget, RowChanges, read_rows};
+use tidewater_rows::{Counts, DmlError, InsertTarget, RowChanges, reaches_other_rows, read_rows};
 use tidewater_txn::{Remedy, TxnError};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 use tokio::task::JoinHandle;
@@ -35,14 +35,24 @@ struct Batch {
 struct Effects {
     warned: usize,
     user_vars: BTreeMap<String, (Datum, FieldType)>,
+    last_insert_id: u64,
 }
 
 impl Effects {
     fn save(env: &Environment) -> Self {
-        Self { warned: env.statement.warnings.shared().count(), user_vars: env.user_vars.lock().clone() }
+        let told = env.statement.session_info.as_ref().and_then(|info| *info.next_last_insert_id.lock());
+        Self {
+            warned: env.statement.warnings.shared().count(),
+            user_vars: env.user_vars.lock().clone(),
+            last_insert_id: told.unwrap_or(env.statement.last_insert_id),
+        }
     }
 
-    fn restore(&self, env: &Environment) {
+    fn restore(&self, env: &mut Environment) {
+        if let Some(info) = &env.statement.session_info {
+            *info.next_last_insert_id.lock() = None;
+        }
+        env.statement.last_insert_id = self.last_insert_id;
         env.statement.warnings.shared().rewind(self.warned);
         env.user_vars.lock().clone_from(&self.user_vars);
     }
@@ -165,9 +175,19 @@ impl Loader {
         let (before, mut tries) = (Effects::save(session.state().0), 0);
         loop {
             let (env, transaction) = session.state();
-            transaction.open(env).await?;
+            let point = transaction.open(env).await?.undo_point();
             let result = self.write_batch(session, batch).await;
             let (env, transaction) = session.state();
+            if let Some(open) = &mut transaction.current {
+                open.keep_if_ok(point, &result);
+                // It keeps its locks, or a row that others often change would never be free of conflicts.
+                let has_conflict = result.as_ref().is_err_and(|error| error.may_retry(false));
+                if has_conflict && open.is_pessimistic() && tries < TRIES_MAX {
+                    tries += 1;
+                    before.restore(env);
+                    continue;
+                }
+            }
             let Some(mut open) = transaction.current.take() else {
                 result?;
                 return Err(sql_error(ErrorCode::UnknownError, "the transaction of LOAD DATA has ended"));
@@ -212,6 +232,16 @@ impl Loader {
         let PhysicalPlan::Insert(node) = &*planned.plan.root else {
             return Err(sql_error(ErrorCode::UnknownError, "LOAD DATA has no plan").into());
         };
+        if !self.is_atomic {
+            let open = session.state().1.writing()?;
+            // Programs, foreign keys and subqueries lock what they read only in a pessimistic transaction.
+            if reaches_other_rows(&planned) || !planned.plan.traits.stored_tables.is_empty() {
+                open.txn.try_make_pessimistic();
+            }
+            if open.is_pessimistic() {
+                open.txn.refresh_for_update_ts().await?;
+            }
+        }
         let conflict = if self.presumes_new_keys() { LoadConflict::Error } else { self.on_duplicate };
         let mut target = InsertTarget::for_load(session, &node.table, &write, conflict)?;
         let mut rows = Vec::with_capacity(batch.rows.len());

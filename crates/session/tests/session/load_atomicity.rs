@@ -150,6 +150,27 @@ async fn without_the_setting_each_batch_is_committed() {
     database.close().await;
 }
 
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_batch_locks_what_its_triggers_read() {
+    let database = open(Regions::One).await;
+    let (mut session, mut other) = (root(&database), root(&database));
+    let setup = "CREATE TABLE t (id INT PRIMARY KEY, v INT); CREATE TABLE bookings (id INT PRIMARY KEY);
+        SET tidewater_atomic_load_data = OFF";
+    run(&mut session, setup).await.unwrap();
+    let trigger = "CREATE TRIGGER counted BEFORE INSERT ON t FOR EACH ROW
+        SET NEW.v = (SELECT COUNT(*) FROM bookings FOR UPDATE)";
+    run(&mut session, trigger).await.unwrap();
+    run(&mut other, "BEGIN; INSERT INTO bookings VALUES (1)").await.unwrap();
+    let lines = file(2..=2);
+    let commit = async {
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        run(&mut other, "COMMIT").await.unwrap();
+    };
+    tokio::join!(load(&mut session, LOAD, &lines), commit).0.unwrap();
+    assert_eq!(row(&mut session, "SELECT v FROM t WHERE id = 2").await, "1");
+    database.close().await;
+}
+
 /// The expected values are MySQL's.
 #[tokio::test]
 async fn a_skipped_row_has_its_effects_once() {

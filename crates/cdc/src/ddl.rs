@@ -10,15 +10,14 @@ mod partitions;
 mod portable;
 mod programs;
 mod references;
+mod views;
 
 use std::sync::Arc;
 
 use tidewater_catalog::{
     CiName, DbInfo, InfoSchema, Job, ShowCreateOptions, TableInfo, quote_identifier, show_create_table_of,
-    show_create_view,
 };
 use tidewater_codec::{CommitTs, PhysicalTableId, TableId};
-use tidewater_portable::printable_table;
 use tidewater_types::{Collation, ConvertContext, SqlMode, TimeZone};
 
 use self::alter::Alteration;
@@ -101,15 +100,17 @@ impl Difference<'_> {
                 .for_each(|physical| self.copy((database, table), physical, Phase::Insert));
         }
         self.rename(&kept);
-        created.sort_by_key(|(_, table)| table.is_view());
-        created.into_iter().for_each(|table| self.create(table));
+        let (mut views, tables): (Vec<_>, Vec<_>) =
+            created.into_iter().partition(|(_, table)| table.is_view());
+        tables.into_iter().for_each(|table| self.create(table));
         for ((_, before), (database, after)) in kept {
             if !after.is_view() {
                 self.alter(database, before, after);
             } else if before.view != after.view {
-                self.create((database, after));
+                views.push((database, after));
             }
         }
+        self.views(views);
         self.respell_references();
         self.steps
     }
@@ -158,12 +159,6 @@ impl Difference<'_> {
     fn create(&mut self, (database, table): Located<'_>) {
         let options =
             ShowCreateOptions { next_auto_increment: table.auto_inc_id.cast_unsigned(), ansi_quotes: false };
-        if table.is_view() {
-            let sql = show_create_view(&printable_table(self.new, database.as_str(), table), options);
-            self.statement(database, sql.replacen("CREATE", "CREATE OR REPLACE", 1)).collation =
-                table.default_collation();
-            return;
-        }
         let context = ConvertContext { time_zone: TimeZone::utc(), ..ConvertContext::new(SqlMode::empty()) };
         let sql =
             show_create_table_of(database.as_str(), &portable(self.new, database, table), options, &context);
@@ -182,7 +177,7 @@ impl Difference<'_> {
             tables.any(|table| table.physical_tables().any(|own| own == id))
         };
         let partitions = partitions::compare([before, after], [&old, &new], &existed);
-        let (name, reloads) = (quoted(&after.name), alteration.needs_reload());
+        let (name, reloads) = (quoted(&after.name), alteration.needs_reload([before, after]));
         if reloads {
             self.statement(database, format!("TRUNCATE TABLE {name}"));
         }
@@ -221,7 +216,7 @@ impl Difference<'_> {
             uses_database: true,
             sql,
             // The change has succeeded here, so a replica must not reject the data.
-            sql_mode: SqlMode::NO_AUTO_VALUE_ON_ZERO,
+            sql_mode: SqlMode::NO_AUTO_VALUE_ON_ZERO | SqlMode::ALLOW_INVALID_DATES,
             collation: Collation::Utf8mb4Bin,
             time_zone: "+00:00".to_owned(),
         }));

@@ -113,3 +113,82 @@ async fn a_branch_appears_as_a_copy_and_its_reset_as_another() {
         assert_eq!(summary.collect::<Vec<_>>().join("; "), expected, "{sql}:\n{events}");
     }
 }
+
+/// Runs statements in a new database `a`, and returns the events of the last one.
+async fn events_of_last(database: &Database, statements: &str) -> String {
+    let mut connection = database.connect().unwrap();
+    let all = format!("DROP DATABASE IF EXISTS a; CREATE DATABASE a; USE a; {statements}");
+    let (earlier, last) = all.rsplit_once("; ").unwrap();
+    for sql in earlier.split("; ") {
+        connection.execute(sql, ()).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+    }
+    let mut stream = database.changes(None).await.unwrap();
+    connection.execute(last, ()).await.unwrap_or_else(|error| panic!("{last}: {error}"));
+    drain(&mut stream).await
+}
+
+#[tokio::test]
+async fn a_hash_partition_is_truncated_by_deletes() {
+    let database = Database::open_with(OpenOptions::default()).await.unwrap();
+    let sql = "CREATE TABLE t (k INT) PARTITION BY HASH (k) PARTITIONS 3; INSERT INTO t VALUES (3), (1); \
+        ALTER TABLE t TRUNCATE PARTITION p0";
+    assert_eq!(events_of_last(&database, sql).await, "  t (3) -> ()\n  commit\n");
+}
+
+#[tokio::test]
+async fn a_table_is_reloaded_unless_a_replica_converts_its_values_alike() {
+    let database = Database::open_with(OpenOptions::default()).await.unwrap();
+    for (from, to, reloads) in [
+        ("DOUBLE", "DOUBLE(10,2)", true),
+        ("JSON", "INT", true),
+        ("ENUM('a')", "JSON", true),
+        ("ENUM('a')", "ENUM('a') NOT NULL", true),
+        ("TIMESTAMP NULL", "TIMESTAMP NOT NULL", true),
+        ("CHAR(4) CHARSET latin1", "BINARY(4)", true),
+        ("TEXT", "TINYTEXT", true),
+        ("VECTOR(2)", "TEXT", true),
+        ("DECIMAL(30,5)", "BIGINT UNSIGNED", true),
+        ("DATE", "DATETIME", true),
+        ("INT", "BIGINT NOT NULL", false),
+        ("FLOAT", "DOUBLE", false),
+        ("VARCHAR(9)", "TEXT", false),
+        ("ENUM('a')", "ENUM('a', 'b')", false),
+        ("DATETIME", "DATETIME(3)", false),
+    ] {
+        let sql = format!("CREATE TABLE t (c {from}, j JSON, d DOUBLE(5,2)); ALTER TABLE t MODIFY c {to}");
+        let events = events_of_last(&database, &sql).await;
+        assert_eq!(events.contains("TRUNCATE TABLE"), reloads, "{from} to {to}:\n{events}");
+    }
+}
+
+#[tokio::test]
+async fn views_are_logged_only_in_a_form_that_a_replica_can_create() {
+    let database = Database::open_with(OpenOptions::default()).await.unwrap();
+    // `v` has a lower ID than the view that it reads.
+    let views = "CREATE TABLE t (x INT, y INT); CREATE VIEW w AS SELECT x FROM t; CREATE VIEW v AS SELECT x FROM w; \
+        ALTER VIEW w AS SELECT x FROM t WHERE y > 0";
+    let function = "CREATE FUNCTION f() RETURNS INT DETERMINISTIC RETURN 1";
+    let stale_call = format!("{function}; CREATE VIEW u AS SELECT f() AS x; DROP FUNCTION f");
+    // A question mark follows a stand-in.
+    for (sql, expected) in [
+        ("CREATE DATABASE b CLONE a".to_owned(), "w v"),
+        ("DROP DATABASE a; FLASHBACK DATABASE a".to_owned(), "v? w v"),
+        ("DROP TABLE t; CREATE DATABASE c CLONE a".to_owned(), "w? v?"),
+        ("ALTER TABLE t DROP y; CREATE DATABASE d CLONE a".to_owned(), "w? v?"),
+        (format!("DROP VIEW v, w; {stale_call}; CREATE DATABASE e CLONE a"), "u?"),
+        ("DROP TABLE t; CREATE TABLE t (x INT, y INT)".to_owned(), "w v"),
+        ("ALTER TABLE t DROP y; ALTER TABLE t ADD y INT".to_owned(), "w v"),
+        (format!("{stale_call}; {function}"), "u"),
+        ("ALTER TABLE t ADD z INT".to_owned(), ""),
+        ("CREATE VIEW u AS SELECT table_name FROM information_schema.tables".to_owned(), "u"),
+        ("CREATE MATERIALIZED VIEW m AS SELECT x FROM t; CREATE VIEW u AS SELECT x FROM m".to_owned(), "u?"),
+    ] {
+        let events = events_of_last(&database, &format!("{views}; {sql}")).await;
+        let created = events.lines().filter(|line| line.contains("CREATE OR REPLACE")).filter_map(|line| {
+            let (name, query) = line.split_once(" VIEW `")?.1.split_once('`')?;
+            let mark = if query.contains("_tidewater_missing") { "?" } else { "" };
+            (name != "_tidewater_missing").then(|| format!("{name}{mark}"))
+        });
+        assert_eq!(created.collect::<Vec<_>>().join(" "), expected, "{sql}:\n{events}");
+    }
+}

@@ -35,19 +35,24 @@ impl<'t> Alteration<'t> {
     }
 
     /// Whether a replica could compute other rows than this server has, so that it must receive them all.
-    pub(super) fn needs_reload(&self) -> bool {
+    /// `stored` are the two versions before they were made portable, in which a vector differs from a blob.
+    pub(super) fn needs_reload(&self, stored: [&TableInfo; 2]) -> bool {
+        let is_vector = |table: &TableInfo, column: &ColumnInfo| {
+            table.column_by_id(column.id).is_some_and(|column| column.field_type.is_vector())
+        };
+        let may_differ = |source: &ColumnInfo, column: &ColumnInfo| {
+            is_vector(stored[0], source) != is_vector(stored[1], column)
+                || !converts_alike(&source.field_type, &column.field_type)
+        };
         let removes_rows = |kind: &JobKind| {
             matches!(kind, JobKind::DropPartitions { .. } | JobKind::TruncatePartitions { .. })
         };
         self.rebuild.is_some_and(|changes| changes.iter().any(removes_rows))
             || self.columns.iter().any(|(source, column)| match (source, column.default()) {
                 (Some(source), DefaultValue::AutoIncrement) => {
-                    self.rebuild.is_some() && !source.is_auto_increment()
+                    (self.rebuild.is_some() && !source.is_auto_increment()) || may_differ(source, column)
                 }
-                (Some(source), _) => {
-                    !column.is_virtual_generated()
-                        && may_convert_differently(&source.field_type, &column.field_type)
-                }
+                (Some(source), _) => !column.is_virtual_generated() && may_differ(source, column),
                 (None, DefaultValue::AutoIncrement) => true,
                 (None, DefaultValue::Expression(_) | DefaultValue::CurrentTimestamp) => {
                     with_initial_value(column).is_none()
@@ -177,23 +182,43 @@ impl<'t> Alteration<'t> {
     }
 }
 
-/// Whether the result of a conversion depends on the session, or on how a server rounds, parses or formats.
-fn may_convert_differently(from: &FieldType, to: &FieldType) -> bool {
-    let is_temporal = |field_type: &FieldType| field_type.is_time() || field_type.code == TypeCode::Duration;
-    let is_approximate =
-        |field_type: &FieldType| matches!(field_type.code, TypeCode::Float | TypeCode::Double);
-    if (from.code == TypeCode::Timestamp) != (to.code == TypeCode::Timestamp) {
-        true
-    } else if is_temporal(from) {
-        let widens = (from.code, to.code) == (TypeCode::Date, TypeCode::DateTime);
-        !(to.is_string() || widens || (from.code == to.code && from.fsp() <= to.fsp()))
-    } else if is_approximate(from) {
-        !is_approximate(to)
-    } else if from.is_string() {
-        !(to.is_string() || matches!(to.code, TypeCode::Enum | TypeCode::Set) || from.code == to.code)
-    } else {
-        is_temporal(to)
+/// Whether a conversion is known to give the same values on a replica. The others depend on the session, or on how a
+/// server rounds, parses, pads or formats.
+fn converts_alike(from: &FieldType, to: &FieldType) -> bool {
+    use TypeCode as T;
+    // The servers replace NULL by different values.
+    if matches!(to.code, T::Timestamp | T::Enum) && to.is_not_null() && !from.is_not_null() {
+        return false;
     }
+    let shape = |own: &FieldType| (own.code, own.length, own.decimals, own.collation, own.is_unsigned());
+    if shape(from) == shape(to) {
+        return true;
+    }
+    let is_list = matches!(to.code, T::Enum | T::Set);
+    let is_approximate = matches!(to.code, T::Float | T::Double);
+    let takes_numbers = to.is_integer() || to.code == T::NewDecimal || is_approximate || to.is_string();
+    match from.code {
+        _ if from.is_integer() => takes_numbers,
+        // MySQL limits a decimal to the signed range.
+        T::NewDecimal => takes_numbers && !(to.code == T::LongLong && to.is_unsigned()),
+        // MySQL does not apply a new precision to the stored values.
+        T::Float | T::Double => is_approximate && to.decimals < 0 && from.is_unsigned() == to.is_unsigned(),
+        T::Date | T::DateTime | T::Duration if to.is_string() => true,
+        T::Date | T::DateTime | T::Duration | T::Timestamp => from.code == to.code && from.fsp() <= to.fsp(),
+        T::Enum | T::Set => is_list || to.is_string(),
+        T::Bit | T::Year | T::Json | T::Geometry => from.code == to.code,
+        _ => from.is_string() && (is_list || (to.is_string() && copies_string_alike(from, to))),
+    }
+}
+
+/// MySQL pads a CHAR with spaces when it becomes BINARY, and cuts a value that is too long for a TEXT elsewhere.
+fn copies_string_alike(from: &FieldType, to: &FieldType) -> bool {
+    let bytes_max = |own: &FieldType| {
+        if own.is_blob() { FieldType::new(own.code).length } else { own.length.saturating_mul(4) }
+    };
+    let pads = from.is_text() && to.is_binary_string() && to.code == TypeCode::String;
+    let may_cut = to.is_blob() && bytes_max(to) < bytes_max(from);
+    !pads && !may_cut
 }
 
 /// Whether two versions of a foreign key name their parent in different case, which is another table for MySQL.

@@ -35,11 +35,11 @@ pub(super) fn compare(
     match portable.map(|table| table.partition.as_ref()) {
         [None, None] => {}
         [Some(_), None] => changes.operations.push("REMOVE PARTITIONING".to_owned()),
-        // MySQL distributes the rows of KEY partitions differently.
+        // MySQL places the rows of KEY partitions differently, and also those for which a HASH expression is NULL.
         [Some(old), Some(_)]
             if !changes.removed.is_empty()
                 && !changes.added.iter().any(|id| existed(*id))
-                && old.method != PartitionMethod::Key =>
+                && matches!(old.method, PartitionMethod::Range | PartitionMethod::List) =>
         {
             let removed = std::mem::take(&mut changes.removed);
             let names: Vec<_> = old

@@ -6,9 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidewater_catalog::{CiName, InfoSchema, ProgramInfo, TableInfo};
-use tidewater_planner::internal::view_output;
-use tidewater_portable::printable_table;
+use tidewater_catalog::{CiName, ProgramInfo, TableInfo};
 
 use super::Difference;
 use super::programs::are_same;
@@ -34,8 +32,7 @@ impl Difference<'_> {
             }
             for table in new.tables(database.lower()) {
                 let is_affected = any_mentions(&table.triggers)
-                    || table.foreign_keys.iter().any(|key| names.contains(key.ref_table.lower()))
-                    || table.view.as_ref().is_some_and(|view| mentions(&view.select));
+                    || table.foreign_keys.iter().any(|key| names.contains(key.ref_table.lower()));
                 if is_affected {
                     self.respell_table(database, table);
                 }
@@ -48,20 +45,13 @@ impl Difference<'_> {
         if are_same(&before.triggers, &table.triggers) {
             self.compare_programs(database, table.name.as_str(), &before.triggers, &table.triggers);
         }
-        if self.changed.contains(&table.id) {
-            return;
-        }
-        if !table.is_view() {
-            return self.alter(database, before, table);
-        }
-        let [old, new] = [self.old, self.new].map(|schema| printable_table(schema, database.as_str(), table));
-        if old.view != new.view && is_valid_view(self.new, database, table) {
-            self.create((database, table));
+        if !self.changed.contains(&table.id) {
+            self.alter(database, before, table);
         }
     }
 
     /// Returns the lower-case names that lead to a differently spelled table than before, or to none.
-    fn respelled_tables(&self) -> BTreeSet<String> {
+    pub(super) fn respelled_tables(&self) -> BTreeSet<String> {
         let mut names = BTreeSet::new();
         for (schema, other) in [(self.old, self.new), (self.new, self.old)] {
             for (database, table) in self.changed.iter().filter_map(|id| captured(schema, *id)) {
@@ -73,9 +63,4 @@ impl Difference<'_> {
         }
         names
     }
-}
-
-/// Whether the tables and columns of a view exist. Creating it would otherwise stop a replica.
-fn is_valid_view(schema: &InfoSchema, database: &CiName, table: &TableInfo) -> bool {
-    view_output(schema, database.as_str(), table, &Default::default()).is_ok()
 }

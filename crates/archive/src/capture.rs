@@ -9,8 +9,8 @@ use tidewater_backup::{KeyspaceEntry, holding_gc};
 use tidewater_catalog::internal::Branch;
 use tidewater_cdc::KeyFeed;
 use tidewater_codec::feed::{Change, binlog_range};
-use tidewater_codec::physical_key::{index_range, table_range};
-use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
+use tidewater_codec::physical_key::{index_range, table_prefix, table_range};
+use tidewater_codec::{CommitTs, Key, PhysicalTableId, StartTs, TimeStamp};
 use tidewater_ddl::SchemaImage;
 use tidewater_txn::internal::{branch, is_tikv, owned_ranges};
 use tidewater_txn::{TxnClient, TxnError};
@@ -32,6 +32,12 @@ pub(crate) fn whole_cluster() -> Vec<Range<Key>> {
     let task = TxnClient::log_backup_key();
     let local = [binlog_range(), tidewater_txn::internal::refresh_state_range(), task.clone()..task.next()];
     Ranges::from_iter(local.into_iter().chain(Branch::local_ranges())).complement()
+}
+
+/// The keys of all branch tables. Their IDs have one bit set above those of other tables.
+fn branch_range() -> Range<Key> {
+    let first = branch::physical_id(0);
+    table_prefix(first)..table_prefix(PhysicalTableId(2 * first.0))
 }
 
 /// The ranges of new branch tables, by the timestamps at which they were cloned.
@@ -114,13 +120,14 @@ impl Capture<'_> {
         if self.segment.kind == Kind::Full {
             manifest.objects = self.copy_snapshot(&ranges).await?;
         } else {
-            manifest.replaced =
-                new_storage(&scope.select(&self.schema_at(self.segment.after).await?)?, &selection);
+            let new = new_storage(&scope.select(&self.schema_at(self.segment.after).await?)?, &selection);
+            let clones = if scope.is_everything() { self.cloned_tables().boxed().await? } else { Vec::new() };
+            manifest.replaced = new.as_slice().iter().cloned().chain(clones).collect();
             manifest.objects = self.copy_snapshot(manifest.replaced.as_slice()).await?;
             let mut feed = KeyFeed::new(self.client.clone(), "incremental-backup", ranges);
             feed.acknowledge(TimeStamp::new(self.segment.after));
             let mut writer = Writer::new(self);
-            // The clones that this finds are no longer in the schema, or not in the scope.
+            // The clones that this finds have been copied.
             self.copy_changes(&feed, &manifest.replaced, &mut writer).await?;
             manifest.objects.extend(writer.finish().await?);
         }
@@ -136,6 +143,20 @@ impl Capture<'_> {
                 manifest.replaced.as_slice().iter().cloned().chain(SchemaImage::ranges()).collect();
         }
         Ok(manifest)
+    }
+
+    /// Returns the ranges of the branch tables that were created in the segment. Those that have left the schema are
+    /// needed too: FLASHBACK can bring them back, and a later log segment then sees no clone.
+    async fn cloned_tables(&self) -> Result<Vec<Range<Key>>> {
+        let mut feed = KeyFeed::new(self.client.clone(), "incremental-backup", vec![branch_range()]);
+        feed.acknowledge(TimeStamp::new(self.segment.after));
+        let mut interval = feed.read(self.segment.after.into(), self.segment.until.into()).await?;
+        let mut tables = Vec::new();
+        while let Some(page) = interval.next_page().await? {
+            let records = page.changes()?.into_iter().filter(|change| branch::is_record(change.key));
+            tables.extend(records.filter_map(|change| branch::table_of(change.key)).map(table_range));
+        }
+        Ok(tables)
     }
 
     async fn schema_at(&self, ts: u64) -> Result<SchemaImage> {

@@ -500,6 +500,17 @@ async fn every_kind_of_backup_holds_all_rows_of_a_branch() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_incremental_backup_holds_a_dropped_branch_that_is_recovered_later() {
+    let mut fixture = Fixture::local().await;
+    fixture.run("BACKUP DATABASE * TO $archive").await;
+    fixture.run("CREATE DATABASE b CLONE shop; INSERT INTO b.t (id, v) VALUES (4, 4)").await;
+    fixture.run("DELETE FROM b.t WHERE id = 2; DROP DATABASE b").await;
+    fixture.run("BACKUP LOGS TO $archive; FLASHBACK DATABASE b; STOP BACKUP LOGS").await;
+    fixture.run("RESTORE DATABASE b AS copy FROM $archive").await;
+    assert_eq!(fixture.run("SELECT id FROM copy.t ORDER BY id").await, ["1", "3", "4"]);
+}
+
 const MIGRATION: &str = "SET tidewater_transactional_ddl = ON; BEGIN; DELETE FROM t WHERE id = 1;
     ALTER TABLE t DROP s, ADD w INT DEFAULT 7, ADD UNIQUE (v); UPDATE t SET w = 8 WHERE id = 3;
     CREATE TABLE n SELECT id FROM t";

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use tidewater_catalog::{Definer, InfoSchema, Job, ProgramInfo, TableInfo};
+use tidewater_catalog::{Definer, InfoSchema, Job, JobKind, ProgramInfo, TableInfo};
 use tidewater_codec::StartTs;
 use tidewater_ddl::JobOptions;
 use tidewater_ddl::internal::SchemaTransaction;
@@ -30,6 +30,23 @@ pub(crate) struct Host<'a> {
     claim: Option<(Tables, Claim)>,
     /// Whether the session's table lock is that of [`SchemaHost::lock_table`], which must not outlast the statement.
     owns_table_lock: bool,
+}
+
+/// The tables on which a job must wait for the LOCK TABLES of other sessions.
+fn changed_tables(schema: &InfoSchema, job: &Job) -> Tables {
+    let mut tables = Tables::new();
+    if !job.table_name.is_empty() {
+        tables.insert((job.schema_name.as_str().into(), job.table_name.as_str().into()), Mode::Write);
+    }
+    let others = match &job.kind {
+        JobKind::ExchangePartition { table_id, .. } => vec![*table_id],
+        JobKind::RenameTables { renames } => renames.iter().map(|rename| rename.table_id).collect(),
+        _ => Vec::new(),
+    };
+    for (database, table) in others.into_iter().filter_map(|id| schema.located_table(id)) {
+        tables.insert((database.as_str().into(), table.name.as_str().into()), Mode::Write);
+    }
+    tables
 }
 
 impl<'a> Host<'a> {
@@ -152,10 +169,7 @@ impl SchemaHost for Host<'_> {
             // The job would wait for this session's own transaction.
             on_heap(|| session.transaction.commit(&session.env)).await?;
         }
-        let mut tables = Tables::new();
-        if !job.table_name.is_empty() {
-            tables.insert((job.schema_name.as_str().into(), job.table_name.as_str().into()), Mode::Write);
-        }
+        let tables = changed_tables(&session.env.db.schema(), &job);
         // A claim on another table ends first, because one LOCK TABLES may want both.
         self.claim.take_if(|(claimed, _)| *claimed != tables);
         // The wait obeys KILL and `lock_wait_timeout`, neither of which may stop an undo.

@@ -22,6 +22,8 @@ fn a_lock_keeps_out_what_conflicts_with_it() {
     simulate(1, async {
         let node = node().await;
         let (mut holder, mut other) = (node.session(), node.session());
+        let parts = "CREATE TABLE parts (id INT PRIMARY KEY, n INT) PARTITION BY HASH (id) PARTITIONS 1";
+        must(&mut other, parts).await;
         must(
             &mut other,
             "SET lock_wait_timeout = 1; PREPARE s FROM 'UPDATE t SET n = 1 WHERE id = 1'; EXECUTE s",
@@ -40,6 +42,8 @@ fn a_lock_keeps_out_what_conflicts_with_it() {
             ("CALL p()", 1205, 1205),
             ("TRUNCATE t", 1205, 1205),
             ("ALTER TABLE t ADD c INT", 1205, 1205),
+            ("ALTER TABLE parts EXCHANGE PARTITION p0 WITH TABLE t", 1205, 1205),
+            ("RENAME TABLE u TO u2, t TO t2", 1205, 1205),
             ("DROP TABLE t", 1205, 1205),
         ] {
             for (mode, expected) in [("READ", under_read), ("WRITE", under_write)] {

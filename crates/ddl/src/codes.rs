@@ -6,8 +6,6 @@ const fn general(number: u16, template: &'static str) -> ErrorDefinition {
     ErrorDefinition::new(number, b"HY000", template)
 }
 
-pub(crate) const FORBID_SCHEMA_CHANGE: ErrorDefinition =
-    general(1450, "Changing schema from '%s' to '%s' is not allowed.");
 pub(crate) const BLOB_IN_PARTITION_FUNCTION: ErrorDefinition =
     general(1502, "A BLOB field is not allowed in partition function");
 pub(crate) const MIXED_PARTITION_ENGINES: ErrorDefinition =

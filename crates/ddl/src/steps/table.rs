@@ -4,8 +4,7 @@ use tidewater_catalog::{CheckInfo, InfoSchema, Job, Storage, TableInfo, TableRen
 use tidewater_codec::{PhysicalTableId, TableId};
 use tidewater_types::{Collation, ErrorCode};
 
-use crate::codes;
-use crate::error::{DdlError, outdated, raise, reject};
+use crate::error::{DdlError, outdated, reject};
 use crate::foreign_keys::references_to;
 use crate::meta::Meta;
 use crate::runner::{Changes, Outcome};
@@ -163,11 +162,6 @@ pub(super) async fn rename(
         }
         table.name = rename.new_name.clone();
         if rename.old_schema_id != rename.new_schema_id {
-            if table.is_view() {
-                let from = schema.database_by_id(rename.old_schema_id).ok_or_else(outdated)?;
-                let to = schema.database_by_id(rename.new_schema_id).ok_or_else(outdated)?;
-                return Err(raise(codes::FORBID_SCHEMA_CHANGE, &[&from.name, &to.name]));
-            }
             if !table.triggers.is_empty() {
                 return Err(crate::define::refuse(ErrorCode::TrgInWrongSchema, &[]));
             }

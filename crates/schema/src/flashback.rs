@@ -2,7 +2,9 @@
 
 use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
-use tidewater_catalog::{CheckInfo, CiName, DbInfo, InfoSchema, Job, JobKind, ProgramInfo, TableInfo};
+use tidewater_catalog::{
+    CheckInfo, CiName, DbInfo, InfoSchema, Job, JobKind, ProgramInfo, TableInfo, quote_identifier,
+};
 use tidewater_codec::DbId;
 use tidewater_ddl::{DdlError, Dropped, JobOptions, foreign_keys};
 use tidewater_parser::ast::{Flashback, Ident};
@@ -176,6 +178,7 @@ pub fn adapt_table(
             key.ref_table = table.name.clone();
         }
     }
+    move_sequence_defaults(table, &source.name, &target.name);
     omit_taken_names(cx, &schema, target, table);
     if let Some(ttl) = table.ttl.as_mut().filter(|ttl| ttl.enabled) {
         ttl.enabled = false;
@@ -189,6 +192,17 @@ pub fn adapt_table(
     }
     check_policies(cx, table.placement_policies())?;
     foreign_keys::check_new_table_with(foreign_keys::Checks::Off, &schema, target, table).map_err(from_ddl)
+}
+
+/// A default records the database of its sequence even if the user named none, so it must follow its table.
+pub(crate) fn move_sequence_defaults(table: &mut TableInfo, source: &CiName, target: &CiName) {
+    let quoted = |name: &CiName| quote_identifier(name.as_str(), '`');
+    for column in &mut table.columns {
+        if let Some((home, name)) = column.default_sequence.as_deref_mut().filter(|own| own.0 == *source) {
+            *home = target.clone();
+            column.default_value = Some(format!("nextval({}.{})", quoted(target), quoted(name)));
+        }
+    }
 }
 
 /// After TRUNCATE, the emptied table has kept the names of constraints and triggers.

@@ -10,6 +10,7 @@ use tidewater_statement::StatementContext;
 use tidewater_types::{ErrorCode, SqlError, SqlMode, Warning};
 
 use super::qualifiers::Qualifiers;
+use crate::flashback::move_sequence_defaults;
 
 /// The account must be able to read each definition in the parent, and to create it in the branch.
 pub(super) fn check_rights(cx: &StatementContext, source: &Source, name: &str) -> Result<(), SqlError> {
@@ -86,17 +87,7 @@ impl Adapter<'_> {
             ttl.enabled = false;
             self.warn(format!("TTL of table '{name}' is disabled in the branch"));
         }
-        // A default can name a sequence.
-        for column in table.columns.iter_mut().filter(|column| column.default_is_expr) {
-            if let Some((home, _)) =
-                column.default_sequence.as_deref_mut().filter(|own| own.0 == *self.parent)
-            {
-                *home = self.branch.clone();
-            }
-            if let Some(default) = &mut column.default_value {
-                self.text(&name, default, SqlMode::empty());
-            }
-        }
+        move_sequence_defaults(table, self.parent, self.branch);
         if let Some(view) = &mut table.view {
             self.text(&name, &mut view.select, SqlMode::empty());
             self.definer(&name, &mut view.definer);

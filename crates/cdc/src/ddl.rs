@@ -45,7 +45,7 @@ pub(crate) struct Difference<'s> {
     pub old: &'s InfoSchema,
     pub new: &'s InfoSchema,
     pub changed: &'s [TableId],
-    /// The running jobs, if a table is being rebuilt.
+    /// The running jobs, if a table is being rebuilt or a view appears.
     pub jobs: &'s [Job],
     pub commit_ts: CommitTs,
     pub steps: Vec<Step>,
@@ -71,6 +71,11 @@ impl Difference<'_> {
         };
         for id in self.changed {
             match (captured(old, *id), captured(new, *id)) {
+                // MySQL cannot rename a view into another database.
+                (Some(before), Some(after)) if after.1.is_view() && before.0 != after.0 => {
+                    dropped.push(before);
+                    created.push(after);
+                }
                 (Some(before), Some(after)) => kept.push((before, after)),
                 (Some(before), None) if is_kept(before.0) => dropped.push(before),
                 (None, Some(after)) => created.push(after),

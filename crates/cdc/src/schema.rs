@@ -59,7 +59,18 @@ impl Schema {
         changed.dedup();
         let is_rebuilding =
             changed.iter().filter_map(|id| old.table_by_id(*id)).any(|table| table.change_log.is_some());
-        let jobs = if is_rebuilding { Meta::new(&mut txn).jobs().await? } else { Vec::new() };
+        let adds_view = changed.iter().any(|id| {
+            old.table_by_id(*id).is_none() && new.table_by_id(*id).is_some_and(|table| table.is_view())
+        });
+        let jobs = if is_rebuilding {
+            Meta::new(&mut txn).jobs().await?
+        } else if adds_view {
+            // The job that publishes a view leaves the queue in the same commit.
+            let mut earlier = begin_at(client, commit_ts.0.prev()).await?;
+            Meta::new(&mut earlier).jobs().await?
+        } else {
+            Vec::new()
+        };
         let entries = read_journal(&mut txn).await?;
         let steps = if entries.is_empty() {
             Difference { old: &old, new: &new, changed: &changed, jobs: &jobs, commit_ts, steps: Vec::new() }

@@ -162,6 +162,17 @@ async fn a_table_is_reloaded_unless_a_replica_converts_its_values_alike() {
 }
 
 #[tokio::test]
+async fn a_view_moves_to_another_database_by_being_dropped_and_created() {
+    let database = Database::open_with(OpenOptions::default()).await.unwrap();
+    let sql = "CREATE TABLE t (x INT); CREATE TABLE u (x INT); CREATE VIEW v AS SELECT x FROM t; \
+        RENAME TABLE v TO test.w, u TO v";
+    let events = events_of_last(&database, sql).await;
+    let lines: Vec<_> = events.lines().map(str::trim).collect();
+    assert_eq!(lines[..2], ["DROP VIEW `v`", "RENAME TABLE `a`.`u` TO `a`.`v`"], "{events}");
+    assert!(lines[2].contains(" VIEW `w` ") && lines[2].ends_with("FROM `a`.`t`"), "{events}");
+}
+
+#[tokio::test]
 async fn views_are_logged_only_in_a_form_that_a_replica_can_create() {
     let database = Database::open_with(OpenOptions::default()).await.unwrap();
     // `v` has a lower ID than the view that it reads.
@@ -169,6 +180,8 @@ async fn views_are_logged_only_in_a_form_that_a_replica_can_create() {
         ALTER VIEW w AS SELECT x FROM t WHERE y > 0";
     let function = "CREATE FUNCTION f() RETURNS INT DETERMINISTIC RETURN 1";
     let stale_call = format!("{function}; CREATE VIEW u AS SELECT f() AS x; DROP FUNCTION f");
+    let system_call = stale_call.replace("AS x", "AS x FROM information_schema.tables");
+    let qualified_call = system_call.replace("SELECT f()", "SELECT a.f()");
     // A question mark follows a stand-in.
     for (sql, expected) in [
         ("CREATE DATABASE b CLONE a".to_owned(), "w v"),
@@ -176,6 +189,10 @@ async fn views_are_logged_only_in_a_form_that_a_replica_can_create() {
         ("DROP TABLE t; CREATE DATABASE c CLONE a".to_owned(), "w? v?"),
         ("ALTER TABLE t DROP y; CREATE DATABASE d CLONE a".to_owned(), "w? v?"),
         (format!("DROP VIEW v, w; {stale_call}; CREATE DATABASE e CLONE a"), "u?"),
+        (format!("DROP VIEW v, w; {stale_call}; DROP DATABASE a; FLASHBACK DATABASE a"), "u?"),
+        (format!("DROP VIEW v, w; {system_call}; DROP DATABASE a; FLASHBACK DATABASE a"), "u?"),
+        (format!("DROP VIEW v, w; {qualified_call}; DROP DATABASE a; FLASHBACK DATABASE a"), "u?"),
+        (format!("{function}; CREATE VIEW u AS SELECT f() AS x; RENAME TABLE u TO test.u"), "u?"),
         ("DROP TABLE t; CREATE TABLE t (x INT, y INT)".to_owned(), "w v"),
         ("ALTER TABLE t DROP y; ALTER TABLE t ADD y INT".to_owned(), "w v"),
         (format!("{stale_call}; {function}"), "u"),

@@ -1,12 +1,12 @@
 //! Views, which a replica can create only while everything that they name exists.
 //!
-//! A clone, FLASHBACK or RESTORE publishes views without that condition. Such a view is logged as a stand-in, and
-//! again once it is valid.
+//! A clone, FLASHBACK, RESTORE or a move to another database publishes views without that condition. Such a view is
+//! logged as a stand-in, and again once it is valid.
 
 use std::collections::BTreeSet;
 
 use tidewater_catalog::{
-    CiName, InfoSchema, ProgramKind, ShowCreateOptions, TableInfo, ViewInfo, show_create_view,
+    CiName, InfoSchema, JobKind, ProgramKind, ShowCreateOptions, TableInfo, ViewInfo, show_create_view,
 };
 use tidewater_codec::TableId;
 use tidewater_parser::ast::{Expr, FILE_DATABASE, TableFactor};
@@ -83,15 +83,33 @@ impl<'s> Difference<'s> {
 
     fn needs_stand_in(&self, database: &CiName, table: &TableInfo) -> bool {
         let sources = Sources::of(self.new, database, table);
-        // A function that was dropped looks like one of an extension. A replica may have the latter, so a view is
-        // given the benefit of the doubt, unless it arrives with its database and thus was never checked.
+        if sources.has_missing_object {
+            return true;
+        }
+        // A function that was dropped looks like one of an extension, which a replica may have. Only the latter can
+        // have passed a check.
+        if sources.has_unknown_function && self.was_checked(database, table) {
+            return false;
+        }
+        if sources.has_built_in_table {
+            return sources.has_unknown_function;
+        }
+        matches!(bind(self.new, database, table), Some(PlanError::InvalidView { .. }))
+    }
+
+    /// Whether a view comes from a statement that has bound its query in this database.
+    fn was_checked(&self, database: &CiName, table: &TableInfo) -> bool {
         let is_cloned = self
             .new
             .database(database.lower())
             .is_some_and(|home| self.old.database_by_id(home.id).is_none());
-        let can_bind = !sources.has_built_in_table && (is_cloned || !sources.has_unknown_function);
-        sources.has_missing_table
-            || (can_bind && matches!(bind(self.new, database, table), Some(PlanError::InvalidView { .. })))
+        let is_moved = self.old.located_table(table.id).is_some_and(|(home, _)| home != database);
+        // FLASHBACK and RESTORE publish a view as they do a table.
+        let is_recovered = self
+            .jobs
+            .iter()
+            .any(|job| job.table_id == table.id && matches!(job.kind, JobKind::CreateTable { .. }));
+        !(is_cloned || is_moved || is_recovered)
     }
 
     /// Creates an invalid view with the same name and columns, which later statements can rename, replace or drop.
@@ -122,7 +140,7 @@ impl<'s> Difference<'s> {
 /// Whether a replica can now create a view, of which it may have a stand-in or another spelling.
 fn is_outdated([old, new]: [&InfoSchema; 2], database: &CiName, table: &TableInfo) -> bool {
     let is_valid = |schema: &InfoSchema| {
-        bind(schema, database, table).is_none() && !Sources::of(schema, database, table).has_missing_table
+        bind(schema, database, table).is_none() && !Sources::of(schema, database, table).has_missing_object
     };
     let printed = |schema: &InfoSchema| printable_table(schema, database.as_str(), table).view;
     (!is_valid(old) || printed(old) != printed(new)) && is_valid(new)
@@ -133,12 +151,18 @@ fn bind(schema: &InfoSchema, database: &CiName, table: &TableInfo) -> Option<Pla
     view_output(schema, database.as_str(), table, &Default::default()).err()
 }
 
+/// The planner handles some functions itself.
+fn is_built_in_function(name: &str) -> bool {
+    matches!(name, "any_value" | "grouping") || tidewater_expr::function(name).is_some()
+}
+
 /// What a view reads, directly or through other views.
 #[derive(Default)]
 struct Sources {
     tables: BTreeSet<TableId>,
-    /// Whether a table does not exist or is a materialized view, which a replica lacks, or the view reads itself.
-    has_missing_table: bool,
+    /// Whether a table or a function with a database does not exist, a table is a materialized view, which a replica
+    /// lacks, or the view reads itself.
+    has_missing_object: bool,
     has_built_in_table: bool,
     /// Whether a call without a database names neither a built-in nor a stored function.
     has_unknown_function: bool,
@@ -149,10 +173,17 @@ impl Sources {
         let (mut sources, mut pending) = (Self::default(), vec![(database.lower().to_owned(), view)]);
         while let Some((home, table)) = pending.pop() {
             let names = Names::of(table);
-            sources.has_unknown_function |= names.functions.iter().any(|name| {
-                tidewater_expr::function(name).is_none()
-                    && schema.program(&home, ProgramKind::Function, name).is_none()
-            });
+            for (database, name) in &names.functions {
+                let is_stored =
+                    |database: &str| schema.program(database, ProgramKind::Function, name).is_some();
+                match database.as_deref() {
+                    Some(database) => {
+                        sources.has_missing_object |=
+                            !BUILT_IN_DATABASES.contains(&database) && !is_stored(database);
+                    }
+                    None => sources.has_unknown_function |= !is_built_in_function(name) && !is_stored(&home),
+                }
+            }
             for (database, name) in names.tables {
                 let database = database.unwrap_or_else(|| home.clone());
                 if BUILT_IN_DATABASES.contains(&database.as_str()) {
@@ -165,7 +196,7 @@ impl Sources {
                             pending.push((database, source.as_ref()));
                         }
                     }
-                    _ => sources.has_missing_table = true,
+                    _ => sources.has_missing_object = true,
                 }
             }
         }
@@ -177,8 +208,7 @@ impl Sources {
 #[derive(Default)]
 struct Names {
     tables: Vec<(Option<String>, String)>,
-    /// Only those without a database.
-    functions: Vec<String>,
+    functions: Vec<(Option<String>, String)>,
 }
 
 impl Names {
@@ -199,10 +229,8 @@ impl Visitor for Names {
     }
 
     fn expression(&mut self, expr: &Expr) {
-        if let Expr::Function(call) = expr
-            && call.schema.is_none()
-        {
-            self.functions.push(call.name.clone());
+        if let Expr::Function(call) = expr {
+            self.functions.push((call.schema.as_deref().map(str::to_lowercase), call.name.clone()));
         }
     }
 }

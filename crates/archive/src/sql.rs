@@ -112,7 +112,7 @@ impl CommandHandler for Backups {
             BackupCommand::ShowArchive(_) => "SUPER or BACKUP_ADMIN or RESTORE_ADMIN",
             _ => "SUPER or BACKUP_ADMIN",
         })?;
-        let mut work: BoxFuture<'_, _> = Box::pin(statements::run(cx, command));
+        let mut work: BoxFuture<'_, _> = Box::pin(statements::run(db, cx, command));
         if matches!(
             command,
             BackupCommand::Backup(..) | BackupCommand::Restore(..) | BackupCommand::StartLog(_)

@@ -448,6 +448,30 @@ async fn a_copy_leaves_the_constraints_and_triggers_to_its_original() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_copy_of_a_database_draws_from_its_own_sequences() {
+    let mut fixture = Fixture::local().await;
+    fixture.run("CREATE SEQUENCE q NOCACHE; CREATE TABLE n (id INT DEFAULT NEXT VALUE FOR q)").await;
+    fixture.run("BACKUP DATABASE shop TO $archive; RESTORE DATABASE shop AS copy FROM $archive").await;
+    let definition = fixture.run("SHOW CREATE TABLE copy.n").await.remove(1);
+    assert!(definition.contains("nextval(`copy`.`q`)"), "{definition}");
+    let numbers = "INSERT INTO copy.n VALUES (); SELECT id, NEXTVAL(shop.q) FROM copy.n";
+    assert_eq!(fixture.run(numbers).await, ["1", "1"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_waits_for_the_read_lock_of_another_session() {
+    let mut fixture = Fixture::local().await;
+    fixture.run("BACKUP DATABASE shop TO $archive; SET lock_wait_timeout = 1").await;
+    let mut dump = fixture.database.session().unwrap();
+    dump.execute("FLUSH TABLES WITH READ LOCK").await.unwrap();
+    fixture.refuse("RESTORE DATABASE shop AS copy FROM $archive", "Lock wait timeout").await;
+    fixture.refuse("USE copy", "Unknown database").await;
+    dump.execute("UNLOCK TABLES").await.unwrap();
+    fixture.run("SET lock_wait_timeout = 60; RESTORE DATABASE shop AS copy FROM $archive").await;
+    fixture.run("FLUSH TABLES WITH READ LOCK; RESTORE TABLE t AS own FROM $archive; UNLOCK TABLES").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_materialized_view_is_restored_without_its_timestamp() {
     let mut fixture = Fixture::new().await;
     fixture.run("CREATE MATERIALIZED VIEW total REFRESH FAST ON DEMAND AS SELECT SUM(v) FROM t").await;

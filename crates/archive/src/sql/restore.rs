@@ -7,6 +7,7 @@ use tidewater_codec::DbId;
 use tidewater_ddl::{JobOptions, SchemaImage, StagedTable};
 use tidewater_parser::ast::Ident;
 use tidewater_schema::{adapt_database, adapt_table};
+use tidewater_session::Database;
 use tidewater_statement::StatementContext;
 use tidewater_statement::internal::{after_commit, from_job_wait};
 use tidewater_types::{ErrorCode, SqlError};
@@ -44,6 +45,7 @@ struct Restore<'a> {
 
 /// Returns the time that was restored.
 pub(super) async fn run(
+    db: &Database,
     options: &Options<'_>,
     scope: &Scope,
     new_name: Option<&str>,
@@ -57,6 +59,8 @@ pub(super) async fn run(
     }
     let plan = killable(cx, RestorePlan::open(&options.location, time.map(Into::into))).await?;
     killable(cx, restore.load(&plan, transfer).boxed()).await?;
+    // One claim covers all jobs, so that a timeout leaves the schema unchanged.
+    let _claim = db.claim_schema(cx).await?;
     restore.publish(&format!("RESTORE FROM '{}'", options.location)).await?;
     restore.report_outside_parents();
     Ok(plan.time().into_inner())

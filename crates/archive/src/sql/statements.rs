@@ -6,6 +6,7 @@ use tidewater_backup::{BackupError, JobReporter};
 use tidewater_codec::StartTs;
 use tidewater_ddl::SchemaImage;
 use tidewater_parser::ast::{BackupCommand, BackupObjects};
+use tidewater_session::Database;
 use tidewater_statement::error::{from_exec, unsupported};
 use tidewater_statement::{ResultTable, StatementContext};
 use tidewater_txn::internal::Feature;
@@ -30,10 +31,14 @@ const FLUSH_INTERVAL_SECS: u64 = 10;
 enum Job<'a> {
     Backup(Scope),
     StartLog,
-    Restore(Scope, Option<&'a str>),
+    Restore(&'a Database, Scope, Option<&'a str>),
 }
 
-pub(super) async fn run(cx: &StatementContext, command: &BackupCommand) -> Result<Option<ResultTable>> {
+pub(super) async fn run(
+    db: &Database,
+    cx: &StatementContext,
+    command: &BackupCommand,
+) -> Result<Option<ResultTable>> {
     let table = match command {
         BackupCommand::Backup(objects, clause) => {
             let allowed = ["INCREMENTAL", "LAST_BACKUP", "SNAPSHOT", "CHECKSUM", "CONCURRENCY", "RATE_LIMIT"];
@@ -48,7 +53,7 @@ pub(super) async fn run(cx: &StatementContext, command: &BackupCommand) -> Resul
             .await
         }
         BackupCommand::Restore(objects, name, clause) => {
-            let job = Job::Restore(scope(cx, objects)?, name.as_ref().map(|name| name.as_str()));
+            let job = Job::Restore(db, scope(cx, objects)?, name.as_ref().map(|name| name.as_str()));
             run_job(&Options::new(cx, clause, &["RESTORED_TS", "CONCURRENCY", "RATE_LIMIT"])?, job).await
         }
         BackupCommand::FlushLog => {
@@ -107,7 +112,7 @@ async fn run_job(options: &Options<'_>, job: Job<'_>) -> Result<ResultTable> {
     let work = match &job {
         Job::Backup(scope) => killable(cx, backup(options, scope, transfer).boxed()).boxed(),
         Job::StartLog => start_log(options, transfer).boxed(),
-        Job::Restore(scope, name) => restore::run(options, scope, *name, transfer).boxed(),
+        Job::Restore(db, scope, name) => restore::run(db, options, scope, *name, transfer).boxed(),
     };
     let time = reporter.run(&**cx.services.client.pd(), work).await?;
     Ok(show::summary(options, transfer.progress().bytes, time, started_micros))

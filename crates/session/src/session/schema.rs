@@ -7,7 +7,8 @@ use tidewater_catalog::{Definer, InfoSchema, Job, JobKind, ProgramInfo, TableInf
 use tidewater_codec::StartTs;
 use tidewater_ddl::JobOptions;
 use tidewater_ddl::internal::SchemaTransaction;
-use tidewater_locks::{Claim, Mode, Tables, tables_of};
+use tidewater_locks::internal::no_table;
+use tidewater_locks::{Admission, Claim, LockWaiter, Mode, SessionLocks, Tables, tables_of};
 use tidewater_parser::ast::{Expr, Statement};
 use tidewater_schema::{Fill, Outcome, SchemaHost, TableLock, TableRegions, TemporaryChange};
 use tidewater_statement::error::{SCHEMA_CHANGED, from_ddl, from_exec, from_plan, tidb_error};
@@ -15,7 +16,7 @@ use tidewater_statement::{Planned, StatementContext};
 use tidewater_types::{Datum, FieldType, SqlError, SqlMode, on_heap};
 
 use crate::context::Arguments;
-use crate::database::TableSplit;
+use crate::database::{Database, TableSplit};
 use crate::programs::row_column;
 use crate::result::{OkResult, StatusFlags};
 use crate::session::Session;
@@ -47,6 +48,25 @@ fn changed_tables(schema: &InfoSchema, job: &Job) -> Tables {
         tables.insert((database.as_str().into(), table.name.as_str().into()), Mode::Write);
     }
     tables
+}
+
+impl Database {
+    /// Waits for another session's FLUSH TABLES WITH READ LOCK, and keeps later ones waiting until the result is
+    /// dropped. It is for a command that submits DDL jobs without its session.
+    #[doc(hidden)]
+    pub async fn claim_schema(&self, cx: &StatementContext) -> Result<Option<Claim>, SqlError> {
+        let (locks, connection, wanted) = (&self.locks, cx.connection_id(), no_table());
+        // A session that holds table locks never waits for others, which may be waiting for it.
+        if cx.internal || locks.table_locks().iter().any(|lock| lock.connection == connection) {
+            return Ok(None);
+        }
+        let admission = SessionLocks::default().try_enter(locks, connection, &wanted, &[], None)?;
+        let waiter = LockWaiter::new(locks, connection, &cx.interrupt, cx.lock_wait_timeout());
+        match admission {
+            Admission::Entered(claim) => Ok(claim),
+            Admission::Blocked(blocked) => waiter.enter(blocked).await,
+        }
+    }
 }
 
 impl<'a> Host<'a> {
@@ -169,7 +189,11 @@ impl SchemaHost for Host<'_> {
             // The job would wait for this session's own transaction.
             on_heap(|| session.transaction.commit(&session.env)).await?;
         }
-        let tables = changed_tables(&session.env.db.schema(), &job);
+        let mut tables = changed_tables(&session.env.db.schema(), &job);
+        // A job on a database or routine waits for FLUSH TABLES WITH READ LOCK, unless the session holds table locks.
+        if tables.is_empty() && session.transaction.table_locks.is_empty() {
+            tables = no_table();
+        }
         // A claim on another table ends first, because one LOCK TABLES may want both.
         self.claim.take_if(|(claimed, _)| *claimed != tables);
         // The wait obeys KILL and `lock_wait_timeout`, neither of which may stop an undo.

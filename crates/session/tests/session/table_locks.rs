@@ -184,6 +184,33 @@ fn the_read_lock_of_dumps_halts_all_writers_and_outlasts_begin() {
 }
 
 #[test]
+fn the_read_lock_of_dumps_halts_changes_to_programs_and_databases() {
+    simulate(9, async {
+        let node = node().await;
+        let (mut dump, mut other) = (node.session(), node.session());
+        must(&mut other, "SET lock_wait_timeout = 1; CREATE DATABASE old").await;
+        let changes = [
+            "CREATE FUNCTION f() RETURNS INT DETERMINISTIC RETURN 1",
+            "ALTER PROCEDURE p COMMENT 'changed'",
+            "DROP PROCEDURE p",
+            "CREATE EVENT e ON SCHEDULE EVERY 1 DAY DISABLE DO SELECT 1",
+            "CREATE DATABASE fresh",
+            "ALTER DATABASE old CHARSET latin1",
+            "DROP DATABASE old",
+        ];
+        must(&mut dump, "FLUSH TABLES WITH READ LOCK").await;
+        for sql in changes {
+            assert_eq!(code(&mut other, sql).await, 1205, "{sql}");
+        }
+        must(&mut dump, "CREATE DATABASE own; UNLOCK TABLES; LOCK TABLES t WRITE").await;
+        must(&mut other, "SET lock_wait_timeout = 60").await;
+        for sql in changes {
+            must(&mut other, sql).await;
+        }
+    });
+}
+
+#[test]
 fn a_node_that_missed_its_lease_closes_the_connections_that_lost_a_lock() {
     simulate(8, async {
         let cluster = Cluster::new(8, calm()).await;

@@ -63,6 +63,7 @@ pub use column_value::{build_column_value, to_column_value};
 pub use compare::times_beside_dates;
 pub(crate) use json::check_key as check_json_key;
 pub use locale::locale_name;
+pub use locks::SavedLocks;
 pub(crate) use logic::is_harmless;
 pub use offset_literal::ends_with_offset;
 pub(crate) use random::SeededRandom;

@@ -96,7 +96,7 @@ pub use window::{Frame, FrameBound, WindowCall};
 pub mod internal {
     pub use crate::dependencies::{Dependencies, Reads, record, unrecorded};
     pub use crate::functions::{
-        ends_with_offset, in_shared_collation, locale_name, recursive_value, shared_collation,
+        SavedLocks, ends_with_offset, in_shared_collation, locale_name, recursive_value, shared_collation,
         times_beside_dates,
     };
     pub use crate::hidden_digits::{displayed_as, keep_aggregate_digits};

@@ -3,7 +3,7 @@
 //! A server that is alone decides about them in its memory. Where there are several, a connection that has got a name
 //! here asks a [`LockAuthority`] for it, which all servers share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -11,16 +11,31 @@ use parking_lot::Mutex;
 /// Which connection holds which name, and how often it asked for it.
 #[derive(Default)]
 pub struct NamedLocks {
-    held: Mutex<BTreeMap<String, Holder>>,
+    held: Mutex<Table>,
     /// The name each waiting connection waits for. Locked before `held`.
     waits: Mutex<BTreeMap<u64, String>>,
     authority: Option<Arc<dyn LockAuthority>>,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    names: BTreeMap<String, Holder>,
+    /// Includes every holder, so that the statements of other connections need not search `names`.
+    connections: BTreeSet<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Holder {
     connection: u64,
     times: u64,
+    /// The connection's statement may run again and need the lock, so it is not free even if `times` is 0.
+    is_kept: bool,
+}
+
+impl Holder {
+    fn is_free(&self) -> bool {
+        self.times == 0 && !self.is_kept
+    }
 }
 
 /// Decides about names where there are several servers. Functions cannot wait for a network: they get an [`Answer`] and
@@ -115,30 +130,32 @@ impl NamedLocks {
     /// back as often.
     pub fn try_acquire(&self, name: &str, connection: u64) -> bool {
         let mut held = self.held.lock();
-        let holder = held.entry(name.to_owned()).or_insert(Holder { connection, times: 0 });
+        let holder =
+            held.names.entry(name.to_owned()).or_insert(Holder { connection, times: 0, is_kept: false });
         if holder.connection != connection {
             return false;
         }
         holder.times += 1;
+        held.connections.insert(connection);
         true
     }
 
     /// How often a connection has asked for the lock that it has; 0 if it has not.
     pub fn times(&self, name: &str, connection: u64) -> u64 {
         let held = self.held.lock();
-        held.get(name).filter(|holder| holder.connection == connection).map_or(0, |holder| holder.times)
+        held.names.get(name).filter(|holder| holder.connection == connection).map_or(0, |holder| holder.times)
     }
 
     /// Gives the lock back once: `Some(false)` if another connection has it, `None` if nobody has.
     pub fn release(&self, name: &str, connection: u64) -> Option<bool> {
         let mut held = self.held.lock();
-        let holder = held.get_mut(name)?;
+        let holder = held.names.get_mut(name)?;
         if holder.connection != connection {
             return Some(false);
         }
-        holder.times -= 1;
-        if holder.times == 0 {
-            held.remove(name);
+        holder.times = holder.times.checked_sub(1)?;
+        if holder.is_free() {
+            held.names.remove(name);
         }
         Some(true)
     }
@@ -151,22 +168,67 @@ impl NamedLocks {
 
     /// The same; the answer comes when other servers know it, too.
     pub fn release_everywhere(&self, connection: u64) -> (u64, Option<Answer<()>>) {
-        let (mut times, mut names) = (0, Vec::new());
-        self.held.lock().retain(|name, holder| {
-            let own = holder.connection == connection;
-            if own {
-                times += holder.times;
-                names.push(name.clone());
-            }
-            !own
+        let mut times = 0;
+        let answer = self.change_all(connection, |_, holder| times += std::mem::take(&mut holder.times));
+        (times, answer)
+    }
+
+    /// Keeps the current locks of a connection from others until [`Self::stop_keeping`]. `recount` is given the name
+    /// and count of each, and returns the new count. Returns whether there are any.
+    pub(crate) fn keep(&self, connection: u64, mut recount: impl FnMut(&str, u64) -> u64) -> bool {
+        let mut keeps_any = false;
+        self.change_all(connection, |name, holder| {
+            holder.times = recount(name, holder.times);
+            holder.is_kept = true;
+            keeps_any = true;
         });
-        let authority = self.authority.as_ref().filter(|_| !names.is_empty());
-        (times, authority.map(|authority| authority.release(names, connection)))
+        keeps_any
+    }
+
+    /// Frees the kept locks that the connection has released. The answer comes when other servers know it, too.
+    pub(crate) fn stop_keeping(&self, connection: u64) -> Option<Answer<()>> {
+        self.change_all(connection, |_, holder| holder.is_kept = false)
+    }
+
+    /// Whether a lock is kept for a connection.
+    pub(crate) fn is_kept(&self, name: &str, connection: u64) -> bool {
+        self.held
+            .lock()
+            .names
+            .get(name)
+            .is_some_and(|holder| holder.connection == connection && holder.is_kept)
+    }
+
+    /// Changes each lock of a connection, and releases those that become free.
+    fn change_all(&self, connection: u64, mut change: impl FnMut(&str, &mut Holder)) -> Option<Answer<()>> {
+        let mut held = self.held.lock();
+        if !held.connections.contains(&connection) {
+            return None;
+        }
+        let (mut freed, mut holds_any) = (Vec::new(), false);
+        held.names.retain(|name, holder| {
+            if holder.connection != connection {
+                return true;
+            }
+            change(name, holder);
+            if holder.is_free() {
+                freed.push(name.clone());
+                return false;
+            }
+            holds_any = true;
+            true
+        });
+        if !holds_any {
+            held.connections.remove(&connection);
+        }
+        drop(held);
+        let authority = self.authority.as_ref().filter(|_| !freed.is_empty())?;
+        Some(authority.release(freed, connection))
     }
 
     /// Whether a connection holds any lock.
     pub fn holds_any(&self, connection: u64) -> bool {
-        self.held.lock().values().any(|holder| holder.connection == connection)
+        self.held.lock().names.values().any(|holder| holder.connection == connection)
     }
 
     /// Records that a connection waits for a name. Returns `false` if that would be a deadlock on this server.
@@ -187,7 +249,7 @@ impl NamedLocks {
 
     /// The connection of this server that has the lock.
     pub fn holder(&self, name: &str) -> Option<u64> {
-        self.held.lock().get(name).map(|holder| holder.connection)
+        self.held.lock().names.get(name).map(|holder| holder.connection)
     }
 }
 
@@ -214,6 +276,19 @@ mod tests {
         assert!(locks.try_acquire("a", 2) && locks.try_acquire("b", 2) && locks.try_acquire("b", 2));
         assert_eq!(locks.release_all(2), 3);
         assert_eq!(locks.holder("b"), None);
+    }
+
+    #[test]
+    fn a_kept_lock_is_not_free_for_others() {
+        let locks = NamedLocks::default();
+        assert!(!locks.keep(1, |_, times| times));
+        assert!(locks.try_acquire("a", 1) && locks.try_acquire("b", 1) && locks.keep(1, |_, times| times));
+        assert_eq!((locks.release("a", 1), locks.release("a", 1)), (Some(true), None));
+        assert_eq!(locks.release_all(1), 1);
+        assert!(!locks.try_acquire("a", 2) && !locks.try_acquire("b", 2));
+        assert!(locks.keep(1, |name, _| u64::from(name == "b")));
+        locks.stop_keeping(1);
+        assert_eq!((locks.holder("a"), locks.times("b", 1)), (None, 1));
     }
 
     #[test]

@@ -5,8 +5,10 @@
 //! moves the statement's time forward and runs it again, with the locks kept.
 
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 
 use tidewater_codec::Key;
+use tidewater_expr::internal::SavedLocks;
 use tidewater_planner::PhysicalPlan;
 use tidewater_statement::Planned;
 use tidewater_statement::error::sql_error;
@@ -240,21 +242,26 @@ async fn read_and_lock(
 }
 
 /// What an attempt of a statement changes outside its transaction, and a repeated attempt must not count twice.
+///
+/// It must outlive the last attempt and its commit: named locks that the statement releases are kept until then.
 pub struct Effects {
     warnings: usize,
     user_vars: Option<BTreeMap<String, (Datum, FieldType)>>,
     /// The argument of LAST_INSERT_ID(n).
     next_last_insert_id: Option<u64>,
+    /// `None` in a nested statement, which runs again only with its host.
+    named_locks: Option<AssertUnwindSafe<SavedLocks>>,
 }
 
 impl Effects {
-    /// Records the warnings, the user variables and the last insert id before the first attempt.
+    /// Records the warnings, the user variables, the last insert id and the named locks before the first attempt.
     pub fn save(planned: &Planned, context: &WriteContext<'_>) -> Self {
         let may_count = !context.is_nested() && may_assign_variables(planned);
         Self {
             warnings: context.eval.warnings.count(),
             user_vars: may_count.then(|| context.eval.user_vars.lock().clone()),
             next_last_insert_id: *context.eval.session.next_last_insert_id.lock(),
+            named_locks: (!context.is_nested()).then(|| AssertUnwindSafe(SavedLocks::save(context.eval))),
         }
     }
 
@@ -264,6 +271,9 @@ impl Effects {
         *context.eval.session.next_last_insert_id.lock() = self.next_last_insert_id;
         if let Some(user_vars) = &self.user_vars {
             context.eval.user_vars.lock().clone_from(user_vars);
+        }
+        if let Some(named_locks) = &self.named_locks {
+            named_locks.restore(context.eval);
         }
     }
 }

@@ -100,6 +100,8 @@ mod rebuilds;
 mod recorded_privileges;
 #[path = "session/resource_groups.rs"]
 mod resource_groups;
+#[path = "session/retried_statements.rs"]
+mod retried_statements;
 #[path = "session/row_locks.rs"]
 mod row_locks;
 #[path = "session/rules.rs"]

@@ -1,9 +1,12 @@
 //! GET_LOCK, RELEASE_LOCK, RELEASE_ALL_LOCKS, IS_FREE_LOCK, IS_USED_LOCK.
 
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use tidewater_types::{Datum, ErrorCode, ErrorDefinition, EvalType, FieldType, SqlError};
 
+use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::named_locks::Answer;
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kernel};
@@ -94,7 +97,7 @@ fn get_lock(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> 
     locks.end_wait(connection);
     if let Some(answer) = locks.authority().and_then(|authority| authority.end_wait(&name, connection)) {
         // A KILL at this point must not hide that the lock was granted.
-        let _ = wait_for(call, &answer);
+        let _ = wait_for(call.eval, &answer);
     }
     acquired
 }
@@ -103,7 +106,7 @@ fn get_lock(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> 
 fn begin_wait(call: &CallContext<'_>, name: &str) -> Result<(), ExprError> {
     let (locks, connection) = (call.eval.locks(), call.eval.session().connection_id);
     let may_wait = match locks.authority().and_then(|authority| authority.begin_wait(name, connection)) {
-        Some(answer) => wait_for(call, &answer)?.unwrap_or(true),
+        Some(answer) => wait_for(call.eval, &answer)?.unwrap_or(true),
         None => locks.begin_wait(name, connection),
     };
     if may_wait { Ok(()) } else { Err(ExprError::Refused(Box::new(DEADLOCK.with(&[])))) }
@@ -136,11 +139,12 @@ fn try_everywhere(call: &CallContext<'_>, name: &str) -> Result<Option<bool>, Ex
     if !locks.try_acquire(name, connection) {
         return Ok(Some(false));
     }
-    let Some(authority) = locks.authority().filter(|_| locks.times(name, connection) == 1) else {
+    let is_new = || locks.times(name, connection) == 1 && !locks.is_kept(name, connection);
+    let Some(authority) = locks.authority().filter(|_| is_new()) else {
         return Ok(Some(true));
     };
     let answer = authority.acquire(name, connection);
-    let taken = wait_for(call, &answer);
+    let taken = wait_for(call.eval, &answer);
     if !matches!(taken, Ok(Some(true))) {
         answer.give_up();
         // Without a clear refusal, the lock may have been recorded.
@@ -154,14 +158,14 @@ fn try_everywhere(call: &CallContext<'_>, name: &str) -> Result<Option<bool>, Ex
 }
 
 /// What another server has to say; `None` if it cannot be asked.
-fn wait_for<T>(call: &CallContext<'_>, answer: &Answer<T>) -> Result<Option<T>, ExprError> {
-    let Some(sleeper) = call.eval.sleeper() else { return Ok(None) };
+fn wait_for<T>(eval: &EvalContext, answer: &Answer<T>) -> Result<Option<T>, ExprError> {
+    let Some(sleeper) = eval.sleeper() else { return Ok(None) };
     let mut left = ANSWER_PATIENCE;
     while !left.is_zero() {
         if let Some(given) = answer.take() {
             return Ok(given.ok());
         }
-        call.eval.check_killed()?;
+        eval.check_killed()?;
         sleeper.sleep(LOOK_EVERY);
         left = left.saturating_sub(LOOK_EVERY);
     }
@@ -175,10 +179,10 @@ fn release_lock(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErr
     Ok(match locks.release(&name, connection) {
         Some(released) => {
             if released
-                && locks.times(&name, connection) == 0
+                && locks.holder(&name) != Some(connection)
                 && let Some(authority) = locks.authority()
             {
-                wait_for(call, &authority.release(vec![name], connection))?;
+                wait_for(call.eval, &authority.release(vec![name], connection))?;
             }
             Datum::Int(i64::from(released))
         }
@@ -192,7 +196,7 @@ fn release_lock(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErr
 fn release_all_locks(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
     let (times, answer) = call.eval.locks().release_everywhere(call.eval.session().connection_id);
     if let Some(answer) = answer {
-        wait_for(call, &answer)?;
+        wait_for(call.eval, &answer)?;
     }
     Ok(Datum::UInt(times))
 }
@@ -208,12 +212,61 @@ fn is_used_lock(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErr
 
 /// The connection that has a lock, on any server.
 fn holder(call: &CallContext<'_>, name: &str) -> Result<Option<u64>, ExprError> {
-    let locks = call.eval.locks();
+    let (locks, connection) = (call.eval.locks(), call.eval.session().connection_id);
+    // A statement sees its own release at once.
+    if locks.is_kept(name, connection) && locks.times(name, connection) == 0 {
+        return Ok(None);
+    }
     let Some(authority) = locks.authority() else { return Ok(locks.holder(name)) };
     // This server's own table also lists connections that are still asking, and those that have just lost the lock.
-    wait_for(call, &authority.holder(name))?.ok_or_else(|| {
+    wait_for(call.eval, &authority.holder(name))?.ok_or_else(|| {
         let message =
             format!("Cannot read the holder of user-level lock '{name}': the cluster is unavailable");
         ExprError::Refused(Box::new(SqlError::new(ErrorCode::UnknownError, message)))
     })
+}
+
+/// The named locks of a connection before a statement that may run again.
+///
+/// A lock that another connection has taken cannot be taken back. So the locks that the connection has when an attempt
+/// begins or is discarded become free for others only when this value is dropped.
+pub struct SavedLocks {
+    times: BTreeMap<String, u64>,
+    /// Set once a lock is kept.
+    keeper: OnceLock<Box<EvalContext>>,
+}
+
+impl SavedLocks {
+    /// Records the locks before the first attempt. It allocates only if there are any.
+    pub fn save(eval: &EvalContext) -> Self {
+        let (mut times, keeper) = (BTreeMap::new(), OnceLock::new());
+        keep(eval, &keeper, |name, count| {
+            times.insert(name.to_owned(), count);
+            count
+        });
+        Self { times, keeper }
+    }
+
+    /// Undoes the calls of an attempt. Its locks are kept for the next one, as its row locks are: a connection that
+    /// took one in between and then waited for such a row would cause a deadlock that nothing detects.
+    pub fn restore(&self, eval: &EvalContext) {
+        keep(eval, &self.keeper, |name, _| self.times.get(name).copied().unwrap_or(0));
+    }
+}
+
+fn keep(eval: &EvalContext, keeper: &OnceLock<Box<EvalContext>>, recount: impl FnMut(&str, u64) -> u64) {
+    if eval.locks().keep(eval.session().connection_id, recount) {
+        keeper.get_or_init(|| Box::new(eval.clone()));
+    }
+}
+
+impl Drop for SavedLocks {
+    fn drop(&mut self) {
+        if let Some(eval) = self.keeper.get()
+            && let Some(answer) = eval.locks().stop_keeping(eval.session().connection_id)
+        {
+            // As RELEASE_LOCK does. After a KILL, the release completes in the background.
+            let _ = wait_for(eval, &answer);
+        }
+    }
 }

@@ -209,7 +209,7 @@ impl PdService for TestPd {
         let ordered = merges.iter().position(|(source, _)| *source == id).map(|index| merges.remove(index));
         let target = ordered.and_then(|(_, target)| self.region_by_id(target));
         let merge = target.map(|target| pdpb::Merge { target: Some(target) });
-        Ok(pdpb::RegionHeartbeatResponse { merge, ..Default::default() })
+        Ok(pdpb::RegionHeartbeatResponse { merge, region_epoch, ..Default::default() })
     }
 
     async fn ask_batch_split(

@@ -133,13 +133,18 @@ async fn a_merged_source_is_deleted_when_a_snapshot_takes_its_target_past_the_me
     let machine = &stores.machines[index];
     stores.write("x", "1").await;
     catch_up(&stores, index, "x").await;
-    // The store confirms that its source is prepared, and misses the commit.
-    stores.network.cut_regions.lock().insert((machine.address.clone(), target));
-    let merge = || {
+    // The store confirms that its source is prepared, and misses the commit. A merge begins only if all members answer.
+    let version = || stores.machines[leader].replica(source).map(|replica| replica.version);
+    let (unprepared, deadline) = (version(), Instant::now() + Duration::from_secs(60));
+    while version() == unprepared {
+        assert!(Instant::now() < deadline, "the source is not prepared");
         *stores.pd.merges.lock() = vec![(source, target)];
-        stores.pd.region_by_id(source).is_none().then_some(())
-    };
-    stores.wait("the regions are not merged", merge).await;
+        sleep(Duration::from_millis(1)).await;
+    }
+    stores.network.cut_regions.lock().insert((machine.address.clone(), target));
+    stores
+        .wait("the regions are not merged", || stores.pd.region_by_id(source).is_none().then_some(()))
+        .await;
     stores.split("c").await;
     for number in 0..64 {
         stores.write("a", &number.to_string()).await;

@@ -6,6 +6,7 @@ use tidewater_embedded::{Database, OpenOptions, Session, SqlError, StatementResu
 use tidewater_kv::NodeConfig;
 use tidewater_session::{SessionOptions, on_growing_stack};
 use tidewater_sqlgen::{ColumnarCase, ColumnarReport, Connection, Outcome, Rows, Value};
+use tidewater_types::{Datum, FieldType};
 
 use crate::cluster::{self, COLUMNAR_STORES};
 
@@ -68,11 +69,20 @@ pub async fn texts(result: StatementResult) -> Result<Rows, SqlError> {
         let types: Vec<_> = records.fields().iter().map(|field| field.field_type.clone()).collect();
         while let Some(chunk) = records.next().await? {
             for row in (0..chunk.num_rows()).map(|at| chunk.row(at, &types)) {
-                texts.push(row.iter().map(|value| (!value.is_null()).then(|| value.to_string())).collect());
+                texts.push(row.iter().zip(&types).map(|(value, own)| shown(value, own)).collect());
             }
         }
     }
     Ok(texts)
+}
+
+/// As a client of the text protocol sees a value: a `DOUBLE(M,D)` has `D` decimals.
+fn shown(value: &Datum, own: &FieldType) -> Option<String> {
+    match (value, usize::try_from(own.decimals)) {
+        (Datum::Null, _) => None,
+        (Datum::Double(number), Ok(decimals @ ..=30)) => Some(format!("{number:.decimals$}")),
+        _ => Some(value.to_string()),
+    }
 }
 
 impl Connection for Client {

@@ -27,7 +27,7 @@ use tidewater_parser::{ParserOptions, ast, parse_one};
 use tidewater_plan::{PhysicalPlan, ScanColumn, TableSource, With};
 use tidewater_stats::TableStats;
 use tidewater_types::internal::portable_name;
-use tidewater_types::{Collation, TypeCode, deeper};
+use tidewater_types::{Collation, EvalType, TypeCode, deeper};
 
 use self::block::{Block, Stored};
 use crate::binder::Binder;
@@ -247,6 +247,11 @@ impl View {
             source.table_stats = Arc::new(TableStats::pseudo_with_rows(rows.max(1.0)));
             source.stats = Arc::clone(&source.table_stats);
         }
+        let mut add_value = |expr: Expr, column: ColumnRef| {
+            if !is_rounded(&expr, &column) {
+                values.add(expr, column);
+            }
+        };
         for stored in scan.columns.iter().filter(|own| own.origin.is_some()) {
             let Some(item) = items.get(stored.ordinal) else { continue };
             let expr = &exprs[schema.iter().position(|own| own.unique_id == item.unique_id)?];
@@ -257,14 +262,16 @@ impl View {
             let is_item =
                 |own: &ColumnRef| matches!(expr, Expr::Column(item) if item.unique_id == own.unique_id);
             let Some(grouping) = grouping else {
-                values.add(rows.resolved(expr), column);
+                add_value(rows.resolved(expr), column);
                 continue;
             };
             if let Some((key, _)) = grouping.group_by.iter().find(|(_, own)| is_item(own)) {
-                values.add(rows.resolved(key), column);
+                add_value(rows.resolved(key), column);
             } else if let Some((call, _)) = grouping.aggregates.iter().find(|(_, own)| is_item(own)) {
-                let args = call.args.iter().map(|arg| rows.resolved(arg)).collect();
-                aggregates.push((AggregateCall { args, ..call.clone() }, column));
+                let args: Vec<Expr> = call.args.iter().map(|arg| rows.resolved(arg)).collect();
+                if !args.iter().any(|arg| is_rounded(arg, &column)) {
+                    aggregates.push((AggregateCall { args, ..call.clone() }, column));
+                }
             }
         }
         let mut view = Self { scan: scan.plan, rows, keys, values, aggregates };
@@ -360,6 +367,13 @@ impl View {
             |keys: &Vec<Expr>| self.values.column_of(expr).is_some() || keeps_groups_whole(expr, keys);
         self.keys.iter().all(is_constant_in_group).then(|| self.values.express(expr))?
     }
+}
+
+/// Whether storing a resolved expression in a column can round it. A computed DOUBLE has more digits than the fixed
+/// number that its type shows.
+fn is_rounded(expr: &Expr, column: &ColumnRef) -> bool {
+    let own = &column.field_type;
+    own.eval_type() == EvalType::Real && own.decimals >= 0 && !matches!(expr, Expr::Column(_))
 }
 
 /// Whether the order in which the rows are read cannot change the result of an aggregate.

@@ -202,7 +202,10 @@ impl Merger<'_, '_> {
         {
             return None;
         }
-        let stored = self.stored(function, arg).or_else(|| self.view.value(&self.rows.resolved(arg)))?;
+        // A view without keys has a row even for no input, and that row must not contribute a constant.
+        let has_keys = self.view.keys.as_ref().is_some_and(|keys| !keys.is_empty());
+        let of_keys = || self.view.value(&self.rows.resolved(arg)).filter(|_| has_keys);
+        let stored = self.stored(function, arg).or_else(of_keys)?;
         let extreme = self.total(function, [Some(stored), Some(arg.clone()), None])?;
         let reaches = if function == Function::Min { "le" } else { "ge" };
         let removed = self.total(function, [None, None, Some(arg.clone())])?;

@@ -4,7 +4,9 @@ use std::cmp::Ordering;
 
 use tidewater_statement::Row;
 use tidewater_types::internal::order_key;
-use tidewater_types::{Datum, Decimal, FieldType, MAX_SCALE, SqlError, TimeZone, TypeCode};
+use tidewater_types::{
+    ConvertContext, Datum, Decimal, FieldType, MAX_SCALE, SqlError, SqlMode, TimeZone, TypeCode, convert,
+};
 
 use super::shape::Role;
 use super::sql::{encode_key, failure};
@@ -69,10 +71,11 @@ impl Groups<'_> {
                         Role::Rows | Role::Count => row[at] = Datum::Int(count(&row[at]) - count(gone)),
                         Role::Sum { .. } => row[at] = sum(&row[at], decimal(gone).negate())?,
                         Role::Min | Role::Max
-                            if !gone.is_null() && !self.precedes(at, &stored[at], gone)? =>
+                            if !gone.is_null()
+                                && !self.precedes(at, &stored[at], &self.as_stored(at, gone)?)? =>
                         {
-                            let new = added.map_or(&Datum::Null, |added| &added[at]);
-                            if *new != stored[at] && !self.precedes(at, new, &stored[at])? {
+                            let new = self.as_stored(at, added.map_or(&Datum::Null, |added| &added[at]))?;
+                            if new != stored[at] && !self.precedes(at, &new, &stored[at])? {
                                 doubts.push(at);
                             }
                         }
@@ -125,6 +128,16 @@ impl Groups<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Rounds a value as the column at `at` does. A computed DOUBLE can have more digits than its type shows.
+    fn as_stored(&self, at: usize, value: &Datum) -> Result<Datum, SqlError> {
+        match value {
+            Datum::Float(_) | Datum::Double(_) => {
+                convert(value, &self.types[at], &ConvertContext::new(SqlMode::empty())).map_err(failure)
+            }
+            _ => Ok(value.clone()),
+        }
     }
 
     /// Whether `a` is more extreme than `b` for the column at `at`. NULL is the least extreme.

@@ -12,7 +12,9 @@ use tidewater_parser::ast::{
 };
 use tidewater_parser::{ParserOptions, parse_one};
 use tidewater_statement::Row;
-use tidewater_types::{Datum, ErrorCode, EvalType, FieldType, SqlError, TypeCode};
+use tidewater_types::{
+    ConvertContext, Datum, ErrorCode, EvalType, FieldType, SqlError, SqlMode, TypeCode, convert,
+};
 
 use super::RefreshHost;
 use crate::TypedValues;
@@ -42,6 +44,15 @@ impl Values {
         };
         self.0.push((value.clone(), field_type));
         Expr::Parameter(self.0.len() - 1)
+    }
+
+    /// Adds a value that is written to a column. An ENUM or SET is written as a number, because `''` can be the name
+    /// of two values.
+    fn add_written(&mut self, value: &Datum, column: &FieldType) -> Expr {
+        match column.code {
+            TypeCode::Enum | TypeCode::Set => self.add(value, &FieldType::uint()),
+            _ => self.add(value, column),
+        }
     }
 
     /// `(columns) IN (rows)`.
@@ -102,10 +113,14 @@ impl ViewTable {
     }
 
     pub(super) async fn replace(&self, host: &mut dyn RefreshHost, rows: &[Row]) -> Result<(), SqlError> {
+        self.check_lengths(rows)?;
         for batch in rows.chunks(BATCH_ROWS) {
             let mut values = Values::default();
             let mut exprs = |row: &Row| {
-                row.iter().zip(&self.columns).map(|(value, (_, own))| values.add(value, own)).collect()
+                row.iter()
+                    .zip(&self.columns)
+                    .map(|(value, (_, own))| values.add_written(value, own))
+                    .collect()
             };
             let insert = Insert {
                 hints: Vec::new(),
@@ -122,6 +137,25 @@ impl ViewTable {
                 on_duplicate: Vec::new(),
             };
             host.write(&Statement::Insert(Box::new(insert)), values.0).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if a text is too long for its column. Even in strict mode, a write would drop excess white space.
+    fn check_lengths(&self, rows: &[Row]) -> Result<(), SqlError> {
+        let context = ConvertContext::new(SqlMode::empty());
+        for (at, column) in self.info.public_columns().enumerate().filter(|(_, own)| own.field_type.is_text())
+        {
+            let own = &column.field_type;
+            for (number, row) in rows.iter().enumerate() {
+                let Some(text) = row[at].as_bytes() else { continue };
+                let stored = convert(&row[at], own, &context).map_err(failure)?;
+                let lost = stored.as_bytes().and_then(|kept| text.strip_prefix(kept)).unwrap_or_default();
+                // The padding of a CHAR is not part of its value.
+                if lost.iter().any(|byte| *byte != b' ' || own.code != TypeCode::String) {
+                    return Err(SqlError::with(ErrorCode::DataTooLong, &[&column.name, &(number + 1)]));
+                }
+            }
         }
         Ok(())
     }

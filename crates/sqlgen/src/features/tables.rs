@@ -10,6 +10,9 @@ const FIRST_INSERTS: usize = 3;
 
 /// The column `parent`, which refers to an `id`.
 static PARENT: OtherType = of(Class::Number, "INT", &["1", "2", "3", "5", "8", "13", "21", "34"]);
+/// What is computed from it has more digits than it shows. No result of a view lies halfway between two shown values.
+pub(super) static PRICE: OtherType =
+    of(Class::Number, "DOUBLE(10,2)", &["0", "1.01", "1.19", "19.99", "999.99"]);
 static OTHER_TYPES: &[OtherType] = &[
     // Sums of these are exact in any order.
     of(Class::Number, "DOUBLE", &["-1.5", "0", "0.25", "2", "1024"]),
@@ -51,6 +54,29 @@ impl Tables {
             table
         };
         Self((0..count).map(table).collect())
+    }
+
+    /// Gives some of the tables a column of the type [`PRICE`].
+    pub(super) fn with_prices(mut self, random: &mut impl Rng) -> Self {
+        for table in self.0.iter_mut().filter(|_| chance(random, 40)) {
+            table.columns[2].kind = Kind::Other(&PRICE);
+        }
+        self
+    }
+
+    /// Widens the text columns, and pads values with spaces beyond the former length.
+    pub(super) fn widen_texts(&self) -> Vec<String> {
+        let mut statements = Vec::new();
+        for table in &self.0 {
+            for column in table.columns.iter().filter(|column| !column.is_unique) {
+                let Some(rest) = column.kind.definition().strip_prefix("VARCHAR(12)") else { continue };
+                let (number, name) = (table.number, &column.name);
+                statements.push(format!("ALTER TABLE t{number} MODIFY {name} VARCHAR(20){rest}"));
+                statements
+                    .push(format!("UPDATE t{number} SET {name} = RPAD({name}, 15, ' ') WHERE id % 2 = 0"));
+            }
+        }
+        statements
     }
 
     pub(super) fn setup(&self, random: &mut impl Rng) -> Vec<String> {

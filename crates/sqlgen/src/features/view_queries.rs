@@ -2,10 +2,10 @@
 
 use rand::{Rng, RngExt};
 
-use super::tables::Tables;
+use super::tables::{PRICE, Tables};
 use crate::expression::{Named, condition};
 use crate::query::columns;
-use crate::value::{Class, chance, pick};
+use crate::value::{Class, Kind, chance, pick};
 use crate::{Source, Sql};
 
 const JOINS: [&str; 2] = ["JOIN", "LEFT JOIN"];
@@ -48,6 +48,9 @@ impl ViewQuery {
         let is_grouped = chance(random, 70);
         let count = if is_grouped { *pick(random, &[0, 1, 1, 2, 2]) } else { 4 };
         let mut columns = Vec::from_iter((0..count).map(|_| pick(random, &scope).clone()));
+        for column in columns.iter_mut().filter(|own| !is_grouped && own.kind == Kind::Other(&PRICE)) {
+            column.text = pick::<&str>(random, &["?", "(? * 1.19)", "(? / 7)"]).replace('?', &column.text);
+        }
         columns.sort_by(|one, other| one.text.cmp(&other.text));
         columns.dedup_by(|one, other| one.text == other.text);
         let count = if is_grouped { random.random_range(1..=5) } else { 0 };
@@ -69,6 +72,13 @@ impl ViewQuery {
             query.columns.retain(|_| chance(random, 65));
             query.aggregates.truncate(random.random_range(1..=self.aggregates.len()));
             query.having = *pick(random, &["", "", "", " HAVING COUNT(*) > 1"]);
+            // A factor reveals the digits that a result does not show.
+            for own in query.aggregates.iter_mut().filter(|own| own.contains("1.19")) {
+                own.push_str(pick::<&str>(random, &["", " * 1000"]));
+            }
+            if query.columns.is_empty() && chance(random, 30) {
+                query.aggregates.push("MAX(1)".to_owned());
+            }
         } else if chance(random, 40) {
             query.columns.truncate(random.random_range(0..2));
             query.aggregates = vec![aggregate(random, &self.columns)];
@@ -129,6 +139,10 @@ fn filter(random: &mut impl Rng, scope: &[Named]) -> Sql {
 fn aggregate(random: &mut impl Rng, scope: &[Named]) -> String {
     let column = pick(random, scope);
     let forms: &[&str] = match column.kind.class() {
+        // An average could lie halfway between two shown values.
+        _ if column.kind == Kind::Other(&PRICE) => {
+            &["SUM(?)", "MAX(?)", "MIN(? * 1.19)", "MAX(? * 1.19)", "MIN(? / 7)", "MAX(? / 7)"]
+        }
         Class::Number => {
             &["COUNT(*)", "COUNT(?)", "SUM(?)", "SUM(?)", "AVG(?)", "MIN(?)", "MAX(?)", "SUM(? % 7)"]
         }

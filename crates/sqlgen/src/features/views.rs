@@ -41,7 +41,7 @@ pub(super) enum ViewStep {
 
 pub(super) fn script(random: &mut impl Rng) -> Vec<ViewStep> {
     use ViewStep::{Check, Create, Pause, Query, SchemaChange, Statement};
-    let tables = Tables::any(random, 3);
+    let tables = Tables::any(random, 3).with_prices(random);
     let mut steps = Vec::from_iter(tables.setup(random).into_iter().map(SchemaChange));
     let mut queries = Vec::new();
     for number in 0..VIEWS {
@@ -82,6 +82,9 @@ pub(super) fn script(random: &mut impl Rng) -> Vec<ViewStep> {
         }
         steps.extend((0..VIEWS).map(Check));
     }
+    // This comes last, because any later refresh could meet a value that is too long for its view.
+    steps.extend(tables.widen_texts().into_iter().map(SchemaChange));
+    steps.extend((0..VIEWS).map(Check));
     steps
 }
 

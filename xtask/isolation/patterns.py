@@ -421,6 +421,19 @@ STORED_PROGRAMS = [
         transaction("INSERT INTO t (g, n) VALUES ({g}, next_number({g}))"),
         NUMBERED,
     ),
+    Pattern(
+        "mutex_row_in_function",
+        [
+            ITEMS,
+            "CREATE TABLE mutexes (g INT PRIMARY KEY, uses INT)",
+            "CREATE FUNCTION book(wanted INT) RETURNS INT DETERMINISTIC BEGIN DECLARE taken INT; "
+            "INSERT INTO mutexes VALUES (wanted, 1) ON DUPLICATE KEY UPDATE uses = uses + 1; "
+            "SELECT COUNT(*) INTO taken FROM t WHERE g = wanted; DO SLEEP(0.005); "
+            "IF taken = 0 THEN INSERT INTO t (g) VALUES (wanted); END IF; RETURN taken; END",
+        ],
+        statements("SELECT book({g})"),
+        count_is(1),
+    ),
 ]
 
 # Producers record each row in `produced` too. They use READ COMMITTED, which must respect the ranges of others.

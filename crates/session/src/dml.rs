@@ -165,6 +165,9 @@ impl TransactionState {
         result: Result<T, DmlError>,
     ) -> Result<T, SqlError> {
         env.statement.execution.start_ts = env.statement.execution.start_ts.max(self.start_ts());
+        if let Some(open) = self.current.as_mut().filter(|_| !env.statement.is_within_writer()) {
+            open.forget_programs_snapshot();
+        }
         let value = match result {
             Ok(value) => value,
             Err(error) => return Err(on_heap(|| self.fail_statement(env, error)).await),

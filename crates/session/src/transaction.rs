@@ -67,6 +67,8 @@ pub(crate) struct OpenTransaction {
     listed: ListedTransaction,
     /// `None` until something is read without a lock, and where each statement has a snapshot of its own.
     view: Option<View>,
+    /// The time of the non-locking reads in the triggers and functions of the current statement, or zero.
+    programs_ts: u64,
     /// Its metadata locks.
     locks: Arc<LockSet>,
     /// A schema that is not newer than the time at which its writes read.
@@ -99,6 +101,28 @@ impl DerefMut for OpenTransaction {
 impl OpenTransaction {
     fn has_unchanged_tables(&self, current: &Arc<InfoSchema>) -> bool {
         Arc::ptr_eq(&self.first_schema, current) || are_unchanged(self.touched.values(), current)
+    }
+
+    /// Leaves the view of a new pessimistic transaction to its first non-locking read.
+    pub(crate) fn defer_view(&mut self) {
+        self.view = None;
+    }
+
+    /// What the non-locking reads of triggers and functions see within a statement that writes. The first one takes the
+    /// timestamp: the statement's own may precede the commit of a transaction whose range or named lock it waited for.
+    async fn programs_snapshot(&mut self, env: &Environment) -> Result<Snapshot, SqlError> {
+        if !self.is_pessimistic() {
+            return Ok(self.writer_snapshot());
+        }
+        if self.programs_ts < self.txn.for_update_ts() {
+            self.programs_ts = env.db.services.current_ts().await?;
+        }
+        Ok(self.txn.snapshot_at(StartTs(self.programs_ts), ReadIsolation::Snapshot))
+    }
+
+    /// Makes the triggers and functions of the next statement take a new timestamp.
+    pub(crate) fn forget_programs_snapshot(&mut self) {
+        self.programs_ts = 0;
     }
 
     /// The schema at the time of the view, if there is one.
@@ -467,6 +491,7 @@ impl TransactionState {
                 ),
                 rows,
                 view,
+                programs_ts: 0,
                 locks: self.take_early_locks(env),
                 first_schema: Arc::clone(&schema),
                 writer_schema: schema,
@@ -501,11 +526,13 @@ impl TransactionState {
             return Ok(env.db.client().snapshot(Snapshot::LATEST));
         }
         if env.statement.is_within_writer() {
-            return Ok(self.writing()?.writer_snapshot());
+            return self.writing()?.programs_snapshot(env).await;
         }
         if self.locks_reads(env) {
+            // The functions that an autocommit query calls share one view at every isolation level.
+            let is_one_statement = !self.explicit && env.vars.hot.autocommit;
             let open = self.open_to_read(env).await?;
-            if open.view.is_some() || open.isolation == Isolation::RepeatableRead {
+            if open.view.is_some() || open.isolation == Isolation::RepeatableRead || is_one_statement {
                 return self.take_view(env).await;
             }
             let ts = env.db.services.current_ts().await?;
@@ -563,6 +590,7 @@ impl TransactionState {
             writer_schema: Arc::clone(&schema),
             is_stale: true,
             view: Some(View { snapshot, schema }),
+            programs_ts: 0,
             savepoints: Vec::new(),
             schema_changes: None,
             claims: Vec::new(),

@@ -8,7 +8,7 @@ use tidewater_types::SqlError;
 
 use super::{DmlSession, write_context};
 use crate::context::Statement;
-use crate::planned::Planned;
+use crate::planned::{Planned, reads};
 use crate::programs::buffered;
 use crate::result::{RecordSet, Source};
 use crate::transaction::Reads;
@@ -59,7 +59,11 @@ pub(crate) async fn read_calling(
     if autocommit {
         transaction.next.pessimistic = Some(true);
     }
-    let point = transaction.open(env).await?.undo_point();
+    let open = transaction.open(env).await?;
+    if autocommit && reads(&planned.plan) == Reads::Nothing {
+        open.defer_view();
+    }
+    let point = open.undo_point();
     let rows = serve_calls(session, planned, context).await;
     let (env, transaction) = session.state();
     let rows = transaction.end_statement(env, rows).await;
@@ -78,9 +82,12 @@ async fn serve_calls(
     context: &Statement,
 ) -> Result<RecordSet, DmlError> {
     let (env, transaction) = session.state();
-    let snapshot = match transaction.locks_reads(env) || env.statement.stale_read.is_some() {
-        true => transaction.read_snapshot(env, Reads::Rows).await?,
-        false => transaction.take_view(env).await?,
+    // A function may wait for a lock before it reads, so a query without tables must not take the view for it.
+    let reads = reads(&planned.plan);
+    let snapshot = if reads == Reads::Nothing || transaction.locks_reads(env) || env.statement.stale_read.is_some() {
+        transaction.read_snapshot(env, reads).await?
+    } else {
+        transaction.take_view(env).await?
     };
     transaction.check_schema(env, planned, snapshot.ts()).await?;
     let context = write_context(env, transaction, context);

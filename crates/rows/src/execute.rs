@@ -126,6 +126,7 @@ pub async fn write(
             }
         }
         before.restore(context);
+        session.undo_calls();
         session.note_conflict();
         tries += 1;
         session.interrupt().check()?;
@@ -217,6 +218,7 @@ pub async fn store_locking(
             }
             Err(error) if has_own_time && error.may_retry(false) && tries < STATEMENT_TRIES_MAX => {
                 before.restore(context);
+                session.undo_calls();
                 tries += 1;
             }
             Err(error) => return Err(error),

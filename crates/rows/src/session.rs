@@ -39,6 +39,9 @@ pub trait WriteSession: Send + Sync + 'static {
     fn check_unused(&self, table: &TableInfo) -> Result<(), SqlError>;
     /// Records that a write is repeated after a conflict.
     fn note_conflict(&mut self);
+    /// Undoes what the triggers, functions and sequence calls of a discarded attempt have changed in the session.
+    #[doc(hidden)]
+    fn undo_calls(&mut self) {}
     /// Returns a table's counter of AUTO_INCREMENT values or row ids.
     fn counter_of(&self, table: &TableSource, kind: AutoIdKind) -> Result<Arc<AutoId>, SqlError>;
     /// Returns a builder of operators that read `snapshot` and the transaction's own rows.

@@ -58,6 +58,7 @@ pub(crate) async fn run(
         if let Some(counts) = write.conclude(env, transaction, result).await? {
             return Ok(result_of(env, statement, &counts));
         }
+        session.undo_calls();
     }
 }
 

@@ -11,7 +11,7 @@ use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 use crate::error::from_txn;
 
 /// The LASTVAL of each sequence in one session.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct SequenceValues(BTreeMap<TableId, i64>);
 
 impl SequenceValues {

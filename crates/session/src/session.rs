@@ -1,6 +1,7 @@
 //! One session.
 
 pub(crate) mod analyze;
+pub(crate) mod attempts;
 mod branch;
 pub(crate) mod buffers;
 mod dispatch;

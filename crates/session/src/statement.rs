@@ -12,6 +12,7 @@ use tidewater_statement::WarningList;
 use tidewater_tuning::HintedVariables;
 
 use crate::prepared::Parameter;
+use crate::session::attempts::BeforeCalls;
 use crate::stale_read::StaleRead;
 
 pub(crate) use running::{Execution, Observers, Request, RunningStatement, metered};
@@ -38,6 +39,8 @@ pub(crate) struct StatementState {
     pub(crate) session_info: Option<Arc<SessionInfo>>,
     /// The kind of statement that called the function or trigger to which this one belongs.
     pub(crate) host: Option<Host>,
+    /// What to restore if the statement runs again.
+    pub(crate) before_calls: Option<Box<BeforeCalls>>,
     /// Whether CPU time and store requests are measured.
     pub(crate) is_metered: bool,
     pub(crate) execution: Execution,
@@ -56,6 +59,7 @@ impl Default for StatementState {
             row_count: -1,
             session_info: None,
             host: None,
+            before_calls: None,
             is_metered: false,
             execution: Execution::default(),
         }

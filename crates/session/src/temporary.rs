@@ -104,6 +104,11 @@ impl TemporaryTables {
             .map(|own| &own.info)
     }
 
+    /// A mark for [`TransactionState::drop_temporary_since`].
+    pub(crate) fn changes(&self) -> i64 {
+        self.changes
+    }
+
     fn add(&mut self, database: &DbInfo, mut info: TableInfo) {
         info.id = TableId(TableId::OF_SESSION.start.0 + self.changes + 1);
         self.describe(database, info);
@@ -193,6 +198,15 @@ impl TransactionState {
         match &mut self.current {
             Some(open) => open.txn.forget_own_rows(range),
             None => self.temporary.rows.forget(range),
+        }
+    }
+
+    /// Drops the tables that were created after [`TemporaryTables::changes`] returned `changes`.
+    pub(crate) fn drop_temporary_since(&mut self, changes: i64) {
+        let ids = self.temporary.tables.iter().map(|own| own.info.id);
+        let created: Vec<_> = ids.filter(|id| id.0 > TableId::OF_SESSION.start.0 + changes).collect();
+        for id in created {
+            self.change_temporary(TemporaryChange::Drop(id));
         }
     }
 

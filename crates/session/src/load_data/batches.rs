@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidewater_expr::internal::SavedLocks;
 use tidewater_parser::ast::LoadConflict;
 use tidewater_planner::{InsertSource, PhysicalPlan};
 use tidewater_rows::internal::continue_at_line;
@@ -18,7 +19,6 @@ use tokio::task::JoinHandle;
 use super::Loader;
 use crate::context::Statement;
 use crate::dml::{DmlSession, write_context};
-use crate::environment::Environment;
 use crate::error::{from_txn, sql_error};
 use crate::metadata_locks::plan_and_lock;
 
@@ -36,19 +36,25 @@ struct Effects {
     warned: usize,
     user_vars: BTreeMap<String, (Datum, FieldType)>,
     last_insert_id: u64,
+    named_locks: SavedLocks,
 }
 
 impl Effects {
-    fn save(env: &Environment) -> Self {
+    fn save(session: &mut dyn DmlSession) -> Self {
+        let (env, transaction) = session.state();
         let told = env.statement.session_info.as_ref().and_then(|info| *info.next_last_insert_id.lock());
         Self {
             warned: env.statement.warnings.shared().count(),
             user_vars: env.user_vars.lock().clone(),
             last_insert_id: told.unwrap_or(env.statement.last_insert_id),
+            named_locks: SavedLocks::save(&env.eval_context(transaction)),
         }
     }
 
-    fn restore(&self, env: &mut Environment) {
+    fn restore(&self, session: &mut dyn DmlSession) {
+        session.undo_calls();
+        let (env, transaction) = session.state();
+        self.named_locks.restore(&env.eval_context(transaction));
         if let Some(info) = &env.statement.session_info {
             *info.next_last_insert_id.lock() = None;
         }
@@ -141,7 +147,7 @@ impl Loader {
             Some(ticket) => transaction.check_load(ticket)?,
             None => self.ticket = Some(transaction.begin_load(env).await?),
         }
-        let (before, mut tries) = (Effects::save(env), 0);
+        let (before, mut tries) = (Effects::save(session), 0);
         loop {
             let open = session.state().1.writing()?;
             if open.is_pessimistic() {
@@ -166,13 +172,13 @@ impl Loader {
                 Err(error) if error.may_retry(false) && tries < TRIES_MAX => tries += 1,
                 Err(error) => return Err(transaction.fail_statement(env, error).await),
             }
-            before.restore(env);
+            before.restore(session);
         }
     }
 
     /// Writes and commits a batch, and tries again where that helps.
     async fn commit_batch(&mut self, session: &mut dyn DmlSession, batch: &Batch) -> Result<(), SqlError> {
-        let (before, mut tries) = (Effects::save(session.state().0), 0);
+        let (before, mut tries) = (Effects::save(session), 0);
         loop {
             let (env, transaction) = session.state();
             let point = transaction.open(env).await?.undo_point();
@@ -184,7 +190,7 @@ impl Loader {
                 let has_conflict = result.as_ref().is_err_and(|error| error.may_retry(false));
                 if has_conflict && open.is_pessimistic() && tries < TRIES_MAX {
                     tries += 1;
-                    before.restore(env);
+                    before.restore(session);
                     continue;
                 }
             }
@@ -217,7 +223,7 @@ impl Loader {
                 _ if error.may_retry(true) && tries < TRIES_MAX => tries += 1,
                 _ => return Err(open.reported(error, &env.vars.hot.time_zone)),
             }
-            before.restore(env);
+            before.restore(session);
         }
     }
 

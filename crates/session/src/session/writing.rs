@@ -84,6 +84,10 @@ impl WriteSession for Session {
         self.transaction.contention.note_conflict();
     }
 
+    fn undo_calls(&mut self) {
+        self.restore_before_calls();
+    }
+
     fn counter_of(&self, table: &TableSource, kind: AutoIdKind) -> Result<Arc<AutoId>, SqlError> {
         let schema = self.transaction.schema(&self.env);
         let database = schema.database(&table.database).ok_or_else(|| unknown_database(&table.database))?;
@@ -127,6 +131,7 @@ impl WriteSession for Session {
         old: &'a [Datum],
         new: &'a mut [Datum],
     ) -> BoxFuture<'a, Result<Vec<usize>, DmlError>> {
+        self.save_before_call();
         on_heap(|| programs::run_triggers(self, table, firing, old, new))
     }
 
@@ -136,6 +141,9 @@ impl WriteSession for Session {
         host: Host,
         used: &'a [TableId],
     ) -> BoxFuture<'a, Result<Datum, DmlError>> {
+        if host == Host::Writer {
+            self.save_before_call();
+        }
         Box::pin(async move {
             let info = programs::called_function(&self.transaction.schema(&self.env), &call)?;
             let (database, view) = (&call.function.database, call.function.through.map(TableId));
@@ -154,6 +162,7 @@ impl WriteSession for Session {
         arguments: &'a [(Datum, FieldType)],
         view: Option<TableId>,
     ) -> BoxFuture<'a, Result<Datum, SqlError>> {
+        self.save_before_call();
         Box::pin(async move {
             let (schema, (database, table)) = (self.env.db.schema(), name);
             let found =

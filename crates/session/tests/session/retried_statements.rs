@@ -106,3 +106,28 @@ async fn a_trigger_does_not_preserve_the_last_insert_id_of_a_discarded_attempt()
     let race = Race::start(&format!("DO LAST_INSERT_ID(3); {}", trigger(UPDATE)), insert).await;
     assert_eq!(race.finish("SELECT v, LAST_INSERT_ID() FROM t").await, "3 3");
 }
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_trigger_changes_the_session_once() {
+    for (setup, body, query, expected) in [
+        (
+            "DO 0",
+            "SET div_precision_increment = @@div_precision_increment + 1",
+            "SELECT @@div_precision_increment",
+            "5",
+        ),
+        ("DO 0", "CREATE TEMPORARY TABLE x (v INT); INSERT INTO x VALUES (7)", "SELECT v FROM x", "7"),
+        ("CREATE SEQUENCE s; DO NEXTVAL(s)", "SET NEW.v = LASTVAL(s); DO NEXTVAL(s)", "SELECT v FROM t", "1"),
+    ] {
+        let setup = format!("{setup}; {}", trigger(&format!("{body}; {UPDATE}")));
+        let race = Race::start(&setup, "INSERT INTO t VALUES (1, 0)").await;
+        assert_eq!(race.finish(query).await, expected, "{body}");
+    }
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_trigger_finds_the_rows_of_the_previous_query() {
+    let body = format!("SET NEW.v = FOUND_ROWS(); SELECT COUNT(*) INTO @n FROM m; {UPDATE}");
+    let race = Race::start(&trigger(&body), "SELECT 1 UNION SELECT 2; INSERT INTO t VALUES (1, 0)").await;
+    assert_eq!(race.finish("SELECT v FROM t").await, "2");
+}

@@ -9,9 +9,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_catalog::{IndexInfo, TableInfo};
-use tidewater_codec::{Key, PhysicalTableId};
+use tidewater_codec::{Key, PhysicalTableId, RowPlace};
 use tidewater_columnar::replica::ScanCounts;
 use tidewater_executor::{ExecContext, ExecError, OperatorRows, SortOrder};
+use tidewater_expr::EvalContext;
 use tidewater_plan::{CopNode, LockWait, PushdownTarget};
 use tidewater_proto::tipb::ExecutorExecutionSummary as Summary;
 use tidewater_txn::{Snapshot, TxnClient, TxnError, WriteBuffer, WrittenValues};
@@ -43,6 +44,17 @@ pub trait DirtyRows: Send + Sync {
         _ctx: &ExecContext,
         _search: &IndexSearch<'_>,
     ) -> Result<Option<BTreeSet<Bytes>>, ExecError> {
+        Ok(None)
+    }
+    /// The written rows that have some keys of a unique index, by those keys; `None` if the entries can be trusted.
+    #[doc(hidden)]
+    fn by_unique_keys(
+        &self,
+        _eval: &EvalContext,
+        _table: &Arc<TableInfo>,
+        _index: &IndexInfo,
+        _keys: &[Key],
+    ) -> Result<Option<BTreeMap<Key, RowPlace>>, ExecError> {
         Ok(None)
     }
     /// Like [`Self::get`], for writes that may be in a file. Readers call only this.

@@ -2,6 +2,6 @@
 
 pub use crate::context::DirtyPage;
 pub use crate::locking::{ScanLocker, Wanted, locking_reader, scanned_ranges};
-pub use crate::point::{limited_point_reader, listed_row_keys, point_row, row_of};
+pub use crate::point::{limited_point_reader, listed_row_keys, point_row, read_point_with_own_rows, row_of};
 pub use crate::table_cache::table_cache_beside;
 pub use crate::union_scan::PAGE_BYTES as DIRTY_PAGE_BYTES;

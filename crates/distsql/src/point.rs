@@ -3,9 +3,14 @@
 //! HOT: a point select is one round trip (two through a unique index) and one decoded row. Through an index the
 //! snapshot must have a timestamp: two reads at [`Snapshot::LATEST`](tidewater_txn::Snapshot::LATEST) need not see one
 //! state.
+//!
+//! A transaction writes the newest version of a row, so the entries in its buffer are no changes to those of an older
+//! snapshot. A plain read through an index therefore looks for its key in the written rows, and takes from the snapshot
+//! only a row that was not written. If both have the key, it returns the written one: plans rely on unique keys.
 
 mod keys;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -22,7 +27,7 @@ use tidewater_txn::{Snapshot, WriteBuffer};
 use tidewater_types::FieldType;
 
 use self::keys::{Locator, Sorting, Target, Targets};
-use crate::context::ReadContext;
+use crate::context::{DirtyRows, ReadContext};
 use crate::error::ReadError;
 use crate::rows::decode_rows;
 
@@ -45,6 +50,8 @@ impl PointRow {
 }
 
 /// Reads the row of a plan from a transaction's writes or else from the snapshot. Neither decodes nor locks it.
+///
+/// For a read through an index, the snapshot must not be older than the row versions that the writes replace.
 pub async fn read_point(
     plan: &PointGet,
     eval: &EvalContext,
@@ -80,6 +87,56 @@ pub async fn read_point(
     }
     record(table, index, usize::from(!read.keys.is_empty()), usize::from(read.row.is_some()));
     Ok(read)
+}
+
+/// Like [`read_point`], for a snapshot of any age.
+pub async fn read_point_with_own_rows(
+    plan: &PointGet,
+    eval: &EvalContext,
+    dirty: Arc<dyn DirtyRows>,
+    snapshot: &Snapshot,
+) -> Result<PointRow, ExecError> {
+    let (table, warnings) = (&plan.table.info, eval.warnings.count());
+    let target = Locator { eval, table: &plan.table, access: &plan.access }.locate(&plan.key)?;
+    let (index, entry, own) = match target {
+        Some(Target::Entry(index, entry)) => {
+            let own = own_places(&*dirty, eval, table, index, std::slice::from_ref(&entry))?;
+            let own = own.and_then(|mut own| own.remove(&entry));
+            (Some(index), Some(entry), own)
+        }
+        Some(Target::Row(place)) => (None, None, Some(place)),
+        None => (None, None, None),
+    };
+    if let Some(place) = own
+        && let Some(value) = own_write(&*dirty, &place)?
+    {
+        record(table, index, 1, usize::from(value.is_some()));
+        let keys = entry.into_iter().chain([physical_key::row_key(place.table, &place.handle)]).collect();
+        return Ok(PointRow { keys, row: value.map(|value| (place, value)) });
+    }
+    eval.warnings.rewind(warnings);
+    let mut read = read_point(plan, eval, None, snapshot).await?;
+    if let Some((place, _)) = &read.row
+        && own_write(&*dirty, place)?.is_some()
+    {
+        read.row = None;
+    }
+    Ok(read)
+}
+
+/// The written rows that have some keys of a unique index, by those keys.
+fn own_places(
+    dirty: &dyn DirtyRows,
+    eval: &EvalContext,
+    table: &Arc<TableInfo>,
+    index: IndexId,
+    keys: &[Key],
+) -> Result<Option<BTreeMap<Key, RowPlace>>, ExecError> {
+    table.index_by_id(index).map_or(Ok(None), |index| dirty.by_unique_keys(eval, table, index, keys))
+}
+
+fn own_write(dirty: &dyn DirtyRows, place: &RowPlace) -> Result<Option<Option<Bytes>>, ReadError> {
+    Ok(dirty.try_get(physical_key::row_key(place.table, &place.handle).as_bytes())?)
 }
 
 /// The place and the key of the row that a plan names by its primary key; `None` for any other plan.
@@ -212,7 +269,7 @@ impl PointReader {
         let (index, places) = (self.index, self.places.as_slice().iter().take(self.pages.keys_max()));
         let row_keys: Vec<Key> =
             places.map(|place| physical_key::row_key(place.table, &place.handle)).collect();
-        let values = self.first_values(&row_keys).await?;
+        let values = self.first_values(self.ctx.dirty.clone(), &row_keys).await?;
         let skipped = self.lock(&row_keys, &values).await?;
         let mut rows = Vec::with_capacity(values.len());
         for ((value, key), place) in values.into_iter().zip(&row_keys).zip(&mut self.places) {
@@ -247,10 +304,13 @@ impl PointReader {
         index: IndexId,
         index_keys: Vec<Key>,
     ) -> Result<Vec<RowPlace>, ExecError> {
-        let mut values = Vec::with_capacity(index_keys.len());
-        while values.len() < index_keys.len() {
-            values.extend(self.first_values(&index_keys[values.len()..]).await?);
+        // A read that locks has a snapshot in which the written rows were current.
+        if let Some(dirty) = self.ctx.dirty.clone().filter(|_| self.lock.is_none())
+            && let Some(own) = own_places(&*dirty, &self.ctx.exec.eval, &self.table, index, &index_keys)?
+        {
+            return self.places_with_own(dirty, own, index, index_keys).await;
         }
+        let values = self.values(self.ctx.dirty.clone(), &index_keys).await?;
         let skipped = self.lock(&index_keys, &values).await?;
         let mut places = Vec::with_capacity(index_keys.len());
         for (key, value) in index_keys.iter().zip(&values) {
@@ -259,6 +319,26 @@ impl PointReader {
             }
         }
         Ok(places)
+    }
+
+    /// For each key, its row in `found`, or else the one in the snapshot unless that was written.
+    async fn places_with_own(
+        &mut self,
+        dirty: Arc<dyn DirtyRows>,
+        mut found: BTreeMap<Key, RowPlace>,
+        index: IndexId,
+        index_keys: Vec<Key>,
+    ) -> Result<Vec<RowPlace>, ExecError> {
+        let others: Vec<Key> = index_keys.iter().filter(|key| !found.contains_key(*key)).cloned().collect();
+        let values = self.values(None, &others).await?;
+        for (key, value) in others.into_iter().zip(values) {
+            let Some(value) = value else { continue };
+            let place = place_of_entry(&self.table, index, &key, &value)?;
+            if own_write(&*dirty, &place)?.is_none() {
+                found.insert(key, place);
+            }
+        }
+        Ok(index_keys.iter().filter_map(|key| found.remove(key)).collect())
     }
 
     /// Gives the keys that are to be left out.
@@ -274,17 +354,31 @@ impl PointReader {
         Ok(if found.is_empty() { found } else { locker.lock(found, wait).await? })
     }
 
-    /// The values of as many keys as fit in a page: the transaction's own writes first, then the snapshot.
-    async fn first_values(&mut self, keys: &[Key]) -> Result<Vec<Option<Bytes>>, ExecError> {
+    async fn values(
+        &mut self,
+        dirty: Option<Arc<dyn DirtyRows>>,
+        keys: &[Key],
+    ) -> Result<Vec<Option<Bytes>>, ExecError> {
+        let mut values = Vec::with_capacity(keys.len());
+        while values.len() < keys.len() {
+            values.extend(self.first_values(dirty.clone(), &keys[values.len()..]).await?);
+        }
+        Ok(values)
+    }
+
+    /// The values of as many keys as fit in a page: from `dirty`, or else from the snapshot.
+    async fn first_values(
+        &mut self,
+        dirty: Option<Arc<dyn DirtyRows>>,
+        keys: &[Key],
+    ) -> Result<Vec<Option<Bytes>>, ExecError> {
         let keys = &keys[..keys.len().min(self.pages.keys_max())];
         let (mut found, mut wanted, mut known_bytes) = (Vec::with_capacity(keys.len()), Vec::new(), 0);
         for (position, key) in keys.iter().enumerate() {
             if known_bytes > 0 && known_bytes >= page_bytes(&self.ctx.snapshot) {
                 break;
             }
-            let own = self
-                .ctx
-                .dirty
+            let own = dirty
                 .as_ref()
                 .map_or(Ok(None), |dirty| dirty.try_get(key.as_bytes()))
                 .map_err(ReadError::from)?;

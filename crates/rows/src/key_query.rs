@@ -3,20 +3,26 @@
 //! This is the most common statement of applications. Its row needs no operator, and creating the context of operators
 //! costs more than reading the row.
 
+use std::sync::Arc;
+
 use tidewater_chunk::Chunk;
-use tidewater_codec::ColumnId;
+use tidewater_codec::{ColumnId, physical_key};
+use tidewater_distsql::internal::read_point_with_own_rows;
 use tidewater_distsql::{PointRow, read_point, unread_large_columns};
 use tidewater_executor::ExecError;
 use tidewater_expr::EvalContext;
-use tidewater_planner::{LockWait, PhysicalPlan, PointGet};
+use tidewater_planner::{LockWait, PhysicalPlan, PointAccess, PointGet};
 use tidewater_statement::Planned;
+use tidewater_txn::internal::has_writes;
 use tidewater_txn::{Snapshot, WriteBuffer};
+use tidewater_types::on_heap;
 
 use crate::error::DmlError;
 use crate::locked_row::LockedRow;
 use crate::row_locks::LockKind;
 use crate::session::WriteContext;
 use crate::transaction::WriteTransaction;
+use crate::written_rows::WrittenRows;
 
 /// A plan that returns the columns of at most one row as they are stored.
 pub struct KeyQuery<'p> {
@@ -51,7 +57,23 @@ impl<'p> KeyQuery<'p> {
         written: Option<&WriteBuffer>,
         snapshot: Snapshot,
     ) -> Result<Option<Chunk>, ExecError> {
-        self.look_up(eval, written, snapshot).await?.to_chunk(self.point, eval)
+        let found = match written.filter(|written| self.may_meet_old_entries(written)) {
+            Some(written) => {
+                let dirty = Arc::new(WrittenRows::new(written.view()));
+                let snapshot = snapshot.omitting_large_values(self.omitted);
+                on_heap(|| read_point_with_own_rows(self.point, eval, dirty, &snapshot)).await?
+            }
+            None => self.look_up(eval, written, snapshot).await?,
+        };
+        found.to_chunk(self.point, eval)
+    }
+
+    /// Whether the snapshot's index entries may be older than rows that the transaction has written.
+    fn may_meet_old_entries(&self, written: &WriteBuffer) -> bool {
+        let is_written = |table| has_writes(written, &physical_key::row_range(table));
+        matches!(self.point.access, PointAccess::Index(_))
+            && !written.is_empty()
+            && self.point.table.info.physical_tables().any(is_written)
     }
 
     /// Returns `None` without a locking clause.

@@ -4,21 +4,25 @@
 //! columns it leaves alone. So the entries of an index are made from the rows, when that index is first searched.
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidewater_catalog::{IndexInfo, TableInfo};
 use tidewater_codec::{Key, RowPlace, physical_key};
 use tidewater_ddl::table_layout;
 use tidewater_distsql::internal::{DIRTY_PAGE_BYTES, DirtyPage};
 use tidewater_distsql::{DirtyCopy, DirtyRows, IndexSearch, ReadError};
 use tidewater_executor::{ExecContext, ExecError, SortOrder};
+use tidewater_expr::EvalContext;
 use tidewater_statement::error::from_table;
+use tidewater_table::TableLayout;
 use tidewater_txn::internal::{
     SecondaryIndex, view_has_writes, view_lookup, view_values, view_values_reverse,
 };
 use tidewater_txn::{BufferView, TxnError};
+use tidewater_types::TimeZone;
 
 /// A transaction's uncommitted rows, searchable by key and by index.
 pub struct WrittenRows {
@@ -34,6 +38,24 @@ impl WrittenRows {
     /// For the methods that cannot report an error. It panics if the transaction has spilled.
     fn in_memory(&self) -> DirtyCopy {
         DirtyCopy::of(Arc::clone(self.view.values()))
+    }
+
+    /// [`DirtyRows::by_index`], with a function that makes the entries of a row.
+    fn search(
+        &self,
+        search: &IndexSearch<'_>,
+        entries_of: impl Fn(&[u8], &[u8]) -> Result<Vec<Key>, ExecError>,
+    ) -> Result<Option<BTreeSet<Bytes>>, ExecError> {
+        let IndexSearch { table, stored_in, index, ranges } = *search;
+        let mut name = physical_key::index_prefix(stored_in, index.id).into_bytes();
+        name.extend(table.update_ts.to_be_bytes());
+        let index = SecondaryIndex {
+            name,
+            indexed: physical_key::row_range(stored_in),
+            secondary_keys: &entries_of,
+            file_error: |error| ReadError::from(error).into(),
+        };
+        index.search(&self.view, ranges)
     }
 }
 
@@ -80,25 +102,79 @@ impl DirtyRows for WrittenRows {
         ctx: &ExecContext,
         search: &IndexSearch<'_>,
     ) -> Result<Option<BTreeSet<Bytes>>, ExecError> {
-        let IndexSearch { table, stored_in, index, ranges } = *search;
-        let layout = LazyCell::new(|| table_layout(table, &ctx.eval.time_zone));
-        let entry_keys = |key: &[u8], value: &[u8]| -> Result<Vec<Key>, ExecError> {
+        let layout = LazyCell::new(|| table_layout(search.table, &TimeZone::utc()));
+        self.search(search, |key, value| {
             ctx.kill.check()?;
-            let (table, handle) = physical_key::decode_row_key(key).map_err(ReadError::from)?;
-            let row = layout.decode_row(&handle, value);
-            let entries =
-                row.and_then(|row| layout.stored_entries_at(index, &row, &RowPlace { table, handle }));
-            let entries = entries.map_err(|error| ExecError::Sql(from_table(error)))?;
-            Ok(entries.into_iter().map(|entry| entry.key).collect())
-        };
-        let mut name = physical_key::index_prefix(stored_in, index.id).into_bytes();
-        name.extend(table.update_ts.to_be_bytes());
-        let index = SecondaryIndex {
-            name,
-            indexed: physical_key::row_range(stored_in),
-            secondary_keys: &entry_keys,
-            file_error: |error| ReadError::from(error).into(),
-        };
-        index.search(&self.view, ranges)
+            entry_keys(&layout, search.index, key, value)
+        })
     }
+
+    fn by_unique_keys(
+        &self,
+        eval: &EvalContext,
+        table: &Arc<TableInfo>,
+        index: &IndexInfo,
+        keys: &[Key],
+    ) -> Result<Option<BTreeMap<Key, RowPlace>>, ExecError> {
+        let mut partitions = BTreeSet::new();
+        if index.global {
+            partitions.extend(table.physical_tables());
+        } else {
+            for key in keys {
+                partitions.insert(physical_key::decode_index_key(key.as_bytes()).map_err(ReadError::from)?.0);
+            }
+        }
+        partitions.retain(|partition| self.has_any(&physical_key::row_range(*partition)));
+        // Nobody else writes a temporary table.
+        if partitions.is_empty() || table.id.is_temporary() {
+            return Ok(None);
+        }
+        let layout = LazyCell::new(|| table_layout(table, &TimeZone::utc()));
+        let entries_of = |key: &[u8], value: &[u8]| -> Result<Vec<Key>, ExecError> {
+            eval.check_killed()?;
+            entry_keys(&layout, index, key, value)
+        };
+        let wanted: BTreeSet<&Key> = keys.iter().collect();
+        let ranges: Vec<_> = wanted.iter().map(|key| range_of_key(key.as_bytes())).collect();
+        let mut found = BTreeMap::new();
+        for stored_in in partitions {
+            let search = IndexSearch { table, stored_in, index, ranges: &ranges };
+            let candidates: Vec<_> = match self.search(&search, entries_of)? {
+                Some(rows) => rows.iter().map(|key| range_of_key(key)).collect(),
+                None => vec![physical_key::row_range(stored_in)],
+            };
+            for row in candidates.iter().flat_map(|range| view_values(&self.view, range)) {
+                let (key, value) = row.map_err(ReadError::from)?;
+                for entry in entries_of(&key[..], &value[..])? {
+                    if wanted.contains(&entry) {
+                        found.insert(entry, place_of(&key)?);
+                    }
+                }
+            }
+        }
+        Ok(Some(found))
+    }
+}
+
+/// The keys of a stored row's entries in an index.
+fn entry_keys(
+    layout: &TableLayout,
+    index: &IndexInfo,
+    key: &[u8],
+    value: &[u8],
+) -> Result<Vec<Key>, ExecError> {
+    let place = place_of(key)?;
+    let row = layout.decode_row(&place.handle, value);
+    let entries = row.and_then(|row| layout.stored_entries_at(index, &row, &place));
+    let entries = entries.map_err(|error| ExecError::Sql(from_table(error)))?;
+    Ok(entries.into_iter().map(|entry| entry.key).collect())
+}
+
+fn place_of(key: &[u8]) -> Result<RowPlace, ReadError> {
+    let (table, handle) = physical_key::decode_row_key(key)?;
+    Ok(RowPlace { table, handle })
+}
+
+fn range_of_key(key: &[u8]) -> Range<Key> {
+    Key::new(key)..Key::new([key, &[0]].concat())
 }

@@ -2,8 +2,12 @@
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use tidewater_embedded::OpenOptions;
+use tidewater_embedded::internal::Setup;
+use tidewater_session::Session;
+use tidewater_types::internal::{Shortcut, Shortcuts};
 
-use crate::harness::{Regions, open, root};
+use crate::harness::{Answer, Regions, open, root};
 use crate::nodes::{must, values};
 
 const COLUMNS: &str =
@@ -113,4 +117,121 @@ async fn a_changed_row_is_found_by_an_entry_that_the_snapshot_lacks() {
     must(&mut session, "UPDATE t SET b = 5").await;
     assert_eq!(values(&mut session, "SELECT * FROM t FORCE INDEX (a) WHERE a = 2").await, "1 2 5");
     assert_eq!(values(&mut session, "SELECT COUNT(*) FROM t FORCE INDEX (a) WHERE a = 1").await, "0");
+}
+
+#[tokio::test]
+async fn a_unique_key_follows_a_row_that_changed_after_the_snapshot() {
+    let database = open(Regions::One).await;
+    let (mut session, mut other) = (root(&database), root(&database));
+    must(&mut session, "CREATE TABLE t (id INT PRIMARY KEY, u INT UNIQUE, n INT)").await;
+    let (renamed, replaced) = ("UPDATE t SET u = 8", "UPDATE t SET u = 8; INSERT INTO t VALUES (2, 7, 0)");
+    let upsert = "INSERT INTO t VALUES (3, 8, 0) ON DUPLICATE KEY UPDATE n = 5";
+    for (committed, own, expected) in [
+        ("INSERT INTO t VALUES (2, 8, 0)", upsert, ["1 7 0", "2 8 5"]),
+        (renamed, "UPDATE t SET n = 5", ["", "1 8 5"]),
+        (renamed, "DELETE FROM t", ["", ""]),
+        (replaced, "DELETE FROM t WHERE id = 2", ["1 7 0", ""]),
+        (replaced, "UPDATE t SET n = 5 WHERE id = 2", ["2 7 5", ""]),
+    ] {
+        must(&mut session, "DELETE FROM t; INSERT INTO t VALUES (1, 7, 0); BEGIN; SELECT * FROM t").await;
+        must(&mut other, committed).await;
+        must(&mut session, own).await;
+        for (key, expected) in [7, 8].into_iter().zip(expected) {
+            for condition in [format!("u = {key}"), format!("u IN ({key}, 9)")] {
+                let found = values(&mut session, &format!("SELECT * FROM t WHERE {condition}")).await;
+                assert_eq!(found, expected, "{committed}; {own}; {condition}");
+            }
+        }
+        must(&mut session, "COMMIT").await;
+    }
+}
+
+const UNIQUE_COLUMNS: &str =
+    "id INT NOT NULL, u INT NOT NULL, s VARCHAR(9) COLLATE utf8mb4_general_ci, a INT,
+    n INT DEFAULT 0, j JSON, v INT AS (u + 1), KEY (a, n), KEY ((CAST(j AS UNSIGNED ARRAY)))";
+const UNIQUE_SHAPES: [&str; 5] = [
+    "PRIMARY KEY (id), UNIQUE (u), UNIQUE (s), UNIQUE (v))",
+    "PRIMARY KEY (id) NONCLUSTERED, UNIQUE (u), UNIQUE (s(3)), UNIQUE ((u * 2)))",
+    "PRIMARY KEY (s, id) CLUSTERED, UNIQUE (u))",
+    "PRIMARY KEY (id), UNIQUE (u) GLOBAL, UNIQUE (s) GLOBAL) PARTITION BY HASH (id) PARTITIONS 3",
+    "KEY (id), UNIQUE (u)) PARTITION BY HASH (u) PARTITIONS 3",
+];
+/// Queries for a number `#`, which may look up a unique key. The first column is that key.
+const LOOKUPS: [&str; 9] = [
+    "SELECT id, u, n FROM $ WHERE id = #",
+    "SELECT u, id, n FROM $ WHERE u = #",
+    "SELECT u, id, n + 1 FROM $ WHERE u = #",
+    "SELECT u, id, n FROM $ WHERE u IN (#, 1, 3, 5, 7)",
+    "SELECT u FROM $ WHERE u IN (#, 0, 2, 4, 6) ORDER BY u DESC",
+    "SELECT LOWER(s), id, n FROM $ WHERE s = 'K#'",
+    "SELECT LOWER(s), id, n FROM $ WHERE s IN ('K#', 'k1', 'k2')",
+    "SELECT v, id, n FROM $ WHERE v = #",
+    "SELECT u, id, n FROM $ WHERE u * 2 = 2 * #",
+];
+const SCANS: [&str; 8] = [
+    "SELECT u FROM $ WHERE u BETWEEN # AND # + 3",
+    "SELECT u FROM $ WHERE u > # ORDER BY u LIMIT 1, 2",
+    "SELECT id, u, n FROM $ WHERE a = # % 3",
+    "SELECT id, u, n FROM $ WHERE # MEMBER OF (j)",
+    "SELECT MAX(u) FROM $ WHERE u < #",
+    "SELECT COUNT(*) FROM $",
+    "SELECT /*+ INL_JOIN(t) */ id, u, n FROM numbers JOIN $ ON u = k",
+    "SELECT /*+ INL_JOIN(t) */ u FROM numbers JOIN $ ON u = k",
+];
+
+fn unique_change(rng: &mut StdRng) -> String {
+    let [id, u, s, a] = [(); 4].map(|()| rng.random_range(0..10));
+    let row = format!("INTO t (id, u, s, a, j) VALUES ({id}, {u}, 'k{s}', {a} % 3, '[{a}, {s}]')");
+    match rng.random_range(0..10) {
+        0 | 1 => format!("INSERT {row} ON DUPLICATE KEY UPDATE n = n + 1"),
+        2 => format!("REPLACE {row}"),
+        3 => format!("DELETE FROM t WHERE id = {id}"),
+        4 | 5 => format!("UPDATE t SET n = n + 1 WHERE a = {a} % 3"),
+        6 => format!("UPDATE IGNORE t SET id = {id} WHERE u = {u}"),
+        7 => format!("UPDATE IGNORE t SET s = 'K{s}', j = '[{a}]' WHERE u = {u}"),
+        _ => format!("UPDATE IGNORE t SET u = {u}, a = {a} % 3 WHERE id = {id}"),
+    }
+}
+
+async fn sorted_rows(session: &mut Session, query: &str) -> Vec<Vec<String>> {
+    let Answer::Rows(mut rows) = must(session, query).await else { panic!("{query} gives no rows") };
+    rows.sort();
+    rows
+}
+
+#[tokio::test]
+async fn keys_find_what_a_scan_finds_when_written_rows_are_newer_than_the_snapshot() {
+    for (seed, shape) in (0_u64..).zip(UNIQUE_SHAPES) {
+        let (mut setup, rng) = (Setup::default(), &mut StdRng::seed_from_u64(seed));
+        setup.shortcuts = if seed.is_multiple_of(3) {
+            Shortcuts::ALL.without(Shortcut::WritesInMemory)
+        } else {
+            Shortcuts::ALL
+        };
+        let database = crate::standalone::open(OpenOptions::default(), setup).await;
+        let (mut session, mut other) = (root(database.sql()), root(database.sql()));
+        must(&mut session, &format!("CREATE TABLE t ({UNIQUE_COLUMNS}, {shape}")).await;
+        must(&mut session, "CREATE TABLE numbers (k INT); INSERT INTO numbers VALUES (1), (4), (5), (8)")
+            .await;
+        for step in 0..36_u32 {
+            if step.is_multiple_of(4) {
+                must(&mut session, "COMMIT; BEGIN; SELECT * FROM t; SAVEPOINT p").await;
+                for _ in 0..10 {
+                    must(&mut other, &unique_change(rng)).await;
+                }
+            }
+            let before = ["SAVEPOINT p", "ROLLBACK TO p", "DO 0", "DO 0"][rng.random_range(0..4)];
+            must(&mut session, &format!("{before}; {}; {}", unique_change(rng), unique_change(rng))).await;
+            for template in LOOKUPS.into_iter().chain(SCANS) {
+                let query = template.replace('#', &rng.random_range(0..10_u8).to_string());
+                let found = sorted_rows(&mut session, &query.replace('$', "t")).await;
+                let mut expected = sorted_rows(&mut session, &query.replace('$', "t USE INDEX ()")).await;
+                // A written row and one of the snapshot can have the same key, and a lookup returns only one.
+                if LOOKUPS.contains(&template) {
+                    expected.retain(|row| found.contains(row) || found.iter().all(|own| own[0] != row[0]));
+                }
+                assert_eq!(found, expected, "{shape} {step}: {query}");
+            }
+        }
+    }
 }

@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidewater_catalog::{InfoSchema, TableInfo};
-use tidewater_codec::{StartTs, TableId};
+use tidewater_codec::{StartTs, TableId, TimeStamp};
 use tidewater_ddl::{LockScope, LockSet};
 use tidewater_executor::ExecError;
 use tidewater_locks::{Claim, SessionLocks};
@@ -67,8 +67,8 @@ pub(crate) struct OpenTransaction {
     listed: ListedTransaction,
     /// `None` until something is read without a lock, and where each statement has a snapshot of its own.
     view: Option<View>,
-    /// The time of the non-locking reads in the triggers and functions of the current statement, or zero.
-    programs_ts: u64,
+    /// The time of the non-locking reads in the triggers and functions of the current statement.
+    programs_ts: Option<TimeStamp>,
     /// Its metadata locks.
     locks: Arc<LockSet>,
     /// A schema that is not newer than the time at which its writes read.
@@ -114,15 +114,16 @@ impl OpenTransaction {
         if !self.is_pessimistic() {
             return Ok(self.writer_snapshot());
         }
-        if self.programs_ts < self.txn.for_update_ts() {
-            self.programs_ts = env.db.services.current_ts().await?;
-        }
-        Ok(self.txn.snapshot_at(StartTs(self.programs_ts), ReadIsolation::Snapshot))
+        let ts = match self.programs_ts {
+            Some(ts) if ts >= self.txn.for_update_ts() => ts,
+            _ => *self.programs_ts.insert(env.db.services.current_ts().await?),
+        };
+        Ok(self.txn.snapshot_at(StartTs(ts), ReadIsolation::Snapshot))
     }
 
     /// Makes the triggers and functions of the next statement take a new timestamp.
     pub(crate) fn forget_programs_snapshot(&mut self) {
-        self.programs_ts = 0;
+        self.programs_ts = None;
     }
 
     /// The schema at the time of the view, if there is one.
@@ -491,7 +492,7 @@ impl TransactionState {
                 ),
                 rows,
                 view,
-                programs_ts: 0,
+                programs_ts: None,
                 locks: self.take_early_locks(env),
                 first_schema: Arc::clone(&schema),
                 writer_schema: schema,
@@ -590,7 +591,7 @@ impl TransactionState {
             writer_schema: Arc::clone(&schema),
             is_stale: true,
             view: Some(View { snapshot, schema }),
-            programs_ts: 0,
+            programs_ts: None,
             savepoints: Vec::new(),
             schema_changes: None,
             claims: Vec::new(),

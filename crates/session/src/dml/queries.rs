@@ -84,11 +84,12 @@ async fn serve_calls(
     let (env, transaction) = session.state();
     // A function may wait for a lock before it reads, so a query without tables must not take the view for it.
     let reads = reads(&planned.plan);
-    let snapshot = if reads == Reads::Nothing || transaction.locks_reads(env) || env.statement.stale_read.is_some() {
-        transaction.read_snapshot(env, reads).await?
-    } else {
-        transaction.take_view(env).await?
-    };
+    let snapshot =
+        if reads == Reads::Nothing || transaction.locks_reads(env) || env.statement.stale_read.is_some() {
+            transaction.read_snapshot(env, reads).await?
+        } else {
+            transaction.take_view(env).await?
+        };
     transaction.check_schema(env, planned, snapshot.ts()).await?;
     let context = write_context(env, transaction, context);
     let (sender, mut calls) = Calls::of(planned, Host::Query);

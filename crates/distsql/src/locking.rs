@@ -8,6 +8,8 @@
 //! If few rows match, slices grow. One with more keys than rows are wanted is a *trial*: if it reaches the limit, it is
 //! discarded and read again in halves.
 
+mod matches;
+
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
@@ -47,6 +49,10 @@ pub trait ScanLocker: Send + Sync {
     fn note_ranges(&self, ranges: &[Range<Key>]);
     /// The reader fetches these rows through an index, whether or not they match its filters.
     fn note_rows(&self, rows: &[RowPlace]);
+    /// Whether it wants only what passes the scan's filters: the rows, or a range for each entry of a covering index.
+    fn wants_only_matches(&self) -> bool {
+        false
+    }
 }
 
 /// How many rows of a scan the operators above it take.
@@ -87,6 +93,9 @@ pub fn locking_reader(
     locker: Arc<dyn ScanLocker>,
     above: Wanted,
 ) -> Result<Option<BoxedOperator>, ExecError> {
+    if locker.wants_only_matches() {
+        return matches::matching_reader(ctx, plan, keys, locker, above);
+    }
     let Some(ranges) = scanned_ranges(ctx, plan, keys)? else { return Ok(None) };
     let (own_limit, page, desc) = match plan {
         PhysicalPlan::TableReader(node) => (rows_wanted(&node.cop), None, node.scan.desc),

@@ -4,10 +4,14 @@ use tidewater_planner::PhysicalPlan;
 use tidewater_statement::Planned;
 use tidewater_sysvars::{Isolation, SessionVariables};
 
-use crate::plans::{Reading, has_relatives, reading, runs_programs};
-use crate::row_locks::{RangeLocking, ReadLocks, TentativeLocks};
-use crate::session::Scope;
+use crate::error::DmlError;
+use crate::plans::{Reading, filters_points, has_relatives, may_assign_variables, reading, runs_programs};
+use crate::row_locks::{RangeLocking, ReadLocks, TentativeLocks, with_target_locks};
+use crate::session::{Scope, WriteContext, WriteSession};
+use crate::source::WriterInput;
+use crate::stored_rows::StoredRows;
 use crate::transaction::WriteTransaction;
+use crate::view_checks::has_queries;
 
 /// Autocommit writes that take locks at once after a conflict. On a hot row they queue instead of failing first.
 const PESSIMISTIC_WRITES: u32 = 16;
@@ -59,9 +63,60 @@ impl Contention {
 
 /// Whether an autocommit write has to lock rows that it does not change. It can lock ranges while it is optimistic.
 fn locks_read_rows(open: &WriteTransaction, planned: &Planned) -> bool {
-    matches!(reading(&planned.plan.root), Reading::Rows)
-        && RangeLocking::of(open, Scope::Autocommit).covers_scans()
-        && ReadLocks::of(planned, open.isolation).locks_rows()
+    let (root, traits) = (&*planned.plan.root, &planned.plan.traits);
+    match root {
+        PhysicalPlan::Insert(node) if has_queries(&node.table) => return true,
+        PhysicalPlan::Update(node) if node.targets.iter().any(|own| has_queries(&own.table)) => return true,
+        _ if !matches!(reading(root), Reading::Rows) => return false,
+        _ => {}
+    }
+    // It names keys below a sort, a limit or a join, where a missing row does not show.
+    let hides_points =
+        !matches!(root, PhysicalPlan::Insert(_)) && traits.scanned_tables.len() < traits.stored_tables.len();
+    match RangeLocking::of(open, Scope::Autocommit) {
+        RangeLocking::Off => false,
+        RangeLocking::Wait if hides_points => true,
+        _ => ReadLocks::of(planned, open.isolation).locks_rows(),
+    }
+}
+
+/// Opens the input of an UPDATE or DELETE. An optimistic commit checks only the rows that it writes, so an autocommit
+/// statement starts to lock if it may reject a key that it names, or finds no row for one.
+pub(crate) async fn open_input(
+    session: &mut dyn WriteSession,
+    attempts: &mut Attempts,
+    input: &PhysicalPlan,
+    planned: &Planned,
+    context: &WriteContext<'_>,
+) -> Result<WriterInput, DmlError> {
+    // A second read would assign variables again.
+    if filters_points(input) || (matches!(reading(input), Reading::Points) && may_assign_variables(planned)) {
+        session.start_locking(context);
+    }
+    let open = session.writing()?;
+    attempts.tentative.note_input(open, context, input)?;
+    let locking = with_target_locks(planned, open, context.scope);
+    let warnings = context.eval.warnings.count();
+    loop {
+        let rows = WriterInput::open(session, locking.as_deref().unwrap_or(input), planned, context).await?;
+        if !(rows.stored().is_some_and(|rows| may_miss_keys(input, rows)) && session.start_locking(context)) {
+            return Ok(rows);
+        }
+        context.eval.warnings.rewind(warnings);
+    }
+}
+
+/// Whether a plan is a list of keys, and may have returned fewer rows.
+fn may_miss_keys(plan: &PhysicalPlan, rows: &StoredRows) -> bool {
+    match (plan, rows) {
+        (PhysicalPlan::Projection(node), _) => may_miss_keys(&node.child, rows),
+        (PhysicalPlan::PointGet(_), _) => rows.is_empty(),
+        (PhysicalPlan::BatchPointGet(node), StoredRows::InMemory(read)) => {
+            read.chunks.iter().map(|chunk| chunk.num_rows()).sum::<usize>() < node.keys.len()
+        }
+        (PhysicalPlan::BatchPointGet(_), StoredRows::InFile(_)) => true,
+        _ => false,
+    }
 }
 
 /// What the attempts of one UPDATE or DELETE have locked.

@@ -6,12 +6,10 @@ use tidewater_statement::Planned;
 use tidewater_types::on_heap;
 
 use crate::changes::{ChunkRows, KeyLookup, OldRow, Target, lock_targets};
-use crate::contention::Attempts;
+use crate::contention::{Attempts, open_input};
 use crate::counts::Counts;
 use crate::error::DmlError;
-use crate::plans::filters_points;
 use crate::session::{WriteContext, WriteSession};
-use crate::source::WriterInput;
 use crate::writer::{Change, RowWriter};
 
 pub(crate) async fn delete(
@@ -61,11 +59,7 @@ impl Deleter<'_> {
         context: &WriteContext<'_>,
     ) -> Result<(), DmlError> {
         let input = &*node.child;
-        if filters_points(input) {
-            session.start_locking(context);
-        }
-        attempts.tentative.note_input(session.writing()?, context, input)?;
-        let mut rows = WriterInput::open(session, input, planned, context).await?;
+        let mut rows = open_input(session, attempts, input, planned, context).await?;
         let finder = |target| ChunkRows::new(target, planned, Vec::new(), context.eval);
         let mut finders: Vec<_> = self.targets.iter().map(finder).collect();
         if let Some(stored) = rows.stored() {

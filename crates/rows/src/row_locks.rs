@@ -5,6 +5,7 @@ mod points;
 mod ranges;
 mod reads;
 mod serializable;
+mod sharing;
 mod tentative;
 
 use std::collections::BTreeSet;
@@ -18,7 +19,10 @@ use tidewater_codec::{Key, physical_key};
 use tidewater_distsql::internal::{ScanLocker, limited_point_reader, locking_reader, scanned_ranges};
 use tidewater_distsql::{HandleReader, KeyLocker, ReadContext};
 use tidewater_executor::{BoxedOperator, ExecError, Operator};
-use tidewater_planner::{LockTarget, LockWait, PhysicalPlan, SelectLock};
+use tidewater_parser::ast;
+use tidewater_planner::{
+    Distribution, LockTarget, LockWait, PhysicalPlan, PlanBase, RowPositions, SelectLock, WriteTable,
+};
 use tidewater_statement::Planned;
 use tidewater_txn::internal::check_conflict;
 use tidewater_txn::{LockOptions, TxnError};
@@ -192,14 +196,24 @@ impl LockList {
         at_once: Option<mpsc::UnboundedSender<LockAtOnce>>,
     ) -> Self {
         let locking = RangeLocking::of(open, scope);
-        let (points, reads) = match locking.covers_scans() {
-            true => (PointLocks::default(), ReadLocks::of(planned, open.isolation)),
-            false => (PointLocks::of(planned, open.isolation), ReadLocks::default()),
+        let points = match locking.covers_scans() {
+            true => PointLocks::default(),
+            false => PointLocks::of(planned, open.isolation),
+        };
+        let reads = match locking {
+            RangeLocking::Off => ReadLocks::default(),
+            _ => ReadLocks::of(planned, open.isolation),
         };
         let shares_by_ranges = locking.covers_scans() && !open.keeps_shared_row_locks;
         let backlog = Arc::new(Backlog::of(&open.txn));
         let (noted, point_limits) = (Mutex::default(), PointLimits::of(planned));
         Self { noted, backlog, locking, shares_by_ranges, points, point_limits, reads, at_once }
+    }
+
+    /// Records what the locks of a write depend on and its plan does not show. It must precede the first execution.
+    #[doc(hidden)]
+    pub fn note_statement(planned: &Planned, statement: &ast::Statement) {
+        sharing::note_statement(planned, statement);
     }
 
     /// Whether so much is noted that the statement has to call [`Self::lock_page`] before it reads on.
@@ -244,8 +258,14 @@ impl LockList {
             let protected = self.locking.protect_missing(open, keys, kind).await;
             timing.tolerate(open, protected)?;
         }
+        // See `with_target_locks`.
+        while self.locking == RangeLocking::Wait
+            && let Some((keys, kind)) = take_kind(&mut results)
+        {
+            kind.lock_existing(open, keys, timing).await?;
+        }
         for scan in scans {
-            scan.lock(open, self.locking, timing).await?;
+            scan.lock(open, timing).await?;
         }
         while let Some((keys, kind)) = take_kind(&mut results) {
             kind.lock_existing(open, keys, timing).await?;
@@ -280,13 +300,10 @@ impl LockList {
     /// Whether the scan that drives a plan is locked only as far as it is read.
     #[doc(hidden)]
     pub fn locks_as_it_reads(&self, plan: &PhysicalPlan) -> bool {
-        let mut drivers = std::iter::successors(Some(plan), |node| {
-            node.children().into_iter().next().map(|child| &**child)
-        });
         let limit = |node| {
             self.point_limits.get(node).map(Some).or(self.reads.get(node).map(|lock| lock.wanted.rows()))
         };
-        drivers.find_map(limit).flatten().is_some()
+        drivers(plan).find_map(limit).flatten().is_some()
     }
 
     /// Whether any read of a plan locks its ranges or keys.
@@ -313,7 +330,7 @@ impl LockList {
     fn scanned(&self, lock: ReadLock) -> Arc<Scanned> {
         let scans = &mut self.noted.lock().scans;
         scans.iter().find(|scan| scan.node == lock.node).cloned().unwrap_or_else(|| {
-            let scan = Arc::new(Scanned::new(lock, Arc::clone(&self.backlog)));
+            let scan = Arc::new(Scanned::new(lock, self.locking, Arc::clone(&self.backlog)));
             scans.push(Arc::clone(&scan));
             scan
         })
@@ -322,12 +339,13 @@ impl LockList {
     /// The context for a point read that takes other locks than `read` would give it.
     pub fn point_context(self: &Arc<Self>, read: &ReadContext, plan: &PhysicalPlan) -> Option<ReadContext> {
         let lock = self.reads.get(plan);
-        let kind = lock.map(|lock| lock.kind).or_else(|| self.points.get(plan));
+        let kind = lock.map(|lock| Some(lock.kind)).or_else(|| self.points.get(plan));
         let kind = kind.filter(|_| read.locker.is_some())?;
         let mut read = read.clone();
-        read.lock_points = Some(kind.wait);
-        if kind.shared {
-            let skips_rows = self.shares_by_ranges && lock.is_some_and(|lock| lock.is_covered);
+        read.lock_points = kind.map(|kind| kind.wait);
+        if kind.is_some_and(|kind| kind.shared) {
+            let may_skip = self.shares_by_ranges || self.locking == RangeLocking::Wait;
+            let skips_rows = may_skip && lock.is_some_and(|lock| lock.is_covered);
             read.locker = Some(Arc::new(SharedLocker { list: Arc::clone(self), skips_rows }));
         }
         Some(read)
@@ -361,6 +379,44 @@ impl LockList {
         at_once.send(LockAtOnce { keys, kind, skipped }).map_err(|_| TxnError::Interrupted)?;
         answer.await.map_err(|_| TxnError::Interrupted)
     }
+}
+
+/// At READ COMMITTED, the input of an UPDATE or DELETE that a target drives, below a clause that locks the rows to
+/// change. As in InnoDB, the statement then shares no scanned row of another table while it waits for those.
+pub(crate) fn with_target_locks(
+    planned: &Planned,
+    open: &WriteTransaction,
+    scope: Scope,
+) -> Option<Box<PhysicalPlan>> {
+    if RangeLocking::of(open, scope) != RangeLocking::Wait {
+        return None;
+    }
+    let (root, reads) = (&*planned.plan.root, ReadLocks::of(planned, open.isolation));
+    if !reads.has_scans() || drivers(root).any(|node| reads.get(node).is_some()) {
+        return None;
+    }
+    let target = |table: &WriteTable, row: &RowPositions| LockTarget {
+        table: table.source.clone(),
+        handle: row.handle.clone(),
+    };
+    let (child, targets): (_, Vec<_>) = match root {
+        PhysicalPlan::Update(node) => {
+            (Arc::clone(&node.child), node.targets.iter().map(|own| target(&own.table, &own.row)).collect())
+        }
+        PhysicalPlan::Delete(node) => {
+            (Arc::clone(&node.child), node.targets.iter().map(|own| target(&own.table, &own.row)).collect())
+        }
+        _ => return None,
+    };
+    // No node that EXPLAIN shows has this number.
+    let base = PlanBase { id: 0, distribution: Distribution::Single, ..child.base().clone() };
+    let clause = SelectLock { base, child, targets, wait: LockWait::Default, shared: false };
+    Some(Box::new(PhysicalPlan::SelectLock(clause)))
+}
+
+/// A plan and its first inputs, down to a leaf.
+fn drivers(plan: &PhysicalPlan) -> impl Iterator<Item = &PhysicalPlan> {
+    std::iter::successors(Some(plan), |node| node.children().into_iter().next().map(|child| &**child))
 }
 
 fn plan_scans(plan: &PhysicalPlan) -> bool {

@@ -15,17 +15,16 @@ use tidewater_types::{ConvertContext, Datum, ErrorCode, FieldType, convert_from,
 use crate::changes::{
     ChunkRows, FoundRow, KeyLookup, OldRow, Target, lock_targets, read_columns, target_keys,
 };
-use crate::contention::Attempts;
+use crate::contention::{Attempts, open_input};
 use crate::counts::Counts;
 use crate::error::DmlError;
 use crate::existing::{Existing, KeptDuplicates};
 use crate::key_set::Purpose;
 use crate::large_values::unused_columns;
-use crate::plans::{Reading, filters_points, input_types, reading};
+use crate::plans::input_types;
 use crate::row::Assigned;
 use crate::session::{WriteContext, WriteSession};
 use crate::source::WriterInput;
-use crate::stored_rows::StoredRows;
 use crate::transaction::WriteTransaction;
 use crate::view_checks::ViewChecks;
 use crate::writer::{Change, RowWriter};
@@ -82,7 +81,7 @@ impl<'a> Updater<'a> {
         let (mut targets, mut view_checks) = (Vec::with_capacity(count), Vec::with_capacity(count));
         for target in &node.targets {
             targets.push(Target::new(session, &target.table, &target.row, context)?);
-            view_checks.push(ViewChecks::new(session, &target.table, types, context)?);
+            view_checks.push(ViewChecks::of(session, &target.table, types, Some(planned), context)?);
         }
         let tables = targets.iter().map(|target| target.layout.info.id);
         let mut writer = RowWriter::new(session, context.eval, Some(planned), tables);
@@ -128,18 +127,7 @@ impl<'a> Updater<'a> {
         planned: &Planned,
     ) -> Result<(), DmlError> {
         let (input, context) = (&*self.node.child, self.context);
-        if filters_points(input) {
-            session.start_locking(context);
-        }
-        attempts.tentative.note_input(session.writing()?, context, input)?;
-        let mut rows = WriterInput::open(session, input, planned, context).await?;
-        // As for a single key.
-        if rows.stored().is_some_and(StoredRows::is_empty)
-            && matches!(reading(input), Reading::Points)
-            && session.start_locking(context)
-        {
-            rows = WriterInput::open(session, input, planned, context).await?;
-        }
+        let mut rows = open_input(session, attempts, input, planned, context).await?;
         let finder = |(target, own): (&Target<'_>, &planner::UpdateTarget)| {
             let is_read = read_columns(self.types.len(), &own.table, &[], &own.assignments);
             ChunkRows::new(target, planned, is_read, context.eval)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tidewater_expr::Expr;
 use tidewater_planner::{DuplicateReads, WriteTable};
+use tidewater_statement::Planned;
 use tidewater_statement::error::sql_error;
 use tidewater_types::{Datum, ErrorCode, FieldType};
 
@@ -11,6 +12,7 @@ use crate::error::DmlError;
 use crate::layout::column_types;
 use crate::operators::RowReads;
 use crate::row::RowMaker;
+use crate::row_locks::ReadLocks;
 use crate::session::{WriteContext, WriteSession};
 
 /// The checks on the rows that one statement writes to one table.
@@ -27,11 +29,27 @@ enum Check {
     Query(Box<RowReads>),
 }
 
+/// Whether the check of a row that is written to a table runs a query.
+pub(crate) fn has_queries(table: &WriteTable) -> bool {
+    table.view_checks.iter().any(|(_, condition)| matches!(condition, Expr::Correlated { .. }))
+}
+
 impl ViewChecks {
     pub(crate) fn new(
         session: &mut dyn WriteSession,
         table: &WriteTable,
         joined: &[FieldType],
+        context: &WriteContext<'_>,
+    ) -> Result<Self, DmlError> {
+        Self::of(session, table, joined, None, context)
+    }
+
+    /// The queries of the checks lock as subqueries of `write` would.
+    pub(crate) fn of(
+        session: &mut dyn WriteSession,
+        table: &WriteTable,
+        joined: &[FieldType],
+        write: Option<&Planned>,
         context: &WriteContext<'_>,
     ) -> Result<Self, DmlError> {
         if table.view_checks.is_empty() {
@@ -42,6 +60,7 @@ impl ViewChecks {
             let check = match session.plan_view_check(condition, context)? {
                 None => Check::Condition(condition.clone()),
                 Some((planned, row)) => {
+                    ReadLocks::inherit(&planned, write, session.writing()?.isolation);
                     let reads = DuplicateReads { row, plan: Arc::clone(&planned.plan.root) };
                     Check::Query(RowReads::new(session, &reads, &planned, context, &types)?)
                 }

@@ -6,24 +6,28 @@
 use std::sync::{Arc, OnceLock};
 
 use tidewater_codec::TableId;
-use tidewater_planner::{LockWait, PhysicalPlan, Plan};
+use tidewater_planner::{LockWait, PhysicalPlan};
 use tidewater_statement::Planned;
 use tidewater_sysvars::Isolation;
 
+use super::sharing::shares_rows;
 use super::{LockKind, address};
 
 /// By the address of the plan node.
 #[derive(Clone, Default)]
-pub(crate) struct PointLocks(Option<Arc<[(usize, LockKind)]>>);
+pub(crate) struct PointLocks(Option<Arc<[PointLock]>>);
+
+/// A node without a kind takes no lock.
+type PointLock = (usize, Option<LockKind>);
 
 impl PointLocks {
     pub(crate) fn of(planned: &Planned, isolation: Isolation) -> Self {
         let by_isolation: &[OnceLock<Self>; 3] = planned.derived(Default::default);
-        by_isolation[isolation as usize].get_or_init(|| Self::find(&planned.plan, isolation)).clone()
+        by_isolation[isolation as usize].get_or_init(|| Self::find(planned, isolation)).clone()
     }
 
-    fn find(plan: &Plan, isolation: Isolation) -> Self {
-        let mut locks = Vec::new();
+    fn find(planned: &Planned, isolation: Isolation) -> Self {
+        let (plan, mut locks) = (&planned.plan, Vec::new());
         let is_serializable = isolation == Isolation::Serializable;
         if !plan.traits.takes_locks && plan.traits.stored_tables.len() < 2 && !is_serializable {
             return Self(None);
@@ -37,9 +41,10 @@ impl PointLocks {
             }
             _ => Vec::new(),
         };
+        let other =
+            (isolation != Isolation::ReadCommitted || shares_rows(planned)).then_some(LockKind::SHARED);
         let implied = |table: TableId| {
-            ((is_serializable || !changed.is_empty()) && !changed.contains(&table))
-                .then_some(LockKind::SHARED)
+            ((is_serializable || !changed.is_empty()) && !changed.contains(&table)).then_some(other)
         };
         let mut stack: Vec<(&PhysicalPlan, Option<LockKind>)> = vec![(&plan.root, None)];
         while let Some((node, clause)) = stack.pop() {
@@ -48,7 +53,8 @@ impl PointLocks {
                 PhysicalPlan::BatchPointGet(get) if get.lock.is_none() => Some(get.table.info.id),
                 _ => None,
             };
-            locks.extend(table.and_then(|table| clause.or(implied(table))).map(|kind| (address(node), kind)));
+            let kind = table.and_then(|table| clause.map(Some).or(implied(table)));
+            locks.extend(kind.map(|kind| (address(node), kind)));
             let below = match node {
                 PhysicalPlan::SelectLock(lock) if lock.wait == LockWait::SkipLocked => continue,
                 PhysicalPlan::SelectLock(lock) => Some(LockKind::of(lock)),
@@ -62,7 +68,7 @@ impl PointLocks {
         Self(Some(locks.into()))
     }
 
-    pub(super) fn get(&self, node: &PhysicalPlan) -> Option<LockKind> {
+    pub(super) fn get(&self, node: &PhysicalPlan) -> Option<Option<LockKind>> {
         self.0.as_ref()?.iter().find(|(known, _)| *known == address(node)).map(|(_, kind)| *kind)
     }
 }

@@ -25,7 +25,7 @@ pub(crate) enum RangeLocking {
     /// Scans lock no ranges. A lookup locks its key whether or not it exists.
     #[default]
     Off,
-    /// READ COMMITTED: a lookup only waits for an uncommitted insert of its key.
+    /// READ COMMITTED: a lookup only waits for an uncommitted insert of its key, and scans lock no gaps.
     Wait,
     /// Scans and lookups lock their ranges.
     Lock,
@@ -107,28 +107,27 @@ pub(super) struct Scanned {
     pub(super) node: usize,
     kind: LockKind,
     order: ScanOrder,
+    locking: RangeLocking,
     noted: Mutex<(Vec<Range<Key>>, Vec<Key>)>,
     backlog: Arc<Backlog>,
 }
 
 impl Scanned {
-    pub(super) fn new(ReadLock { node, kind, order, .. }: ReadLock, backlog: Arc<Backlog>) -> Self {
-        Self { node, kind, order, noted: Mutex::default(), backlog }
+    pub(super) fn new(lock: ReadLock, locking: RangeLocking, backlog: Arc<Backlog>) -> Self {
+        let ReadLock { node, kind, order, .. } = lock;
+        Self { node, kind, order, locking, noted: Mutex::default(), backlog }
     }
 
     /// Locks the ranges before the rows that their entries lead to, so that two scans of one range cannot deadlock.
     /// It first waits for the rows while it holds nothing, so that their holders can still insert into the ranges.
-    pub(super) async fn lock(
-        &self,
-        open: &mut WriteTransaction,
-        locking: RangeLocking,
-        timing: Timing,
-    ) -> Result<(), DmlError> {
+    pub(super) async fn lock(&self, open: &mut WriteTransaction, timing: Timing) -> Result<(), DmlError> {
         let (ranges, rows) = std::mem::take(&mut *self.noted.lock());
-        if locking == RangeLocking::Lock && !rows.is_empty() {
+        if self.locking == RangeLocking::Lock && !rows.is_empty() {
             let waiting = await_keys(&open.txn, &rows, self.kind.shared, lock_wait(self.kind.wait));
             open.interrupt.interruptible(waiting).await??;
         }
+        // Such ranges are single index entries, for which writers take no key lock.
+        let locking = if self.wants_only_matches() { RangeLocking::Lock } else { self.locking };
         let protected = locking.protect_scanned(open, ranges, self.kind, self.order).await;
         timing.tolerate(open, protected)?;
         self.kind.lock_existing(open, rows, timing).await
@@ -146,5 +145,9 @@ impl ScanLocker for Scanned {
             self.noted.lock().1.extend(rows.iter().map(|row| physical_key::row_key(row.table, &row.handle)));
             self.backlog.add(rows.len());
         }
+    }
+
+    fn wants_only_matches(&self) -> bool {
+        self.locking == RangeLocking::Wait
     }
 }

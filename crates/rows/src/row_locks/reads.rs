@@ -6,6 +6,9 @@
 //! | changed by the UPDATE or DELETE | exclusively |
 //! | any other table of a write, or of a SERIALIZABLE query | shared |
 //! | any other table of a query | nothing |
+//!
+//! At READ COMMITTED, only the other tables of [some writes](super::sharing) are listed here. Their scans lock the rows
+//! that pass their filters.
 
 use std::sync::{Arc, OnceLock};
 
@@ -16,6 +19,7 @@ use tidewater_sysvars::Isolation;
 use tidewater_txn::internal::ScanOrder;
 use tidewater_types::deeper;
 
+use super::sharing::shares_rows;
 use super::{LockKind, address, plan_scans};
 
 /// By the address of the plan node, in its order.
@@ -32,6 +36,7 @@ pub(super) struct ReadLock {
     pub(super) is_covered: bool,
     /// It locks single rows too, which an optimistic statement cannot do.
     locks_rows: bool,
+    is_point: bool,
 }
 
 /// What the nodes above say about a node.
@@ -42,20 +47,43 @@ struct Above<'p> {
     wanted: Wanted,
     /// A join above does not read it if its other input is empty.
     may_be_skipped: bool,
+    /// A join above matches its rows without an index.
+    is_joined_later: bool,
+    /// It has a filter that the stores cannot run.
+    is_filtered_later: bool,
 }
 
 impl ReadLocks {
     pub(crate) fn of(planned: &Planned, isolation: Isolation) -> Self {
-        let by_isolation: &[OnceLock<Self>; 2] = planned.derived(Default::default);
-        let is_serializable = isolation == Isolation::Serializable;
-        by_isolation[usize::from(is_serializable)]
-            .get_or_init(|| Self::find(&planned.plan.root, is_serializable))
-            .clone()
+        let root = &*planned.plan.root;
+        let shares_others = || match isolation {
+            Isolation::ReadCommitted => shares_rows(planned),
+            Isolation::RepeatableRead => {
+                matches!(root, PhysicalPlan::Insert(_) | PhysicalPlan::Update(_) | PhysicalPlan::Delete(_))
+            }
+            Isolation::Serializable => true,
+        };
+        Self::slot(planned, isolation).get_or_init(|| Self::find(root, isolation, shares_others())).clone()
+    }
+
+    /// Makes a new plan lock as a subquery of the write that runs it. LOAD DATA has no plan of its own.
+    pub(crate) fn inherit(query: &Planned, write: Option<&Planned>, isolation: Isolation) {
+        let shares = isolation != Isolation::ReadCommitted || write.is_none_or(shares_rows);
+        Self::slot(query, isolation).get_or_init(|| Self::find(&query.plan.root, isolation, shares));
+    }
+
+    fn slot(planned: &Planned, isolation: Isolation) -> &OnceLock<Self> {
+        let by_isolation: &[OnceLock<Self>; 3] = planned.derived(Default::default);
+        &by_isolation[isolation as usize]
     }
 
     /// Whether the ranges that the plan scans do not cover all that it reads.
     pub(crate) fn locks_rows(&self) -> bool {
         self.0.iter().flat_map(|reads| reads.iter()).any(|read| read.locks_rows)
+    }
+
+    pub(super) fn has_scans(&self) -> bool {
+        self.0.iter().flat_map(|reads| reads.iter()).any(|read| !read.is_point)
     }
 
     pub(super) fn get(&self, node: &PhysicalPlan) -> Option<ReadLock> {
@@ -68,15 +96,18 @@ impl ReadLocks {
         self.0.is_some() && (self.get(plan).is_some() || is_locked_below())
     }
 
-    fn find(root: &PhysicalPlan, is_serializable: bool) -> Self {
-        let changed: Option<Vec<&TableSource>> = match root {
-            PhysicalPlan::Update(node) => Some(node.targets.iter().map(|own| &own.table.source).collect()),
-            PhysicalPlan::Delete(node) => Some(node.targets.iter().map(|own| &own.table.source).collect()),
-            PhysicalPlan::Insert(_) => Some(Vec::new()),
-            _ => None,
+    fn find(root: &PhysicalPlan, isolation: Isolation, shares_others: bool) -> Self {
+        let only_matches = isolation == Isolation::ReadCommitted;
+        if only_matches && !shares_others {
+            return Self(None);
+        }
+        let changed: Vec<&TableSource> = match root {
+            PhysicalPlan::Update(node) => node.targets.iter().map(|own| &own.table.source).collect(),
+            PhysicalPlan::Delete(node) => node.targets.iter().map(|own| &own.table.source).collect(),
+            _ => Vec::new(),
         };
-        let implied = (is_serializable || changed.is_some()).then_some(LockKind::SHARED);
-        let targets = changed.into_iter().flatten().map(|table| (table, LockKind::EXCLUSIVE)).collect();
+        let implied = shares_others.then_some(LockKind::SHARED);
+        let targets = changed.into_iter().map(|table| (table, LockKind::EXCLUSIVE)).collect();
         let (mut reads, mut stack) = (Vec::new(), vec![(root, Above { targets, ..Above::default() })]);
         while let Some((node, mut above)) = stack.pop() {
             let (table, is_point) = match node {
@@ -96,12 +127,19 @@ impl ReadLocks {
                 }
             };
             let is_read = |own: &TableSource| own.info.id == table.info.id && own.alias == table.alias;
-            let kind = above.targets.iter().rfind(|(own, _)| is_read(own)).map(|(_, kind)| *kind).or(implied);
+            let named = above.targets.iter().rfind(|(own, _)| is_read(own)).map(|(_, kind)| *kind);
+            // InnoDB releases the rows that a condition rejects. Such a scan would keep them, up to its whole table.
+            let is_too_wide =
+                (above.is_joined_later || above.is_filtered_later) && !is_point && !node.is_looked_up();
+            if only_matches && (named.is_some() || is_too_wide) {
+                continue;
+            }
+            let kind = named.or(implied);
             // The locking clause itself locks the rows that it does not skip.
             let kind = kind.filter(|kind| {
                 !(table.info.id.is_temporary() || (is_point && kind.wait == LockWait::SkipLocked))
             });
-            let locks_rows = is_point || matches!(node, PhysicalPlan::IndexLookUp(_));
+            let locks_rows = only_matches || is_point || matches!(node, PhysicalPlan::IndexLookUp(_));
             reads.extend(kind.map(|kind| ReadLock {
                 node: address(node),
                 kind,
@@ -112,6 +150,7 @@ impl ReadLocks {
                 },
                 is_covered: is_covered(node),
                 locks_rows,
+                is_point,
             }));
         }
         reads.sort_by_key(|read| read.node);
@@ -212,6 +251,26 @@ impl Above<'_> {
         let wanted = if adds_own_rows { wanted } else { wanted.filtered() };
         let may_be_skipped =
             self.may_be_skipped || matches!(parent, PhysicalPlan::HashJoin(_) | PhysicalPlan::MergeJoin(_));
-        Self { targets: if is_subquery { Vec::new() } else { self.targets.clone() }, wanted, may_be_skipped }
+        let is_joined_later = match parent {
+            PhysicalPlan::MaxOneRow(_) => false,
+            PhysicalPlan::HashAgg(node) | PhysicalPlan::StreamAgg(node) if node.group_by.is_empty() => false,
+            PhysicalPlan::HashJoin(join) | PhysicalPlan::MergeJoin(join) => {
+                self.is_joined_later
+                    || !(join.keys.is_empty()
+                        && join.null_aware_keys.is_empty()
+                        && join.other_conditions.is_empty())
+            }
+            PhysicalPlan::Apply(apply) if position == 1 => {
+                !(apply.conditions.is_empty() && apply.null_aware_keys.is_empty())
+            }
+            _ => self.is_joined_later,
+        };
+        let is_filtered_later = match parent {
+            PhysicalPlan::Selection(_) => true,
+            PhysicalPlan::Projection(_) | PhysicalPlan::UnionScan(_) => self.is_filtered_later,
+            _ => false,
+        };
+        let targets = if is_subquery { Vec::new() } else { self.targets.clone() };
+        Self { targets, wanted, may_be_skipped, is_joined_later, is_filtered_later }
     }
 }

@@ -163,7 +163,7 @@ impl InsertTarget {
             layout,
             maker,
             writer: RowWriter::new(session, context.eval, planned, [info.id]),
-            view_checks: ViewChecks::new(session, table, &[], context)?,
+            view_checks: ViewChecks::new(session, table, &[], planned, context)?,
             numbering,
             is_value_taken: false,
             row_ids,

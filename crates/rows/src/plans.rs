@@ -7,6 +7,7 @@ use tidewater_statement::Planned;
 use tidewater_types::{Datum, FieldType, TypeFlags, deeper};
 
 use crate::call_order::writes_between_calls;
+use crate::view_checks::has_queries;
 use crate::writer;
 
 /// Whether a statement may use rows that its plan does not name: through foreign keys, triggers or stored functions.
@@ -212,7 +213,9 @@ pub(crate) enum Reading {
 pub(crate) fn reading(plan: &PhysicalPlan) -> Reading {
     match plan {
         PhysicalPlan::Insert(node)
-            if matches!(node.source, InsertSource::Values(_)) && node.reads.is_none() =>
+            if matches!(node.source, InsertSource::Values(_))
+                && node.reads.is_none()
+                && !has_queries(&node.table) =>
         {
             Reading::Nothing
         }

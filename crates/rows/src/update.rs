@@ -81,7 +81,7 @@ impl<'a> Updater<'a> {
         let (mut targets, mut view_checks) = (Vec::with_capacity(count), Vec::with_capacity(count));
         for target in &node.targets {
             targets.push(Target::new(session, &target.table, &target.row, context)?);
-            view_checks.push(ViewChecks::of(session, &target.table, types, Some(planned), context)?);
+            view_checks.push(ViewChecks::new(session, &target.table, types, Some(planned), context)?);
         }
         let tables = targets.iter().map(|target| target.layout.info.id);
         let mut writer = RowWriter::new(session, context.eval, Some(planned), tables);

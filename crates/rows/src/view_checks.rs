@@ -35,17 +35,8 @@ pub(crate) fn has_queries(table: &WriteTable) -> bool {
 }
 
 impl ViewChecks {
-    pub(crate) fn new(
-        session: &mut dyn WriteSession,
-        table: &WriteTable,
-        joined: &[FieldType],
-        context: &WriteContext<'_>,
-    ) -> Result<Self, DmlError> {
-        Self::of(session, table, joined, None, context)
-    }
-
     /// The queries of the checks lock as subqueries of `write` would.
-    pub(crate) fn of(
+    pub(crate) fn new(
         session: &mut dyn WriteSession,
         table: &WriteTable,
         joined: &[FieldType],

@@ -8,7 +8,7 @@ mod queries;
 use std::sync::atomic::Ordering;
 
 use tidewater_parser::ast;
-use tidewater_rows::{Counts, DmlError, Effects, Scope, WriteContext, WriteSession};
+use tidewater_rows::{Counts, DmlError, Effects, LockList, Scope, WriteContext, WriteSession};
 use tidewater_txn::{Remedy, TxnError};
 use tidewater_types::{ErrorCode, SqlError, on_heap};
 
@@ -75,6 +75,7 @@ struct Write<'s> {
 impl Write<'_> {
     async fn attempt(&mut self, session: &mut dyn DmlSession) -> Result<Counts, DmlError> {
         let planned = self.begin(session).await?;
+        LockList::note_statement(&planned, self.statement);
         let (env, transaction) = session.state();
         if let Some(open) = transaction.current.as_mut().filter(|_| self.autocommit) {
             transaction.contention.choose_kind(open, &planned, &env.vars);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::applications;
 use super::clients::Clients;
 use super::schedule::{self, Step};
 use crate::{Connection, Outcome};
@@ -32,6 +33,12 @@ const WEIGHTED_WAITS: &str = "\
     JOIN performance_schema.data_lock_waits blocked ON blocked.blocking_engine_lock_id = held.engine_lock_id \
     JOIN performance_schema.data_lock_waits own ON own.requesting_engine_transaction_id = held.engine_transaction_id \
     WHERE held.lock_status = 'GRANTED'";
+/// Returns a row if a wait in the unique index of `applications` involves a next-key lock. InnoDB also takes those on
+/// the neighbors of a duplicate or a deleted entry.
+const NEXT_KEY_WAITS: &str = "\
+    SELECT 1 FROM performance_schema.data_lock_waits JOIN performance_schema.data_locks \
+    ON engine_lock_id IN (requesting_engine_lock_id, blocking_engine_lock_id) \
+    WHERE object_schema = DATABASE() AND index_name = 'by_name' AND lock_mode NOT LIKE '%REC_NOT_GAP'";
 
 /// The results and waits of one schedule on MySQL. As text, it has one JSON object per statement and line.
 #[derive(Debug, Default, PartialEq)]
@@ -97,7 +104,8 @@ impl Recording {
             replayed.waits += usize::from(event.waits());
         }
         let steps: Vec<_> = self.events.iter().map(|event| event.step.clone()).collect();
-        replayed.is_complete = steps.ends_with(&schedule::final_reads());
+        let reads_all = |tables: &[&str]| steps.ends_with(&schedule::final_reads(tables));
+        replayed.is_complete = reads_all(schedule::TABLES) || reads_all(applications::TABLES);
         Ok(replayed)
     }
 }
@@ -196,15 +204,35 @@ impl<'a, C: Connection> Recorder<'a, C> {
     }
 
     async fn run(&mut self, seed: u64) -> Result<(), Stop> {
+        let tables = if seed.is_multiple_of(2) {
+            self.run_schedule(seed).await?;
+            schedule::TABLES
+        } else {
+            self.run_applications(seed).await?;
+            applications::TABLES
+        };
+        self.commit_all().await?;
+        for step in schedule::final_reads(tables) {
+            self.send(step).await?;
+        }
+        Ok(())
+    }
+
+    async fn run_schedule(&mut self, seed: u64) -> Result<(), Stop> {
         for step in schedule::generate(seed, self.ids.len()) {
             let can_send = !self.clients.busy().contains(&step.client);
             if can_send && self.send(step).await?.iter().any(|mode| mode == "METADATA") {
                 self.commit_all().await?;
             }
         }
-        self.commit_all().await?;
-        for step in schedule::final_reads() {
-            self.send(step).await?;
+        Ok(())
+    }
+
+    async fn run_applications(&mut self, seed: u64) -> Result<(), Stop> {
+        for step in applications::generate(seed, self.ids.len()) {
+            if !self.send(step).await?.is_empty() {
+                self.commit_all().await?;
+            }
         }
         Ok(())
     }
@@ -239,16 +267,20 @@ impl<'a, C: Connection> Recorder<'a, C> {
     async fn send(&mut self, step: Step) -> Result<Vec<String>, Stop> {
         let (event, modes) = self.observe(step).await.map_err(Stop::MonitorFailed)?;
         let is_gap = |mode: &String| mode.contains("INSERT_INTENTION");
-        let may_overtake = modes.len() > 2
-            && !self.monitor.run(WEIGHTED_WAITS).await.map_err(Stop::MonitorFailed)?.is_empty();
+        let may_overtake = modes.len() > 2 && self.finds_row(WEIGHTED_WAITS).await?;
+        let may_be_neighbor = !modes.is_empty() && self.finds_row(NEXT_KEY_WAITS).await?;
         // A timeout means that `performance_schema` did not attribute a wait to its client.
         let has_failed = event.has_error(TABLE_DEFINITION_CHANGED) || event.has_error(LOCK_WAIT_TIMEOUT);
         let has_gap_deadlock = event.has_error(DEADLOCK) && self.last_deadlock_involved_gap().await?;
-        if modes.iter().any(is_gap) || has_gap_deadlock || may_overtake || has_failed {
+        if modes.iter().any(is_gap) || has_gap_deadlock || may_overtake || may_be_neighbor || has_failed {
             return Err(Stop::IntendedDifference);
         }
         self.events.push(event);
         Ok(modes)
+    }
+
+    async fn finds_row(&mut self, query: &str) -> Result<bool, Stop> {
+        Ok(!self.monitor.run(query).await.map_err(Stop::MonitorFailed)?.is_empty())
     }
 
     /// A wait that closes a cycle ends at once, so only InnoDB's report of the deadlock shows it.

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::Value;
 
+pub(super) const TABLES: &[&str] = &["account", "parent", "child", "total"];
+
 const STEPS_PER_CLIENT: usize = 15;
 
 /// In any order, and each at most once.
@@ -70,8 +72,8 @@ pub(super) fn generate(seed: u64, clients: usize) -> Vec<Step> {
 }
 
 /// The queries that read the final rows.
-pub(super) fn final_reads() -> [Step; 4] {
-    ["account", "parent", "child", "total"].map(|table| Step::new(0, format!("SELECT * FROM {table}")))
+pub(super) fn final_reads(tables: &[&str]) -> Vec<Step> {
+    tables.iter().map(|table| Step::new(0, format!("SELECT * FROM {table}"))).collect()
 }
 
 struct Generator {

@@ -8,6 +8,7 @@ mod queries;
 use std::sync::atomic::Ordering;
 
 use tidewater_parser::ast;
+use tidewater_planner::PhysicalPlan;
 use tidewater_rows::{Counts, DmlError, Effects, LockList, Scope, WriteContext, WriteSession};
 use tidewater_txn::{Remedy, TxnError};
 use tidewater_types::{ErrorCode, SqlError, on_heap};
@@ -77,6 +78,11 @@ impl Write<'_> {
         let planned = self.begin(session).await?;
         LockList::note_statement(&planned, self.statement);
         let (env, transaction) = session.state();
+        if let PhysicalPlan::Update(node) = &*planned.plan.root
+            && node.targets.len() > 1
+        {
+            env.statement.updated_tables = node.targets.iter().map(|own| own.table.source.info.id).collect();
+        }
         if let Some(open) = transaction.current.as_mut().filter(|_| self.autocommit) {
             transaction.contention.choose_kind(open, &planned, &env.vars);
         }

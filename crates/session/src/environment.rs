@@ -254,6 +254,7 @@ impl Environment {
         mut arguments: Arguments,
     ) -> Statement {
         self.statement.before_calls = None;
+        self.statement.updated_tables.clear();
         // A query before this one has called LAST_INSERT_ID(n).
         let told =
             self.statement.session_info.as_ref().and_then(|info| info.next_last_insert_id.lock().take());

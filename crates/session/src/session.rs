@@ -183,6 +183,7 @@ impl Session {
     fn begin_command(&mut self) {
         self.env.process.interrupt.flag().reset_statement();
         self.program_state().unwind();
+        self.transaction.abandon_calls(&self.env);
         self.transaction.abandon_load(&self.env);
         self.env.statement.hinted.restore(&mut self.env.vars);
         std::mem::take(&mut self.prepared.outer_database).restore(&mut self.env.current_db);

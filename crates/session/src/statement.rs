@@ -4,6 +4,7 @@ mod running;
 
 use std::sync::Arc;
 
+use tidewater_codec::TableId;
 use tidewater_expr::SessionInfo;
 use tidewater_observe::TableWrites;
 use tidewater_parser::ast::{Expr, QueryBody, SelectItem, ShowKind, Statement, VariableScope};
@@ -41,6 +42,8 @@ pub(crate) struct StatementState {
     pub(crate) host: Option<Host>,
     /// What to restore if the statement runs again.
     pub(crate) before_calls: Option<Box<BeforeCalls>>,
+    /// The tables of a multi-table UPDATE, which would overwrite what its triggers write to them.
+    pub(crate) updated_tables: Vec<TableId>,
     /// Whether CPU time and store requests are measured.
     pub(crate) is_metered: bool,
     pub(crate) execution: Execution,
@@ -60,6 +63,7 @@ impl Default for StatementState {
             session_info: None,
             host: None,
             before_calls: None,
+            updated_tables: Vec::new(),
             is_metered: false,
             execution: Execution::default(),
         }

@@ -5,6 +5,7 @@
 //! waited for a lock, or wrote, afterwards sees what it waited for. An optimistic transaction has its view from the
 //! start: it is what its commit checks.
 
+mod calls;
 mod commit;
 mod last_commit;
 mod load;
@@ -176,6 +177,7 @@ pub(crate) struct TransactionState {
     pub(crate) contention: Contention,
     /// A failure of the transaction within a trigger or function, on its way up to the calling statement.
     pub(crate) for_host: Option<DmlError>,
+    calls: calls::CallScope,
     xa: Option<xa::Branch>,
     load: Option<load::OpenLoad>,
 }
@@ -190,6 +192,7 @@ tidewater_types::internal::send_and_sync!(TransactionState {
     table_locks,
     contention,
     for_host,
+    calls,
     xa,
     load
 });
@@ -230,7 +233,10 @@ impl TransactionState {
 
     /// Whether locks outlast the statement: in a transaction of several statements.
     pub(crate) fn locks_reads(&self, env: &Environment) -> bool {
-        self.explicit || !env.vars.hot.autocommit || env.statement.host.is_some()
+        self.explicit
+            || !env.vars.hot.autocommit
+            || env.statement.host.is_some()
+            || matches!(self.calls, calls::CallScope::Transaction)
     }
 
     /// A read under autocommit is a transaction of its own: what SET TRANSACTION said was said of it, also where that

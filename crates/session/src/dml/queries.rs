@@ -24,9 +24,12 @@ pub(crate) async fn read_locking(
     if autocommit {
         transaction.next.pessimistic = Some(true);
     }
+    // Only a stored function can write.
+    let (may_write, mut point) = (planned.plan.traits.calls_functions, None);
     let rows = async {
         let (env, transaction) = session.state();
-        transaction.open(env).await?;
+        let open = transaction.open(env).await?;
+        point = (may_write && !autocommit).then(|| open.undo_point());
         transaction.enter_tables_of(env, planned).await?;
         let context = write_context(env, transaction, context);
         Ok(match store_locking(session, planned, &context).await? {
@@ -39,10 +42,10 @@ pub(crate) async fn read_locking(
     let rows: Result<_, DmlError> = rows.await;
     let (env, transaction) = session.state();
     let rows = transaction.end_statement(env, rows).await;
-    // Only a stored function can have written.
-    if autocommit && rows.is_ok() && planned.plan.traits.calls_functions {
-        transaction.commit(env).await?;
-    } else if autocommit {
+    if point.is_some() || (may_write && autocommit) {
+        return transaction.end_query(env, point, rows).await;
+    }
+    if autocommit {
         transaction.rollback(env).await;
     }
     rows
@@ -63,17 +66,11 @@ pub(crate) async fn read_calling(
     if autocommit && reads(&planned.plan) == Reads::Nothing {
         open.defer_view();
     }
-    let point = open.undo_point();
+    let point = (!autocommit).then(|| open.undo_point());
     let rows = serve_calls(session, planned, context).await;
     let (env, transaction) = session.state();
     let rows = transaction.end_statement(env, rows).await;
-    match (&mut transaction.current, &rows) {
-        (_, Ok(_)) if autocommit => transaction.commit(env).await?,
-        (_, Err(_)) if autocommit => transaction.rollback(env).await,
-        (Some(open), _) => open.keep_if_ok(point, &rows),
-        (None, _) => {}
-    }
-    rows
+    transaction.end_query(env, point, rows).await
 }
 
 async fn serve_calls(

@@ -164,13 +164,16 @@ impl<'p> Interpreter<'p> {
             }
             Instruction::Assign(variables, value) => {
                 let arguments = arguments();
+                state.transaction.begin_calls(state.env);
                 let value = session.select_value(value, arguments).await;
+                let mut state = session.program_state();
                 // Strict mode does not apply to conditions.
-                if is_case_operand(&program.body, variables) {
-                    session.program_state().assign(&Target::Variable(variables[0]), value?)?;
+                let assigned = if is_case_operand(&program.body, variables) {
+                    value.and_then(|value| state.assign(&Target::Variable(variables[0]), value))
                 } else {
-                    session.program_state().assign_computed(variables, value)?;
-                }
+                    state.assign_computed(variables, value)
+                };
+                state.transaction.end_calls(state.env, assigned).await?;
             }
             Instruction::Jump(target) => return Ok(Flow::Jump(*target)),
             Instruction::JumpUnless { condition, target, .. } => {

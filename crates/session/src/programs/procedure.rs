@@ -48,25 +48,33 @@ async fn call_procedure(
     // Otherwise a parameter is a `?` of a prepared statement, and its value goes to the client.
     let is_in_body = matches!(arguments.key, Some(StatementKey::Program(..)));
     let (mut values, mut outputs) = (Vec::new(), Vec::new());
-    for (position, (arg, parameter)) in call.args.iter().zip(&info.parameters).enumerate() {
-        match arg {
-            _ if parameter.mode == "IN" => {}
-            Expr::UserVariable(name) => outputs.push((position, Some(Target::User(name.clone())))),
-            Expr::Parameter(_) if !is_in_body => outputs.push((position, None)),
-            Expr::Parameter(number) if is_assignable(session.program_state().programs, *number) => {
-                outputs.push((position, Some(Target::Variable(*number))))
+    let (env, transaction) = session.state();
+    transaction.begin_calls(env);
+    let invocation = async {
+        for (position, (arg, parameter)) in call.args.iter().zip(&info.parameters).enumerate() {
+            match arg {
+                _ if parameter.mode == "IN" => {}
+                Expr::UserVariable(name) => outputs.push((position, Some(Target::User(name.clone())))),
+                Expr::Parameter(_) if !is_in_body => outputs.push((position, None)),
+                Expr::Parameter(number) if is_assignable(session.program_state().programs, *number) => {
+                    outputs.push((position, Some(Target::Variable(*number))))
+                }
+                _ => return Err(SqlError::with(ErrorCode::SpNotVarArg, &[&(position + 1), &name])),
             }
-            _ => return Err(SqlError::with(ErrorCode::SpNotVarArg, &[&(position + 1), &name])),
+            let (value, field_type) = if parameter.mode == "OUT" {
+                (Datum::Null, FieldType::null())
+            } else {
+                session.evaluate_expr(arg).await?
+            };
+            values.push(Parameter { value, field_type });
         }
-        let (value, field_type) = if parameter.mode == "OUT" {
-            (Datum::Null, FieldType::null())
-        } else {
-            session.evaluate_expr(arg).await?
-        };
-        values.push(Parameter { value, field_type });
-    }
-    session.program_state().check_strict_value()?;
-    let invocation = session.program_state().invocation(&database, &info, &values, None)?;
+        session.program_state().check_strict_value()?;
+        session.program_state().invocation(&database, &info, &values, None)
+    };
+    let invocation = invocation.await;
+    // As in MySQL, what the arguments have written stays if the body fails.
+    let (env, transaction) = session.state();
+    let invocation = transaction.end_calls(env, invocation).await?;
     let variables = run_program(session, invocation).await?.variables;
     let mut state = session.program_state();
     let (mut columns, mut row) = (Vec::new(), Vec::new());

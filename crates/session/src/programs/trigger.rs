@@ -61,7 +61,9 @@ pub(crate) async fn run_triggers(
                 outputs.push((number, column.offset, variable.value.clone()));
             }
         }
-        let variables = run_hosted(session, invocation, &[table.id]).await?.variables;
+        let updated = state.env.statement.updated_tables.clone();
+        let used = if updated.contains(&table.id) { &updated } else { std::slice::from_ref(&table.id) };
+        let variables = run_hosted(session, invocation, used).await?.variables;
         for (number, offset, before) in outputs {
             if variables[number].value != before {
                 new[offset] = variables[number].value.clone();

@@ -72,9 +72,7 @@ impl Session {
             Statement::Signal(signal) => on_heap(|| programs::run_signal(self, signal)).await,
             Statement::GetDiagnostics(get) => on_heap(|| programs::get_diagnostics(self, get)).await,
             Statement::Do(exprs) => {
-                for expr in exprs {
-                    on_heap(|| self.evaluate(expr)).await?;
-                }
+                on_heap(|| self.run_do(exprs)).await?;
                 Ok(self.env.ok())
             }
             Statement::SetRole(selection) => accounts::set_role(env, selection),

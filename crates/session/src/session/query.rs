@@ -51,6 +51,21 @@ impl Session {
         sql: Option<&str>,
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
+        if !matches!(statement, ast::Statement::Query(query) if query.into.is_some()) {
+            return self.deliver_query(statement, sql, arguments).await;
+        }
+        self.transaction.begin_calls(&self.env);
+        let result = self.deliver_query(statement, sql, arguments).await;
+        self.transaction.end_calls(&self.env, result).await
+    }
+
+    /// Returns the rows of a query, or stores them where its INTO clause says.
+    async fn deliver_query(
+        &mut self,
+        statement: &ast::Statement,
+        sql: Option<&str>,
+        arguments: Arguments,
+    ) -> Result<StatementResult, SqlError> {
         if self.transaction.explicit && self.transaction.current.is_none() && asks_for_start(statement) {
             self.transaction.open(&self.env).await?;
         }
@@ -476,6 +491,19 @@ impl Session {
             }
         }
         builder
+    }
+
+    /// DO.
+    pub(super) async fn run_do(&mut self, exprs: &[ast::Expr]) -> Result<(), SqlError> {
+        self.transaction.begin_calls(&self.env);
+        let result = async {
+            for expr in exprs {
+                self.evaluate(expr).await?;
+            }
+            Ok(())
+        };
+        let result = result.await;
+        self.transaction.end_calls(&self.env, result).await
     }
 
     /// The value of an expression, as `SELECT expr` gives it.

@@ -63,15 +63,11 @@ impl Change {
 /// SET: all values are computed and checked before the first is stored, so that it changes all or nothing, and an
 /// expression sees the variables as they were before.
 pub(crate) async fn run_set(session: &mut dyn Evaluator, items: &[SetItem]) -> Result<OkResult, SqlError> {
-    let mut changes = Vec::with_capacity(items.len());
-    for item in items {
-        changes.push(checked(session, item).await?);
-    }
     let (env, transaction) = session.state();
-    env.process.holdings.check_values(changes.iter().filter_map(|change| match change {
-        Change::User { value, .. } => Some(value),
-        _ => None,
-    }))?;
+    transaction.begin_calls(env);
+    let changes = all_checked(session, items).await;
+    let (env, transaction) = session.state();
+    let mut changes = transaction.end_calls(env, changes).await?;
     let mut globals = Vec::new();
     for change in &changes {
         match change {
@@ -91,6 +87,19 @@ pub(crate) async fn run_set(session: &mut dyn Evaluator, items: &[SetItem]) -> R
         apply(env, transaction, change).await?;
     }
     Ok(env.ok())
+}
+
+async fn all_checked(session: &mut dyn Evaluator, items: &[SetItem]) -> Result<Vec<Change>, SqlError> {
+    let mut changes = Vec::with_capacity(items.len());
+    for item in items {
+        changes.push(checked(session, item).await?);
+    }
+    let (env, _) = session.state();
+    env.process.holdings.check_values(changes.iter().filter_map(|change| match change {
+        Change::User { value, .. } => Some(value),
+        _ => None,
+    }))?;
+    Ok(changes)
 }
 
 async fn checked(session: &mut dyn Evaluator, item: &SetItem) -> Result<Change, SqlError> {

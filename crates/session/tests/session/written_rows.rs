@@ -229,6 +229,9 @@ async fn keys_find_what_a_scan_finds_when_written_rows_are_newer_than_the_snapsh
                 // A written row and one of the snapshot can have the same key, and a lookup returns only one.
                 if LOOKUPS.contains(&template) {
                     expected.retain(|row| found.contains(row) || found.iter().all(|own| own[0] != row[0]));
+                    expected.dedup_by(|row, before| {
+                        row == before && found.iter().filter(|own| *own == row).count() == 1
+                    });
                 }
                 assert_eq!(found, expected, "{shape} {step}: {query}");
             }

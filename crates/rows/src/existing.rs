@@ -44,6 +44,11 @@ pub(crate) struct Conflict {
 }
 
 impl Existing {
+    /// For a statement that leaves existing rows as they are.
+    pub(crate) fn read_only() -> Self {
+        Self { only_reads: true, ..Self::default() }
+    }
+
     /// Locks many keys at once, and reads as many as fit in a page. They are in the order in which they will be used.
     pub(crate) async fn fetch(
         &mut self,

@@ -264,6 +264,9 @@ impl LockList {
         {
             kind.lock_existing(open, keys, timing).await?;
         }
+        if let [scan] = &scans[..] {
+            scan.await_results(open, &results).await?;
+        }
         for scan in scans {
             scan.lock(open, timing).await?;
         }

@@ -87,7 +87,7 @@ impl<'a> Updater<'a> {
         let mut writer = RowWriter::new(session, context.eval, Some(planned), tables);
         writer.meets_own_changes = count > 1;
         let (omitted, existing, counts) =
-            (unused_columns(planned, context.scope), Existing::default(), Counts::default());
+            (unused_columns(planned, context.scope), Existing::read_only(), Counts::default());
         let kept = KeptDuplicates::new(context);
         Ok(Self { node, context, types, omitted, targets, view_checks, existing, kept, writer, counts })
     }
@@ -138,7 +138,7 @@ impl<'a> Updater<'a> {
         }
         while let Some(chunk) = rows.next(session).await? {
             session.check_writer()?;
-            self.existing = Existing::default();
+            self.existing = Existing::read_only();
             for (number, finder) in finders.iter_mut().enumerate() {
                 let target = &self.targets[number];
                 let fresh = finder.fresh_rows(session.writing()?, target, &chunk).await?;

@@ -105,6 +105,7 @@ impl RangeLocking {
 /// What one reader of a plan has scanned.
 pub(super) struct Scanned {
     pub(super) node: usize,
+    is_index_only: bool,
     kind: LockKind,
     order: ScanOrder,
     locking: RangeLocking,
@@ -114,23 +115,47 @@ pub(super) struct Scanned {
 
 impl Scanned {
     pub(super) fn new(lock: ReadLock, locking: RangeLocking, backlog: Arc<Backlog>) -> Self {
-        let ReadLock { node, kind, order, .. } = lock;
-        Self { node, kind, order, locking, noted: Mutex::default(), backlog }
+        let ReadLock { node, is_index_only, kind, order, .. } = lock;
+        Self { node, is_index_only, kind, order, locking, noted: Mutex::default(), backlog }
     }
 
     /// Locks the ranges before the rows that their entries lead to, so that two scans of one range cannot deadlock.
     /// It first waits for the rows while it holds nothing, so that their holders can still insert into the ranges.
     pub(super) async fn lock(&self, open: &mut WriteTransaction, timing: Timing) -> Result<(), DmlError> {
         let (ranges, rows) = std::mem::take(&mut *self.noted.lock());
-        if self.locking == RangeLocking::Lock && !rows.is_empty() {
-            let waiting = await_keys(&open.txn, &rows, self.kind.shared, lock_wait(self.kind.wait));
-            open.interrupt.interruptible(waiting).await??;
-        }
+        self.await_rows(open, &rows, self.kind.shared).await?;
         // Such ranges are single index entries, for which writers take no key lock.
         let locking = if self.wants_only_matches() { RangeLocking::Lock } else { self.locking };
         let protected = locking.protect_scanned(open, ranges, self.kind, self.order).await;
         timing.tolerate(open, protected)?;
         self.kind.lock_existing(open, rows, timing).await
+    }
+
+    /// A scan of only an index notes no rows. Before [`Self::lock`], it waits for exclusive locks on those of its
+    /// locking clause: a `SKIP LOCKED` worker holds its row without the index entry, which it may still write.
+    pub(super) async fn await_results(
+        &self,
+        open: &mut WriteTransaction,
+        results: &[(Key, LockKind)],
+    ) -> Result<(), DmlError> {
+        if !self.is_index_only || self.kind.wait == LockWait::SkipLocked {
+            return Ok(());
+        }
+        let rows: Vec<Key> = results.iter().map(|(key, _)| key.clone()).collect();
+        self.await_rows(open, &rows, true).await
+    }
+
+    async fn await_rows(
+        &self,
+        open: &mut WriteTransaction,
+        rows: &[Key],
+        shared: bool,
+    ) -> Result<(), DmlError> {
+        if self.locking == RangeLocking::Lock && !rows.is_empty() {
+            let waiting = await_keys(&open.txn, rows, shared, lock_wait(self.kind.wait));
+            open.interrupt.interruptible(waiting).await??;
+        }
+        Ok(())
     }
 }
 

@@ -34,6 +34,8 @@ pub(super) struct ReadLock {
     pub(super) wanted: Wanted,
     /// It is a point read through an index that has all the columns that it returns.
     pub(super) is_covered: bool,
+    /// It scans an index without fetching rows.
+    pub(super) is_index_only: bool,
     /// It locks single rows too, which an optimistic statement cannot do.
     locks_rows: bool,
     is_point: bool,
@@ -149,6 +151,7 @@ impl ReadLocks {
                     wanted => wanted,
                 },
                 is_covered: is_covered(node),
+                is_index_only: matches!(node, PhysicalPlan::IndexReader(_)),
                 locks_rows,
                 is_point,
             }));

@@ -2,8 +2,8 @@
 //!
 //! The actions of one statement are planned in the sequence that `order` chooses, and become one job: no
 //! other comes between them, and if one fails those before it are taken back. Each becomes visible when it is done. A
-//! constraint that stored rows have to keep is looked at between two jobs. `group` finds the order in which a failure
-//! loses nothing; where there is none, `rebuild` copies the table.
+//! constraint that stored rows have to keep is looked at between two jobs. `group` and `relax` find the order in which a
+//! failure loses nothing; where there is none, `rebuild` copies the table.
 
 mod algorithm;
 mod check;
@@ -13,6 +13,7 @@ mod index;
 mod order;
 mod partition;
 mod rebuild;
+mod relax;
 mod swap;
 mod undo;
 
@@ -88,7 +89,7 @@ pub fn plan_alter(
     table: &TableInfo,
     actions: &[AlterAction],
 ) -> Result<Vec<AlterStep>, DdlError> {
-    plan_steps(ctx, database, table, actions, group::may_fail_too_late)
+    plan_steps(ctx, database, table, actions, Mode::Online)
 }
 
 /// Like [`plan_alter`], but no step changes stored rows or index entries in place: the table is copied instead.
@@ -102,9 +103,14 @@ pub fn plan_alter_in_transaction(
         let advice = "remove the clause, or run the statement outside the transaction";
         return Err(DdlError::Rejected(crate::transaction::not_transactional("LOCK=NONE", advice)));
     }
-    plan_steps(ctx, database, table, actions, |table, steps| {
-        steps.iter().any(|step| step.change().is_some() && group::may_fail(table, step))
-    })
+    plan_steps(ctx, database, table, actions, Mode::Transactional)
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Mode {
+    /// Clients write between the steps.
+    Online,
+    Transactional,
 }
 
 fn plan_steps(
@@ -112,7 +118,7 @@ fn plan_steps(
     database: &DbInfo,
     table: &TableInfo,
     actions: &[AlterAction],
-    needs_copy: fn(&TableInfo, &[Planned]) -> bool,
+    mode: Mode,
 ) -> Result<Vec<AlterStep>, DdlError> {
     if actions.iter().any(|action| is_on_partitions(action) && !replaces_partitioning(action))
         && has_several_changes(actions)
@@ -128,8 +134,14 @@ fn plan_steps(
         check_auto_random(&planner.table)?;
     }
     planner.steps = group::removals_last(table, std::mem::take(&mut planner.steps));
-    // A temporary table has no rows that a job would see.
-    let needs_copy = !table.id.is_temporary() && needs_copy(table, &planner.steps);
+    let needs_copy = match mode {
+        // A temporary table has no rows that a job would see.
+        _ if table.id.is_temporary() => false,
+        Mode::Online => group::may_fail_too_late(table, &planner.steps),
+        Mode::Transactional => {
+            planner.steps.iter().any(|step| step.change().is_some() && group::may_fail(table, step))
+        }
+    };
     if planner.table.searches_handle() || needs_copy {
         // A copy that only a transaction needs must give the definition that the online change gives.
         if !(planner.rebuilds
@@ -139,6 +151,12 @@ fn plan_steps(
             planner.clusters = None;
         }
         planner.rebuild();
+    }
+    if mode == Mode::Online && !(planner.rebuilds || table.id.is_temporary()) {
+        planner.steps = relax::postpone(table, &planner.table, std::mem::take(&mut planner.steps));
+        if relax::needs_copy(table, &planner.steps) {
+            planner.rebuild_with_same_result();
+        }
     }
     if planner.rebuilds {
         planner.plan_rebuild(table)?;
@@ -216,6 +234,8 @@ struct Planner<'a> {
     rebuilds: bool,
     /// Whether a new primary key is to be clustered then.
     clusters: Option<bool>,
+    /// Whether the copy leaves the indexes in the order in which they were added.
+    keeps_index_order: bool,
     /// All clauses of the statement.
     actions: &'a [AlterAction],
     /// The columns that the statement declares NULL, which therefore cannot join the primary key.
@@ -253,6 +273,7 @@ impl<'a> Planner<'a> {
             steps: Vec::new(),
             rebuilds: false,
             clusters: None,
+            keeps_index_order: false,
             actions,
             declared_null: Vec::new(),
         };

@@ -1,6 +1,6 @@
 //! Why a schema change fails.
 
-use tidewater_catalog::{JobError, ProgramKind};
+use tidewater_catalog::{Job, JobError, ProgramKind};
 use tidewater_table::TableError;
 use tidewater_txn::TxnError;
 use tidewater_types::{ErrorCode, ErrorDefinition, SqlError};
@@ -97,6 +97,27 @@ impl DdlError {
                 Some(JobError { code: ErrorCode::UnknownError.number(), message: self.to_string() })
             }
         }
+    }
+}
+
+/// Ends the message of a job whose rollback has failed. A state of its own could not be read by earlier releases.
+const NOT_ROLLED_BACK: &str = "; the statement could not be rolled back, and some of its changes remain";
+
+pub(crate) fn is_not_rolled_back(error: &JobError) -> bool {
+    error.message.ends_with(NOT_ROLLED_BACK)
+}
+
+pub(crate) fn mark_not_rolled_back(error: &mut JobError) {
+    if !is_not_rolled_back(error) {
+        error.message.push_str(NOT_ROLLED_BACK);
+    }
+}
+
+/// Returns the state of a job as lists of jobs show it.
+pub fn job_state_name(job: &Job) -> &'static str {
+    match &job.error {
+        Some(error) if job.state.is_final() && is_not_rolled_back(error) => "rollback failed",
+        _ => job.state.name(),
     }
 }
 

@@ -20,7 +20,7 @@ use crate::error::{DdlError, raise};
 pub enum Checks {
     /// All rules apply.
     On,
-    /// Parent tables may be missing, and key columns may be shortened or converted to another character set.
+    /// Parent tables may be missing, and key columns may be shortened, numbered or converted to another character set.
     Off,
 }
 
@@ -175,8 +175,17 @@ pub fn added_by(steps: &[AlterStep]) -> Vec<ForeignKeyInfo> {
 /// A new key as it can be verified before the steps, with the old names of its columns. `None` if the rows say nothing
 /// about it yet: a column is new, or will be compared by another collation.
 pub fn key_before(steps: &[AlterStep], table: &TableInfo, key: &ForeignKeyInfo) -> Option<ForeignKeyInfo> {
+    key_before_changes(&kinds(steps).collect::<Vec<_>>(), table, key)
+}
+
+/// [`key_before`] for changes that are not grouped into steps yet.
+pub(crate) fn key_before_changes(
+    changes: &[&JobKind],
+    table: &TableInfo,
+    key: &ForeignKeyInfo,
+) -> Option<ForeignKeyInfo> {
     let old_name = |name: &CiName| {
-        let changed = kinds(steps).filter_map(|kind| match kind {
+        let changed = changes.iter().copied().filter_map(|kind| match kind {
             JobKind::AddColumn { column, .. } | JobKind::ModifyColumn { column, .. } => Some(column),
             _ => None,
         });
@@ -423,8 +432,10 @@ fn check_modify(
     column: &ColumnInfo,
 ) -> Result<(), DdlError> {
     let Some(old) = table.column(old_name.lower()) else { return Ok(()) };
-    let is_narrower = checks == Checks::On
-        && crate::reorg::needs_reorganization(&old.field_type.clone().not_null(), &column.field_type);
+    // A column that becomes AUTO_INCREMENT gets new values in place of NULL and 0.
+    let is_numbered = column.is_auto_increment() && !old.is_auto_increment();
+    let may_break_key = checks == Checks::On
+        && (is_numbered || crate::reorg::changes_values(&old.field_type, &column.field_type));
     for key in &table.foreign_keys {
         let Some(at) = key.columns.iter().position(|name| name == old_name) else { continue };
         if let Some(parent) = schema.table(key.ref_schema.lower(), key.ref_table.lower())
@@ -433,7 +444,7 @@ fn check_modify(
             check_types(checks, column, parent_column, key)?;
         }
 
-        if is_narrower {
+        if may_break_key {
             return Err(refuse(ErrorCode::FkColumnCannotChange, &[old_name, &key.name]));
         }
     }
@@ -444,7 +455,7 @@ fn check_modify(
         if let Some(child) = key.columns.get(at).and_then(|name| other.column(name.lower())) {
             check_types(checks, child, column, key)?;
         }
-        if is_narrower {
+        if may_break_key {
             let place = format!("{}.{}", home.name, other.name);
             return Err(refuse(ErrorCode::FkColumnCannotChangeChild, &[old_name, &key.name, &place]));
         }

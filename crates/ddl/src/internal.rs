@@ -6,6 +6,7 @@ pub use crate::branches::{
     BranchChange, ClonedTable, DatabaseClone, Source, change_branch, current_pins, has_base, refuse_on_branch,
 };
 pub use crate::define::{catalog_text, column_expression_text, default_inputs, row_bytes};
+pub use crate::error::job_state_name;
 pub use crate::members::versions::node_versions;
 pub use crate::meta::automatic_replicas::{Automatic, AutomaticReplicas, Revision, choose_columnar_replicas};
 pub use crate::meta::journal::{JournalStep, has_journal, read_journal};

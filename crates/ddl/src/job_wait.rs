@@ -11,7 +11,7 @@ use tidewater_types::{ErrorCode, SqlError};
 use tokio::time::{Instant, sleep};
 
 use crate::branches::DatabaseClone;
-use crate::error::DdlError;
+use crate::error::{DdlError, is_not_rolled_back, mark_not_rolled_back};
 use crate::metadata_locks::Request;
 use crate::prepared::on_tables;
 use crate::runner::Reach;
@@ -88,7 +88,11 @@ impl JobWait<'_> {
         if let Some(error) =
             job.error.as_mut().filter(|error| error.code == ErrorCode::QueryInterrupted.number())
         {
+            let changes_remain = is_not_rolled_back(error);
             *error = JobError { code: reason.number(), message: SqlError::with(reason, &[]).message };
+            if changes_remain {
+                mark_not_rolled_back(error);
+            }
         }
         Ok(job)
     }

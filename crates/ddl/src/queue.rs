@@ -140,16 +140,17 @@ impl Ddl {
         let mut stopped = self.stopped.subscribe();
         let wait = JobWait { ddl: self, id, options: &options };
         let ended = Box::pin(wait.run(self.end_of(id, receiver), cancelled));
-        let job = tokio::select! {
+        let mut job = tokio::select! {
             biased;
             job = ended => job?,
             _ = stopped.wait_for(|stopped| *stopped) => return Err(DdlError::Stopped),
         };
         self.wait_until_visible(job.schema_version).await?;
-        match &job.error {
-            Some(error) => Err(job_failure(error)),
-            None => Ok(job),
+        let Some(error) = &mut job.error else { return Ok(job) };
+        if options.is_undo {
+            crate::error::mark_not_rolled_back(error);
         }
+        Err(job_failure(error))
     }
 
     /// The job, once it is over; the worker of this node or, where there are others, the history tells.

@@ -19,7 +19,7 @@ use tidewater_codec::{DbId, TableId};
 use tidewater_types::ErrorCode;
 use tokio::task::JoinSet;
 
-use crate::error::{DdlError, reject};
+use crate::error::{DdlError, mark_not_rolled_back, reject};
 use crate::job_locks::{JobLocks, Requirement};
 use crate::job_metrics::RunningJob;
 use crate::job_record;
@@ -239,7 +239,14 @@ impl Ddl {
                 tracing::warn!(%error, job = job.id, "DDL job failed; retrying");
                 let given_up = job.error_count > FAILURES_MAX;
                 if given_up && final_error.is_some() {
-                    self.abandon(job).await;
+                    if let Some(error) = &mut job.error {
+                        mark_not_rolled_back(error);
+                    }
+                    if steps::give_up_undo(job) {
+                        tracing::error!(job = job.id, "DDL rollback failed; the partial change remains");
+                    } else {
+                        self.abandon(job).await;
+                    }
                 } else if given_up && steps::may_give_up(job) && !self.is_withdrawn(job) {
                     let code = ErrorCode::UnknownError.number();
                     job.error.get_or_insert(JobError { code, message: error.to_string() });

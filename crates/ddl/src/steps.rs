@@ -22,6 +22,7 @@ use crate::error::{DdlError, outdated};
 use crate::meta::Meta;
 use crate::runner::{Changes, Outcome};
 
+pub(crate) use multi::give_up_undo;
 pub(crate) use rebuild::renumber_retyped;
 
 /// Makes the job's next step.

@@ -44,14 +44,14 @@ fn job_of(mut changes: Vec<SubJob>) -> Option<JobKind> {
     }
 }
 
-/// Removals go behind what may fail, unless a later change needs the name that they free. A new name of the table comes
-/// at the very end: the job finds the table by its database.
+/// Removals go behind what may fail, unless a later change needs the name that they free. So does a new value of the
+/// counter, which has no undo. A new name of the table comes at the very end: the job finds the table by its database.
 pub(super) fn removals_last(table: &TableInfo, steps: Vec<Planned>) -> Vec<Planned> {
     let mut order: Vec<(u8, Planned)> = Vec::with_capacity(steps.len());
     for step in steps.into_iter().rev() {
         let rank = match (&step, step.change()) {
             (_, Some(JobKind::RenameTables { .. })) => 3,
-            (_, Some(kind @ (JobKind::DropColumn { .. } | JobKind::DropIndex { .. }))) => {
+            (_, Some(kind)) if is_postponed(kind) => {
                 let mut later =
                     order.iter().filter(|(rank, _)| *rank == 0).filter_map(|(_, step)| step.change());
                 if later.any(|later| needs_first(table, later, kind)) { 0 } else { 2 }
@@ -64,6 +64,17 @@ pub(super) fn removals_last(table: &TableInfo, steps: Vec<Planned>) -> Vec<Plann
     order.reverse();
     order.sort_by_key(|(rank, _)| *rank);
     order.into_iter().map(|(_, step)| step).collect()
+}
+
+/// The changes that [`removals_last`] moves.
+pub(super) fn is_postponed(kind: &JobKind) -> bool {
+    matches!(
+        kind,
+        JobKind::DropColumn { .. }
+            | JobKind::DropIndex { .. }
+            | JobKind::RebaseAutoIncrement { .. }
+            | JobKind::RenameTables { .. }
+    )
 }
 
 /// Whether a step goes through the rows, and so may fail or be cancelled, when an earlier one has destroyed values.
@@ -95,7 +106,7 @@ pub(super) fn may_fail(table: &TableInfo, step: &Planned) -> bool {
 }
 
 /// Whether a change counts on a removal that was written before it.
-fn needs_first(table: &TableInfo, later: &JobKind, removal: &JobKind) -> bool {
+pub(super) fn needs_first(table: &TableInfo, later: &JobKind, removal: &JobKind) -> bool {
     match (removal, later) {
         (JobKind::DropColumn { name }, JobKind::AddColumn { column, .. }) => column.name == *name,
         (JobKind::DropColumn { name }, JobKind::ModifyColumn { column, .. }) => {

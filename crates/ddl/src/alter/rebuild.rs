@@ -21,6 +21,15 @@ impl Planner<'_> {
         (self.table.pk_is_handle, self.table.is_common_handle) = (false, false);
     }
 
+    /// Has the table copied, with the definition that the changes would give it in place.
+    pub(super) fn rebuild_with_same_result(&mut self) {
+        // A table of an earlier release may break this rule, and a copy would be refused.
+        if check_auto_increment(&self.table).is_ok() {
+            (self.clusters, self.keeps_index_order) = (None, true);
+            self.rebuild();
+        }
+    }
+
     /// Puts the one job in the place of those that it stands for.
     pub(super) fn plan_rebuild(&mut self, old: &TableInfo) -> Result<(), DdlError> {
         if old.id.is_temporary() {
@@ -55,8 +64,10 @@ impl Planner<'_> {
         table.refresh_key_flags();
         table.row_ids_repeat = false;
         table.caching = old.caching;
-        table.indices.sort_by_key(|index| !index.primary);
-        order_unique_keys(&mut table);
+        if !self.keeps_index_order {
+            table.indices.sort_by_key(|index| !index.primary);
+            order_unique_keys(&mut table);
+        }
         for index in &mut table.indices {
             table.max_index_id += 1;
             index.id = IndexId(table.max_index_id);

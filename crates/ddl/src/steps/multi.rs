@@ -94,6 +94,22 @@ pub(super) async fn take_back(
     Ok(all)
 }
 
+/// Makes a job whose undo the rows keep refusing remove the unfinished index or column of that undo, and then end. The
+/// earlier changes stay, because their undos assume that this one was made. Returns false if there is no such undo.
+pub(crate) fn give_up_undo(job: &mut Job) -> bool {
+    let JobKind::MultiSchemaChange { changes } = &mut job.kind else { return false };
+    let Some(sub) = changes.iter_mut().rfind(|sub| is_begun(sub)) else { return false };
+    let is_undoing = sub.state == JobState::Synced && sub.schema_state != SchemaState::None;
+    let Some(undo) = sub.undo.take_if(|undo| {
+        is_undoing && matches!(**undo, JobKind::AddIndex { .. } | JobKind::ModifyColumn { .. })
+    }) else {
+        return false;
+    };
+    (sub.kind, sub.state) = (*undo, JobState::Running);
+    changes.iter_mut().for_each(|sub| sub.undo = None);
+    true
+}
+
 /// [`apply`] calls [`advance`]: its future has to have a name here.
 fn apply_part<'a>(
     meta: &'a mut Meta<'_>,

@@ -6,8 +6,8 @@ use tidewater_session::Session;
 use tidewater_types::SqlError;
 use tokio::time::sleep;
 
-use crate::harness::{Answer, run};
-use crate::nodes::{Cluster, calm, must, simulate, values};
+use crate::harness::{Answer, code, run};
+use crate::nodes::{Cluster, Sql, calm, must, simulate, values};
 
 /// More than one batch.
 const ROWS: u32 = 2_300;
@@ -110,4 +110,63 @@ fn logged_rows_that_have_become_wide_are_copied_in_smaller_batches() {
     let (ended, rows) = with_writes_half_way("ALTER TABLE t ADD c MEDIUMBLOB", alter, writes);
     ended.unwrap();
     assert_eq!(rows.split(' ').count(), 2 * (ROWS as usize / 200));
+}
+
+/// Runs `ALTER TABLE t` with clauses that fail on a duplicate of `a` in the second batch, and `write` before that.
+async fn fail_after_write(node: &Sql, clauses: &str, write: &str) -> (u16, SqlError) {
+    let mut client = node.session();
+    let altered = node.spawn(format!("ALTER TABLE t {clauses}"));
+    let job = pause_after_first_rows(&mut client).await;
+    let written = code(&mut client, write).await;
+    must(&mut client, &format!("ADMIN RESUME DDL JOBS {job}")).await;
+    let error = altered.await.unwrap().unwrap_err();
+    assert_eq!(error.code, 1062, "{clauses}: {error}");
+    (written, error)
+}
+
+async fn create_constrained_table(client: &mut Session) {
+    let rows: Vec<_> = (1..=ROWS).map(|id| format!("({id}, {}, {id}, 1, 1, 1)", id.min(ROWS - 1))).collect();
+    let tables = "CREATE TABLE p (id INT PRIMARY KEY); INSERT INTO p VALUES (1);
+        CREATE TABLE t (id INT PRIMARY KEY, a INT, u INT, p INT, c INT, n INT NOT NULL, UNIQUE k (u),
+            CONSTRAINT f FOREIGN KEY (p) REFERENCES p (id), CONSTRAINT small CHECK (c < 9))";
+    must(client, &format!("{tables}; INSERT INTO t VALUES {}", rows.join(","))).await;
+}
+
+#[test]
+fn the_old_definition_holds_until_no_clause_can_fail() {
+    simulate(1, async {
+        let node = Cluster::new(1, calm()).await.sql(1).await;
+        let mut client = node.session();
+        create_constrained_table(&mut client).await;
+        let before = values(&mut client, "SHOW CREATE TABLE t").await;
+        for (clauses, assignment, refusal) in [
+            ("DROP KEY k, ADD UNIQUE k (a)", "u = 2", 1062),
+            ("DROP KEY k, MODIFY u BIGINT, ADD UNIQUE (a)", "u = 2", 1062),
+            ("DROP FOREIGN KEY f, ADD UNIQUE (a)", "p = 2", 1452),
+            ("DROP CHECK small, ADD UNIQUE (a)", "c = 9", 3819),
+            ("ALTER CHECK small NOT ENFORCED, ADD UNIQUE (a)", "c = 9", 3819),
+            ("RENAME COLUMN a TO b, MODIFY n INT NULL, ADD UNIQUE (b)", "n = NULL", 1048),
+            ("MODIFY n BIGINT NOT NULL, ADD UNIQUE (a, n)", "n = 5000000000", 1264),
+        ] {
+            let write = format!("UPDATE t SET {assignment} WHERE id = 1");
+            assert_eq!(fail_after_write(&node, clauses, &write).await.0, refusal, "{clauses}");
+            assert_eq!(values(&mut client, "SHOW CREATE TABLE t").await, before, "{clauses}");
+        }
+        must(&mut client, "ADMIN CHECK TABLE t").await;
+    });
+}
+
+#[test]
+fn a_failed_rollback_is_reported_and_leaves_no_unfinished_index() {
+    simulate(1, async {
+        let node = Cluster::new(1, calm()).await.sql(1).await;
+        let mut client = node.session();
+        create_constrained_table(&mut client).await;
+        // A foreign key on a new column rules out a copy.
+        let clauses = "DROP KEY k, ADD UNIQUE k (a), ADD q INT, ADD FOREIGN KEY (q) REFERENCES p (id)";
+        let (written, error) = fail_after_write(&node, clauses, "UPDATE t SET u = 2 WHERE id = 1").await;
+        assert_eq!(written, 0);
+        assert!(error.message.contains("could not be rolled back"), "{error}");
+        must(&mut client, "ALTER TABLE t ADD KEY k (u); ADMIN CHECK TABLE t").await;
+    });
 }

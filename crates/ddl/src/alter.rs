@@ -2,8 +2,8 @@
 //!
 //! The actions of one statement are planned in the sequence that `order` chooses, and become one job: no
 //! other comes between them, and if one fails those before it are taken back. Each becomes visible when it is done. A
-//! constraint that stored rows have to keep is looked at between two jobs. `group` and `relax` find the order in which a
-//! failure loses nothing; where there is none, `rebuild` copies the table.
+//! constraint that stored rows have to keep is looked at between two jobs. `group` and `relax` find the order in which
+//! a failure loses nothing; where there is none, `rebuild` copies the table.
 
 mod algorithm;
 mod check;

@@ -260,6 +260,10 @@ fn revoke_from(accounts: &mut Accounts, from: &AccountName, named: &Named, objec
             }
             accounts.users.iter_mut().filter(|own| own.is(from)).for_each(|own| own.rights -= rights);
             accounts.dynamic.retain(|grant| grant.to != *from || !named.dynamic.contains(&grant.privilege));
+            if rights.contains(Rights::GRANT) {
+                let remaining = accounts.dynamic.iter_mut().filter(|grant| grant.to == *from);
+                remaining.for_each(|grant| grant.grantable = false);
+            }
             true
         }
         Object::Database(database) => suffices(remove(&mut accounts.databases, &[database], named.rights)),

@@ -1,7 +1,9 @@
 //! CREATE, ALTER and DROP SEQUENCE.
 
+use std::sync::Arc;
+
 use tidewater_accounts::Rights;
-use tidewater_catalog::{JobKind, TableSetting};
+use tidewater_catalog::{DbInfo, InfoSchema, JobKind, TableInfo, TableSetting};
 use tidewater_ddl::define::build_sequence;
 use tidewater_parser::ast::{DropSequence, ObjectName, SequenceDefinition, Temporary};
 use tidewater_statement::StatementContext;
@@ -51,6 +53,16 @@ pub(crate) async fn drop_sequence(
     drop: &DropSequence,
     sql: &str,
 ) -> Result<Outcome, SqlError> {
+    // Nothing is dropped if any name is refused.
+    let schema = cx.services.schema();
+    for name in &drop.names {
+        match find_sequence(cx, &schema, name, Rights::DROP, "DROP") {
+            Err(error) if !(drop.if_exists && error.code == ErrorCode::UnknownSequence.number()) => {
+                return Err(error);
+            }
+            _ => {}
+        }
+    }
     for name in &drop.names {
         let dropped = change_sequence(cx, host, name, None, sql).await;
         forgiving(cx, dropped, drop.if_exists.then_some(ErrorCode::UnknownSequence))?;
@@ -70,18 +82,7 @@ async fn change_sequence(
     let mut plans = Plans::default();
     loop {
         let schema = cx.services.schema();
-        let database = writable_database(cx, &schema, name.schema.as_deref())?;
-        check_right(cx, &database, &name.name, right, verb)?;
-        let unknown = || {
-            SqlError::with(
-                ErrorCode::UnknownSequence,
-                &[&format!("{}.{}", database.name, name.name.as_str())],
-            )
-        };
-        let old = schema.table(database.name.lower(), &name.name).ok_or_else(unknown)?;
-        if old.sequence.is_none() {
-            return Err(SqlError::with(ErrorCode::WrongObject, &[&database.name, &old.name, &"SEQUENCE"]));
-        }
+        let (database, old) = find_sequence(cx, &schema, name, right, verb)?;
         let new = definition
             .map(|definition| build_sequence(&database, definition, Some(old)))
             .transpose()
@@ -94,6 +95,26 @@ async fn change_sequence(
             outcome => return outcome,
         }
     }
+}
+
+/// Finds a sequence and its database, and checks a privilege on it.
+fn find_sequence<'s>(
+    cx: &StatementContext,
+    schema: &'s InfoSchema,
+    name: &ObjectName,
+    right: Rights,
+    verb: &str,
+) -> Result<(Arc<DbInfo>, &'s Arc<TableInfo>), SqlError> {
+    let database = writable_database(cx, schema, name.schema.as_deref())?;
+    check_right(cx, &database, &name.name, right, verb)?;
+    let unknown = || {
+        SqlError::with(ErrorCode::UnknownSequence, &[&format!("{}.{}", database.name, name.name.as_str())])
+    };
+    let old = schema.table(database.name.lower(), &name.name).ok_or_else(unknown)?;
+    if old.sequence.is_none() {
+        return Err(SqlError::with(ErrorCode::WrongObject, &[&database.name, &old.name, &"SEQUENCE"]));
+    }
+    Ok((database, old))
 }
 
 /// IF \[NOT] EXISTS makes a note of this error.

@@ -57,11 +57,10 @@ pub(crate) struct Loader {
     /// Whether keys are looked up before rows are written. Where possible, that work is saved until a batch meets a
     /// duplicate and is run again.
     looks_up_keys: bool,
-    /// Bad data is a warning: IGNORE, or LOCAL, whose server cannot stop the client.
+    /// Bad data is a warning: with IGNORE, which LOCAL implies unless REPLACE is given.
     forgiving: bool,
     records: u64,
     affected: u64,
-    duplicates: u64,
     deleted: u64,
     generated_id: Option<u64>,
     failed: Option<SqlError>,
@@ -99,6 +98,10 @@ impl Loader {
             return Err(SqlError::with(ErrorCode::CantExecuteInReadOnlyTransaction, &[]));
         }
         let collation = Collation::from_name(env.vars.by_name("collation_database")).unwrap_or_default();
+        let on_duplicate = match load.on_duplicate {
+            LoadConflict::Error if load.local => LoadConflict::Ignore,
+            other => other,
+        };
         let mut loader = Loader {
             reader: LineReader::new(load, &table, env.vars.by_name("character_set_database"))?,
             memory: env.exec_context_in_memory(env.eval_context(transaction)).memory.reservation(),
@@ -109,15 +112,11 @@ impl Loader {
             is_atomic: transaction.locks_reads(env) || env.vars.by_name("tidewater_atomic_load_data") == "ON",
             ticket: None,
             committing: None,
-            on_duplicate: match load.on_duplicate {
-                LoadConflict::Error if load.local => LoadConflict::Ignore,
-                other => other,
-            },
+            on_duplicate,
             looks_up_keys: false,
-            forgiving: load.local || load.on_duplicate == LoadConflict::Ignore,
+            forgiving: on_duplicate == LoadConflict::Ignore,
             records: 0,
             affected: 0,
-            duplicates: 0,
             deleted: 0,
             generated_id: None,
             failed: None,
@@ -201,9 +200,10 @@ impl Loader {
         if let Some(id) = self.generated_id {
             (env.statement.last_insert_id, ok.last_insert_id) = (id, id);
         }
+        let skipped = if self.forgiving { self.records.saturating_sub(self.affected) } else { 0 };
         ok.info = format!(
             "Records: {}  Deleted: {}  Skipped: {}  Warnings: {}",
-            self.records, self.deleted, self.duplicates, ok.warnings
+            self.records, self.deleted, skipped, ok.warnings
         );
         Ok(ok)
     }
@@ -220,9 +220,8 @@ impl Loader {
     fn count(&mut self, counts: &Counts) {
         self.affected += counts.affected;
         self.generated_id = self.generated_id.or(counts.generated_id);
-        match self.on_duplicate {
-            LoadConflict::Replace => self.deleted += counts.duplicates,
-            LoadConflict::Ignore | LoadConflict::Error => self.duplicates += counts.duplicates,
+        if self.on_duplicate == LoadConflict::Replace {
+            self.deleted += counts.duplicates;
         }
     }
 

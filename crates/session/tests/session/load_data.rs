@@ -226,3 +226,22 @@ async fn a_distance_reads_the_variables_of_each_line() {
     load(&mut session, sql, "1\n2\n").await.unwrap();
     assert_eq!(rows(&mut session, "SELECT a, b FROM t ORDER BY a").await, [["1", "1"], ["2", "2"]]);
 }
+
+#[tokio::test]
+async fn a_bad_line_fails_a_replace_and_counts_as_skipped_otherwise() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    let setup = "CREATE TABLE p (id INT PRIMARY KEY); INSERT INTO p VALUES (1), (2);
+        CREATE TABLE t (id INT PRIMARY KEY, p INT CHECK (p <> 2), FOREIGN KEY (p) REFERENCES p (id));
+        INSERT INTO t VALUES (1, 1)";
+    run(&mut session, setup).await.unwrap();
+    for (file, code) in [("1\t9\n", 1452), ("1\t2\n", 3819), ("1\tnone\n", 1366), ("1\n", 1261)] {
+        let result = load(&mut session, "LOAD DATA LOCAL INFILE 'f' REPLACE INTO TABLE t", file).await;
+        assert_eq!(result.err().map(|error| error.code), Some(code), "{file}");
+        assert_eq!(rows(&mut session, "SELECT * FROM t").await, [["1", "1"]]);
+    }
+    let file = "1\t1\n2\t2\n3\t9\n4\t1\n";
+    let ok = load(&mut session, "LOAD DATA LOCAL INFILE 'f' INTO TABLE t", file).await.unwrap();
+    assert_eq!(ok.info, "Records: 4  Deleted: 0  Skipped: 3  Warnings: 3");
+    database.close().await;
+}

@@ -185,11 +185,11 @@ pub(crate) fn key_before_changes(
     key: &ForeignKeyInfo,
 ) -> Option<ForeignKeyInfo> {
     let old_name = |name: &CiName| {
-        let changed = changes.iter().copied().filter_map(|kind| match kind {
+        let mut changed = changes.iter().copied().filter_map(|kind| match kind {
             JobKind::AddColumn { column, .. } | JobKind::ModifyColumn { column, .. } => Some(column),
             _ => None,
         });
-        let Some(new) = changed.filter(|column| column.name == *name).last() else {
+        let Some(new) = changed.rfind(|column| column.name == *name) else {
             return Some(name.clone());
         };
         let old = table.column_by_id(new.id).filter(|old| old.generated_expr == new.generated_expr)?;

@@ -125,7 +125,7 @@ fn ddl_row(source: &Source, job: &Job) -> Option<Row> {
         ("DB_NAME", text(&job.schema_name)),
         ("TABLE_NAME", text(&job.table_name)),
         ("DESCRIPTION", if sees_text && !query.is_empty() { text(query) } else { text(job.kind.name()) }),
-        ("STATE", text(job.state.name())),
+        ("STATE", text(tidewater_ddl::internal::job_state_name(job))),
         ("START_TIME", source.time(micros_of(job.start_ts))),
         ("END_TIME", source.time(micros_of(job.finish_ts))),
         ("PROCESSED", Datum::UInt(job.row_count)),

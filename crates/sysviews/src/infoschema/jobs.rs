@@ -61,6 +61,6 @@ fn row(job: &Job, zone: &TimeZone) -> Row {
         table_time(job.start_ts, zone),
         table_time(job.start_ts, zone),
         table_time(job.finish_ts, zone),
-        text(job.state.name()),
+        text(tidewater_ddl::internal::job_state_name(job)),
     ]
 }

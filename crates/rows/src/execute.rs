@@ -27,8 +27,8 @@ use crate::insert::insert;
 use crate::key_query::KeyQuery;
 use crate::locked_row::advance_time;
 use crate::plans::{
-    Reading, generates_keys, may_assign_variables, reaches_other_rows, reading, runs_programs,
-    writes_only_temporary,
+    Reading, generates_keys, may_assign_variables, may_use_named_locks, reaches_other_rows, reading,
+    runs_programs, writes_only_temporary,
 };
 use crate::row_locks;
 use crate::session::{WriteContext, WriteSession};
@@ -251,7 +251,7 @@ pub struct Effects {
     user_vars: Option<BTreeMap<String, (Datum, FieldType)>>,
     /// The argument of LAST_INSERT_ID(n).
     next_last_insert_id: Option<u64>,
-    /// `None` in a nested statement, which runs again only with its host.
+    /// `None` if it cannot change them, and in a nested statement, which runs again only with its host.
     named_locks: Option<AssertUnwindSafe<SavedLocks>>,
 }
 
@@ -259,11 +259,12 @@ impl Effects {
     /// Records the warnings, the user variables, the last insert id and the named locks before the first attempt.
     pub fn save(planned: &Planned, context: &WriteContext<'_>) -> Self {
         let may_count = !context.is_nested() && may_assign_variables(planned);
+        let may_lock = !context.is_nested() && may_use_named_locks(planned);
         Self {
             warnings: context.eval.warnings.count(),
             user_vars: may_count.then(|| context.eval.user_vars.lock().clone()),
             next_last_insert_id: *context.eval.session.next_last_insert_id.lock(),
-            named_locks: (!context.is_nested()).then(|| AssertUnwindSafe(SavedLocks::save(context.eval))),
+            named_locks: may_lock.then(|| AssertUnwindSafe(SavedLocks::save(context.eval))),
         }
     }
 

@@ -54,6 +54,11 @@ pub(crate) fn may_assign_variables(planned: &Planned) -> bool {
     Facts::of(planned).may_assign_variables
 }
 
+/// Whether a statement may take or release a named lock.
+pub(crate) fn may_use_named_locks(planned: &Planned) -> bool {
+    Facts::of(planned).may_use_named_locks
+}
+
 /// Computed once for each plan.
 struct Facts {
     has_relatives: bool,
@@ -63,6 +68,7 @@ struct Facts {
     writes_only_temporary: bool,
     generates_keys: bool,
     may_assign_variables: bool,
+    may_use_named_locks: bool,
     input_types: Vec<FieldType>,
 }
 
@@ -91,7 +97,8 @@ impl Facts {
                 writes_only_temporary: !written.is_empty()
                     && written.iter().all(|own| own.source.info.id.is_of_session()),
                 generates_keys: matches!(&*planned.plan.root, PhysicalPlan::Insert(node) if has_generated_keys(node)),
-                may_assign_variables: runs_programs || may_assign(&planned.plan.root),
+                may_assign_variables: runs_programs || may_have(&planned.plan.root, Expr::sets_variable),
+                may_use_named_locks: runs_programs || may_have(&planned.plan.root, |expr| !expr.is_deterministic()),
                 input_types: input.map(|input| input.field_types()).unwrap_or_default(),
             }
         })
@@ -120,27 +127,27 @@ fn has_generated_keys(node: &Insert) -> bool {
         && unique.all(|index| index.columns.iter().any(|part| is_generated(part.offset)))
 }
 
-/// It is exact only for statements with VALUES or unique keys, to which a copy of the variables would matter.
-fn may_assign(plan: &PhysicalPlan) -> bool {
-    let assigns = |assignment: &Assignment| assignment.value.as_ref().is_some_and(Expr::sets_variable);
+/// Whether an expression of a plan may pass a test. It is exact only for statements with VALUES or unique keys, to
+/// which the cost of saving the session's state would matter.
+fn may_have(plan: &PhysicalPlan, test: fn(&Expr) -> bool) -> bool {
+    let assigns = |assignment: &Assignment| assignment.value.as_ref().is_some_and(test);
     match plan {
         PhysicalPlan::Insert(node) => match &node.source {
             InsertSource::Values(rows) if node.reads.is_none() => {
-                rows.iter().flatten().flatten().any(Expr::sets_variable)
-                    || node.on_duplicate.iter().any(assigns)
+                rows.iter().flatten().flatten().any(test) || node.on_duplicate.iter().any(assigns)
             }
             _ => true,
         },
         PhysicalPlan::Update(node) => {
             node.targets.iter().any(|target| target.assignments.iter().any(assigns))
-                || may_assign(&node.child)
+                || may_have(&node.child, test)
         }
-        PhysicalPlan::Delete(node) => may_assign(&node.child),
+        PhysicalPlan::Delete(node) => may_have(&node.child, test),
         PhysicalPlan::Selection(node) => {
-            node.conditions.iter().any(Expr::sets_variable) || deeper(|| may_assign(&node.child))
+            node.conditions.iter().any(test) || deeper(|| may_have(&node.child, test))
         }
         PhysicalPlan::Projection(node) => {
-            node.exprs.iter().any(Expr::sets_variable) || deeper(|| may_assign(&node.child))
+            node.exprs.iter().any(test) || deeper(|| may_have(&node.child, test))
         }
         PhysicalPlan::PointGet(_) | PhysicalPlan::BatchPointGet(_) => false,
         _ => true,

@@ -83,6 +83,9 @@ impl Write<'_> {
         {
             env.statement.updated_tables = node.targets.iter().map(|own| own.table.source.info.id).collect();
         }
+        if let Some(open) = transaction.current.as_mut().filter(|_| !env.statement.is_within_writer()) {
+            open.begin_programs();
+        }
         if let Some(open) = transaction.current.as_mut().filter(|_| self.autocommit) {
             transaction.contention.choose_kind(open, &planned, &env.vars);
         }
@@ -174,7 +177,7 @@ impl TransactionState {
     ) -> Result<T, SqlError> {
         env.statement.execution.start_ts = env.statement.execution.start_ts.max(self.start_ts());
         if let Some(open) = self.current.as_mut().filter(|_| !env.statement.is_within_writer()) {
-            open.forget_programs_snapshot();
+            open.end_programs();
         }
         let value = match result {
             Ok(value) => value,

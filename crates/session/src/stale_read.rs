@@ -51,6 +51,8 @@ impl TransactionState {
         let staleness = env.vars.hot.read_staleness_secs;
         let snapshot = match &self.named_snapshot {
             Some(named) => named.clone(),
+            // What a trigger or function reads for a write must be current.
+            None if env.statement.is_within_writer() => return Ok(()),
             None if staleness > 0 && !self.explicit && env.vars.hot.autocommit => {
                 let snapshot = env.db.past_snapshot(self.ago(env, staleness).await?).await?;
                 // Any replica may answer that knows what was then.

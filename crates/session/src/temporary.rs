@@ -60,6 +60,9 @@ impl Default for TemporaryTables {
     }
 }
 
+/// The temporary tables that a session had at some time.
+pub(crate) struct TemporaryNames(Vec<(DbId, Arc<TableInfo>)>);
+
 impl TemporaryTables {
     /// A schema with the session's own tables in it.
     pub(crate) fn over(&self, base: Arc<InfoSchema>) -> Arc<InfoSchema> {
@@ -105,8 +108,8 @@ impl TemporaryTables {
     }
 
     /// A mark for [`TransactionState::drop_temporary_since`].
-    pub(crate) fn changes(&self) -> i64 {
-        self.changes
+    pub(crate) fn names(&self) -> TemporaryNames {
+        TemporaryNames(self.tables.iter().map(|own| (own.database, Arc::clone(&own.info))).collect())
     }
 
     fn add(&mut self, database: &DbInfo, mut info: TableInfo) {
@@ -201,10 +204,12 @@ impl TransactionState {
         }
     }
 
-    /// Drops the tables that were created after [`TemporaryTables::changes`] returned `changes`.
-    pub(crate) fn drop_temporary_since(&mut self, changes: i64) {
-        let ids = self.temporary.tables.iter().map(|own| own.info.id);
-        let created: Vec<_> = ids.filter(|id| id.0 > TableId::OF_SESSION.start.0 + changes).collect();
+    /// Drops the tables that were created after `before`. One that has replaced another stays, as that one is gone.
+    pub(crate) fn drop_temporary_since(&mut self, before: &TemporaryNames) {
+        let is_new = |own: &&LocalTable| {
+            !before.0.iter().any(|(database, info)| *database == own.database && info.name == own.info.name)
+        };
+        let created: Vec<_> = self.temporary.tables.iter().filter(is_new).map(|own| own.info.id).collect();
         for id in created {
             self.change_temporary(TemporaryChange::Drop(id));
         }

@@ -27,6 +27,7 @@ use tidewater_executor::ExecError;
 use tidewater_locks::{Claim, SessionLocks};
 use tidewater_planner::{Plan, PushdownTarget};
 use tidewater_rows::{Contention, DmlError, WriteTransaction};
+use tidewater_txn::internal::uses_range_locks;
 use tidewater_txn::{Isolation as ReadIsolation, Snapshot, Transaction, TxnError, TxnKind, TxnOptions};
 use tidewater_types::internal::Shortcut;
 use tidewater_types::{SqlError, SqlMode, Warning, WarningLevel, on_heap};
@@ -62,14 +63,23 @@ struct View {
     schema: Arc<InfoSchema>,
 }
 
+/// The time of the non-locking reads in the triggers and functions of a statement that writes or locks.
+#[derive(Clone, Copy)]
+enum ProgramsTime {
+    /// That of the statement.
+    OfWriter,
+    /// The first read takes it. The statement's own may precede the commit of a transaction whose range or named lock
+    /// it has waited for.
+    OfFirstRead(Option<TimeStamp>),
+}
+
 /// A transaction under way.
 pub(crate) struct OpenTransaction {
     rows: WriteTransaction,
     listed: ListedTransaction,
     /// `None` until something is read without a lock, and where each statement has a snapshot of its own.
     view: Option<View>,
-    /// The time of the non-locking reads in the triggers and functions of the current statement.
-    programs_ts: Option<TimeStamp>,
+    programs_time: ProgramsTime,
     /// Its metadata locks.
     locks: Arc<LockSet>,
     /// A schema that is not newer than the time at which its writes read.
@@ -109,22 +119,26 @@ impl OpenTransaction {
         self.view = None;
     }
 
-    /// What the non-locking reads of triggers and functions see within a statement that writes. The first one takes the
-    /// timestamp: the statement's own may precede the commit of a transaction whose range or named lock it waited for.
-    async fn programs_snapshot(&mut self, env: &Environment) -> Result<Snapshot, SqlError> {
-        if !self.is_pessimistic() {
-            return Ok(self.writer_snapshot());
-        }
-        let ts = match self.programs_ts {
-            Some(ts) if ts >= self.txn.for_update_ts() => ts,
-            _ => *self.programs_ts.insert(env.db.services.current_ts().await?),
-        };
-        Ok(self.txn.snapshot_at(StartTs(ts), ReadIsolation::Snapshot))
+    /// Begins an attempt of an INSERT, UPDATE or DELETE. Only if it locks all that it reads can its triggers and
+    /// functions read at a later time without seeing half of another transaction.
+    pub(crate) fn begin_programs(&mut self) {
+        let locks_all = self.isolation != Isolation::ReadCommitted && uses_range_locks(&self.txn);
+        self.programs_time = if locks_all { ProgramsTime::OfFirstRead(None) } else { ProgramsTime::OfWriter };
     }
 
-    /// Makes the triggers and functions of the next statement take a new timestamp.
-    pub(crate) fn forget_programs_snapshot(&mut self) {
-        self.programs_ts = None;
+    /// Ends a statement that may have run triggers or functions.
+    pub(crate) fn end_programs(&mut self) {
+        self.programs_time = ProgramsTime::OfWriter;
+    }
+
+    async fn programs_snapshot(&mut self, env: &Environment) -> Result<Snapshot, SqlError> {
+        let ts = match self.programs_time {
+            ProgramsTime::OfFirstRead(Some(ts)) if ts >= self.txn.for_update_ts() => ts,
+            ProgramsTime::OfFirstRead(_) if self.is_pessimistic() => env.db.services.current_ts().await?,
+            _ => return Ok(self.writer_snapshot()),
+        };
+        self.programs_time = ProgramsTime::OfFirstRead(Some(ts));
+        Ok(self.txn.snapshot_at(StartTs(ts), ReadIsolation::Snapshot))
     }
 
     /// The schema at the time of the view, if there is one.
@@ -498,7 +512,7 @@ impl TransactionState {
                 ),
                 rows,
                 view,
-                programs_ts: None,
+                programs_time: ProgramsTime::OfWriter,
                 locks: self.take_early_locks(env),
                 first_schema: Arc::clone(&schema),
                 writer_schema: schema,
@@ -597,7 +611,7 @@ impl TransactionState {
             writer_schema: Arc::clone(&schema),
             is_stale: true,
             view: Some(View { snapshot, schema }),
-            programs_ts: None,
+            programs_time: ProgramsTime::OfWriter,
             savepoints: Vec::new(),
             schema_changes: None,
             claims: Vec::new(),
@@ -635,6 +649,7 @@ impl TransactionState {
         };
         let statement = &env.statement;
         match isolation {
+            _ if statement.stale_read.is_some() => false,
             Isolation::Serializable => self.locks_reads(env),
             // As in InnoDB: the subqueries of SET, DO, IF and RETURN, except in a function that a plain query calls.
             Isolation::RepeatableRead if statement.plans_expression && env.vars.hot.range_locks => {

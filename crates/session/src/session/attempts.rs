@@ -6,13 +6,14 @@ use tidewater_sysvars::SessionVariables;
 
 use super::Session;
 use crate::sequences::SequenceValues;
+use crate::temporary::TemporaryNames;
 
 /// The session before the first call of an attempt.
 pub(crate) struct BeforeCalls {
     vars: SessionVariables,
     found_rows: u64,
     sequence_values: SequenceValues,
-    temporary_changes: i64,
+    temporary_tables: TemporaryNames,
 }
 
 impl Session {
@@ -25,16 +26,16 @@ impl Session {
             vars: self.env.vars.clone(),
             found_rows: self.env.process.found_rows.load(Ordering::Relaxed),
             sequence_values: self.sequence_values.clone(),
-            temporary_changes: self.transaction.temporary.changes(),
+            temporary_tables: self.transaction.temporary.names(),
         }));
     }
 
     pub(super) fn restore_before_calls(&mut self) {
         let Some(before) = self.env.statement.before_calls.take() else { return };
-        let BeforeCalls { vars, found_rows, sequence_values, temporary_changes } = *before;
+        let BeforeCalls { vars, found_rows, sequence_values, temporary_tables } = *before;
         self.env.vars = vars;
         self.env.process.found_rows.store(found_rows, Ordering::Relaxed);
         self.sequence_values = sequence_values;
-        self.transaction.drop_temporary_since(temporary_changes);
+        self.transaction.drop_temporary_since(&temporary_tables);
     }
 }

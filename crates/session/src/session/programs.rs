@@ -45,7 +45,12 @@ impl ProgramSession for Session {
     }
 
     fn select_value<'a>(&'a mut self, query: &'a Statement, arguments: Arguments) -> Running<'a, Parameter> {
-        on_heap(|| self.value_of(query, arguments))
+        on_heap(|| async move {
+            if self.transaction.named_snapshot.is_some() {
+                self.transaction.choose_stale_read(&mut self.env).await?;
+            }
+            self.value_of(query, arguments).await
+        })
     }
 
     fn chain_results(

@@ -563,6 +563,7 @@ fn reads_of_the_past_go_by_the_schema_of_then() {
         let (mut on_a, mut on_b) = (a.session(), b.session());
         must(&mut on_a, "CREATE TABLE t (id INT PRIMARY KEY, v VARCHAR(20))").await;
         must(&mut on_a, "INSERT INTO t VALUES (1, '007')").await;
+        must(&mut on_a, "CREATE FUNCTION row_total() RETURNS INT RETURN (SELECT COUNT(*) FROM t)").await;
         must(&mut on_a, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await;
         let Answer::Rows(rows) = must(&mut on_a, "SELECT @@tidb_current_ts").await else { panic!("rows") };
         must(&mut on_a, "COMMIT").await;
@@ -580,6 +581,8 @@ fn reads_of_the_past_go_by_the_schema_of_then() {
             assert_eq!(rows, Answer::Rows(vec![vec!["1".to_owned(), "007".to_owned()]]));
             assert_eq!(run(on, "SELECT w FROM t").await.expect_err("there was none").code, 1054);
             assert_eq!(run(on, "DELETE FROM t").await.expect_err("it is past").code, 1105);
+            let counts = must(on, "SET @a = row_total(), @b = (SELECT COUNT(*) FROM t); SELECT @a, @b").await;
+            assert_eq!(counts, Answer::Rows(vec![vec!["1".to_owned(), "1".to_owned()]]));
             must(on, "SET tidb_snapshot = ''").await;
             let rows = must(on, "SELECT SUM(v), SUM(w) FROM t").await;
             assert_eq!(rows, Answer::Rows(vec![vec!["15".to_owned(), "14".to_owned()]]));

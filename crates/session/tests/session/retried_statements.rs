@@ -117,6 +117,12 @@ async fn a_trigger_changes_the_session_once() {
             "5",
         ),
         ("DO 0", "CREATE TEMPORARY TABLE x (v INT); INSERT INTO x VALUES (7)", "SELECT v FROM x", "7"),
+        (
+            "CREATE TEMPORARY TABLE x (v INT)",
+            "DROP TEMPORARY TABLE x; CREATE TEMPORARY TABLE x (v INT); INSERT INTO x VALUES (7)",
+            "SELECT v FROM x",
+            "7",
+        ),
         ("CREATE SEQUENCE s; DO NEXTVAL(s)", "SET NEW.v = LASTVAL(s); DO NEXTVAL(s)", "SELECT v FROM t", "1"),
     ] {
         let setup = format!("{setup}; {}", trigger(&format!("{body}; {UPDATE}")));

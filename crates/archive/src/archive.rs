@@ -23,6 +23,8 @@ use crate::storage::{self, HEADER, Patience, Storage};
 use crate::transfer::Transfer;
 
 const MANIFEST_SUFFIX: &str = "manifest";
+/// An empty object that is named after the oldest full backup that a running `PURGE` keeps.
+const PURGE_SUFFIX: &str = ".purge";
 const FORMAT: u32 = 1;
 /// The format of an archive with a random key, which master keys protect.
 const WRAPPED_KEY_FORMAT: u32 = 2;
@@ -90,6 +92,22 @@ impl Listing {
         segments.sort_unstable();
         Chain(segments)
     }
+
+    /// Returns the segments that no announced `PURGE` deletes.
+    fn lasting_chain(&self) -> Chain {
+        let notices = self.0.iter().filter(|name| name.ends_with(PURGE_SUFFIX));
+        let oldest = notices.filter_map(|name| Segment::of_object(name)).map(|(base, _)| base.until).max();
+        let mut chain = self.chain();
+        chain.0.retain(|segment| segment.until >= oldest.unwrap_or(0));
+        chain
+    }
+}
+
+/// Returns a new name for the object that announces a `PURGE` up to `base`.
+///
+/// A `PURGE` writes it before its last listing, and a backup lists after its commit, so one of them sees the other.
+pub(crate) fn purge_notice(base: Segment) -> String {
+    base.object(&format!("{}{PURGE_SUFFIX}", random_id()))
 }
 
 pub(crate) struct Archive {
@@ -228,7 +246,12 @@ impl Archive {
         // The first check keeps a ruined backup from ever being listed. The second covers a PURGE since the first.
         self.check_restorable(segment, manifest).await?;
         self.commit(segment, manifest).await?;
-        let Err(error) = self.check_restorable(segment, manifest).await else { return Ok(()) };
+        let mut checked = self.check_restorable(segment, manifest).await;
+        if checked.is_ok() && segment.kind != Kind::Full {
+            // A listing is not atomic. It can show the base, yet miss the notice of the PURGE that then deleted it.
+            checked = self.check_restorable(segment, manifest).await;
+        }
+        let Err(error) = checked else { return Ok(()) };
         let name = segment.object(MANIFEST_SUFFIX);
         let withdrawn = async {
             self.delete(&name).await?;
@@ -246,6 +269,10 @@ impl Archive {
             "a part of this backup"
         } else if segment.kind != Kind::Full && listing.chain().path_to(segment.after).is_err() {
             "the base of this backup"
+        } else if segment.kind != Kind::Full && listing.lasting_chain().path_to(segment.after).is_err() {
+            return Err(invalid(
+                "a running or interrupted PURGE deletes the base of this backup; take a full backup",
+            ));
         } else {
             return Ok(());
         };
@@ -263,6 +290,11 @@ impl Archive {
         let (seal, label) = (Arc::clone(&self.seal), name.clone());
         let stored = spawn_blocking(move || seal.close(&label, &content)).await??;
         self.storage.create(&name, stored).await.map_err(failure(&self.location))
+    }
+
+    /// Writes an object that [`purge_notice`] has named.
+    pub(crate) async fn announce_purge(&self, notice: &str) -> Result<()> {
+        self.storage.create(notice, Vec::new()).await.map_err(failure(&self.location))
     }
 
     /// Deletes the listed segments that end before `base`, and the objects of unfinished backups among them.
@@ -296,7 +328,7 @@ impl Archive {
         self.storage.sync_deletes().await.map_err(failure(&self.location))
     }
 
-    async fn delete(&self, name: &str) -> Result<()> {
+    pub(crate) async fn delete(&self, name: &str) -> Result<()> {
         self.storage.delete(name).await.map_err(failure(&self.location))
     }
 }

@@ -14,7 +14,7 @@ use tidewater_types::{ErrorCode, Warning};
 
 use super::options::Options;
 use super::{restore, show};
-use crate::archive::{Archive, Origin};
+use crate::archive::{Archive, Origin, purge_notice};
 use crate::capture::Capture;
 use crate::chain::{Kind, Segment};
 use crate::error::{ArchiveError, Result, invalid};
@@ -208,7 +208,7 @@ async fn purge(options: &Options<'_>) -> Result<()> {
     let time = options.time("UNTIL_TS")?.ok_or_else(|| invalid("PURGE BACKUP LOGS requires UNTIL_TS"))?;
     let (client, archive) = (&options.cx.services.client, Archive::open(&options.location).await?);
     let mut listing = archive.list().await?;
-    let base = loop {
+    let (base, notice) = loop {
         let Some(base) = listing.chain().sufficient_bases(time).next() else {
             warn(
                 options.cx,
@@ -218,12 +218,15 @@ async fn purge(options: &Options<'_>) -> Result<()> {
         };
         // Older backups are the last resort if this one is damaged.
         verify(options, base.until).await?;
-        // That takes long, and an incremental backup that needs an older base may have finished meanwhile.
+        let notice = purge_notice(base);
+        announce_purge(options, &notice).boxed().await;
+        // An incremental backup that needs an older base may have finished meanwhile. A later one sees the notice.
         listing = archive.list().await?;
         let is_sufficient = listing.chain().sufficient_bases(time).any(|other| other == base);
         if is_sufficient {
-            break base;
+            break (base, notice);
         }
+        archive.delete(&notice).await?;
     };
     let task = LogTask::load(client).await?.map(|(task, _)| task);
     if let Some(task) = &task
@@ -239,5 +242,16 @@ async fn purge(options: &Options<'_>) -> Result<()> {
     {
         warn(options.cx, format!("The check of the log in {} failed: {error}", task.location));
     }
-    deleted
+    // After a failure the notice stays, because a delete may still be under way.
+    deleted?;
+    archive.delete(&notice).await
+}
+
+/// A failure only causes a warning, because `PURGE` must be able to free storage that is full.
+async fn announce_purge(options: &Options<'_>, notice: &str) {
+    let announced =
+        async { Archive::open_with(&options.location, Patience::Short).await?.announce_purge(notice).await };
+    if let Err(error) = announced.await {
+        warn(options.cx, format!("A backup that finished during this PURGE may have lost its base: {error}"));
+    }
 }

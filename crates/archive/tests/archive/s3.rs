@@ -65,6 +65,27 @@ async fn temporary_failures_are_retried_and_others_are_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_backup_refuses_a_base_that_a_purge_is_about_to_delete() {
+    let (mut fixture, mock) = start("p").await;
+    let backup = "BACKUP TABLE t TO $archive";
+    let (old, new) = (fixture.backup(backup).await, fixture.backup(backup).await);
+    let purge = format!("PURGE BACKUP LOGS FROM $archive UNTIL_TS = {new}");
+    // This stops it between its last listing and its first delete.
+    mock.state.lock().failures.push_back(("DELETE", 403, "AccessDenied"));
+    fixture.refuse(&purge, "AccessDenied").await;
+    fixture.refuse(&format!("{backup} LAST_BACKUP = {old}"), "PURGE deletes the base").await;
+    let last = fixture.backup(&format!("{backup} INCREMENTAL")).await;
+
+    // Storage that accepts no more objects can still be purged.
+    mock.state.lock().failures.push_back(("PUT", 403, "QuotaExceeded"));
+    fixture.run(&purge).await;
+    assert_eq!(mock.keys().iter().filter(|key| key.ends_with(".manifest")).count(), 2);
+    fixture.run(&format!("PURGE BACKUP LOGS FROM $archive UNTIL_TS = {last}")).await;
+    assert_eq!(mock.keys().iter().filter(|key| key.ends_with(".purge")).count(), 1, "only the first is left");
+    assert_eq!(fixture.run("DROP TABLE t; RESTORE TABLE t FROM $archive; SELECT SUM(v) FROM t").await, ["6"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn folder_markers_are_ignored() {
     let (mut fixture, mock) = start("folder").await;
     let keys = ["folder/", "folder/.keep", "folder/notes.txt"];

@@ -66,6 +66,26 @@ fn a_failed_import_leaves_the_table_as_it_was() {
     fixture.fails("DELETE FROM t WHERE id = 1", "foreign key constraint fails");
 }
 
+/// The record of its staged table is no help if another node has discarded that in the meantime.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_import_itself_hands_its_rows_to_garbage_collection() {
+    let (directory, mut extensions) = (tempfile::tempdir().unwrap(), Extensions::default());
+    tidewater_import::register(&mut extensions);
+    let (options, new) = (OpenOptions::default(), Default::default());
+    let database =
+        tidewater_embedded::Database::open_with_extensions(options, &new, extensions).await.unwrap();
+    let (mut sql, ddl) = (database.connect().unwrap(), &database.sql().services().ddl);
+    let noted = async || {
+        ddl.with_meta(|meta| Box::pin(async move { meta.delete_ranges().await })).await.unwrap().len()
+    };
+    sql.execute("CREATE TABLE test.t (id INT PRIMARY KEY, n INT UNIQUE)", ()).await.unwrap();
+    let (path, before) = (directory.path().join("a.csv"), noted().await);
+    std::fs::write(&path, "id,n\n1,7\n2,7\n").unwrap();
+    let import = format!("IMPORT INTO test.t FROM '{}'", path.display());
+    assert!(sql.execute(&import, ()).await.unwrap_err().to_string().contains("Duplicate"));
+    assert!(noted().await > before);
+}
+
 #[test]
 fn a_row_that_commits_during_an_import_is_kept() {
     let mut fixture = Fixture::new();

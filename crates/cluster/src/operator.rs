@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures::future::BoxFuture;
+use tidewater_proto::internal::StatusRequest;
 use tidewater_proto::{PdService, metapb, pdpb};
 use tidewater_trust::internal::{NodeId, Token};
 use tidewater_types::clock::SystemClock;
@@ -127,7 +128,10 @@ impl Operator {
                     "node {id} cannot remove itself; run the command with the directory of another node"
                 )));
             }
-            let facts = self.facts(id).await?;
+            let mut facts = self.facts(id).await?;
+            if facts.live.contains(&id) {
+                facts.stranded = self.stranded_replicas(facts.store_of(id)).await?;
+            }
             let begin = |registry: &mut Registry| -> Result<()> {
                 if registry.node(id).is_some_and(|node| !node.is_leaving) {
                     facts.check(registry, id)?;
@@ -144,7 +148,9 @@ impl Operator {
     /// Continues a removal. Call it until it returns [`RemovalStep::Done`]. It fails if the removal was canceled.
     pub fn continue_removal(&self, id: NodeId) -> BoxFuture<'_, Result<RemovalStep>> {
         Box::pin(async move {
-            let facts = self.facts(id).await?;
+            let mut facts = self.facts(id).await?;
+            let destroyed = facts.store_of(id).filter(|store| store.state == StoreState::Destroyed);
+            facts.stranded = self.stranded_replicas(destroyed).await?;
             let step = facts.step(&self.registry_unless_canceled(id).await?, id)?;
             // Only after the member has moved, because the node stops when its store is empty.
             if let (RemovalStep::MoveReplicas(_), Some(store)) = (&step, facts.store_of(id))
@@ -237,7 +243,16 @@ impl Operator {
             replicas_wanted: replicas_wanted(replicas_default, &regions),
             stores,
             heard,
+            stranded: 0,
         })
+    }
+
+    /// Returns the value of [`Facts::stranded`] for a store. It takes a survey of the cluster, so it is asked rarely.
+    async fn stranded_replicas(&self, store: Option<&Store>) -> Result<usize> {
+        let Some(store) = store else { return Ok(0) };
+        let request = StatusRequest { header: None, stopping: vec![format!("?{}", store.id)] };
+        let response = self.link.call(self.link.pd().await?.cluster_status(request)).await?;
+        Ok(stranded_in(&response.json, store.id))
     }
 
     async fn regions_on(&self, stores: &[u64]) -> Result<Vec<pdpb::Region>> {
@@ -260,6 +275,13 @@ impl Operator {
 
 fn too_late(id: NodeId) -> ClusterError {
     ClusterError::Rejected(format!("the removal of node {id} can no longer be canceled"))
+}
+
+/// Reads the number of a store's stranded replicas from the status of the cluster.
+pub(crate) fn stranded_in(status: &str, store_id: u64) -> usize {
+    let status: serde_json::Value = serde_json::from_str(status).unwrap_or_default();
+    let store = status["stores"].as_array().into_iter().flatten().find(|store| store["id"] == store_id);
+    store.and_then(|store| store["stranded_replicas"].as_u64()).unwrap_or(0) as usize
 }
 
 /// The stores of a region's voters.

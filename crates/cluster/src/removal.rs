@@ -40,6 +40,8 @@ pub(crate) struct Facts {
     pub(crate) replicas_wanted: usize,
     /// The regions with a replica on the node that is to be removed, and the stores of their voters.
     pub(crate) regions: BTreeMap<u64, Vec<u64>>,
+    /// How many of these replicas the placement rules allow on no other store.
+    pub(crate) stranded: usize,
 }
 
 impl Facts {
@@ -72,6 +74,13 @@ impl Facts {
                     "cannot remove the running node {id}: its regions need {wanted} replicas, but only {left} \
                      running stores would remain; add a node first (a stopped node counts as running for about \
                      10 seconds)"
+                )));
+            }
+            if self.stranded > 0 {
+                return Err(ClusterError::Rejected(format!(
+                    "cannot remove the running node {id}: the placement rules allow {} of its replicas on no \
+                     other store; add a node that satisfies them, or change the placement policy",
+                    self.stranded
                 )));
             }
             return Ok(());
@@ -109,7 +118,7 @@ impl Facts {
                 RemovalStep::WriteOff(store.id)
             }
             _ if node.is_some() => RemovalStep::Deny,
-            Some(_) if regions > 0 && self.stores_left(registry, id) >= self.replicas_wanted => {
+            Some(_) if regions > self.stranded && self.stores_left(registry, id) >= self.replicas_wanted => {
                 RemovalStep::MoveReplicas(regions)
             }
             _ => RemovalStep::Done { regions_short: regions },

@@ -12,7 +12,7 @@ use tidewater_trust::internal::{Authority, Fingerprint, NodeId, NodeKey, Token};
 use crate::internal::{Agent, ClusterError, NodeDirectory, Profile, Refusal, RemovalStep};
 use crate::link::{Seat, Store, StoreState};
 use crate::members::{self, Change, Situation};
-use crate::operator::{find, replicas_wanted};
+use crate::operator::{find, replicas_wanted, stranded_in};
 use crate::registry::{FORMAT, Node, Registry, TokenRecord};
 use crate::removal::Facts;
 use crate::rotation::Trust;
@@ -52,6 +52,7 @@ fn facts(count: u64, dead: &[u64]) -> Facts {
         heard: BTreeSet::new(),
         replicas_wanted: 3,
         regions: BTreeMap::from([(10, vec![1, 2, 3])]),
+        stranded: 0,
     }
 }
 
@@ -179,6 +180,20 @@ fn a_removal_needs_room_for_the_replicas_or_a_majority_without_them() {
     let mut other_is_leaving = registry(4);
     other_is_leaving.nodes[0].is_leaving = true;
     assert!(facts(4, &[]).check(&other_is_leaving, NodeId(3)).is_err());
+}
+
+#[test]
+fn a_removal_does_not_wait_for_replicas_that_the_rules_keep_in_place() {
+    let stranded = stranded_in(r#"{"stores": [{"id": 1}, {"id": 3, "stranded_replicas": 1}]}"#, 3);
+    let (id, mut registry) = (NodeId(3), registry(4));
+    let error = Facts { stranded, ..facts(4, &[]) }.check(&registry, id).unwrap_err();
+    assert!(error.to_string().contains("placement rules"), "{error}");
+
+    let mut dead = Facts { stranded, ..facts(4, &[3]) };
+    dead.check(&registry, id).unwrap();
+    dead.stores[2].state = StoreState::Destroyed;
+    registry.deny(id, "h3".to_owned());
+    assert_eq!(dead.step(&registry, id).unwrap(), RemovalStep::Done { regions_short: 1 });
 }
 
 #[test]

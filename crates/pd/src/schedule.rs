@@ -45,6 +45,7 @@ mod rules;
 mod scatter;
 mod schedulers;
 mod status;
+mod stranded;
 
 use std::time::Duration;
 
@@ -66,6 +67,7 @@ pub(crate) use operators::Operators;
 pub(crate) use rules::{LOCATION_LABELS_MAX, RULES_MAX, Rules};
 pub(crate) use scatter::REASON as SCATTER;
 pub(crate) use schedulers::Rest;
+pub(crate) use stranded::is_stranded;
 
 pub use operator::{OperatorKind, OperatorResult, SplitPolicy, Step};
 pub use rules::{LabelConstraint, LabelOp, PlacementRule, ReplicaRole};

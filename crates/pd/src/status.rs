@@ -101,6 +101,9 @@ pub struct StoreStatus {
     pub removing: bool,
     /// The replicas that are assigned to it.
     pub replicas: u64,
+    /// For a store that the request names: its replicas that the placement rules allow on no other store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stranded_replicas: Option<u64>,
     /// The regions that it leads now.
     pub leaders: u64,
     /// The regions with a voter on it that are unavailable.

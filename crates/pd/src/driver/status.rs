@@ -12,7 +12,7 @@ use tidewater_proto::{PdError, metapb};
 use super::PlacementDriver;
 use super::checks::{invalid, is_gone, is_tombstone};
 use crate::cluster::StoreRecord;
-use crate::schedule::{Context, ReplicaRole};
+use crate::schedule::{Context, ReplicaRole, is_stranded};
 use crate::status::{
     self, ClusterStatus, Condition, Facts, Liveness, MemberFacts, MemberStatus, RegionFacts, StoreFacts,
     StoreStatus,
@@ -42,7 +42,13 @@ impl PlacementDriver {
     ) -> Result<ClusterStatus, PdError> {
         let assess = |facts: &Facts| {
             let selection = (!stopping.is_empty()).then(|| status::select(facts, stopping));
-            Ok(status::assess(facts, selection.transpose().map_err(invalid)?.as_ref()))
+            let selection = selection.transpose().map_err(invalid)?;
+            let mut status = status::assess(facts, selection.as_ref());
+            for store in &mut status.stores {
+                let is_named = selection.as_ref().is_some_and(|it| it.stores.contains(&store.id));
+                store.stranded_replicas = is_named.then(|| self.stranded_replicas(store.id));
+            }
+            Ok(status)
         };
         let (members, reports) = tokio::join!(members, self.survey());
         let facts = self.facts(members, &reports);
@@ -105,6 +111,21 @@ impl PlacementDriver {
             members,
             regions: regions.collect(),
         }
+    }
+
+    /// A store that is down counts as a place for a replica, because it may return.
+    fn stranded_replicas(&self, store_id: u64) -> u64 {
+        let (plans, cluster) = (self.plans.lock(), self.cluster.read());
+        let ctx = plans.coordinator.context(&plans.config, &cluster, self.clock.now_micros());
+        let Some(leaving) = ctx.store(store_id) else { return 0 };
+        let mut staying: Vec<&metapb::Store> = cluster.stores.values().map(|record| &record.store).collect();
+        staying.retain(|store| store.id != store_id && !is_gone(store) && !ctx.is_leaving(store.id));
+        let ids = cluster.regions.of_store(store_id).into_iter().flat_map(|regions| &regions.peers);
+        let stranded = ids.filter_map(|id| cluster.regions.by_id(*id)).filter(|record| {
+            let rules = cluster.rules.wanted(&record.region.start_key, ctx.replication.max_replicas);
+            is_stranded(&rules, &record.region, &leaving.store, &staying)
+        });
+        stranded.count() as u64
     }
 
     fn store_facts(

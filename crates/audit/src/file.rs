@@ -152,3 +152,22 @@ fn seal(keyring: &Keyring, lines: &[u8]) -> io::Result<Vec<u8>> {
     }
     Ok(sealed)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_moved_file_is_synced_before_it_is_closed() {
+        let directory = tempfile::tempdir().unwrap();
+        let rotation = Rotation { bytes_max: 1 << 20, files_max: 1 };
+        let mut log = LogFile::open(&directory.path().join("audit.log")).unwrap();
+        log.append(&mut b"{}\n{}\n".to_vec(), rotation).unwrap();
+        // To the log, this looks like a move. A pipe cannot be synced, so the attempt shows as a failure.
+        let (_reader, writer) = io::pipe().unwrap();
+        log.file = File::from(std::os::fd::OwnedFd::from(writer));
+        let mut lines = b"{}\n".to_vec();
+        assert!(log.append(&mut lines, rotation).is_err());
+        assert_eq!((log.lost, &lines[..]), (2, &b"{}\n"[..]));
+    }
+}

@@ -84,6 +84,10 @@ pub fn run_salvage(options: Salvage) -> anyhow::Result<()> {
 
 /// The error of a server that cannot open its data directory.
 pub fn refusal(error: &OpenError, data: &Path) -> anyhow::Error {
+    // The SQL layer may have created or upgraded the system tables before it failed.
+    if matches!(error, OpenError::Sql(_)) {
+        return anyhow!("{error}");
+    }
     let advice = match error.is_damage() {
         true => " Restore the files or a backup, or run `tidewater check` and `tidewater salvage`.",
         false => "",

@@ -10,6 +10,7 @@ mod check;
 mod column;
 mod group;
 mod index;
+mod new_keys;
 mod order;
 mod partition;
 mod rebuild;
@@ -39,6 +40,7 @@ use crate::foreign_keys::{has_index, implicit_index, inherited_index, redundant_
 use partition::{is_on_partitions, replaces_partitioning};
 
 pub(crate) use column::{depends, position_offset, set_implicit_origin_default};
+pub use new_keys::{discard_key, hide_new_keys, publish_keys};
 pub(crate) use partition::check_exchange;
 pub use rebuild::{AlteredCopy, plan_copy, plan_detach};
 
@@ -154,6 +156,7 @@ fn plan_steps(
     }
     if mode == Mode::Online && !(planner.rebuilds || table.id.is_temporary()) {
         planner.steps = relax::postpone(table, &planner.table, std::mem::take(&mut planner.steps));
+        relax::replace_keys_late(table, &planner.table, &mut planner.steps);
         if relax::needs_copy(table, &planner.steps) {
             planner.rebuild_with_same_result();
         }

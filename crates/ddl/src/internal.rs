@@ -2,6 +2,7 @@
 
 pub use crate::alter::plan_alter_in_transaction;
 pub use crate::alter::plan_detach;
+pub use crate::alter::{discard_key, hide_new_keys, publish_keys};
 pub use crate::branches::{
     BranchChange, ClonedTable, DatabaseClone, Source, change_branch, current_pins, has_base, refuse_on_branch,
 };
@@ -13,3 +14,4 @@ pub use crate::meta::journal::{JournalStep, has_journal, read_journal};
 pub use crate::meta::materialized_views::{alter_materialized_view, refresh_state};
 pub use crate::transaction::locks::until_deadlock;
 pub use crate::transaction::{Checkpoint, PrivateSchema, SchemaTransaction, not_transactional};
+pub use crate::validation::Validation;

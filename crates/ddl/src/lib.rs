@@ -61,6 +61,7 @@ mod table_leases;
 mod table_locks;
 mod table_versions;
 mod transaction;
+mod validation;
 mod worker;
 
 pub use alter::{AlterContext, AlterStep, AlteredCopy, check_new_name, plan_alter, plan_copy};

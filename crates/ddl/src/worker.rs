@@ -29,6 +29,7 @@ use crate::metadata_locks::MetadataLocks;
 use crate::queue::Unfinished;
 use crate::schema::SchemaCache;
 use crate::signals::{Signals, Topic};
+use crate::validation::Validations;
 
 /// Jobs that backfill at the same time.
 const BACKFILLS_MAX: usize = 16;
@@ -50,6 +51,8 @@ pub struct Ddl {
     pub(crate) backfill_meters: std::sync::OnceLock<Box<dyn Fn() -> Option<Meter> + Send + Sync>>,
     /// The unpublished tables that sessions of this node are filling.
     pub(crate) staged: Mutex<BTreeSet<TableId>>,
+    /// The tables whose constraints this node is validating.
+    pub(crate) validations: Mutex<Validations>,
     /// The IDs of the lock requests that transactions of this node still need.
     pub(crate) owned_requests: Mutex<BTreeSet<i64>>,
     /// Sessions that wait for the end of a job, by the job's id.
@@ -78,6 +81,7 @@ tidewater_types::internal::send_and_sync!(Ddl {
     backfills,
     backfill_meters,
     staged,
+    validations,
     owned_requests,
     waiting,
     unfinished,
@@ -125,6 +129,7 @@ impl Ddl {
                 backfills: Semaphore::new(BACKFILLS_MAX),
                 backfill_meters: Default::default(),
                 staged: Mutex::default(),
+                validations: Mutex::default(),
                 owned_requests: Mutex::default(),
                 waiting: Mutex::default(),
                 unfinished: Mutex::default(),

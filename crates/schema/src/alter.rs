@@ -5,7 +5,9 @@ use std::sync::Arc;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{DbInfo, InfoSchema, JobKind, TableInfo};
 use tidewater_codec::DbId;
-use tidewater_ddl::internal::{has_base, plan_alter_in_transaction, refuse_on_branch};
+use tidewater_ddl::internal::{
+    Validation, has_base, hide_new_keys, plan_alter_in_transaction, refuse_on_branch,
+};
 use tidewater_ddl::{AlterContext, AlterStep, foreign_keys, plan_alter};
 use tidewater_parser::ast::{self, ObjectName};
 use tidewater_statement::StatementContext;
@@ -18,6 +20,7 @@ use crate::auto_increment::{
 use crate::charsets::with_new_collations_named;
 use crate::check::{verify_check, verify_exchange, verify_foreign_key};
 use crate::define::{Outcome, Plans};
+use crate::hidden_constraints::publish_foreign_keys;
 use crate::host::SchemaHost;
 use crate::jobs::{run_planned_job, run_to_completion, run_undo};
 use crate::lookup::{base_table, check_rename_rights, check_right, define_context, writable_database};
@@ -204,7 +207,7 @@ fn exchanged_table(
 async fn run_steps(
     cx: &StatementContext,
     host: &mut dyn SchemaHost,
-    steps: Vec<AlterStep>,
+    mut steps: Vec<AlterStep>,
     database: &DbInfo,
     table: &TableInfo,
     sql: &str,
@@ -220,6 +223,18 @@ async fn run_steps(
         AlterStep::VerifyForeignKey { .. } => cx.vars.hot.foreign_key_checks,
         AlterStep::Job(_) | AlterStep::Note { .. } => false,
     });
+    // No other session sees the changes of a transaction before they are validated.
+    let is_online = cx.private_schema.is_none();
+    let _validation = if is_online && last_validation.is_some() {
+        Some(Box::pin(Validation::begin(&cx.services.ddl, table.id)).await)
+    } else {
+        None
+    };
+    let mut hidden_keys = Vec::new();
+    if is_online && cx.vars.hot.foreign_key_checks {
+        hidden_keys.extend(foreign_keys::added_by(&steps).iter().map(|key| key.id));
+        hide_new_keys(&mut steps);
+    }
     for (position, step) in steps.into_iter().enumerate() {
         match step {
             AlterStep::Job(kind) => {
@@ -263,9 +278,15 @@ async fn run_steps(
                 way_back = Some(undo);
             }
             AlterStep::VerifyForeignKey { key, undo } => {
-                if cx.vars.hot.foreign_key_checks
-                    && let Err(error) = verify_foreign_key(cx, host, table.id, &key).await
-                {
+                let mut result = Ok(());
+                if cx.vars.hot.foreign_key_checks {
+                    result = verify_foreign_key(cx, host, table.id, &key).await;
+                }
+                // Foreign keys are validated after all CHECK constraints.
+                if result.is_ok() && last_validation == Some(position) && !hidden_keys.is_empty() {
+                    result = Box::pin(publish_foreign_keys(cx, host, table.id, &hidden_keys, sql)).await;
+                }
+                if let Err(error) = result {
                     run_undo(cx, host, undo, database, table, sql).await?;
                     return Err(error);
                 }

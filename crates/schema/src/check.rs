@@ -20,12 +20,17 @@ pub(crate) async fn verify_check(
     let schema = cx.schema();
     // Earlier steps of the statement may have renamed the table; one that is gone has no rows.
     let Some((database, table)) = schema.located_table(table) else { return Ok(()) };
-    let [database, table] = [database, &table.name].map(|name| quote_identifier(name.as_str(), '`'));
-    let text = format!("SELECT 1 FROM {database}.{table} WHERE NOT {} LIMIT 1", check.expr);
+    let text = violation_query(database, table, check);
     match first_value_now(host, &schema, &text).await? {
         Datum::Null => Ok(()),
         _ => Err(SqlError::with(ErrorCode::CheckConstraintViolated, &[&check.name])),
     }
+}
+
+/// Returns a query that finds a row if one breaks the constraint.
+pub(crate) fn violation_query(database: &CiName, table: &TableInfo, check: &CheckInfo) -> String {
+    let [database, table] = [database, &table.name].map(|name| quote_identifier(name.as_str(), '`'));
+    format!("SELECT 1 FROM {database}.{table} WHERE NOT {} LIMIT 1", check.expr)
 }
 
 /// 1737 if a row would come into a table whose CHECK constraints it breaks.
@@ -77,13 +82,22 @@ pub(crate) async fn verify_foreign_key_in(
     let Some((database, table)) = schema.located_table(table) else { return Ok(()) };
     // Other changes of the statement may have renamed what the key refers to.
     let key = table.foreign_keys.iter().find(|own| own.id == key.id).unwrap_or(key);
+    let text = orphan_query(database, table, key);
+    match first_value_now(host, &schema, &text).await? {
+        Datum::Null => Ok(()),
+        _ => Err(SqlError::with(ErrorCode::NoReferencedRow2, &[&key.describe(database, &table.name)])),
+    }
+}
+
+/// Returns a query that finds a row if one has no parent.
+pub(crate) fn orphan_query(database: &CiName, table: &TableInfo, key: &ForeignKeyInfo) -> String {
     let quoted = |name: &CiName| quote_identifier(name.as_str(), '`');
     let given: Vec<_> =
         key.columns.iter().map(|column| format!("c.{} IS NOT NULL", quoted(column))).collect();
     let pairs = key.columns.iter().zip(&key.ref_columns);
     let equal: Vec<_> =
         pairs.map(|(own, parent)| format!("c.{} = p.{}", quoted(own), quoted(parent))).collect();
-    let text = format!(
+    format!(
         "SELECT 1 FROM {}.{} c WHERE {} AND NOT EXISTS (SELECT 1 FROM {}.{} p WHERE {}) LIMIT 1",
         quoted(database),
         quoted(&table.name),
@@ -91,11 +105,7 @@ pub(crate) async fn verify_foreign_key_in(
         quoted(&key.ref_schema),
         quoted(&key.ref_table),
         equal.join(" AND ")
-    );
-    match first_value_now(host, &schema, &text).await? {
-        Datum::Null => Ok(()),
-        _ => Err(SqlError::with(ErrorCode::NoReferencedRow2, &[&key.describe(database, &table.name)])),
-    }
+    )
 }
 
 /// The first value of a query's first row, as things are; NULL if it has no rows.

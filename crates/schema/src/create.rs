@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tidewater_accounts::Rights;
-use tidewater_catalog::{ColumnInfo, DbInfo, JobKind, TableInfo};
+use tidewater_catalog::{ColumnInfo, DbInfo, JobKind, SchemaState, TableInfo};
 use tidewater_ddl::define::{build_table_like, build_table_with};
-use tidewater_ddl::internal::not_transactional;
+use tidewater_ddl::internal::{Validation, not_transactional};
 use tidewater_ddl::{JobOptions, StagedTable, foreign_keys};
 use tidewater_parser::ast::{self, ObjectName, Temporary};
 use tidewater_statement::error::{from_ddl, sql_error, wrong_object};
@@ -15,6 +15,7 @@ use tidewater_types::{ErrorCode, SqlError};
 use crate::charsets::with_collations_named;
 use crate::check::verify_foreign_key;
 use crate::define::Outcome;
+use crate::hidden_constraints::publish_foreign_keys;
 use crate::host::{Fill, SchemaHost, TemporaryChange};
 use crate::jobs::{number_table, run_job, run_job_with, run_undo};
 use crate::lookup::{check_right, define_context, writable_database};
@@ -208,18 +209,35 @@ pub(crate) async fn publish_staged_table(
 ) -> Result<(), SqlError> {
     let mut options = JobOptions::default();
     options.is_staged = true;
-    let kind = JobKind::CreateTable { table: Box::new(table.clone()) };
-    run_job_with(cx, host, kind, database, Some(table), options, sql).await?;
-    // Until now other sessions could delete parent rows without seeing these children.
-    for key in &table.foreign_keys {
-        if cx.vars.hot.foreign_key_checks
-            && let Err(error) = verify_foreign_key(cx, host, table.id, key).await
-        {
-            run_undo(cx, host, JobKind::DropTable, database, table, sql).await?;
-            return Err(error);
-        }
+    let mut created = Box::new(table.clone());
+    if !cx.vars.hot.foreign_key_checks || table.foreign_keys.is_empty() {
+        let kind = JobKind::CreateTable { table: created };
+        return run_job_with(cx, host, kind, database, Some(table), options, sql).await;
     }
-    Ok(())
+    // Until the table is published, other sessions can delete parent rows without seeing these children.
+    created.foreign_keys.iter_mut().for_each(|key| key.state = SchemaState::WriteOnly);
+    let _validation = Validation::begin(&cx.services.ddl, table.id).await;
+    let kind = JobKind::CreateTable { table: created };
+    run_job_with(cx, host, kind, database, Some(table), options, sql).await?;
+    let result = validate_foreign_keys(cx, host, table, sql).await;
+    if result.is_err() {
+        run_undo(cx, host, JobKind::DropTable, database, table, sql).await?;
+    }
+    result
+}
+
+async fn validate_foreign_keys(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    table: &TableInfo,
+    sql: &str,
+) -> Result<(), SqlError> {
+    let mut ids = Vec::new();
+    for key in &table.foreign_keys {
+        verify_foreign_key(cx, host, table.id, key).await?;
+        ids.push(key.id);
+    }
+    publish_foreign_keys(cx, host, table.id, &ids, sql).await
 }
 
 /// Writes the rows of CREATE TABLE .. AS SELECT.

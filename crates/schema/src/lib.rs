@@ -39,6 +39,7 @@ mod define;
 mod drop;
 mod flashback;
 mod gc;
+mod hidden_constraints;
 mod host;
 mod incompatible;
 mod jobs;
@@ -91,6 +92,7 @@ pub mod internal {
     pub use crate::branch::{BranchOutcome, drop_expired_branches, run_branch, until_next_expiry};
     pub use crate::columnar::automatic::{Action, AutoColumnar, AutoColumnarState, Decision, Phase, Record};
     pub use crate::gc::start_collection;
+    pub use crate::hidden_constraints::ConstraintRecovery;
     pub use crate::materialized::{
         FeedRequest, Maintainer, Moment, RefreshHost, RowStream, VisitChange, create_text, proposed_view,
         run_materialized_view, schedule_text,

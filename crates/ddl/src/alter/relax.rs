@@ -5,6 +5,7 @@
 use tidewater_catalog::{CiName, ColumnInfo, ColumnPosition, JobKind, TableInfo};
 
 use super::group::{is_postponed, may_fail, needs_first};
+use super::new_keys::adds_key;
 use super::{AlterStep, Planned, depends};
 use crate::foreign_keys::key_before_changes;
 use crate::reorg::rewrites;
@@ -29,6 +30,20 @@ pub(super) fn postpone(old: &TableInfo, new: &TableInfo, mut steps: Vec<Planned>
         }
     }
     staying.into_iter().rev().chain(postponed.into_iter().rev()).chain(removals).collect()
+}
+
+/// Moves the removal of a foreign key next to the addition that reuses its name, if no change between them needs it.
+pub(super) fn replace_keys_late(old: &TableInfo, new: &TableInfo, steps: &mut [Planned]) {
+    for position in (0..steps.len()).rev() {
+        let Some(removal) = steps[position].change() else { continue };
+        let JobKind::DropForeignKey { name } = removal else { continue };
+        let later = &steps[position + 1..];
+        let needs_it = |step: &Planned| step.change().is_some_and(|kind| relies_on(old, new, kind, removal));
+        let Some(distance) = later.iter().position(needs_it) else { continue };
+        if later[distance].change().is_some_and(|kind| adds_key(kind, name)) {
+            steps[position..=position + distance].rotate_left(1);
+        }
+    }
 }
 
 /// Whether such a change still precedes a step that may fail, and a copy would avoid that.

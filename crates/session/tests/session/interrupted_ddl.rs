@@ -117,28 +117,89 @@ fn routine_grants_end_with_their_database_after_a_late_kill_or_an_expiry() {
     });
 }
 
-#[test]
-fn repeating_an_interrupted_alter_check_validates_and_publishes_it() {
-    const ENFORCE: &str = "ALTER TABLE t ALTER CHECK c ENFORCED";
+const CONSTRAINED: &str = "CREATE TABLE p (id INT PRIMARY KEY); INSERT INTO p VALUES (1);
+    CREATE TABLE t (a INT, b INT, CONSTRAINT c CHECK (a > 0) NOT ENFORCED,
+        CONSTRAINT f FOREIGN KEY (b) REFERENCES p (id))";
+const ADD_KEY: &str = "ALTER TABLE t ADD CONSTRAINT g FOREIGN KEY (a) REFERENCES p (id)";
+const REPLACE_KEY: &str =
+    "ALTER TABLE t DROP FOREIGN KEY f, ADD CONSTRAINT f FOREIGN KEY (a) REFERENCES p (id)";
+const CHECK_ON_A: &str = "CHECK ((`a` > 0))";
+const KEY_ON_A: &str = "FOREIGN KEY (`a`)";
+const KEY_ON_B: &str = "FOREIGN KEY (`b`)";
+
+/// Runs a statement whose node stops while `row` is uncommitted. Returns the definition of `t` afterward, and the
+/// errors of inserts with a bad `a` and with a bad `b`.
+fn after_loss_of_node(statement: &str, row: &str) -> (String, [u16; 2]) {
     simulate(1, async {
         let cluster = Cluster::new(1, calm()).await;
         let (owner, other) = (cluster.sql(0).await, cluster.sql(1).await);
         let mut session = owner.session();
-        ok(&mut session, "CREATE TABLE t (a INT, CONSTRAINT c CHECK (a > 0) NOT ENFORCED)").await;
-        ok(&mut session, "BEGIN; INSERT INTO t VALUES (0)").await;
-        let alter = other.spawn(ENFORCE);
+        ok(&mut session, CONSTRAINED).await;
+        ok(&mut session, &format!("BEGIN; INSERT INTO t VALUES {row}")).await;
+        let alter = other.spawn(statement);
         sleep(Duration::from_secs(1)).await;
         other.database.close().await;
         alter.await.unwrap().unwrap_err();
         ok(&mut session, "COMMIT").await;
         sleep(Duration::from_secs(15)).await;
-        assert_eq!(code(&mut session, "INSERT INTO t VALUES (0)").await, 3819);
+        let bad_a = code(&mut session, "INSERT INTO t VALUES (0, 1)").await;
+        let bad_b = code(&mut session, "INSERT INTO t VALUES (1, 0)").await;
+        (values(&mut session, "SHOW CREATE TABLE t").await, [bad_a, bad_b])
+    })
+}
 
-        assert_eq!(code(&mut session, ENFORCE).await, 3819);
+#[test]
+fn a_check_whose_node_was_lost_is_enforced_only_if_the_rows_satisfy_it() {
+    for (row, bad_a) in [("(0, 1)", 0), ("(1, 1)", 3819)] {
+        let (definition, errors) = after_loss_of_node("ALTER TABLE t ALTER CHECK c ENFORCED", row);
+        assert_eq!(errors, [bad_a, 1452], "{row}");
+        assert!(definition.contains(CHECK_ON_A), "{definition}");
+        assert_eq!(definition.contains("NOT ENFORCED"), bad_a == 0, "{definition}");
+    }
+}
+
+#[test]
+fn a_foreign_key_whose_node_was_lost_remains_only_if_the_rows_satisfy_it() {
+    for (statement, row, expected) in [
+        (ADD_KEY, "(0, 1)", [0, 1452]),
+        (ADD_KEY, "(1, 1)", [1452, 1452]),
+        (REPLACE_KEY, "(0, 1)", [0, 1452]),
+        (REPLACE_KEY, "(1, 1)", [1452, 0]),
+    ] {
+        let (definition, errors) = after_loss_of_node(statement, row);
+        assert_eq!(errors, expected, "{statement} {row}");
+        let shown = [KEY_ON_A, KEY_ON_B].map(|key| definition.contains(key));
+        assert_eq!(shown, expected.map(|error| error != 0), "{definition}");
+    }
+}
+
+#[test]
+fn a_replaced_foreign_key_holds_until_its_successor_is_validated() {
+    simulate(1, async {
+        let node = Cluster::new(1, calm()).await.sql(0).await;
+        let mut session = node.session();
+        ok(&mut session, CONSTRAINED).await;
+        let before = values(&mut session, "SHOW CREATE TABLE t").await;
+        ok(&mut session, "BEGIN; INSERT INTO t VALUES (0, 1)").await;
+        let alter = node.spawn(REPLACE_KEY);
+        sleep(Duration::from_secs(1)).await;
+        ok(&mut session, "COMMIT").await;
+        while !alter.is_finished() {
+            let schema = node.database.services().schema();
+            let keys = &schema.table("test", "t").unwrap().foreign_keys;
+            assert!(
+                keys.iter().filter(|key| key.state.is_public()).map(|key| key.columns[0].as_str()).eq(["b"])
+            );
+            sleep(Duration::from_millis(1)).await;
+        }
+        assert_eq!(alter.await.unwrap().unwrap_err().code, 1452);
+        assert_eq!(values(&mut session, "SHOW CREATE TABLE t").await, before);
+
         ok(&mut session, "DELETE FROM t").await;
-        ok(&mut session, ENFORCE).await;
+        ok(&mut session, REPLACE_KEY).await;
+        ok(&mut session, "INSERT INTO t VALUES (1, 0)").await;
         let definition = values(&mut session, "SHOW CREATE TABLE t").await;
-        assert!(definition.contains("CHECK") && !definition.contains("NOT ENFORCED"), "{definition}");
+        assert!(definition.contains(KEY_ON_A) && !definition.contains(KEY_ON_B), "{definition}");
     });
 }
 

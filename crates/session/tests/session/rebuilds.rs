@@ -143,6 +143,11 @@ fn the_old_definition_holds_until_no_clause_can_fail() {
             ("DROP KEY k, ADD UNIQUE k (a)", "u = 2", 1062),
             ("DROP KEY k, MODIFY u BIGINT, ADD UNIQUE (a)", "u = 2", 1062),
             ("DROP FOREIGN KEY f, ADD UNIQUE (a)", "p = 2", 1452),
+            (
+                "DROP FOREIGN KEY f, ADD UNIQUE (a), ADD CONSTRAINT f FOREIGN KEY (c) REFERENCES p (id)",
+                "p = 2",
+                1452,
+            ),
             ("DROP CHECK small, ADD UNIQUE (a)", "c = 9", 3819),
             ("ALTER CHECK small NOT ENFORCED, ADD UNIQUE (a)", "c = 9", 3819),
             ("RENAME COLUMN a TO b, MODIFY n INT NULL, ADD UNIQUE (b)", "n = NULL", 1048),

@@ -10,6 +10,7 @@
 
 mod access;
 mod aggregate;
+mod any_value;
 mod assignments;
 mod branch;
 mod common_table;
@@ -50,6 +51,7 @@ mod set_operation;
 mod stored_function;
 mod strict;
 mod subquery;
+mod tested;
 mod updatable_view;
 mod variables;
 mod view;
@@ -107,6 +109,8 @@ pub(crate) struct Binder<'a> {
     consumed_blocks: Vec<*const ast::Select>,
     /// The ORDER BY clauses of the subqueries and set operands being bound that have no LIMIT, and so no effect.
     unused_orders: Vec<*const ast::OrderItem>,
+    /// The blocks being bound that are subqueries of predicates, unless HAVING or LIMIT depends on their groups.
+    tested_blocks: Vec<(*const ast::Select, tested::Test)>,
     /// What the statement touches.
     pub(crate) tables: Vec<AccessedTable>,
     pub(crate) columns: std::collections::BTreeSet<(AccessedTable, Arc<str>)>,
@@ -208,6 +212,7 @@ impl<'a> Binder<'a> {
             grouped_by_subqueries: Vec::new(),
             consumed_blocks: Vec::new(),
             unused_orders: Vec::new(),
+            tested_blocks: Vec::new(),
             tables: Vec::new(),
             columns: Default::default(),
             has_search_index: false,

@@ -20,14 +20,10 @@ impl Binder<'_> {
         if let Some(found) = found {
             return Ok(displayed_as(Expr::Column(found.column.clone()), &found.displayed));
         }
-        let home = self.home_of(call, &env.scope, false);
-        if let (ast::AggregateFunction::AnyValue, [value]) = (call.function, &call.args[..])
-            && home.is_none_or(|level| !self.outer[level].is_grouped())
-        {
-            let value = self.bind_expr(env, value)?;
-            return Ok(self.passed_on(value));
+        if let Some(value) = super::any_value::argument(call) {
+            return self.bind_any_value(env, call, value);
         }
-        match home {
+        match self.home_of(call, &env.scope, false) {
             Some(level) => self.bind_outer_aggregate(level, call),
             None => Err(PlanError::InvalidGroupFunction),
         }

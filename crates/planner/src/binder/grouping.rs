@@ -139,7 +139,7 @@ impl Grouping {
                     PlanError::NotGrouped { position, clause, column }
                 })
             }
-            Expr::Function(call) => {
+            Expr::Function(call) if call.function.name != "any_value" => {
                 deeper(|| call.args.iter().try_for_each(|arg| self.check(arg, position, clause, scope)))
             }
             _ => Ok(()),

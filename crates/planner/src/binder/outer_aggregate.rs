@@ -3,7 +3,7 @@
 //!
 //! As in MySQL, an aggregate belongs to the outermost block around it that may have aggregates at the place of the
 //! subquery, but to none that does not see all columns it reads. An aggregate that reads a column of its own block, or
-//! none at all, belongs there.
+//! none at all, belongs there. The alias of an outer select list does not count as a column.
 //!
 //! The outer block is grouped before its subqueries are bound. What these add goes into its aggregation afterwards; a
 //! block that had no groups up to there is bound again, as one group.
@@ -27,6 +27,8 @@ pub(crate) struct OuterBlock {
     pub(super) scope: Rc<Scope>,
     /// Its aggregates, where the subquery stands in a place that may have some.
     aggregates: Option<Rc<BlockAggregates>>,
+    /// `scope` holds the aliases of the next block's select list.
+    is_select_list: bool,
 }
 
 /// The aggregates that subqueries add to a block.
@@ -57,7 +59,12 @@ impl BlockAggregates {
 impl OuterBlock {
     /// A block that may have no aggregates here.
     pub(super) fn plain(scope: Rc<Scope>) -> Self {
-        OuterBlock { scope, aggregates: None }
+        OuterBlock { scope, aggregates: None, is_select_list: false }
+    }
+
+    /// The aliases of the block that follows.
+    pub(super) fn select_list(scope: Rc<Scope>) -> Self {
+        OuterBlock { scope, aggregates: None, is_select_list: true }
     }
 
     pub(super) fn is_grouped(&self) -> bool {
@@ -67,7 +74,11 @@ impl OuterBlock {
     /// The block of this environment, as its subqueries see it.
     pub(super) fn of(env: &Env<'_>) -> Self {
         let scope = env.scope_of_subqueries.as_ref().unwrap_or(&env.scope);
-        OuterBlock { scope: Rc::clone(scope), aggregates: env.added_aggregates.clone() }
+        OuterBlock {
+            scope: Rc::clone(scope),
+            aggregates: env.added_aggregates.clone(),
+            is_select_list: false,
+        }
     }
 }
 
@@ -105,23 +116,25 @@ impl Binder<'_> {
             return None;
         }
         let mut names = Vec::new();
-        for input in call.args.iter().chain(call.order_by.iter().map(|item| &item.expr)) {
+        for input in inputs(call) {
             // In `SUM(COUNT(outer.a))` the inner call belongs to the outer block, and this one stays here.
             if has_subquery(input) || super::aggregate::has_aggregate(input) {
                 return None;
             }
             find_names(input, &mut names);
         }
-        if names.is_empty() && may_be_here {
-            return None;
-        }
-        let mut innermost = 0;
+        let (mut innermost, mut reads_column) = (0, false);
         for name in names {
             let is_known = |scope: &Scope| !matches!(scope.resolve(name, "field list"), Ok(None));
             if is_known(scope) {
                 return None;
             }
-            innermost = innermost.max(self.outer.iter().rposition(|block| is_known(&block.scope))?);
+            let level = self.outer.iter().rposition(|block| is_known(&block.scope))?;
+            innermost = innermost.max(level);
+            reads_column |= !self.outer[level].is_select_list;
+        }
+        if may_be_here && !reads_column {
+            return None;
         }
         (innermost..self.outer.len()).find(|level| self.outer[*level].aggregates.is_some())
     }
@@ -140,8 +153,9 @@ impl Binder<'_> {
         if let Some((_, result)) = block.known.borrow().iter().find(|(own, _)| own == call) {
             return Ok(result.clone());
         }
+        let scope = self.with_aliases(&block.input, level, call)?;
         let inner = self.outer.split_off(level);
-        let mut env = Env { scope: Rc::clone(&block.input), ..Env::empty("field list") };
+        let mut env = Env { scope, ..Env::empty("field list") };
         let bound = self.bind_aggregate(&mut env, call);
         self.outer.extend(inner);
         let mut bound = bound?;
@@ -155,6 +169,34 @@ impl Binder<'_> {
         Ok(result)
     }
 
+    /// The input of the block at `level`, with those aliases of its columns that `call` uses. Other aliases are
+    /// computed only after the block is grouped.
+    fn with_aliases(
+        &self,
+        input: &Rc<Scope>,
+        level: usize,
+        call: &ast::AggregateCall,
+    ) -> Result<Rc<Scope>, PlanError> {
+        let mut scope = Rc::clone(input);
+        let Some(aliases) = self.outer[..level].last().filter(|block| block.is_select_list) else {
+            return Ok(scope);
+        };
+        let mut names = Vec::new();
+        inputs(call).for_each(|expr| find_names(expr, &mut names));
+        for name in names {
+            if scope.resolve(name, "field list")?.is_some() {
+                continue;
+            }
+            let Some(alias) = aliases.scope.resolve(name, "field list")? else { continue };
+            if !input.columns.iter().any(|own| own.read_id() == alias.read_id()) {
+                let what = "the alias of an expression in an aggregate of an outer query";
+                return Err(PlanError::Unsupported(what.to_owned()));
+            }
+            Rc::make_mut(&mut scope).columns.push(alias.clone());
+        }
+        Ok(scope)
+    }
+
     /// Gives the block's aggregation what a subquery has added.
     pub(super) fn take_in_aggregates(env: &mut Env<'_>) {
         if let Some(block) = &env.added_aggregates {
@@ -163,6 +205,10 @@ impl Binder<'_> {
             }
         }
     }
+}
+
+fn inputs(call: &ast::AggregateCall) -> impl Iterator<Item = &ast::Expr> {
+    call.args.iter().chain(call.order_by.iter().map(|item| &item.expr))
 }
 
 /// Adds an aggregate to the aggregation below subqueries, conditions and computed columns.

@@ -10,6 +10,7 @@ use tidewater_plan::SortItem;
 use tidewater_types::{ErrorCode, SqlMode, deeper};
 
 use super::aggregate::{find_aggregates, forms_group, has_aggregate};
+use super::any_value;
 use super::errors::{AGGREGATE_NOT_SELECTED, AGGREGATE_ORDERS_ROWS};
 use super::from::From;
 use super::grouping::Grouping;
@@ -87,10 +88,15 @@ impl Binder<'_> {
             .chain(ordered)
             .chain(window_keys)
             .for_each(|expr| find_aggregates(expr, &mut found));
-        found.retain(|call| self.home_of(call, &env.scope, true).is_none());
-        let grouped = found.iter().copied().any(forms_group)
-            || !select.group_by.is_empty()
-            || self.is_grouped_by_subquery(select);
+        found.retain(|call| {
+            self.home_of(call, &env.scope, true).is_none() && !any_value::follows_grouping(call, select)
+        });
+        let has_aggregates = found.iter().copied().any(forms_group) || self.is_grouped_by_subquery(select);
+        let ignores_keys = !has_aggregates && windows.is_empty() && self.ignores_group_by(select);
+        if ignores_keys {
+            self.resolve_group_keys(&env.scope, select, &items)?;
+        }
+        let grouped = has_aggregates || !(ignores_keys || select.group_by.is_empty());
         if grouped
             && !super::aggregate::is_aggregated(select)
             && !self.is_grouped_by_subquery(select)
@@ -254,8 +260,12 @@ impl Binder<'_> {
         let checks_order = self.cx.eval.sql_mode().contains(SqlMode::ONLY_FULL_GROUP_BY)
             && !repeats_subquery
             && !is_order_unused;
+        let is_checked = |position: usize| match order_by.get(position).map(|item| &item.expr) {
+            Some(ast::Expr::Aggregate(call)) if !forms_group(call) => false,
+            _ => checks_order,
+        };
         self.last_ungrouped_scope = (!grouped).then_some(input);
-        self.project(plan, exprs, columns, by, select.distinct, checks_order).map_err(|error| match error {
+        self.project(plan, exprs, columns, by, select.distinct, is_checked).map_err(|error| match error {
             PlanError::OrderNotSelected { position, .. }
                 if order_by.get(position - 1).is_some_and(|item| has_aggregate(&item.expr)) =>
             {
@@ -274,7 +284,7 @@ impl Binder<'_> {
         mut columns: Vec<ScopeColumn>,
         order: Vec<(Expr, bool)>,
         distinct: bool,
-        checks_order: bool,
+        is_checked: impl Fn(usize) -> bool,
     ) -> Result<Bound, PlanError> {
         let visible = exprs.len();
         let mut schema: Vec<ColumnRef> = Vec::new();
@@ -308,7 +318,9 @@ impl Binder<'_> {
                         }
                         Err(column) => column,
                     };
-                    if checks_order && !ranks_selected_columns(&expr, &exprs[..visible], &schema[..visible]) {
+                    if is_checked(position)
+                        && !ranks_selected_columns(&expr, &exprs[..visible], &schema[..visible])
+                    {
                         return Err(PlanError::OrderNotSelected { position: position + 1, column });
                     }
                     schema.push(self.computed_column(expr.field_type()));
@@ -417,6 +429,17 @@ impl Binder<'_> {
             Logical::Aggregation(Box::new(Aggregation { child, group_by, aggregates }))
         });
         Ok((uses, shown, kept))
+    }
+
+    /// The names in an ignored GROUP BY must exist.
+    fn resolve_group_keys(
+        &mut self,
+        scope: &Rc<Scope>,
+        select: &ast::Select,
+        items: &[Item<'_>],
+    ) -> Result<(), PlanError> {
+        let mut env = Env { scope: Rc::clone(scope), ..Env::empty("group statement") };
+        select.group_by.iter().try_for_each(|key| self.bind_group_key(&mut env, key, items).map(drop))
     }
 
     /// A key of GROUP BY: a position in the select list, a column, an alias, or any other expression.

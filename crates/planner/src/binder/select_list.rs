@@ -12,6 +12,7 @@ use super::grouping::Grouping;
 use super::merged_digits::exact_form;
 use super::query::position_of;
 use super::select::has_subquery;
+use super::tested::Test;
 use super::window::refused;
 use super::{Binder, Env, Scope, ScopeColumn};
 use crate::PlanError;
@@ -26,6 +27,9 @@ const DICTIONARY_VIEWS: &str = "administrable_role_authorizations applicable_rol
     key_column_usage keywords parameters partitions referential_constraints role_column_grants role_routine_grants \
     role_table_grants routines schemata st_geometry_columns st_spatial_reference_systems st_units_of_measure \
     statistics table_constraints tables triggers user_attributes view_routine_usage view_table_usage views";
+
+/// What `*` stands for in `EXISTS (SELECT * FROM DUAL)`.
+const ONE: &ast::Expr = &ast::Expr::Literal(ast::Literal::Int(1));
 
 /// A member of the select list, `*` expanded.
 pub(super) struct Item<'s> {
@@ -153,12 +157,14 @@ impl Binder<'_> {
         };
         for item in &select.items {
             match item {
-                ast::SelectItem::Wildcard => {
-                    if select.from.is_empty() {
+                ast::SelectItem::Wildcard if select.from.is_empty() => {
+                    if self.test_of(select) != Some(Test::Existence) {
                         return Err(PlanError::NoTablesUsed);
                     }
-                    items.extend(scope.star().map(from_star));
+                    let expr = ItemExpr::Ast(ONE);
+                    items.push(Item { expr, name: Arc::from("1"), has_alias: false, key: OnceCell::new() });
                 }
+                ast::SelectItem::Wildcard => items.extend(scope.star().map(from_star)),
                 ast::SelectItem::QualifiedWildcard(name) => {
                     let columns = scope.of_table(name);
                     if columns.is_empty() {

@@ -21,6 +21,7 @@ use tidewater_types::{Datum, FieldType, TypeCode, TypeFlags};
 
 use super::constant_rows::is_long_row_list;
 use super::expr::negated_subquery;
+use super::tested::Test;
 use super::{Binder, Bound, Env, OuterBlock, ScopeColumn, keep_selected_digits};
 use crate::PlanError;
 use crate::equality::in_collation;
@@ -99,14 +100,14 @@ impl Binder<'_> {
         query: &ast::Query,
         kind: JoinKind,
     ) -> Result<(), PlanError> {
-        let inner = self.bind_inner(env, query)?;
+        let inner = self.bind_tested(env, query, Test::Existence)?;
         self.attach(env, inner.plan, kind, Vec::new(), Vec::new());
         Ok(())
     }
 
     /// `EXISTS` as a value.
     pub(super) fn bind_exists(&mut self, env: &mut Env<'_>, query: &ast::Query) -> Result<Expr, PlanError> {
-        let inner = self.bind_inner(env, query)?;
+        let inner = self.bind_tested(env, query, Test::Existence)?;
         let mark = self.attach(env, inner.plan, JoinKind::LeftOuterSemi, Vec::new(), Vec::new());
         mark.map(Expr::Column).ok_or(PlanError::OperandColumns(1))
     }
@@ -132,7 +133,7 @@ impl Binder<'_> {
         kind: JoinKind,
     ) -> Result<Option<ColumnRef>, PlanError> {
         let left = self.bind_row(env, expr)?;
-        let inner = self.bind_inner(env, query)?;
+        let inner = self.bind_tested(env, query, Test::Values)?;
         self.semi_in_rows(env, left, inner, kind)
     }
 
@@ -212,7 +213,7 @@ impl Binder<'_> {
             _ => {}
         }
         let left = self.bind_expr(env, left)?;
-        let inner = self.bind_inner(env, query)?;
+        let inner = self.bind_tested(env, query, Test::Values)?;
         let [column] = inner.columns.as_slice() else {
             return Err(PlanError::OperandColumns(1));
         };
@@ -272,10 +273,10 @@ impl Binder<'_> {
     }
 
     /// Binds a query that sees the columns of `env`.
-    fn bind_inner(&mut self, env: &mut Env<'_>, query: &ast::Query) -> Result<Bound, PlanError> {
+    pub(super) fn bind_inner(&mut self, env: &mut Env<'_>, query: &ast::Query) -> Result<Bound, PlanError> {
         self.check_inner_options(&query.body)?;
         let levels = self.outer.len();
-        self.outer.extend(env.aliases_of_subqueries.clone().map(OuterBlock::plain));
+        self.outer.extend(env.aliases_of_subqueries.clone().map(OuterBlock::select_list));
         self.outer.push(OuterBlock::of(env));
         let around = self.calls_volatile.take();
         let inner = self.bind_unordered_query(query);

@@ -72,7 +72,10 @@ fn prune_here(plan: &mut Logical, required: &BTreeSet<u64>, ctx: &EvalContext) -
                 drop_repeating_joins(plan, BTreeSet::new());
             }
         }
-        Logical::Join(join) if only_repeats_rows(join, required) && join.has_one_match() => {
+        Logical::Join(join)
+            if (only_repeats_rows(join, required) && join.has_one_match())
+                || is_unread_subquery(join, required) =>
+        {
             *plan = join.left.take();
             return prune(plan, required, ctx);
         }
@@ -198,6 +201,26 @@ fn only_repeats_rows(join: &Join, required: &BTreeSet<u64>) -> bool {
     join.kind == JoinKind::LeftOuter
         && matches!(&join.right, Logical::DataSource(source) if source.conditions.iter().chain(&join.conditions).all(Expr::is_deterministic))
         && join.right.column_ids().is_disjoint(required)
+}
+
+/// A scalar subquery that nothing reads and that has no effects, as in a column of a view or the select list of EXISTS.
+/// It must not fail for having several rows.
+fn is_unread_subquery(join: &Join, required: &BTreeSet<u64>) -> bool {
+    if join.kind != JoinKind::LeftOuter
+        || !matches!(join.right, Logical::MaxOneRow { .. })
+        || !join.conditions.is_empty()
+        || !join.right.column_ids().is_disjoint(required)
+    {
+        return false;
+    }
+    let mut is_needed = false;
+    join.right.for_each(&mut |node| {
+        // A common table is computed once for all its readers, whatever it calls.
+        is_needed |=
+            matches!(node, Logical::Lock { .. } | Logical::Generate(_) | Logical::WorkingTable { .. })
+                || !node.exprs().into_iter().all(Expr::is_deterministic);
+    });
+    !is_needed
 }
 
 /// Calls `visit` with the positions of each scan of a table.

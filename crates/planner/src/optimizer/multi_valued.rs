@@ -4,7 +4,7 @@
 use tidewater_catalog::IndexInfo;
 use tidewater_expr::{Expr, array_keys};
 use tidewater_plan::ScanColumn;
-use tidewater_types::{Datum, JsonType};
+use tidewater_types::{Datum, Json, JsonType};
 
 use super::Optimizer;
 use super::paths::{Path, key_of};
@@ -46,14 +46,20 @@ impl Optimizer<'_> {
 /// Keys of which a row has one at least if it fulfils the condition.
 fn elements(condition: &Expr, array: &ComputedColumn) -> Option<Vec<Datum>> {
     let (name, value, document) = match as_call(condition)? {
-        (
-            name @ ("json_memberof" | "json_overlaps"),
-            [Expr::Literal { value: Datum::Json(value), .. }, document],
-        )
-        | (
-            name @ ("json_contains" | "json_overlaps"),
-            [document, Expr::Literal { value: Datum::Json(value), .. }],
-        ) => (name, value.as_ref(), document),
+        (name @ ("json_memberof" | "json_overlaps"), [Expr::Literal { value, .. }, document])
+        | (name @ ("json_contains" | "json_overlaps"), [document, Expr::Literal { value, .. }]) => {
+            (name, value, document)
+        }
+        _ => return None,
+    };
+    let parsed;
+    let value = match value {
+        Datum::Json(value) => value.as_ref(),
+        // The other two functions take a string for the text of a document.
+        Datum::Bytes(text) if name != "json_memberof" => {
+            parsed = Json::parse(std::str::from_utf8(text).ok()?).ok()?;
+            parsed.as_ref()
+        }
         _ => return None,
     };
     if !same(document, &array.expr) || (name == "json_memberof" && value.json_type() == JsonType::Array) {

@@ -8,6 +8,7 @@
 //! If few rows match, slices grow. One with more keys than rows are wanted is a *trial*: if it reaches the limit, it is
 //! discarded and read again in halves.
 
+mod joined;
 mod matches;
 
 use std::collections::VecDeque;
@@ -24,6 +25,7 @@ use tidewater_plan::{CopNode, CopOp, PhysicalPlan};
 use tidewater_txn::Scan;
 use tidewater_types::{Datum, FieldType};
 
+pub use self::joined::JoinedScan;
 use crate::build::{lookup_ranges, range_reader};
 use crate::by_key::reads_by_key;
 use crate::context::{DirtyPage, DirtyRows, ReadContext};

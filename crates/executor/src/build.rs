@@ -60,6 +60,11 @@ pub trait Leaves: Clone + Send + 'static {
     fn locks_any_read(&self, _plan: &PhysicalPlan) -> bool {
         false
     }
+    /// One input of a hash or merge join, which may lock its matches in the other input.
+    #[doc(hidden)]
+    fn join_input(&self, _join: &plan::HashJoin, _side: BuildSide, rows: BoxedOperator) -> BoxedOperator {
+        rows
+    }
     /// Whether plans may be read before their rows are needed, and twice.
     #[doc(hidden)]
     fn may_read_ahead(&self) -> bool {
@@ -262,12 +267,10 @@ impl<L: Leaves> Builder<L> {
             }
             PhysicalPlan::HashJoin(node) => Box::new(self.hash_join(ctx, node)?),
             PhysicalPlan::IndexJoin(node) => self.index_join(node)?,
-            PhysicalPlan::MergeJoin(node) => Box::new(MergeJoin::new(
-                ctx,
-                self.build(&node.left)?,
-                self.build(&node.right)?,
-                hash_join_spec(node),
-            )?),
+            PhysicalPlan::MergeJoin(node) => {
+                let (left, right) = self.join_inputs(node)?;
+                Box::new(MergeJoin::new(ctx, left, right, hash_join_spec(node))?)
+            }
             PhysicalPlan::Apply(node) => self.apply(node)?,
             PhysicalPlan::UnionAll(node) => {
                 let children =

@@ -14,6 +14,7 @@
 
 mod filters;
 mod grace;
+mod matcher;
 mod repeats;
 
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use tidewater_expr::{Expr, build_function, filter_mask};
 use tidewater_types::FieldType;
 
 pub use self::filters::JoinFilter;
+pub use self::matcher::Matcher;
 use crate::buffer::{ChunkBuffer, HeldRows, row_bytes_max, take_columns};
 use crate::context::ExecContext;
 use crate::error::ExecError;

@@ -49,6 +49,11 @@ impl ReadAhead {
         self.is_complete
     }
 
+    /// All rows of the input, if they are in memory. Called before the first row is taken.
+    pub(crate) fn all_rows(&self) -> Option<Vec<Chunk>> {
+        (self.is_complete && self.spilled.is_none()).then(|| self.chunks.iter().cloned().collect())
+    }
+
     /// Like [`Self::fill`], but spills if that lets it return the `key_columns` of all rows.
     pub(crate) async fn fill_for_keys(
         ctx: &ExecContext,

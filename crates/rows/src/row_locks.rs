@@ -16,12 +16,15 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
 use tidewater_codec::{Key, physical_key};
-use tidewater_distsql::internal::{ScanLocker, limited_point_reader, locking_reader, scanned_ranges};
+use tidewater_distsql::internal::{
+    JoinedScan, ScanLocker, limited_point_reader, locking_reader, scanned_ranges,
+};
 use tidewater_distsql::{HandleReader, KeyLocker, ReadContext};
 use tidewater_executor::{BoxedOperator, ExecError, Operator};
 use tidewater_parser::ast;
 use tidewater_planner::{
-    Distribution, LockTarget, LockWait, PhysicalPlan, PlanBase, RowPositions, SelectLock, WriteTable,
+    BuildSide, Distribution, HashJoin, LockTarget, LockWait, PhysicalPlan, PlanBase, RowPositions,
+    SelectLock, WriteTable,
 };
 use tidewater_statement::Planned;
 use tidewater_txn::internal::check_conflict;
@@ -294,10 +297,29 @@ impl LockList {
         plan: &PhysicalPlan,
         keys: Option<&[Vec<Datum>]>,
     ) -> Result<Option<BoxedOperator>, ExecError> {
-        match self.reads.get(plan).filter(|_| plan_scans(plan)) {
+        match self.reads.get(plan).filter(|lock| plan_scans(plan) && !lock.is_joined) {
             Some(lock) => locking_reader(read, plan, keys, self.scanned(lock), lock.wanted),
             None => Ok(None),
         }
+    }
+
+    /// One input of a hash or merge join. At READ COMMITTED, it may lock its matches in the other input.
+    #[doc(hidden)]
+    pub fn join_input(
+        &self,
+        read: &ReadContext,
+        join: &HashJoin,
+        side: BuildSide,
+        rows: BoxedOperator,
+    ) -> BoxedOperator {
+        let other = if side == BuildSide::Left { BuildSide::Right } else { BuildSide::Left };
+        if self.reads.has_joined()
+            && let Some(scan) = JoinedScan::of(join, other)
+            && let Some(lock) = self.reads.get(scan.reader).filter(|lock| lock.is_joined)
+        {
+            return scan.reported_by(read, rows, self.scanned(lock));
+        }
+        rows
     }
 
     /// Whether the scan that drives a plan is locked only as far as it is read.
@@ -341,7 +363,7 @@ impl LockList {
 
     /// The context for a point read that takes other locks than `read` would give it.
     pub fn point_context(self: &Arc<Self>, read: &ReadContext, plan: &PhysicalPlan) -> Option<ReadContext> {
-        let lock = self.reads.get(plan);
+        let lock = self.reads.get(plan).filter(|lock| !lock.is_joined);
         let kind = lock.map(|lock| Some(lock.kind)).or_else(|| self.points.get(plan));
         let kind = kind.filter(|_| read.locker.is_some())?;
         let mut read = read.clone();

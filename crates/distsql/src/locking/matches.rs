@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tidewater_catalog::HandleKind;
 use tidewater_chunk::Chunk;
 use tidewater_codec::{Key, RowPlace};
+use tidewater_executor::internal::Matcher;
 use tidewater_executor::{BoxedOperator, ExecError, Operator, RuntimeFilter};
 use tidewater_expr::{ColumnRef, filter_mask};
 use tidewater_plan::{
@@ -20,7 +21,7 @@ use tidewater_plan::{
 };
 use tidewater_types::{Datum, FieldType};
 
-use super::{ScanLocker, Wanted, locking_reader};
+use super::{ScanLocker, Wanted, locking_reader, scanned_ranges};
 use crate::build::range_reader;
 use crate::context::ReadContext;
 use crate::dag::{HandleForm, handle_columns};
@@ -44,10 +45,41 @@ pub(super) fn matching_reader(
     let scanned = Arc::new(Scanned::default());
     let collector: Arc<dyn ScanLocker> = scanned.clone();
     let Some(reader) = locking_reader(ctx, plan, keys, collector, above)? else { return Ok(None) };
-    // The first read reports the statistics and the warnings.
+    let filter = Filter { ctx: unobserved(ctx), plan: plan.clone(), locker, matcher: None };
+    Ok(Some(Box::new(MatchingReader { reader, scanned, filter })))
+}
+
+/// The context of a second read. The first one reports the statistics and the warnings.
+pub(super) fn unobserved(ctx: &ReadContext) -> ReadContext {
     let mut ctx = ReadContext { cop_stats: None, work: None, ..ctx.clone() };
     ctx.exec.eval.warnings = Default::default();
-    Ok(Some(Box::new(MatchingReader { reader, scanned, filter: Filter { ctx, plan: plan.clone(), locker } })))
+    ctx
+}
+
+/// Reports all rows of a scan that pass its filters and the matcher.
+pub(super) async fn report_matches(
+    ctx: ReadContext,
+    plan: PhysicalPlan,
+    locker: Arc<dyn ScanLocker>,
+    matcher: Option<Matcher>,
+) -> Result<(), ExecError> {
+    let Some(ranges) = scanned_ranges(&ctx, &plan, None)? else { return Ok(()) };
+    let filter = Filter { ctx, plan, locker, matcher };
+    if !matches!(filter.plan, PhysicalPlan::IndexLookUp(_)) {
+        return filter.report(ranges, Vec::new()).await;
+    }
+    // Only a lookup itself tells which rows its entries lead to.
+    let scanned = Arc::new(Scanned::default());
+    let collector: Arc<dyn ScanLocker> = scanned.clone();
+    let Some(reader) = range_reader(&filter.ctx, &filter.plan, (ranges, None), false, Some(collector))?
+    else {
+        return Ok(());
+    };
+    let mut reader = MatchingReader { reader, scanned, filter };
+    reader.open().await?;
+    while reader.next().await?.is_some() {}
+    reader.close().await;
+    Ok(())
 }
 
 /// The ranges and the fetched rows that have not been filtered yet.
@@ -74,6 +106,8 @@ struct Filter {
     ctx: ReadContext,
     plan: PhysicalPlan,
     locker: Arc<dyn ScanLocker>,
+    /// The conditions of a join, which apply after the scan's own.
+    matcher: Option<Matcher>,
 }
 
 impl Filter {
@@ -84,7 +118,7 @@ impl Filter {
                 self.report_rows(&node.table, &node.scan, filters(&node.cop), ranges).await?;
             }
             PhysicalPlan::IndexLookUp(node) if !fetched.is_empty() => match filters(&node.table_cop) {
-                [] => self.locker.note_rows(&fetched),
+                [] if self.matcher.is_none() => self.locker.note_rows(&fetched),
                 steps => {
                     fetched.sort_unstable();
                     fetched.dedup();
@@ -118,7 +152,10 @@ impl Filter {
             return Ok(());
         };
         reader.open().await?;
-        while let Some(chunk) = reader.next().await? {
+        while let Some(mut chunk) = reader.next().await? {
+            if let Some(matcher) = &self.matcher {
+                chunk = chunk.filter(&matcher.mask(&chunk).into());
+            }
             self.locker.note_rows(&handles.places(&chunk, reader.schema())?);
         }
         reader.close().await;
@@ -153,6 +190,11 @@ impl Filter {
                 let mut passes = mask.iter();
                 page.retain(|_| passes.next() == Some(Some(true)));
             }
+        }
+        if let Some(matcher) = self.matcher.as_ref().filter(|_| !page.is_empty()) {
+            let chunk = decoded.with_decoder(&eval.time_zone, |decoder| decoder.decode_all(&page))??;
+            let mut matches = matcher.mask(&chunk).into_iter();
+            page.retain(|_| matches.next() == Some(true));
         }
         let ranges: KeyRanges = page.iter().map(|(key, _)| key.clone()..key.next()).collect();
         self.locker.note_ranges(&ranges);

@@ -8,12 +8,15 @@
 //! | any other table of a query | nothing |
 //!
 //! At READ COMMITTED, only the other tables of [some writes](super::sharing) are listed here. Their scans lock the rows
-//! that pass their filters.
+//! that pass their filters, and the conditions of the nearest join.
 
 use std::sync::{Arc, OnceLock};
 
-use tidewater_distsql::internal::Wanted;
-use tidewater_planner::{IndexScan, JoinKind, LockWait, PhysicalPlan, PointAccess, ScanColumn, TableSource};
+use tidewater_distsql::internal::{JoinedScan, Wanted};
+use tidewater_expr::TableFunction;
+use tidewater_planner::{
+    BuildSide, IndexScan, JoinKind, LockWait, PhysicalPlan, PointAccess, ScanColumn, TableSource,
+};
 use tidewater_statement::Planned;
 use tidewater_sysvars::Isolation;
 use tidewater_txn::internal::ScanOrder;
@@ -36,6 +39,8 @@ pub(super) struct ReadLock {
     pub(super) is_covered: bool,
     /// It scans an index without fetching rows.
     pub(super) is_index_only: bool,
+    /// The other input of a join reports what it locks, in place of its own reader.
+    pub(super) is_joined: bool,
     /// It locks single rows too, which an optimistic statement cannot do.
     locks_rows: bool,
     is_point: bool,
@@ -49,10 +54,6 @@ struct Above<'p> {
     wanted: Wanted,
     /// A join above does not read it if its other input is empty.
     may_be_skipped: bool,
-    /// A join above matches its rows without an index.
-    is_joined_later: bool,
-    /// It has a filter that the stores cannot run.
-    is_filtered_later: bool,
 }
 
 impl ReadLocks {
@@ -88,6 +89,10 @@ impl ReadLocks {
         self.0.iter().flat_map(|reads| reads.iter()).any(|read| !read.is_point)
     }
 
+    pub(super) fn has_joined(&self) -> bool {
+        self.0.iter().flat_map(|reads| reads.iter()).any(|read| read.is_joined)
+    }
+
     pub(super) fn get(&self, node: &PhysicalPlan) -> Option<ReadLock> {
         let reads = self.0.as_ref()?;
         reads.binary_search_by_key(&address(node), |read| read.node).ok().map(|at| reads[at])
@@ -111,7 +116,12 @@ impl ReadLocks {
         let implied = shares_others.then_some(LockKind::SHARED);
         let targets = changed.into_iter().map(|table| (table, LockKind::EXCLUSIVE)).collect();
         let (mut reads, mut stack) = (Vec::new(), vec![(root, Above { targets, ..Above::default() })]);
+        let mut joined = Vec::new();
         while let Some((node, mut above)) = stack.pop() {
+            if only_matches {
+                let sides = [BuildSide::Left, BuildSide::Right].into_iter();
+                joined.extend(sides.filter_map(|side| joined_scan(node, side)).map(address));
+            }
             let (table, is_point) = match node {
                 PhysicalPlan::PointGet(read) if read.lock.is_none() => (&read.table, true),
                 PhysicalPlan::BatchPointGet(read) if read.lock.is_none() => (&read.table, true),
@@ -130,10 +140,7 @@ impl ReadLocks {
             };
             let is_read = |own: &TableSource| own.info.id == table.info.id && own.alias == table.alias;
             let named = above.targets.iter().rfind(|(own, _)| is_read(own)).map(|(_, kind)| *kind);
-            // InnoDB releases the rows that a condition rejects. Such a scan would keep them, up to its whole table.
-            let is_too_wide =
-                (above.is_joined_later || above.is_filtered_later) && !is_point && !node.is_looked_up();
-            if only_matches && (named.is_some() || is_too_wide) {
+            if only_matches && named.is_some() {
                 continue;
             }
             let kind = named.or(implied);
@@ -152,6 +159,7 @@ impl ReadLocks {
                 },
                 is_covered: is_covered(node),
                 is_index_only: matches!(node, PhysicalPlan::IndexReader(_)),
+                is_joined: joined.contains(&address(node)),
                 locks_rows,
                 is_point,
             }));
@@ -185,6 +193,24 @@ impl PointLimits {
         }
         Self((!limits.is_empty()).then(|| limits.into()))
     }
+}
+
+/// The scan on one side of a hash or merge join, if it can be compared with the other side in advance.
+fn joined_scan(node: &PhysicalPlan, side: BuildSide) -> Option<&PhysicalPlan> {
+    let (PhysicalPlan::HashJoin(join) | PhysicalPlan::MergeJoin(join)) = node else { return None };
+    let build = if join.kind.is_semi() { BuildSide::Right } else { join.build };
+    let other = if side == BuildSide::Left { &join.right } else { &join.left };
+    // Reading ahead would change the order of calls, except in an input that is read completely anyway.
+    let is_other_hashed = matches!(node, PhysicalPlan::HashJoin(_)) && build != side;
+    if !is_other_hashed && calls_functions(other) {
+        return None;
+    }
+    JoinedScan::of(join, side).map(|scan| scan.reader)
+}
+
+fn calls_functions(plan: &PhysicalPlan) -> bool {
+    matches!(plan, PhysicalPlan::Generate(node) if matches!(node.function, TableFunction::Stored(_)))
+        || plan.children().into_iter().any(|child| deeper(|| calls_functions(child)))
 }
 
 /// Unless the query needs an order, InnoDB reads an index in the direction in which it was declared.
@@ -254,26 +280,7 @@ impl Above<'_> {
         let wanted = if adds_own_rows { wanted } else { wanted.filtered() };
         let may_be_skipped =
             self.may_be_skipped || matches!(parent, PhysicalPlan::HashJoin(_) | PhysicalPlan::MergeJoin(_));
-        let is_joined_later = match parent {
-            PhysicalPlan::MaxOneRow(_) => false,
-            PhysicalPlan::HashAgg(node) | PhysicalPlan::StreamAgg(node) if node.group_by.is_empty() => false,
-            PhysicalPlan::HashJoin(join) | PhysicalPlan::MergeJoin(join) => {
-                self.is_joined_later
-                    || !(join.keys.is_empty()
-                        && join.null_aware_keys.is_empty()
-                        && join.other_conditions.is_empty())
-            }
-            PhysicalPlan::Apply(apply) if position == 1 => {
-                !(apply.conditions.is_empty() && apply.null_aware_keys.is_empty())
-            }
-            _ => self.is_joined_later,
-        };
-        let is_filtered_later = match parent {
-            PhysicalPlan::Selection(_) => true,
-            PhysicalPlan::Projection(_) | PhysicalPlan::UnionScan(_) => self.is_filtered_later,
-            _ => false,
-        };
         let targets = if is_subquery { Vec::new() } else { self.targets.clone() };
-        Self { targets, wanted, may_be_skipped, is_joined_later, is_filtered_later }
+        Self { targets, wanted, may_be_skipped }
     }
 }

@@ -77,6 +77,8 @@ pub(crate) struct Optimizer<'a> {
     mpp: MppPolicy,
     /// Empty unless the plan reads a large table.
     read_columns: ReadColumns,
+    /// Whether the plan has a limit anywhere.
+    has_limit: bool,
     /// What was said of hints: a node may be searched several times.
     warned: BTreeSet<String>,
     /// A table could be read by a better path if the values of parameters were known.
@@ -99,7 +101,7 @@ impl<'a> Optimizer<'a> {
         rules: Option<RuleContext<'a>>,
     ) -> Self {
         let estimator = Estimator::of_finished(plan, eval);
-        let (mut asks_twice, mut has_join, mut is_large) = (false, false, false);
+        let (mut asks_twice, mut has_join, mut has_limit, mut is_large) = (false, false, false, false);
         let mut mpp = MppPolicy::default();
         plan.for_each(&mut |node| {
             if let Logical::DataSource(source) = node {
@@ -107,6 +109,7 @@ impl<'a> Optimizer<'a> {
                 mpp.note(source, vars.engines());
             }
             has_join |= matches!(node, Logical::Join(_));
+            has_limit |= matches!(node, Logical::Limit { .. } | Logical::TopN { .. });
             asks_twice |= matches!(
                 node,
                 Logical::Join(_)
@@ -126,6 +129,7 @@ impl<'a> Optimizer<'a> {
                 ReadColumns::default()
             },
             rules,
+            has_limit,
             ..Optimizer::of_tables(estimator, vars, budget)
         }
     }
@@ -144,6 +148,7 @@ impl<'a> Optimizer<'a> {
             forms_left: explore::FORMS_MAX,
             mpp: MppPolicy::default(),
             read_columns: ReadColumns::default(),
+            has_limit: false,
             warned: BTreeSet::new(),
             wants_values: Cell::new(false),
             looked_up: Vec::new(),

@@ -57,6 +57,47 @@ pub(super) fn locks_left_first(join: &Join) -> bool {
     locks
 }
 
+/// The only side of a locking inner join that is one row, named by its key. As in MySQL it is read first, so that
+/// nothing else is locked if the row is missing or rejected.
+fn constant_side(join: &Join, left: &Task, right: &Task) -> Option<BuildSide> {
+    let is_constant = |side: &Logical, task: &Task| {
+        matches!(side, Logical::DataSource(source) if source.locks_ranges)
+            && matches!(&task.node, Node::Root(plan) if is_point_read(plan))
+    };
+    match (join.kind, is_constant(&join.left, left), is_constant(&join.right, right)) {
+        (JoinKind::Inner, true, false) => Some(BuildSide::Left),
+        (JoinKind::Inner, false, true) => Some(BuildSide::Right),
+        _ => None,
+    }
+}
+
+fn is_point_read(plan: &PhysicalPlan) -> bool {
+    match plan {
+        PhysicalPlan::PointGet(_) => true,
+        PhysicalPlan::Selection(_) | PhysicalPlan::Projection(_) | PhysicalPlan::UnionScan(_) => {
+            plan.children().into_iter().all(|child| is_point_read(child))
+        }
+        _ => false,
+    }
+}
+
+/// Whether a hash join in one task begins with the [constant row](constant_side) that an index join would look up last.
+fn reads_constant_first(hashed: &Task, lookups: &Task) -> bool {
+    let (Node::Root(hashed), Node::Root(lookups)) = (&hashed.node, &lookups.node) else { return false };
+    let (PhysicalPlan::HashJoin(hashed), PhysicalPlan::IndexJoin(lookups)) = (&**hashed, &**lookups) else {
+        return false;
+    };
+    let (outer, inner, inner_side) = match lookups.outer_is_left {
+        true => (&hashed.left, &hashed.right, BuildSide::Right),
+        false => (&hashed.right, &hashed.left, BuildSide::Left),
+    };
+    hashed.kind == JoinKind::Inner
+        && hashed.build == inner_side
+        && matches!(hashed.base.distribution, Distribution::Single)
+        && is_point_read(inner)
+        && !is_point_read(outer)
+}
+
 fn conflict_warning(join: &Join) -> &'static str {
     let conflict = |hints: Vec<JoinHint>| {
         (hints.contains(&JoinHint::Build) && hints.contains(&JoinHint::Probe))
@@ -124,7 +165,10 @@ impl Optimizer<'_> {
         }
         if by_index && let Some(lookups) = self.index_join(plan, join, required)? {
             if locks_few_keys(join, &lookups) {
-                return Ok(lookups);
+                // Only an index join stops locking its outer side at a limit.
+                let hashed =
+                    found.into_iter().find(|own| !self.has_limit && reads_constant_first(own, &lookups));
+                return Ok(hashed.unwrap_or(lookups));
             }
             found.push(lookups);
         }
@@ -197,9 +241,10 @@ impl Optimizer<'_> {
         let rows = self.estimator.rows(plan);
         let [(left, left_share), (right, right_share)] = inputs.map(|input| (input.task, input.share));
         let (left_rows, right_rows) = (left.rows() * left_share, right.rows() * right_share);
-        let build = match self.hinted_build_side(join) {
+        let for_locks =
+            if locks_left_first(join) { Some(BuildSide::Left) } else { constant_side(join, &left, &right) };
+        let build = match self.hinted_build_side(join).or(for_locks) {
             Some(side) => side,
-            _ if locks_left_first(join) => BuildSide::Left,
             _ if join.kind.is_semi() || left_share < 1.0 => BuildSide::Right,
             _ if right_share < 1.0 => BuildSide::Left,
             _ if left_rows * left.schema().len() as f64 >= right_rows * right.schema().len() as f64 => {

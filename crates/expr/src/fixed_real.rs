@@ -6,8 +6,11 @@
 
 use tidewater_types::{Datum, EvalType, FieldType, MAX_SCALE, TypeCode, TypeFlags};
 
+use crate::context::EvalContext;
+use crate::dependencies::unrecorded;
+use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::build_cast;
+use crate::infer::{build_cast, build_function};
 
 /// The most digits that a DOUBLE(M,D) may be declared with.
 const LENGTH_MAX: i32 = 255;
@@ -105,6 +108,58 @@ pub(crate) fn align(sides: &mut [Expr]) {
             *side = build_cast(std::mem::replace(side, Expr::null()), rounded);
         }
     }
+}
+
+/// In a condition, MySQL also lets a string or a DOUBLE equal a FLOAT(M,D) column: `price = '12.34'`.
+pub(crate) fn align_in_condition(condition: &mut Expr) {
+    if !condition.contains(&|part| single_digits(part).is_some()) {
+        return;
+    }
+    condition.rewrite_calls(&mut |part| {
+        let Expr::Function(call) = part else { return };
+        if !matches!(call.function.name, "eq" | "ne" | "lt" | "le" | "gt" | "ge" | "nulleq") {
+            return;
+        }
+        for (column, constant) in [(0, 1), (1, 0)] {
+            if let Some(decimals) = single_digits(&call.args[column])
+                && is_given(&call.args[constant])
+                && let Ok(nearest) = unrecorded(|| nearest_single_of(&call.args[constant], decimals))
+            {
+                call.args[constant] = nearest;
+            }
+        }
+    });
+}
+
+/// The digits of a FLOAT(M,D) column that is converted to a DOUBLE without rounding.
+fn single_digits(side: &Expr) -> Option<i32> {
+    let cast = side.as_call("cast")?;
+    let Some(column @ Expr::Column(_)) = cast.args.first() else { return None };
+    let (from, to) = (column.field_type_ref(), &cast.field_type);
+    (from.code == TypeCode::Float && is_fixed(&from.decimals) && to.code == TypeCode::Double && !rounds(to))
+        .then_some(from.decimals)
+}
+
+/// Whether this is a literal or a parameter, as a DOUBLE.
+fn is_given(side: &Expr) -> bool {
+    let value = side.as_call("cast").and_then(|cast| cast.args.first());
+    side.field_type_ref().code == TypeCode::Double
+        && (matches!(side, Expr::Literal { .. }) || matches!(value.unwrap_or(side), Expr::Parameter { .. }))
+}
+
+/// An expression for the FLOAT that rounds to `value` in so many digits, or for `value` if there is none.
+fn nearest_single_of(value: &Expr, decimals: i32) -> Result<Expr, ExprError> {
+    // These functions of doubles depend on no setting.
+    let ctx = EvalContext::default();
+    let call = |name: &str, args: Vec<Expr>| build_function(name, args, &ctx);
+    let limit = |own: f32| Expr::literal(Datum::Double(own.into()), FieldType::double().not_null());
+    let bounded =
+        call("least", vec![call("greatest", vec![value.clone(), limit(f32::MIN)])?, limit(f32::MAX)])?;
+    let single = build_cast(build_cast(bounded, FieldType::float()), FieldType::double());
+    let rounded =
+        build_cast(single.clone(), FieldType { length: LENGTH_MAX, decimals, ..FieldType::double() });
+    let is_equal = call("eq", vec![rounded, value.clone()])?;
+    Ok(call("if", vec![is_equal, single, value.clone()])?.fold(&ctx))
 }
 
 /// An exact constant as the FLOAT that equals it in so many digits, if there is one.

@@ -8,6 +8,7 @@ pub(crate) mod bit_string;
 mod case_value;
 mod column_value;
 mod compare;
+mod computed_constant;
 mod control;
 mod convert;
 mod digest;

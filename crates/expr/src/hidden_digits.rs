@@ -65,6 +65,7 @@ pub fn displayed_as(value: Expr, shown: &FieldType) -> Expr {
 pub fn as_condition(expr: Expr) -> Expr {
     let mut expr = crate::member_numbers::in_numeric_context(expr);
     keep_hidden_digits(&mut expr);
+    crate::fixed_real::align_in_condition(&mut expr);
     expr
 }
 
@@ -85,7 +86,13 @@ pub(crate) fn keep_in_comparison(operands: &mut [Expr]) {
 /// Whether a quotient has all the digits that MySQL computes. The last of these is truncated, not rounded.
 pub(crate) fn is_full_quotient(call: &FunctionCall) -> bool {
     let own = call.field_type.decimals;
-    own % WORD_DIGITS == 0 && own >= operand_words(call)
+    own % WORD_DIGITS == 0 && own >= operand_words(call) && !has_widened_dividend(call)
+}
+
+/// Whether the hidden digits of the dividend fill the scale that the quotient displays, as in `1.5 / 4 / 7`.
+fn has_widened_dividend(call: &FunctionCall) -> bool {
+    let own = call.field_type.decimals;
+    own > 0 && own % WORD_DIGITS == 0 && call.args.first().is_some_and(|dividend| scale(dividend) == own)
 }
 
 /// Like [`is_full_quotient`], for an average with this scale.
@@ -144,7 +151,8 @@ fn hidden_scale(call: &FunctionCall) -> i32 {
         "plus" | "minus" | "mod" => left.max(right).min(room),
         "mul" => (left + right).min(room),
         "div" if !is_full_quotient(call) => {
-            let increment = if own >= left { own - left } else { DEFAULT_INCREMENT };
+            let shows_increment = own >= left && !has_widened_dividend(call);
+            let increment = if shows_increment { own - left } else { DEFAULT_INCREMENT };
             whole_words(left + right + increment).max(operand_words(call))
         }
         _ => own,

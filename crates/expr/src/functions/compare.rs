@@ -103,11 +103,14 @@ fn takes_temporal_type(number: &Expr, other: &Expr) -> bool {
         Expr::Literal { value: Datum::Int(value), .. } => Some(Decimal::from_i64(*value)),
         Expr::Literal { value: Datum::UInt(value), .. } => Some(Decimal::from_u64(*value)),
         Expr::Literal { value: Datum::Decimal(value), .. } => Some(*value),
+        Expr::Literal { value: Datum::Double(value), .. } => Decimal::from_f64(*value),
         _ => None,
     };
+    let is_date = |value: Decimal| time_from_decimal(value, 6, SqlMode::empty()).is_ok();
     let is_valid = match (other.field_type_ref().eval_type(), number.field_type_ref().eval_type()) {
-        (EvalType::DateTime, EvalType::Int | EvalType::Decimal) => {
-            literal.is_none_or(|value| time_from_decimal(value, 6, SqlMode::empty()).is_ok())
+        (EvalType::DateTime, EvalType::Int | EvalType::Decimal) => literal.is_none_or(is_date),
+        (EvalType::DateTime, EvalType::Real) => {
+            literal.is_some_and(is_date) || matches!(number, Expr::Parameter { .. })
         }
         (EvalType::Duration, EvalType::Int) => {
             literal.is_none_or(|value| duration_from_decimal(value, 6, SqlMode::empty()).is_ok())
@@ -213,7 +216,7 @@ fn compared_as_date(operand: Expr, ctx: &EvalContext) -> Expr {
 }
 
 /// Whether hexadecimal literals are numbers to a value of this type.
-fn is_number(ft: &FieldType) -> bool {
+pub(super) fn is_number(ft: &FieldType) -> bool {
     !matches!(ft.code, TypeCode::Null | TypeCode::Enum | TypeCode::Set)
         && matches!(ft.eval_type(), EvalType::Int | EvalType::Real | EvalType::Decimal)
 }

@@ -6,7 +6,7 @@ use std::cell::LazyCell;
 use arrow::array::{Array, BooleanArray, UInt32Array};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use tidewater_chunk::{Chunk, ColumnBuilder, concat_arrays, mask_of, take_array};
-use tidewater_types::{Datum, Decimal, FieldType, TypeCode};
+use tidewater_types::{Datum, Decimal, EvalType, FieldType, TypeCode};
 
 use super::logic::cast_condition;
 use crate::build_function;
@@ -84,7 +84,13 @@ fn infer_case(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let is_result: &dyn Fn(usize) -> bool =
         if i.name == "if" { &|index| index > 0 } else { &|index| is_result(index, count) };
     let mut field_type = unify(i, is_result);
-    (0..count).filter(|index| !is_result(*index)).for_each(|index| cast_condition(i, index));
+    for index in (0..count).filter(|index| !is_result(*index)) {
+        // Here MySQL takes JSON as a number, so `false` is 0. WHERE and the logical operators compare it with 0.
+        if i.arg(index).code == TypeCode::Json {
+            i.cast(index, EvalType::Real);
+        }
+        cast_condition(i, index);
+    }
     if i.name == "case" && count.is_multiple_of(2) {
         field_type.flags.remove(tidewater_types::TypeFlags::NOT_NULL);
     }

@@ -30,10 +30,12 @@ pub(crate) const FUNCTIONS: &[FunctionDef] =
 pub(crate) fn common_compare_type(args: &[Expr]) -> Option<EvalType> {
     let first = compare_type(&args[0], args.get(1)?);
     let mut seen = first;
+    // Beside a date or time, the value of a number decides as well.
+    let is_temporal = matches!(args[0].field_type_ref().eval_type(), EvalType::DateTime | EvalType::Duration);
     for pair in args[1..].windows(2) {
         if let [Expr::Literal { field_type: last, .. }, Expr::Literal { field_type: own, .. }] = pair
             && (last.code, last.flags) == (own.code, own.flags)
-            && !args[0].field_type_ref().is_time()
+            && !is_temporal
         {
             continue;
         }

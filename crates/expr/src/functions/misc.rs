@@ -62,10 +62,15 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("name_const", 2, 2, infer_name_const, Kernel::Row(|_, a| Ok(a[1].clone()))),
 ];
 
-/// Name and value are literals, the value perhaps with a sign.
+/// Name and value are literals, the value perhaps with a sign or a collation.
 fn infer_name_const(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     match &i.args[..] {
         [Expr::Literal { .. }, Expr::Literal { .. }] => Ok(i.arg(1).clone()),
+        [Expr::Literal { .. }, Expr::Function(call)]
+            if call.function.name == "collate" && matches!(call.args[0], Expr::Literal { .. }) =>
+        {
+            Ok(i.arg(1).clone())
+        }
         _ => Err(ExprError::WrongArguments { function: "NAME_CONST".to_owned() }),
     }
 }

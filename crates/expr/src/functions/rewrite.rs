@@ -21,6 +21,9 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
     {
         return Ok(Some(rewritten));
     }
+    if let Some(known) = super::computed_constant::as_literals(name, args, ctx) {
+        return build_function(name, known, ctx).map(Some);
+    }
     let converted = match name {
         "between" | "not_between" => times_between(args, ctx),
         // With one item, IN is `=`.

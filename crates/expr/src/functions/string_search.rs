@@ -19,7 +19,7 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("translate", 3, 3, infer_replace, Kernel::Strict(translate)),
     FunctionDef::new("substring_index", 3, 3, infer_substring_index, Kernel::Strict(substring_index)),
     FunctionDef::new("field", 2, VARIADIC, infer_field, Kernel::Row(field)),
-    FunctionDef::new("find_in_set", 2, 2, infer_find, Kernel::Strict(find_in_set)),
+    FunctionDef::new("find_in_set", 2, 2, infer_find_in_set, Kernel::Strict(find_in_set)),
 ];
 
 const SHORT_TEXT_BYTES: usize = 128;
@@ -28,6 +28,15 @@ fn infer_find(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_each(&[EvalType::String, EvalType::String, EvalType::Int]);
     i.derive_collation()?;
     Ok(FieldType::int())
+}
+
+/// A SET column keeps its members, because the result is a position in its definition.
+fn infer_find_in_set(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
+    if i.arg(1).code == TypeCode::Set && matches!(i.args[1], Expr::Column(_) | Expr::Correlated { .. }) {
+        i.cast(1, EvalType::String);
+        crate::member_numbers::mark(&mut i.args[1]);
+    }
+    infer_find(i)
 }
 
 fn infer_replace(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
@@ -227,6 +236,10 @@ fn find_in_set(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErro
     let spaces = |text: &[u8]| text.iter().rev().take_while(|byte| **byte == b' ').count();
     let found = set
         .split(|&byte| byte == b',')
-        .position(|member| call.call.collation.eq(member, wanted) && spaces(member) == spaces(wanted));
-    Ok(Datum::Int(found.map_or(0, |at| at as i64 + 1)))
+        .enumerate()
+        .find(|&(_, member)| call.call.collation.eq(member, wanted) && spaces(member) == spaces(wanted));
+    let Some((at, member)) = found else { return Ok(Datum::Int(0)) };
+    let declared =
+        call.call.args[1].field_type_ref().elements.iter().position(|own| own.as_bytes() == member);
+    Ok(Datum::Int(declared.unwrap_or(at) as i64 + 1))
 }

@@ -203,6 +203,8 @@ fn infer_week(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_each(&[EvalType::DateTime, EvalType::Int]);
     // A NULL mode is mode 0.
     if i.args.len() == 2 && !i.arg(1).is_not_null() {
+        // With an unsigned mode, IFNULL would not return an integer.
+        i.cast_as(1, FieldType::int());
         i.args[1] = crate::build_function("ifnull", vec![i.args[1].clone(), Expr::int(0)], i.ctx)?;
     }
     if i.name == "week" && i.args.len() == 1 && i.ctx.default_week_format() != 0 {

@@ -152,6 +152,10 @@ pub(super) fn to_duration(source: &Source<'_>, to: &FieldType, ctx: &ConvertCont
         Some(ctx.time_zone.local_time(time.micros_since_epoch()? - i64::from(offset) * 1_000_000))
     };
     let from_text = |text: &[u8]| {
+        // MySQL stores a blank string without a warning, although it casts one to NULL.
+        if text.trim_ascii().is_empty() {
+            return fitted(Duration::ZERO);
+        }
         let Ok(Ok(parsed)) = std::str::from_utf8(text).map(|text| parse_duration(text, fsp, mode, &to_local))
         else {
             return incorrect();

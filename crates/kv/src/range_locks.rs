@@ -16,10 +16,13 @@
 //! * **A lease identifies an uninterrupted hold.** It changes whenever a part of a transaction's ranges is forgotten or
 //!   passed to another leader. A commit whose lease is out of date has to show from the data that its ranges are
 //!   unchanged, so safety never depends on a transfer.
+//! * **A key that is still intended at prewrite was in no range of another transaction since its announcement**, also
+//!   if the intention is [inherited].
 //!
 //! Backfills and imports write indexes and tables that statements cannot read yet, and ignore range locks. Entries
 //! expire like [shared locks](crate::shared_locks).
 
+mod inherited;
 mod intentions;
 mod spans;
 #[cfg(test)]
@@ -35,8 +38,11 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tidewater_codec::{StartTs, TimeStamp};
 use tidewater_meter::RequestTag;
+use tidewater_proto::internal::command::VERIFIED_INTENTIONS_MAX;
 use tidewater_proto::internal::rangelockpb::{HeldRange, Mode};
 
+use self::inherited::Inherited;
+pub(crate) use self::inherited::Intended;
 use self::intentions::Intentions;
 pub(crate) use self::spans::Span;
 use self::spans::Spans;
@@ -97,6 +103,7 @@ pub(crate) struct Prewriting {
 struct State {
     ranges: BTreeMap<StartTs, Ranges>,
     intentions: Intentions,
+    inherited: Inherited,
     /// The sorted keys of each prewrite in progress.
     prewrites: BTreeMap<u64, (StartTs, Vec<DataKey>)>,
     /// Numbers leases and prewrites.
@@ -127,7 +134,10 @@ impl RangeLocks {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        !self.has_ranges() && self.state.lock().intentions.is_empty()
+        !self.has_ranges() && {
+            let state = self.state.lock();
+            state.intentions.is_empty() && state.inherited.is_empty()
+        }
     }
 
     /// See [`PagedMap::make_room`](crate::lock_pages::PagedMap::make_room).
@@ -166,6 +176,13 @@ impl RangeLocks {
             let tag = |mode| Some((mode, ranges.of(mode).tag_at(key)?));
             [Mode::Exclusive, Mode::Shared, Mode::Gap].into_iter().find_map(tag)
         })
+    }
+
+    /// Whether a transaction has an intention on a key, at this store or inherited.
+    pub(crate) fn is_intended(&self, key: &DataKey, start_ts: StartTs) -> bool {
+        let state = self.state.lock();
+        let own = state.intentions.of(start_ts).filter(|own| self.is_live(&own.holder));
+        own.is_some_and(|own| own.keys.contains(key.as_bytes())) || state.inherited.contains(key, start_ts)
     }
 
     /// Whether a range of a transaction contains the key. Intentions do not count.
@@ -287,6 +304,9 @@ impl RangeLocks {
             blocked = written.into_iter().chain(first_key_lock()).min();
         }
         let end = blocked.as_ref().unwrap_or(&span.end);
+        if mode != Mode::Gap && !state.inherited.is_empty() {
+            state.inherited.forget(&(span.start.clone()..end.clone()), Some(start_ts));
+        }
         if mode != Mode::Probe && span.start < *end && may_keep(end) {
             self.insert(state, span.start.clone()..end.clone(), mode, holder);
         }
@@ -353,6 +373,7 @@ impl RangeLocks {
         }
         state.ranges.retain(|_, own| !own.spans.iter().all(Spans::is_empty));
         state.intentions.forget(span);
+        state.inherited.forget(span, None);
         self.count_holders(state);
     }
 
@@ -387,6 +408,23 @@ impl RangeLocks {
             }
         }
         handed
+    }
+
+    /// At most `limit` intentions within a region, for its next leader. Those of large transactions are left out.
+    pub(crate) fn intentions_in(&self, region: &Span, limit: usize) -> Vec<Intended> {
+        let state = self.state.lock();
+        let live = state.intentions.iter().filter(|own| self.is_live(&own.holder));
+        let recorded = live.flat_map(|own| {
+            let keys = own.few_in(region, VERIFIED_INTENTIONS_MAX);
+            keys.into_iter().map(|key| (key, own.holder.start_ts))
+        });
+        recorded.chain(state.inherited.within(region).cloned()).take(limit).collect()
+    }
+
+    /// Takes over the intentions of a region's previous leader. No other store may have led it in between.
+    pub(crate) fn inherit_intentions(&self, region: &Span, intended: Vec<Intended>) {
+        let inside = intended.into_iter().filter(|(key, _)| region.contains(key));
+        self.state.lock().inherited.add(inside, self.concurrency.max_ts());
     }
 
     /// Takes over the ranges of a region's previous leader.
@@ -492,6 +530,7 @@ impl Prewriting {
             keys.iter().all(|key| self.locks.blockers_in(state, key, start_ts, Access::Write).is_empty()),
             "the transaction of {start_ts} has written inside a range that another holds"
         );
+        state.inherited.remove(&keys, start_ts);
         let had_intentions = state.intentions.withdraw(start_ts, &keys, 0);
         if had_intentions {
             self.locks.count_holders(state);

@@ -27,7 +27,7 @@ use tidewater_executor::ExecError;
 use tidewater_locks::{Claim, SessionLocks};
 use tidewater_planner::{Plan, PushdownTarget};
 use tidewater_rows::{Contention, DmlError, WriteTransaction};
-use tidewater_txn::internal::uses_range_locks;
+use tidewater_txn::internal::{note_unlocked_read, uses_range_locks};
 use tidewater_txn::{Isolation as ReadIsolation, Snapshot, Transaction, TxnError, TxnKind, TxnOptions};
 use tidewater_types::internal::Shortcut;
 use tidewater_types::{SqlError, SqlMode, Warning, WarningLevel, on_heap};
@@ -138,6 +138,7 @@ impl OpenTransaction {
             _ => return Ok(self.writer_snapshot()),
         };
         self.programs_time = ProgramsTime::OfFirstRead(Some(ts));
+        note_unlocked_read(&mut self.txn);
         Ok(self.txn.snapshot_at(StartTs(ts), ReadIsolation::Snapshot))
     }
 
@@ -525,6 +526,10 @@ impl TransactionState {
         let open = self.current.as_deref_mut().expect("opened above");
         // SET innodb_lock_wait_timeout counts for a transaction that is open already.
         open.txn.set_lock_wait_timeout(Duration::from_millis(env.vars.hot.lock_wait_timeout_ms));
+        if open.isolation == Isolation::ReadCommitted {
+            // Each statement has a new snapshot, and even a write does not lock all that it reads.
+            note_unlocked_read(&mut open.txn);
+        }
         Ok(open)
     }
 
@@ -636,6 +641,7 @@ impl TransactionState {
             {
                 let snapshot = open.txn.snapshot_at(ts, ReadIsolation::Snapshot);
                 open.view = Some(View { snapshot, schema });
+                note_unlocked_read(&mut open.txn);
             }
             env.process.interrupt.check().map_err(from_exec)?;
         }

@@ -297,6 +297,12 @@ pub fn announce_at_commit(txn: &mut Transaction) {
     txn.ranges.announces_at_commit = true;
 }
 
+/// Notes a non-locking read that sees commits later than the transaction's writes so far. The commit then fails if a
+/// store has lost what kept locking scans from passing over a new key.
+pub fn note_unlocked_read(txn: &mut Transaction) {
+    txn.note_unlocked_read();
+}
+
 /// Whether [`use_range_locks`] was called, and no store has refused a range lock since.
 #[inline]
 pub fn uses_range_locks(txn: &Transaction) -> bool {

@@ -88,6 +88,8 @@ pub(crate) struct Mutation {
     pub assertion: Assertion,
     /// The commit in spite of which the client knows the key to be locked; zero if there is none.
     pub known_conflict_ts: TimeStamp,
+    /// The transaction's lock or intention on the key must not have been lost.
+    pub must_be_held: bool,
 }
 
 impl Mutation {
@@ -178,6 +180,15 @@ impl WriteCommand for Prewrite {
                 Ok(prewriting) => txn.prewriting = Some(prewriting),
                 Err((key, holder)) => locked.push(holder.refusal(&key)),
             }
+            // After the admission, from which on no range can be granted over the keys.
+            let is_lost =
+                |new: &&NewLock| new.needs_intention && !context.ranges.is_intended(&new.key, self.start_ts);
+            if let Some(lost) = new_locks.iter().find(is_lost) {
+                return Err(CommandError::PessimisticLockNotFound {
+                    key: lost.key.raw(),
+                    start_ts: self.start_ts,
+                });
+            }
         }
         if !locked.is_empty() {
             let answer = PrewriteAnswer { locked, min_commit_ts: TimeStamp::ZERO, one_phase_commit_ts: None };
@@ -211,6 +222,8 @@ struct NewLock {
     replaces_pessimistic: bool,
     /// What range locks have to admit; `None` if they have admitted the pessimistic lock.
     access: Option<Access>,
+    /// The key must be held, and has no pessimistic lock.
+    needs_intention: bool,
 }
 
 #[derive(Default)]
@@ -578,7 +591,16 @@ impl Prewrite {
             }
             _ => Some(Access::Write),
         };
-        Ok(Some(NewLock { key: key.clone(), lock, long_value, replaces_pessimistic: held.is_some(), access }))
+        let (replaces_pessimistic, needs_intention) =
+            (held.is_some(), mutation.must_be_held && held.is_none());
+        Ok(Some(NewLock {
+            key: key.clone(),
+            lock,
+            long_value,
+            replaces_pessimistic,
+            access,
+            needs_intention,
+        }))
     }
 
     /// The way that is open after an earlier copy of this request. It cannot be left: whoever resolves the earlier

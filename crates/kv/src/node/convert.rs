@@ -91,6 +91,7 @@ pub(super) fn mutation(mutation: command::Mutation, is_pessimistic: bool) -> Res
             kvrpcpb::Assertion::NotExist => Assertion::NotExist,
         },
         known_conflict_ts: TimeStamp::new(mutation.conflict_ts),
+        must_be_held: mutation.must_be_held,
     })
 }
 

@@ -39,6 +39,17 @@ impl Own {
             && keys.iter().any(|key| self.keys.contains(key.as_bytes()))
     }
 
+    /// The keys in a span, or none if they are more than `limit`.
+    pub(super) fn few_in(&self, span: &Span, limit: usize) -> Vec<DataKey> {
+        let mut keys = Vec::new();
+        self.keys.scan(span.start.as_bytes(), &mut |key, _| {
+            let is_inside = key < span.end.as_bytes();
+            keys.extend(is_inside.then(|| DataKey::from_engine(key)));
+            is_inside && keys.len() <= limit
+        });
+        if keys.len() <= limit { keys } else { Vec::new() }
+    }
+
     pub(super) fn first_in(&self, span: &Span) -> Option<DataKey> {
         self.keys
             .ceiling(span.start.as_bytes(), |key, _| DataKey::from_engine(key))

@@ -111,3 +111,22 @@ fn a_lease_ends_when_a_part_is_forgotten_or_expires() {
     assert!(!locks.is_held(start_ts, second));
     assert!(locks.blockers(&key(3), StartTs::new(2), Access::Insert).is_empty());
 }
+
+#[test]
+fn an_inherited_intention_lasts_until_another_transaction_scans_it() {
+    let (old, new, region, writer) = (table(), table(), key(0)..key(9), StartTs::new(1));
+    let writes = [2, 4, 6, 9].map(|byte| (key(byte), Access::Insert));
+    assert_eq!(old.intend(holder(1), &writes, || true), None);
+    new.inherit_intentions(&region, old.intentions_in(&region, usize::MAX));
+    let intended = || [2, 4, 6, 9].map(|byte| new.is_intended(&key(byte), writer));
+    assert_eq!(intended(), [true, true, true, false]);
+
+    assert_eq!(grant(&new, 1, (2, 3), Mode::Shared), Grant::Whole);
+    assert_eq!(grant(&new, 2, (0, 9), Mode::Gap), Grant::Whole);
+    assert_eq!(intended(), [true, true, true, false], "neither waits for a write");
+    assert_eq!(grant(&new, 2, (3, 6), Mode::Shared), Grant::Whole);
+    assert_eq!(grant(&new, 3, (6, 7), Mode::Probe), Grant::Whole);
+    assert_eq!(new.intentions_in(&region, usize::MAX), [(key(2), writer)]);
+    new.forget(&region);
+    assert_eq!(intended(), [false; 4]);
+}

@@ -9,7 +9,7 @@ use tidewater_proto::{
     regionpb::{self, command::Command},
 };
 
-use crate::{Cf, WriteBatch, WriteOp, mvcc::DataKey};
+use crate::{Cf, WriteBatch, WriteOp, mvcc::DataKey, range_locks::Intended};
 
 /// A batch of changes, valid at one version of the region.
 pub(crate) fn encode_write(version: u64, batch: WriteBatch) -> Bytes {
@@ -25,8 +25,22 @@ pub(crate) fn encode_write(version: u64, batch: WriteBatch) -> Bytes {
 /// The `cf` of a handed lock whose value is a [`HeldRange`]. It needs cluster version 0.2.
 pub(super) const RANGE_FAMILY: u32 = 100;
 
-/// The pessimistic locks and ranges of a leader that is about to hand over.
-pub(crate) fn encode_locks(of: &metapb::Region, locks: Vec<(DataKey, Lock)>, ranges: &[HeldRange]) -> Bytes {
+/// The `cf` of a handed intention, whose key ends with its transaction's timestamp. It has no value, so release 0.1.1
+/// ignores it.
+pub(super) const INTENTION_FAMILY: u32 = 101;
+
+/// The pessimistic locks, ranges and intentions of a leader that is about to hand over.
+pub(crate) fn encode_locks(
+    of: &metapb::Region,
+    locks: Vec<(DataKey, Lock)>,
+    ranges: &[HeldRange],
+    intended: &[Intended],
+) -> Bytes {
+    let intended = intended.iter().map(|(key, start_ts)| regionpb::Op {
+        cf: INTENTION_FAMILY,
+        key: key.with_ts(start_ts.0).into(),
+        value: None,
+    });
     let ranges = ranges.iter().map(|range| regionpb::Op {
         cf: RANGE_FAMILY,
         key: Bytes::new(),
@@ -41,7 +55,7 @@ pub(crate) fn encode_locks(of: &metapb::Region, locks: Vec<(DataKey, Lock)>, ran
     encode(Command::Write(regionpb::Write {
         version: version_of(of),
         ops: Vec::new(),
-        locks: locks.chain(ranges).collect(),
+        locks: locks.chain(ranges).chain(intended).collect(),
     }))
 }
 

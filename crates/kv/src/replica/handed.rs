@@ -12,15 +12,16 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
-use tidewater_codec::mvcc::Lock;
+use tidewater_codec::{StartTs, mvcc::Lock};
 use tidewater_proto::internal::rangelockpb::HeldRange;
 use tidewater_proto::regionpb;
 
-use super::command::RANGE_FAMILY;
+use super::command::{INTENTION_FAMILY, RANGE_FAMILY};
 use crate::{
     Cf,
     mvcc::{DataKey, split_ts},
     pessimistic::decode_from_peer,
+    range_locks::Intended,
 };
 
 /// The locks that a leader has handed over, and nobody has taken yet.
@@ -32,6 +33,7 @@ pub(crate) struct HandedLocks {
     locks: BTreeMap<Bytes, Vec<Bytes>>,
     /// Writes do not void these, because a commit validates a range that has changed its leader.
     pub ranges: Vec<HeldRange>,
+    intended: Vec<Intended>,
 }
 
 impl HandedLocks {
@@ -41,6 +43,10 @@ impl HandedLocks {
             match lock.cf {
                 RANGE_FAMILY => {
                     handed.ranges.extend(lock.value.and_then(|range| HeldRange::decode(range).ok()))
+                }
+                INTENTION_FAMILY => {
+                    let parts = split_ts(&lock.key).ok();
+                    handed.intended.extend(parts.map(|(key, ts)| (DataKey::from_engine(key), StartTs(ts))));
                 }
                 _ => handed.locks.entry(lock.key).or_default().extend(lock.value),
             }
@@ -57,6 +63,7 @@ impl HandedLocks {
         if term > self.term {
             self.locks.clear();
             self.ranges.clear();
+            self.intended.clear();
         }
     }
 
@@ -74,6 +81,12 @@ impl HandedLocks {
                 Some(Cf::Default) | None => {}
             }
         }
+    }
+
+    /// The intentions for the leader of a term. A leader in between may have granted ranges without writing to the log.
+    pub(crate) fn take_intentions(&mut self, term: u64) -> Vec<Intended> {
+        let intended = std::mem::take(&mut self.intended);
+        if term == self.term + 1 { intended } else { Vec::new() }
     }
 
     /// What is left of them. One that cannot be read is lost.

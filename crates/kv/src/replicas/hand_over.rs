@@ -85,24 +85,28 @@ impl Replicas {
         let pessimistic = &self.scheduler.pessimistic;
         let (lower, upper) = region.data_range();
         let keys = pessimistic.keys(&lower, &upper, LOCKS_MAX);
+        let span = DataKey::from_engine(&lower)..DataKey::from_engine(&upper);
+        let intended = pessimistic.ranges.intentions_in(&span, LOCKS_MAX);
         // Release 0.1.1 would take a range for a lock on a key.
         let ranges = match meta::is_finalized(&*self.scheduler.engine) {
-            Ok(true) => pessimistic
-                .ranges
-                .hand_over(&(DataKey::from_engine(&lower)..DataKey::from_engine(&upper)), LOCKS_MAX),
+            Ok(true) => pessimistic.ranges.hand_over(&span, LOCKS_MAX),
             Ok(false) | Err(_) => Vec::new(),
         };
-        if keys.is_empty() && ranges.is_empty() {
+        if keys.is_empty() && ranges.is_empty() && intended.is_empty() {
             return LatchGuard::default();
         }
         let latches = self.scheduler.latches.acquire(keys.iter().map(|key| key.as_bytes())).await;
         // Some may have gone while this waited for who was writing.
         let locks: Vec<_> = keys.iter().flat_map(|key| pessimistic.all_on(key)).collect();
-        if !locks.is_empty() || !ranges.is_empty() {
-            let count = locks.len() + ranges.len();
-            let proposed =
-                propose(lead, region.id(), encode_locks(&region.meta, locks, &ranges), Box::new(|_| ()))
-                    .await;
+        let count = locks.len() + ranges.len() + intended.len();
+        if count > 0 {
+            let proposed = propose(
+                lead,
+                region.id(),
+                encode_locks(&region.meta, locks, &ranges, &intended),
+                Box::new(|_| ()),
+            )
+            .await;
             if let Err(error) = proposed {
                 tracing::info!(
                     region = region.id(),

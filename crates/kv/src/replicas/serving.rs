@@ -193,7 +193,7 @@ impl Replicas {
         }
         let region = Arc::new(region);
         if term > FIRST_TERM {
-            self.inherit_locks(&region, std::mem::take(&mut known.handed));
+            self.inherit_locks(&region, term, std::mem::take(&mut known.handed));
         }
         self.scheduler.stream.notify(&RegionEvent::Role { region: &region, is_leader: true });
         self.regions.install(vec![region.clone()]);
@@ -230,11 +230,12 @@ impl Replicas {
         }
     }
 
-    fn inherit_locks(&self, region: &Region, handed: HandedLocks) {
+    fn inherit_locks(&self, region: &Region, term: u64, mut handed: HandedLocks) {
         let (lower, upper) = region.data_range();
         self.scheduler.pessimistic.forget(&lower, &upper);
         let span = DataKey::from_engine(&lower)..DataKey::from_engine(&upper);
         self.scheduler.pessimistic.ranges.inherit(&span, &handed.ranges);
+        self.scheduler.pessimistic.ranges.inherit_intentions(&span, handed.take_intentions(term));
         let is_own = |key: &DataKey| *key.as_bytes() >= lower[..] && *key.as_bytes() < upper[..];
         let locks = handed.into_locks().filter(|(key, _)| is_own(key));
         let locks = locks.map(|(key, lock)| PessimisticChange::Put(key, Box::new(lock))).collect();

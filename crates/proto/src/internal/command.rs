@@ -16,6 +16,10 @@ use crate::{Keys, errorpb};
 /// has committed, so readers may take the locks of a committed one for its versions.
 pub const LARGE_TXN_KEYS: u64 = 4_096;
 
+/// A transaction with more intentions sets [`Mutation::must_be_held`] for none of them. A leader passes on this many of
+/// each transaction.
+pub const VERIFIED_INTENTIONS_MAX: usize = 1_024;
+
 /// Reads keys and ranges of one region. It borrows its keys, so that a short read allocates nothing.
 #[derive(Debug, Clone, Copy)]
 pub struct Read<'r> {
@@ -209,6 +213,8 @@ pub struct Mutation {
     pub check: PessimisticAction,
     /// The commit in spite of which the key was locked; zero if there is none.
     pub conflict_ts: u64,
+    /// The transaction's lock or intention on the key must not have been lost.
+    pub must_be_held: bool,
     /// What the client expects of the key.
     pub assertion: Assertion,
 }

@@ -1,6 +1,8 @@
 //! A region moves while its sender or its receiver crashes, between any two of their writes; and what a seed would take
 //! long to meet.
 
+mod lost_inserts;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tidewater_pd::OperatorError;
@@ -260,6 +262,7 @@ async fn a_repeated_commit_is_reported_as_committed_although_its_locks_are_gone(
             value: key.clone(),
             check: Default::default(),
             conflict_ts: 0,
+            must_be_held: false,
             assertion: Default::default(),
         }],
         primary: key.clone(),

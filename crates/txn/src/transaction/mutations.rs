@@ -42,8 +42,13 @@ impl Transaction {
     /// [`Self::mutations`] for a transaction that has not spilled.
     pub(super) fn mutations_in_memory(&self) -> Vec<Mutation> {
         let (checks, held) = (self.checks(), self.held.in_memory());
+        let verifies = self.verifies_holds();
         let of_write = |(key, write): (&Bytes, &Write)| {
-            checks.of_write(key.clone(), write.clone(), held.get(key).copied())
+            let lock = held.get(key).copied();
+            // The versions of an existing key show whether another transaction has locked it meanwhile.
+            let is_locked_insert = lock.is_some_and(|lock| lock.sure && lock.exists == Some(false));
+            let must_be_held = verifies && (is_locked_insert || self.ranges.requires_intention(key));
+            Mutation { must_be_held, ..checks.of_write(key.clone(), write.clone(), lock) }
         };
         let mut mutations: Vec<_> = self.writes_for_all().map(of_write).collect();
         let only_locked = held.iter().filter(|(key, held)| held.sure && self.buffer.get(key).is_none());
@@ -77,7 +82,7 @@ impl Checks {
             _ => PessimisticAction::DoConstraintCheck,
         };
         let (value, conflict_ts) = (write.value.unwrap_or_default(), conflict_ts.into_inner());
-        Mutation { op, key, value, check, conflict_ts, assertion: Default::default() }
+        Mutation { op, key, value, check, conflict_ts, must_be_held: false, assertion: Default::default() }
     }
 
     /// For a key that is locked but not written.
@@ -87,7 +92,15 @@ impl Checks {
             TxnKind::Optimistic => PessimisticAction::DoConstraintCheck,
         };
         let conflict_ts = held.conflict_ts.into_inner();
-        Mutation { op: Op::Lock, key, value: Bytes::new(), check, conflict_ts, assertion: Default::default() }
+        Mutation {
+            op: Op::Lock,
+            key,
+            value: Bytes::new(),
+            check,
+            conflict_ts,
+            must_be_held: false,
+            assertion: Default::default(),
+        }
     }
 }
 

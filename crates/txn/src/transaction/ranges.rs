@@ -7,6 +7,7 @@
 //! A large transaction saves key locks in two ways. An exclusive range *covers* the existing keys in it, and a batch of
 //! new keys is *reserved* by intentions that also exclude key locks.
 
+mod announced;
 mod claims;
 mod coverage;
 mod holdings;
@@ -26,6 +27,7 @@ use tidewater_proto::kvrpcpb::Op;
 use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use tidewater_types::on_heap;
 
+use self::announced::Announced;
 use self::claims::Claims;
 pub(super) use self::coverage::Coverage;
 pub(super) use self::holdings::Holdings;
@@ -54,6 +56,7 @@ pub(crate) struct RangeLocks {
     /// A statement that locks its keys in several steps announces its other writes only at its end.
     pub(crate) defers_intentions: bool,
     claims: Claims,
+    announced: Announced,
     /// Present from the first request that may leave something in a store.
     holdings: Option<(Arc<Holdings>, HeartBeat)>,
     has_ranges: bool,
@@ -141,14 +144,20 @@ impl Transaction {
     /// Announces writes in key order, each with whether it deletes, and waits for the range locks that exclude them.
     pub(super) async fn intend(
         &mut self,
-        writes: Vec<(Bytes, bool)>,
+        mut writes: Vec<(Bytes, bool)>,
         wait: LockWait,
     ) -> Result<(), TxnError> {
+        // Announcing one of these again would conceal its loss.
+        writes.retain(|(key, _)| !self.ranges.announced.requires(key));
         let had_strays = std::mem::replace(&mut self.ranges.has_stray_intentions, true);
         let mut request = self.range_request(wait);
         request.holdings = Some(self.holdings());
         request.backoff.interrupt.clone_from(&self.interrupt);
-        request.send_intentions(writes, false).await?;
+        let keys = request.send_intentions(writes, false).await?;
+        match request.has_met_unsupported {
+            true => self.ranges.announced.give_up(),
+            false => self.ranges.announced.add(keys),
+        }
         self.ranges.has_stray_intentions = had_strays;
         Ok(())
     }
@@ -161,7 +170,21 @@ impl Transaction {
     ) -> Result<(), TxnError> {
         let mut request = self.range_request(wait);
         request.backoff.interrupt.clone_from(&self.interrupt);
-        request.send_intentions(writes, true).await
+        request.send_intentions(writes, true).await.map(drop)
+    }
+
+    /// Notes a non-locking read that sees commits later than the writes so far. See [`announced`].
+    pub(crate) fn note_unlocked_read(&mut self) {
+        if self.ranges.is_enabled && self.is_pessimistic() && !self.buffer.is_empty() {
+            self.ranges.announced.rely();
+        }
+    }
+
+    /// Whether the commit requires that stores have kept the protection of new keys.
+    pub(super) fn verifies_holds(&self) -> bool {
+        self.ranges.announced.is_relied_on()
+            && self.ranges.is_enabled
+            && self.begun.elapsed() <= self.cluster.config.lifetime_max
     }
 
     /// Announces the writes of a commit that have no lock. It then waits for range locks before it has prewritten any
@@ -184,6 +207,7 @@ impl Transaction {
 
     /// Reserves sorted keys that must not exist, without waiting. Returns whether the stores have reserved all.
     pub(super) async fn reserve(&mut self, keys: &[Bytes], reservation: u64) -> Result<bool, TxnError> {
+        self.ranges.announced.give_up();
         // A statement that fails later leaves its reservations.
         self.ranges.has_stray_intentions = true;
         let mut request = self.range_request(LockWait::NoWait);
@@ -357,10 +381,15 @@ impl RangeLocks {
     }
 
     /// Removes the intentions on these keys: all of them, or those of one reservation if that is not zero.
-    pub(super) async fn withdraw(&self, keys: &[Bytes], reservation: u64) {
+    pub(super) async fn withdraw(&mut self, keys: &[Bytes], reservation: u64) {
+        self.announced.remove(keys);
         if let Some((holdings, _)) = &self.holdings {
             holdings.withdraw(keys, reservation).await;
         }
+    }
+
+    pub(super) fn requires_intention(&self, key: &[u8]) -> bool {
+        self.announced.requires(key)
     }
 
     /// Whether the commit relies on a range that contains a key.
@@ -397,6 +426,7 @@ impl RangeLocks {
         if let Some((holdings, _)) = self.holdings.as_ref().filter(|(holdings, _)| !holdings.is_empty()) {
             on_heap(|| holdings.release()).await;
         }
+        self.announced = Announced::default();
         self.holdings = None;
     }
 }

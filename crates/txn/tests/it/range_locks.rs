@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use tidewater_txn::internal::{RangeMode, lock_ranges, use_range_locks, uses_range_locks};
+use tidewater_txn::internal::{
+    RangeMode, lock_ranges, note_unlocked_read, use_range_locks, uses_range_locks,
+};
 use tidewater_txn::{LockOptions, LockWait, Locking, Transaction, TxnConfig};
 use tokio::time::sleep;
 
@@ -79,6 +81,33 @@ async fn a_lost_range_fails_the_commit_only_if_it_was_written() {
             assert_eq!(lock(&mut txn, "m", "n").await, "ok");
             assert_eq!(commit(txn, own).await, expected, "{rival}");
             sleep(Duration::from_millis(1)).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_lost_insert_fails_the_commit_only_after_a_later_read() {
+    with_each_commit(async |cluster, store| {
+        for (written, locking) in [("f", Locking::Guarded), ("g", Locking::WithStatement)] {
+            for (number, (reads, is_lost, expected)) in
+                [(true, true, "rolled back"), (true, false, "ok"), (false, true, "ok")]
+                    .into_iter()
+                    .enumerate()
+            {
+                let (mut txn, written) = (begin(&cluster).await, format!("{written}{number}"));
+                assert_eq!(write(&mut txn, &written, locking).await, "ok");
+                if reads {
+                    note_unlocked_read(&mut txn);
+                }
+                if is_lost {
+                    store.restart(&cluster).await;
+                }
+                // Writing the key again must not conceal the loss.
+                assert_eq!(write(&mut txn, &written, locking).await, "ok");
+                assert_eq!(commit(txn, "x=1").await, expected, "{written}");
+                sleep(Duration::from_millis(1)).await;
+            }
         }
     })
     .await;

@@ -18,6 +18,7 @@ impl Prewrite {
     pub(crate) fn sorted_span(&self) -> Option<(&DataKey, &DataKey)> {
         let is_sorted = self.path == CommitPath::TwoPhase
             && self.is_large()
+            && !self.mutations.iter().any(|mutation| mutation.must_be_held)
             && self.mutations.is_sorted_by(|one, next| one.key < next.key);
         Some((&self.mutations.first().filter(|_| is_sorted)?.key, &self.mutations.last()?.key))
     }

@@ -25,9 +25,13 @@ pub(super) fn encode(commit: Commit) -> (StoreRequest, Kind) {
         commit.large_values.iter().for_each(|values| write_columns(source, &values.kept));
     }
     let has_placeholders = commit.large_values.is_some_and(|values| values.has_placeholders);
-    let constraint = |(mutation, index): (&Mutation, u32)| {
-        let expected_for_update_ts = mutation.conflict_ts;
-        (expected_for_update_ts != 0).then_some(ForUpdateTsConstraint { index, expected_for_update_ts })
+    // A constraint without a timestamp only requires that the key is held. It goes first, so release 0.1.1 ignores it.
+    let constraints = |(mutation, index): (&Mutation, u32)| {
+        let expected = [mutation.must_be_held.then_some(0), Some(mutation.conflict_ts).filter(|ts| *ts != 0)];
+        expected
+            .into_iter()
+            .flatten()
+            .map(move |ts| ForUpdateTsConstraint { index, expected_for_update_ts: ts })
     };
     let mut request = PrewriteRequest {
         primary_lock: commit.primary,
@@ -40,7 +44,7 @@ pub(super) fn encode(commit: Commit) -> (StoreRequest, Kind) {
         min_commit_ts: commit.min_commit_ts,
         max_commit_ts: commit.max_commit_ts,
         assertion_level: if has_placeholders { HAS_PLACEHOLDERS } else { commit.assertions.into() },
-        for_update_ts_constraints: commit.mutations.iter().zip(0..).filter_map(constraint).collect(),
+        for_update_ts_constraints: commit.mutations.iter().zip(0..).flat_map(constraints).collect(),
         guarded: commit.is_guarded,
         across_regions: commit.across_regions,
         ..Default::default()
@@ -144,12 +148,14 @@ fn take_mutations(request: &mut PrewriteRequest) -> Result<Vec<Mutation>, Invali
                 None => PessimisticAction::DoConstraintCheck,
             },
             conflict_ts: 0,
+            must_be_held: false,
             assertion: known("assertion", mutation.assertion)?,
         });
     }
     for constraint in &request.for_update_ts_constraints {
         if let Some(mutation) = mutations.get_mut(constraint.index as usize) {
             mutation.conflict_ts = constraint.expected_for_update_ts;
+            mutation.must_be_held |= constraint.expected_for_update_ts == 0;
         }
     }
     Ok(mutations)

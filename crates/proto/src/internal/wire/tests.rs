@@ -74,6 +74,7 @@ impl Draws {
             value: draws.key(),
             check: PessimisticAction::try_from(draws.below(3) as i32).unwrap(),
             conflict_ts: draws.below(3),
+            must_be_held: draws.flag(),
             assertion: Assertion::try_from(draws.below(3) as i32).unwrap(),
         });
         let secondaries: Vec<_> = mutations.iter().skip(1).map(|mutation| mutation.key.clone()).collect();

@@ -250,6 +250,7 @@ fn held(op: Op, key: Bytes, value: Bytes) -> Mutation {
         value,
         check: PessimisticAction::DoPessimisticCheck,
         conflict_ts: 0,
+        must_be_held: false,
         assertion: Default::default(),
     }
 }

@@ -36,6 +36,8 @@ pub(super) struct RangeRequest {
     pub(super) backoff: Backoff,
     /// Learns of each store before a request is sent to it, so that even an abandoned request is released.
     pub(super) holdings: Option<Arc<Holdings>>,
+    /// A store without range locks was left out.
+    pub(super) has_met_unsupported: bool,
 }
 
 pub(super) enum Reply {
@@ -58,22 +60,34 @@ impl RangeRequest {
     ) -> Self {
         let (called, backoff) = (Instant::now(), cluster.backoff(cluster.config.patience.lock));
         let deadline = patience.map(|patience| called + patience);
-        Self { cluster: cluster.clone(), start, begun, weight, called, deadline, backoff, holdings: None }
+        Self {
+            cluster: cluster.clone(),
+            start,
+            begun,
+            weight,
+            called,
+            deadline,
+            backoff,
+            holdings: None,
+            has_met_unsupported: false,
+        }
     }
 
     /// Sends sorted writes, each with whether it deletes. A probe waits for range locks, but leaves no intention.
+    /// Returns the keys.
     pub(super) async fn send_intentions(
         &mut self,
         writes: Vec<(Bytes, bool)>,
         is_probe: bool,
-    ) -> Result<(), TxnError> {
+    ) -> Result<Vec<Bytes>, TxnError> {
         let (keys, deletes): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
         let intend = |batch: Range<usize>| {
             let writes =
                 batch.map(|at| Intention { key: keys[at].clone(), is_delete: deletes[at] }).collect();
             Command::Intend(rangelockpb::Intend { writes, is_probe, reservation: 0 })
         };
-        self.send_keys(&keys, &intend).await.map(drop)
+        self.send_keys(&keys, &intend).await?;
+        Ok(keys)
     }
 
     /// Sends sorted keys, region by region. `command` receives their positions. A store without range locks is left
@@ -95,7 +109,10 @@ impl RangeRequest {
             are_reserved &= match self.send(&region, &|| command(sent..sent + count)).await? {
                 Reply::RegionChanged => continue,
                 Reply::Granted(response) => response.is_reserved,
-                Reply::Unsupported => false,
+                Reply::Unsupported => {
+                    self.has_met_unsupported = true;
+                    false
+                }
             };
             sent += count;
         }

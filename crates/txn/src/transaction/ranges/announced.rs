@@ -1,0 +1,53 @@
+//! The writes whose protection a transaction's later reads rely on.
+//!
+//! An application may insert a row and then check a condition without locking. That is safe, because whoever changes
+//! the condition first locks the range of such rows, and so waits for the insert. A store that loses the intention or
+//! the key lock lets that scan pass. The commit of a transaction that has read after writing therefore requires that
+//! both were kept.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use tidewater_proto::internal::command::VERIFIED_INTENTIONS_MAX;
+
+#[derive(Default)]
+pub(super) struct Announced {
+    /// The intentions that stores have recorded.
+    keys: BTreeSet<Bytes>,
+    /// Some were not recorded, or are too many for a leader to pass on. None is verified then.
+    is_incomplete: bool,
+    is_relied_on: bool,
+}
+
+impl Announced {
+    pub(super) fn rely(&mut self) {
+        self.is_relied_on = true;
+    }
+
+    pub(super) fn is_relied_on(&self) -> bool {
+        self.is_relied_on
+    }
+
+    /// Whether the commit requires the intention on this key.
+    pub(super) fn requires(&self, key: &[u8]) -> bool {
+        self.is_relied_on && self.keys.contains(key)
+    }
+
+    pub(super) fn add(&mut self, keys: Vec<Bytes>) {
+        if self.is_incomplete || self.keys.len() + keys.len() > VERIFIED_INTENTIONS_MAX {
+            return self.give_up();
+        }
+        self.keys.extend(keys);
+    }
+
+    pub(super) fn remove(&mut self, keys: &[Bytes]) {
+        for key in keys {
+            self.keys.remove(key);
+        }
+    }
+
+    pub(super) fn give_up(&mut self) {
+        self.keys.clear();
+        self.is_incomplete = true;
+    }
+}

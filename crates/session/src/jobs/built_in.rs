@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::{FutureExt, TryFutureExt};
 use tidewater_analyze::AutoAnalyzer;
 use tidewater_groups::TaskType;
-use tidewater_schema::internal::AutoColumnar;
+use tidewater_schema::internal::{AutoColumnar, ConstraintRecovery};
 use tidewater_schema::{ColumnarSync, PlacementSync, TtlScheduler};
 use tidewater_tuning::GlobalBindings;
 use tokio::runtime::Handle;
@@ -123,6 +123,13 @@ pub(crate) fn start(database: &Arc<Database>) {
         },
         scope: Owner,
         run: |db, _| crate::statements::accounts::expire_branches(db).boxed(),
+    }
+    .start(database, here);
+    Job::<ConstraintRecovery> {
+        name: "constraint_validation",
+        schedule: Schedule::Every(ConstraintRecovery::INTERVAL),
+        scope: EveryNode,
+        run: |db, constraints| constraints.round(&db.services),
     }
     .start(database, here);
     Job::<()> {

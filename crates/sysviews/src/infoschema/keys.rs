@@ -166,7 +166,7 @@ pub(super) fn key_column_usage(_: &Source, tables: &[Located<'_>]) -> Vec<Row> {
                 rows.push(row(&part.key, column, part.position, None));
             }
         }
-        for key in &table.foreign_keys {
+        for key in table.foreign_keys.iter().filter(|key| key.state.is_public()) {
             for (position, (column, referenced)) in key.columns.iter().zip(&key.ref_columns).enumerate() {
                 rows.push(row(
                     key.name.as_str(),
@@ -197,7 +197,7 @@ pub(super) fn table_constraints(_: &Source, tables: &[Located<'_>]) -> Vec<Row> 
         for part in key_parts(table).iter().filter(|part| part.unique && part.position == 1) {
             push(&part.key, if part.primary { "PRIMARY KEY" } else { "UNIQUE" }, true);
         }
-        for key in &table.foreign_keys {
+        for key in table.foreign_keys.iter().filter(|key| key.state.is_public()) {
             push(key.name.as_str(), "FOREIGN KEY", true);
         }
         for check in table.checks.iter().filter(|check| check.state.is_public()) {
@@ -295,7 +295,7 @@ pub(super) fn referential_constraints(source: &Source, tables: &[Located<'_>]) -
     };
     let mut rows = Vec::new();
     for (database, table) in tables {
-        for key in &table.foreign_keys {
+        for key in table.foreign_keys.iter().filter(|key| key.state.is_public()) {
             rows.push(vec![
                 text("def"),
                 text(database.name.as_str()),

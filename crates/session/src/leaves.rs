@@ -84,6 +84,15 @@ impl Leaves for StatementLeaves {
         self.locks.locks_any_read(plan)
     }
 
+    fn join_input(
+        &self,
+        join: &planner::HashJoin,
+        side: planner::BuildSide,
+        rows: BoxedOperator,
+    ) -> BoxedOperator {
+        self.locks.join_input(&self.read, join, side, rows)
+    }
+
     fn may_read_ahead(&self) -> bool {
         self.may_read_ahead
     }

@@ -1,10 +1,11 @@
 //! What a server says about its accounts when it starts: the first password of `root`, and accounts without one.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use tidewater_daemon::announce;
-use tidewater_session::internal::RootSocketUser;
+use tidewater_session::internal::{BeforeRootPassword, RootSocketUser};
 use tidewater_session::{Database, Extensions, NewDatabase};
 
 const PASSWORD_VARIABLE: &str = "TIDEWATER_ROOT_PASSWORD";
@@ -66,31 +67,27 @@ impl FirstStart {
 }
 
 /// Like [`FirstStart::new`], but `root` gets the password that the operator has given, if there is one.
+///
+/// A generated password is printed before the database gets it, because the rest of the start can fail.
 pub fn first_start(
     mysql_defaults: bool,
     given: Option<String>,
-    extensions: &Extensions,
+    extensions: &mut Extensions,
 ) -> anyhow::Result<FirstStart> {
     check_root_login(given.as_deref(), extensions)?;
-    match given {
-        None => FirstStart::new(mysql_defaults),
-        root_password => {
-            Ok(FirstStart { database: NewDatabase { mysql_defaults, root_password }, is_given: true })
-        }
+    if given.is_some() {
+        return Ok(FirstStart {
+            database: NewDatabase { mysql_defaults, root_password: given },
+            is_given: true,
+        });
     }
-}
-
-/// Prints a generated password as soon as the database has it, because the rest of the start can fail.
-///
-/// Scripts connect once they see the `password:` line of [`FirstStart::report`], so this line must not resemble it.
-pub fn report_new_password(start: &FirstStart, database: &Database) {
-    if let Some(password) = &start.database.root_password
-        && !start.is_given
-        && database.was_made()
-        && !root_uses_socket(database)
-    {
-        announce(format!("Generated the password {password} for root. Keep it even if this start fails."));
+    let start = FirstStart::new(mysql_defaults)?;
+    if let Some(password) = &start.database.root_password {
+        // Scripts connect once they see the `password:` line of `report`, so this line must not resemble it.
+        let line = format!("Generated the password {password} for root. Keep it even if this start fails.");
+        extensions.provide(Arc::new(BeforeRootPassword(Box::new(move || announce(&line)))));
     }
+    Ok(start)
 }
 
 /// The first password of `root`: the one from a file, or else the one in the environment.

@@ -8,7 +8,7 @@ use tidewater_txn::internal::RequestCounts;
 use tidewater_types::internal::Shortcuts;
 use tokio_util::sync::CancellationToken;
 
-pub use crate::first_start::{first_start, given_root_password, report_new_password};
+pub use crate::first_start::{first_start, given_root_password};
 pub use crate::founding::Founding;
 pub use crate::frontend::SqlPorts;
 pub use crate::serve_node;

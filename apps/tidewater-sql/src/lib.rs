@@ -42,7 +42,7 @@ pub use frontend::{Frontend, FrontendOptions};
 pub use settings::Settings;
 pub use version::parse_server_version;
 
-use crate::internal::{SqlPorts, Startup, first_start, given_root_password, report_new_password};
+use crate::internal::{SqlPorts, Startup, first_start, given_root_password};
 use crate::settings_file::SettingsFile;
 
 /// Options of the SQL node; the names are TiDB's.
@@ -187,9 +187,9 @@ pub fn serve_node(
         if let Some(requests) = startup.requests.clone() {
             tidewater_txn::internal::count_requests(&txn, requests);
         }
-        let extensions = options.extensions()?;
+        let mut extensions = options.extensions()?;
         let mysql_defaults = settings.mysql_defaults && startup.founding.is_none();
-        let first_start = first_start(mysql_defaults, startup.root_password.clone(), &extensions)?;
+        let first_start = first_start(mysql_defaults, startup.root_password.clone(), &mut extensions)?;
         let new_database = match &startup.founding {
             Some(founding) => founding.database()?,
             None => first_start.database().clone(),
@@ -215,7 +215,6 @@ pub fn serve_node(
          // A store of the same process may have refused to start, and its reason is shown when all parts have ended.
          () = stop.cancelled() => return Ok(()),
         };
-        report_new_password(&first_start, &database);
         if let Some(bytes) = startup.column_cache_bytes {
             database.set_column_cache_size(bytes);
         }

@@ -14,7 +14,7 @@ use tidewater_daemon::{TelemetryOptions, announce};
 use tidewater_kv::internal::{CacheSizes, release_ballast_if_needed, watch_with_ballast};
 use tidewater_kv::{NodeConfig, NodeError};
 use tidewater_rpc::{Security, install_metrics};
-use tidewater_sql_server::internal::{SqlPorts, first_start, report_new_password};
+use tidewater_sql_server::internal::{SqlPorts, first_start};
 use tidewater_sql_server::{Frontend, FrontendOptions, parse_server_version};
 use tidewater_telemetry::{SQL_LAYERS, start_sampling, watch_disk};
 use tidewater_types::internal::Shortcuts;
@@ -212,8 +212,8 @@ pub async fn serve(
         store,
         ..OpenOptions::default()
     };
-    let extensions = frontend.extensions()?;
-    let first_start = first_start(options.mysql_defaults, options.root_password, &extensions)?;
+    let mut extensions = frontend.extensions()?;
+    let first_start = first_start(options.mysql_defaults, options.root_password, &mut extensions)?;
     let mut setup = Setup::default();
     setup.shortcuts = shortcuts;
     let database = match open_database(open, first_start.database(), extensions, setup).await {
@@ -226,7 +226,6 @@ pub async fn serve(
         }
         Err(error) => return Err(crate::recovery::refusal(&error, &options.data)),
     };
-    report_new_password(&first_start, database.sql());
     status::publish_config(&database, (!options.in_memory).then_some((&options.data, options.reserve_space)));
     let pages = status::pages(&database);
     let frontend = Frontend::bind_on(

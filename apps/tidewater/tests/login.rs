@@ -229,13 +229,17 @@ async fn a_new_server_takes_the_password_of_root_from_a_file_or_the_environment(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_start_that_fails_prints_the_generated_password() {
     let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
+    let (data, log) = (folder.path().join("data"), folder.path().join("log"));
+    // This fails the start while the database opens, after it has been created.
+    std::fs::write(&log, "other text\n").unwrap();
     let fail = || {
         let mut command = ServerProcess::command(&data);
-        command.args(["--mysql-defaults", "--set-global", "no_such=1"]).env_remove("TIDEWATER_ROOT_PASSWORD");
+        command.args(["--mysql-defaults", "--plugin-load", "audit", "--audit-log-file"]).arg(&log);
+        command.env_remove("TIDEWATER_ROOT_PASSWORD");
         let output = command.output().unwrap();
         let text = String::from_utf8(output.stderr).unwrap();
-        assert!(!output.status.success() && text.contains("no_such"), "{text}");
+        assert!(!output.status.success() && text.contains("not an audit log"), "{text}");
+        assert!(!text.contains("was not modified"), "{text}");
         text
     };
     let (first, second) = (fail(), fail());

@@ -85,6 +85,10 @@ pub struct NewDatabase {
 #[derive(Debug)]
 pub struct RootSocketUser(pub String);
 
+/// If [provided](crate::Extensions::provide), it is called before `root` gets [`NewDatabase::root_password`]. The start
+/// can fail or be killed at any later point.
+pub struct BeforeRootPassword(pub Box<dyn Fn() + Send + Sync>);
+
 impl NewDatabase {
     /// The global variables that are set from the beginning.
     fn variables(&self) -> &'static [(&'static str, &'static str)] {
@@ -230,7 +234,12 @@ async fn create_root(database: &Arc<Database>, new: &NewDatabase) -> Result<(), 
     let (env, _) = session.state();
     let (plugin, auth_string) = match database.extension::<RootSocketUser>() {
         Some(user) => ("auth_socket", user.0.as_bytes().to_vec()),
-        None => (plugin, password::hash(plugin, clear.as_bytes(), || env.random.next_u64())),
+        None => {
+            if let Some(hook) = database.extension::<BeforeRootPassword>() {
+                (hook.0)();
+            }
+            (plugin, password::hash(plugin, clear.as_bytes(), || env.random.next_u64()))
+        }
     };
     let now = database.options.clock.now_micros();
     // An interrupted start may have created root with a password that was never printed.

@@ -96,7 +96,7 @@ pub use tracking::StateChange;
 /// Items for other Tidewater crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::bootstrap::RootSocketUser;
+    pub use crate::bootstrap::{BeforeRootPassword, RootSocketUser};
     pub use crate::files::{FileAccess, FileSink, FileSource, OutputFormat};
     pub use crate::memory::{CommandCost, Grant};
     pub use crate::registered_tables::{register_table, unregister_table};

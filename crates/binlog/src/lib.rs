@@ -29,6 +29,19 @@ pub use format::Encoder;
 pub use log::Binlog;
 pub use request::Replica;
 
+/// Items for other Tidewater crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    use std::sync::Arc;
+
+    use tidewater_cdc::internal::ScalarFunction;
+
+    /// Names the functions of the node's extensions, which views can call. Call it before the first reload.
+    pub fn set_extension_functions(binlog: &crate::Binlog, functions: Vec<Arc<ScalarFunction>>) {
+        *binlog.progress.functions.lock() = functions;
+    }
+}
+
 /// Runs the examples of the README as documentation tests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

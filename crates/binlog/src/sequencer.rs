@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tidewater_cdc::internal::{ScalarFunction, set_extension_functions};
 use tidewater_cdc::{ChangeStream, Event};
 use tidewater_codec::TimeStamp;
 use tidewater_statement::Services;
@@ -35,6 +36,8 @@ pub(crate) struct Progress {
     pub published: watch::Sender<()>,
     pub resolved: Mutex<TimeStamp>,
     pub error: Mutex<Option<String>>,
+    /// The functions of the node's extensions.
+    pub functions: Mutex<Vec<Arc<ScalarFunction>>>,
 }
 
 struct Sequencer<'a> {
@@ -69,7 +72,8 @@ async fn lead(services: &Services, progress: &Progress, held: &mut u64) -> Resul
     let store = Store(Arc::clone(&services.client));
     let writer = Writer::take_over(store.clone()).await?;
     *progress.resolved.lock() = writer.head.resolved.into();
-    let stream = open_stream(services, Some(writer.head.resolved.into())).await?;
+    let mut stream = open_stream(services, Some(writer.head.resolved.into())).await?;
+    set_extension_functions(&mut stream, progress.functions.lock().clone());
     let mut sequencer = Sequencer { services, progress, stream, writer };
     let (mut maintained, mut maintained_file) = (Instant::now(), 0);
     while services.ddl.is_owner() && !services.ddl.is_stopped() {

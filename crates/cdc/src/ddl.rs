@@ -22,6 +22,7 @@ use tidewater_types::{Collation, ConvertContext, SqlMode, TimeZone};
 
 use self::alter::Alteration;
 use self::portable::{hide_introducers, portable};
+use crate::functions::Functions;
 use crate::schema::{captured, is_system};
 use crate::sorter::Phase;
 use crate::{SchemaChange, Table};
@@ -47,6 +48,7 @@ pub(crate) struct Difference<'s> {
     pub changed: &'s [TableId],
     /// The running jobs, if a table is being rebuilt or a view appears.
     pub jobs: &'s [Job],
+    pub functions: &'s Functions,
     pub commit_ts: CommitTs,
     pub steps: Vec<Step>,
 }

@@ -18,6 +18,7 @@ mod branch;
 mod ddl;
 mod error;
 mod event;
+mod functions;
 mod keys;
 mod recent;
 mod schema;
@@ -33,8 +34,10 @@ pub use stream::ChangeStream;
 /// Items for other Tidewater crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use tidewater_expr::ScalarFunction;
+
     pub use crate::recent::{RecentCommits, RecentRows};
-    pub use crate::stream::limit_spill;
+    pub use crate::stream::{limit_spill, set_extension_functions};
 }
 
 /// Runs the examples of the README as documentation tests.

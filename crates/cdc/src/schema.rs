@@ -10,6 +10,7 @@ use tidewater_ddl::{Meta, SchemaCache};
 use tidewater_txn::{Transaction, TxnClient, TxnKind, TxnOptions};
 
 use crate::ddl::{Difference, Step, journal};
+use crate::functions::Functions;
 use crate::{FeedError, Table};
 
 pub(crate) struct Schema {
@@ -17,13 +18,14 @@ pub(crate) struct Schema {
     tables: BTreeMap<PhysicalTableId, Arc<Table>>,
     /// The storage whose rows were all returned with the schema change at this timestamp.
     copied: (CommitTs, BTreeSet<PhysicalTableId>),
+    pub functions: Functions,
 }
 
 impl Schema {
     pub(crate) async fn load(client: &TxnClient, ts: TimeStamp) -> Result<Self, FeedError> {
         let cache = SchemaCache::load(&mut begin_at(client, ts).await?, |_| {}).await?;
-        let (current, mut schema) =
-            (cache.get(), Self { cache, tables: BTreeMap::new(), copied: (CommitTs(ts), BTreeSet::new()) });
+        let (current, copied) = (cache.get(), (CommitTs(ts), BTreeSet::new()));
+        let mut schema = Self { cache, tables: BTreeMap::new(), copied, functions: Functions::default() };
         for table in current.databases().flat_map(|database| current.tables(database.name.lower())) {
             schema.add(&current, table.id);
         }
@@ -73,10 +75,18 @@ impl Schema {
         };
         let entries = read_journal(&mut txn).await?;
         let steps = if entries.is_empty() {
-            Difference { old: &old, new: &new, changed: &changed, jobs: &jobs, commit_ts, steps: Vec::new() }
-                .steps()
+            Difference {
+                old: &old,
+                new: &new,
+                changed: &changed,
+                jobs: &jobs,
+                functions: &self.functions,
+                commit_ts,
+                steps: Vec::new(),
+            }
+            .steps()
         } else {
-            let (steps, copied) = journal::replay(&old, &new, &entries, commit_ts);
+            let (steps, copied) = journal::replay(&old, &new, &entries, &self.functions, commit_ts);
             self.copied = (commit_ts, copied);
             steps
         };

@@ -10,10 +10,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tidewater_codec::physical_key::{self, TABLE_PREFIX};
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp, feed::Change, meta_key, row::RowView};
+use tidewater_expr::ScalarFunction;
 use tidewater_resource::internal::memory::{Class, Consumer, budget};
 use tidewater_txn::{Scan, Snapshot, TxnClient};
 
 use crate::ddl::{RowCopy, Step};
+use crate::functions::Functions;
 use crate::schema::Schema;
 use crate::sorter::{Phase, Record, SortSpace, Sorter};
 use crate::unique::UniqueUpdates;
@@ -67,6 +69,11 @@ impl Consumer for Usage {
 /// Makes a stream fail when its temporary files would exceed this size.
 pub fn limit_spill(stream: &ChangeStream, bytes_max: u64) {
     stream.records.space.bytes_max.store(bytes_max, Ordering::Relaxed);
+}
+
+/// Names the functions of extensions. Without this, a copied view that calls one is taken to be invalid.
+pub fn set_extension_functions(stream: &mut ChangeStream, functions: Vec<Arc<ScalarFunction>>) {
+    stream.schema.functions = Functions(functions);
 }
 
 impl ChangeStream {

@@ -28,9 +28,11 @@ impl Database {
         let consumer = format!("tidewater-changes-{}", self.client().current_timestamp().await?);
         let spilling = self.sql().services().variables.spilling();
         let (directory, quota) = spilling.unwrap_or_else(|| (std::env::temp_dir().into(), u64::MAX));
-        let stream =
+        let mut stream =
             ChangeStream::open(self.client().clone(), &consumer, after.map(Into::into), directory).await?;
         tidewater_cdc::internal::limit_spill(&stream, quota);
+        let functions = tidewater_session::internal::extension_functions(self.sql());
+        tidewater_cdc::internal::set_extension_functions(&mut stream, functions.to_vec());
         Ok(stream)
     }
 }

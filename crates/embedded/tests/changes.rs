@@ -1,7 +1,8 @@
 //! The change stream. `changes.test` has statements, each followed by its events, indented.
 
 use tidewater_embedded::changes::{ChangeStream, Event, TypedChange};
-use tidewater_embedded::{Database, Datum, OpenOptions};
+use tidewater_embedded::extensions::{ScalarFunction, ScalarType};
+use tidewater_embedded::{Database, Datum, Extensions, NewDatabase, OpenOptions};
 
 /// Returns the events up to the present.
 async fn drain(stream: &mut ChangeStream) -> String {
@@ -174,7 +175,11 @@ async fn a_view_moves_to_another_database_by_being_dropped_and_created() {
 
 #[tokio::test]
 async fn views_are_logged_only_in_a_form_that_a_replica_can_create() {
-    let database = Database::open_with(OpenOptions::default()).await.unwrap();
+    let mut extensions = Extensions::default();
+    extensions.add_function(ScalarFunction::new("added", &[], ScalarType::Int, |_| Ok(vec![Datum::Null])));
+    let (options, new) = (OpenOptions::default(), NewDatabase::default());
+    let database = Database::open_with_extensions(options, &new, extensions).await.unwrap();
+    let added_call = "DROP VIEW v, w; CREATE VIEW u AS SELECT added() AS x, y FROM t";
     // `v` has a lower ID than the view that it reads.
     let views = "CREATE TABLE t (x INT, y INT); CREATE VIEW w AS SELECT x FROM t; CREATE VIEW v AS SELECT x FROM w; \
         ALTER VIEW w AS SELECT x FROM t WHERE y > 0";
@@ -193,6 +198,9 @@ async fn views_are_logged_only_in_a_form_that_a_replica_can_create() {
         (format!("DROP VIEW v, w; {system_call}; DROP DATABASE a; FLASHBACK DATABASE a"), "u?"),
         (format!("DROP VIEW v, w; {qualified_call}; DROP DATABASE a; FLASHBACK DATABASE a"), "u?"),
         (format!("{function}; CREATE VIEW u AS SELECT f() AS x; RENAME TABLE u TO test.u"), "u?"),
+        (format!("{added_call}; RENAME TABLE u TO test.moved"), "moved"),
+        (format!("DROP VIEW test.moved; {added_call}; CREATE DATABASE f CLONE a"), "u"),
+        (format!("{added_call}; ALTER TABLE t DROP y; CREATE DATABASE g CLONE a"), "u?"),
         ("DROP TABLE t; CREATE TABLE t (x INT, y INT)".to_owned(), "w v"),
         ("ALTER TABLE t DROP y; ALTER TABLE t ADD y INT".to_owned(), "w v"),
         (format!("{stale_call}; {function}"), "u"),

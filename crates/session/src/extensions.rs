@@ -54,7 +54,7 @@ pub struct Extensions {
     pub(crate) tables: Arc<Registry>,
     commands: Vec<Arc<dyn CommandHandler>>,
     connection_hooks: Vec<Arc<dyn ConnectionHook>>,
-    functions: Vec<Arc<ScalarFunction>>,
+    pub(crate) functions: Vec<Arc<ScalarFunction>>,
     variables: Vec<Variable>,
     plugins: Vec<plugins::Entry>,
     values: Vec<Arc<dyn Any + Send + Sync>>,

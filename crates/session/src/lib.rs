@@ -102,6 +102,13 @@ pub mod internal {
     pub use crate::registered_tables::{register_table, unregister_table};
     pub use crate::session::abandon_load;
     pub use crate::session::buffers::{command_spool, reserve_command, session_memory};
+
+    /// Returns the functions that the extensions of a database have added.
+    pub fn extension_functions(
+        database: &crate::Database,
+    ) -> &[std::sync::Arc<tidewater_expr::ScalarFunction>] {
+        &database.extensions.functions
+    }
 }
 
 /// Runs the examples of the README as documentation tests.

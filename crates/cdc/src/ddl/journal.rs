@@ -11,6 +11,7 @@ use tidewater_codec::{CommitTs, PhysicalTableId};
 use tidewater_ddl::internal::JournalStep;
 
 use super::{Difference, Step, quoted};
+use crate::functions::Functions;
 use crate::schema::captured;
 use crate::sorter::Phase;
 
@@ -20,9 +21,10 @@ pub(crate) fn replay(
     old: &InfoSchema,
     new: &InfoSchema,
     journal: &[JournalStep],
+    functions: &Functions,
     commit_ts: CommitTs,
 ) -> (Vec<Step>, BTreeSet<PhysicalTableId>) {
-    let mut all = Difference { old, new, changed: &[], jobs: &[], commit_ts, steps: Vec::new() };
+    let mut all = Difference { old, new, changed: &[], jobs: &[], functions, commit_ts, steps: Vec::new() };
     let (mut before, mut emptied) = (old.clone(), BTreeSet::new());
     for entry in journal {
         match entry {
@@ -42,6 +44,7 @@ pub(crate) fn replay(
                     new: &after,
                     changed: &changed,
                     jobs,
+                    functions,
                     commit_ts,
                     steps: Vec::new(),
                 };

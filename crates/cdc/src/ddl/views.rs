@@ -9,6 +9,7 @@ use tidewater_catalog::{
     CiName, InfoSchema, JobKind, ProgramKind, ShowCreateOptions, TableInfo, ViewInfo, show_create_view,
 };
 use tidewater_codec::TableId;
+use tidewater_expr::FunctionServices;
 use tidewater_parser::ast::{Expr, FILE_DATABASE, TableFactor};
 use tidewater_parser::visit::{Visitor, walk};
 use tidewater_parser::{ParserOptions, parse_one};
@@ -17,6 +18,7 @@ use tidewater_planner::internal::view_output;
 use tidewater_portable::printable_table;
 
 use super::{Difference, Located, quoted};
+use crate::functions::Functions;
 use crate::schema::{captured, is_system};
 
 /// The stream's schema lacks some or all tables of these databases.
@@ -39,7 +41,7 @@ impl<'s> Difference<'s> {
                     };
                     if names.iter().any(|name| text.contains(name.as_str()))
                         && captured(old, table.id).is_some()
-                        && is_outdated([old, new], database, table)
+                        && is_outdated([old, new], self.functions, database, table)
                     {
                         found.insert(table.name.lower().to_owned());
                         defined.push((database, table));
@@ -86,15 +88,17 @@ impl<'s> Difference<'s> {
         if sources.has_missing_object {
             return true;
         }
-        // A function that was dropped looks like one of an extension, which a replica may have. Only the latter can
-        // have passed a check.
-        if sources.has_unknown_function && self.was_checked(database, table) {
+        let has_unknown_function =
+            sources.other_functions.iter().any(|name| self.functions.extension_function(name).is_none());
+        // A function that was dropped looks like one of an extension that this node lacks. Only the latter can have
+        // passed a check.
+        if has_unknown_function && self.was_checked(database, table) {
             return false;
         }
         if sources.has_built_in_table {
-            return sources.has_unknown_function;
+            return has_unknown_function;
         }
-        matches!(bind(self.new, database, table), Some(PlanError::InvalidView { .. }))
+        matches!(bind(self.new, self.functions, database, table), Some(PlanError::InvalidView { .. }))
     }
 
     /// Whether a view comes from a statement that has bound its query in this database.
@@ -138,17 +142,28 @@ impl<'s> Difference<'s> {
 }
 
 /// Whether a replica can now create a view, of which it may have a stand-in or another spelling.
-fn is_outdated([old, new]: [&InfoSchema; 2], database: &CiName, table: &TableInfo) -> bool {
+fn is_outdated(
+    [old, new]: [&InfoSchema; 2],
+    functions: &Functions,
+    database: &CiName,
+    table: &TableInfo,
+) -> bool {
     let is_valid = |schema: &InfoSchema| {
-        bind(schema, database, table).is_none() && !Sources::of(schema, database, table).has_missing_object
+        bind(schema, functions, database, table).is_none()
+            && !Sources::of(schema, database, table).has_missing_object
     };
     let printed = |schema: &InfoSchema| printable_table(schema, database.as_str(), table).view;
     (!is_valid(old) || printed(old) != printed(new)) && is_valid(new)
 }
 
 /// Returns the reason why the query of a view cannot be bound.
-fn bind(schema: &InfoSchema, database: &CiName, table: &TableInfo) -> Option<PlanError> {
-    view_output(schema, database.as_str(), table, &Default::default()).err()
+fn bind(
+    schema: &InfoSchema,
+    functions: &Functions,
+    database: &CiName,
+    table: &TableInfo,
+) -> Option<PlanError> {
+    view_output(schema, database.as_str(), table, &functions.context()).err()
 }
 
 /// The planner handles some functions itself.
@@ -164,8 +179,8 @@ struct Sources {
     /// lacks, or the view reads itself.
     has_missing_object: bool,
     has_built_in_table: bool,
-    /// Whether a call without a database names neither a built-in nor a stored function.
-    has_unknown_function: bool,
+    /// The calls without a database that name neither a built-in nor a stored function.
+    other_functions: Vec<String>,
 }
 
 impl Sources {
@@ -181,7 +196,8 @@ impl Sources {
                         sources.has_missing_object |=
                             !BUILT_IN_DATABASES.contains(&database) && !is_stored(database);
                     }
-                    None => sources.has_unknown_function |= !is_built_in_function(name) && !is_stored(&home),
+                    None if is_built_in_function(name) || is_stored(&home) => {}
+                    None => sources.other_functions.push(name.clone()),
                 }
             }
             for (database, name) in names.tables {

@@ -56,7 +56,10 @@ impl Adapter {
 #[async_trait]
 impl Service for Adapter {
     async fn reload(&self, db: &Arc<Database>) -> Result<(), SqlError> {
-        self.0.get_or_init(|| Arc::downgrade(db.binlog()));
+        self.0.get_or_init(|| {
+            tidewater_binlog::internal::set_extension_functions(db.binlog(), db.extensions.functions.clone());
+            Arc::downgrade(db.binlog())
+        });
         db.binlog().reload().await
     }
 

@@ -402,8 +402,6 @@ impl Cursor<'_> {
             let roles = self.comma_separated(Self::user_name)?;
             self.expect_word("FROM")?;
             let users = self.comma_separated(Self::user_ref)?;
-            // The tree has no place for this clause, so an unknown user remains an error.
-            self.eat_words(&["IGNORE", "UNKNOWN", "USER"]);
             return Ok(Statement::RevokeRole(RevokeRole { if_exists, roles, users }));
         }
         let privileges = self.comma_separated(Self::privilege)?;

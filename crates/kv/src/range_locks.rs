@@ -330,6 +330,14 @@ impl RangeLocks {
         self.current_lease(start_ts) == Some(lease)
     }
 
+    /// A key of a span on which another transaction has an intention, at this store or inherited.
+    pub(crate) fn first_intended(&self, span: &Span, start_ts: StartTs) -> Option<DataKey> {
+        let state = self.state.lock();
+        let mut others = state.intentions.iter().filter(|own| self.is_other(&own.holder, start_ts));
+        let inherited = || state.inherited.within(span).find(|(_, owner)| *owner != start_ts);
+        others.find_map(|own| own.first_in(span)).or_else(|| inherited().map(|(key, _)| key.clone()))
+    }
+
     /// The first key of a span that another transaction is prewriting.
     pub(crate) fn first_prewrite(&self, span: &Span, start_ts: StartTs) -> Option<DataKey> {
         self.state.lock().first_prewrite(span, start_ts).cloned()

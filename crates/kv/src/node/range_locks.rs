@@ -175,9 +175,13 @@ impl<'n> RangeHandler<'n> {
             {
                 continue;
             }
-            if let Some(key) =
-                self.scheduler.first_violation(&span, start_ts, TimeStamp::new(claim.read_ts)).await?
-            {
+            // In the order in which a write advances, so that none is missed.
+            let mut violation = claim.lease.and_then(|_| self.scheduler.first_intruder(&span, start_ts));
+            if violation.is_none() {
+                violation =
+                    self.scheduler.first_violation(&span, start_ts, TimeStamp::new(claim.read_ts)).await?;
+            }
+            if let Some(key) = violation {
                 return Err(CommandError::PessimisticLockNotFound { key: key.raw(), start_ts });
             }
         }

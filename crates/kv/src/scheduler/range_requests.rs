@@ -309,6 +309,16 @@ impl Scheduler {
         lease
     }
 
+    /// Returns a key in a lost range that another transaction has locked or intends to write. That transaction should
+    /// have waited, and may since have read without seeing the holder's writes.
+    pub(crate) fn first_intruder(&self, span: &Span, start_ts: StartTs) -> Option<DataKey> {
+        let locks = &self.pessimistic;
+        locks
+            .ranges
+            .first_intended(span, start_ts)
+            .or_else(|| locks.first_blocking(span, start_ts, LockMode::Shared))
+    }
+
     /// Returns a key that another transaction has written since `read_ts`, or is committing. The caller has raised
     /// `max_ts`, so all other writes commit later.
     pub(crate) async fn first_violation(

@@ -87,6 +87,24 @@ async fn a_lost_range_fails_the_commit_only_if_it_was_written() {
 }
 
 #[tokio::test(crate = "testkit", start_paused = true)]
+async fn an_uncommitted_write_in_a_lost_range_fails_the_commit() {
+    with_each_commit(async |cluster, store| {
+        for locking in [Locking::Guarded, Locking::WithStatement] {
+            for (written, expected) in [("f", "rolled back"), ("q", "ok")] {
+                let (mut txn, mut rival) = (begin(&cluster).await, begin(&cluster).await);
+                assert_eq!(lock(&mut txn, "e", "m").await, "ok");
+                store.restart(&cluster).await;
+                assert_eq!(write(&mut rival, written, locking).await, "ok");
+                assert_eq!(commit(txn, "x=1").await, expected, "{written}, {locking:?}");
+                rival.rollback().await.unwrap();
+                sleep(Duration::from_millis(1)).await;
+            }
+        }
+    })
+    .await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_lost_insert_fails_the_commit_only_after_a_later_read() {
     with_each_commit(async |cluster, store| {
         for (written, locking) in [("f", Locking::Guarded), ("g", Locking::WithStatement)] {

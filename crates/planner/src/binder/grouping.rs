@@ -106,7 +106,7 @@ impl Grouping {
             && let Some(input) = plan.children().first().copied()
         {
             if let Logical::Join(join) = plan {
-                read.extend(plan.exprs().into_iter().flat_map(column_ids));
+                plan.exprs().into_iter().for_each(|expr| collect_checked(expr, &mut read));
                 join.right
                     .for_each(&mut |node| read.extend(node.exprs().into_iter().flat_map(correlated_ids)));
             }
@@ -144,6 +144,19 @@ impl Grouping {
             }
             _ => Ok(()),
         }
+    }
+}
+
+/// Adds the columns that an expression reads outside of ANY_VALUE.
+fn collect_checked(expr: &Expr, ids: &mut BTreeSet<u64>) {
+    match expr {
+        Expr::Column(column) => {
+            ids.insert(column.unique_id);
+        }
+        Expr::Function(call) if call.function.name != "any_value" => {
+            deeper(|| call.args.iter().for_each(|arg| collect_checked(arg, ids)));
+        }
+        _ => {}
     }
 }
 

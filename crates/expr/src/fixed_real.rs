@@ -111,24 +111,21 @@ pub(crate) fn align(sides: &mut [Expr]) {
 }
 
 /// In a condition, MySQL also lets a string or a DOUBLE equal a FLOAT(M,D) column: `price = '12.34'`.
-pub(crate) fn align_in_condition(condition: &mut Expr) {
-    if !condition.contains(&|part| single_digits(part).is_some()) {
+///
+/// The comparison must not have been evaluated yet.
+pub fn align_in_condition(comparison: &mut Expr) {
+    let Expr::Function(call) = comparison else { return };
+    if !matches!(call.function.name, "eq" | "ne" | "lt" | "le" | "gt" | "ge" | "nulleq") {
         return;
     }
-    condition.rewrite_calls(&mut |part| {
-        let Expr::Function(call) = part else { return };
-        if !matches!(call.function.name, "eq" | "ne" | "lt" | "le" | "gt" | "ge" | "nulleq") {
-            return;
+    for (column, constant) in [(0, 1), (1, 0)] {
+        if let Some(decimals) = single_digits(&call.args[column])
+            && is_given(&call.args[constant])
+            && let Ok(nearest) = unrecorded(|| nearest_single_of(&call.args[constant], decimals))
+        {
+            call.args[constant] = nearest;
         }
-        for (column, constant) in [(0, 1), (1, 0)] {
-            if let Some(decimals) = single_digits(&call.args[column])
-                && is_given(&call.args[constant])
-                && let Ok(nearest) = unrecorded(|| nearest_single_of(&call.args[constant], decimals))
-            {
-                call.args[constant] = nearest;
-            }
-        }
-    });
+    }
 }
 
 /// The digits of a FLOAT(M,D) column that is converted to a DOUBLE without rounding.

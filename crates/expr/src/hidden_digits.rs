@@ -65,7 +65,6 @@ pub fn displayed_as(value: Expr, shown: &FieldType) -> Expr {
 pub fn as_condition(expr: Expr) -> Expr {
     let mut expr = crate::member_numbers::in_numeric_context(expr);
     keep_hidden_digits(&mut expr);
-    crate::fixed_real::align_in_condition(&mut expr);
     expr
 }
 

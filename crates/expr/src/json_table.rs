@@ -206,6 +206,10 @@ fn store(value: &Json, name: &str, to: &FieldType, ctx: &EvalContext) -> Result<
     };
     if let Datum::Bytes(text) = &value {
         check_number(text, name, to).map_err(Lack::Unfit)?;
+        // Unlike `INSERT`, this does not take a blank string for a zero TIME.
+        if to.code == TypeCode::Duration && text.trim_ascii().is_empty() {
+            return Err(Lack::Unfit(ExprError::defined(OUT_OF_RANGE, &[&name])));
+        }
     }
     let exact = ConvertContext {
         sql_mode: ctx.sql_mode(),

@@ -95,6 +95,7 @@ pub use window::{Frame, FrameBound, WindowCall};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::dependencies::{Dependencies, Reads, record, unrecorded};
+    pub use crate::fixed_real::align_in_condition;
     pub use crate::functions::{
         SavedLocks, ends_with_offset, in_shared_collation, locale_name, recursive_value, shared_collation,
         times_beside_dates,

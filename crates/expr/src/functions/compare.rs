@@ -110,7 +110,8 @@ fn takes_temporal_type(number: &Expr, other: &Expr) -> bool {
     let is_valid = match (other.field_type_ref().eval_type(), number.field_type_ref().eval_type()) {
         (EvalType::DateTime, EvalType::Int | EvalType::Decimal) => literal.is_none_or(is_date),
         (EvalType::DateTime, EvalType::Real) => {
-            literal.is_some_and(is_date) || matches!(number, Expr::Parameter { .. })
+            matches!(other, Expr::Column(_) | Expr::Correlated { .. })
+                && (literal.is_some_and(is_date) || matches!(number, Expr::Parameter { .. }))
         }
         (EvalType::Duration, EvalType::Int) => {
             literal.is_none_or(|value| duration_from_decimal(value, 6, SqlMode::empty()).is_ok())

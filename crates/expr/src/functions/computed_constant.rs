@@ -41,6 +41,12 @@ fn is_computed_number(arg: &Expr) -> bool {
     (matches!(arg, Expr::Function(_)) || arg.is_implicit_parameter())
         && is_number(arg.field_type_ref())
         && !varies(arg)
+        // A DOUBLE that is computed from the clock stays a number, as in MySQL.
+        && !(arg.field_type_ref().eval_type() == EvalType::Real && arg.contains(&reads_clock))
+}
+
+fn reads_clock(part: &Expr) -> bool {
+    part.is_implicit_parameter() || part.to_implicit_parameter().is_some()
 }
 
 fn is_computed_text(arg: &Expr) -> bool {

@@ -4,8 +4,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tidewater_expr::internal::{
-    WIDE_INTEGER_LENGTH, byte_length, character_length, in_shared_collation, shared_collation,
-    times_beside_dates, value_type,
+    WIDE_INTEGER_LENGTH, align_in_condition, byte_length, character_length, in_shared_collation,
+    shared_collation, times_beside_dates, value_type,
 };
 use tidewater_expr::{Coercibility, ColumnRef, Expr, ExprError, build_cast};
 use tidewater_parser::ast;
@@ -28,6 +28,16 @@ fn is_computation(expr: &ast::Expr) -> bool {
             | E::Collate { .. }
             | E::Binary { op: Plus | Minus | Multiply, .. }
     )
+}
+
+/// In a condition, a FLOAT(M,D) column is compared in its declared digits. An expression over it is not.
+fn in_declared_digits(env: &Env<'_>, written: [&ast::Expr; 2], mut comparison: Expr) -> Expr {
+    if (env.is_condition() || env.clause == "having clause")
+        && written.iter().any(|side| matches!(side, ast::Expr::Column(_)))
+    {
+        align_in_condition(&mut comparison);
+    }
+    comparison
 }
 
 impl Binder<'_> {
@@ -341,7 +351,8 @@ impl Binder<'_> {
             op if op.is_comparison() => {
                 super::comparison::convert_to_time_of_day(&mut left, written.0, &right);
                 super::comparison::convert_to_time_of_day(&mut right, written.1, &left);
-                self.compare(operator_name(op), vec![left, right])
+                let comparison = self.compare(operator_name(op), vec![left, right])?;
+                Ok(in_declared_digits(env, [written.0, written.1], comparison))
             }
             op => self.call(operator_name(op), vec![left, right]),
         }
@@ -450,7 +461,10 @@ impl Binder<'_> {
                 super::comparison::convert_to_time_of_day(first, expr, second);
                 super::comparison::convert_to_time_of_day(second, item, first);
             }
-            let is_in = self.compare(if args.len() == 2 { "eq" } else { "in" }, args)?;
+            let is_in = match list {
+                [item] => in_declared_digits(env, [expr, item], self.compare("eq", args)?),
+                _ => self.compare("in", args)?,
+            };
             return self.negate_if(is_in, negated);
         }
         let row = self.bind_nested_row(env, expr)?;

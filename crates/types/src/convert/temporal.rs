@@ -153,7 +153,7 @@ pub(super) fn to_duration(source: &Source<'_>, to: &FieldType, ctx: &ConvertCont
     };
     let from_text = |text: &[u8]| {
         // MySQL stores a blank string without a warning, although it casts one to NULL.
-        if text.trim_ascii().is_empty() {
+        if text.trim_ascii().is_empty() && !matches!(source.value, Datum::Json(_)) {
             return fitted(Duration::ZERO);
         }
         let Ok(Ok(parsed)) = std::str::from_utf8(text).map(|text| parse_duration(text, fsp, mode, &to_local))

@@ -97,6 +97,12 @@ fn origin(plan: &PhysicalPlan) -> Option<(&PhysicalPlan, Columns)> {
         _ => return reader_columns(plan).map(|columns| (plan, columns)),
     };
     let (reader, columns) = deeper(|| origin(child))?;
+    // The rows of a group that HAVING rejects affect the result too, but the join may skip their partners.
+    if let PhysicalPlan::Selection(node) = plan
+        && node.conditions.iter().any(|condition| !is_determined(condition, &columns))
+    {
+        return None;
+    }
     match exprs {
         Some(exprs) => Some((reader, ending_with(plan.base(), exprs, &columns))),
         None => Some((reader, columns)),
@@ -149,6 +155,12 @@ fn over_scan(expr: &Expr, columns: &[Option<Expr>]) -> Option<Expr> {
         known.unwrap_or(Expr::Column(column))
     });
     is_known.then_some(replaced)
+}
+
+fn is_determined(expr: &Expr, columns: &[Option<Expr>]) -> bool {
+    let mut is_known = true;
+    expr.columns(&mut |column| is_known &= columns.get(column.index).is_some_and(Option::is_some));
+    is_known
 }
 
 fn is_repeatable(expr: &Expr) -> bool {

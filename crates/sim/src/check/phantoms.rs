@@ -2,7 +2,8 @@
 //!
 //! Without phantoms, the positions in a group increase in commit order. They thus give the order of its readers, and
 //! each reader must have seen exactly the rows that its predecessors left. A blind insert has no position. It precedes
-//! a reader if it was acknowledged before the reader's `COMMIT` was sent, or if an earlier reader saw it.
+//! a reader if it was acknowledged before the reader's `COMMIT` was sent, or if an earlier reader saw it. If it
+//! follows the reader, it has waited for the reader's range, so its later check must see the reader's row.
 //!
 //! A transaction whose outcome is unknown has committed if its row was ever seen. No other evidence is needed, because
 //! a row is read before it is deleted. Transactions that did not commit a write may have had phantoms: the loss of a
@@ -16,7 +17,9 @@ use crate::workload::predicates::{Attempt, Row};
 
 /// `last` is the content of the table at the end.
 pub(crate) fn check(attempts: &[Attempt], last: &BTreeSet<Row>) -> Result<(), Finding> {
-    let visible: BTreeSet<Row> = attempts.iter().flat_map(rows_read).chain(last.iter().copied()).collect();
+    let checked = attempts.iter().flat_map(|attempt| attempt.checked.iter().flatten());
+    let visible: BTreeSet<Row> =
+        attempts.iter().flat_map(rows_read).chain(checked.chain(last).copied()).collect();
     for &row in &visible {
         let writer = attempts.get(row.writer).filter(|writer| writer.insert == Some(row));
         if writer.is_none_or(|writer| writer.outcome == Outcome::Aborted) {
@@ -52,14 +55,23 @@ fn check_reader(attempts: &[Attempt], committed: &BTreeSet<Row>, own: Row) -> Re
         others.iter().filter(|row| row.position < own.position).map(|row| &attempts[row.writer]).collect();
     let deleted: BTreeSet<Row> = earlier.iter().filter_map(|attempt| attempt.delete).collect();
     let seen_earlier: BTreeSet<Row> = earlier.iter().copied().flat_map(rows_read).collect();
+    let is_own_deleted = others.iter().any(|row| attempts[row.writer].delete == Some(own));
 
     for &row in others.iter().filter(|row| **row >= read.from) {
+        if deleted.contains(&row) || read.rows.contains(&row) {
+            continue;
+        }
         // Of two transactions with the same position, one committed first, and neither saw the other.
         let precedes = (1..=own.position).contains(&row.position)
             || attempts[row.writer].acknowledged < reader.commit_sent
             || seen_earlier.contains(&row);
-        if precedes && !deleted.contains(&row) && !read.rows.contains(&row) {
+        if precedes {
             let text = format!("phantom: transaction {} committed without seeing {row:?}", own.writer);
+            return Err(finding(attempts, text, &[own, row]));
+        }
+        if !is_own_deleted && attempts[row.writer].checked.as_ref().is_some_and(|seen| !seen.contains(&own)) {
+            let text =
+                format!("phantom: neither of transactions {} and {} saw the other", own.writer, row.writer);
             return Err(finding(attempts, text, &[own, row]));
         }
     }
@@ -205,6 +217,16 @@ mod tests {
         group.accepts(&[reader, blind]);
         group.0[blind.writer].acknowledged = 5;
         group.rejects(&[reader, blind], "without seeing");
+    }
+
+    #[test]
+    fn the_check_after_a_blind_insert_sees_a_reader_that_missed_the_insert() {
+        let mut group = Group::default();
+        let (reader, blind) = (group.append(&[], COMMITTED), group.insert(0, COMMITTED));
+        group.0[blind.writer].checked = Some([reader].into());
+        group.accepts(&[reader, blind]);
+        group.0[blind.writer].checked = Some(BTreeSet::new());
+        group.rejects(&[reader, blind], "saw the other");
     }
 
     #[test]

@@ -30,6 +30,7 @@ const PAUSE_MILLIS: Range<u64> = 50..900;
 const LONG_PAUSE_MILLIS: Range<u64> = 2_000..3_000;
 
 const REPEATABLE_READ: &str = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";
+const READ_COMMITTED: &str = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED";
 const SERIALIZABLE: &str = "SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE";
 const PESSIMISTIC: &str = "BEGIN PESSIMISTIC";
 const OPTIMISTIC: &str = "BEGIN OPTIMISTIC";
@@ -137,9 +138,10 @@ impl Transaction<'_> {
     async fn execute(&mut self) -> bool {
         let group = self.run.draw_group(self.rng);
         let next = Row { group, position: self.run.next_position(group), writer: self.number };
-        let kind: u32 = self.rng.random_range(0..20);
+        let kind: u32 = self.rng.random_range(0..23);
         let result = match kind {
-            0..=4 => self.insert_blindly(Row { position: 0, ..next }).await,
+            0..=2 => self.insert_blindly(Row { position: 0, ..next }).await,
+            3..=4 | 20..=22 => self.insert_and_check(Row { position: 0, ..next }).await,
             5..=7 => self.insert_if_absent(next).await,
             8..=12 => self.append(next, [REPEATABLE_READ, PESSIMISTIC], " FOR UPDATE").await,
             13..=15 => self.append(next, [REPEATABLE_READ, PESSIMISTIC], " FOR SHARE").await,
@@ -152,13 +154,26 @@ impl Transaction<'_> {
     async fn insert_blindly(&mut self, row: Row) -> Result<(), SqlError> {
         let sql = format!("INSERT INTO t VALUES ({})", row.values());
         self.note(|attempt| attempt.insert = Some(row));
-        if self.rng.random_bool(0.4) {
+        if self.rng.random_bool(0.5) {
             return self.commit(&sql).await;
         }
         let begin = if self.rng.random_bool(0.5) { PESSIMISTIC } else { OPTIMISTIC };
         self.begin([REPEATABLE_READ, begin]).await?;
         self.say(&sql).await?;
         self.pause(0.3).await;
+        self.commit("COMMIT").await
+    }
+
+    async fn insert_and_check(&mut self, row: Row) -> Result<(), SqlError> {
+        let level = if self.rng.random_bool(0.5) { REPEATABLE_READ } else { READ_COMMITTED };
+        let source = predicates::source(Row { position: 1, writer: 0, ..row }, self.rng);
+        self.note(|attempt| attempt.insert = Some(row));
+        self.begin([level, PESSIMISTIC]).await?;
+        self.say(&format!("INSERT INTO t VALUES ({})", row.values())).await?;
+        let answer = self.say(&format!("SELECT id {source}")).await?;
+        let rows = self.run.rows(&answer);
+        self.note(|attempt| attempt.checked = Some(rows));
+        self.pause(0.8).await;
         self.commit("COMMIT").await
     }
 

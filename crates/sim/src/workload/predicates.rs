@@ -2,7 +2,7 @@
 //!
 //! Each row belongs to a group. A transaction reads a group with a locking read, and inserts a row at the position
 //! after the highest one in the group. It may also delete a row that it read. A *blind* transaction inserts a row at
-//! position zero without reading.
+//! position zero without reading first. It may then *check* its group without locking.
 
 use std::collections::BTreeSet;
 
@@ -48,6 +48,8 @@ impl Row {
 #[derive(Debug, Clone)]
 pub(crate) struct Attempt {
     pub(crate) read: Option<PredicateRead>,
+    /// The rows of readers that a blind transaction saw after its insert.
+    pub(crate) checked: Option<BTreeSet<Row>>,
     pub(crate) insert: Option<Row>,
     pub(crate) delete: Option<Row>,
     pub(crate) outcome: Outcome,
@@ -62,6 +64,7 @@ impl Attempt {
     pub(crate) const fn new() -> Self {
         Self {
             read: None,
+            checked: None,
             insert: None,
             delete: None,
             outcome: Outcome::Aborted,

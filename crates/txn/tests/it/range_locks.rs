@@ -91,9 +91,10 @@ async fn an_uncommitted_write_in_a_lost_range_fails_the_commit() {
     with_each_commit(async |cluster, store| {
         for locking in [Locking::Guarded, Locking::WithStatement] {
             for (written, expected) in [("f", "rolled back"), ("q", "ok")] {
-                let (mut txn, mut rival) = (begin(&cluster).await, begin(&cluster).await);
+                let mut txn = begin(&cluster).await;
                 assert_eq!(lock(&mut txn, "e", "m").await, "ok");
                 store.restart(&cluster).await;
+                let mut rival = begin(&cluster).await;
                 assert_eq!(write(&mut rival, written, locking).await, "ok");
                 assert_eq!(commit(txn, "x=1").await, expected, "{written}, {locking:?}");
                 rival.rollback().await.unwrap();

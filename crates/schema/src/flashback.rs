@@ -50,6 +50,8 @@ pub fn flashback<'a>(
         let new_name = if let Flashback::Table(_, name) = command { name.as_ref() } else { None };
         for (table, _) in &mut tables {
             check_right(cx, &dropped.database, table.name.as_str(), Rights::SELECT, "SELECT")?;
+            // A key that was still being validated can have the name of the one that it was to replace.
+            table.foreign_keys.retain(|key| key.state.is_public());
             adapt_table(cx, table, &dropped.database, &target, new_name)?;
         }
 

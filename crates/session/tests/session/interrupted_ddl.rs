@@ -174,6 +174,28 @@ fn a_foreign_key_whose_node_was_lost_remains_only_if_the_rows_satisfy_it() {
 }
 
 #[test]
+fn a_table_that_was_dropped_while_a_key_was_replaced_can_be_recovered() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let (owner, other) = (cluster.sql(0).await, cluster.sql(1).await);
+        let mut session = owner.session();
+        ok(&mut session, CONSTRAINED).await;
+        ok(&mut session, "BEGIN; INSERT INTO t VALUES (0, 1)").await;
+        let alter = other.spawn(REPLACE_KEY);
+        sleep(Duration::from_secs(1)).await;
+        other.database.close().await;
+        alter.await.unwrap().unwrap_err();
+        let removal = owner.spawn("DROP TABLE t");
+        sleep(Duration::from_secs(1)).await;
+        ok(&mut session, "COMMIT").await;
+        removal.await.unwrap().unwrap();
+        ok(&mut session, "FLASHBACK TABLE t").await;
+        let definition = values(&mut session, "SHOW CREATE TABLE t").await;
+        assert!(definition.contains(KEY_ON_B) && !definition.contains(KEY_ON_A), "{definition}");
+    });
+}
+
+#[test]
 fn a_replaced_foreign_key_holds_until_its_successor_is_validated() {
     simulate(1, async {
         let node = Cluster::new(1, calm()).await.sql(0).await;

@@ -5,6 +5,9 @@ mod append;
 #[path = "import/reports.rs"]
 mod reports;
 
+use std::time::Duration;
+
+use tidewater_codec::physical_key::table_of;
 use tidewater_embedded::blocking::{Connection, Database};
 use tidewater_embedded::{Extensions, OpenOptions, Row};
 
@@ -84,6 +87,39 @@ async fn a_failed_import_itself_hands_its_rows_to_garbage_collection() {
     let import = format!("IMPORT INTO test.t FROM '{}'", path.display());
     assert!(sql.execute(&import, ()).await.unwrap_err().to_string().contains("Duplicate"));
     assert!(noted().await > before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_import_does_not_discard_the_storage_of_a_running_schema_change() {
+    const HOLD: &str = "BEGIN; SELECT * FROM test.t";
+    let (directory, mut extensions) = (tempfile::tempdir().unwrap(), Extensions::default());
+    tidewater_import::register(&mut extensions);
+    let (options, new) = (OpenOptions::default(), Default::default());
+    let database =
+        tidewater_embedded::Database::open_with_extensions(options, &new, extensions).await.unwrap();
+    let (ddl, path) = (&database.sql().services().ddl, directory.path().join("a.csv"));
+    std::fs::write(&path, "id\n1\n1\n").unwrap();
+    let [mut sql, mut holder, mut next] = [(); 3].map(|()| database.connect().unwrap());
+    sql.execute("CREATE TABLE test.t (id INT UNIQUE) PARTITION BY HASH (id) PARTITIONS 2", ()).await.unwrap();
+    holder.execute(HOLD, ()).await.unwrap();
+    let table = || ddl.schema().table("test", "t").unwrap().clone();
+    let import = async {
+        // Overlapping transactions let the job take one step at a time.
+        while table().partition_change.is_none() {
+            next.execute(HOLD, ()).await.unwrap();
+            holder.execute("COMMIT", ()).await.unwrap();
+            std::mem::swap(&mut holder, &mut next);
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        let (import, live) = (format!("IMPORT INTO test.t FROM '{}'", path.display()), table());
+        assert!(next.execute(&import, ()).await.unwrap_err().to_string().contains("Duplicate"));
+        let ranges = ddl.with_meta(|meta| Box::pin(async move { meta.delete_ranges().await })).await.unwrap();
+        let mut places = ranges.iter().filter_map(|(_, range)| table_of(&range.start));
+        assert!(!places.any(|place| live.all_physical_tables().contains(&place)));
+        holder.execute("COMMIT", ()).await.unwrap();
+    };
+    let (altered, ()) = tokio::join!(sql.execute("ALTER TABLE test.t COALESCE PARTITION 1", ()), import);
+    altered.unwrap();
 }
 
 #[test]

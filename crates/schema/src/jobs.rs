@@ -107,6 +107,7 @@ pub(crate) async fn number_table(
     let id = TableId(first);
     // A definition that was copied from another table must not share its storage.
     (table.stored_as, table.global_indexes_as) = (None, None);
+    (table.partition_change, table.change_log) = (None, None);
     table.id = if temporary == Temporary::Global { id.temporary() } else { id };
     Ok(())
 }

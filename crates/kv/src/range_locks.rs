@@ -429,6 +429,10 @@ impl RangeLocks {
         recorded.chain(state.inherited.within(region).cloned()).take(limit).collect()
     }
 
+    pub(crate) fn has_inherited(&self, region: &Span) -> bool {
+        self.state.lock().inherited.within(region).next().is_some()
+    }
+
     /// Takes over the intentions of a region's previous leader. No other store may have led it in between.
     pub(crate) fn inherit_intentions(&self, region: &Span, intended: Vec<Intended>) {
         let inside = intended.into_iter().filter(|(key, _)| region.contains(key));

@@ -24,7 +24,8 @@ mod snapshot;
 
 pub(crate) use command::{
     answer_error, encode_abort_merge, encode_commit_merge, encode_compute_hash, encode_locks,
-    encode_prepare_merge, encode_rollback_merge, encode_split, encode_verify_hash, encode_write, put_op,
+    encode_no_locks, encode_prepare_merge, encode_rollback_merge, encode_split, encode_verify_hash,
+    encode_write, put_op,
 };
 pub(crate) use handed::HandedLocks;
 pub(crate) use hash::{HashState, HashTask, Hashed};

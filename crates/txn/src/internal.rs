@@ -297,8 +297,8 @@ pub fn announce_at_commit(txn: &mut Transaction) {
     txn.ranges.announces_at_commit = true;
 }
 
-/// Notes a non-locking read that sees commits later than the transaction's writes so far. The commit then fails if a
-/// store has lost what kept locking scans from passing over a new key.
+/// Notes a non-locking read that sees commits later than the transaction's writes and locks so far. The commit then
+/// fails if a store has lost a key lock or an intention, because a locking scan may have passed over the key.
 pub fn note_unlocked_read(txn: &mut Transaction) {
     txn.note_unlocked_read();
 }

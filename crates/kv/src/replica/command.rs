@@ -59,6 +59,12 @@ pub(crate) fn encode_locks(
     }))
 }
 
+/// Replaces what a leader has handed over with nothing. Without any entry, this would be an ordinary write.
+pub(crate) fn encode_no_locks(of: &metapb::Region) -> Bytes {
+    let locks = vec![regionpb::Op { cf: INTENTION_FAMILY, key: Bytes::new(), value: None }];
+    encode(Command::Write(regionpb::Write { version: version_of(of), ops: Vec::new(), locks }))
+}
+
 /// A region cut into parts.
 pub(crate) fn encode_split(of: &metapb::Region, parts: Vec<metapb::Region>) -> Bytes {
     let metapb::RegionEpoch { version, conf_ver } = of.region_epoch.unwrap_or_default();

@@ -127,6 +127,15 @@ mod tests {
     }
 
     #[test]
+    fn intentions_reach_only_the_next_leader() {
+        let intention = |key: Bytes| regionpb::Op { cf: INTENTION_FAMILY, key, value: None };
+        let sent = intention(key("a").with_ts(TimeStamp::new(7)).into());
+        assert_eq!(HandedLocks::new(5, vec![sent.clone()]).take_intentions(6), [(key("a"), StartTs::new(7))]);
+        assert!(HandedLocks::new(5, vec![sent]).take_intentions(7).is_empty());
+        assert!(HandedLocks::new(5, vec![intention(Bytes::new())]).take_intentions(6).is_empty());
+    }
+
+    #[test]
     fn all_holders_of_a_shared_lock_are_handed_over() {
         let locks = [7, 8].map(|ts| Lock::new(LockType::Shared, b"a".to_vec(), StartTs::new(ts), 3000));
         let sent = locks.clone().map(crate::pessimistic::encode_for_peer);

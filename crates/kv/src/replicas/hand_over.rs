@@ -16,8 +16,9 @@ use crate::{
     latch::LatchGuard,
     meta,
     mvcc::DataKey,
+    range_locks::Span,
     region::Region,
-    replica::{Lead, encode_locks},
+    replica::{Lead, encode_locks, encode_no_locks},
     replication::propose,
 };
 
@@ -43,6 +44,11 @@ pub(super) fn successor(group: &Group) -> Option<u64> {
             && group.is_caught_up(*peer, SUCCESSOR_LAG)
             && !silent.iter().any(|(silent, _)| silent == peer)
     })
+}
+
+fn span_of(region: &Region) -> Span {
+    let (lower, upper) = region.data_range();
+    DataKey::from_engine(&lower)..DataKey::from_engine(&upper)
 }
 
 /// Lets no command begin in a region for as long as this lives.
@@ -76,7 +82,18 @@ impl Replicas {
         };
         let _pause = Pause::begin(&region);
         let _latches = timeout(LOCKS_PATIENCE, self.hand_locks_over(&region, &lead)).await;
-        group.transfer_leader(peer_id).await
+        let result = group.transfer_leader(peer_id).await;
+        // This store goes on leading, and its scans drop inherited intentions without an entry in the log.
+        if result.is_err() && self.scheduler.pessimistic.ranges.has_inherited(&span_of(&region)) {
+            let revoked = propose(&lead, region.id(), encode_no_locks(&region.meta), Box::new(|_| ()));
+            if !matches!(timeout(LOCKS_PATIENCE, revoked).await, Ok(Ok(_))) {
+                tracing::info!(
+                    region = region.id(),
+                    "failed to revoke the locks of a failed leader transfer"
+                );
+            }
+        }
+        result
     }
 
     /// Writes the region's locks in memory into its log; nobody changes them, nor writes their keys, as long as the
@@ -85,7 +102,7 @@ impl Replicas {
         let pessimistic = &self.scheduler.pessimistic;
         let (lower, upper) = region.data_range();
         let keys = pessimistic.keys(&lower, &upper, LOCKS_MAX);
-        let span = DataKey::from_engine(&lower)..DataKey::from_engine(&upper);
+        let span = span_of(region);
         let intended = pessimistic.ranges.intentions_in(&span, LOCKS_MAX);
         // Release 0.1.1 would take a range for a lock on a key.
         let ranges = match meta::is_finalized(&*self.scheduler.engine) {

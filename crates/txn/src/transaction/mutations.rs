@@ -45,14 +45,15 @@ impl Transaction {
         let verifies = self.verifies_holds();
         let of_write = |(key, write): (&Bytes, &Write)| {
             let lock = held.get(key).copied();
-            // The versions of an existing key show whether another transaction has locked it meanwhile.
-            let is_locked_insert = lock.is_some_and(|lock| lock.sure && lock.exists == Some(false));
-            let must_be_held = verifies && (is_locked_insert || self.ranges.requires_intention(key));
+            let is_locked = lock.is_some_and(|lock| lock.sure);
+            let must_be_held = verifies && (is_locked || self.ranges.requires_intention(key));
             Mutation { must_be_held, ..checks.of_write(key.clone(), write.clone(), lock) }
         };
         let mut mutations: Vec<_> = self.writes_for_all().map(of_write).collect();
         let only_locked = held.iter().filter(|(key, held)| held.sure && self.buffer.get(key).is_none());
-        mutations.extend(only_locked.map(|(key, held)| checks.of_lock(key.clone(), *held)));
+        let of_lock =
+            |key: &Bytes, lock| Mutation { must_be_held: verifies, ..checks.of_lock(key.clone(), lock) };
+        mutations.extend(only_locked.map(|(key, held)| of_lock(key, *held)));
         mutations.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         assert!(mutations.is_sorted_by(|a, b| a.key < b.key), "a key is written once in a commit");
         mutations

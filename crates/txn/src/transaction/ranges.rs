@@ -173,14 +173,17 @@ impl Transaction {
         request.send_intentions(writes, true).await.map(drop)
     }
 
-    /// Notes a non-locking read that sees commits later than the writes so far. See [`announced`].
+    /// Notes a non-locking read that sees commits later than the writes and locks so far. See [`announced`].
     pub(crate) fn note_unlocked_read(&mut self) {
-        if self.ranges.is_enabled && self.is_pessimistic() && !self.buffer.is_empty() {
+        if self.ranges.is_enabled
+            && self.is_pessimistic()
+            && !(self.buffer.is_empty() && self.held.is_empty())
+        {
             self.ranges.announced.rely();
         }
     }
 
-    /// Whether the commit requires that stores have kept the protection of new keys.
+    /// Whether the commit requires that stores have kept its key locks and intentions.
     pub(super) fn verifies_holds(&self) -> bool {
         self.ranges.announced.is_relied_on()
             && self.ranges.is_enabled

@@ -106,9 +106,12 @@ async fn an_uncommitted_write_in_a_lost_range_fails_the_commit() {
 }
 
 #[tokio::test(crate = "testkit", start_paused = true)]
-async fn a_lost_insert_fails_the_commit_only_after_a_later_read() {
+async fn a_lost_write_fails_the_commit_only_after_a_later_read() {
     with_each_commit(async |cluster, store| {
-        for (written, locking) in [("f", Locking::Guarded), ("g", Locking::WithStatement)] {
+        cluster.write("h0=1 h1=1 h2=1").await;
+        for (written, locking) in
+            [("f", Locking::Guarded), ("g", Locking::WithStatement), ("h", Locking::WithStatement)]
+        {
             for (number, (reads, is_lost, expected)) in
                 [(true, true, "rolled back"), (true, false, "ok"), (false, true, "ok")]
                     .into_iter()

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidewater_expr::{ColumnRef, Expr, TableFunction};
+use tidewater_expr::{ColumnRef, Expr, TableFunction, build_cast};
 use tidewater_plan::*;
-use tidewater_types::Collation;
+use tidewater_types::{Collation, FieldType, TypeCode};
 
 use super::column_scan::{drops_unmatched, is_filtered_key};
 use super::distribution::join_task;
@@ -360,14 +360,9 @@ impl Optimizer<'_> {
                 Expr::Function(call) => call.collation,
                 _ => Collation::Binary,
             };
-            keys.push(JoinKey {
-                left: bind(l.clone(), left.schema()),
-                right: bind(r.clone(), right.schema()),
-                collation,
-                null_safe: false,
-            });
+            keys.push(JoinKey { left: l.clone(), right: r.clone(), collation, null_safe: false });
         }
-        Ok(keys)
+        Ok(bind_keys(keys, left.schema(), right.schema()))
     }
 }
 
@@ -427,8 +422,22 @@ pub(crate) fn split_conditions(join: &Join) -> JoinConditions {
 
 pub(crate) fn bind_keys(keys: Vec<JoinKey>, left: &[ColumnRef], right: &[ColumnRef]) -> Vec<JoinKey> {
     keys.into_iter()
+        .map(with_typed_null)
         .map(|key| JoinKey { left: bind(key.left, left), right: bind(key.right, right), ..key })
         .collect()
+}
+
+/// Makes a side of type NULL a string if the other side is one. The join would otherwise convert both to numbers,
+/// with a warning for each string.
+fn with_typed_null(mut key: JoinKey) -> JoinKey {
+    let has_string = key.left.field_type_ref().is_string() || key.right.field_type_ref().is_string();
+    for side in [&mut key.left, &mut key.right] {
+        if has_string && side.field_type_ref().code == TypeCode::Null {
+            let to = FieldType::string().with_collation(key.collation);
+            *side = build_cast(std::mem::replace(side, Expr::null()), to);
+        }
+    }
+    key
 }
 
 pub(crate) fn both_schemas(left: &PhysicalPlan, right: &PhysicalPlan) -> Vec<ColumnRef> {

@@ -298,7 +298,7 @@ pub fn announce_at_commit(txn: &mut Transaction) {
 }
 
 /// Notes a non-locking read that sees commits later than the transaction's writes and locks so far. The commit then
-/// fails if a store has lost a key lock or an intention, because a locking scan may have passed over the key.
+/// fails if a store has lost a lock or an intention, because a locking scan may have passed over its keys.
 pub fn note_unlocked_read(txn: &mut Transaction) {
     txn.note_unlocked_read();
 }

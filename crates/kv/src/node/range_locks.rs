@@ -16,6 +16,7 @@ use crate::api::{self, KeyMode};
 use crate::config::NodeConfig;
 use crate::error::{CommandError, WireError};
 use crate::lock_wait::LockMode;
+use crate::meta;
 use crate::mvcc::DataKey;
 use crate::mvcc::changes::BranchKeys;
 use crate::range_locks::{Access, Span};
@@ -176,7 +177,12 @@ impl<'n> RangeHandler<'n> {
                 continue;
             }
             // In the order in which a write advances, so that none is missed.
-            let mut violation = claim.lease.and_then(|_| self.scheduler.first_intruder(&span, start_ts));
+            let mut violation = None;
+            if claim.lease.is_some() {
+                // Before an upgrade is finalized, leader transfers do not pass ranges on.
+                let must_be_held = claim.must_be_held && meta::is_finalized(&*self.scheduler.engine)?;
+                violation = self.scheduler.first_intruder(&span, start_ts, must_be_held).await?;
+            }
             if violation.is_none() {
                 violation =
                     self.scheduler.first_violation(&span, start_ts, TimeStamp::new(claim.read_ts)).await?;

@@ -310,13 +310,30 @@ impl Scheduler {
     }
 
     /// Returns a key in a lost range that another transaction has locked or intends to write. That transaction should
-    /// have waited, and may since have read without seeing the holder's writes.
-    pub(crate) fn first_intruder(&self, span: &Span, start_ts: StartTs) -> Option<DataKey> {
+    /// have waited, and may since have read without seeing the holder's writes. One that has ended leaves no trace, so
+    /// with `must_be_held` any key counts, unless this store has inherited the range.
+    pub(crate) async fn first_intruder(
+        &self,
+        span: &Span,
+        start_ts: StartTs,
+        must_be_held: bool,
+    ) -> Result<Option<DataKey>, CommandError> {
         let locks = &self.pessimistic;
-        locks
-            .ranges
-            .first_intended(span, start_ts)
-            .or_else(|| locks.first_blocking(span, start_ts, LockMode::Shared))
+        let intended = locks.ranges.first_intended(span, start_ts);
+        if let Some(key) = intended.or_else(|| locks.first_blocking(span, start_ts, LockMode::Shared)) {
+            return Ok(Some(key));
+        }
+        let holds = |mode| locks.ranges.lease(start_ts, std::slice::from_ref(span), mode).is_some();
+        let contested: Vec<Span> = match must_be_held && !holds(Mode::Shared) && !holds(Mode::Exclusive) {
+            true => vec![span.clone()],
+            false => locks.ranges.overlaps(span, start_ts, Mode::Shared).within(span).collect(),
+        };
+        for part in &contested {
+            if let Some(key) = changes::first_existing_key(&self.engine.snapshot(), part, None).await? {
+                return Ok(Some(key));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns a key that another transaction has written since `read_ts`, or is committing. The caller has raised

@@ -192,7 +192,7 @@ impl Transaction {
 
     /// Fails if a range that the transaction has locked was lost and written by now.
     pub(super) async fn confirm_ranges_now(&self) -> Result<(), TxnError> {
-        let claims = self.ranges.claims();
+        let claims = self.range_claims();
         if claims.is_empty() {
             return Ok(());
         }
@@ -347,7 +347,7 @@ impl Transaction {
             self.primary.clone().or_else(|| first.map(|mutation| mutation.key.clone())).unwrap_or_default();
         let key_count = mutations.len() as u64;
         let mut two_phase = self.two_phase_of(primary, mutations, key_count);
-        (two_phase.claims, two_phase.range_claims) = (self.shared.claims(), self.ranges.claims());
+        (two_phase.claims, two_phase.range_claims) = (self.shared.claims(), self.range_claims());
         two_phase
     }
 

@@ -123,7 +123,7 @@ impl Transaction {
         let primary = self.prewrite_large(std::convert::identity, totals).await?;
         let Some(primary) = primary.filter(is_lockable) else { return Ok(CommitTs(self.start_ts.0)) };
         let mut decision = self.large_part(primary.key.clone(), vec![primary]);
-        (decision.claims, decision.range_claims) = (self.shared.claims(), self.ranges.claims());
+        (decision.claims, decision.range_claims) = (self.shared.claims(), self.range_claims());
         let decision = Arc::new(decision);
         let spilled = Some(&self.shared).filter(|shared| shared.has_spilled());
         if decision.has_claims() || spilled.is_some() {

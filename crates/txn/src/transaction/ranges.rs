@@ -175,15 +175,18 @@ impl Transaction {
 
     /// Notes a non-locking read that sees commits later than the writes and locks so far. See [`announced`].
     pub(crate) fn note_unlocked_read(&mut self) {
-        if self.ranges.is_enabled
-            && self.is_pessimistic()
-            && !(self.buffer.is_empty() && self.held.is_empty())
-        {
+        let holds_any = !(self.buffer.is_empty() && self.held.is_empty() && self.ranges.claims.is_empty());
+        if self.ranges.is_enabled && self.is_pessimistic() && holds_any {
             self.ranges.announced.rely();
         }
     }
 
-    /// Whether the commit requires that stores have kept its key locks and intentions.
+    /// The ranges that the commit confirms, in the order of their starts.
+    pub(super) fn range_claims(&self) -> Vec<Claim> {
+        self.ranges.claims.to_vec(self.verifies_holds() && !self.buffer.is_empty())
+    }
+
+    /// Whether the commit requires that stores have kept its locks and intentions.
     pub(super) fn verifies_holds(&self) -> bool {
         self.ranges.announced.is_relied_on()
             && self.ranges.is_enabled
@@ -362,11 +365,6 @@ impl RangeLocks {
     /// Whether the transaction has neither locked nor claimed a range.
     pub(crate) fn is_empty(&self) -> bool {
         !self.has_ranges && self.claims.is_empty()
-    }
-
-    /// In the order of their starts.
-    pub(super) fn claims(&self) -> Vec<Claim> {
-        self.claims.to_vec()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

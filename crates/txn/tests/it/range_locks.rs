@@ -106,6 +106,34 @@ async fn an_uncommitted_write_in_a_lost_range_fails_the_commit() {
 }
 
 #[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_lost_range_with_a_key_fails_the_commit_if_it_may_have_been_shared() {
+    with_each_commit(async |cluster, store| {
+        cluster.write("f=1").await;
+        for (start, reads, has_rival, expected) in [
+            ("e", true, false, "rolled back"),
+            ("e", false, true, "rolled back"),
+            ("e", false, false, "ok"),
+            ("g", true, true, "ok"),
+        ] {
+            let mut txn = begin(&cluster).await;
+            assert_eq!(lock(&mut txn, start, "m").await, "ok");
+            if reads {
+                note_unlocked_read(&mut txn);
+            }
+            store.restart(&cluster).await;
+            let mut rival = begin(&cluster).await;
+            if has_rival {
+                assert_eq!(lock(&mut rival, start, "m").await, "ok");
+            }
+            assert_eq!(commit(txn, "x=1").await, expected, "from {start}, {reads}, {has_rival}");
+            rival.rollback().await.unwrap();
+            sleep(Duration::from_millis(1)).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_lost_write_fails_the_commit_only_after_a_later_read() {
     with_each_commit(async |cluster, store| {
         cluster.write("h0=1 h1=1 h2=1").await;

@@ -32,9 +32,13 @@ impl Claims {
         (self.exact.len() + self.summaries.len()) * CLAIM_BYTES
     }
 
-    /// In the order of their starts.
-    pub(super) fn to_vec(&self) -> Vec<Claim> {
-        let mut claims: Vec<Claim> = self.iter().cloned().collect();
+    /// In the order of their starts. `must_be_held` applies to the exact claims of locks.
+    pub(super) fn to_vec(&self, must_be_held: bool) -> Vec<Claim> {
+        let exact = self
+            .exact
+            .values()
+            .map(|(_, claim)| Claim { must_be_held: must_be_held && claim.lease.is_some(), ..claim.clone() });
+        let mut claims: Vec<Claim> = exact.chain(self.summaries.values().cloned()).collect();
         claims.sort_by(|a, b| a.start.cmp(&b.start));
         claims
     }

@@ -55,7 +55,15 @@ impl Planner<'_> {
         {
             self.rebuild();
         } else {
+            let is_required_expression = default.is_some() && column.field_type.is_not_null();
             set_origin_default(&self.ctx.define, &mut column)?;
+            // The expression gives NULL, so this copy also fails if it finds a row.
+            if is_required_expression
+                && column.origin_default.is_none()
+                && column.origin_default_bytes.is_none()
+            {
+                self.rebuild();
+            }
         }
         let position = self.position(position)?;
         let name = column.name.clone();

@@ -121,6 +121,14 @@ pub fn build_column(
         Some((Expr::Literal(Literal::Null), false)) if column.is_auto_increment() => {
             parts.explicit_null = true
         }
+        // In parentheses, NULL is an expression, which fails only when a row uses it.
+        Some((Expr::Literal(Literal::Null), true))
+            if column.field_type.is_not_null() && !column.is_auto_increment() && !column.is_generated() =>
+        {
+            column.default_value = Some("NULL".to_owned());
+            column.default_is_expr = true;
+            column.field_type.flags.remove(TypeFlags::NO_DEFAULT_VALUE);
+        }
         Some((value, parenthesised)) => {
             set_default(ctx, &mut column, value, parenthesised)?;
             parts.explicit_null |= matches!(value, Expr::Literal(Literal::Null));

@@ -55,7 +55,8 @@ fn check_reader(attempts: &[Attempt], committed: &BTreeSet<Row>, own: Row) -> Re
         others.iter().filter(|row| row.position < own.position).map(|row| &attempts[row.writer]).collect();
     let deleted: BTreeSet<Row> = earlier.iter().filter_map(|attempt| attempt.delete).collect();
     let seen_earlier: BTreeSet<Row> = earlier.iter().copied().flat_map(rows_read).collect();
-    let is_own_deleted = others.iter().any(|row| attempts[row.writer].delete == Some(own));
+    // Whether a check that follows must see `own`.
+    let is_due = !read.is_optimistic && others.iter().all(|row| attempts[row.writer].delete != Some(own));
 
     for &row in others.iter().filter(|row| **row >= read.from) {
         if deleted.contains(&row) || read.rows.contains(&row) {
@@ -69,7 +70,7 @@ fn check_reader(attempts: &[Attempt], committed: &BTreeSet<Row>, own: Row) -> Re
             let text = format!("phantom: transaction {} committed without seeing {row:?}", own.writer);
             return Err(finding(attempts, text, &[own, row]));
         }
-        if !is_own_deleted && attempts[row.writer].checked.as_ref().is_some_and(|seen| !seen.contains(&own)) {
+        if is_due && attempts[row.writer].checked.as_ref().is_some_and(|seen| !seen.contains(&own)) {
             let text =
                 format!("phantom: neither of transactions {} and {} saw the other", own.writer, row.writer);
             return Err(finding(attempts, text, &[own, row]));

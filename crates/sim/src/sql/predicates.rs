@@ -202,7 +202,8 @@ impl Transaction<'_> {
         let sql = format!("SELECT {columns} {}{order}{lock}", predicates::source(from, self.rng));
         self.begin(begin).await?;
         let answer = self.say(&sql).await?;
-        let read = PredicateRead::new(from, limit, self.run.rows(&answer));
+        let mut read = PredicateRead::new(from, limit, self.run.rows(&answer));
+        read.is_optimistic = begin[1] == OPTIMISTIC;
 
         let position = read.rows.last().map_or(0, |row| row.position + 1).max(next.position);
         let row = Row { position, ..next };

@@ -80,13 +80,15 @@ impl Attempt {
 pub(crate) struct PredicateRead {
     pub(crate) from: Row,
     pub(crate) rows: BTreeSet<Row>,
+    /// It is validated at commit, so inserts do not wait for it.
+    pub(crate) is_optimistic: bool,
 }
 
 impl PredicateRead {
     /// A descending read that reached its `limit` says nothing about the rows below its last one.
     pub(crate) fn new(from: Row, limit: Option<usize>, rows: BTreeSet<Row>) -> Self {
         let last = rows.first().copied().filter(|_| limit == Some(rows.len()));
-        Self { from: last.unwrap_or(from), rows }
+        Self { from: last.unwrap_or(from), rows, is_optimistic: false }
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use tidewater_proto::PdService;
+use tidewater_proto::internal::VersionRequest;
 use tidewater_txn::internal::{
     RangeMode, lock_ranges, note_unlocked_read, use_range_locks, uses_range_locks,
 };
@@ -108,6 +110,8 @@ async fn an_uncommitted_write_in_a_lost_range_fails_the_commit() {
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_lost_range_with_a_key_fails_the_commit_if_it_may_have_been_shared() {
     with_each_commit(async |cluster, store| {
+        let finalize = VersionRequest { raise_to: "0.2".to_owned(), ..Default::default() };
+        cluster.pd.cluster_version(finalize).await.unwrap();
         cluster.write("f=1").await;
         for (start, reads, has_rival, expected) in [
             ("e", true, false, "rolled back"),

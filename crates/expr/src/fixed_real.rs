@@ -144,7 +144,7 @@ fn is_given(side: &Expr) -> bool {
         && (matches!(side, Expr::Literal { .. }) || matches!(value.unwrap_or(side), Expr::Parameter { .. }))
 }
 
-/// An expression for the FLOAT that rounds to `value` in so many digits, or for `value` if there is none.
+/// An expression for the FLOAT that rounds to `value` at `decimals` places, or for `value` if there is none.
 fn nearest_single_of(value: &Expr, decimals: i32) -> Result<Expr, ExprError> {
     // These functions of doubles depend on no setting.
     let ctx = EvalContext::default();

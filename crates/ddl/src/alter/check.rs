@@ -1,8 +1,8 @@
 //! ADD, DROP and ALTER CHECK.
 //!
-//! A constraint that is to be enforced on a table with rows takes three steps: writers obey it; the stored rows are
-//! looked at; it is there for all. If a row breaks it, it is taken back. A node that dies between the steps leaves a
-//! constraint that is obeyed but not shown, until a background job has validated it.
+//! A constraint on a table with rows is added in three steps: it is enforced for writes, the stored rows are validated,
+//! and it becomes visible. If a row violates it, the change is undone. After a node failure between the steps, it stays
+//! enforced but hidden until a background job has validated it.
 
 use tidewater_catalog::{CheckInfo, CiName, JobKind, SchemaState};
 use tidewater_parser::ast::CheckConstraint;

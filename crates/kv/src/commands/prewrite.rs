@@ -180,7 +180,7 @@ impl WriteCommand for Prewrite {
                 Ok(prewriting) => txn.prewriting = Some(prewriting),
                 Err((key, holder)) => locked.push(holder.refusal(&key)),
             }
-            // After the admission, from which on no range can be granted over the keys.
+            // Checked after the admission, which prevents further ranges over these keys.
             let is_lost =
                 |new: &&NewLock| new.needs_intention && !context.ranges.is_intended(&new.key, self.start_ts);
             if let Some(lost) = new_locks.iter().find(is_lost) {

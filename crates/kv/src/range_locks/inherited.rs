@@ -11,7 +11,7 @@ use tidewater_codec::{StartTs, TimeStamp};
 use super::Span;
 use crate::mvcc::DataKey;
 
-/// The entries of transactions that roll back remain until they are this old, or the region changes its leader.
+/// A rollback does not remove entries. Those of transactions older than this are purged at the next inheritance.
 const AGE_MS_MAX: u64 = 60 * 60 * 1_000;
 
 /// A key, and the transaction that intends to write it.

@@ -83,7 +83,7 @@ impl Replicas {
         let _pause = Pause::begin(&region);
         let _latches = timeout(LOCKS_PATIENCE, self.hand_locks_over(&region, &lead)).await;
         let result = group.transfer_leader(peer_id).await;
-        // This store goes on leading, and its scans drop inherited intentions without an entry in the log.
+        // This store remains the leader, and its scans drop inherited intentions without a log entry.
         if result.is_err() && self.scheduler.pessimistic.ranges.has_inherited(&span_of(&region)) {
             let revoked = propose(&lead, region.id(), encode_no_locks(&region.meta), Box::new(|_| ()));
             if !matches!(timeout(LOCKS_PATIENCE, revoked).await, Ok(Ok(_))) {

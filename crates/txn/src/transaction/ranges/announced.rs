@@ -1,9 +1,9 @@
 //! The writes whose protection a transaction's later reads rely on.
 //!
-//! An application may write a row and then check a condition without locking. That is safe, because whoever changes the
-//! condition first locks the range of such rows, and so waits for the write. A store that loses the intention or the
-//! key lock lets that scan pass, and the scan leaves no version. The commit of a transaction that has read after
-//! writing therefore requires that both were kept.
+//! An application may write a row and then check a condition without locking. This is safe if every transaction that
+//! changes the condition first locks the range of such rows, and so waits for the write. A store that has lost the
+//! intention or the key lock grants that range, and the scan leaves no version. The commit of a transaction that has
+//! read after writing therefore requires that both were kept.
 
 use std::collections::BTreeSet;
 

@@ -11,7 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tidewater_codec::TimeStamp;
-use tidewater_proto::{PdService, metapb, pdpb};
+use tidewater_proto::{PdError, PdService, metapb, pdpb};
 use tokio::{sync::Notify, time::Instant};
 
 pub(crate) use self::pace::Activity;
@@ -34,6 +34,12 @@ use crate::{
 /// How often a round lists the regions, which split and move while it runs.
 const LISTINGS_PER_ROUND: usize = 3;
 
+/// PD publishes a safe point before any store collects up to it.
+pub(crate) async fn current_safe_point(pd: &dyn PdService) -> Result<TimeStamp, PdError> {
+    let answer = pd.get_gc_safe_point(pdpb::GetGcSafePointRequest::default()).await?;
+    Ok(TimeStamp::new(answer.safe_point))
+}
+
 /// Collects garbage whenever the safe point has moved, until the node is gone.
 pub(crate) async fn follow_safe_point(node: Weak<Node>, collector: Weak<Collector>, interval: Duration) {
     let wake = Arc::new(Notify::new());
@@ -43,8 +49,8 @@ pub(crate) async fn follow_safe_point(node: Weak<Node>, collector: Weak<Collecto
     loop {
         let _ = tokio::time::timeout(interval, wake.notified()).await;
         let Some(collector) = collector.upgrade() else { return };
-        match collector.pd.get_gc_safe_point(pdpb::GetGcSafePointRequest::default()).await {
-            Ok(answer) => collector.collect_all(&node, TimeStamp::new(answer.safe_point)).await,
+        match current_safe_point(&*collector.pd).await {
+            Ok(safe_point) => collector.collect_all(&node, safe_point).await,
             Err(error) => tracing::warn!(%error, "failed to get the GC safe point"),
         }
     }

@@ -22,7 +22,7 @@ use crate::{
     default_log,
     detector::{DeadlockService, Reports, report_waits},
     feed::{ChangeFeed, CommitWindow},
-    gc::{Collector, follow_safe_point},
+    gc::{Collector, current_safe_point, follow_safe_point},
     generation::{self, GenerationKeeper},
     health::Health,
     key_traffic::KeyTraffic,
@@ -210,12 +210,16 @@ impl Node {
             }
             // Reads served before a restart are forgotten, but none was at a timestamp that did not exist yet.
             let now = current_ts(&*pd).await?;
+            // A recovered PD can be behind the store's record, and a client can have requested a point in the future.
+            let recorded = TimeStamp::new(meta::collected_safe_point(&*engine)?).min(now);
+            let safe_point = current_safe_point(&*pd).await?.max(recorded);
             let compute = config.compute.clone().unwrap_or_else(tokio::runtime::Handle::current);
             let now = if config.flaws.forgets_reads { TimeStamp::ZERO } else { now };
             let concurrency = match config.flaws.ignores_memory_locks {
                 true => ConcurrencyManager::blind(now),
                 false => ConcurrencyManager::new(now),
             };
+            concurrency.note_collection(safe_point);
             let scheduler =
                 Scheduler::new(engine, concurrency, rows, stream, config.clock.clone(), shortcuts)?;
             let (config, scheduler, regions) = (Arc::new(config), Arc::new(scheduler), Arc::new(regions));

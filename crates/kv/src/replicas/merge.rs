@@ -17,7 +17,6 @@ use tokio::time::{Instant, sleep};
 use super::{Event, Replicas, hand_over::SILENCE_MAX, snapshots::have_common_keys};
 use crate::{
     Durability, WriteBatch, meta,
-    node::current_ts,
     region::Region,
     replica::{
         Lead, Replica, encode_abort_merge, encode_commit_merge, encode_prepare_merge, encode_rollback_merge,
@@ -237,13 +236,10 @@ impl Replicas {
         if !self.is_ready_everywhere(&source).await {
             return Progress::Again(READY_LOOK);
         }
-        // Nobody reads the source any more: its readers had timestamps below this.
-        match current_ts(&*self.pd).await {
-            Ok(now) => self.raise_fence(now),
-            Err(error) => {
-                tracing::info!(%error, region = source_id, "region merge is waiting for a timestamp");
-                return Progress::Again(STRANDED_LOOK);
-            }
+        // Nobody reads the source any more: its readers had timestamps below the fence.
+        if let Err(error) = self.raise_fence().await {
+            tracing::info!(%error, region = source_id, "region merge is waiting for a timestamp");
+            return Progress::Again(STRANDED_LOOK);
         }
         let command = encode_commit_merge(&target.meta, source.meta.clone());
         match propose(&target_lead, wanted.id, command, Box::new(|_| ())).await {

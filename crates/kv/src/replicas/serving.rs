@@ -13,14 +13,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tidewater_codec::TimeStamp;
-use tidewater_proto::{errorpb, kvrpcpb, metapb};
+use futures::future::try_join;
+use tidewater_proto::{PdError, errorpb, kvrpcpb, metapb};
 use tidewater_raft::Role;
 use tokio::time::Instant;
 
 use super::{Event, Replicas, Report};
 use crate::{
     apply::RegionEvent,
+    gc::current_safe_point,
     mvcc::{DataKey, PessimisticChange},
     node::{approximate_bytes, current_ts},
     region::Region,
@@ -133,17 +134,10 @@ impl Replicas {
             }
             tokio::time::sleep(READINESS_LOOK).await;
         }
-        // Reads at earlier leaders had timestamps below this, and nothing may commit below them here.
-        let now = loop {
-            match current_ts(&*self.pd).await {
-                Ok(now) => break now,
-                Err(error) => {
-                    tracing::warn!(%error, region = region_id, "new leader is waiting for a timestamp");
-                    tokio::time::sleep(TIMESTAMP_RETRY).await;
-                }
-            }
-        };
-        self.raise_fence(now);
+        while let Err(error) = self.raise_fence().await {
+            tracing::warn!(%error, region = region_id, "new leader is waiting for a timestamp");
+            tokio::time::sleep(TIMESTAMP_RETRY).await;
+        }
         let replica = self.get(region_id);
         let Some(replica) = replica.filter(|replica| leads(replica)) else { return };
         if let Some(region) = self.serve(&replica, term) {
@@ -151,12 +145,16 @@ impl Replicas {
         }
     }
 
-    /// Has nothing commit below what others have served of a region that this store is about to lead.
-    pub(super) fn raise_fence(&self, now: TimeStamp) {
+    /// Accounts for the earlier leaders of a region that this store is about to serve. Their reads had timestamps below
+    /// the present one, and they have collected garbage up to PD's safe point at most.
+    pub(super) async fn raise_fence(&self) -> Result<(), PdError> {
+        let (now, safe_point) = try_join(current_ts(&*self.pd), current_safe_point(&*self.pd)).await?;
+        self.scheduler.concurrency.note_collection(safe_point);
         self.scheduler.pessimistic.shared.raise_horizon(now);
         if !self.config.flaws.skips_leader_fence {
             self.scheduler.concurrency.note_read(now);
         }
+        Ok(())
     }
 
     fn serve(&self, replica: &Replica, term: u64) -> Option<Arc<Region>> {

@@ -11,6 +11,7 @@ use tidewater_proto::kvrpcpb::{self, Op};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::call;
+use crate::stores::Stores;
 use crate::support::*;
 
 const LONG_LEN: usize = 300;
@@ -128,4 +129,59 @@ async fn a_round_postpones_a_large_region_with_few_changes() {
     assert_eq!(garbage_after_round(600_010, 1).await, 1);
     collect(&store, at_ms(600_015), false).await;
     assert_eq!(count(&store, Cf::Write), KEYS, "a request is never postponed");
+}
+
+fn assert_refused_as_collected(response: &kvrpcpb::PrewriteResponse) {
+    assert!(response.errors.iter().any(|error| error.abort.contains("GC safe point")), "{response:?}");
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_restarted_store_refuses_a_prewrite_below_the_safe_point() {
+    let engine = Arc::new(MemoryEngine::with_crashes());
+    let store = Store::open(NodeConfig::default(), engine.clone(), Arc::default()).await;
+    change(&store, at_ms(20), &BTreeMap::from([("k".to_owned(), None)])).await;
+    collect(&store, at_ms(30), false).await;
+    let (remains, pd) = (Arc::new(engine.crash()), store.pd.clone());
+    drop(store);
+    pd.set_ts(at_ms(40));
+    let store = Store::open(NodeConfig::default(), remains, pd).await;
+    assert_refused_as_collected(&store.prewrite(prewrite(at_ms(10), &[("k", "late")])).await);
+    overwrite(&store, at_ms(35), 1).await;
+}
+
+async fn prewrite_at_leader(stores: &Stores, start_ts: u64) -> kvrpcpb::PrewriteResponse {
+    let leader = stores.leader("k").await;
+    let context = stores.context(leader, "k");
+    let request = kvrpcpb::PrewriteRequest { context, ..prewrite(start_ts, &[("k", "late")]) };
+    call!(stores.machines[leader], Prewrite, request)
+}
+
+async fn collect_at_leader(stores: &Stores, safe_point: u64) {
+    let leader = stores.leader("k").await;
+    let request = kvrpcpb::GcRequest { context: stores.context(leader, "k"), safe_point };
+    assert_eq!(call!(stores.machines[leader], Gc, request), kvrpcpb::GcResponse::default());
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_new_leader_refuses_a_prewrite_below_the_safe_point() {
+    let stores = Stores::start(3).await;
+    let (start_ts, safe_point) = (stores.ts().await, stores.ts().await);
+    stores.pd.safe_point.store(safe_point, Ordering::SeqCst);
+    collect_at_leader(&stores, safe_point).await;
+    let follower = (stores.leader("k").await + 1) % 3;
+    stores.transfer(stores.pd.regions()[0].id, follower).await;
+    assert_refused_as_collected(&prewrite_at_leader(&stores, start_ts).await);
+    stores.write("k", "1").await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_restarted_store_remembers_a_safe_point_that_pd_does_not_know() {
+    let mut stores = Stores::start(1).await;
+    let start_ts = stores.ts().await;
+    collect_at_leader(&stores, at_ms(1000)).await;
+    stores.crash(0).await;
+    stores.boot(0).await;
+    assert_refused_as_collected(&prewrite_at_leader(&stores, start_ts).await);
+    // The part of that safe point which lies in the future does not count.
+    stores.write("k", "1").await;
 }

@@ -420,7 +420,7 @@ impl Cluster {
     }
 
     /// Settles all locks of transactions that started at or before `safe_point` in a range of raw keys, live or not;
-    /// for GC. Those of prepared transactions stay: they will commit above the safe point.
+    /// for GC. Those of prepared transactions stay, and their commits are pushed above the safe point.
     pub(crate) async fn settle_old_locks(
         &self,
         mut from: Bytes,
@@ -467,7 +467,7 @@ impl Cluster {
                     && let Some((_, remaining)) =
                         self.resolve_locks(vec![lock.clone()], Met::ByWrite, &mut backoff).await?.wait
                 {
-                    if is_permanent(remaining) {
+                    if is_permanent(remaining) && self.push_commit(&lock, safe_point, &mut backoff).await? {
                         prepared.insert(lock.lock_version);
                     } else {
                         self.wait_for_lock(&lock, remaining, Pause::LockOfWrite, &mut backoff).await?;
@@ -484,6 +484,27 @@ impl Cluster {
             }
             from = region.end().clone();
         }
+    }
+
+    /// Makes the primary of a lock refuse commit timestamps up to `safe_point`. Returns false if it has ended.
+    ///
+    /// A stalled client may hold such a timestamp. The record of that commit could be collected at once, and the
+    /// remaining locks would then be rolled back.
+    async fn push_commit(
+        &self,
+        lock: &LockInfo,
+        safe_point: StartTs,
+        backoff: &mut Backoff,
+    ) -> Result<bool, TxnError> {
+        let request = || kvrpcpb::CheckTxnStatusRequest {
+            primary_key: lock.primary_lock.clone(),
+            lock_ts: lock.lock_version,
+            caller_start_ts: safe_point.into_inner(),
+            current_ts: safe_point.into_inner(),
+            ..Default::default()
+        };
+        let response = self.send_to_key(&lock.primary_lock, backoff, request).await?;
+        Ok(response.action == Action::MinCommitTsPushed as i32)
     }
 }
 

@@ -7,7 +7,8 @@
 //!
 //! A lock without a value excludes writers, but readers, resolved timestamps and garbage collection ignore it. So a
 //! transaction can stay prepared for any time. Its commit timestamp is taken after the values are in place, and is
-//! therefore above every read that ignored the locks.
+//! therefore above every read that ignored the locks. Garbage collection pushes it above the safe point, so the commit
+//! record of the primary outlives the other locks even if the client stalls with its timestamp.
 //!
 //! Every step reads the writes in chunks, so the transaction and its record may be larger than memory.
 //!

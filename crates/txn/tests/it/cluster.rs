@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::fake_store::FakeStore;
 
-const ADDRESS: &str = "store-1";
+pub const ADDRESS: &str = "store-1";
 
 /// The calendar follows tokio's clock, which tests pause.
 pub struct TokioClock(pub Instant);

@@ -9,14 +9,16 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tidewater_codec::StartTs;
-use tidewater_proto::{StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError};
+use tidewater_proto::{
+    PdService, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, kvrpcpb,
+};
 use tidewater_txn::{
     AsyncCommit, Decision, OnePhaseCommit, Transaction, TxnClient, TxnConfig, TxnError, TxnKind, TxnOptions,
 };
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use crate::cluster::{StoreKind, TestCluster, apply, key};
+use crate::cluster::{ADDRESS, StoreKind, TestCluster, apply, key};
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// Longer than a claim lasts.
@@ -28,6 +30,8 @@ enum Stall {
     BeforeResponse,
     /// The request is executed, and times out after the stall.
     LostResponse,
+    /// The request is executed after the stall, and its client never continues.
+    BeforeLastRequest,
 }
 
 struct Link {
@@ -58,9 +62,13 @@ impl StoreService for Behind<Arc<dyn StoreService>> {
             return store.call(request).await;
         }
         let end = async { drop(link.has_ended.subscribe().wait_for(|has_ended| *has_ended).await) };
-        if link.stall == Stall::BeforeRequest {
+        if matches!(link.stall, Stall::BeforeRequest | Stall::BeforeLastRequest) {
             end.await;
-            return store.call(request).await;
+            let response = store.call(request).await;
+            if link.stall == Stall::BeforeLastRequest {
+                std::future::pending::<()>().await;
+            }
+            return response;
         }
         let response = store.call(request).await;
         end.await;
@@ -96,9 +104,26 @@ impl Trial {
         txn
     }
 
-    async fn collect(&self) {
+    /// Returns the safe point.
+    async fn collect(&self) -> StartTs {
         let now = StartTs(self.cluster.client.current_timestamp().await.unwrap());
         assert_eq!(self.cluster.client.collect_garbage(now).await.unwrap(), now);
+        now
+    }
+
+    /// Collects the first region as a store does in the background: long after the locks were resolved.
+    async fn collect_late(&self, safe_point: StartTs) {
+        let region = self.cluster.pd.get_region(Default::default()).await.unwrap().region.unwrap();
+        let context = Some(kvrpcpb::Context {
+            region_id: region.id,
+            region_epoch: region.region_epoch,
+            peer: region.peers.first().copied(),
+            ..Default::default()
+        });
+        let request = StoreRequest::Gc(kvrpcpb::GcRequest { context, safe_point: safe_point.into_inner() });
+        let store = self.cluster.connector.connect(ADDRESS).await.unwrap();
+        let Ok(StoreResponse::Gc(response)) = store.call(request).await else { panic!("another response") };
+        assert_eq!(response, kvrpcpb::GcResponse::default());
     }
 
     /// Runs the work with a stall at one request. Returns its result and whether the transaction has committed, or
@@ -190,6 +215,37 @@ async fn a_prepared_transaction_that_has_committed_is_not_reported_as_rolled_bac
             };
             let is_true = has_committed && !matches!(result, Ok(Some(Decision::Rollback)));
             assert!(is_true, "{stall:?} at {position}: {result:?}");
+        }
+    }
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_prepared_transaction_whose_commit_stalls_commits_all_keys() {
+    for stall in [Stall::BeforeRequest, Stall::BeforeLastRequest] {
+        for position in 0.. {
+            let trial = Trial::new(&TxnConfig::default(), &["m"], stall).await;
+            let mut txn = trial.begin(TxnKind::Pessimistic).await;
+            // The commit record of a deleted primary is garbage as soon as it is below the safe point.
+            apply(&mut txn, "a=-");
+            assert!(txn.prepare("name".into(), "".into()).await.unwrap());
+            drop(txn);
+            let prepared = trial.client.prepared_transactions().await.unwrap().remove(0);
+            trial.link.countdown.store(position, Ordering::Relaxed);
+            let finish = trial.client.finish_prepared(&prepared, Decision::Commit);
+            let (_, safe_point) = tokio::join!(timeout(ABSENCE * 2, finish), async {
+                sleep(ABSENCE).await;
+                let safe_point = trial.collect().await;
+                trial.link.has_ended.send_replace(true);
+                safe_point
+            });
+            let has_stalled = trial.link.countdown.swap(-1, Ordering::Relaxed) < 0;
+            sleep(Duration::from_secs(60)).await;
+            trial.collect_late(safe_point).await;
+            trial.cluster.client.finish_prepared(&prepared, Decision::Commit).await.unwrap();
+            assert_eq!(trial.cluster.read("a x").await, "a=- x=2", "{stall:?} at {position}");
+            if !has_stalled {
+                break;
+            }
         }
     }
 }

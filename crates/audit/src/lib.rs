@@ -16,6 +16,8 @@ mod file;
 mod log;
 mod record;
 mod settings;
+#[cfg(test)]
+mod tests;
 mod writer;
 
 use std::path::Path;

@@ -8,21 +8,6 @@ use tempfile::TempDir;
 use tidewater_embedded::blocking::{Connection, Database};
 use tidewater_embedded::{Error, Extensions, OpenOptions};
 
-/// The library has no test binary, so the unit tests of this module run here.
-#[path = "../src/file.rs"]
-#[allow(dead_code)]
-mod file;
-
-/// What `file` needs of the library.
-#[allow(dead_code)]
-mod record {
-    pub(crate) const LINE_START: &[u8] = b"{";
-
-    pub(crate) fn lost(_micros: i64, _records: u64) -> Vec<u8> {
-        Vec::new()
-    }
-}
-
 #[test]
 fn statements_are_classified_and_their_tables_are_found() {
     let mut log = Audited::new();
@@ -199,7 +184,7 @@ impl Audited {
 
 fn open(path: &Path) -> Result<Database, Error> {
     let mut extensions = Extensions::default();
-    tidewater_audit::register(&mut extensions, path);
+    crate::register(&mut extensions, path);
     Database::open_with_extensions(OpenOptions::default(), extensions)
 }
 

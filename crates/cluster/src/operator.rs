@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures::future::BoxFuture;
+use serde::Deserialize;
 use tidewater_proto::internal::StatusRequest;
 use tidewater_proto::{PdService, metapb, pdpb};
 use tidewater_trust::internal::{NodeId, Token};
@@ -233,7 +234,13 @@ impl Operator {
         let own: Vec<_> =
             stores.iter().filter(|store| store.node == Some(id)).map(|store| store.id).collect();
         let regions = self.regions_on(&own).await?;
-        let replicas_default = config.cluster.map_or(1, |cluster| cluster.max_peer_count as usize);
+        let replicas_default =
+            config.cluster.map(|cluster| cluster.max_peer_count as usize).ok_or_else(|| {
+                ClusterError::Unreadable {
+                    what: "the configuration of the cluster".to_owned(),
+                    reason: "it lacks the number of replicas".to_owned(),
+                }
+            })?;
         let (roster, live) = (link.roster().await?, link.live_nodes().await?);
         let metas = regions.iter().filter_map(|found| found.region.as_ref());
         Ok(Facts {
@@ -252,7 +259,7 @@ impl Operator {
         let Some(store) = store else { return Ok(0) };
         let request = StatusRequest { header: None, stopping: vec![format!("?{}", store.id)] };
         let response = self.link.call(self.link.pd().await?.cluster_status(request)).await?;
-        Ok(stranded_in(&response.json, store.id))
+        stranded_in(&response.json, store.id)
     }
 
     async fn regions_on(&self, stores: &[u64]) -> Result<Vec<pdpb::Region>> {
@@ -278,10 +285,29 @@ fn too_late(id: NodeId) -> ClusterError {
 }
 
 /// Reads the number of a store's stranded replicas from the status of the cluster.
-pub(crate) fn stranded_in(status: &str, store_id: u64) -> usize {
-    let status: serde_json::Value = serde_json::from_str(status).unwrap_or_default();
-    let store = status["stores"].as_array().into_iter().flatten().find(|store| store["id"] == store_id);
-    store.and_then(|store| store["stranded_replicas"].as_u64()).unwrap_or(0) as usize
+pub(crate) fn stranded_in(status: &str, store_id: u64) -> Result<usize> {
+    #[derive(Deserialize)]
+    struct Status {
+        stores: Vec<StoreStatus>,
+    }
+    #[derive(Deserialize)]
+    struct StoreStatus {
+        id: u64,
+        /// Present for the stores that the request names.
+        stranded_replicas: Option<usize>,
+    }
+    let unreadable =
+        |reason| ClusterError::Unreadable { what: "the status of the cluster".to_owned(), reason };
+    let status: Status = serde_json::from_str(status).map_err(|error| unreadable(error.to_string()))?;
+    // The store may have been removed a moment ago, which the next attempt will see.
+    let unlisted = || ClusterError::Unavailable(format!("its status does not list store {store_id}"));
+    let store = status.stores.iter().find(|store| store.id == store_id).ok_or_else(unlisted)?;
+    store.stranded_replicas.ok_or_else(|| {
+        unreadable(format!(
+            "it does not say whether the placement rules allow the replicas of store {store_id} on other stores; \
+             run the same release as the PD leader"
+        ))
+    })
 }
 
 /// The stores of a region's voters.

@@ -184,7 +184,7 @@ fn a_removal_needs_room_for_the_replicas_or_a_majority_without_them() {
 
 #[test]
 fn a_removal_does_not_wait_for_replicas_that_the_rules_keep_in_place() {
-    let stranded = stranded_in(r#"{"stores": [{"id": 1}, {"id": 3, "stranded_replicas": 1}]}"#, 3);
+    let stranded = stranded_in(r#"{"stores": [{"id": 1}, {"id": 3, "stranded_replicas": 1}]}"#, 3).unwrap();
     let (id, mut registry) = (NodeId(3), registry(4));
     let error = Facts { stranded, ..facts(4, &[]) }.check(&registry, id).unwrap_err();
     assert!(error.to_string().contains("placement rules"), "{error}");
@@ -194,6 +194,17 @@ fn a_removal_does_not_wait_for_replicas_that_the_rules_keep_in_place() {
     dead.stores[2].state = StoreState::Destroyed;
     registry.deny(id, "h3".to_owned());
     assert_eq!(dead.step(&registry, id).unwrap(), RemovalStep::Done { regions_short: 1 });
+}
+
+#[test]
+fn a_removal_is_refused_unless_the_status_counts_the_stranded_replicas() {
+    assert_eq!(stranded_in(r#"{"stores": [{"id": 3, "stranded_replicas": 0, "new": 1}]}"#, 3).unwrap(), 0);
+    for status in
+        ["", "{}", r#"{"stores": [{"id": 3}]}"#, r#"{"stores": [{"id": 3, "stranded_replicas": "1"}]}"#]
+    {
+        assert!(matches!(stranded_in(status, 3), Err(ClusterError::Unreadable { .. })), "{status}");
+    }
+    assert!(matches!(stranded_in(r#"{"stores": [{"id": 1}]}"#, 3), Err(ClusterError::Unavailable(_))));
 }
 
 #[test]

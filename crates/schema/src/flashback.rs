@@ -6,6 +6,7 @@ use tidewater_catalog::{
     CheckInfo, CiName, DbInfo, InfoSchema, Job, JobKind, ProgramInfo, TableInfo, quote_identifier,
 };
 use tidewater_codec::DbId;
+use tidewater_ddl::internal::omit_hidden_keys;
 use tidewater_ddl::{DdlError, Dropped, JobOptions, foreign_keys};
 use tidewater_parser::ast::{Flashback, Ident};
 use tidewater_statement::StatementContext;
@@ -50,8 +51,7 @@ pub fn flashback<'a>(
         let new_name = if let Flashback::Table(_, name) = command { name.as_ref() } else { None };
         for (table, _) in &mut tables {
             check_right(cx, &dropped.database, table.name.as_str(), Rights::SELECT, "SELECT")?;
-            // A key that was still being validated can have the name of the one that it was to replace.
-            table.foreign_keys.retain(|key| key.state.is_public());
+            omit_hidden_keys(table);
             adapt_table(cx, table, &dropped.database, &target, new_name)?;
         }
 

@@ -7,6 +7,7 @@ use tidewater_catalog::TableInfo;
 use tidewater_codec::physical_key::{decode_index_key, table_of, table_prefix, table_range};
 use tidewater_codec::{IndexId, Key, PhysicalTableId, TableId, index_value};
 use tidewater_ddl::Ddl;
+use tidewater_ddl::internal::omit_hidden_keys;
 use tidewater_txn::internal::branch::is_record;
 
 use crate::error::{Result, invalid};
@@ -93,7 +94,7 @@ fn without_unfinished_changes(old: &TableInfo) -> Result<TableInfo> {
     table.columns.retain(|column| column.state.is_public());
     table.indices.retain(|index| index.state.is_public());
     table.checks.retain(|check| check.state.is_public());
-    table.foreign_keys.retain(|key| key.state.is_public());
+    omit_hidden_keys(&mut table);
     if table.indices.iter().flat_map(|index| &index.columns).any(|part| part.offset >= table.columns.len()) {
         return Err(invalid(format!(
             "table '{}' was being altered at that time; choose another time",
@@ -101,29 +102,4 @@ fn without_unfinished_changes(old: &TableInfo) -> Result<TableInfo> {
         )));
     }
     Ok(table)
-}
-
-#[cfg(test)]
-mod tests {
-    use tidewater_catalog::{ForeignKeyInfo, SchemaState};
-
-    use super::*;
-
-    #[test]
-    fn a_foreign_key_is_restored_without_its_hidden_successor() {
-        let key = |id, state| ForeignKeyInfo {
-            id,
-            name: "f".into(),
-            ref_schema: "d".into(),
-            ref_table: "p".into(),
-            ref_columns: vec!["id".into()],
-            columns: vec!["a".into()],
-            on_delete: 0,
-            on_update: 0,
-            state,
-        };
-        let mut table = TableInfo::new(TableId(1), "t");
-        table.foreign_keys = vec![key(1, SchemaState::Public), key(2, SchemaState::WriteOnly)];
-        assert_eq!(without_unfinished_changes(&table).unwrap().foreign_keys, [key(1, SchemaState::Public)]);
-    }
 }

@@ -44,6 +44,12 @@ pub fn discard_key(table: &TableInfo, key: &ForeignKeyInfo) -> JobKind {
     together(kinds)
 }
 
+/// Removes the hidden keys from an old definition that is to be created again. Their validation does not return with
+/// it, and one can have the name of the key that it was to replace.
+pub fn omit_hidden_keys(table: &mut TableInfo) {
+    table.foreign_keys.retain(|key| key.state.is_public());
+}
+
 pub(super) fn adds_key(kind: &JobKind, name: &CiName) -> bool {
     matches!(kind, JobKind::AddForeignKey { foreign_key } if foreign_key.name == *name)
 }
@@ -75,4 +81,30 @@ fn keep_replaced_keys(changes: &mut Vec<SubJob>) {
 /// Each of these changes takes one step, so they share a schema version.
 fn together(kinds: Vec<JobKind>) -> JobKind {
     JobKind::MultiSchemaChange { changes: kinds.into_iter().map(|kind| SubJob::new(kind, None)).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidewater_codec::TableId;
+
+    use super::*;
+
+    #[test]
+    fn a_key_is_kept_without_its_hidden_successor() {
+        let key = |id, state| ForeignKeyInfo {
+            id,
+            name: "f".into(),
+            ref_schema: "d".into(),
+            ref_table: "p".into(),
+            ref_columns: vec!["id".into()],
+            columns: vec!["a".into()],
+            on_delete: 0,
+            on_update: 0,
+            state,
+        };
+        let mut table = TableInfo::new(TableId(1), "t");
+        table.foreign_keys = vec![key(1, SchemaState::Public), key(2, SchemaState::WriteOnly)];
+        omit_hidden_keys(&mut table);
+        assert_eq!(table.foreign_keys, [key(1, SchemaState::Public)]);
+    }
 }

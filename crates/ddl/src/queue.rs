@@ -1,6 +1,7 @@
 //! The way of a schema change into the queue, and of its end back to the session that wants it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -184,6 +185,7 @@ impl Ddl {
                 let (mut job, plan) =
                     (job.clone(), Plan { planned_ts: planned, later_tables: later_tables.to_vec() });
                 let (database_clone, precondition) = (database_clone.clone(), precondition.clone());
+                let staging = Arc::clone(&self.staging);
                 Box::pin(async move {
                     job.start_ts = meta.now();
                     if let Some((key, value)) = precondition {
@@ -193,7 +195,9 @@ impl Ddl {
                         meta.queue_clone(job.id, &clone)?;
                     }
                     if is_staged {
-                        meta.confirm_staged_table(crate::staged_tables::published_by(&job)).await?;
+                        let table = crate::staged_tables::published_by(&job);
+                        meta.confirm_staged_table(table).await?;
+                        staging.confirm(table);
                     }
                     meta.queue_job(&job, plan)
                 })

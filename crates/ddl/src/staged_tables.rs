@@ -3,10 +3,17 @@
 //! A record in the store names the table from before its first row until the step that publishes it. If the statement
 //! fails or its node dies, the record leads garbage collection to the rows. Queuing the job rewrites the record and
 //! discarding the table deletes it, so only one of the two can succeed.
+//!
+//! Dropping a [`StagedTable`] discards the table, because other nodes cannot tell that a live one has abandoned it.
+//! The record alone is not enough for that: while this node had no lease, another may have discarded the table, and
+//! nothing leads to the rows that were written afterward. A table is therefore discarded even without its record,
+//! unless it is *confirmed*: the record was found after the last write, which every publication requires.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidewater_catalog::{InfoSchema, Job, JobKind, TableInfo};
 use tidewater_codec::physical_key::{index_range, table_of, table_prefix};
@@ -17,10 +24,28 @@ use crate::members::is_gone;
 use crate::meta::{DeleteRange, Meta};
 use crate::worker::Ddl;
 
-/// Keeps the rows of an unpublished table from being discarded, until it is dropped.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Keeps the rows of an unpublished table. Dropping it hands them to garbage collection, in the background.
 pub struct StagedTable {
     ddl: Arc<Ddl>,
-    id: TableId,
+    record: Arc<StagedRecord>,
+}
+
+/// The unpublished tables that the sessions of one node are filling.
+#[derive(Default)]
+pub(crate) struct Staging {
+    /// Whether each is confirmed.
+    tables: Mutex<BTreeMap<TableId, bool>>,
+    /// A restore can abandon thousands of tables at once, and their transactions would all conflict.
+    discarding: tokio::sync::Mutex<()>,
+}
+
+impl Staging {
+    /// Notes that the record of a table was found after the last write to it.
+    pub(crate) fn confirm(&self, id: TableId) {
+        self.tables.lock().entry(id).and_modify(|is_confirmed| *is_confirmed = true);
+    }
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -38,15 +63,15 @@ pub(crate) fn published_by(job: &Job) -> TableId {
 impl StagedTable {
     /// Registers a table that has its ids. Publish it with [`JobOptions::is_staged`](crate::JobOptions::is_staged).
     pub async fn create(ddl: &Arc<Ddl>, database: DbId, table: &TableInfo) -> Result<Self, DdlError> {
-        ddl.staged.lock().insert(table.id);
-        let staged = Self { ddl: Arc::clone(ddl), id: table.id };
+        ddl.staging.tables.lock().insert(table.id, false);
+        let staged = Self::new(ddl, database, table);
         ddl.with_meta(|meta| {
-            let record = StagedRecord { node: ddl.node(), database, table: table.clone() };
+            let record = Arc::clone(&staged.record);
             Box::pin(async move {
                 if let first @ 2.. = record.table.auto_inc_id.cast_unsigned() {
                     meta.raise_auto_increment(database, &record.table, first - 1).await?;
                 }
-                meta.put_staged_table(record.table.id, Some(&record))
+                meta.put_staged_table(record.table.id, Some(&*record))
             })
         })
         .await?;
@@ -60,16 +85,20 @@ impl StagedTable {
         database: DbId,
         table: &TableInfo,
     ) -> Result<Option<Self>, DdlError> {
-        let is_staged = meta.staged_tables().await?.iter().any(|other| other.table.id == table.id);
-        if is_staged || !ddl.staged.lock().insert(table.id) {
+        // It receives no rows, so it is confirmed from the start.
+        if meta.staged_table(table.id).await?.is_some()
+            || ddl.staging.tables.lock().insert(table.id, true).is_some()
+        {
             return Ok(None);
         }
-        let staged = Self { ddl: Arc::clone(ddl), id: table.id };
-        meta.put_staged_table(
-            table.id,
-            Some(&StagedRecord { node: ddl.node(), database, table: table.clone() }),
-        )?;
+        let staged = Self::new(ddl, database, table);
+        meta.put_staged_table(table.id, Some(&*staged.record))?;
         Ok(Some(staged))
+    }
+
+    fn new(ddl: &Arc<Ddl>, database: DbId, table: &TableInfo) -> Self {
+        let record = StagedRecord { node: ddl.node(), database, table: table.clone() };
+        Self { ddl: Arc::clone(ddl), record: Arc::new(record) }
     }
 
     /// Fails unless a table is empty, so that a staged one can replace it.
@@ -86,25 +115,9 @@ impl StagedTable {
         ddl.with_meta(|meta| {
             let ddl = Arc::clone(ddl);
             Box::pin(async move {
-                for StagedRecord { node, database, table } in meta.staged_tables().await? {
-                    let is_abandoned = match node == ddl.node() {
-                        true => !ddl.staged.lock().contains(&table.id),
-                        false => is_gone(meta, Some(node)).await?,
-                    };
-                    if !is_abandoned || meta.jobs().await?.iter().any(|job| published_by(job) == table.id) {
-                        continue;
-                    }
-                    meta.put_staged_table(table.id, None)?;
-                    // An owner of an earlier release publishes the table without removing the record.
-                    ddl.catch_up().await?;
-                    let schema = ddl.schema();
-                    if schema.table_by_id(table.id).is_none() {
-                        if !shares_storage(&schema, &table) {
-                            meta.drop_rows(&table).await?;
-                        }
-                        meta.drop_table(database, table.id)?;
-                        meta.drop_materialized_view(table.id).await?;
-                        ddl.auto_ids.forget(table.id);
+                for record in meta.staged_tables().await? {
+                    if is_abandoned(&ddl, meta, &record).await? {
+                        discard(&ddl, meta, &record).await?;
                     }
                 }
                 Ok(())
@@ -112,6 +125,76 @@ impl StagedTable {
         })
         .await
     }
+}
+
+impl Drop for StagedTable {
+    fn drop(&mut self) {
+        let id = self.record.table.id;
+        let is_confirmed = self.ddl.staging.tables.lock().remove(&id).unwrap_or(true);
+        if self.ddl.schema().table_by_id(id).is_none()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(release(Arc::clone(&self.ddl), Arc::clone(&self.record), is_confirmed));
+        }
+    }
+}
+
+/// Discards a table unless it is published. If this node stops first, that is left to garbage collection.
+async fn release(ddl: Arc<Ddl>, record: Arc<StagedRecord>, is_confirmed: bool) {
+    loop {
+        let turn = ddl.staging.discarding.lock().await;
+        if ddl.is_stopped() {
+            return;
+        }
+        let released = ddl.with_meta(|meta| {
+            let (ddl, own) = (Arc::clone(&ddl), Arc::clone(&record));
+            Box::pin(async move {
+                let stored = meta.staged_table(own.table.id).await?;
+                match stored {
+                    // FLASHBACK may have staged the same table again.
+                    Some(stored) if is_abandoned(&ddl, meta, &stored).await? => {
+                        discard(&ddl, meta, &stored).await
+                    }
+                    None if !is_confirmed => discard(&ddl, meta, &own).await,
+                    _ => Ok(true),
+                }
+            })
+        });
+        match released.await {
+            Ok(true) => return,
+            Ok(false) => {}
+            Err(error) => tracing::warn!(%error, "failed to discard an unpublished table; retrying"),
+        }
+        drop(turn);
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+async fn is_abandoned(ddl: &Ddl, meta: &mut Meta<'_>, record: &StagedRecord) -> Result<bool, DdlError> {
+    if record.node != ddl.node() {
+        return is_gone(meta, Some(record.node)).await;
+    }
+    Ok(!ddl.staging.tables.lock().contains_key(&record.table.id))
+}
+
+/// Returns false, and changes nothing, while a job that would publish the table is queued.
+async fn discard(ddl: &Ddl, meta: &mut Meta<'_>, record: &StagedRecord) -> Result<bool, DdlError> {
+    let table = &record.table;
+    if meta.jobs().await?.iter().any(|job| published_by(job) == table.id) {
+        return Ok(false);
+    }
+    meta.put_staged_table(table.id, None)?;
+    // An owner of an earlier release publishes the table without removing the record.
+    let schema = ddl.load_latest().await?;
+    if schema.table_by_id(table.id).is_none() {
+        if !shares_storage(&schema, table) {
+            meta.drop_rows(table).await?;
+        }
+        meta.drop_table(record.database, table.id)?;
+        meta.drop_materialized_view(table.id).await?;
+        ddl.auto_ids.forget(table.id);
+    }
+    Ok(true)
 }
 
 /// Whether a published table is stored where a staged one is. An import of release 0.1.1 could leave such a record.
@@ -145,12 +228,6 @@ pub(crate) async fn spare_published(ddl: &Ddl, ranges: &mut Vec<(Key, DeleteRang
         .await?;
     }
     Ok(())
-}
-
-impl Drop for StagedTable {
-    fn drop(&mut self) {
-        self.ddl.staged.lock().remove(&self.id);
-    }
 }
 
 #[cfg(test)]

@@ -60,8 +60,6 @@ pub struct SchemaTransaction {
     jobs: Vec<AppliedJob>,
     /// Counts the jobs that were begun, including one that has failed.
     jobs_begun: usize,
-    /// Whether a copy may be in the store that no commit has published.
-    has_staged_rows: bool,
 }
 
 /// A state to return to after a failed statement or `ROLLBACK TO SAVEPOINT`. The default precedes all changes.
@@ -110,7 +108,6 @@ impl SchemaTransaction {
             counters: Counters::default(),
             jobs: Vec::new(),
             jobs_begun: 0,
-            has_staged_rows: false,
         }
     }
 
@@ -233,7 +230,6 @@ impl SchemaTransaction {
             while let Progress::Continues { needs_copy } = run.step(&mut job).await? {
                 if needs_copy {
                     let old = old.as_ref().ok_or_else(outdated)?;
-                    self.has_staged_rows = true;
                     applied.copy = Some(backfill::copy_locked(&ddl, run.meta, &mut job, old, rows).await?);
                     applied.rows_copied = job.row_count;
                 }
@@ -265,23 +261,6 @@ impl SchemaTransaction {
             self.jobs.push(applied);
             Ok(job)
         })
-    }
-}
-
-impl Drop for SchemaTransaction {
-    fn drop(&mut self) {
-        self.jobs.clear();
-        let Some(runtime) = tokio::runtime::Handle::try_current().ok().filter(|_| self.has_staged_rows)
-        else {
-            return;
-        };
-        // Garbage collection runs on one node, and cannot tell that another has abandoned a copy.
-        let ddl = Arc::clone(&self.ddl);
-        runtime.spawn(async move {
-            if let Err(error) = StagedTable::discard_abandoned(&ddl).await {
-                tracing::warn!(%error, "failed to discard the table copies of a transaction");
-            }
-        });
     }
 }
 

@@ -15,7 +15,7 @@ use std::sync::atomic::AtomicBool;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_catalog::{InfoSchema, InfoSchemaBuilder, Job};
-use tidewater_codec::{Key, StartTs, TableId};
+use tidewater_codec::{Key, StartTs};
 use tidewater_meter::Meter;
 use tidewater_table::AutoIds;
 use tidewater_txn::{Remedy, Transaction, TxnClient, TxnError, TxnKind, TxnOptions};
@@ -29,6 +29,7 @@ use crate::metadata_locks::MetadataLocks;
 use crate::queue::Unfinished;
 use crate::schema::SchemaCache;
 use crate::signals::{Signals, Topic};
+use crate::staged_tables::Staging;
 use crate::validation::Validations;
 
 /// Jobs that backfill at the same time.
@@ -49,8 +50,7 @@ pub struct Ddl {
     pub(crate) locks: Arc<MetadataLocks>,
     pub(crate) backfills: Semaphore,
     pub(crate) backfill_meters: std::sync::OnceLock<Box<dyn Fn() -> Option<Meter> + Send + Sync>>,
-    /// The unpublished tables that sessions of this node are filling.
-    pub(crate) staged: Mutex<BTreeSet<TableId>>,
+    pub(crate) staging: Arc<Staging>,
     /// The tables whose constraints this node is validating.
     pub(crate) validations: Mutex<Validations>,
     /// The IDs of the lock requests that transactions of this node still need.
@@ -80,7 +80,7 @@ tidewater_types::internal::send_and_sync!(Ddl {
     locks,
     backfills,
     backfill_meters,
-    staged,
+    staging,
     validations,
     owned_requests,
     waiting,
@@ -128,7 +128,7 @@ impl Ddl {
                 locks: MetadataLocks::new(),
                 backfills: Semaphore::new(BACKFILLS_MAX),
                 backfill_meters: Default::default(),
-                staged: Mutex::default(),
+                staging: Arc::default(),
                 validations: Mutex::default(),
                 owned_requests: Mutex::default(),
                 waiting: Mutex::default(),

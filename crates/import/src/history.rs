@@ -11,14 +11,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tidewater_catalog::{Job, JobKind, JobState, TableInfo};
+use tidewater_catalog::{JobKind, JobState};
 use tidewater_codec::{Key, StartTs, TableId, meta_key};
 use tidewater_parser::ast::{Ident, Import};
 use tidewater_session::extensions::ImportHost;
 use tidewater_statement::error::{from_ddl, from_txn};
 use tidewater_statement::{Services, StatementContext};
 use tidewater_txn::{Remedy, Transaction, TxnError, TxnKind, TxnOptions};
-use tidewater_types::internal::outage::UNDETERMINED;
 use tidewater_types::{ErrorCode, SqlError};
 
 use crate::failure;
@@ -87,8 +86,6 @@ pub(crate) struct Entry {
     /// The stored record has the outcome.
     has_ended: bool,
     error: Option<SqlError>,
-    /// The unpublished table that may have received rows.
-    written: Option<Arc<TableInfo>>,
 }
 
 impl Entry {
@@ -120,8 +117,7 @@ impl Entry {
         let running: Arc<RunningJobs> = host.database().and_then(|db| db.extension()).unwrap_or_default();
         let progress = Arc::<AtomicU64>::default();
         running.0.lock().insert(record.token, Arc::clone(&progress));
-        let mut entry =
-            Self { services, running, record, progress, has_ended: false, error: None, written: None };
+        let mut entry = Self { services, running, record, progress, has_ended: false, error: None };
         entry.store().await?;
         Ok(entry)
     }
@@ -133,11 +129,6 @@ impl Entry {
 
     pub(crate) fn set_result(&mut self, rows: u64, message: String) {
         (self.record.rows, self.record.message) = (rows, message);
-    }
-
-    /// Has the rows of this unpublished table removed if the job fails.
-    pub(crate) fn will_write(&mut self, table: &Arc<TableInfo>) {
-        self.written = Some(Arc::clone(table));
     }
 
     pub(crate) async fn enter(&mut self, phase: Phase, table: TableId) -> Result<(), SqlError> {
@@ -159,19 +150,10 @@ impl Entry {
         (self.record.status, self.record.end_micros) =
             (Status::Finished, Some(self.services.clock.now_micros()));
         self.error = error.cloned();
-        let mut leftovers = self.leftovers();
         self.has_ended = match error {
             None => self.store().await.is_ok(),
-            Some(_) => try_settle(&self.services, self.record.id, error, &mut leftovers).await,
+            Some(_) => try_settle(&self.services, self.record.id, error).await,
         };
-        self.written = leftovers;
-    }
-
-    /// Returns the table that has received rows, unless its publication may still be on the way to the queue.
-    fn leftovers(&mut self) -> Option<Arc<TableInfo>> {
-        let is_in_doubt = self.record.phase == Phase::Publishing
-            && self.error.as_ref().is_none_or(|error| error.code == UNDETERMINED);
-        self.written.take().filter(|_| !is_in_doubt)
     }
 
     /// Writes the record. The first time, it takes the next id and removes the oldest records.
@@ -217,12 +199,9 @@ impl Drop for Entry {
             (self.has_ended, self.record.id, tokio::runtime::Handle::try_current())
         {
             let (services, id) = (Arc::clone(&self.services), self.record.id);
-            let mut leftovers = self.leftovers();
             let error = self.error.take();
             runtime.spawn(async move {
-                while !try_settle(&services, id, error.as_ref(), &mut leftovers).await
-                    && !services.ddl.is_stopped()
-                {
+                while !try_settle(&services, id, error.as_ref()).await && !services.ddl.is_stopped() {
                     tokio::time::sleep(SETTLE_INTERVAL).await;
                 }
             });
@@ -264,48 +243,10 @@ fn require_running(stored: Option<&[u8]>) -> Result<(), SqlError> {
     }
 }
 
-/// Returns whether the job has an outcome and no leftovers.
-async fn try_settle(
-    services: &Services,
-    id: u64,
-    error: Option<&SqlError>,
-    leftovers: &mut Option<Arc<TableInfo>>,
-) -> bool {
-    let Ok(record) = settle(services, id, error).await else { return false };
-    if let Some(table) = leftovers.as_ref()
-        && discard_rows(services, table).await.is_ok()
-    {
-        *leftovers = None;
-    }
-    leftovers.is_none() && record.is_none_or(|record| record.status != Status::Running)
-}
-
-/// Hands the rows of an unpublished table to garbage collection.
-///
-/// The record of the staged table does not suffice. While this node had no lease, another may have discarded the table,
-/// and nothing leads to the rows that were written afterward.
-async fn discard_rows(services: &Services, table: &Arc<TableInfo>) -> Result<(), SqlError> {
-    // A job is queued only while the record exists, which then covers all rows.
-    if publication(services, table.id).await?.is_some()
-        || services.ddl.load_latest().await.map_err(from_ddl)?.table_by_id(table.id).is_some()
-    {
-        return Ok(());
-    }
-    let noted = services.ddl.with_meta(|meta| {
-        let table = Arc::clone(table);
-        Box::pin(async move { meta.drop_rows(&table).await })
-    });
-    noted.await.map_err(from_ddl)
-}
-
-/// Returns the schema change that publishes a staged table.
-async fn publication(services: &Services, table: TableId) -> Result<Option<Job>, SqlError> {
-    let jobs = services.ddl.jobs(SCHEMA_JOBS_SEARCHED).await.map_err(from_ddl)?;
-    Ok(jobs.into_iter().find(|job| match &job.kind {
-        JobKind::TruncateTable { new_id } => *new_id == table,
-        JobKind::CreateTable { table: created } => created.id == table,
-        _ => false,
-    }))
+/// Returns whether the job has an outcome.
+async fn try_settle(services: &Services, id: u64, error: Option<&SqlError>) -> bool {
+    let settled = settle(services, id, error).await;
+    settled.is_ok_and(|record| record.is_none_or(|record| record.status != Status::Running))
 }
 
 /// Determines the outcome of a job that has ended with this error, or was lost, and tries to store it.
@@ -318,13 +259,18 @@ async fn settle(services: &Services, id: u64, error: Option<&SqlError>) -> Resul
     }
     let mut is_published = false;
     if let (Phase::Publishing, Some(table)) = (record.phase, record.table_id.map(TableId)) {
-        let state = publication(services, table).await?.map(|job| job.state);
+        let jobs = services.ddl.jobs(SCHEMA_JOBS_SEARCHED).await.map_err(from_ddl)?;
+        let publication = jobs.iter().find(|job| match &job.kind {
+            JobKind::TruncateTable { new_id } => *new_id == table,
+            JobKind::CreateTable { table: created } => created.id == table,
+            _ => false,
+        });
         // A queued job continues even if its statement has failed.
-        if state.is_some_and(|state| !state.is_final()) {
+        if publication.is_some_and(|job| !job.state.is_final()) {
             return Ok(Some(record));
         }
         // The table may have been dropped since. After an error, the import itself has emptied it again.
-        is_published = (error.is_none() && state == Some(JobState::Synced))
+        is_published = (error.is_none() && publication.is_some_and(|job| job.state == JobState::Synced))
             || services.ddl.load_latest().await.map_err(from_ddl)?.table_by_id(table).is_some();
     }
     record.end_micros = error.map(|_| services.clock.now_micros());

@@ -144,7 +144,6 @@ impl Job {
         entry.enter(Phase::Writing, table.id).await?;
         match &staged {
             Some(target) => {
-                entry.will_write(&table);
                 ingest::write(cx, host, &table, runs, &origins).await?;
                 numbering.store(cx, target).await?;
                 host.report_progress("import: publishing".to_owned());

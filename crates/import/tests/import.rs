@@ -7,6 +7,7 @@ mod reports;
 
 use std::time::Duration;
 
+use tidewater_codec::PhysicalTableId;
 use tidewater_codec::physical_key::table_of;
 use tidewater_embedded::blocking::{Connection, Database};
 use tidewater_embedded::{Extensions, OpenOptions, Row};
@@ -69,7 +70,19 @@ fn a_failed_import_leaves_the_table_as_it_was() {
     fixture.fails("DELETE FROM t WHERE id = 1", "foreign key constraint fails");
 }
 
-/// The record of its staged table is no help if another node has discarded that in the meantime.
+/// Waits until more than `count` ranges await garbage collection, and returns their tables.
+async fn discarded(database: &tidewater_embedded::Database, count: usize) -> Vec<PhysicalTableId> {
+    let ddl = &database.sql().services().ddl;
+    for _ in 0..3000 {
+        let ranges = ddl.with_meta(|meta| Box::pin(async move { meta.delete_ranges().await })).await.unwrap();
+        if ranges.len() > count {
+            return ranges.iter().filter_map(|(_, range)| table_of(&range.start)).collect();
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    panic!("no table was discarded");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_import_itself_hands_its_rows_to_garbage_collection() {
     let (directory, mut extensions) = (tempfile::tempdir().unwrap(), Extensions::default());
@@ -86,7 +99,7 @@ async fn a_failed_import_itself_hands_its_rows_to_garbage_collection() {
     std::fs::write(&path, "id,n\n1,7\n2,7\n").unwrap();
     let import = format!("IMPORT INTO test.t FROM '{}'", path.display());
     assert!(sql.execute(&import, ()).await.unwrap_err().to_string().contains("Duplicate"));
-    assert!(noted().await > before);
+    discarded(&database, before).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,9 +126,8 @@ async fn a_failed_import_does_not_discard_the_storage_of_a_running_schema_change
         }
         let (import, live) = (format!("IMPORT INTO test.t FROM '{}'", path.display()), table());
         assert!(next.execute(&import, ()).await.unwrap_err().to_string().contains("Duplicate"));
-        let ranges = ddl.with_meta(|meta| Box::pin(async move { meta.delete_ranges().await })).await.unwrap();
-        let mut places = ranges.iter().filter_map(|(_, range)| table_of(&range.start));
-        assert!(!places.any(|place| live.all_physical_tables().contains(&place)));
+        let places = discarded(&database, 0).await;
+        assert!(!places.iter().any(|place| live.all_physical_tables().contains(place)));
         holder.execute("COMMIT", ()).await.unwrap();
     };
     let (altered, ()) = tokio::join!(sql.execute("ALTER TABLE test.t COALESCE PARTITION 1", ()), import);

@@ -58,19 +58,10 @@ pub(super) async fn run(
         killable(cx, LogTask::cover(&cx.services.client, &options.location, time).boxed()).await?;
     }
     let plan = killable(cx, RestorePlan::open(&options.location, time.map(Into::into))).await?;
-    let restored: Result<()> = async {
-        killable(cx, restore.load(&plan, transfer).boxed()).await?;
-        // One claim covers all jobs, so that a timeout leaves the schema unchanged.
-        let _claim = db.claim_schema(cx).await?;
-        restore.publish(&format!("RESTORE FROM '{}'", options.location)).await
-    }
-    .await;
-    if restored.is_err()
-        && let Err(error) = restore.stage_again().boxed().await
-    {
-        warn(cx, format!("The rows of the failed restore may continue to take up space: {error}"));
-    }
-    restored?;
+    killable(cx, restore.load(&plan, transfer).boxed()).await?;
+    // One claim covers all jobs, so that a timeout leaves the schema unchanged.
+    let _claim = db.claim_schema(cx).await?;
+    restore.publish(&format!("RESTORE FROM '{}'", options.location)).await?;
     restore.report_outside_parents();
     Ok(plan.time().into_inner())
 }
@@ -99,22 +90,6 @@ impl Restore<'_> {
             async move { commit(&services.client, transfer, moved?).await }.boxed()
         };
         plan.replay(Some(&sources), transfer, &sink).await
-    }
-
-    /// Renews the records that lead garbage collection to the rows of a failed restore. While this node had no lease,
-    /// another may have discarded them, before the last rows were written.
-    async fn stage_again(&self) -> Result<()> {
-        let (ddl, mut left) = (&self.cx.services.ddl, self.staged.len());
-        for target in &self.targets {
-            let count = left.min(target.tables.len());
-            left -= count;
-            for (table, _) in &target.tables[..count] {
-                if ddl.schema().table_by_id(table.id).is_none() {
-                    drop(StagedTable::create(ddl, target.database.id, table).await?);
-                }
-            }
-        }
-        Ok(())
     }
 
     /// Assigns names and IDs, and fails if a name is taken.

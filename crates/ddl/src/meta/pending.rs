@@ -62,6 +62,10 @@ impl Meta<'_> {
         self.scan_with(meta_key::hash_prefix(STAGED_TABLES), |_| true, parse_staged).await
     }
 
+    pub(crate) async fn staged_table(&mut self, id: TableId) -> Result<Option<StagedRecord>, DdlError> {
+        self.txn.get(&staged_table_key(id)).await?.as_deref().map(parse_staged).transpose()
+    }
+
     pub(crate) async fn check_empty(&mut self, table: &TableInfo) -> Result<(), DdlError> {
         for physical in Vec::from_iter(table.physical_tables()) {
             if !self.txn.scan(physical_key::row_range(physical)).collect(1).await?.is_empty() {
@@ -88,7 +92,7 @@ impl Meta<'_> {
 
     /// Fails if the table has been discarded, and conflicts with a transaction that is discarding it.
     pub(crate) async fn confirm_staged_table(&mut self, id: TableId) -> Result<(), DdlError> {
-        let record = parse_staged(&self.txn.get(&job_key(STAGED_TABLES, id.0)).await?.ok_or_else(outdated)?)?;
+        let record = self.staged_table(id).await?.ok_or_else(outdated)?;
         self.put_staged_table(id, Some(&record))
     }
 }

@@ -72,8 +72,9 @@ impl SchemaTransaction {
             rows.get_for_update(&pending::lock_requests_key()).await?;
         }
         for applied in self.jobs.iter().filter(|applied| applied.copy.is_some()) {
-            let key = pending::staged_table_key(TableId(applied.job.id));
-            rows.get_for_update(&key).await?.ok_or(DdlError::OutOfDate)?;
+            let id = TableId(applied.job.id);
+            rows.get_for_update(&pending::staged_table_key(id)).await?.ok_or(DdlError::OutOfDate)?;
+            self.ddl.staging.confirm(id);
         }
         Ok(())
     }

@@ -269,11 +269,6 @@ fn note(dependencies: Dependencies) {
     }
 }
 
-/// Records that a result was computed from the values of parameters, so that it is not kept for another execution.
-pub(crate) fn note_parameter_values() {
-    note(Dependencies::SESSION);
-}
-
 fn note_system_variable(name: &str, value: &Option<Arc<str>>) {
     note(Dependencies::SYSTEM_VARIABLES);
     NAMED.with_borrow_mut(|named| {

@@ -51,6 +51,7 @@ mod set_operation;
 mod stored_function;
 mod strict;
 mod subquery;
+mod temporal_numbers;
 mod tested;
 mod updatable_view;
 mod variables;

@@ -24,8 +24,8 @@ use crate::expr_tools::{as_call, column_ids, correlated_ids, has_parameter, visi
 use crate::logical::Logical;
 use crate::ranges::{RangeColumn, derive};
 use crate::{Plan, PlanContext, PlanError};
-pub(crate) use computed::is_computed;
 use computed::{Computed, is_hexadecimal};
+pub(crate) use computed::{converts, is_computed};
 pub use pages::Page;
 use pages::Paging;
 
@@ -162,6 +162,7 @@ pub fn template_parameter(literal: ast::Literal, collation: Collation) -> Option
         }
         _ => return None,
     };
+    // By this flag the binder tells it from a value that a client has bound.
     Some((value, field_type.with_flags(TypeFlags::NOT_NULL)))
 }
 
@@ -245,6 +246,11 @@ impl ValueDependence {
         if self.replaces_literals() {
             self.computed.note_constants(comparison);
         }
+    }
+
+    /// Restricts the plan to the executions in which a cast of a constant succeeds, or to those in which it fails.
+    pub(crate) fn guard_cast(&mut self, cast: Expr, succeeds: bool) {
+        self.computed.casts.push((cast, succeeds));
     }
 
     /// The type of a parameter in the plan. It covers all literals of the same kind and scale.

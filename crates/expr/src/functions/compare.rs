@@ -97,28 +97,26 @@ pub(crate) fn compare_type(a: &Expr, b: &Expr) -> EvalType {
     }
 }
 
-/// Whether a constant number is compared as the date or time that it spells. Other numbers are compared as numbers.
+/// Whether a literal or a parameter is compared as the date or time that it spells. Other numbers are compared as
+/// numbers, unless the planner has converted them.
 fn takes_temporal_type(number: &Expr, other: &Expr) -> bool {
     let literal = match number {
         Expr::Literal { value: Datum::Int(value), .. } => Some(Decimal::from_i64(*value)),
         Expr::Literal { value: Datum::UInt(value), .. } => Some(Decimal::from_u64(*value)),
         Expr::Literal { value: Datum::Decimal(value), .. } => Some(*value),
-        Expr::Literal { value: Datum::Double(value), .. } => Decimal::from_f64(*value),
-        _ => None,
+        Expr::Parameter { .. } if !number.is_implicit_parameter() => None,
+        _ => return false,
     };
-    let is_date = |value: Decimal| time_from_decimal(value, 6, SqlMode::empty()).is_ok();
     let is_valid = match (other.field_type_ref().eval_type(), number.field_type_ref().eval_type()) {
-        (EvalType::DateTime, EvalType::Int | EvalType::Decimal) => literal.is_none_or(is_date),
-        (EvalType::DateTime, EvalType::Real) => {
-            matches!(other, Expr::Column(_) | Expr::Correlated { .. })
-                && (literal.is_some_and(is_date) || matches!(number, Expr::Parameter { .. }))
+        (EvalType::DateTime, EvalType::Int | EvalType::Decimal) => {
+            literal.is_none_or(|value| time_from_decimal(value, 6, SqlMode::empty()).is_ok())
         }
         (EvalType::Duration, EvalType::Int) => {
             literal.is_none_or(|value| duration_from_decimal(value, 6, SqlMode::empty()).is_ok())
         }
         _ => false,
     };
-    is_valid && !varies(number) && varies(other)
+    is_valid && varies(other)
 }
 
 /// Whether an operand depends on a row, also of an outer query.
@@ -217,7 +215,7 @@ fn compared_as_date(operand: Expr, ctx: &EvalContext) -> Expr {
 }
 
 /// Whether hexadecimal literals are numbers to a value of this type.
-pub(super) fn is_number(ft: &FieldType) -> bool {
+fn is_number(ft: &FieldType) -> bool {
     !matches!(ft.code, TypeCode::Null | TypeCode::Enum | TypeCode::Set)
         && matches!(ft.eval_type(), EvalType::Int | EvalType::Real | EvalType::Decimal)
 }

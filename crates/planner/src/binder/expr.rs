@@ -14,7 +14,7 @@ use tidewater_types::{Collation, ErrorCode, EvalType, FieldType, SqlMode, TypeCo
 use super::literal::{charset, integer_literal};
 use super::result_type::with_type;
 use super::scope::column_text;
-use super::{Binder, Env};
+use super::{Binder, Env, Scope};
 use crate::PlanError;
 
 /// Whether an expression computes a value from operands that may be parameters of a template.
@@ -99,10 +99,13 @@ impl Binder<'_> {
                 self.negate_if(call, *negated)
             }
             E::Between { expr, low, high, negated } => {
+                let written: [&ast::Expr; 3] = [expr, low, high];
                 let value = self.bind_row(env, expr)?;
                 let (low, high) = (self.bind_row(env, low)?, self.bind_row(env, high)?);
                 let inside = if value.len() == 1 && low.len() == 1 && high.len() == 1 {
-                    self.compare("between", [value, low, high].concat())?
+                    let mut args = [value, low, high].concat();
+                    self.convert_numbers(&env.scope, "between", &mut args, written);
+                    self.compare("between", args)?
                 } else {
                     self.reject(PlanError::OperandColumns(1))?;
                     let above = self.compare_rows(ast::BinaryOp::Ge, value.clone(), low)?;
@@ -232,7 +235,7 @@ impl Binder<'_> {
             }
         }
         if name.name.eq_ignore_case("_rowid") {
-            let mut keys = super::Scope::clone(&env.scope);
+            let mut keys = Scope::clone(&env.scope);
             keys.columns.retain(|column| self.is_integer_key(column));
             keys.columns.iter_mut().for_each(|column| column.name = "_rowid".into());
             if let Some(column) = keys.resolve(name, env.clause)? {
@@ -351,7 +354,9 @@ impl Binder<'_> {
             op if op.is_comparison() => {
                 super::comparison::convert_to_time_of_day(&mut left, written.0, &right);
                 super::comparison::convert_to_time_of_day(&mut right, written.1, &left);
-                let comparison = self.compare(operator_name(op), vec![left, right])?;
+                let (name, mut args) = (operator_name(op), vec![left, right]);
+                self.convert_numbers(&env.scope, name, &mut args, [written.0, written.1]);
+                let comparison = self.compare(name, args)?;
                 Ok(in_declared_digits(env, [written.0, written.1], comparison))
             }
             op => self.call(operator_name(op), vec![left, right]),
@@ -399,14 +404,19 @@ impl Binder<'_> {
     pub(super) fn compare_rows(
         &mut self,
         op: ast::BinaryOp,
-        left: Vec<Expr>,
-        right: Vec<Expr>,
+        mut left: Vec<Expr>,
+        mut right: Vec<Expr>,
     ) -> Result<Expr, PlanError> {
         use ast::BinaryOp as Op;
         if left.len() != right.len() {
             return Err(PlanError::OperandColumns(left.len()));
         }
         let name = operator_name(op);
+        for (left, right) in left.iter_mut().zip(&mut right) {
+            let mut pair = [std::mem::replace(left, Expr::null()), std::mem::replace(right, Expr::null())];
+            self.convert_numbers(&Scope::default(), name, &mut pair, []);
+            [*left, *right] = pair;
+        }
         let mut pairs = left.into_iter().zip(right);
         let first = pairs.next().ok_or(PlanError::OperandColumns(1))?;
         match op {
@@ -461,6 +471,7 @@ impl Binder<'_> {
                 super::comparison::convert_to_time_of_day(first, expr, second);
                 super::comparison::convert_to_time_of_day(second, item, first);
             }
+            self.convert_numbers(&env.scope, "in", &mut args, std::iter::once(expr).chain(list));
             let is_in = match list {
                 [item] => in_declared_digits(env, [expr, item], self.compare("eq", args)?),
                 _ => self.compare("in", args)?,

@@ -9,6 +9,8 @@ use crate::expr_tools::visit;
 pub(super) struct Computed {
     /// The constant expressions of parameters. With literals they are folded, and so warn once instead of for each row.
     constants: Vec<Expr>,
+    /// The casts of constants whose success has decided the plan, and whether they succeeded.
+    pub(super) casts: Vec<(Expr, bool)>,
 }
 
 impl Computed {
@@ -41,7 +43,16 @@ impl Computed {
     #[inline]
     pub(super) fn admits(&self, eval: &EvalContext) -> bool {
         self.constants.iter().all(|constant| is_quiet(constant, eval))
+            && self.casts.iter().all(|(cast, succeeds)| converts(cast, eval) == *succeeds)
     }
+}
+
+/// Whether a cast of a constant gives a value. It leaves no warning.
+pub(crate) fn converts(cast: &Expr, eval: &EvalContext) -> bool {
+    let warnings = eval.warnings.count();
+    let has_value = cast.eval_datum(eval).is_ok_and(|value| !value.is_null());
+    eval.warnings.rewind(warnings);
+    has_value
 }
 
 fn is_quiet(constant: &Expr, eval: &EvalContext) -> bool {

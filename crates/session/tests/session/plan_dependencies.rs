@@ -66,6 +66,16 @@ async fn a_time_takes_the_date_of_each_execution() {
 }
 
 #[tokio::test]
+async fn a_number_from_the_clock_is_a_date_only_while_it_is_valid() {
+    let session = &mut session_with_tables().await;
+    // One minute before 11:00:00 is 10:99:00 as a number, and one minute before 11:01:00 is valid.
+    let at = |seconds: i64| format!("timestamp = {}", FIRST_DAY + seconds);
+    let cases = [(at(60), "2"), (at(0), "2"), (at(-DAY), "1 2"), (at(120), "2")];
+    check(session, "SELECT id FROM t WHERE at > NOW() - 100 ORDER BY id", &cases).await;
+    assert!(was_cached(session).await);
+}
+
+#[tokio::test]
 async fn writes_and_stored_programs_store_the_current_date() {
     let session = &mut session_with_tables().await;
     let insert = "INSERT INTO k VALUES (CAST(TIME'10:00:00' AS DATETIME))";

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidewater_executor::MemoryReservation;
 use tidewater_parser::ast::{Command, Execute, Expr, Statement};
 use tidewater_tuning::StatementKey;
-use tidewater_types::{Charset, Collation, Datum, ErrorCode, FieldType, SqlError, TypeCode};
+use tidewater_types::{Charset, Collation, Datum, ErrorCode, FieldType, SqlError, TypeCode, TypeFlags};
 
 use crate::context::Arguments;
 use crate::error::sql_error;
@@ -180,7 +180,10 @@ impl PreparedStatements {
             .iter()
             .map(|name| match vars.get(&name.to_lowercase()) {
                 Some((value, field_type)) => {
-                    Parameter { value: value.clone(), field_type: field_type.clone() }
+                    let mut field_type = field_type.clone();
+                    // The planner takes a NOT NULL parameter for a literal.
+                    field_type.flags.remove(TypeFlags::NOT_NULL);
+                    Parameter { value: value.clone(), field_type }
                 }
                 None => Parameter { value: Datum::Null, field_type: FieldType::null() },
             })

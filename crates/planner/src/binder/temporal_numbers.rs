@@ -50,30 +50,17 @@ impl Binder<'_> {
         let others = || args[1..].iter().filter(|arg| !is_constant_number(arg));
         let is_uniform = numbers.iter().all(|(_, is_fixed, own)| own.is_some() && *is_fixed == numbers[0].1)
             && others().all(|other| is_between && (is_temporal(other) || is_constant_text(other)));
-        if is_pair
-            || is_uniform
-            || written.is_empty()
-            || written.iter().any(|own| self.is_bound_parameter(own))
-        {
-            for (index, _, converted) in numbers {
-                args[index] = converted.unwrap_or_else(|| cast_to(args[index].clone(), EvalType::Real, eval));
-            }
-            return;
-        }
-        // The items of a list of several types are not converted at all.
-        let packs =
+        // Where only some of these convert, MySQL compares their internal form as a number and returns wrong rows.
+        let has_one_type =
             is_column && (is_between || others().all(|own| own.field_type_ref().code == TypeCode::Null));
-        for (index, (arg, own)) in args.iter_mut().zip(written).enumerate() {
-            let is_number = is_constant_number(arg);
-            if packs
-                && (is_number || is_constant_text(arg))
-                && self.make_literal(arg, own)
-                && let Some(converted) = stored(arg, to, eval)
-            {
-                *arg = packed(&converted);
-            } else if is_number || (index == 0 && is_between) {
-                *arg = cast_to(arg.clone(), EvalType::Real, eval);
-            }
+        let converts = is_pair
+            || is_uniform
+            || has_one_type
+            || written.is_empty()
+            || written.iter().any(|own| self.is_bound_parameter(own));
+        for (index, _, converted) in numbers {
+            let as_number = || cast_to(args[index].clone(), EvalType::Real, eval);
+            args[index] = converted.filter(|_| converts).unwrap_or_else(as_number);
         }
     }
 
@@ -174,17 +161,6 @@ fn stored(constant: &Expr, to: &FieldType, eval: &EvalContext) -> Option<Expr> {
         _ => FieldType::datetime(to.fsp()),
     };
     Some(Expr::literal(convert(&value, to, &context).ok()?, field_type.not_null()))
-}
-
-/// If MySQL converts only some items of IN or BETWEEN, it compares their internal forms as numbers. Except for zero,
-/// these lie beyond every date or time.
-fn packed(converted: &Expr) -> Expr {
-    let sign = match converted {
-        Expr::Literal { value: Datum::Duration(time), .. } => time.micros().signum(),
-        Expr::Literal { value: Datum::Time(time), .. } => i64::from(!time.is_zero()),
-        _ => 0,
-    };
-    Expr::literal(Datum::Double(sign as f64 * 1e18), FieldType::double().not_null())
 }
 
 fn varies(arg: &Expr) -> bool {

@@ -1,6 +1,7 @@
 //! An in-memory replica of logs that were recorded from MySQL and MariaDB; see `logs/workload.sql`.
 
 mod accounts;
+mod interruptions;
 mod large;
 mod log;
 mod mariadb;
@@ -65,15 +66,23 @@ impl Replica {
     /// Returns the error with which the channel stops, or "0".
     async fn replicate_to(&mut self, offset: usize) -> String {
         self.run(&format!("START REPLICA UNTIL SOURCE_LOG_FILE = 'log.1', SOURCE_LOG_POS = {offset}")).await;
+        self.outcome().await
+    }
+
+    async fn outcome(&mut self) -> String {
         let outcome = "SELECT CONCAT_WS(' ', error_number, error_message) FROM information_schema.replica_status \
                        WHERE state IN ('stopped', 'failed')";
+        self.await_rows(outcome).await
+    }
+
+    async fn await_rows(&mut self, query: &str) -> String {
         for _ in 0..2000 {
-            match self.run(outcome).await {
-                outcome if outcome.is_empty() => tokio::time::sleep(Duration::from_millis(30)).await,
-                outcome => return outcome,
+            match self.run(query).await {
+                rows if rows.is_empty() => tokio::time::sleep(Duration::from_millis(30)).await,
+                rows => return rows,
             }
         }
-        panic!("the channel does not stop");
+        panic!("no rows: {query}");
     }
 
     async fn replicate(&mut self) -> String {

@@ -297,7 +297,7 @@ pub fn change_branch(ddl: &Ddl, database: DbId, change: BranchChange) -> BoxFutu
                 meta.bump(SchemaDiff { databases: vec![database], ..SchemaDiff::default() }).await
             })
         });
-        ddl.wait_until_visible(version.await?).await
+        ddl.wait_after_commit(version.await?).await
     })
 }
 

@@ -3,6 +3,7 @@
 use tidewater_catalog::{Job, JobError, ProgramKind};
 use tidewater_table::TableError;
 use tidewater_txn::TxnError;
+use tidewater_types::internal::outage::UNDETERMINED;
 use tidewater_types::{ErrorCode, ErrorDefinition, SqlError};
 
 /// Why a schema change fails.
@@ -62,6 +63,12 @@ pub(crate) fn outdated() -> DdlError {
 /// Whether a schema change was refused, before it did anything, because another one came first: it can be planned anew.
 pub fn is_outdated(error: &DdlError) -> bool {
     matches!(error, DdlError::Rejected(error) if error.code == OUTDATED)
+}
+
+/// The error of a change that is committed, but that other nodes may not have loaded.
+pub(crate) fn stopped_after_commit() -> DdlError {
+    let message = "execution result undetermined: the server is shutting down after committing a change";
+    DdlError::Rejected(SqlError { code: UNDETERMINED, ..SqlError::new(ErrorCode::UnknownError, message) })
 }
 
 /// The rejection of a DROP of what is not there.

@@ -595,6 +595,14 @@ impl Ddl {
         self.wait_for_all(version, || true).await
     }
 
+    /// [`Self::wait_until_visible`] for a change that was committed without a job. A shutdown does not undo it.
+    pub(crate) async fn wait_after_commit(&self, version: i64) -> Result<(), DdlError> {
+        match self.wait_until_visible(version).await {
+            Err(DdlError::Stopped) => Err(crate::error::stopped_after_commit()),
+            result => result,
+        }
+    }
+
     /// Waits until every node has loaded the schema that this node has.
     #[doc(hidden)]
     pub async fn wait_for_peers(&self) -> Result<(), DdlError> {

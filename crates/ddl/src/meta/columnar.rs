@@ -43,7 +43,7 @@ impl Ddl {
         loop {
             match self.commit_replicas(tables, change, automatic).await {
                 Err(DdlError::Txn(error)) if may_retry(&error) && tries < TRIES_MAX => tries += 1,
-                version => return self.wait_until_visible(version?).await,
+                version => return self.wait_after_commit(version?).await,
             }
             give_way(tries).await;
         }

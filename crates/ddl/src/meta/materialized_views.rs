@@ -41,7 +41,7 @@ pub fn alter_materialized_view<'a>(
                 meta.bump(SchemaDiff { tables: vec![(database, id)], ..SchemaDiff::default() }).await
             })
         });
-        ddl.wait_until_visible(version.await?).await
+        ddl.wait_after_commit(version.await?).await
     })
 }
 

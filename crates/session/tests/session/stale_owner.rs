@@ -147,6 +147,20 @@ fn a_job_that_outlives_its_node_is_not_reported_as_failed() {
     });
 }
 
+#[test]
+fn a_change_without_a_job_that_outlives_its_node_is_not_reported_as_failed() {
+    simulate(1, async {
+        let (_cluster, owner, other) = nodes().await;
+        must(&mut owner.session(), "CREATE DATABASE b CLONE test EXPIRE AFTER 1000 SECOND").await;
+        other.plug(false);
+        let alter = owner.spawn("ALTER DATABASE b EXPIRE NEVER");
+        sleep(Duration::from_secs(1)).await;
+        owner.database.close().await;
+        let error = alter.await.unwrap().unwrap_err();
+        assert_eq!(error.code, 8501, "{error}");
+    });
+}
+
 #[tokio::test]
 async fn a_counter_is_not_lowered_below_values_that_were_taken_meanwhile() {
     let database = open(Regions::One).await;

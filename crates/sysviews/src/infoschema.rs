@@ -19,6 +19,7 @@ use definitions::*;
 pub(crate) use keys::key_parts;
 
 use crate::cells::{optional, text};
+use crate::registry::diagnostic;
 use crate::source::Located;
 use crate::{Columns, INFORMATION_SCHEMA, PERFORMANCE_SCHEMA, Privilege, Row, Rows, Source, VirtualTable};
 
@@ -27,17 +28,17 @@ const BY_CONSTRAINT: [&str; 2] = ["CONSTRAINT_SCHEMA", "TABLE_NAME"];
 
 pub(crate) fn tables() -> Vec<VirtualTable> {
     let table = |name, columns: Columns, rows| VirtualTable::new(INFORMATION_SCHEMA, name, columns, rows);
-    let of_catalog = |name, columns, rows| VirtualTable { needs_lease: true, ..table(name, columns, rows) };
-    let of_cluster = |name, columns, rows| table(name, columns, rows).requiring(Privilege::Process);
+    let of_server = |name, columns, rows| table(name, columns, rows).without_lease();
+    let of_cluster = |name, columns, rows| of_server(name, columns, rows).requiring(Privilege::Process);
     let tables = vec![
         table("ADMINISTRABLE_ROLE_AUTHORIZATIONS", ROLE_AUTHORIZATIONS, Rows::Empty),
-        of_catalog(
+        table(
             "APPLICABLE_ROLES",
             ROLE_AUTHORIZATIONS,
             Rows::computed(|source| source.privileges.applicable_role_rows()),
         ),
-        table("CHARACTER_SETS", CHARACTER_SETS, Rows::computed(|_| server_tables::character_sets())),
-        of_catalog(
+        of_server("CHARACTER_SETS", CHARACTER_SETS, Rows::computed(|_| server_tables::character_sets())),
+        table(
             "CHECK_CONSTRAINTS",
             CHECK_CONSTRAINTS,
             Rows::per_table(BY_CONSTRAINT, keys::check_constraints),
@@ -48,120 +49,108 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
             CLUSTER_PROCESSLIST,
             Rows::fetched(cluster_tables::cluster_processes),
         ),
-        table("COLLATIONS", COLLATIONS, Rows::computed(|_| server_tables::collations())),
-        table(
+        of_server("COLLATIONS", COLLATIONS, Rows::computed(|_| server_tables::collations())),
+        of_server(
             "COLLATION_CHARACTER_SET_APPLICABILITY",
             COLLATION_CHARACTER_SET_APPLICABILITY,
             Rows::computed(|_| server_tables::applicability()),
         ),
-        of_catalog("COLUMNS", COLUMNS, Rows::per_table(BY_TABLE, columns::columns)),
-        of_catalog(
+        table("COLUMNS", COLUMNS, Rows::per_table(BY_TABLE, columns::columns)),
+        table(
             "COLUMN_PRIVILEGES",
             COLUMN_PRIVILEGES,
             Rows::computed(|source| source.privileges.column_privilege_rows()),
         ),
         table("COLUMN_STATISTICS", COLUMN_STATISTICS, Rows::Empty),
-        table("DDL_JOBS", DDL_JOBS, Rows::fetched(jobs::rows)),
+        of_server("DDL_JOBS", DDL_JOBS, Rows::fetched(jobs::rows)),
         table("ENABLED_ROLES", ENABLED_ROLES, Rows::computed(|source| source.privileges.enabled_role_rows())),
-        table("ENGINES", ENGINES, Rows::computed(|_| server_tables::engines())),
-        of_catalog("EVENTS", EVENTS, Rows::fetched(programs::events)),
+        of_server("ENGINES", ENGINES, Rows::computed(|_| server_tables::engines())),
+        table("EVENTS", EVENTS, Rows::fetched(programs::events)),
         table("FILES", FILES, Rows::Empty),
-        table("KEYWORDS", KEYWORDS, Rows::computed(|_| server_tables::keywords())),
-        of_catalog("KEY_COLUMN_USAGE", KEY_COLUMN_USAGE, Rows::per_table(BY_TABLE, keys::key_column_usage)),
-        of_catalog(
-            "MYSQL_INCOMPATIBILITIES",
-            incompatibilities::COLUMNS,
-            Rows::computed(incompatibilities::rows),
-        )
-        .requiring(Privilege::Process),
+        of_server("KEYWORDS", KEYWORDS, Rows::computed(|_| server_tables::keywords())),
+        table("KEY_COLUMN_USAGE", KEY_COLUMN_USAGE, Rows::per_table(BY_TABLE, keys::key_column_usage)),
+        table("MYSQL_INCOMPATIBILITIES", incompatibilities::COLUMNS, Rows::computed(incompatibilities::rows))
+            .requiring(Privilege::Process),
         table("OPTIMIZER_TRACE", OPTIMIZER_TRACE, Rows::Empty),
-        of_catalog("PARAMETERS", PARAMETERS, Rows::computed(programs::parameters)),
-        of_catalog("PARTITIONS", PARTITIONS, Rows::per_table(BY_TABLE, catalog_tables::partitions)),
-        of_catalog(
-            "PLACEMENT_POLICIES",
-            PLACEMENT_POLICIES,
-            Rows::computed(catalog_tables::placement_policies),
-        ),
-        table("PLAN_HISTORY", PLAN_HISTORY, Rows::computed(server_tables::plan_history)),
-        table("PLAN_REGRESSIONS", PLAN_REGRESSIONS, Rows::computed(server_tables::plan_regressions)),
-        table("PLUGINS", PLUGINS, Rows::computed(server_tables::plugins)),
-        of_catalog(
+        table("PARAMETERS", PARAMETERS, Rows::computed(programs::parameters)),
+        table("PARTITIONS", PARTITIONS, Rows::per_table(BY_TABLE, catalog_tables::partitions)),
+        table("PLACEMENT_POLICIES", PLACEMENT_POLICIES, Rows::computed(catalog_tables::placement_policies)),
+        of_server("PLAN_HISTORY", PLAN_HISTORY, Rows::computed(server_tables::plan_history)),
+        of_server("PLAN_REGRESSIONS", PLAN_REGRESSIONS, Rows::computed(server_tables::plan_regressions)),
+        of_server("PLUGINS", PLUGINS, Rows::computed(server_tables::plugins)),
+        table(
             "REFERENTIAL_CONSTRAINTS",
             REFERENTIAL_CONSTRAINTS,
             Rows::per_table(BY_CONSTRAINT, keys::referential_constraints),
         ),
         table("ROLE_COLUMN_GRANTS", ROLE_COLUMN_GRANTS, Rows::Empty),
         table("ROLE_TABLE_GRANTS", ROLE_TABLE_GRANTS, Rows::Empty),
-        of_catalog("ROUTINES", ROUTINES, Rows::computed(programs::routines)),
-        of_catalog("SCHEMATA", SCHEMATA, Rows::computed(catalog_tables::schemata)),
-        of_catalog(
+        table("ROUTINES", ROUTINES, Rows::computed(programs::routines)),
+        table("SCHEMATA", SCHEMATA, Rows::computed(catalog_tables::schemata)),
+        table(
             "SCHEMA_PRIVILEGES",
             SCHEMA_PRIVILEGES,
             Rows::computed(|source| source.privileges.schema_privilege_rows()),
         ),
-        of_catalog(
+        table(
             "SEQUENCES",
             SEQUENCES,
             Rows::per_table(["SEQUENCE_SCHEMA", "SEQUENCE_NAME"], catalog_tables::sequences),
         ),
-        of_catalog("STATISTICS", STATISTICS, Rows::per_table(BY_TABLE, keys::statistics)),
-        of_catalog(
+        table("STATISTICS", STATISTICS, Rows::per_table(BY_TABLE, keys::statistics)),
+        table(
             "ST_GEOMETRY_COLUMNS",
             ST_GEOMETRY_COLUMNS,
             Rows::per_table(BY_TABLE, columns::geometry_columns),
         ),
-        table(
+        of_server(
             "ST_SPATIAL_REFERENCE_SYSTEMS",
             ST_SPATIAL_REFERENCE_SYSTEMS,
             Rows::computed(|_| spatial::reference_systems()),
         ),
-        table("ST_UNITS_OF_MEASURE", ST_UNITS_OF_MEASURE, Rows::computed(|_| spatial::units())),
-        of_catalog("TABLES", TABLES, Rows::fetched(catalog_tables::tables)),
+        of_server("ST_UNITS_OF_MEASURE", ST_UNITS_OF_MEASURE, Rows::computed(|_| spatial::units())),
+        table("TABLES", TABLES, Rows::fetched(catalog_tables::tables)),
         table("TABLESPACES", TABLESPACES, Rows::Empty),
-        of_catalog(
-            "TABLE_CONSTRAINTS",
-            TABLE_CONSTRAINTS,
-            Rows::per_table(BY_TABLE, keys::table_constraints),
-        ),
-        of_catalog(
+        table("TABLE_CONSTRAINTS", TABLE_CONSTRAINTS, Rows::per_table(BY_TABLE, keys::table_constraints)),
+        table(
             "TABLE_PRIVILEGES",
             TABLE_PRIVILEGES,
             Rows::computed(|source| source.privileges.table_privilege_rows()),
         ),
-        of_catalog(
+        table(
             "TIDB_CHECK_CONSTRAINTS",
             TIDB_CHECK_CONSTRAINTS,
             Rows::per_table(BY_CONSTRAINT, keys::tidb_check_constraints),
         ),
-        of_catalog("TIDB_INDEXES", TIDB_INDEXES, Rows::per_table(BY_TABLE, keys::tidb_indexes)),
+        table("TIDB_INDEXES", TIDB_INDEXES, Rows::per_table(BY_TABLE, keys::tidb_indexes)),
         of_cluster("TIKV_REGION_PEERS", TIKV_REGION_PEERS, Rows::fetched(cluster_tables::region_peers)),
         of_cluster("TIKV_REGION_STATUS", TIKV_REGION_STATUS, Rows::fetched(cluster_tables::region_status)),
         of_cluster("TIKV_STORE_STATUS", TIKV_STORE_STATUS, Rows::fetched(cluster_tables::store_status)),
-        of_catalog(
+        table(
             "TRIGGERS",
             TRIGGERS,
             Rows::per_table(["TRIGGER_SCHEMA", "EVENT_OBJECT_TABLE"], programs::triggers),
         ),
-        of_catalog(
+        table(
             "USER_ATTRIBUTES",
             USER_ATTRIBUTES,
             Rows::computed(|source| source.privileges.user_attribute_rows()),
         ),
-        of_catalog(
+        table(
             "USER_PRIVILEGES",
             USER_PRIVILEGES,
             Rows::computed(|source| source.privileges.user_privilege_rows()),
         ),
-        table("VARIABLES_INFO", VARIABLES_INFO, Rows::computed(server_tables::variables_info)),
-        of_catalog("VIEWS", VIEWS, Rows::per_table(BY_TABLE, catalog_tables::views)),
-        of_catalog("VIEW_ROUTINE_USAGE", VIEW_ROUTINE_USAGE, Rows::per_table(BY_TABLE, views::routine_usage)),
-        of_catalog(
+        of_server("VARIABLES_INFO", VARIABLES_INFO, Rows::computed(server_tables::variables_info)),
+        table("VIEWS", VIEWS, Rows::per_table(BY_TABLE, catalog_tables::views)),
+        table("VIEW_ROUTINE_USAGE", VIEW_ROUTINE_USAGE, Rows::per_table(BY_TABLE, views::routine_usage)),
+        table(
             "VIEW_TABLE_USAGE",
             VIEW_TABLE_USAGE,
             Rows::per_table(["VIEW_SCHEMA", "VIEW_NAME"], views::table_usage),
         ),
     ];
-    [tables, in_both_schemas(), metadata_locks::tables()].concat()
+    [tables, diagnostic(in_both_schemas()), diagnostic(metadata_locks::tables())].concat()
 }
 
 /// The tables that MySQL has moved from `information_schema` to `performance_schema`.

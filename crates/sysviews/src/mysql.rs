@@ -25,8 +25,8 @@ const GLOBAL_PRIV: Columns = columns! { Host: Text(255), User: Text(80), Priv: L
 pub(crate) fn tables() -> Vec<VirtualTable> {
     let table = |name, columns, rows| VirtualTable::new(MYSQL, name, columns, rows);
     vec![
-        table("tidb", TIDB, Rows::fetched(tidb)),
-        table("global_variables", &TIDB[..2], Rows::computed(global_variables)),
+        table("tidb", TIDB, Rows::fetched(tidb)).without_lease(),
+        table("global_variables", &TIDB[..2], Rows::computed(global_variables)).without_lease(),
         table(
             "global_priv",
             GLOBAL_PRIV,

@@ -13,24 +13,24 @@ use crate::{INFORMATION_SCHEMA, METRICS_SCHEMA, PERFORMANCE_SCHEMA, SYS, Virtual
 const FAMILIES: &[fn() -> Vec<VirtualTable>] = &[
     crate::infoschema::tables,
     crate::statements::tables,
-    crate::sessions::tables,
-    crate::transactions::tables,
-    crate::row_locks::tables,
-    crate::deadlocks::tables,
-    crate::blockers::tables,
-    crate::transaction_history::tables,
-    crate::jobs::tables,
+    || diagnostic(crate::sessions::tables()),
+    || diagnostic(crate::transactions::tables()),
+    || diagnostic(crate::row_locks::tables()),
+    || diagnostic(crate::deadlocks::tables()),
+    || diagnostic(crate::blockers::tables()),
+    || diagnostic(crate::transaction_history::tables()),
+    || diagnostic(crate::jobs::tables()),
     crate::columnar::tables,
     crate::auto_columnar::tables,
     crate::vector_indexes::tables,
     crate::materialized_views::tables,
     crate::branches::tables,
-    crate::mpp::tables,
-    crate::metrics::tables,
-    crate::key_traffic::tables,
-    crate::processes::tables,
-    crate::config::tables,
-    crate::keyring::tables,
+    || diagnostic(crate::mpp::tables()),
+    || diagnostic(crate::metrics::tables()),
+    || diagnostic(crate::key_traffic::tables()),
+    || diagnostic(crate::processes::tables()),
+    || diagnostic(crate::config::tables()),
+    || diagnostic(crate::keyring::tables()),
     crate::mysql::tables,
     crate::empty::tables,
 ];
@@ -46,6 +46,11 @@ static BUILT_IN: LazyLock<Arc<Registry>> = LazyLock::new(|| {
     crate::sys::views().into_iter().chain(crate::metrics::views()).for_each(|view| registry.add_view(view));
     Arc::new(registry)
 });
+
+/// Marks a family that an administrator needs on a node without a lease.
+pub(crate) fn diagnostic(tables: Vec<VirtualTable>) -> Vec<VirtualTable> {
+    tables.into_iter().map(VirtualTable::without_lease).collect()
+}
 
 /// The virtual tables and built-in views of a node. To add tables, clone [`Registry::built_in`].
 #[derive(Clone, Default)]

@@ -23,15 +23,16 @@ use tidewater_types::{ErrorCode, SqlError};
 pub use logs::show_slow;
 pub use profiles::{show_profile, show_profiles};
 
+use crate::registry::diagnostic;
 use crate::{Privilege, Source, VirtualTable};
 
 pub(crate) fn tables() -> Vec<VirtualTable> {
     let mut tables = summaries::tables();
     tables.extend([logs::slow_query(), table_usage::index_usage(), profiles::table()]);
     tables.extend(top_sql::tables());
-    tables.extend([errors::table(), table_sizes::table()]);
+    tables.push(errors::table());
     tables.extend(truncatable().iter().map(|(table, _)| table.clone()));
-    tables
+    [diagnostic(tables), vec![table_sizes::table()]].concat()
 }
 
 /// Runs TRUNCATE TABLE on this node's copy of a log or summary table. Returns `None` for any other table.

@@ -23,7 +23,7 @@ pub struct VirtualTable {
     pub(crate) rows: Rows,
     pub(crate) has_cluster_form: bool,
     pub(crate) is_across_nodes: bool,
-    /// Whether the rows come from the node's copy of the schema or the grants, which is current only under its lease.
+    /// The node's copies of the schema and the grants are current only under its lease, so this is the default.
     pub(crate) needs_lease: bool,
     /// The number of final columns that `SELECT *` omits.
     pub(crate) invisible_columns: usize,
@@ -31,8 +31,12 @@ pub struct VirtualTable {
 
 impl VirtualTable {
     /// Declares a table. In a stored database, such as `mysql`, it is found by name but not listed.
+    ///
+    /// A node that has lost its schema lease refuses to read it, unless it describes single nodes, as declared by
+    /// [`Self::with_cluster_form`] or [`Self::across_nodes`].
     pub fn new(schema: &'static str, name: &str, columns: &[(&'static str, Column)], rows: Rows) -> Self {
         let (name, columns) = (name.to_owned(), columns.to_vec());
+        let needs_lease = !matches!(rows, Rows::Empty);
         Self {
             schema,
             name,
@@ -41,7 +45,7 @@ impl VirtualTable {
             rows,
             has_cluster_form: false,
             is_across_nodes: false,
-            needs_lease: false,
+            needs_lease,
             invisible_columns: 0,
         }
     }
@@ -60,12 +64,17 @@ impl VirtualTable {
 
     /// Also declares `CLUSTER_<name>`, which has the rows of all SQL nodes and their address in a column `INSTANCE`.
     pub fn with_cluster_form(self) -> Self {
-        Self { has_cluster_form: true, ..self }
+        Self { has_cluster_form: true, ..self.without_lease() }
     }
 
     /// Makes the table itself return the rows of all SQL nodes. A column `INSTANCE` receives their address.
     pub fn across_nodes(self) -> Self {
-        Self { is_across_nodes: true, ..self }
+        Self { is_across_nodes: true, ..self.without_lease() }
+    }
+
+    /// Keeps the table readable during an outage. It must be constant, or serve to diagnose the outage.
+    pub(crate) fn without_lease(self) -> Self {
+        Self { needs_lease: false, ..self }
     }
 
     pub(crate) fn position(&self, column: &str) -> Option<usize> {

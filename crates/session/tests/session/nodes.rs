@@ -289,11 +289,18 @@ fn a_node_without_a_lease_does_not_deny_that_a_table_exists() {
             "SELECT COUNT(*) FROM information_schema.tables WHERE table_name = 't'",
             "SELECT COUNT(*) FROM information_schema.tidb_indexes",
             "SELECT COUNT(*) FROM information_schema.user_privileges",
+            "SELECT COUNT(*) FROM information_schema.branches",
+            "SELECT COUNT(*) FROM information_schema.table_sizes",
+            "SELECT COUNT(*) FROM information_schema.tiflash_replica",
+            "SELECT COUNT(*) FROM mysql.global_priv",
         ] {
             assert_eq!(behind.spawn(sql).await.unwrap().map_err(|error| error.code), Err(8027), "{sql}");
         }
         for sql in ["USE test", "SHOW PROCESSLIST", "SHOW VARIABLES", "SELECT 1"] {
             behind.spawn(sql).await.unwrap().expect(sql);
+        }
+        for table in ["processlist", "background_jobs", "collations", "statements_summary"] {
+            behind.spawn(format!("SELECT * FROM information_schema.{table}")).await.unwrap().expect(table);
         }
         assert_eq!(behind.session().use_database("d").await.err().map(|error| error.code), Some(8027));
         assert_eq!(

@@ -1,12 +1,14 @@
 //! Triggers: the columns of a row become variables, and those of the new row go back.
 
-use tidewater_catalog::{ColumnInfo, TableInfo};
+use tidewater_accounts::{Privileges, Rights};
+use tidewater_catalog::{ColumnInfo, ProgramInfo, TableInfo};
 use tidewater_parser::ast::ProgramVariable;
 use tidewater_rows::{DmlError, Host};
 use tidewater_types::{Datum, ErrorCode, SqlError, TypeFlags};
 
 use super::ProgramSession;
 use super::interpreter::run_hosted;
+use crate::environment::Environment;
 
 /// The column that a variable stands for, if it is of OLD or NEW.
 pub(crate) fn row_column<'t>(
@@ -22,6 +24,23 @@ pub(crate) fn row_column<'t>(
         .public_column(name)
         .map(Some)
         .ok_or_else(|| SqlError::with(ErrorCode::BadFieldError, &[&name.0, &row]))
+}
+
+/// As in MySQL, the definer needs the TRIGGER privilege whenever a trigger fires. Its default roles count.
+fn check_definer(
+    env: &Environment,
+    database: &str,
+    table: &TableInfo,
+    trigger: &ProgramInfo,
+) -> Result<(), SqlError> {
+    if env.internal {
+        return Ok(());
+    }
+    let accounts = env.db.accounts();
+    let definer = tidewater_checks::definer_account(&accounts, &trigger.definer)?;
+    let roles = accounts.default_roles_of(&definer);
+    let privileges = Privileges::new(accounts, Some(definer), &roles);
+    privileges.check_table(database, table.name.lower(), Rights::TRIGGER, "TRIGGER")
 }
 
 /// Implements [`tidewater_rows::WriteSession::run_triggers`].
@@ -41,6 +60,7 @@ pub(crate) async fn run_triggers(
             .located_table(table.id)
             .map(|(home, _)| home.clone())
             .unwrap_or_default();
+        check_definer(state.env, database.lower(), table, trigger)?;
         let mut invocation = state.invocation(database.as_str(), trigger, &[], Some(Host::Writer))?;
         let mut outputs = Vec::new();
         for (number, (declared, variable)) in

@@ -391,7 +391,7 @@ impl InsertTarget {
         session: &mut dyn WriteSession,
         mut rows: Vec<Vec<Datum>>,
     ) -> Result<(), DmlError> {
-        let generated = self.numbering.number(&self.maker, &mut rows, self.next_row == 1).await?;
+        let generated = self.numbering.number(session, &self.maker, &mut rows, self.next_row == 1).await?;
         // REPLACE must not delete the row that has the last value.
         if self.numbering.has_repeated && matches!(self.mode, OnDuplicate::Replace) {
             self.mode = OnDuplicate::Fail;
@@ -464,7 +464,7 @@ impl InsertTarget {
             }
         }
         while let Some(value) = unused.pop_back() {
-            self.numbering.reservation.give_back(value);
+            self.numbering.give_back(value);
         }
         existing.release_unused(session.writing()?).await;
         Ok(())

@@ -42,6 +42,9 @@ pub trait WriteSession: Send + Sync + 'static {
     /// Undoes what the triggers, functions and sequence calls of a discarded attempt have changed in the session.
     #[doc(hidden)]
     fn undo_calls(&mut self) {}
+    /// Changes `@@insert_id`. [`Self::undo_calls`] restores it.
+    #[doc(hidden)]
+    fn set_insert_id(&mut self, _value: u64) {}
     /// Returns a table's counter of AUTO_INCREMENT values or row ids.
     fn counter_of(&self, table: &TableSource, kind: AutoIdKind) -> Result<Arc<AutoId>, SqlError>;
     /// Returns a builder of operators that read `snapshot` and the transaction's own rows.

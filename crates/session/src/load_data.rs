@@ -172,7 +172,16 @@ impl Loader {
             let (env, transaction) = session.state();
             transaction.undo_load(env, &ticket).await;
         }
+        self.reset_insert_id(session);
         self.failed.insert(error).clone()
+    }
+
+    /// Each batch leaves its next value in `insert_id`, which must not outlast the statement.
+    fn reset_insert_id(&self, session: &mut dyn DmlSession) {
+        let (env, _) = session.state();
+        if self.generated_id.is_some() && env.vars.hot.insert_id != 0 {
+            env.vars.set_known("insert_id", "0");
+        }
     }
 
     async fn take_lines(&mut self, session: &mut dyn DmlSession) -> Result<(), SqlError> {
@@ -194,6 +203,7 @@ impl Loader {
         if let Err(error) = self.write_rest(session).await {
             return Err(self.fail(session, error).await);
         }
+        self.reset_insert_id(session);
         let (env, _) = session.state();
         let mut ok = env.ok();
         ok.affected_rows = self.affected;

@@ -98,6 +98,9 @@ pub struct Hot {
     pub auto_increment_increment: u64,
     /// `auto_increment_offset`.
     pub auto_increment_offset: u64,
+    /// `insert_id`: the next generated AUTO_INCREMENT value, or 0 to use the counter.
+    #[doc(hidden)]
+    pub insert_id: u64,
     /// `tidb_max_chunk_size`.
     pub max_chunk_rows: usize,
     /// `tidb_init_chunk_size`.
@@ -205,6 +208,7 @@ impl Hot {
             div_precision_increment: 4,
             auto_increment_increment: 1,
             auto_increment_offset: 1,
+            insert_id: 0,
             max_chunk_rows: 1024,
             init_chunk_rows: 32,
             apply_cache_bytes: 32 << 20,
@@ -301,6 +305,7 @@ impl Hot {
             "div_precision_increment" => self.div_precision_increment = text.parse().unwrap_or(4),
             "auto_increment_increment" => self.auto_increment_increment = number().max(1),
             "auto_increment_offset" => self.auto_increment_offset = number().max(1),
+            "insert_id" => self.insert_id = number(),
             "tidb_max_chunk_size" => self.max_chunk_rows = text.parse().unwrap_or(1024),
             "tidb_mem_quota_apply_cache" => self.apply_cache_bytes = text.parse().unwrap_or(0),
             "tidb_init_chunk_size" => self.init_chunk_rows = text.parse().unwrap_or(32),

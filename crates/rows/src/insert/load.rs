@@ -110,6 +110,10 @@ impl InsertTarget {
             });
             open.keep_if_ok(stage, &result);
         }
+        // The next batch continues the values of `SET insert_id`.
+        if let Some(next) = self.numbering.next_forced().filter(|_| result.is_ok()) {
+            session.set_insert_id(next);
+        }
         result.map(|()| self.counts)
     }
 }

@@ -1,5 +1,6 @@
 //! The AUTO_INCREMENT and AUTO_RANDOM values of the rows that one statement inserts.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use tidewater_ddl::auto_increment_max;
@@ -7,7 +8,7 @@ use tidewater_planner::WriteTable;
 use tidewater_table::{AutoId, AutoIdKind, TableError};
 use tidewater_types::{Datum, ErrorCode, SqlError, SqlMode, TypeCode};
 
-use super::reservation::Reservation;
+use super::reservation::{Demand, Reservation};
 use crate::error::DmlError;
 use crate::row::RowMaker;
 use crate::session::WriteSession;
@@ -19,6 +20,8 @@ pub(super) struct Numbering {
     /// `None` if the table has no such column.
     counter: Option<Arc<AutoId>>,
     pub(super) reservation: Reservation,
+    /// The remaining values of `SET insert_id`, which precede those of the counter.
+    forced: Range<u64>,
     increment: u64,
     offset: u64,
     zero_is_a_value: bool,
@@ -46,6 +49,7 @@ impl Numbering {
         Ok(Self {
             counter,
             reservation: Reservation::new(vars.hot.auto_increment_increment),
+            forced: 0..0,
             increment: vars.hot.auto_increment_increment,
             offset: vars.hot.auto_increment_offset,
             zero_is_a_value,
@@ -62,15 +66,70 @@ impl Numbering {
     pub(super) async fn skip_past(&mut self, maker: &RowMaker, row: &[Datum]) -> Result<(), DmlError> {
         if let Some((counter, value)) = self.counter.as_ref().zip(maker.counted_value(row)) {
             counter.rebase(value).await?;
-            self.reservation.skip_past(value);
+            self.discard_through(value);
         }
         Ok(())
+    }
+
+    /// Keeps later generated values above an explicit one.
+    fn discard_through(&mut self, explicit: u64) {
+        self.reservation.skip_past(explicit);
+        if !self.forced.is_empty() && explicit >= self.forced.start {
+            self.forced.start = self.successor(explicit);
+        }
+    }
+
+    /// Makes an unused value available again, provided that it is the last one taken.
+    pub(super) fn give_back(&mut self, value: u64) {
+        if !self.forced.is_empty() && self.successor(value) == self.forced.start {
+            self.forced.start = value;
+        } else {
+            self.reservation.give_back(value);
+        }
+    }
+
+    /// Returns the next value of `SET insert_id`, if this statement has taken it over.
+    pub(super) fn next_forced(&self) -> Option<u64> {
+        (self.forced.end > 0).then_some(self.forced.start)
+    }
+
+    /// Returns the next greater value that the increment and the offset allow.
+    fn successor(&self, value: u64) -> u64 {
+        let step = self.increment.max(1);
+        value.saturating_add(step - (value % step + step - self.offset % step) % step)
+    }
+
+    /// Takes over `@@insert_id`. As in MySQL, it covers one value for each row of VALUES.
+    fn take_insert_id(&mut self, session: &mut dyn WriteSession) {
+        let first = session.vars().hot.insert_id;
+        if first == 0 {
+            return;
+        }
+        session.set_insert_id(0);
+        let length = match self.reservation.demand {
+            Demand::Rows(rows) => rows.saturating_mul(self.increment),
+            Demand::Exact | Demand::Query => u64::MAX,
+        };
+        self.forced = first..first.saturating_add(length);
+    }
+
+    /// Takes the next value of `SET insert_id`.
+    #[cold]
+    fn take_forced(&mut self, column: &str, max: u64) -> Result<u64, DmlError> {
+        let value = self.forced.start;
+        if value > max {
+            return Err(SqlError::with(ErrorCode::WarnDataOutOfRange, &[&column, &1]).into());
+        }
+        self.forced.start = self.successor(value);
+        self.reservation.count_rows(1);
+        Ok(value)
     }
 
     /// NULL and 0 take the next value, and other values move the counter. Returns the generated values. `is_only_row`
     /// says that the statement has made just one row so far.
     pub(super) async fn number(
         &mut self,
+        session: &mut dyn WriteSession,
         maker: &RowMaker,
         rows: &mut [Vec<Datum>],
         is_only_row: bool,
@@ -110,7 +169,7 @@ impl Numbering {
                     rows[position..position + run].iter().filter_map(|row| maker.counted_value(row)).max();
                 if let Some(explicit) = explicit {
                     counter.rebase(explicit).await?;
-                    self.reservation.skip_past(explicit);
+                    self.discard_through(explicit);
                 }
                 self.reservation.count_rows(run as u64);
                 position += run;
@@ -119,6 +178,19 @@ impl Numbering {
             // Neighbours are numbered together: their values are consecutive, as MySQL promises.
             let run = rows[position..].iter().take_while(|row| wants_value(&row[offset])).count();
             let end = position + run;
+            if random.is_none() && self.reservation.is_empty() {
+                self.take_insert_id(session);
+            }
+            let mut last_forced = None;
+            while position < end && !self.forced.is_empty() {
+                let value = self.take_forced(maker.table.columns[offset].name.as_str(), max)?;
+                assign_generated(maker, &mut rows[position], value);
+                (generated[position], last_forced) = (Some(value), Some(value));
+                position += 1;
+            }
+            if let Some(value) = last_forced {
+                counter.rebase(value).await?;
+            }
             while position < end {
                 if self.reservation.is_empty() {
                     self.reserve(&counter, (end - position) as u64, max, may_repeat).await?;

@@ -90,7 +90,9 @@ impl Loader {
             return self.add_batch(session, &batch).await;
         }
         let (env, transaction) = session.state();
-        let Some(compute) = env.db.options.compute.clone().filter(|_| !self.looks_up_keys) else {
+        // A batch that is written again needs the `insert_id` with which it began.
+        let may_overlap = !self.looks_up_keys && env.vars.hot.insert_id == 0;
+        let Some(compute) = env.db.options.compute.clone().filter(|_| may_overlap) else {
             self.finish_batches(session).await?;
             return self.commit_batch(session, &batch).await;
         };

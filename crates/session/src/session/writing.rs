@@ -88,6 +88,11 @@ impl WriteSession for Session {
         self.restore_before_calls();
     }
 
+    fn set_insert_id(&mut self, value: u64) {
+        self.save_before_call();
+        self.env.vars.set_known("insert_id", &value.to_string());
+    }
+
     fn counter_of(&self, table: &TableSource, kind: AutoIdKind) -> Result<Arc<AutoId>, SqlError> {
         let schema = self.transaction.schema(&self.env);
         let database = schema.database(&table.database).ok_or_else(|| unknown_database(&table.database))?;

@@ -99,7 +99,6 @@ pub(super) const MYSQL: &[Definition] = &[
     fixed("init_file", Text, ""),
     idle("init_replica", Global, Text, ""),
     idle("init_slave", Global, Text, ""),
-    idle("insert_id", Session, Int(0, BIG), "0"),
     idle("internal_tmp_disk_storage_engine", Global, Text, "INNODB"),
     idle("internal_tmp_mem_storage_engine", Both, Text, "TempTable"),
     idle("join_buffer_size", Both, Int(128, BIG), "262144"),

@@ -48,6 +48,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("init_connect", Global, Text, ""),
     var("innodb_ft_enable_stopword", Both, Bool, "ON"),
     var("innodb_lock_wait_timeout", Both, Int(1, 1_073_741_824), "50"),
+    var("insert_id", Session, Unsigned(0), "0"),
     var("interactive_timeout", Both, Int(1, YEAR), "28800"),
     var("last_insert_id", Session, Unsigned(0), "0"),
     var("last_plan_from_binding", Session, Kind::Computed, "0"),

@@ -203,6 +203,26 @@ impl RowMaker {
         value: &Datum,
         from: &FieldType,
     ) -> Result<(), DmlError> {
+        // MySQL stores a FLOAT or BIT in CHAR and VARCHAR as a number, but in TEXT as it is displayed.
+        let is_char =
+            matches!(self.table.columns[offset].field_type.code, TypeCode::String | TypeCode::VarChar);
+        match (from.code, value) {
+            (TypeCode::Float, Datum::Float(real)) if is_char => {
+                self.store(row, offset, &Datum::Double(f64::from(*real)), &FieldType::double())
+            }
+            (TypeCode::Bit, Datum::UInt(_)) if is_char => self.store(row, offset, value, &FieldType::uint()),
+            _ => self.store(row, offset, value, from),
+        }
+    }
+
+    /// Like [`Self::assign`], but converts as schema changes do, which also compute generated columns.
+    fn store(
+        &self,
+        row: &mut [Datum],
+        offset: usize,
+        value: &Datum,
+        from: &FieldType,
+    ) -> Result<(), DmlError> {
         let column = &self.table.columns[offset];
         let to = &column.field_type;
         if needs_no_conversion(value, from, to) {
@@ -333,7 +353,7 @@ impl RowMaker {
 
     fn generate_column(&self, row: &mut [Datum], offset: usize, expression: &Expr) -> Result<(), DmlError> {
         let value = expression.eval_row(&self.eval, row, self.types())?;
-        self.assign(row, offset, &value, expression.field_type_ref())?;
+        self.store(row, offset, &value, expression.field_type_ref())?;
         self.check_null(row, &self.table.columns[offset], true)
     }
 

@@ -163,7 +163,7 @@ async fn create_table_as(
     let Some(query) = &create.query else { return Ok(Outcome::default()) };
     let statement = ast::Statement::Query(query.clone());
     let planned = host.plan(&statement, cx.eval.sql_mode)?;
-    let selected = selected_columns(&host.schema(), query, &planned.plan.output);
+    let selected = selected_columns(cx, &host.schema(), create, query, &planned.plan.output);
     let mut table = define_table(cx, database, create, &selected)?;
     if create.temporary {
         table.ttl = None;

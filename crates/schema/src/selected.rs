@@ -5,37 +5,53 @@ use tidewater_codec::ColumnId;
 use tidewater_ddl::internal::default_inputs;
 use tidewater_parser::ast;
 use tidewater_planner::OutputColumn;
-use tidewater_types::{EvalType, FieldType, TypeCode, TypeFlags};
+use tidewater_statement::StatementContext;
+use tidewater_types::{ErrorCode, EvalType, FieldType, TypeCode, TypeFlags, Warning, WarningLevel};
 
 const VARCHAR_BYTES_MAX: usize = 65_532;
 
 /// The columns of a new table that holds the result of a query.
 pub(crate) fn selected_columns(
+    cx: &StatementContext,
     schema: &InfoSchema,
+    create: &ast::CreateTable,
     query: &ast::Query,
     fields: &[OutputColumn],
 ) -> Vec<ColumnInfo> {
-    let column = |(position, field): (usize, &OutputColumn)| {
+    let is_declared = |name: &str| create.columns.iter().any(|own| own.name.as_str().to_lowercase() == name);
+    let exists = |name: &str| is_declared(name) || fields.iter().any(|own| own.name.to_lowercase() == name);
+    let column = |field: &OutputColumn| {
         let field_type = declared_type(query, field, stored_type(&field.field_type));
         let mut column = ColumnInfo::new(ColumnId(0), &*field.name, 0, field_type);
-        inherit_attributes(&mut column, schema, field, |name| {
-            fields[..position].iter().any(|earlier| {
-                (&earlier.db, &earlier.table) == (&field.db, &field.table)
-                    && [&earlier.name, &earlier.org_name].iter().all(|own| own.to_lowercase() == name)
-            })
+        inherit_attributes(&mut column, schema, field, |origin| {
+            let Some(missing) = default_inputs(origin).into_iter().find(|name| !exists(name.as_str())) else {
+                return true;
+            };
+            // A declaration replaces the default anyway.
+            if !is_declared(&field.name.to_lowercase()) {
+                let name = &field.name;
+                cx.warnings.push(Warning {
+                    level: WarningLevel::Warning,
+                    code: ErrorCode::BadFieldError.number(),
+                    message: format!(
+                        "The default of '{name}' is omitted: the table has no column '{missing}'"
+                    ),
+                });
+            }
+            false
         });
         column
     };
-    fields.iter().enumerate().map(column).collect()
+    fields.iter().map(column).collect()
 }
 
-/// A column of a stored table keeps its default, its comment and `ON UPDATE`. Any other that is never NULL gets the
-/// zero of its type. A default expression is kept only if `available` accepts each column that it reads.
+/// A column of a stored table keeps its comment, `ON UPDATE` and, if `keeps_default` accepts that column, its default.
+/// Any other that is never NULL gets the zero of its type.
 pub(crate) fn inherit_attributes(
     column: &mut ColumnInfo,
     schema: &InfoSchema,
     field: &OutputColumn,
-    available: impl Fn(&str) -> bool,
+    keeps_default: impl Fn(&ColumnInfo) -> bool,
 ) {
     let table = schema.table(&field.db, &field.org_table);
     let origin = table.and_then(|table| table.public_column(&field.org_name));
@@ -46,11 +62,11 @@ pub(crate) fn inherit_attributes(
         column.comment.clone_from(&origin.comment);
     }
     match origin {
-        Some(origin) if origin.default_sequence.is_some() => {}
-        Some(origin) if !default_inputs(origin).iter().all(|name| available(name)) => {}
+        Some(origin) if !keeps_default(origin) => {}
         Some(origin) if !origin.is_auto_increment() => {
             column.default_value.clone_from(&origin.default_value);
             column.default_bytes.clone_from(&origin.default_bytes);
+            column.default_sequence.clone_from(&origin.default_sequence);
             (column.default_is_expr, column.version) = (origin.default_is_expr, origin.version);
         }
         _ => column.default_value = zero_of(&column.field_type),

@@ -7,7 +7,7 @@ use tidewater_parser::ast::{self, AlterAction, ObjectName, TableOption};
 use tidewater_parser::parse_one;
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::{from_ddl, no_such_table, sql_error, tidb_error};
-use tidewater_types::{ErrorCode, SqlError, TypeFlags};
+use tidewater_types::{ErrorCode, SqlError, TypeCode, TypeFlags};
 
 use crate::define::Outcome;
 use crate::host::{Fill, SchemaHost, TemporaryChange};
@@ -77,8 +77,16 @@ async fn copy_temporary_rows(
         }
     }
     let written = new.public_columns().filter(|column| !column.is_generated());
+    let value = |column: &ColumnInfo| {
+        let from = source(column)?;
+        let name = quote(from.name.as_str());
+        // ALTER TABLE keeps the displayed digits of a FLOAT, where INSERT would write more.
+        let is_displayed = from.field_type.code == TypeCode::Float
+            && matches!(column.field_type.code, TypeCode::String | TypeCode::VarChar);
+        Some(if is_displayed { format!("CONCAT({name})") } else { name })
+    };
     let (targets, sources): (Vec<_>, Vec<_>) =
-        written.filter_map(|own| Some((quote(own.name.as_str()), quote(source(own)?.name.as_str())))).unzip();
+        written.filter_map(|own| Some((quote(own.name.as_str()), value(own)?))).unzip();
     if targets.is_empty() {
         return Err(SqlError::with(ErrorCode::CantRemoveAllFields, &[]));
     }

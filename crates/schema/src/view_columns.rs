@@ -35,7 +35,7 @@ pub fn with_current_columns<'t>(
         // A join or grouping need not keep the keys of a table.
         field_type.flags.remove(TypeFlags::PRI_KEY | TypeFlags::UNIQUE_KEY | TypeFlags::MULTIPLE_KEY);
         *column = ColumnInfo::new(column.id, column.name.as_str(), column.offset, field_type);
-        inherit_attributes(column, schema, field, |_| true);
+        inherit_attributes(column, schema, field, |origin| origin.default_sequence.is_none());
     }
     Ok(Cow::Owned(view))
 }

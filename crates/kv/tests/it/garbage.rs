@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tidewater_kv::{Cf, IteratorOptions, MemoryEngine, NodeConfig};
+use tidewater_kv::{Cf, Engine, IteratorOptions, MemoryEngine, NodeConfig};
 use tidewater_proto::internal::wire;
 use tidewater_proto::kvrpcpb::{self, Op};
 use xxhash_rust::xxh3::xxh3_64;
@@ -141,6 +141,7 @@ async fn a_restarted_store_refuses_a_prewrite_below_the_safe_point() {
     let store = Store::open(NodeConfig::default(), engine.clone(), Arc::default()).await;
     change(&store, at_ms(20), &BTreeMap::from([("k".to_owned(), None)])).await;
     collect(&store, at_ms(30), false).await;
+    engine.flush().unwrap();
     let (remains, pd) = (Arc::new(engine.crash()), store.pd.clone());
     drop(store);
     pd.set_ts(at_ms(40));

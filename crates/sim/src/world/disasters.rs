@@ -360,9 +360,9 @@ fn planted_bugs_of_a_forced_recovery_are_found() {
     for bug in [Bug::SkipLog, Bug::IgnoreEpochs] {
         // In every third seed, one survivor misses splits.
         let mut failures = (0..BUG_SEEDS).filter_map(|number| play(3 * number + 2, false, Some(bug)).err());
-        let failure = failures.next().unwrap_or_else(|| panic!("{bug:?} goes unnoticed"));
-        println!("{bug:?}: seed {}", failure.options.seed);
-        assert!(failure.finding.starts_with("lost "), "{bug:?}: {}", describe(&failure));
+        // Depending on the timing, the same bug can also leave a region without a leader.
+        let loss = failures.find(|failure| failure.finding.starts_with("lost "));
+        println!("{bug:?}: seed {}", loss.unwrap_or_else(|| panic!("{bug:?} loses nothing")).options.seed);
     }
 }
 

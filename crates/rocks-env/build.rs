@@ -4,6 +4,7 @@ use std::env;
 use std::path::PathBuf;
 
 fn main() {
+    println!("cargo::rerun-if-changed=src/cached_tables.h");
     println!("cargo::rerun-if-changed=src/env.cc");
     println!("cargo::rerun-if-changed=src/log_guard.h");
     println!("cargo::rerun-if-changed=src/yielding_reads.h");

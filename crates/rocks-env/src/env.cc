@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "cached_tables.h"
 #include "log_guard.h"
 #include "rocksdb/env.h"
 #include "rocksdb/env_encryption.h"
@@ -161,7 +162,7 @@ class Files : public FileSystemWrapper {
 // Takes ownership of the keyring. Without callbacks, files are not encrypted. `rocksdb_env_destroy` frees the result.
 extern "C" rocksdb_env_t* tidewater_rocks_env_create(const TidewaterCallbacks* callbacks,
                                                      TidewaterRuntime runtime) noexcept {
-  std::shared_ptr<FileSystem> files = tidewater::NewYieldingFiles(runtime);
+  std::shared_ptr<FileSystem> files = std::make_shared<tidewater::CachedTables>(tidewater::NewYieldingFiles(runtime));
   if (callbacks != nullptr) files = std::make_shared<Files>(files, *callbacks);
   return new rocksdb_env_t{NewCompositeEnv(std::make_shared<tidewater::GuardedLogs>(files)).release(), false};
 }

@@ -1,6 +1,7 @@
 //! Runs write commands: latches, snapshot, the command itself, writes, and whom to wake.
 
 mod commit_wait;
+mod ingested_runs;
 mod range_requests;
 mod sorted_runs;
 
@@ -33,6 +34,7 @@ use crate::{
     row_cache::RowCache,
 };
 
+use ingested_runs::IngestedRuns;
 pub(crate) use range_requests::RangeRequest;
 pub(crate) use sorted_runs::run_bytes;
 
@@ -52,6 +54,7 @@ pub(crate) struct Scheduler {
     pub rows: Arc<RowCache>,
     pub stream: Arc<ApplyStream>,
     pub raw_expiry: Arc<EarliestExpiry>,
+    ingested: IngestedRuns,
     write_durations: metrics::Histogram,
     shortcuts: Shortcuts,
 }
@@ -66,6 +69,7 @@ tidewater_types::internal::send_and_sync!(Scheduler {
     rows,
     stream,
     raw_expiry,
+    ingested,
     write_durations,
     shortcuts
 });
@@ -91,6 +95,7 @@ impl Scheduler {
             rows,
             stream,
             raw_expiry: Arc::default(),
+            ingested: IngestedRuns::default(),
             shortcuts,
         })
     }

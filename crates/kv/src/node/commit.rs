@@ -144,7 +144,7 @@ impl Node {
     fn is_worth_a_run(&self, region: &Region, prewrite: &Prewrite) -> bool {
         region.lead.is_none()
             && prewrite.lock_bytes() >= run_bytes(self.shortcuts).start
-            && prewrite.sorted_span().is_some()
+            && prewrite.is_sorted()
     }
 
     /// `regions` are in key order.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  prewrite:  latch the span ─► check the keys in one pass ─► ingest the locks
-//!  resolve:   find a run of locks ─► latch its span ─► ingest the versions ─► remove the locks with one tombstone
+//!  resolve:   recall or find a run ─► latch its span ─► ingest the versions ─► remove the locks with one tombstone
 //! ```
 //!
 //! The runs bypass the log, the memtables and the writer thread, so small commits do not queue behind them. Neither
@@ -38,6 +38,15 @@ use crate::{Cf, Durability, EngineError, WriteCost};
 /// The runs of one request that are resolved at the same time.
 const RUNS_PARALLEL_MAX: usize = 2;
 
+/// How the runs of a transaction are located.
+#[derive(Clone, Copy)]
+enum RunSource {
+    /// This process has ingested them.
+    Ingested,
+    /// They are found by reading the locks, as after a restart.
+    Search,
+}
+
 /// The bytes of locks that are worth a file, and that may be in memory at once.
 pub(crate) fn run_bytes(shortcuts: Shortcuts) -> Range<usize> {
     match shortcuts.has(Shortcut::WritesInMemory) {
@@ -47,7 +56,7 @@ pub(crate) fn run_bytes(shortcuts: Shortcuts) -> Range<usize> {
 }
 
 impl Scheduler {
-    /// Runs a prewrite that has a [sorted span](Prewrite::sorted_span).
+    /// Runs a prewrite that [is sorted](Prewrite::is_sorted).
     pub(crate) async fn prewrite_run(
         self: Arc<Self>,
         region: RegionGuard,
@@ -55,8 +64,7 @@ impl Scheduler {
     ) -> Result<PrewriteAnswer, CommandError> {
         let task = async move {
             self.replication.check_writable()?;
-            let (first, last) = prewrite.sorted_span().expect("the caller has checked the keys");
-            let latch = self.latches.acquire_span(first.to_vec()..[last.as_bytes(), &[0]].concat()).await;
+            let latch = self.latches.acquire_span(prewrite.span()).await;
             let served = Arc::clone(&*region);
             let (txn, answer) = self.off_thread(move |this| this.ingest_locks(&served, &prewrite)).await?;
             self.submit(std::slice::from_ref(&*region), txn, latch, Durability::Sync, Waiting::Asleep)
@@ -72,9 +80,23 @@ impl Scheduler {
         self: &Arc<Self>,
         regions: &RegionTable,
         context: Option<&Context>,
-        (start_ts, commit_ts): (StartTs, Option<CommitTs>),
+        fate: (StartTs, Option<CommitTs>),
         bytes: Range<usize>,
         resolved: impl Fn(&Arc<Region>),
+    ) -> Result<(), CommandError> {
+        for source in [RunSource::Ingested, RunSource::Search] {
+            self.resolve_runs_of(source, (regions, context), fate, &bytes, &resolved).await?;
+        }
+        Ok(())
+    }
+
+    async fn resolve_runs_of(
+        self: &Arc<Self>,
+        source: RunSource,
+        (regions, context): (&RegionTable, Option<&Context>),
+        (start_ts, commit_ts): (StartTs, Option<CommitTs>),
+        bytes: &Range<usize>,
+        resolved: &impl Fn(&Arc<Region>),
     ) -> Result<(), CommandError> {
         let enter = || regions.check(context).map_err(CommandError::Region);
         let region = Arc::clone(&*enter()?);
@@ -83,15 +105,26 @@ impl Scheduler {
         let result = async {
             loop {
                 self.yield_to_compaction().await;
-                let (rest, bytes) = (from.clone()..upper.clone(), bytes.clone());
-                let find = move |this: &Self| find_run(&*this.engine.snapshot(), &rest, start_ts, &bytes);
-                let Some(run) = self.off_thread(find).await? else { return Ok::<_, CommandError>(()) };
                 if running.len() == RUNS_PARALLEL_MAX
                     && let Some(oldest) = running.pop_front()
                 {
                     oldest.await.map_err(aborted)??;
                     resolved(&region);
                 }
+                // After a split, the remaining runs are left for the requests to the new regions.
+                drop(enter()?);
+                let run = match source {
+                    RunSource::Ingested => {
+                        self.ingested.take(start_ts, &(from.clone()..upper.clone()), bytes)
+                    }
+                    RunSource::Search => {
+                        let (rest, bytes) = (from.clone()..upper.clone(), bytes.clone());
+                        let find =
+                            move |this: &Self| find_run(&*this.engine.snapshot(), &rest, start_ts, &bytes);
+                        self.off_thread(find).await?
+                    }
+                };
+                let Some(run) = run else { return Ok::<_, CommandError>(()) };
                 from.clone_from(&run.0.end);
                 let task = Arc::clone(self).resolve_span(enter()?, run, start_ts, commit_ts);
                 running.push_back(tokio::spawn(inherit(task)));
@@ -134,12 +167,11 @@ impl Scheduler {
     ) -> Result<(MvccTxn, PrewriteAnswer), CommandError> {
         let mut context =
             CommandContext::new(&*self.engine, &self.pessimistic, &self.rows, &self.concurrency, &self.waits);
-        if let Some((first, last)) = prewrite.sorted_span() {
-            // This takes the snapshot.
-            context.reader.read_ascending(first, last);
-            if self.is_unchanged_since(region, prewrite.start_ts.0) {
-                context.reader.assume_no_record_of(prewrite.start_ts);
-            }
+        let (first, last) = prewrite.bounds();
+        // This takes the snapshot.
+        context.reader.read_ascending(first, last);
+        if self.is_unchanged_since(region, prewrite.start_ts.0) {
+            context.reader.assume_no_record_of(prewrite.start_ts);
         }
         let (locks, txn, answer) = prewrite.execute_sorted(&mut context)?;
         drop(context);
@@ -147,6 +179,7 @@ impl Scheduler {
             region.version.note_timestamp(txn.newest_ts);
             let event = RegionEvent::IngestLocks { locks: &locks, served: std::slice::from_ref(region) };
             self.stream.apply(&event, || self.engine.ingest(Cf::Lock, &locks))?;
+            self.ingested.note(prewrite.start_ts, prewrite.span(), locks.size());
         }
         Ok((txn, answer))
     }

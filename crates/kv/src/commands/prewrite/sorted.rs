@@ -5,6 +5,7 @@ use tidewater_codec::{Pairs, TimeStamp};
 
 use super::{Change, Checked, CommitPath, Prewrite, PrewriteAnswer, write_locks};
 use crate::commands::CommandContext;
+use crate::commands::resolve_lock::sorted::KeySpan;
 use crate::error::CommandError;
 use crate::mvcc::{DataKey, MvccTxn};
 
@@ -14,13 +15,24 @@ const LOCK_FIELDS_BYTES: usize = 64;
 const LOCKS_REPORTED_MAX: usize = 1_024;
 
 impl Prewrite {
-    /// The first and the last key, if the command may be executed by [`Self::execute_sorted`].
-    pub(crate) fn sorted_span(&self) -> Option<(&DataKey, &DataKey)> {
-        let is_sorted = self.path == CommitPath::TwoPhase
+    /// Whether the command may be executed by [`Self::execute_sorted`].
+    pub(crate) fn is_sorted(&self) -> bool {
+        self.path == CommitPath::TwoPhase
             && self.is_large()
+            && !self.mutations.is_empty()
             && !self.mutations.iter().any(|mutation| mutation.must_be_held)
-            && self.mutations.is_sorted_by(|one, next| one.key < next.key);
-        Some((&self.mutations.first().filter(|_| is_sorted)?.key, &self.mutations.last()?.key))
+            && self.mutations.is_sorted_by(|one, next| one.key < next.key)
+    }
+
+    /// The first and the last key of a command that [is sorted](Self::is_sorted).
+    pub(crate) fn bounds(&self) -> (&DataKey, &DataKey) {
+        (&self.mutations[0].key, &self.mutations[self.mutations.len() - 1].key)
+    }
+
+    /// The engine keys from the first to the last of [`Self::bounds`].
+    pub(crate) fn span(&self) -> KeySpan {
+        let (first, last) = self.bounds();
+        first.to_vec()..[last.as_bytes(), &[0]].concat()
     }
 
     /// A generous estimate of the size of the lock records.

@@ -57,7 +57,8 @@ pub(crate) fn find_run(
     Ok((size >= bytes.start).then_some((run, size)))
 }
 
-/// Resolves the locks of a latched span, up to the first that belongs to another transaction or needs more care.
+/// Resolves about `size` bytes of the locks in a latched span, up to the first that belongs to another transaction or
+/// needs more care.
 pub(crate) fn resolve_run(
     snapshot: &dyn Snapshot,
     (span, size): (KeySpan, usize),
@@ -69,18 +70,20 @@ pub(crate) fn resolve_run(
     let versions = Pairs::with_capacity(if commit_ts.is_some() { size } else { 0 });
     let (mut run, mut record) = (ResolvedRun { span, versions, ..Default::default() }, Vec::new());
     // All locks name the same primary.
-    let (mut primary, mut version_key) = (None, Vec::new());
+    let (mut primary, mut version_key, mut resolved) = (None, Vec::new(), 0);
     while locks.valid() {
         let (key, lock) = (locks.key(), Lock::decode(locks.value())?);
         let primary = primary.get_or_insert_with(|| DataKey::from_raw(&lock.primary));
         let is_allowed = |commit: CommitTs| commit.0 > start_ts.0 && commit.0 >= lock.min_commit_ts;
-        if lock.start_ts != start_ts
+        if resolved >= size
+            || lock.start_ts != start_ts
             || !is_large_secondary(&lock, key == primary.as_bytes())
             || !commit_ts.is_none_or(is_allowed)
         {
             run.span.end = key.to_vec();
             break;
         }
+        resolved += key.len() + locks.value().len();
         match commit_ts {
             Some(commit_ts) => {
                 key.clone_into(&mut version_key);

@@ -15,6 +15,8 @@
 //! rather than answer from a part of the writes.
 
 mod entry_key;
+mod extents;
+mod packer;
 mod search;
 mod view;
 mod writes;
@@ -28,12 +30,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_codec::Key;
 
+pub(crate) use extents::{Extents, WriteKind};
 pub use search::SecondaryIndex;
 pub use view::{BufferView, WrittenValues};
 pub use writes::Writes;
 pub(crate) use writes::{Overlay, live_value};
 
 use self::entry_key::EntryKey;
+use self::packer::Packer;
 use crate::TxnError;
 use crate::scan::Direction;
 use crate::spill::{Account, Layers, RunWriter, Spill, Tiers, contains};
@@ -100,6 +104,8 @@ pub struct WriteBuffer {
     /// Absent if the buffer never spills.
     account: Option<Account>,
     spilled: Tiers,
+    /// Has the small keys and values that were written since the last spill, if there was one.
+    packer: Packer,
 }
 
 /// What readers were last given.
@@ -362,7 +368,8 @@ impl WriteBuffer {
     /// The memory of the writes and the undo log.
     #[inline]
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.bytes + self.entries.len() * ENTRY_BYTES + self.undo_bytes + self.undo.len() * size_of::<Undo>()
+        let data = (self.bytes + self.undo_bytes).max(self.packer.bytes());
+        data + self.entries.len() * ENTRY_BYTES + self.undo.len() * size_of::<Undo>()
     }
 
     /// False if all writes lie below a range. This is much cheaper than a search.
@@ -382,8 +389,12 @@ impl WriteBuffer {
 
     /// Makes a write, unless it fails. Its presumption applies only if the key has no write yet: an insert that is
     /// overwritten is still an insert, and a key that the transaction deleted may have existed before.
-    pub(crate) fn write(&mut self, key: Bytes, mut write: Write) -> Result<(), TxnError> {
+    pub(crate) fn write(&mut self, mut key: Bytes, mut write: Write) -> Result<(), TxnError> {
         self.spill_if_due()?;
+        if self.has_spilled() {
+            key = self.packer.pack(key);
+            write.value = write.value.map(|value| self.packer.pack(value));
+        }
         let current = self.stages.last().map_or(0, |stage| stage.id);
         let added = write_bytes(&key, &write);
         self.copy.get_mut().outdate(&key, self.entries.len());
@@ -489,6 +500,9 @@ impl WriteBuffer {
     }
 
     fn report_memory(&mut self) {
+        if self.entries.is_empty() {
+            self.packer = Packer::default();
+        }
         let memory = self.memory_bytes();
         if let Some(account) = &mut self.account {
             account.update(memory, self.spilled.layers());

@@ -91,6 +91,7 @@ mod grouping;
 #[doc(hidden)]
 pub mod internal;
 mod key_error;
+mod key_head;
 mod keyspace;
 mod metering;
 mod open_snapshots;

@@ -5,24 +5,18 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-/// Enough for a row key, or for the first integer column of an index entry.
-const HEAD_WORDS: usize = 4;
+use crate::key_head::KeyHead;
 
-/// A key that sorts like its bytes. Most comparisons are decided by a copy of the first bytes, which saves a call and a
-/// cache miss for each key that an insertion passes.
+/// A key that sorts like its bytes.
 #[derive(Debug, Clone)]
 pub(super) struct EntryKey {
-    /// Big-endian, and padded with zeros.
-    head: [u64; HEAD_WORDS],
+    head: KeyHead,
     pub(super) bytes: Bytes,
 }
 
 impl From<Bytes> for EntryKey {
     fn from(bytes: Bytes) -> Self {
-        let mut head = [[0; size_of::<u64>()]; HEAD_WORDS];
-        let len = bytes.len().min(size_of_val(&head));
-        head.as_flattened_mut()[..len].copy_from_slice(&bytes[..len]);
-        Self { head: head.map(u64::from_be_bytes), bytes }
+        Self { head: KeyHead::of(&bytes), bytes }
     }
 }
 
@@ -35,10 +29,7 @@ impl Borrow<[u8]> for EntryKey {
 impl Ord for EntryKey {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        match self.head.iter().zip(&other.head).find(|(own, other)| own != other) {
-            Some((own, other)) => own.cmp(other),
-            None => self.bytes.cmp(&other.bytes),
-        }
+        self.head.order(&other.head).then_with(|| self.bytes.cmp(&other.bytes))
     }
 }
 

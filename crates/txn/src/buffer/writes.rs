@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tidewater_codec::Key;
 
-use super::Write;
+use super::{Extents, Write, WriteKind};
 use crate::TxnError;
 use crate::scan::Direction;
 use crate::spill::{Layers, SpilledWrites, contains};
@@ -39,6 +39,14 @@ impl Writes {
         let end = [&self.range.end, &range.end].into_iter().filter(|end| !end.is_empty()).min();
         let range = start.clone()..end.cloned().unwrap_or_default();
         Self::open(Arc::clone(&self.memory), self.layers.clone(), range, self.since)
+    }
+
+    /// Ranges that include the writes of each kind. It reads no file.
+    pub(crate) fn extents(&self) -> Extents {
+        let mut extents = Extents::default();
+        self.memory.iter().for_each(|(key, write)| extents.push(WriteKind::of(write), key));
+        self.layers.include_extents(self.since, &mut extents);
+        extents
     }
 
     /// A new cursor over the same snapshot without a range.

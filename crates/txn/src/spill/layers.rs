@@ -13,7 +13,7 @@ use super::run::{Position, Run, RunWriter, Tally, Version};
 use super::scan::SpilledWrites;
 use super::{Spill, contains};
 use crate::TxnError;
-use crate::buffer::{Presumption, Write};
+use crate::buffer::{Extents, Presumption, Write};
 use crate::scan::Direction;
 
 /// An immutable stack of layers. A newer layer overrides the older ones.
@@ -98,6 +98,13 @@ impl Layers {
     pub(crate) fn scan(&self, range: &Range<Key>, direction: Direction, since: u64) -> SpilledWrites {
         let layers = self.list.iter().filter(|layer| layer.last_epoch() >= since);
         SpilledWrites::new(layers.cloned().collect(), range, direction, since)
+    }
+
+    /// Extends `extents` to the writes whose epoch is at least `since`, and possibly others.
+    pub(crate) fn include_extents(&self, since: u64, extents: &mut Extents) {
+        for layer in self.list.iter().filter(|layer| layer.last_epoch() >= since) {
+            extents.include(layer.run.extents());
+        }
     }
 
     pub(crate) fn without(&self, range: &Range<Key>) -> Self {

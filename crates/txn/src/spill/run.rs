@@ -23,7 +23,7 @@ use super::file::{Extent, TempFile};
 use super::page::{KeyHash, Page, PageBuilder, put_varint, take_varint};
 use super::{Spill, is_below};
 use crate::TxnError;
-use crate::buffer::{Locking, Presumption, Write};
+use crate::buffer::{Extents, Locking, Presumption, Write, WriteKind};
 use crate::scan::Direction;
 
 const BLOCK_BYTES_MAX: usize = 8 << 10;
@@ -48,6 +48,8 @@ pub(super) struct Run {
     segments: Vec<Segment>,
     /// The first and last keys of spans that include every write with a presumption.
     presumed: Vec<(Vec<u8>, Vec<u8>)>,
+    /// Of all versions.
+    extents: Extents,
     /// The directory and the block that were last read for a search, with their offsets.
     recent: [Mutex<Option<(u64, Page)>>; 2],
     /// What this run adds to [`Spill::index_bytes`].
@@ -79,6 +81,10 @@ impl Run {
 
     pub(super) fn last_key(&self) -> &[u8] {
         &self.segments[self.segments.len() - 1].last
+    }
+
+    pub(super) fn extents(&self) -> &Extents {
+        &self.extents
     }
 
     /// The work that readers have had with this run, in units of about the cost of copying one write.
@@ -375,6 +381,7 @@ impl RunWriter {
             file: TempFile::create(spill)?,
             segments: Vec::new(),
             presumed: Vec::new(),
+            extents: Extents::default(),
             recent: Default::default(),
             index_bytes: AtomicUsize::new(0),
             recent_segment: AtomicUsize::new(0),
@@ -456,6 +463,12 @@ impl RunWriter {
         if flags & NOT_EXISTS != 0 {
             self.note_presumption(key);
         }
+        let kind = match flags & (AT_COMMIT | GUARDED | NOT_EXISTS) {
+            0 => WriteKind::Existing,
+            NOT_EXISTS => WriteKind::New,
+            _ => WriteKind::Unlocked,
+        };
+        self.run.extents.push(kind, key);
         let tally = &mut self.tallies[depth];
         tally.writes += 1;
         tally.bytes += key.len() + value.len();

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tidewater_codec::Key;
 
-use super::contains;
 use super::layers::Layer;
 use super::page::KeyHash;
 use super::run::{Position, Version};
 use crate::TxnError;
 use crate::buffer::Write;
+use crate::key_head::KeyHead;
 use crate::scan::Direction;
 
 /// The newest version of each key in a range. It reads nothing before its first item, and ends after an error.
@@ -66,6 +66,8 @@ pub(super) struct Merger {
     /// How many of the last heads have the next key.
     tied: usize,
     range: Range<Key>,
+    /// Of the bound of `range` toward which the cursors move.
+    limit: KeyHead,
     direction: Direction,
 }
 
@@ -73,11 +75,22 @@ pub(super) struct Merger {
 struct Cursor {
     layer: Arc<Layer>,
     position: Position,
+    /// Of the key at `position`, while the cursor is among the heads.
+    key: KeyHead,
+}
+
+impl Cursor {
+    #[inline]
+    fn order(&self, other: &Self) -> Ordering {
+        self.key.order(&other.key).then_with(|| self.position.key().cmp(other.position.key()))
+    }
 }
 
 impl Merger {
     pub(super) fn new(range: Range<Key>, direction: Direction) -> Self {
-        Self { cursors: Vec::new(), heads: Vec::new(), tied: 0, range, direction }
+        let limit = if direction == Direction::Forward { &range.end } else { &range.start };
+        let limit = KeyHead::of(limit.as_bytes());
+        Self { cursors: Vec::new(), heads: Vec::new(), tied: 0, range, limit, direction }
     }
 
     /// Moves to the first key of some layers, which are given from the oldest.
@@ -91,7 +104,7 @@ impl Merger {
                 Direction::Backward => layer.run.seek_below(end)?,
             };
             if let Some(position) = position {
-                self.cursors.push(Cursor { layer: Arc::clone(layer), position });
+                self.cursors.push(Cursor { layer: Arc::clone(layer), position, key: KeyHead::of(&[]) });
                 self.enqueue(self.cursors.len() - 1)?;
             }
         }
@@ -117,7 +130,7 @@ impl Merger {
     pub(super) fn advance(&mut self) -> Result<(), TxnError> {
         for _ in 0..self.tied {
             let Some(head) = self.heads.pop() else { break };
-            let Cursor { layer, position } = &mut self.cursors[head];
+            let Cursor { layer, position, .. } = &mut self.cursors[head];
             if layer.run.step(position, self.direction)? {
                 self.enqueue(head)?;
             }
@@ -128,7 +141,7 @@ impl Merger {
 
     /// Adds a cursor to the heads, unless it has no visible key left in the range.
     fn enqueue(&mut self, index: usize) -> Result<(), TxnError> {
-        let Cursor { layer, position } = &mut self.cursors[index];
+        let Cursor { layer, position, key } = &mut self.cursors[index];
         while let Some(hidden) = layer.hiding(position.key()) {
             let next = match self.direction {
                 Direction::Forward if !hidden.end.is_empty() => layer.run.seek(hidden.end.as_bytes())?,
@@ -140,12 +153,19 @@ impl Merger {
             let Some(next) = next else { return Ok(()) };
             *position = next;
         }
-        let key = self.cursors[index].position.key();
-        if !contains(&self.range, key) {
+        *key = KeyHead::of(position.key());
+        let is_below =
+            |limit: &Key| key.order(&self.limit).then_with(|| position.key().cmp(limit.as_bytes())).is_lt();
+        let is_in_range = match self.direction {
+            Direction::Forward => self.range.end.is_empty() || is_below(&self.range.end),
+            Direction::Backward => !is_below(&self.range.start),
+        };
+        if !is_in_range {
             return Ok(());
         }
         let comes_later = |other: &usize| {
-            let order = self.direction.order(self.cursors[*other].position.key(), key);
+            let order = self.cursors[*other].order(&self.cursors[index]);
+            let order = if self.direction == Direction::Forward { order } else { order.reverse() };
             order.then(index.cmp(other)) == Ordering::Greater
         };
         // Rows that were written in key order come from one run for long.
@@ -158,7 +178,9 @@ impl Merger {
     }
 
     fn count_ties(&mut self) {
-        let mut keys = self.heads.iter().rev().map(|head| self.cursors[*head].position.key());
-        self.tied = keys.next().map_or(0, |next| 1 + keys.take_while(|key| *key == next).count());
+        let mut cursors = self.heads.iter().rev().map(|head| &self.cursors[*head]);
+        self.tied = cursors
+            .next()
+            .map_or(0, |next| 1 + cursors.take_while(|other| other.order(next).is_eq()).count());
     }
 }

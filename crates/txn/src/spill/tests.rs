@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 use tidewater_types::{Failure, Remedy};
 
 use super::*;
-use crate::buffer::{SecondaryIndex, Writes};
+use crate::buffer::{SecondaryIndex, WriteKind, Writes};
 use crate::scan::Direction;
 use crate::{BufferView, Locking, Presumption, Stage, Write, WriteBuffer};
 
@@ -138,7 +138,13 @@ impl Trial {
         assert_eq!(view.has_writes(&range), !expected.is_empty());
         assert_eq!(all(view.scan(&range, Direction::Backward)), values(expected));
         if let Some((stage, opened, _)) = self.stages.get(self.rng.random_range(0..=self.stages.len())) {
-            assert_eq!(all(self.buffer.writes_since(*stage)), pairs(&self.model, |_, step| step > *opened));
+            let (writes, expected) =
+                (self.buffer.writes_since(*stage), pairs(&self.model, |_, step| step > *opened));
+            let extents = writes.extents();
+            for (key, write) in &expected {
+                assert!(extents.of(&[WriteKind::of(write)]).is_some_and(|extent| is_within(&extent, key)));
+            }
+            assert_eq!(all(writes), expected);
         }
     }
 
@@ -237,6 +243,37 @@ fn thousands_of_statements_and_savepoints_leave_few_runs_and_can_be_undone() {
     }
     buffer.rollback_to(savepoints[0]);
     assert!(buffer.is_empty() && !buffer.has_spilled());
+}
+
+#[test]
+fn the_extents_of_rows_and_of_index_entries_are_apart() {
+    let (mut buffer, _) = spilling(8000, u64::MAX);
+    let stage = buffer.stage();
+    for number in 0..1000 {
+        put(&mut buffer, number * 7 % 1000, b"entry").unwrap();
+        let row = Write { value: None, presumption: Presumption::None, locking: Locking::WithStatement };
+        buffer.write(key(5000 + number), row).unwrap();
+    }
+    let extents = buffer.writes_since(stage).extents();
+    let keys = |first, last| Some(Key::new(&key(first)[..])..Key::new(&key(last)[..]).next());
+    assert!(buffer.has_spilled());
+    assert_eq!(extents.of(&[WriteKind::Unlocked]), keys(0, 999));
+    assert_eq!(extents.of(&[WriteKind::Existing, WriteKind::New]), keys(5000, 5999));
+    assert_eq!(extents.of(&[WriteKind::New]), None);
+}
+
+#[test]
+fn overwritten_values_count_as_long_as_their_blocks_may_be_in_memory() {
+    let (mut buffer, _) = spilling(1 << 20, u64::MAX);
+    put(&mut buffer, 0, b"first").unwrap();
+    buffer.spill_now().unwrap();
+    for number in 1..=20 {
+        put(&mut buffer, number, b"kept").unwrap();
+        (0..100).for_each(|_| put(&mut buffer, 0, &[7; 300]).unwrap());
+    }
+    assert!(buffer.memory_bytes() > 20 * 100 * 300);
+    buffer.spill_now().unwrap();
+    assert_eq!((buffer.memory_bytes(), value(&buffer, 20)), (0, Some(Bytes::from("kept"))));
 }
 
 #[test]

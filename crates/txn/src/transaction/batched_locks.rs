@@ -10,7 +10,7 @@ use super::Transaction;
 use super::held::HeldLocks;
 use super::lock::{LockOptions, LockWait, Locked, Mode};
 use super::statement_locks::Need;
-use crate::buffer::{Presumption, Stage, Writes};
+use crate::buffer::{Presumption, Stage, WriteKind, Writes};
 use crate::{Remedy, TxnError, branch};
 
 const BATCH_KEYS_MAX: usize = 1024;
@@ -99,7 +99,8 @@ impl Transaction {
         }
         self.check_active()?;
         let (writes, mut progress) = (self.buffer.writes_since(stage), Progress::default());
-        self.run_pass(Pass::Intentions, writes, |_| true, &mut Default::default(), &mut progress).await
+        let Some(extent) = writes.extents().of(&[WriteKind::Unlocked]) else { return Ok(()) };
+        self.run_pass(Pass::Intentions, writes.within(&extent), |_| true, &mut progress).await.map(drop)
     }
 
     async fn run_passes(
@@ -108,31 +109,36 @@ impl Transaction {
         goes_first: fn(&[u8]) -> bool,
         progress: &mut Progress,
     ) -> Result<(), (Pass, TxnError)> {
-        // The first pass finds the extents of the others.
-        let mut extents = [Some(Key::default()..Key::default()), None, None];
+        let extents = writes.extents();
+        let is_held = |keys: Range<Key>| !progress.options.return_values && self.are_covered(&keys);
+        let mut next = match extents.of(&[WriteKind::Existing]).is_some_and(is_held) {
+            true => extents.of(&[WriteKind::New]),
+            false => extents.of(&[WriteKind::Existing, WriteKind::New]),
+        };
         for pass in [Pass::FirstLocks, Pass::OtherLocks, Pass::Intentions] {
-            if let Some(extent) = extents[pass as usize].take() {
-                let run = self.run_pass(pass, writes.within(&extent), goes_first, &mut extents, progress);
-                run.await.map_err(|error| (pass, error))?;
+            if let Some(extent) = next.take() {
+                let run = self.run_pass(pass, writes.within(&extent), goes_first, progress);
+                next = run.await.map_err(|error| (pass, error))?;
             }
             if pass == Pass::OtherLocks {
                 self.check_conflict().map_err(|error| (pass, error))?;
+                next = extents.of(&[WriteKind::Unlocked]).filter(|_| self.announces_writes());
             }
         }
         Ok(())
     }
 
+    /// Returns the extent of the keys that it has left for [`Pass::OtherLocks`].
     async fn run_pass(
         &mut self,
         pass: Pass,
         mut writes: Writes,
         goes_first: fn(&[u8]) -> bool,
-        extents: &mut [Option<Range<Key>>; 3],
         progress: &mut Progress,
-    ) -> Result<(), TxnError> {
+    ) -> Result<Option<Range<Key>>, TxnError> {
         let (batch_keys, skips_held) = (self.batch_keys(), !progress.options.return_values);
         let (mut seen, mut is_done) = (0_usize, false);
-        let mut others: [Option<(Bytes, Bytes)>; 3] = Default::default();
+        let mut others = None::<(Bytes, Bytes)>;
         while !is_done {
             // Each key with whether it is deleted, or whether it is new if it needs a lock.
             let mut batch = Vec::new();
@@ -155,9 +161,8 @@ impl Transaction {
                 if wanted == pass {
                     // The key may share its memory with the values around it.
                     batch.push((Bytes::copy_from_slice(&key), mark));
-                } else if pass == Pass::FirstLocks {
-                    let extent = &mut others[wanted as usize];
-                    *extent = Some((extent.take().map_or_else(|| key.clone(), |(first, _)| first), key));
+                } else if wanted == Pass::OtherLocks {
+                    others = Some((others.take().map_or_else(|| key.clone(), |(first, _)| first), key));
                 }
             }
             match pass {
@@ -166,12 +171,7 @@ impl Transaction {
                 Pass::FirstLocks | Pass::OtherLocks => self.lock_written(batch, progress).await?,
             }
         }
-        for (extent, found) in extents.iter_mut().zip(others) {
-            if let Some((first, last)) = found {
-                *extent = Some(Key::new(&first[..])..Key::new(&last[..]).next());
-            }
-        }
-        Ok(())
+        Ok(others.map(|(first, last)| Key::new(&first[..])..Key::new(&last[..]).next()))
     }
 
     /// Reserves a full batch of new keys if nothing is in the way. Otherwise it locks each key.

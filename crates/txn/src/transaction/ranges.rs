@@ -243,6 +243,11 @@ impl Transaction {
         !self.policy.is_strict && self.ranges.claims.covers(key, mode == lock::Mode::Shared)
     }
 
+    /// [`Self::is_covered`] for the exclusive locks of all keys in a bounded range.
+    pub(super) fn are_covered(&self, keys: &Range<Key>) -> bool {
+        !self.policy.is_strict && self.ranges.claims.covers_all(keys)
+    }
+
     /// It is empty for a small transaction.
     pub(super) fn coverage(&self) -> Coverage {
         let uses_ranges = match self.is_pessimistic() {

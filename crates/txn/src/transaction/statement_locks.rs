@@ -76,14 +76,18 @@ impl Transaction {
     pub(super) fn need(&self, key: &[u8], write: &Write, skips_held: bool) -> Result<Need, TxnError> {
         if write.locking != Locking::WithStatement {
             let is_covered = write.value.is_none() && self.is_covered(key, Mode::Exclusive);
-            let is_announced =
-                self.ranges.is_enabled && !self.ranges.defers_intentions && !self.is_own(key) && !is_covered;
+            let is_announced = self.announces_writes() && !self.is_own(key) && !is_covered;
             return Ok(if is_announced { Need::Intention } else { Need::Nothing });
         }
         let is_held = skips_held
             && write.presumption == Presumption::None
             && (self.is_covered(key, Mode::Exclusive) || self.held.is_sure(key)?);
         Ok(if is_held { Need::Nothing } else { Need::Lock })
+    }
+
+    /// Whether writes without a lock are announced when the locks of the others are taken.
+    pub(super) fn announces_writes(&self) -> bool {
+        self.ranges.is_enabled && !self.ranges.defers_intentions
     }
 
     pub(crate) fn prefers_values_with_locks(&self) -> bool {

@@ -1,8 +1,10 @@
 //! The ranges that a commit relies on.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
+use tidewater_codec::Key;
 use tidewater_proto::internal::rangelockpb::{Claim, Mode};
 
 use super::coverage::Intervals;
@@ -106,6 +108,11 @@ impl Claims {
     /// Whether a range stands in for the lock of a key that exists.
     pub(super) fn covers(&self, key: &[u8], is_shared: bool) -> bool {
         self.held.as_ref().is_some_and(|held| held[usize::from(is_shared)].contains(key))
+    }
+
+    /// Whether ranges stand in for the exclusive locks of all existing keys in a bounded range.
+    pub(super) fn covers_all(&self, keys: &Range<Key>) -> bool {
+        self.held.as_deref().is_some_and(|[exclusive, _]| exclusive.contains_all(keys))
     }
 
     pub(super) fn exclusive(&self) -> Intervals {

@@ -1,9 +1,10 @@
 //! The keys of a large transaction that need no lock of their own.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use bytes::Bytes;
+use tidewater_codec::Key;
 
 use crate::buffer::{Presumption, Write};
 
@@ -36,6 +37,10 @@ pub(super) struct Intervals(BTreeMap<Bytes, Bytes>);
 impl Intervals {
     pub(super) fn contains(&self, key: &[u8]) -> bool {
         self.last_from(key).is_some_and(|(_, end)| key < &end[..])
+    }
+
+    pub(super) fn contains_all(&self, keys: &Range<Key>) -> bool {
+        self.last_from(keys.start.as_bytes()).is_some_and(|(_, end)| keys.end.as_bytes() <= &end[..])
     }
 
     pub(super) fn insert(&mut self, mut start: Bytes, mut end: Bytes) {

@@ -41,7 +41,8 @@ const PER_REQUEST: &str = "cache/cache_key.cc cache/clock_cache.cc db/builder.cc
     db/log_writer.cc db/memtable_list.cc db/range_ db/table_cache.cc db/write_thread.cc \
     file/random_access_file_reader.cc file/writable_file_writer.cc monitoring/instrumented_mutex.cc port/port_posix.cc \
     table/block_based/binary_search_index_reader.cc table/block_based/block_prefetcher.cc table/block_based/index_ \
-    table/block_fetcher.cc table/format.cc table/sst_file_writer.cc";
+    table/block_based/partitioned_ table/block_fetcher.cc table/format.cc table/sst_file_writer.cc \
+    utilities/table_properties_collectors/compact_on_deletion_collector.cc";
 /// Sources of features that we do not use. They are not compiled; the linker discards the functions of the C API that
 /// refer to them, and reports an undefined symbol if one of those is called.
 const UNUSED: &str = "db/experimental.cc table/sst_file_dumper.cc test_util/transaction_ tools/ utilities/agg_merge/ \

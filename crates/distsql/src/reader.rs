@@ -96,7 +96,8 @@ impl CopReader {
             let dag = DagBuilder::index_scan(ctx, &plan.table.info, &plan.scan)?
                 .steps(&plan.cop)?
                 .encode_for(ctx, accounting);
-            let order = order(plan.scan.keep_order, plan.scan.desc);
+            let keep_order = plan.scan.keep_order || feeds_write(ctx, &plan.scan.ranges, &plan.cop);
+            let order = order(keep_order, plan.scan.desc);
             Ok(FetchPlan { dag, ranges, order, rows_wanted: rows_wanted(&plan.cop) })
         })?;
         Ok(CopReader {
@@ -163,8 +164,17 @@ fn table_request(
         .search_width(search_width)
         .steps(&plan.cop)?
         .encode_for(ctx, &Accounting::nodes_only(plan.scan.base.id, &plan.cop));
-    let order = order(plan.scan.keep_order, plan.scan.desc);
+    let is_source = !plan.scan.reads_columns() && feeds_write(ctx, &plan.scan.ranges, &plan.cop);
+    let order = order(plan.scan.keep_order || is_source, plan.scan.desc);
     Ok(FetchPlan { dag, ranges, order, rows_wanted: rows_wanted(&plan.cop) })
+}
+
+/// Whether a write may receive the rows of a scan one by one. Generated IDs, variables, triggers and duplicates make
+/// their order visible, so it must be that of the key however many pages and regions they fill.
+fn feeds_write(ctx: &ReadContext, ranges: &Ranges, steps: &[CopNode]) -> bool {
+    let passes_rows =
+        |step: &CopNode| matches!(step.op, CopOp::Selection(_) | CopOp::Projection(_) | CopOp::Limit(_));
+    ctx.exec.eval.in_dml && !matches!(ranges, Ranges::Lookup { .. }) && steps.iter().all(passes_rows)
 }
 
 fn filtered_columns(plan: &TableReader) -> Vec<Option<usize>> {

@@ -160,6 +160,8 @@ mod wide_rows;
 mod workers;
 #[path = "session/write_counts.rs"]
 mod write_counts;
+#[path = "session/write_order.rs"]
+mod write_order;
 #[path = "session/written_rows.rs"]
 mod written_rows;
 

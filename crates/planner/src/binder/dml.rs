@@ -72,6 +72,10 @@ pub(crate) struct WriteTarget {
 }
 
 impl WriteTarget {
+    fn sets_variable(&self) -> bool {
+        self.assignments.iter().flat_map(|own| &own.value).any(Expr::sets_variable)
+    }
+
     fn changes_unique_key(&self) -> bool {
         let info = &self.table.source.info;
         let is_changed = |offset: usize| {
@@ -82,7 +86,8 @@ impl WriteTarget {
     }
 }
 
-/// Unique keys are checked row by row, so `SET position = position - 1` depends on the order of the rows.
+/// Unique keys are checked row by row, so `SET position = position - 1` depends on the order of the rows, as does
+/// `SET position = (@n := @n + 1)`.
 fn keep_key_order(mut plan: &mut Logical) {
     loop {
         plan = match plan {
@@ -228,7 +233,7 @@ impl Binder<'_> {
             self.note_target(note, TableAccess::Update);
         }
         if let ([target], [_], []) = (&targets[..], &notes[..], &update.order_by[..])
-            && target.changes_unique_key()
+            && (target.changes_unique_key() || target.sets_variable())
         {
             keep_key_order(&mut env.plan);
         }

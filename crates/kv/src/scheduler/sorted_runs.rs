@@ -104,7 +104,6 @@ impl Scheduler {
         let mut running = VecDeque::<JoinHandle<Result<(), CommandError>>>::new();
         let result = async {
             loop {
-                self.yield_to_compaction().await;
                 if running.len() == RUNS_PARALLEL_MAX
                     && let Some(oldest) = running.pop_front()
                 {
@@ -125,6 +124,7 @@ impl Scheduler {
                     }
                 };
                 let Some(run) = run else { return Ok::<_, CommandError>(()) };
+                self.yield_to_compaction().await;
                 from.clone_from(&run.0.end);
                 let task = Arc::clone(self).resolve_span(enter()?, run, start_ts, commit_ts);
                 running.push_back(tokio::spawn(inherit(task)));

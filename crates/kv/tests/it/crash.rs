@@ -88,11 +88,7 @@ async fn only_a_large_commit_waits_for_compaction() {
     engine.is_behind.store(true, Ordering::SeqCst);
     let commit = kvrpcpb::ResolveLockRequest { start_version: 30, commit_version: 31, ..Default::default() };
     assert_eq!(store.resolve(commit).await, None);
-    assert_eq!(
-        began.elapsed().as_secs(),
-        17,
-        "the second phase waits before its runs, and before its batches"
-    );
+    assert_eq!(began.elapsed().as_secs(), 12, "the second phase waits once for its only write");
 }
 
 #[tokio::test]

@@ -61,6 +61,15 @@ pub struct Fragment {
     pub is_worth_keeping: bool,
 }
 
+impl Fragment {
+    /// Makes a columnar scan return changed rows in their places, instead of at the end of each page.
+    pub(crate) fn keep_columnar_order(&mut self) {
+        let mut dag = tipb::DagRequest::decode(self.data.clone()).expect("the request was encoded here");
+        dag.flags &= !FLAG_ANY_ORDER;
+        self.data = dag.encode_to_vec().into();
+    }
+}
+
 /// In which form an index gives the strings of a clustered primary key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HandleForm {

@@ -6,7 +6,8 @@
 //!
 //! Pages always come out in the order in which they were asked for, so equal data gives equal streams however fast each
 //! store is. An ordered stream asks for the rest of a task before what lies behind it; an unordered one asks for it in
-//! turn, so that every region under way has a page under way.
+//! turn, so that every region under way has a page under way. A stream whose order is not required by the plan, but is
+//! visible ([`Fetch::keep_order`]), is ordered and is still cut into pieces.
 //!
 //! Requests go on by themselves (`prefetch`) and stop with the stream. Memory is bounded by the number of tasks under
 //! way times the size of a page. Where memory runs short fewer tasks are under way, which may change the order of an
@@ -102,6 +103,7 @@ pub struct Fetch {
     in_flight: FuturesOrdered<Prefetch<Page>>,
     filters: RuntimeFilters,
     parallel_max: usize,
+    keeps_order: bool,
     /// Pages that are still to be fetched one at a time.
     serial_pages: u32,
     /// Rows of the first page of an ordered scan without a known limit.
@@ -130,6 +132,8 @@ struct Pending {
 struct Page {
     chunks: Vec<Chunk>,
     rest: Vec<Pending>,
+    /// Replaces `rest` if its requests have been sent already.
+    begun: Vec<Prefetch<Page>>,
 }
 
 impl Fetch {
@@ -148,15 +152,16 @@ impl Fetch {
                 accounting,
                 tikv: (ctx.protocol.target == PushdownTarget::Tikv).then(|| TikvPages::of(&plan.dag)),
             }),
-            plan: Some(plan),
             waiting: VecDeque::new(),
             in_flight: FuturesOrdered::new(),
             filters: RuntimeFilters::default(),
             parallel_max: if is_short { 1 } else { ctx.scan_concurrency.max(1) },
+            keeps_order: plan.order != FetchOrder::Any,
             serial_pages: 0,
             ordered_page_rows: PAGE_ROWS_FIRST_ORDERED,
             ready: VecDeque::new(),
             memory: ctx.exec.memory.child("Fetch").reservation(),
+            plan: Some(plan),
         }
     }
 
@@ -188,6 +193,13 @@ impl Fetch {
         }
     }
 
+    /// Returns the rows in the order of the ranges. Must be called before the first request.
+    pub(crate) fn keep_order(&mut self) {
+        if !std::mem::replace(&mut self.keeps_order, true) && self.shared.accounting.columnar_scan.is_some() {
+            Arc::get_mut(&mut self.shared).expect("no request has been sent").dag.keep_columnar_order();
+        }
+    }
+
     /// Locates the ranges and sends the first requests.
     pub async fn start(&mut self) -> Result<(), ExecError> {
         let Some(plan) = self.plan.take() else {
@@ -211,7 +223,12 @@ impl Fetch {
         }
         // Every task decodes the runtime filters and returns its own partial aggregates. Divide the limit among the
         // regions, so that a scan that already has many tasks does not multiply that overhead.
-        let pieces_max = pieces_max.div_ceil(self.waiting.len().max(1) as u32).max(pieces_max.min(2));
+        let regions = self.waiting.len().max(1) as u32;
+        let pieces_max = match self.keeps_order {
+            // All pieces are in flight at once.
+            true => (pieces_max.min(self.affordable_tasks() as u32) / regions).max(1),
+            false => pieces_max.div_ceil(regions).max(pieces_max.min(2)),
+        };
         self.waiting.iter_mut().for_each(|pending| pending.pieces_max = pieces_max);
         if self.shared.order == FetchOrder::Descending {
             self.waiting.make_contiguous().reverse();
@@ -262,22 +279,22 @@ impl Fetch {
                 offset += rows;
             }
         }
+        page.begun.into_iter().rev().for_each(|piece| self.in_flight.push_front(piece));
         // The next page is probably not needed, so it waits until it is.
         if self.serial_pages > 0 && self.in_flight.is_empty() {
             page.rest.into_iter().rev().for_each(|pending| self.waiting.push_front(pending));
             return Ok(());
         }
         for pending in page.rest.into_iter().rev() {
-            match self.shared.order {
-                FetchOrder::Any => self.waiting.push_front(pending),
-                FetchOrder::Ascending | FetchOrder::Descending => {
-                    let page = fetch_page(
-                        Arc::clone(&self.shared),
-                        self.filters.request(&self.shared.dag.data),
-                        pending,
-                    );
-                    self.in_flight.push_front(Prefetch::beside(page));
-                }
+            if self.keeps_order {
+                let page = fetch_page(
+                    Arc::clone(&self.shared),
+                    self.filters.request(&self.shared.dag.data),
+                    pending,
+                );
+                self.in_flight.push_front(Prefetch::beside(page));
+            } else {
+                self.waiting.push_front(pending);
             }
         }
         self.send_waiting();
@@ -288,15 +305,21 @@ impl Fetch {
         if self.serial_pages > 0 { 1 } else { self.parallel_max }
     }
 
+    fn affordable_tasks(&self) -> usize {
+        (self.shared.ctx.exec.memory.room() / TASK_ROOM_BYTES).clamp(1, self.parallel_max() as u64) as usize
+    }
+
     /// Fills up what is under way.
     fn send_waiting(&mut self) {
-        let affordable =
-            (self.shared.ctx.exec.memory.room() / TASK_ROOM_BYTES).clamp(1, self.parallel_max() as u64);
-        while self.in_flight.len() < affordable as usize
+        let affordable = self.affordable_tasks();
+        while self.in_flight.len() < affordable
             && let Some(pending) = self.waiting.pop_front()
         {
-            let page =
-                fetch_page(Arc::clone(&self.shared), self.filters.request(&self.shared.dag.data), pending);
+            let (shared, request) = (Arc::clone(&self.shared), self.filters.request(&self.shared.dag.data));
+            let page = match self.keeps_order && pending.pieces_max > 1 {
+                true => Either::Left(Box::pin(fetch_and_begin_pieces(shared, request, pending))),
+                false => Either::Right(fetch_page(shared, request, pending)),
+            };
             let is_awaited = self.in_flight.is_empty() && self.ready.is_empty();
             self.in_flight.push_back(if is_awaited {
                 Prefetch::awaited(page)
@@ -305,6 +328,18 @@ impl Fetch {
             });
         }
     }
+}
+
+/// Fetches the first page of a region in an ordered stream. If its pieces waited for their turn, only one region
+/// would be scanned at a time.
+async fn fetch_and_begin_pieces(
+    shared: Arc<Shared>,
+    request: Bytes,
+    pending: Pending,
+) -> Result<Page, ExecError> {
+    let Page { chunks, rest, .. } = fetch_page(Arc::clone(&shared), request.clone(), pending).await?;
+    let begin = |piece| Prefetch::beside(fetch_page(Arc::clone(&shared), request.clone(), piece));
+    Ok(Page { chunks, rest: Vec::new(), begun: rest.into_iter().map(begin).collect() })
 }
 
 /// Sends one request and reads its answer.
@@ -343,7 +378,7 @@ async fn fetch_page(shared: Arc<Shared>, request: Bytes, mut pending: Pending) -
         scanned.unwrap_or(0),
         chunks.iter().map(Chunk::num_rows).sum(),
     );
-    Ok(Page { chunks, rest })
+    Ok(Page { chunks, rest, begun: Vec::new() })
 }
 
 /// The response, the rest of the task, and the number of keys scanned unless the result was cached.

@@ -243,6 +243,10 @@ impl Operator for WholeReader {
         self.reader.expect_rows(rows);
     }
 
+    fn keep_scan_order(&mut self) {
+        self.reader.keep_scan_order();
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         self.reader.open().await
     }
@@ -389,6 +393,7 @@ impl SlicedReader {
             (plan, _) => range_reader(&self.ctx, plan, (slice, pairs), false, locker)?,
         };
         if let Some(reader) = &mut self.current {
+            reader.keep_scan_order();
             reader.open().await?;
         }
         Ok(true)
@@ -401,6 +406,7 @@ impl SlicedReader {
         self.current = range_reader(&self.ctx, &self.plan, (slice.clone(), None), false, Some(locker))?;
         let (mut chunks, mut rows) = (VecDeque::new(), 0);
         if let Some(reader) = &mut self.current {
+            reader.keep_scan_order();
             reader.open().await?;
             while rows < self.wanted
                 && let Some(chunk) = reader.next().await?

@@ -287,6 +287,8 @@ async fn read_by_fragment(
     places.dedup();
     let plan = FetchPlan { dag, ranges: place_ranges(&places), order: FetchOrder::Any, rows_wanted: None };
     let mut fetch = Fetch::accounted(ctx, plan, accounting);
+    // The order within a batch must not depend on the size of its pages.
+    fetch.keep_order();
     let bytes_max = (ctx.exec.memory.room() / BATCHES_IN_ROOM * 2).max(page_bytes(&ctx.snapshot) as u64);
     let (mut chunks, mut bytes) = (Vec::new(), 0);
     while let Some(chunk) = fetch.next().await? {
@@ -394,6 +396,10 @@ impl Operator for IndexLookUpReader {
             self.batch_rows =
                 rows.saturating_add(rows / 2).max(BATCH_ROWS_MIN).min(self.batch_rows as u64) as usize;
         }
+    }
+
+    fn keep_scan_order(&mut self) {
+        self.index.keep_order();
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {

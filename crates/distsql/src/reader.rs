@@ -96,8 +96,7 @@ impl CopReader {
             let dag = DagBuilder::index_scan(ctx, &plan.table.info, &plan.scan)?
                 .steps(&plan.cop)?
                 .encode_for(ctx, accounting);
-            let keep_order = plan.scan.keep_order || feeds_write(ctx, &plan.scan.ranges, &plan.cop);
-            let order = order(keep_order, plan.scan.desc);
+            let order = order(plan.scan.keep_order, plan.scan.desc);
             Ok(FetchPlan { dag, ranges, order, rows_wanted: rows_wanted(&plan.cop) })
         })?;
         Ok(CopReader {
@@ -127,6 +126,10 @@ impl Operator for CopReader {
 
     fn expect_rows(&mut self, rows: u64) {
         self.scan.expect_rows(rows);
+    }
+
+    fn keep_scan_order(&mut self) {
+        self.scan.keep_order();
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {
@@ -164,17 +167,8 @@ fn table_request(
         .search_width(search_width)
         .steps(&plan.cop)?
         .encode_for(ctx, &Accounting::nodes_only(plan.scan.base.id, &plan.cop));
-    let is_source = !plan.scan.reads_columns() && feeds_write(ctx, &plan.scan.ranges, &plan.cop);
-    let order = order(plan.scan.keep_order || is_source, plan.scan.desc);
+    let order = order(plan.scan.keep_order, plan.scan.desc);
     Ok(FetchPlan { dag, ranges, order, rows_wanted: rows_wanted(&plan.cop) })
-}
-
-/// Whether a write may receive the rows of a scan one by one. Generated IDs, variables, triggers and duplicates make
-/// their order visible, so it must be that of the key however many pages and regions they fill.
-fn feeds_write(ctx: &ReadContext, ranges: &Ranges, steps: &[CopNode]) -> bool {
-    let passes_rows =
-        |step: &CopNode| matches!(step.op, CopOp::Selection(_) | CopOp::Projection(_) | CopOp::Limit(_));
-    ctx.exec.eval.in_dml && !matches!(ranges, Ranges::Lookup { .. }) && steps.iter().all(passes_rows)
 }
 
 fn filtered_columns(plan: &TableReader) -> Vec<Option<usize>> {

@@ -275,6 +275,10 @@ impl Scan {
         self.rest.iter_mut().for_each(|rest| rest.expect_rows(rows));
     }
 
+    pub(crate) fn keep_order(&mut self) {
+        self.rest.iter_mut().for_each(|rest| rest.keep_order());
+    }
+
     /// Whether the next rows need a request.
     pub(crate) fn must_fetch(&self) -> bool {
         self.is_drained() && self.rest.is_some()

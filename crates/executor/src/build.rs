@@ -1,6 +1,7 @@
 //! Plans to operators, for SQL nodes ([`Builder`]) and for the fragments that stores run ([`build_step`]).
 
 mod join;
+mod scan_order;
 mod stage;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use tidewater_expr::{AggregateFunction, StoredFunction, TableFunction};
 use tidewater_plan::{self as plan, CopOp, PhysicalPlan};
 use tidewater_types::{Datum, deeper};
 
+use self::scan_order::ScanOrder;
 use crate::apply::{RunSlots, can_run_ahead};
 use crate::operator_rows::{OperatorRows, counted};
 use crate::sample::Sample;
@@ -99,6 +101,7 @@ pub struct Builder<L> {
     run_slots: Option<RunSlots>,
     workers: Workers,
     level: Level,
+    scan_order: ScanOrder,
     rows: Option<OperatorRows>,
     /// The address of the node that applies the statement's LIMIT, and the count of the rows that it skips.
     skipped: Option<(usize, Arc<AtomicU64>)>,
@@ -152,6 +155,7 @@ impl<L: Leaves> Builder<L> {
             run_slots: None,
             workers,
             level: Level::default(),
+            scan_order: ScanOrder::default(),
             rows: None,
             skipped: None,
         }
@@ -177,6 +181,12 @@ impl<L: Leaves> Builder<L> {
         (*address == std::ptr::from_ref(node).addr()).then(|| Arc::clone(count))
     }
 
+    /// Declares that the order of a plan's result is visible, to a client or to a write.
+    #[doc(hidden)]
+    pub fn keep_scan_order(&mut self) {
+        self.scan_order = ScanOrder::visible();
+    }
+
     /// Counts the rows of all operators that are built from now on.
     pub fn count_rows(&mut self, rows: OperatorRows) {
         self.rows = Some(rows);
@@ -187,7 +197,7 @@ impl<L: Leaves> Builder<L> {
         let level = self.level.0.fetch_add(1, Ordering::Relaxed);
         // A reader of few rows reads them while it is built.
         let timed = self.stats_of(plan).map(|stats| (stats, tokio::time::Instant::now()));
-        let operator = deeper(|| self.node(plan));
+        let operator = deeper(|| self.scan_order.below(plan, || self.node(plan)));
         if let Some((stats, started)) = timed {
             stats.add(0, 0, started.elapsed());
         }
@@ -216,7 +226,10 @@ impl<L: Leaves> Builder<L> {
             Some(keys) => self.leaves.lookup(plan, keys)?,
             None => self.leaves.reader(plan)?,
         };
-        if let Some(reader) = reader {
+        if let Some(mut reader) = reader {
+            if self.scan_order.is_visible() {
+                reader.keep_scan_order();
+            }
             return Ok(reader);
         }
         // Leaves that cannot run fragments on stores get the same rows from a single task.

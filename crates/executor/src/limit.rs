@@ -39,6 +39,10 @@ impl Operator for Limit {
         self.child.schema()
     }
 
+    fn keep_scan_order(&mut self) {
+        self.child.keep_scan_order();
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         // `LIMIT 0` must not cost a scan.
         if self.left == 0 { Ok(()) } else { self.child.open().await }

@@ -22,6 +22,9 @@ pub trait Operator: Send {
     fn allow_dictionaries(&mut self, _columns: &[usize]) {}
     /// Hints that about this many rows will be taken, so reading far ahead is wasted. Called before `open`.
     fn expect_rows(&mut self, _rows: u64) {}
+    /// Asks a reader for its rows in the order of the keys that it scans. Called before `open`.
+    #[doc(hidden)]
+    fn keep_scan_order(&mut self) {}
     /// Prepares the operator and its children; called once before the first `next`.
     async fn open(&mut self) -> Result<(), ExecError>;
     /// Divides the work among at most `workers` open operators, which replace this one and together return its rows

@@ -106,6 +106,8 @@ mod retried_statements;
 mod row_locks;
 #[path = "session/rules.rs"]
 mod rules;
+#[path = "session/scan_order.rs"]
+mod scan_order;
 #[path = "session/schema_changes.rs"]
 mod schema_changes;
 #[path = "session/settings.rs"]
@@ -160,8 +162,6 @@ mod wide_rows;
 mod workers;
 #[path = "session/write_counts.rs"]
 mod write_counts;
-#[path = "session/write_order.rs"]
-mod write_order;
 #[path = "session/written_rows.rs"]
 mod written_rows;
 

@@ -253,6 +253,10 @@ impl Operator for MatchingReader {
         self.reader.expect_rows(rows);
     }
 
+    fn keep_scan_order(&mut self) {
+        self.reader.keep_scan_order();
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         self.reader.open().await
     }

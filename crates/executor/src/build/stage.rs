@@ -35,6 +35,13 @@ impl<L: Leaves> Builder<L> {
             bottom = child;
             nodes.push(bottom);
         }
+        // The workers of a filter would reorder its scan.
+        if self.scan_order.is_visible()
+            && matches!(bottom, PhysicalPlan::Selection(_))
+            && nodes.iter().all(is_per_row)
+        {
+            return Ok(None);
+        }
         let mut workers =
             nodes.iter().filter_map(|node| self.workers.of(node)).min().unwrap_or(self.workers.sorts);
         if nodes.iter().any(|node| matches!(node, PhysicalPlan::Projection(_))) {
@@ -53,8 +60,8 @@ impl<L: Leaves> Builder<L> {
         };
         let mut steps: Vec<Step> = nodes.iter().enumerate().map(step).collect();
         let (ctx, merging) = (steps[0].ctx.clone(), make_partial(&mut steps[0].plan));
-        let exchange =
-            Box::new(self.exchange(&ctx, bottom, steps, workers)?.merged_by(order).reporting_to(stats));
+        let exchange = self.scan_order.ignored(|| self.exchange(&ctx, bottom, steps, workers))?;
+        let exchange = Box::new(exchange.merged_by(order).reporting_to(stats));
         Ok(Some(match merging {
             Some((keys, finals)) => Box::new(HashAggregate::new(&ctx, exchange, keys, finals)?),
             None => exchange,
@@ -115,6 +122,10 @@ impl<L: Leaves> Builder<L> {
         let rows = Box::new(Exchange::over_parts(ctx, join, workers, |_, [rows]| Ok(rows))?);
         Exchange::by_keys(ctx, rows, compile_keys(&keys)?.0, workers, move |_, [rows]| stack(&steps, rows))
     }
+}
+
+fn is_per_row(plan: &&PhysicalPlan) -> bool {
+    matches!(plan, PhysicalPlan::Selection(_) | PhysicalPlan::Projection(_))
 }
 
 /// Returns the expressions of a node that uses its input only through them.

@@ -466,6 +466,7 @@ impl Session {
             },
             workers,
         );
+        builder.keep_scan_order();
         builder.projection_workers_max = self.env.vars.hot.projection_concurrency.unwrap_or(usize::MAX);
         if self.env.db.shortcuts.has(Shortcut::SubqueryCache) {
             builder.apply_cache_bytes = self.env.vars.hot.apply_cache_bytes;

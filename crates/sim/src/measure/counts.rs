@@ -18,8 +18,8 @@ const NODES: usize = 3;
 const TABLE: &str = "sbtest";
 /// Covers what follows an acknowledgment: commits of keys, delayed appends and commit notices.
 const AFTERMATH: Duration = Duration::from_millis(30);
-/// A Raft heartbeat can delay a transaction, so each figure is the least of this many.
-const TRIALS: usize = 2;
+/// A Raft heartbeat can delay a transaction, or add messages and syncs, so each figure is the least of this many.
+const TRIALS: usize = 4;
 /// Fills the caches, wakes the regions and lets the leaders learn which follower they need.
 const WARM_UP: usize = 4;
 
@@ -109,7 +109,7 @@ impl Client<'_> {
         Ok(row)
     }
 
-    /// Returns the fastest of the transactions during which nothing else wrote.
+    /// Returns the least costs of the transactions during which nothing else wrote.
     async fn measure(&mut self, latency: Latency) -> Result<(Duration, Counts), MeasureError> {
         self.links.set_latency(latency);
         let mut trials = Vec::new();
@@ -119,8 +119,14 @@ impl Client<'_> {
             sleep(AFTERMATH).await;
             trials.extend(Some((elapsed, self.links.take_counts())).filter(|(_, all)| !all.has_other_writes));
         }
-        let cost = |(elapsed, counts): &(Duration, Counts)| (*elapsed, counts.syncs, counts.notices);
-        Ok(trials.into_iter().min_by_key(cost).expect("there were trials"))
+        trials.sort_by_key(|(elapsed, _)| *elapsed);
+        let least = trials.into_iter().reduce(|(elapsed, mut least), (_, other)| {
+            least.appends = least.appends.min(other.appends);
+            least.notices = least.notices.min(other.notices);
+            least.syncs = least.syncs.min(other.syncs);
+            (elapsed, least)
+        });
+        Ok(least.expect("there were trials"))
     }
 
     /// Returns the time until the acknowledgment.

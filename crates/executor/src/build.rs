@@ -197,7 +197,7 @@ impl<L: Leaves> Builder<L> {
         let level = self.level.0.fetch_add(1, Ordering::Relaxed);
         // A reader of few rows reads them while it is built.
         let timed = self.stats_of(plan).map(|stats| (stats, tokio::time::Instant::now()));
-        let operator = deeper(|| self.scan_order.below(plan, || self.node(plan)));
+        let operator = deeper(|| self.scan_order.below(&[plan], || self.node(plan)));
         if let Some((stats, started)) = timed {
             stats.add(0, 0, started.elapsed());
         }

@@ -1,11 +1,11 @@
 //! Decides which scans return their rows in key order although the plan requires no order.
 //!
 //! Applications rely on MySQL's order when they page with `OFFSET`, number rows or copy a table. Scans below joins,
-//! groups and sorts are exempt, because they run faster if their pages can arrive in any order.
+//! sorts and most aggregates are exempt, because they run faster if their pages can arrive in any order.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tidewater_expr::Expr;
+use tidewater_expr::{AggregateCall, AggregateFunction, Expr};
 use tidewater_plan::PhysicalPlan;
 
 /// Whether the order of the node that is being built can affect the result. A clone keeps the current value.
@@ -27,19 +27,11 @@ impl ScanOrder {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Runs `build` with the value that applies to the inputs of `plan`.
-    pub(super) fn below<T>(&self, plan: &PhysicalPlan, build: impl FnOnce() -> T) -> T {
-        self.with(uses_input_order(plan).unwrap_or(self.is_visible()), build)
-    }
-
-    /// Runs `build` for an input whose order is lost.
-    pub(super) fn ignored<T>(&self, build: impl FnOnce() -> T) -> T {
-        self.with(false, build)
-    }
-
-    fn with<T>(&self, is_visible: bool, build: impl FnOnce() -> T) -> T {
+    /// Runs `build` with the value that applies below `nodes`, each of which is the input of the one before it.
+    pub(super) fn below<T>(&self, nodes: &[&PhysicalPlan], build: impl FnOnce() -> T) -> T {
         let above = self.is_visible();
-        self.0.store(is_visible, Ordering::Relaxed);
+        let lowest = nodes.iter().rev().find_map(|node| uses_input_order(node));
+        self.0.store(lowest.unwrap_or(above), Ordering::Relaxed);
         let built = build();
         self.0.store(above, Ordering::Relaxed);
         built
@@ -52,11 +44,16 @@ fn uses_input_order(plan: &PhysicalPlan) -> Option<bool> {
         PhysicalPlan::Limit(_) | PhysicalPlan::Window(_) => Some(true),
         PhysicalPlan::Projection(node) => node.exprs.iter().any(Expr::sets_variable).then_some(true),
         PhysicalPlan::Selection(node) => node.conditions.iter().any(Expr::sets_variable).then_some(true),
-        PhysicalPlan::HashAgg(_)
-        | PhysicalPlan::StreamAgg(_)
-        | PhysicalPlan::Sort(_)
-        | PhysicalPlan::TopN(_)
-        | PhysicalPlan::HashJoin(_) => Some(false),
+        PhysicalPlan::HashAgg(node) | PhysicalPlan::StreamAgg(node) => {
+            Some(node.aggregates.iter().any(lists_rows))
+        }
+        PhysicalPlan::Sort(_) | PhysicalPlan::TopN(_) | PhysicalPlan::HashJoin(_) => Some(false),
         _ => None,
     }
+}
+
+/// Whether the result of an aggregate shows the order of its rows.
+fn lists_rows(call: &AggregateCall) -> bool {
+    use AggregateFunction::{GroupConcat, JsonArrayAgg, JsonObjectAgg};
+    matches!(call.function, GroupConcat | JsonArrayAgg | JsonObjectAgg) && call.order_by.is_empty()
 }

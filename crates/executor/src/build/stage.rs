@@ -60,7 +60,7 @@ impl<L: Leaves> Builder<L> {
         };
         let mut steps: Vec<Step> = nodes.iter().enumerate().map(step).collect();
         let (ctx, merging) = (steps[0].ctx.clone(), make_partial(&mut steps[0].plan));
-        let exchange = self.scan_order.ignored(|| self.exchange(&ctx, bottom, steps, workers))?;
+        let exchange = self.scan_order.below(&nodes, || self.exchange(&ctx, bottom, steps, workers))?;
         let exchange = Box::new(exchange.merged_by(order).reporting_to(stats));
         Ok(Some(match merging {
             Some((keys, finals)) => Box::new(HashAggregate::new(&ctx, exchange, keys, finals)?),

@@ -41,6 +41,7 @@ async fn rows_are_numbered_and_replaced_in_key_order() {
         ("SELECT SUM(n <> id) FROM (SELECT id, ROW_NUMBER() OVER () AS n FROM t) AS d", "0"),
         ("SET @n = 0; SELECT SUM(n <> id) FROM (SELECT id, @n := @n + 1 AS n FROM t) AS d", "0"),
         ("SELECT MAX(id) FROM (SELECT id FROM t WHERE k <= SLEEP(0) LIMIT 8500) AS d", "8500"),
+        ("SELECT JSON_EXTRACT(JSON_ARRAYAGG(id), '$[8499]') + 0 FROM t", "8500"),
         ("SET @n = 0; UPDATE t SET k = (@n := @n + 1); SELECT SUM(k <> id) FROM t", "0"),
     ] {
         assert_eq!(values(&mut session, statement).await, expected, "{statement}");

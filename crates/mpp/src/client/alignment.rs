@@ -106,7 +106,7 @@ impl KeyFormat {
             Some(_) => i64::MIN.to_be_bytes().to_vec(),
             None => encoded_zero(&column.field_type),
         };
-        Some(Self::new(table.id.unpartitioned(), &zero))
+        Some(Self::new(table.whole(), &zero))
     }
 
     /// `zero` is the encoded value 0.

@@ -8,7 +8,7 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row};
 use tokio::time::{Instant, sleep};
 
-use crate::cluster_process::{ClusterProcess, accepted};
+use crate::cluster_process::{ClusterProcess, Part, accepted, free_port};
 use crate::server_process::ServerProcess;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -156,6 +156,28 @@ async fn the_loss_of_a_store_never_shortens_an_mpp_result() {
     await_successes().await;
     drop(successes);
     querying.await.unwrap();
+}
+
+#[tokio::test]
+async fn a_dedicated_store_builds_and_serves_a_replica() {
+    let (cluster, folder) = (ClusterProcess::start(1), tempfile::tempdir().unwrap());
+    let (address, pd) = (format!("127.0.0.1:{}", free_port()), cluster.pd_address());
+    let place =
+        ["--addr", &address, "--status-addr", "127.0.0.1:0", "--data-dir", folder.path().to_str().unwrap()];
+    let _store = Part::start(
+        "columnar",
+        &[&["store", "--labels", "engine=tiflash", "--pd", &pd], &place[..]].concat(),
+    );
+    let conn = &mut accepted(&cluster.options()).await;
+    let expected = create_replicated(conn, 300).await;
+    // SQL nodes notice a new store within seconds.
+    let files = folder.path().join("kv/columnar");
+    wait_until("the store has files", async || {
+        fs::read_dir(&files).is_ok_and(|mut all| all.next().is_some())
+    })
+    .await;
+    wait_for_files(conn, CHECKSUM).await;
+    assert_eq!(checksum(conn, "tiflash").await, expected);
 }
 
 /// Returns the checksum of the rows, and leaves the session reading columns.

@@ -61,12 +61,14 @@ impl StoreKind {
     }
 }
 
+/// TiFlash's compute nodes are labeled `tiflash_compute`.
+pub(crate) fn is_tiflash(store: &Store) -> bool {
+    store.labels.iter().any(|label| label.key == "engine" && label.value.starts_with("tiflash"))
+}
+
 fn holds_rows(store: &Store) -> bool {
-    // TiFlash's compute nodes are labeled `tiflash_compute`.
-    let is_tiflash =
-        store.labels.iter().any(|label| label.key == "engine" && label.value.starts_with("tiflash"));
     // A rebuilt PD knows only the ID of a store until that store has started again.
-    !is_tiflash
+    !is_tiflash(store)
         && !store.address.is_empty()
         && store.state() != StoreState::Tombstone
         && !store.physically_destroyed

@@ -6,10 +6,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use tidewater_proto::{PdError, PdService, StoreConnector, StoreService, TransportError, metapb, pdpb};
 
-/// TiFlash's compute nodes are labeled `tiflash_compute`.
-fn is_tiflash(store: &metapb::Store) -> bool {
-    store.labels.iter().any(|label| label.key == "engine" && label.value.starts_with("tiflash"))
-}
+use crate::store_kind::{StoreKind, is_tiflash};
 
 pub(crate) struct Stores {
     pd: Arc<dyn PdService>,
@@ -60,12 +57,13 @@ impl Stores {
         self.open.write().remove(&store_id);
     }
 
-    /// All stores that are not gone, except TiFlash, in the order of their ids.
-    pub(crate) async fn all(&self) -> Result<Vec<u64>, PdError> {
+    /// All stores that are not gone, in the order of their ids. Beside TiKV this omits TiFlash, which does not serve
+    /// our requests. Our own columnar stores have the same label, and do.
+    pub(crate) async fn all(&self, kind: StoreKind) -> Result<Vec<u64>, PdError> {
         let request = pdpb::GetAllStoresRequest { exclude_tombstone_stores: true, ..Default::default() };
         let stores = self.pd.get_all_stores(request).await?.stores;
-        let mut ids: Vec<u64> =
-            stores.iter().filter(|store| !is_tiflash(store)).map(|store| store.id).collect();
+        let serves_requests = |store: &&metapb::Store| kind != StoreKind::Tikv || !is_tiflash(store);
+        let mut ids: Vec<u64> = stores.iter().filter(serves_requests).map(|store| store.id).collect();
         ids.sort_unstable();
         Ok(ids)
     }

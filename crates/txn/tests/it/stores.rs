@@ -238,6 +238,11 @@ async fn a_sleeping_leader_completes_an_interrupted_and_slow_snapshot() {
     for name in ["a", "tiflash", "columnar"] {
         stores.start(name).await;
     }
+    assert_eq!(
+        stores.client.store_ids().await.unwrap().len(),
+        3,
+        "stores with either label receive requests"
+    );
     for piece in 0..3 {
         let mut txn = stores.client.begin(TxnOptions::default()).await.unwrap();
         txn.put(Key::new(format!("k{piece}")), vec![0_u8; 1 << 20]).unwrap();

@@ -64,7 +64,8 @@ pub struct Fragment {
 impl Fragment {
     /// Makes a columnar scan return changed rows in their places, instead of at the end of each page.
     pub(crate) fn keep_columnar_order(&mut self) {
-        let mut dag = tipb::DagRequest::decode(self.data.clone()).expect("the request was encoded here");
+        // The store reports a request that is nested too deeply to decode.
+        let Ok(mut dag) = tipb::DagRequest::decode(self.data.clone()) else { return };
         dag.flags &= !FLAG_ANY_ORDER;
         self.data = dag.encode_to_vec().into();
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  prewrite:  latch the span ─► check the keys in one pass ─► ingest the locks
-//!  resolve:   recall or find a run ─► latch its span ─► ingest the versions ─► remove the locks with one tombstone
+//!  resolve:   recall or find a run ─► latch its span ─► ingest the versions ─► delete the range of locks
 //! ```
 //!
 //! The runs bypass the log, the memtables and the writer thread, so small commits do not queue behind them. Neither

@@ -128,7 +128,7 @@ impl TxnClient {
 
     /// The stores that have not been removed, in ascending order.
     pub async fn store_ids(&self) -> Result<Vec<u64>, TxnError> {
-        self.cluster.stores.all(self.cluster.store_kind).await.map_err(TxnError::Pd)
+        self.cluster.all_stores().await
     }
 
     /// The connection to a store, without retries. Call [`Self::avoid_store`] if it breaks.
@@ -221,7 +221,7 @@ impl TxnClient {
         let command = kvrpcpb::UnsafeDestroyRangeRequest { context: None, start_key: start, end_key: end };
         // A store that fails must not hold up the others, whose replicas would differ for as long as it is down.
         let mut result = Ok(());
-        for store_id in self.cluster.stores.all(self.cluster.store_kind).await.map_err(TxnError::Pd)? {
+        for store_id in self.cluster.all_stores().await? {
             result = result.and(self.destroy_on(store_id, &command).await);
         }
         result
@@ -284,7 +284,7 @@ impl TxnClient {
         if self.cluster.is_tikv() {
             return Ok(());
         }
-        let stores = self.cluster.stores.all(self.cluster.store_kind).await.map_err(TxnError::Pd)?;
+        let stores = self.cluster.all_stores().await?;
         for task in self.split_ranges(ranges).await? {
             let region = self.collect_region(task.region.start(), in_force, &Default::default()).await?;
             for store_id in stores.iter().copied().filter(|store_id| region.has_peer_on(*store_id)) {

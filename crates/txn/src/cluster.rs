@@ -136,6 +136,11 @@ impl Cluster {
         self.store_kind == StoreKind::Tikv
     }
 
+    /// The stores that serve our requests, in the order of their ids.
+    pub(crate) async fn all_stores(&self) -> Result<Vec<u64>, TxnError> {
+        self.stores.all(self.store_kind).await.map_err(TxnError::Pd)
+    }
+
     pub(crate) fn backoff(&self, budget: Duration) -> Backoff {
         let number = self.backoffs.fetch_add(1, Ordering::Relaxed);
         let mut backoff = Backoff::new(budget, self.config.seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15));

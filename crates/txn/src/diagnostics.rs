@@ -117,7 +117,7 @@ impl TxnClient {
         &self,
         list: &(dyn Fn(u64) -> Listing<'c, T> + Sync),
     ) -> Result<StoreReport<T>, TxnError> {
-        let stores = self.cluster.stores.all(self.cluster.store_kind).await.map_err(TxnError::Pd)?;
+        let stores = self.cluster.all_stores().await?;
         let ask = |id| tokio::time::timeout(STORE_TIMEOUT, list(id));
         let responses = futures::future::join_all(stores.clone().into_iter().map(ask)).await;
         let mut report = StoreReport { items: Vec::new(), warnings: Vec::new() };

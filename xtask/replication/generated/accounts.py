@@ -38,7 +38,8 @@ def _change(c: Context, user: str, new_name: str | None) -> None:
         (f"ALTER USER {user} {_option(c)}",),
         (f"GRANT {privilege} TO {user}{c.maybe(' WITH GRANT OPTION')}",),
         (f"GRANT {privilege} TO {user}", f"REVOKE {privilege} FROM {user}"),
-        (f"GRANT {privilege} TO {role}",),
+        # Without the role, MariaDB can create a user of that name, which would outlive the run.
+        (*c.only(c.is_mariadb, f"CREATE ROLE IF NOT EXISTS {role}"), f"GRANT {privilege} TO {role}"),
         (f"GRANT {role} TO {user}", *c.only(c.chance(0.5), default_role)),
         (f"REVOKE {role} FROM {user}",),
         (f"REVOKE ALL PRIVILEGES, GRANT OPTION FROM {user}",),

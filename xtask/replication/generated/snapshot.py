@@ -69,7 +69,9 @@ def words(expression: str | None) -> str | None:
     """Servers print an expression with their own quotes, parentheses and introducers."""
     if not expression:
         return None
-    text = re.sub(r"_(utf8mb[34]|latin1)\s?(?=\\?')", "", expression, flags=re.IGNORECASE).replace("\\'", "'")
+    text = expression.replace("\\'", "'")
+    text = re.sub(r"_latin1 x'(\w*)'", lambda found: f"'{bytes.fromhex(found[1]).decode('latin1')}'", text)
+    text = re.sub(r"_(utf8mb[34]|latin1)\s?(?=')", "", text, flags=re.IGNORECASE)
     tokens = re.findall(r"'[^']*'|\w+|[^\s\w`\"(),']+", text)
     return " ".join(_literal(token) if "'" in token else SYNONYMS.get(token.lower(), token.lower()) for token in tokens)
 

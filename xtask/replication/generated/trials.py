@@ -236,7 +236,20 @@ class Outbound(Trial):
         self.replica.follow(self.source, position=self.position)
 
     def read(self, server: Server) -> Snapshot:
-        return _without_rewrites(snapshot.take(server, MOVED))
+        facts = _without_rewrites(snapshot.take(server, MOVED))
+        for key, fact in facts.items():
+            if key[0] == "column" and self.replica.name == "mariadb":
+                # See docs/operations/binlog.md for this difference and the next.
+                fact["flags"] = [flag for flag in fact["flags"] if flag != "invisible"]
+        return facts
+
+    def compare(self) -> None:
+        found = self.read(self.replica)
+        flattened = _partitioned(self.compared) - _partitioned(found)
+        if flattened and any(re.search("FULLTEXT|GEOMETRY", statement) for step in self.script for statement in step):
+            for key in [key for key in self.compared if key[0] == "partition" and key[1] in flattened]:
+                del self.compared[key]
+        require_equal(self.compared, found, "the replica")
 
     def recover(self, step: Step, error: str) -> bool:
         if step in self.warned:
@@ -264,6 +277,10 @@ def _without_rewrites(facts: Snapshot) -> Snapshot:
         for key, fact in facts.items()
         if key[0] != "index" or not key[2].startswith("_tidewater_")
     }
+
+
+def _partitioned(facts: Snapshot) -> set[str]:
+    return {key[1] for key in facts if key[0] == "partition"}
 
 
 def _hint(text: str) -> str:

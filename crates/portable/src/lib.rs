@@ -21,7 +21,7 @@ mod view_limits;
 mod view_query;
 
 pub use incompatibility::{Effect, Incompatibility, check_database, check_program, check_table};
-pub use printable::{printable_program, printable_table};
+pub use printable::{printable_foreign_key, printable_program, printable_table};
 pub use table_limits::partitioning_obstacle;
 
 /// Runs the examples of the README as documentation tests.

@@ -1,6 +1,6 @@
 //! Copies of definitions that print correctly for MySQL.
 
-use tidewater_catalog::{InfoSchema, ProgramInfo, TableInfo};
+use tidewater_catalog::{CiName, ForeignKeyInfo, InfoSchema, ProgramInfo, TableInfo};
 use tidewater_ddl::internal::{catalog_text, column_expression_text};
 use tidewater_types::SqlMode;
 
@@ -26,15 +26,30 @@ pub fn printable_table(schema: &InfoSchema, database: &str, table: &TableInfo) -
     for check in &mut table.checks {
         check.expr = catalog_text(&check.expr);
     }
-    for key in &mut table.foreign_keys {
-        if let Some(parent) = schema.table(key.ref_schema.lower(), key.ref_table.lower()) {
-            key.ref_table = parent.name.clone();
-        }
-        if let Some(home) = schema.database(key.ref_schema.lower()) {
-            key.ref_schema = home.name.clone();
-        }
-    }
+    table.foreign_keys =
+        table.foreign_keys.iter().map(|key| printable_foreign_key(schema, &table, key)).collect();
     table
+}
+
+/// Returns a foreign key of `table` whose database, table and column names are spelled as their definitions spell them.
+pub fn printable_foreign_key(schema: &InfoSchema, table: &TableInfo, key: &ForeignKeyInfo) -> ForeignKeyInfo {
+    let respell_columns = |names: &mut [CiName], owner: &TableInfo| {
+        for name in names {
+            if let Some(column) = owner.column(name.lower()) {
+                name.clone_from(&column.name);
+            }
+        }
+    };
+    let mut key = key.clone();
+    respell_columns(&mut key.columns, table);
+    if let Some(parent) = schema.table(key.ref_schema.lower(), key.ref_table.lower()) {
+        key.ref_table = parent.name.clone();
+        respell_columns(&mut key.ref_columns, parent);
+    }
+    if let Some(home) = schema.database(key.ref_schema.lower()) {
+        key.ref_schema = home.name.clone();
+    }
+    key
 }
 
 /// Returns a stored program of `database` whose body spells databases and tables as `schema` stores them, and aliases

@@ -139,7 +139,13 @@ pub(super) fn statistics(source: &Source, tables: &[Located<'_>]) -> Vec<Row> {
     rows
 }
 
-pub(super) fn key_column_usage(_: &Source, tables: &[Located<'_>]) -> Vec<Row> {
+/// Tools join these names with those of TABLES and COLUMNS, so they must have the same case.
+fn foreign_keys(source: &Source, table: &TableInfo) -> Vec<ForeignKeyInfo> {
+    let public = table.foreign_keys.iter().filter(|key| key.state.is_public());
+    public.map(|key| tidewater_portable::printable_foreign_key(&source.schema, table, key)).collect()
+}
+
+pub(super) fn key_column_usage(source: &Source, tables: &[Located<'_>]) -> Vec<Row> {
     let mut rows = Vec::new();
     for (database, table) in tables {
         let database = database.name.as_str();
@@ -166,7 +172,7 @@ pub(super) fn key_column_usage(_: &Source, tables: &[Located<'_>]) -> Vec<Row> {
                 rows.push(row(&part.key, column, part.position, None));
             }
         }
-        for key in table.foreign_keys.iter().filter(|key| key.state.is_public()) {
+        for key in &foreign_keys(source, table) {
             for (position, (column, referenced)) in key.columns.iter().zip(&key.ref_columns).enumerate() {
                 rows.push(row(
                     key.name.as_str(),
@@ -295,7 +301,7 @@ pub(super) fn referential_constraints(source: &Source, tables: &[Located<'_>]) -
     };
     let mut rows = Vec::new();
     for (database, table) in tables {
-        for key in table.foreign_keys.iter().filter(|key| key.state.is_public()) {
+        for key in &foreign_keys(source, table) {
             rows.push(vec![
                 text("def"),
                 text(database.name.as_str()),

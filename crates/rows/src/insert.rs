@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use smallvec::{SmallVec, smallvec};
-use tidewater_catalog::{IndexInfo, TableInfo};
+use tidewater_catalog::IndexInfo;
 use tidewater_chunk::Chunk;
 use tidewater_codec::{ColumnId, Handle, RowPlace};
 use tidewater_expr::Expr;
@@ -258,7 +258,7 @@ impl InsertTarget {
             let position = rows.len() - 1 - (self.next_row - number) as usize;
             session.assign_default(&self.maker, &mut rows[position], offset).await?;
         }
-        if has_trigger(&self.layout.info, "BEFORE INSERT") {
+        if self.maker.has_trigger("BEFORE INSERT") {
             // A trigger sees the rows before its own.
             for mut row in rows {
                 let preview = self.maker.preview(&mut row);
@@ -325,6 +325,9 @@ impl InsertTarget {
                     self.maker.assign(&mut row, offset, &value, from)?;
                 }
             }
+            if refers {
+                self.maker.check_given_null(&mut row, offset, forgiving)?;
+            }
             given[offset] = true;
         }
         self.complete(row, &given, forgiving)
@@ -365,8 +368,13 @@ impl InsertTarget {
         forgiving: bool,
     ) -> Result<Vec<Datum>, DmlError> {
         // It may still fill what is missing.
-        let awaits_trigger = has_trigger(&self.layout.info, "BEFORE INSERT");
+        let awaits_trigger = self.maker.has_trigger("BEFORE INSERT");
         for is_expression in [false, true] {
+            if is_expression && self.maker.table.columns.iter().any(|column| column.default_is_expr) {
+                for offset in (0..given.len()).filter(|offset| given[*offset]) {
+                    self.maker.check_given_null(&mut row, offset, forgiving)?;
+                }
+            }
             for (column, given) in self.maker.table.columns.iter().zip(given) {
                 if !given && is_expression && column.default_sequence.is_some() {
                     row[column.offset] = tidewater_table::implicit_default(&column.field_type);
@@ -409,7 +417,7 @@ impl InsertTarget {
         existing.omitted.clone_from(&self.omitted);
         existing.only_reads = matches!(self.mode, OnDuplicate::Skip);
         let fails = matches!(self.mode, OnDuplicate::Fail);
-        if !fails || has_trigger(&self.layout.info, "AFTER INSERT") {
+        if !fails || self.maker.has_trigger("AFTER INSERT") {
             let mut keys = Vec::new();
             for (row, place) in rows.iter().zip(&places) {
                 let Some(place) = place else { continue };
@@ -659,10 +667,11 @@ impl InsertTarget {
                 let field_type = &self.maker.table.columns[assignment.column].field_type;
                 new_row[assignment.column] = tidewater_table::implicit_default(field_type);
             }
+            self.maker.check_assigned_null(&mut new_row, assignment.column, self.is_multi_row)?;
             both[assignment.column] = new_row[assignment.column].clone();
             assigned.push(assignment.column);
         }
-        let preview = self.maker.preview_update(&old_row, &mut new_row, &assigned);
+        let preview = self.maker.end_assignments(&old_row, &mut new_row, &assigned);
         assigned.extend(session.fire(&self.layout.info, "BEFORE UPDATE", &old_row, &mut new_row).await?);
         preview.undo(&mut new_row, &assigned);
         self.maker.check_updated_nulls(&mut new_row, self.is_multi_row)?;
@@ -671,7 +680,6 @@ impl InsertTarget {
             self.counts.untouched += 1;
             return Ok(());
         }
-        self.maker.touch(&mut new_row, &assigned);
         self.maker.generate(&mut new_row)?;
         if !self.maker.keeps_checks(&new_row)?
             || !self.view_checks.accept(session, &self.maker, &new_row, &[]).await?
@@ -729,8 +737,4 @@ fn next_batch(
         }
     }
     (made, Ok(()))
-}
-
-fn has_trigger(table: &TableInfo, firing: &str) -> bool {
-    table.triggers.iter().any(|trigger| trigger.firing == firing)
 }

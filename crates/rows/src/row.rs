@@ -313,7 +313,39 @@ impl RowMaker {
         Ok(())
     }
 
-    /// The same for a row that exists, in which NULL does not ask for an AUTO_INCREMENT value.
+    /// The same for a column that an INSERT has just given a value, before other expressions read it.
+    pub(crate) fn check_given_null(
+        &self,
+        row: &mut [Datum],
+        offset: usize,
+        forgiving: bool,
+    ) -> Result<(), DmlError> {
+        let column = &self.table.columns[offset];
+        if Some(offset) == self.auto_increment || column.is_generated() || self.has_trigger("BEFORE INSERT") {
+            return Ok(());
+        }
+        self.check_null(row, column, forgiving)
+    }
+
+    /// The same after an assignment of an update. A BEFORE trigger sees the NULL, and may replace it.
+    pub(crate) fn check_assigned_null(
+        &self,
+        row: &mut [Datum],
+        offset: usize,
+        forgiving: bool,
+    ) -> Result<(), DmlError> {
+        let column = &self.table.columns[offset];
+        if !row[offset].is_null() || column.is_generated() || self.has_trigger("BEFORE UPDATE") {
+            return Ok(());
+        }
+        self.check_null(row, column, forgiving)
+    }
+
+    pub(crate) fn has_trigger(&self, firing: &str) -> bool {
+        self.table.triggers.iter().any(|trigger| trigger.firing == firing)
+    }
+
+    /// Like [`Self::check_nulls`], for a row that exists, in which NULL does not ask for an AUTO_INCREMENT value.
     pub(crate) fn check_updated_nulls(&self, row: &mut [Datum], forgiving: bool) -> Result<(), DmlError> {
         self.check_nulls(row, forgiving)?;
         self.auto_increment
@@ -397,7 +429,7 @@ impl RowMaker {
     }
 
     /// Sets ON UPDATE CURRENT_TIMESTAMP columns that the statement did not set.
-    pub(crate) fn touch(&self, row: &mut [Datum], assigned: &[usize]) {
+    fn touch(&self, row: &mut [Datum], assigned: &[usize]) {
         for column in self.table.columns.iter().filter(|column| column.is_on_update_now()) {
             if !assigned.contains(&column.offset) {
                 row[column.offset] = now(&self.eval, &column.field_type);

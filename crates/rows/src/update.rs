@@ -234,19 +234,19 @@ impl<'a> Updater<'a> {
                     target.maker.assign_owned(&mut new_row, assignment.column, value, from)?;
                 }
             }
+            target.maker.check_assigned_null(&mut new_row, assignment.column, true)?;
             assigned.push(assignment.column);
             if let Some(position) = target.position(assignment.column).filter(|_| is_single) {
                 input[position] = new_row[assignment.column].clone();
             }
         }
-        let preview = target.maker.preview_update(&old.row, &mut new_row, &assigned);
+        let preview = target.maker.end_assignments(&old.row, &mut new_row, &assigned);
         assigned.extend(session.fire(&target.layout.info, "BEFORE UPDATE", &old.row, &mut new_row).await?);
         preview.undo(&mut new_row, &assigned);
         target.maker.check_updated_nulls(&mut new_row, true)?;
         if new_row == old.row {
             return session.fire(&target.layout.info, "AFTER UPDATE", &old.row, &mut new_row).await.map(drop);
         }
-        target.maker.touch(&mut new_row, &assigned);
         if target.maker.finish_update(&old.row, &mut new_row, assigned)?
             && self.view_checks[number].accept(session, &target.maker, &new_row, &input).await?
         {

@@ -426,6 +426,13 @@ impl Binder<'_> {
         bound.iter().flatten().flatten().for_each(|value| collect_columns(value, &mut read));
         env.plan
             .for_each(&mut |node| node.exprs().into_iter().for_each(|expr| collect_columns(expr, &mut read)));
+        for (position, column) in columns.iter().map(|offset| &info.columns[*offset]).enumerate() {
+            if let DefaultValue::Expression(text) = column.default()
+                && rows.iter().any(|row| matches!(row.get(position), Some(ast::Expr::Default(None))))
+            {
+                collect_columns(&self.bind_text(&env.scope, text)?, &mut read);
+            }
+        }
         let named = env.scope.columns.iter().filter(|own| read.contains(&own.column.unique_id));
         self.rows_with_subqueries(&info, columns, rows, &Scope { columns: named.cloned().collect() })
     }

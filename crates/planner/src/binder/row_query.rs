@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::rc::Rc;
 
-use tidewater_catalog::{ColumnInfo, TableInfo};
+use tidewater_catalog::{ColumnInfo, DefaultValue, TableInfo};
 use tidewater_expr::{ColumnRef, Expr, build_cast, build_column_value, cast_to, hex_as_number};
 use tidewater_parser::ast;
 use tidewater_types::{EvalType, FieldType, TypeCode, TypeFlags};
@@ -83,7 +83,7 @@ impl Binder<'_> {
         let (mut exprs, mut outputs) = (Vec::new(), Vec::new());
         for (value, offset) in row.iter().zip(columns) {
             let mut expr = match value {
-                ast::Expr::Default(None) => self.default_value(&info.columns[*offset])?,
+                ast::Expr::Default(None) => self.own_default(&env.scope, &info.columns[*offset])?,
                 ast::Expr::Default(Some(name)) => self.named_default(info, name)?,
                 value => {
                     let column = &info.columns[*offset];
@@ -99,6 +99,18 @@ impl Binder<'_> {
         }
         let schema = outputs.iter().map(|column| column.column.clone()).collect();
         Ok(Bound { plan: Logical::Projection { child: Box::new(env.plan), exprs, schema }, columns: outputs })
+    }
+
+    /// What `DEFAULT` stores. Unlike `DEFAULT(column)`, it may read the row, and may lack a declared value.
+    fn own_default(&mut self, row: &Rc<Scope>, column: &ColumnInfo) -> Result<Expr, PlanError> {
+        let eval = self.cx.eval;
+        match column.default() {
+            DefaultValue::Expression(text) => Ok(stored(self.bind_text(row, text)?, column)),
+            DefaultValue::Missing if column.field_type.code == TypeCode::Enum => Ok(Expr::int(1)),
+            // It becomes the implicit default, with a warning.
+            DefaultValue::Missing if eval.ignore_errors || !eval.sql_mode().is_strict() => Ok(Expr::null()),
+            _ => self.default_value(column),
+        }
     }
 
     /// Has the name of a column mean this value, as the column would hold it.

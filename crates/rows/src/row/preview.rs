@@ -36,16 +36,13 @@ impl RowMaker {
         Preview(replaced)
     }
 
-    /// Also applies `ON UPDATE CURRENT_TIMESTAMP`. Does nothing unless the row has changed and a trigger will read it.
-    pub(crate) fn preview_update(&self, old: &[Datum], row: &mut [Datum], assigned: &[usize]) -> Preview {
-        if !self.table.triggers.iter().any(|trigger| trigger.firing == "BEFORE UPDATE") || *old == *row {
+    /// Completes the assignments of an update. As in MySQL, only they decide on `ON UPDATE CURRENT_TIMESTAMP`, whatever
+    /// a trigger changes afterward. The generated columns are previewed if the row has changed and a trigger follows.
+    pub(crate) fn end_assignments(&self, old: &[Datum], row: &mut [Datum], assigned: &[usize]) -> Preview {
+        if *old == *row {
             return Preview::default();
         }
-        let stamped = self.table.columns.iter().filter(|column| column.is_on_update_now());
-        let mut replaced: Vec<_> =
-            stamped.map(|column| (column.offset, row[column.offset].clone())).collect();
         self.touch(row, assigned);
-        replaced.extend(self.preview(row).0);
-        Preview(replaced)
+        if self.has_trigger("BEFORE UPDATE") { self.preview(row) } else { Preview::default() }
     }
 }

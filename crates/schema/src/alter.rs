@@ -55,6 +55,9 @@ pub(crate) async fn alter_table(
         check_right(cx, &database, table.name.lower(), Rights::DROP, "DROP")?;
     }
     for action in &alter.actions {
+        if let ast::AlterAction::ExchangePartition { .. } = action {
+            check_right(cx, &database, table.name.lower(), Rights::CREATE | Rights::INSERT, "INSERT")?;
+        }
         if let ast::AlterAction::RenameTable(name) = action {
             let target = writable_database(cx, &schema, name.schema.as_deref())?;
             check_rename_rights(cx, (&database, table.name.lower()), (&target, &name.name))?;

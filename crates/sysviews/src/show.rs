@@ -103,6 +103,7 @@ async fn compute(
         ShowKind::CreateTable(name) => catalog::create_table(cx, &session.schema(), name).await,
         ShowKind::CreateView(name) => catalog::create_view(cx, name),
         ShowKind::CreateDatabase { if_not_exists, name } => {
+            cx.require_database(&name.to_lowercase())?;
             catalog::create_database(source, name, *if_not_exists)
         }
         ShowKind::CreateUser(user) => {

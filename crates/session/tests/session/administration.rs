@@ -234,6 +234,25 @@ async fn each_dynamic_privilege_allows_its_statement() {
     assert_eq!((code(admin, "DELETE FROM t").await, code(user, "DELETE FROM t").await), (1836, 0));
 }
 
+#[tokio::test]
+async fn an_exchange_and_the_definition_of_a_database_need_their_privileges() {
+    let database = open(Regions::One).await;
+    let admin = &mut root(&database);
+    let setup = "CREATE DATABASE private; CREATE TABLE t (a INT); \
+                 CREATE TABLE p (a INT) PARTITION BY RANGE (a) (PARTITION p0 VALUES LESS THAN (9)); \
+                 CREATE USER u; GRANT ALL ON test.t TO u; GRANT ALTER, DROP ON test.p TO u";
+    must(admin, setup).await;
+    let user = &mut account(&database, "u");
+    for (sql, denied, grant) in [
+        ("ALTER TABLE test.p EXCHANGE PARTITION p0 WITH TABLE test.t", 1142, "INSERT, CREATE ON test.p"),
+        ("SHOW CREATE DATABASE private", 1044, "SELECT ON private.*"),
+    ] {
+        assert_eq!(code(user, sql).await, denied, "{sql}");
+        must(admin, &format!("GRANT {grant} TO u")).await;
+        assert_eq!(code(user, sql).await, 0, "{sql}");
+    }
+}
+
 /// In virtual time, a plan takes as long as its sequential round trips.
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_binding_evolves_only_to_a_faster_plan() {

@@ -511,8 +511,8 @@ fn column_type(info: &tipb::ColumnInfo) -> FieldType {
     field_type
 }
 
-/// Warnings one answer may carry.
-const WARNINGS_MAX: u64 = 64;
+/// Warnings one answer may carry: as many as a statement keeps. It only counts the others.
+const WARNINGS_MAX: u64 = 1024;
 
 /// A store knows no parameters and no outer rows: their values go along.
 fn bind(expr: Expr, ctx: &ExecContext) -> Result<Expr, ReadError> {

@@ -466,8 +466,13 @@ impl Shared {
             let known = ErrorCode::from_number(code).unwrap_or(ErrorCode::UnknownError);
             return Err(ExecError::Sql(SqlError { code, ..SqlError::new(known, error.msg) }));
         }
+        let unlisted =
+            usize::try_from(response.warning_count).unwrap_or(0).saturating_sub(response.warnings.len());
         for warning in response.warnings {
             self.ctx.exec.eval.warn(u16::try_from(warning.code).unwrap_or_default(), warning.msg);
+        }
+        if unlisted > 0 {
+            self.ctx.exec.eval.warnings.count_unlisted(unlisted);
         }
         let columnar_scan = self.accounting.columnar_scan.filter(|_| scanned.is_some());
         if let Some(tikv) = &self.tikv {

@@ -168,9 +168,6 @@ pub enum Severity {
     Error,
 }
 
-/// Most warnings a statement keeps.
-const WARNINGS_MAX: usize = 1024;
-
 impl EvalContext {
     /// A statement's context at this time.
     pub fn new(now_micros: i64) -> Self {
@@ -179,9 +176,7 @@ impl EvalContext {
 
     /// Adds a warning.
     pub fn warn(&self, code: u16, message: String) {
-        if self.warnings.count() < WARNINGS_MAX {
-            self.warnings.push(Warning { level: WarningLevel::Warning, code, message });
-        }
+        self.warnings.push(Warning { level: WarningLevel::Warning, code, message });
     }
 
     /// The collation of text for which a statement names only the charset.

@@ -41,8 +41,12 @@ impl WarningList {
     /// Returns `@@warning_count`.
     #[inline]
     pub fn count(&self) -> u16 {
-        let count = if self.without_notes { self.list().len() } else { self.warnings.count() };
-        u16::try_from(count).unwrap_or(u16::MAX)
+        let omitted = if self.without_notes { self.notes() } else { 0 };
+        u16::try_from(self.warnings.count().saturating_sub(omitted)).unwrap_or(u16::MAX)
+    }
+
+    fn notes(&self) -> usize {
+        self.warnings.kept().iter().filter(|warning| warning.level == WarningLevel::Note).count()
     }
 
     /// Returns `@@error_count`.
@@ -52,12 +56,9 @@ impl WarningList {
 
     /// Returns the rows of `SHOW WARNINGS`.
     pub fn list(&self) -> Vec<Warning> {
-        let mut list = self.warnings.take();
+        let mut list = self.warnings.kept();
         if self.without_notes {
             list.retain(|warning| warning.level != WarningLevel::Note);
-        }
-        for warning in &list {
-            self.warnings.push(warning.clone());
         }
         list
     }

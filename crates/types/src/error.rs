@@ -177,7 +177,7 @@ pub struct Warnings(Arc<Collected>);
 #[derive(Debug, Default)]
 struct Collected {
     kept: Mutex<Vec<Warning>>,
-    /// Changed under the lock. Every statement reads it several times, without the lock.
+    /// Changed under the lock until the list is full. Every statement reads it several times, without the lock.
     count: AtomicUsize,
 }
 
@@ -185,11 +185,27 @@ impl Warnings {
     /// Adds one.
     #[cold]
     pub fn push(&self, warning: Warning) {
+        // Workers that warn for every row would contend for the lock.
+        if self.count() >= WARNINGS_KEPT_MAX {
+            return self.count_unlisted(1);
+        }
         let mut kept = self.lock();
         self.0.count.fetch_add(1, Relaxed);
         if kept.len() < WARNINGS_KEPT_MAX {
             kept.push(warning);
         }
+    }
+
+    /// Counts warnings whose texts are not available, because a store had more than a list keeps.
+    #[doc(hidden)]
+    pub fn count_unlisted(&self, count: usize) {
+        self.0.count.fetch_add(count, Relaxed);
+    }
+
+    /// Returns copies of those that were kept.
+    #[doc(hidden)]
+    pub fn kept(&self) -> Vec<Warning> {
+        self.lock().clone()
     }
 
     /// Takes all that were kept, and begins anew.

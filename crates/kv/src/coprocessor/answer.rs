@@ -39,10 +39,11 @@ impl Answer<'_> {
             Some(offsets) => chunks.iter().map(|chunk| chunk.project(offsets)).collect(),
         };
         let rows: usize = chunks.iter().map(Chunk::num_rows).sum();
-        let warnings = self.pipeline.ctx.eval.warnings.take();
+        let warnings = &self.pipeline.ctx.eval.warnings;
+        let (warning_count, warnings) = (warnings.count() as i64, warnings.take());
         let max_warnings = usize::try_from(self.dag.max_warning_count).unwrap_or(usize::MAX);
         let mut response = tipb::SelectResponse {
-            warning_count: warnings.len() as i64,
+            warning_count,
             warnings: warnings
                 .into_iter()
                 .take(if max_warnings == 0 { usize::MAX } else { max_warnings })

@@ -18,13 +18,17 @@ pub struct Selection {
     conditions: Vec<Expr>,
     /// The conditions set user variables, which the next row may read.
     by_row: bool,
+    /// How many more rows a limit takes, if the conditions have effects that must not occur for later rows.
+    wanted: Option<u64>,
+    /// The rows of the current chunk behind the last one that was wanted.
+    rest: Option<Chunk>,
 }
 
 impl Selection {
     /// Rows of `child` for which every condition is true (NULL is not).
     pub fn new(ctx: &ExecContext, child: BoxedOperator, conditions: Vec<Expr>) -> Selection {
         let by_row = conditions.iter().any(Expr::sets_variable);
-        Selection { ctx: ctx.clone(), child, conditions, by_row }
+        Selection { ctx: ctx.clone(), child, conditions, by_row, wanted: None, rest: None }
     }
 
     fn mask(&self, chunk: &Chunk) -> Result<BooleanArray, ExprError> {
@@ -33,6 +37,21 @@ impl Selection {
             return mask(chunk);
         }
         (0..chunk.num_rows()).map(|row| Ok(Some(mask(&chunk.slice(row, 1))?.value(0)))).collect()
+    }
+
+    /// Filters rows until `wanted` have passed, and saves the others for the next call.
+    fn first_matches(&mut self, chunk: &Chunk, wanted: u64) -> Result<Chunk, ExecError> {
+        let (mut mask, mut passed) = (Vec::new(), 0);
+        while mask.len() < chunk.num_rows() && passed < wanted.max(1) {
+            self.ctx.kill.check()?;
+            let passes = filter_mask(&self.conditions, &self.ctx.eval, &chunk.slice(mask.len(), 1))?.value(0);
+            passed += u64::from(passes);
+            mask.push(passes);
+        }
+        let left = chunk.num_rows() - mask.len();
+        self.rest = (left > 0).then(|| chunk.slice(mask.len(), left));
+        self.wanted = Some(wanted.saturating_sub(passed));
+        Ok(chunk.slice(0, mask.len()).filter(&mask.into()))
     }
 }
 
@@ -56,6 +75,10 @@ impl Operator for Selection {
         self.child.allow_dictionaries(&unread);
     }
 
+    fn expect_rows(&mut self, rows: u64) {
+        self.wanted = self.conditions.iter().any(Expr::has_effect).then_some(rows);
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         self.child.open().await
     }
@@ -70,17 +93,22 @@ impl Operator for Selection {
     }
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
-        while let Some(chunk) = self.child.next().await? {
+        loop {
+            let chunk = if self.rest.is_some() { self.rest.take() } else { self.child.next().await? };
+            let Some(chunk) = chunk else { return Ok(None) };
             self.ctx.kill.check()?;
-            let kept = chunk.filter(&self.mask(&chunk)?);
+            let kept = match self.wanted {
+                Some(wanted) => self.first_matches(&chunk, wanted)?,
+                None => chunk.filter(&self.mask(&chunk)?),
+            };
             if !kept.is_empty() {
                 return Ok(Some(kept));
             }
         }
-        Ok(None)
     }
 
     async fn close(&mut self) {
+        self.rest = None;
         self.child.close().await;
     }
 }

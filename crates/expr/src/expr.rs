@@ -372,6 +372,14 @@ impl Expr {
         self.calls(&|function| function.traits.contains(FunctionTraits::WAITS))
     }
 
+    /// Whether a client can notice each evaluation: it sets a variable or `LAST_INSERT_ID()`, locks or waits.
+    #[doc(hidden)]
+    pub fn has_effect(&self) -> bool {
+        self.sets_variable()
+            || self.may_wait()
+            || self.contains(&|expr| expr.as_call("last_insert_id").is_some_and(|call| !call.args.is_empty()))
+    }
+
     /// Whether equal inputs give equal values within a statement.
     pub fn is_deterministic(&self) -> bool {
         !self.calls(&|function| !function.is_deterministic())

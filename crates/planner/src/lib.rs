@@ -110,9 +110,9 @@ pub use traits::PlanTraits;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::binder::file::file_table_name;
-    pub use crate::binder::has_outer_join;
     pub use crate::binder::origins::ColumnOrigins;
     pub use crate::binder::select_list::result_column_name;
+    pub use crate::binder::{defining_client_charset, has_outer_join};
     pub use crate::keyed_writes::writes_without_key;
     pub use crate::materialized::{
         ADDED_ROWS, Groups, REMOVED_ROWS, VIEW_OVERHEAD, ViewPlan, plan_from_view, readable_views,

@@ -326,7 +326,7 @@ impl<'a> Optimizer<'a> {
             Logical::With(with) => self.with(plan, with, required),
             Logical::Window(window) => self.window(window, required),
             Logical::Generate(generate) => {
-                let task = self.generate(plan, generate)?;
+                let task = self.generate(plan, generate, required)?;
                 self.enforce(task, required)
             }
             Logical::WorkingTable { table, schema, positions, .. } => {
@@ -492,8 +492,15 @@ impl<'a> Optimizer<'a> {
         Ok(Task::root(PhysicalPlan::With(physical::With { base, tables, child }), cost))
     }
 
-    fn generate(&mut self, plan: &Logical, generate: &logical::Generate) -> Result<Task, PlanError> {
-        let task = self.best(&generate.child, &Required::none())?;
+    fn generate(
+        &mut self,
+        plan: &Logical,
+        generate: &logical::Generate,
+        required: &Required,
+    ) -> Result<Task, PlanError> {
+        // A call gives one row for each that it takes.
+        let wanted = required.rows_wanted.filter(|_| generate.is_call() && !required.has_order());
+        let task = self.best(&generate.child, &Required::none().taking(wanted))?;
         let rows = self.estimator.rows(plan);
         let cost = task.cost_at_root() + cost::project(rows, generate.columns.len() + 1);
         let child = Arc::new(task.close());

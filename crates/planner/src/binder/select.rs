@@ -611,7 +611,8 @@ pub(super) fn keep_join_order(plan: &mut Logical) {
 }
 
 /// A select list that sets user variables is evaluated in the order of the result: `@n := @n + 1` numbers its rows. So
-/// the rows are sorted before. Gives what is left to sort by.
+/// the rows are sorted before. So they are for any other effect, which then spares the rows beyond a limit. Gives what
+/// is left to sort by.
 fn sorted_first(
     plan: Logical,
     exprs: &[Expr],
@@ -619,7 +620,8 @@ fn sorted_first(
     distinct: bool,
 ) -> (Logical, Vec<(Expr, bool)>) {
     let sets = exprs.iter().any(Expr::sets_variable);
-    if !sets || distinct || order.is_empty() || order.iter().any(|(expr, _)| expr.sets_variable()) {
+    let acts = exprs.iter().any(Expr::has_effect) && order.iter().all(|(expr, _)| expr.is_deterministic());
+    if !(sets || acts) || distinct || order.is_empty() || order.iter().any(|(expr, _)| expr.sets_variable()) {
         return (plan, order);
     }
     let by = order.into_iter().map(|(expr, desc)| SortItem { expr, desc }).collect();

@@ -278,12 +278,15 @@ impl Binder<'_> {
         let levels = self.outer.len();
         self.outer.extend(env.aliases_of_subqueries.clone().map(OuterBlock::select_list));
         self.outer.push(OuterBlock::of(env));
-        let around = self.calls_volatile.take();
+        let (around, earlier_call) = (self.calls_volatile.take(), self.newest_call);
         let inner = self.bind_unordered_query(query);
         self.outer.truncate(levels);
         Self::take_in_aggregates(env);
+        // MySQL replaces a subquery without tables by its expression, so it calls a stored function for every row.
+        let is_bare_call = self.newest_call != earlier_call
+            && query.as_select().is_some_and(|select| select.from.is_empty());
         // An uncorrelated subquery of a condition runs once: `id = (.. ORDER BY RAND() LIMIT 1)` is one row.
-        let is_uncacheable = self.calls_volatile.get()
+        let is_uncacheable = (self.calls_volatile.get() || is_bare_call)
             && inner
                 .as_ref()
                 .is_ok_and(|inner| !env.is_condition() || refers_to(&inner.plan, &env.plan.column_ids()));

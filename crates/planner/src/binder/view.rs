@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidewater_catalog::TableInfo;
 use tidewater_expr::EvalContext;
 use tidewater_parser::{ParserOptions, ast, parse_one};
-use tidewater_types::{Collation, ErrorCode, SqlError};
+use tidewater_types::{Charset, Collation, ErrorCode, SqlError};
 
 use super::from::{From, name_derived};
 use super::updatable_view::{has_outer_join, is_mergeable};
@@ -48,8 +48,10 @@ impl Binder<'_> {
             (false, _) => binder.bind_query(query),
         };
         // A system view has no creator.
-        let collation = Some(info.default_collation())
-            .filter(|own| !info.is_virtual() && *own != self.cx.eval.collation());
+        let collation = Some(info.default_collation()).filter(|own| {
+            let current = (self.cx.eval.collation(), self.cx.eval.client_charset());
+            !info.is_virtual() && (*own, defining_client_charset(*own)) != current
+        });
         let bound = self.deeper(|binder| match collation {
             Some(collation) => binder.bind_under(collation, &bind),
             None => bind(binder),
@@ -132,7 +134,8 @@ impl Binder<'_> {
         bind: &dyn Fn(&mut Binder<'_>) -> Result<Bound, PlanError>,
     ) -> Result<Bound, PlanError> {
         let outer = self.cx;
-        let eval = EvalContext { collation, ..outer.eval.clone() };
+        let client_charset = defining_client_charset(collation);
+        let eval = EvalContext { collation, client_charset, ..outer.eval.clone() };
         let cx = PlanContext { eval: &eval, vars: outer.vars.clone(), ..*outer };
         // The new context does not live as long as `self`, so the state moves to another binder and back.
         let mut inner = Binder { cx: &cx, ..std::mem::replace(self, Binder::new(outer)) };
@@ -140,6 +143,12 @@ impl Binder<'_> {
         *self = Binder { cx: outer, ..inner };
         bound
     }
+}
+
+/// The character set of the client that defined a view or stored program under this `collation_connection`. Only the
+/// collation is stored; `SET NAMES` sets both.
+pub fn defining_client_charset(connection: Collation) -> Charset {
+    Some(connection.charset()).filter(|own| !own.is_wide()).unwrap_or(Charset::Utf8mb4)
 }
 
 /// Whether a change of the schema has left a name of the view's query without its meaning.

@@ -12,6 +12,7 @@ use tidewater_types::deeper;
 
 use super::{RuleContext, empty};
 use crate::PlanError;
+use crate::binder::sort_before_calls;
 use crate::expr_tools::{covered_by, is_constant, same, substitute};
 use crate::logical::Logical;
 
@@ -147,6 +148,10 @@ fn push_top_n_here(plan: Logical, mut by: Vec<SortItem>, offset: u64, count: u64
             with.child = push_top_n(with.child, by, offset, count);
             Logical::With(with)
         }
+        Logical::Selection { child, conditions } if is_filtered_in_order(&child, &conditions, &by) => {
+            let child = Box::new(sort_before_calls(*child, by));
+            Logical::Limit { child: Box::new(Logical::Selection { child, conditions }), offset, count }
+        }
         Logical::Sort { child, .. } => push_top_n(*child, by, offset, count),
         Logical::TopN { child, by: inner, offset: 0, count: inner_count }
             if offset == 0
@@ -157,4 +162,14 @@ fn push_top_n_here(plan: Logical, mut by: Vec<SortItem>, offset: u64, count: u64
         }
         other => Logical::TopN { child: Box::new(other), by, offset, count },
     }
+}
+
+/// Whether a filter goes above the sort, where a limit ends it early. `GET_LOCK(..) ORDER BY id LIMIT 1` then takes one
+/// lock, and a stored function is not called for every row. Assignments keep their place, which decides their values.
+fn is_filtered_in_order(child: &Logical, conditions: &[Expr], by: &[SortItem]) -> bool {
+    let is_spared_call = matches!(child, Logical::Generate(call)
+        if call.is_call() && by.iter().all(|item| covered_by(&item.expr, &call.child.column_ids())));
+    (is_spared_call || conditions.iter().any(Expr::has_effect))
+        && !conditions.iter().any(Expr::sets_variable)
+        && by.iter().all(|item| item.expr.is_deterministic())
 }

@@ -19,7 +19,7 @@ use crate::database::Database;
 use crate::error::unknown_database;
 use crate::extensions::resource_groups;
 use crate::function_services::Handles;
-use crate::prepared::Parameter;
+use crate::prepared::{LiteralEncoding, Parameter};
 use crate::privileges::CachedAccess;
 use crate::processes::Process;
 use crate::result::OkResult;
@@ -36,6 +36,8 @@ pub(crate) struct Environment {
     pub(crate) vars: SessionVariables,
     pub(crate) user_vars: Arc<Mutex<BTreeMap<String, (Datum, FieldType)>>>,
     pub(crate) current_db: Option<Arc<str>>,
+    /// Set while a prepared statement runs, but not within the programs that it calls.
+    pub(crate) prepared_literals: Option<LiteralEncoding>,
     pub(crate) random: RandomSource,
     /// The roles whose privileges count.
     pub(crate) active_roles: Vec<AccountName>,
@@ -60,6 +62,7 @@ tidewater_types::internal::send_and_sync!(Environment {
     vars,
     user_vars,
     current_db,
+    prepared_literals,
     random,
     active_roles,
     is_password_expired,
@@ -95,6 +98,7 @@ impl Environment {
             process,
             options,
             current_db: None,
+            prepared_literals: None,
             active_roles: Vec::new(),
             is_password_expired: false,
             tracker: Default::default(),
@@ -114,6 +118,12 @@ impl Environment {
             self.db.recorders.is_enabled()
         };
         self.statement.is_metered.then(|| self.process.meter.clone())
+    }
+
+    pub(crate) fn literal_encoding(&self) -> LiteralEncoding {
+        let hot = &self.vars.hot;
+        self.prepared_literals
+            .unwrap_or(LiteralEncoding { client: hot.client_charset, connection: hot.collation_connection })
     }
 
     pub(crate) fn names(&self) -> Names {
@@ -213,6 +223,7 @@ impl Environment {
     /// For expressions.
     pub(crate) fn eval_context(&self, transaction: &TransactionState) -> EvalContext {
         let hot = &self.vars.hot;
+        let literals = self.literal_encoding();
         let clock = Arc::clone(&self.handles.clock);
         let now_micros = hot.timestamp_micros.unwrap_or_else(|| clock.now_micros());
         EvalContext {
@@ -226,9 +237,9 @@ impl Environment {
             div_precision_increment: hot.div_precision_increment,
             max_allowed_packet: usize::try_from(hot.max_allowed_packet).unwrap_or(usize::MAX),
             group_concat_max_len: usize::try_from(hot.group_concat_max_len).unwrap_or(usize::MAX),
-            collation: hot.collation_connection,
+            collation: literals.connection,
             utf8mb4_collation: hot.utf8mb4_collation,
-            client_charset: hot.client_charset,
+            client_charset: literals.client,
             default_week_format: hot.default_week_format,
             session: self.information(),
             user_vars: Arc::clone(&self.user_vars),

@@ -81,6 +81,14 @@ pub(crate) struct Prepared {
     pub(crate) parameters: usize,
     /// The default database when it was prepared, which applies to every execution.
     pub(crate) database: Option<Arc<str>>,
+    pub(crate) literals: LiteralEncoding,
+}
+
+/// The settings that give the strings of a statement their meaning. Those at its preparation apply to every execution.
+#[derive(Clone, Copy)]
+pub(crate) struct LiteralEncoding {
+    pub(crate) client: Charset,
+    pub(crate) connection: Collation,
 }
 
 impl Prepared {
@@ -183,6 +191,11 @@ impl PreparedStatements {
                     let mut field_type = field_type.clone();
                     // The planner takes a NOT NULL parameter for a literal.
                     field_type.flags.remove(TypeFlags::NOT_NULL);
+                    if field_type.is_string() && !field_type.is_vector() {
+                        // An unsigned string would be a hexadecimal literal. Values of all lengths share a plan.
+                        field_type.flags.remove(TypeFlags::UNSIGNED);
+                        field_type.length = FieldType::string().length;
+                    }
                     Parameter { value: value.clone(), field_type }
                 }
                 None => Parameter { value: Datum::Null, field_type: FieldType::null() },

@@ -33,9 +33,10 @@ use tidewater_catalog::{ProgramInfo, TableInfo};
 use tidewater_codec::TableId;
 use tidewater_parser::ast::{ProgramBody, ProgramVariable, Statement};
 use tidewater_parser::{ParserOptions, parse_stored_program};
+use tidewater_planner::internal::defining_client_charset;
 use tidewater_schema::internal::variable_type;
 use tidewater_sysvars::SessionVariables;
-use tidewater_types::{Collation, ErrorCode, FieldType, SqlError};
+use tidewater_types::{Charset, Collation, ErrorCode, FieldType, SqlError};
 
 use crate::context::Arguments;
 use crate::environment::Environment;
@@ -66,8 +67,15 @@ pub(crate) struct Programs {
     results: Mutex<Vec<RecordSet>>,
     /// The tables that the hosts use.
     used: Vec<TableId>,
-    /// What the last SIGNAL said; the list of warnings has only its number and text.
+    /// The condition that the current statement has signaled. The list of warnings has only its number and text.
     signaled: Option<conditions::Raised>,
+}
+
+impl Programs {
+    /// Called whenever the warnings are cleared, so that a later condition with the same text is not taken for it.
+    pub(crate) fn forget_signal(&mut self) {
+        self.signaled = None;
+    }
 }
 
 /// How a stored program runs SQL in its session.
@@ -111,6 +119,10 @@ pub(crate) struct Compiled {
     pub(crate) body: ProgramBody,
     /// In step with the body's variables; NULL for those that are not declared.
     types: Vec<FieldType>,
+    /// The character set in which the body's strings were sent.
+    client_charset: Charset,
+    /// The columns of OLD and NEW that a trigger reads.
+    read_columns: Vec<String>,
 }
 
 impl Programs {
@@ -157,7 +169,11 @@ impl Programs {
         if self.compiled.len() == COMPILED_MAX {
             self.compiled.clear();
         }
-        let compiled = Arc::new(Compiled { info: Arc::clone(info), body, types });
+        let client_charset =
+            defining_client_charset(Collation::from_name(&info.collation).unwrap_or_default());
+        let read_columns = trigger::read_columns(&body, options.sql_mode);
+        let compiled =
+            Arc::new(Compiled { info: Arc::clone(info), body, types, client_charset, read_columns });
         self.compiled.insert(info.id, Arc::clone(&compiled));
         Ok(compiled)
     }

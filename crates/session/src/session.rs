@@ -187,6 +187,7 @@ impl Session {
         self.transaction.abandon_load(&self.env);
         self.env.statement.hinted.restore(&mut self.env.vars);
         std::mem::take(&mut self.prepared.outer_database).restore(&mut self.env.current_db);
+        self.env.prepared_literals = None;
     }
 
     /// Connection id.

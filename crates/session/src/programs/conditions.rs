@@ -30,6 +30,8 @@ pub(super) struct Raised {
 pub(super) struct Handling {
     handler: usize,
     raised: Raised,
+    /// All conditions of the statement that raised it, for GET STACKED DIAGNOSTICS.
+    conditions: Vec<Raised>,
     /// Where a CONTINUE handler goes on.
     resume: usize,
 }
@@ -106,26 +108,30 @@ impl ProgramState<'_> {
         }
         let raised =
             Raised { error: error.clone(), level: WarningLevel::Error, ..self.raised(error.clone().into()) };
-        let Some(entry) = self.begin_handler(raised, address, resume) else { return Err(error) };
+        let Some(handler) = self.find_handler(&raised, address) else { return Err(error) };
+        let mut conditions = self.conditions();
+        conditions.push(raised.clone());
         self.env.statement.warnings.push_error(&error);
-        Ok(entry)
+        self.begin_handler(Handling { handler, raised, conditions, resume }).ok_or(error)
     }
 
     /// The same for the warnings of an instruction. As in MySQL, the last one that has a handler is taken.
     pub(super) fn handle_warnings(&mut self, address: usize, resume: usize) -> Option<usize> {
-        self.env
-            .statement
-            .warnings
-            .list()
-            .into_iter()
+        let conditions = self.conditions();
+        let (handler, raised) = conditions
+            .iter()
             .rev()
-            .find_map(|warning| self.begin_handler(self.raised(warning), address, resume))
+            .find_map(|raised| Some((self.find_handler(raised, address)?, raised.clone())))?;
+        self.begin_handler(Handling { handler, raised, conditions, resume })
+    }
+
+    fn conditions(&self) -> Vec<Raised> {
+        self.env.statement.warnings.list().into_iter().map(|warning| self.raised(warning)).collect()
     }
 
     /// The handler of the innermost block wins, and within a block the most specific one, and then the first.
-    fn begin_handler(&mut self, raised: Raised, address: usize, resume: usize) -> Option<usize> {
-        let frame = self.programs.stack.last_mut()?;
-        let handlers = &frame.program.body.handlers;
+    fn find_handler(&self, raised: &Raised, address: usize) -> Option<usize> {
+        let handlers = &self.programs.stack.last()?.program.body.handlers;
         let around = handlers.iter().enumerate().filter(|(_, handler)| handler.covers.contains(&address));
         let (.., handler) = around
             .filter_map(|(number, handler)| {
@@ -133,8 +139,15 @@ impl ProgramState<'_> {
                 Some((Reverse(handler.covers.start), conditions.map(generality).min()?, number))
             })
             .min()?;
-        frame.handling.push(Handling { handler, raised, resume });
-        Some(handlers[handler].entry)
+        Some(handler)
+    }
+
+    /// Returns the handler's address.
+    fn begin_handler(&mut self, handling: Handling) -> Option<usize> {
+        let frame = self.programs.stack.last_mut()?;
+        let entry = frame.program.body.handlers[handling.handler].entry;
+        frame.handling.push(handling);
+        Some(entry)
     }
 
     /// Where the program goes on.
@@ -149,8 +162,8 @@ impl ProgramState<'_> {
         Some(handler.covers.end)
     }
 
-    fn handled(&self) -> Option<Raised> {
-        Some(self.programs.stack.last()?.handling.last()?.raised.clone())
+    fn handling(&self) -> Option<&Handling> {
+        self.programs.stack.last()?.handling.last()
     }
 }
 
@@ -166,7 +179,8 @@ pub(crate) async fn run_signal(
     let mut raised = match signal.again {
         true => session
             .program_state()
-            .handled()
+            .handling()
+            .map(|handling| handling.raised.clone())
             .ok_or_else(|| SqlError::with(ErrorCode::ResignalWithoutActiveHandler, &[]))?,
         false => {
             let items = ["CLASS_ORIGIN", "SUBCLASS_ORIGIN"].map(|name| (name, String::new())).into();
@@ -217,13 +231,13 @@ pub(crate) async fn get_diagnostics(
     get: &GetDiagnostics,
 ) -> Result<OkResult, SqlError> {
     let mut state = session.program_state();
-    let current = state.env.statement.warnings.list();
-    let conditions = match state.handled() {
-        Some(handled) if get.stacked || current.is_empty() => vec![handled],
+    let current = state.conditions();
+    let conditions = match state.handling() {
+        Some(handling) if get.stacked || current.is_empty() => handling.conditions.clone(),
         None if get.stacked => {
             return Err(SqlError::with(ErrorCode::GetStackedDaWithoutActiveHandler, &[]));
         }
-        _ => current.into_iter().map(|warning| state.raised(warning)).collect(),
+        _ => current,
     };
     let mut condition = None;
     if let Some(wanted) = &get.condition {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use tidewater_accounts::AccountName;
 use tidewater_catalog::{ProgramInfo, ProgramKind};
 use tidewater_rows::Host;
-use tidewater_types::{Datum, ErrorCode, SqlError};
+use tidewater_types::{Charset, Datum, ErrorCode, SqlError};
 
 use super::conditions::Handling;
 use super::{Compiled, ProgramState};
 use crate::error::sql_error;
-use crate::prepared::Parameter;
+use crate::prepared::{LiteralEncoding, Parameter};
 
 /// Most programs that run within each other.
 const DEPTH_MAX: usize = 300;
@@ -29,6 +29,8 @@ struct Surroundings {
     database: Option<Arc<str>>,
     sql_mode: String,
     collation: String,
+    client_charset: Charset,
+    prepared_literals: Option<LiteralEncoding>,
     host: Option<Host>,
 }
 
@@ -83,6 +85,8 @@ impl ProgramState<'_> {
             database: Some(database),
             sql_mode: info.sql_mode.clone(),
             collation: info.collation.clone(),
+            client_charset: program.client_charset,
+            prepared_literals: None,
             host: host.max(self.env.statement.host),
         });
         self.programs.stack.push(Frame { program, variables, handling: Vec::new(), caller });
@@ -113,6 +117,10 @@ impl ProgramState<'_> {
         let told =
             self.env.statement.session_info.take().and_then(|info| info.next_last_insert_id.lock().take());
         self.env.statement.last_insert_id = told.unwrap_or(self.env.statement.last_insert_id);
+        let client_charset = self.env.vars.hot.client_charset;
+        if client_charset != new.client_charset {
+            self.env.vars.set_known("character_set_client", new.client_charset.name());
+        }
         let mut replace = |name: &str, value: String| {
             let old = self.env.vars.by_name(name).to_owned();
             if old != value {
@@ -123,6 +131,8 @@ impl ProgramState<'_> {
         Surroundings {
             sql_mode: replace("sql_mode", new.sql_mode),
             collation: replace("collation_connection", new.collation),
+            client_charset,
+            prepared_literals: std::mem::replace(&mut self.env.prepared_literals, new.prepared_literals),
             account: std::mem::replace(&mut self.env.options.account, new.account),
             roles: std::mem::replace(&mut self.env.active_roles, new.roles),
             database: std::mem::replace(&mut self.env.current_db, new.database),

@@ -126,6 +126,7 @@ impl<'p> Interpreter<'p> {
             };
             if has_own_warnings {
                 state.env.statement.warnings = WarningList::new(state.env.vars.hot.notes);
+                state.programs.forget_signal();
             }
             state.env.statement.stale_read = None;
             let flow = self.step(session, address).await;

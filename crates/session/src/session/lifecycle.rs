@@ -124,12 +124,11 @@ impl Session {
     pub async fn execute_prepared(
         &mut self,
         id: u32,
-        mut params: Vec<Parameter>,
+        params: Vec<Parameter>,
     ) -> Result<StatementResult, SqlError> {
         self.begin_command();
-        let collation = self.env.vars.hot.collation_connection;
-        params.iter_mut().for_each(|parameter| parameter.take_collation(collation));
-        let (prepared, arguments) = self.prepared.bind(id, params)?;
+        let (prepared, mut arguments) = self.prepared.bind(id, params)?;
+        arguments.values.iter_mut().for_each(|value| value.take_collation(prepared.literals.connection));
         let meter = self.env.reset_meter();
         let run = self.run_prepared(&prepared, Origin::Prepared, 0, arguments);
         metered(meter, std::pin::pin!(run)).await
@@ -156,7 +155,9 @@ impl Session {
         if nesting_level == 0 {
             self.prepared.outer_database = std::mem::take(&mut outer);
         }
+        let outer_literals = self.env.prepared_literals.replace(prepared.literals);
         let result = self.run(request, (&*prepared.command).into(), arguments).await;
+        self.env.prepared_literals = outer_literals;
         if nesting_level == 0 {
             outer = std::mem::take(&mut self.prepared.outer_database);
         }
@@ -204,6 +205,7 @@ impl Session {
                 self.env.process.outlives_client.store(is_lasting, Ordering::Relaxed);
                 if !statement.is_some_and(keeps_diagnostics) {
                     self.env.statement.warnings = WarningList::new(self.env.vars.hot.notes);
+                    self.programs.forget_signal();
                     self.env.statement.stale_read = None;
                     self.transaction.metadata.staged = None;
                     self.plans.begin_statement();

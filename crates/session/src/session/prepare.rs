@@ -64,6 +64,7 @@ impl Session {
             fingerprint,
             parameters,
             database: self.env.current_db.clone(),
+            literals: self.env.literal_encoding(),
         };
         let memory = self.env.process.holdings.retain(prepared.bytes())?;
         let id = self.prepared.add(prepared, memory);

@@ -69,6 +69,8 @@ async fn a_text_parameter_is_compared_as_a_literal_is() {
         [("general_ci", ["1110", "1100"]), ("0900_ai_ci", ["1110", "0000"]), ("bin", ["0000", "1100"])]
     {
         client.run(&format!("SET NAMES utf8mb4 COLLATE utf8mb4_{collation}")).await.unwrap();
+        // A prepared statement keeps its collation.
+        client.prepared.clear();
         let sql = "SELECT CONCAT('e' = ?, ? IN ('x', 'e'), ? LIKE 'e', (SELECT COUNT(*) FROM t WHERE s = ?))";
         for (text, expected) in ["E", "e "].into_iter().zip(expected) {
             let expected = Ok(vec![vec![Some(expected.to_owned())]]);

@@ -36,9 +36,10 @@ impl<'a> Probe<'a> {
         }
     }
 
-    /// The length of a string decides nothing, and neither does that of any literal.
+    /// A literal is planned with the greatest length of its kind. Any other parameter is planned with its own, to which
+    /// the plan may cast it.
     fn length_of(&self, own: &FieldType) -> i32 {
-        if matches!(self.statement, StatementKey::Text(_)) || own.is_string() { 0 } else { own.length }
+        if matches!(self.statement, StatementKey::Text(_)) { 0 } else { own.length }
     }
 
     pub(super) fn into_key(self) -> Key {

@@ -10,8 +10,8 @@ from .load import Load
 from .nodes import Lab, Node, wait_until
 
 KINDS = ("store", "pd", "sql")
-# These are the words of release 0.1.1, not of this one.
-NEWER_FORMAT = ("this release understands up to", "this program reads up to")
+# How release 0.1.1 refuses newer system tables, stores and placement records.
+NEWER_FORMAT = ("but this release supports up to", "this release understands up to", "this program reads up to")
 
 
 def active_version(node: Node) -> str:

@@ -80,7 +80,6 @@ pub(crate) use literal::{decimal_literal, integer_type, string_literal, type_of_
 pub(crate) use outer_aggregate::{BlockAggregates, OuterBlock};
 pub(crate) use query::{Bound, limit_value};
 pub(crate) use scope::{Scope, ScopeColumn};
-pub(crate) use stored_function::sort_before_calls;
 pub use updatable_view::{has_outer_join, is_updatable};
 pub use view::defining_client_charset;
 pub(crate) use view_check::BoundViewCheck;

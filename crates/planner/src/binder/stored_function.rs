@@ -185,7 +185,7 @@ pub(super) fn call_above(
 }
 
 /// Sorts below the calls at the top of a plan, so that they are made in that order.
-pub(crate) fn sort_before_calls(plan: Logical, by: Vec<SortItem>) -> Logical {
+pub(super) fn sort_before_calls(plan: Logical, by: Vec<SortItem>) -> Logical {
     match plan {
         Logical::Generate(mut call)
             if call.is_call() && by.iter().all(|item| covered_by(&item.expr, &call.child.column_ids())) =>

@@ -12,9 +12,8 @@ use tidewater_types::deeper;
 
 use super::{RuleContext, empty};
 use crate::PlanError;
-use crate::binder::sort_before_calls;
 use crate::expr_tools::{covered_by, is_constant, same, substitute};
-use crate::logical::Logical;
+use crate::logical::{Generate, Logical};
 
 pub(crate) fn apply(plan: Logical, _: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     Ok(push(plan))
@@ -131,16 +130,14 @@ fn push_top_n_here(plan: Logical, mut by: Vec<SortItem>, offset: u64, count: u64
             Logical::TopN { child: Box::new(Logical::Join(join)), by, offset, count }
         }
         Logical::Lock { child, targets, wait: LockWait::SkipLocked, shared } => {
-            let child = Box::new(Logical::Sort { child, by });
+            let child = Box::new(sort_below_effects(*child, by));
             let lock = Logical::Lock { child, targets, wait: LockWait::SkipLocked, shared };
             Logical::Limit { child: Box::new(lock), offset, count }
         }
         Logical::Lock { child, targets, wait, shared } => {
             Logical::Lock { child: Box::new(push_top_n(*child, by, offset, count)), targets, wait, shared }
         }
-        Logical::Generate(mut call)
-            if call.is_call() && by.iter().all(|item| covered_by(&item.expr, &call.child.column_ids())) =>
-        {
+        Logical::Generate(mut call) if is_sorted_without(&call, &by) => {
             call.child = push_top_n(call.child, by, offset, count);
             Logical::Generate(call)
         }
@@ -148,9 +145,8 @@ fn push_top_n_here(plan: Logical, mut by: Vec<SortItem>, offset: u64, count: u64
             with.child = push_top_n(with.child, by, offset, count);
             Logical::With(with)
         }
-        Logical::Selection { child, conditions } if is_filtered_in_order(&child, &conditions, &by) => {
-            let child = Box::new(sort_before_calls(*child, by));
-            Logical::Limit { child: Box::new(Logical::Selection { child, conditions }), offset, count }
+        Logical::Selection { .. } if goes_above_sort(&plan, &by) => {
+            Logical::Limit { child: Box::new(sort_below_effects(plan, by)), offset, count }
         }
         Logical::Sort { child, .. } => push_top_n(*child, by, offset, count),
         Logical::TopN { child, by: inner, offset: 0, count: inner_count }
@@ -164,12 +160,29 @@ fn push_top_n_here(plan: Logical, mut by: Vec<SortItem>, offset: u64, count: u64
     }
 }
 
-/// Whether a filter goes above the sort, where a limit ends it early. `GET_LOCK(..) ORDER BY id LIMIT 1` then takes one
-/// lock, and a stored function is not called for every row. Assignments keep their place, which decides their values.
-fn is_filtered_in_order(child: &Logical, conditions: &[Expr], by: &[SortItem]) -> bool {
-    let is_spared_call = matches!(child, Logical::Generate(call)
-        if call.is_call() && by.iter().all(|item| covered_by(&item.expr, &call.child.column_ids())));
-    (is_spared_call || conditions.iter().any(Expr::has_effect))
-        && !conditions.iter().any(Expr::sets_variable)
-        && by.iter().all(|item| item.expr.is_deterministic())
+/// Sorts below calls and effects, so that a limit above ends them early. `GET_LOCK(..) ORDER BY id LIMIT 1` then takes
+/// one lock, and a stored function is not called for every row.
+fn sort_below_effects(mut plan: Logical, by: Vec<SortItem>) -> Logical {
+    if !goes_above_sort(&plan, &by) {
+        return Logical::Sort { child: Box::new(plan), by };
+    }
+    plan.children_mut().swap_remove(0).replace_with(|child| deeper(|| sort_below_effects(child, by)));
+    plan
+}
+
+fn goes_above_sort(plan: &Logical, by: &[SortItem]) -> bool {
+    let is_spared = match plan {
+        Logical::Generate(call) => is_sorted_without(call, by),
+        // Assignments keep their place, which decides their values.
+        Logical::Selection { child, conditions } if !conditions.iter().any(Expr::sets_variable) => {
+            conditions.iter().any(Expr::has_effect) || deeper(|| goes_above_sort(child, by))
+        }
+        _ => false,
+    };
+    is_spared && by.iter().all(|item| item.expr.is_deterministic())
+}
+
+/// Whether this is a call whose result the order does not need.
+fn is_sorted_without(call: &Generate, by: &[SortItem]) -> bool {
+    call.is_call() && by.iter().all(|item| covered_by(&item.expr, &call.child.column_ids()))
 }

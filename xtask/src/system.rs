@@ -132,15 +132,26 @@ pub fn ensure_mysql() -> anyhow::Result<PathBuf> {
     if let Some(program) = std::env::var_os("MYSQLD") {
         return Ok(program.into());
     }
+    ensure_mysql_package("mysql-server=8.4", "mysqld")
+}
+
+/// Returns the path of one of MySQL's client programs, which is beside the server.
+pub fn ensure_mysql_client(name: &str) -> anyhow::Result<PathBuf> {
+    let program = ensure_mysql()?.with_file_name(name);
+    if program.exists() { Ok(program) } else { ensure_mysql_package("mysql-client=8.4", name) }
+}
+
+fn ensure_mysql_package(package: &str, name: &str) -> anyhow::Result<PathBuf> {
     let prefix = std::path::absolute(command::target_dir().join("mysql-8.4"))?;
-    let program = prefix.join("bin/mysqld");
+    let program = prefix.join("bin").join(name);
     if !program.exists() {
         let Some(installer) = ["micromamba", "mamba", "conda"].into_iter().find(|name| command::exists(name))
         else {
             bail!("MySQL 8.4 is required: install micromamba, or set MYSQLD to the path of mysqld");
         };
-        let create = ["create", "-y", "--override-channels", "-c", "conda-forge", "mysql-server=8.4", "-p"];
-        command::run(Command::new(installer).args(create).arg(&prefix))?;
+        let action = if prefix.join("conda-meta").exists() { "install" } else { "create" };
+        let arguments = [action, "-y", "--override-channels", "-c", "conda-forge", package, "-p"];
+        command::run(Command::new(installer).args(arguments).arg(&prefix))?;
     }
     Ok(program)
 }

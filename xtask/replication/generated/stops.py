@@ -25,7 +25,7 @@ CHANNEL = [
     Limit("names that differ only in case", TWIN_TABLE, "differ only in case"),
     Limit("bytes without a character", UNMAPPED, "Unicode cannot represent"),
     Limit("a foreign key on MyISAM", "FOREIGN KEY", "(?i)MyISAM ignores the foreign keys"),
-    Limit("a foreign key that MyISAM never had", "(?s)MyISAM.*DROP FOREIGN KEY", r"Can't DROP .* DROP FOREIGN KEY"),
+    Limit("a foreign key that MyISAM never had", "DROP FOREIGN KEY", r"Can't DROP .* DROP FOREIGN KEY"),
     Limit("hashed partitions", "(TRUNCATE|EXCHANGE) PARTITION", OTHER_ROWS),
     Limit("the order of new AUTO_INCREMENT values", "ADD .* INT AUTO_INCREMENT", OTHER_ROWS),
     Limit("a conversion that may differ", "ALTER TABLE .* MODIFY ", OTHER_ROWS),

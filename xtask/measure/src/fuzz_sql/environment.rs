@@ -63,7 +63,7 @@ async fn compare(options: &Options, ports: Ports) -> anyhow::Result<()> {
 
 /// A new MySQL has empty time zone tables. They are filled from the system's files.
 async fn load_zones(port: u16) -> anyhow::Result<()> {
-    let converter = system::ensure_mysql()?.with_file_name("mysql_tzinfo_to_sql");
+    let converter = system::ensure_mysql_client("mysql_tzinfo_to_sql")?;
     let mut client = Client::without_database(port).await?;
     for zone in zones() {
         let file = Path::new("/usr/share/zoneinfo").join(zone);

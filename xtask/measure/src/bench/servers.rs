@@ -100,6 +100,8 @@ impl Server {
                 "--user=root",
                 "--skip-log-bin",
                 "--innodb-flush-log-at-trx-commit=0",
+                // The default of conda-forge's build is utf8mb3.
+                "--character-set-server=utf8mb4",
             ]);
             mysqld.arg(format!("--datadir={}", folder.join("data").display()));
             mysqld

@@ -34,7 +34,10 @@ pub(crate) fn row_column<'t>(
 pub(super) fn read_columns(body: &ProgramBody, sql_mode: SqlMode) -> Vec<String> {
     let tokens = LazyCell::new(|| tokens(&body.text, sql_mode));
     let is_read = |number: usize, column: &str| {
-        let is_target = |step: &&Instruction| matches!(step, Instruction::Assign(targets, _) if targets.contains(&number));
+        let is_target = |step: &&Instruction| match step {
+            Instruction::Assign(targets, _) => targets.contains(&number),
+            _ => false,
+        };
         let is_named = |parts: &&[Token]| {
             parts[0].name.eq_ignore_ascii_case("new")
                 && parts[1].kind == TokenKind::Period

@@ -71,13 +71,6 @@ pub(crate) struct Programs {
     signaled: Option<conditions::Raised>,
 }
 
-impl Programs {
-    /// Called whenever the warnings are cleared, so that a later condition with the same text is not taken for it.
-    pub(crate) fn forget_signal(&mut self) {
-        self.signaled = None;
-    }
-}
-
 /// How a stored program runs SQL in its session.
 pub(crate) trait ProgramSession: Evaluator {
     fn program_state(&mut self) -> ProgramState<'_>;
@@ -126,6 +119,11 @@ pub(crate) struct Compiled {
 }
 
 impl Programs {
+    /// Called whenever the warnings are cleared, so that a later condition with the same text is not taken for it.
+    pub(crate) fn forget_signal(&mut self) {
+        self.signaled = None;
+    }
+
     pub(crate) fn depth(&self) -> u32 {
         self.stack.len() as u32
     }

@@ -1,5 +1,6 @@
 //! The allocator of the server programs, and how memory goes back to the system.
 
+mod depots;
 mod free_lists;
 mod heaps;
 
@@ -77,6 +78,7 @@ unsafe impl GlobalAlloc for Cached {
         block
     }
 
+    #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: the block was allocated with this layout, and therefore in this class.
         unsafe {

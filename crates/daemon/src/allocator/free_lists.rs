@@ -5,6 +5,7 @@
 use std::alloc::Layout;
 use std::cell::Cell;
 
+use super::depots::{BATCH_BLOCKS, Depot};
 use super::{mi_free, mi_malloc, mi_usable_size};
 
 /// All classes are multiples of this, to which mimalloc aligns their blocks.
@@ -15,6 +16,10 @@ const CLASSES: usize = 40;
 const LIST_BYTES_MAX: usize = 32 << 10;
 /// Each cached block can keep one of mimalloc's pages from being released.
 const LIST_BLOCKS_MAX: usize = 32;
+/// The classes up to 1 KiB, whose lists have the greatest capacity. Their depots hold less than 1 MiB in all.
+const DEPOT_CLASSES: usize = 20;
+
+static DEPOTS: [Depot; DEPOT_CLASSES] = [const { Depot::new() }; DEPOT_CLASSES];
 
 thread_local! {
     /// Has no destructor, so that it can be used at any time. A list has no room until `OWNER` exists.
@@ -104,8 +109,13 @@ fn allocate_new(class: SizeClass) -> *mut u8 {
         });
     }
     super::heaps::release_if_requested();
-    // SAFETY: it accepts any size.
-    unsafe { mi_malloc(class.bytes()) }
+    let Some([first, rest @ ..]) = DEPOTS.get(class.0).and_then(Depot::take) else {
+        // SAFETY: it accepts any size.
+        return unsafe { mi_malloc(class.bytes()) };
+    };
+    // SAFETY: the depot has passed on its blocks, which are of this class.
+    LISTS.with(|lists| rest.into_iter().for_each(|block| unsafe { keep_or_free(&lists[class.0], block) }));
+    first
 }
 
 /// # Safety
@@ -116,9 +126,38 @@ pub(super) unsafe fn release(class: SizeClass, block: *mut u8) {
     LISTS.with(|lists| unsafe {
         debug_assert!(mi_usable_size(block) >= class.bytes());
         if !lists[class.0].push(block) {
-            mi_free(block);
+            release_to_full(&lists[class.0], class, block);
         }
     });
+}
+
+/// # Safety
+/// As for [`release`].
+#[inline(never)]
+unsafe fn release_to_full(list: &List, class: SizeClass, block: *mut u8) {
+    // A list that is closed has no room either.
+    if let Some(depot) = DEPOTS.get(class.0).filter(|_| list.capacity.get() != 0) {
+        depot.put(|| [(); BATCH_BLOCKS].map(|()| list.pop().expect("a full list has two batches")));
+    }
+    // SAFETY: the caller's guarantees are passed on.
+    unsafe { keep_or_free(list, block) };
+}
+
+/// # Safety
+/// The block must be unused, and of the list's class.
+#[inline]
+unsafe fn keep_or_free(list: &List, block: *mut u8) {
+    if !list.push(block) {
+        // SAFETY: the block is mimalloc's and unused.
+        unsafe { mi_free(block) };
+    }
+}
+
+/// Frees the blocks that belong to no thread.
+pub(super) fn empty_depots() {
+    let blocks = DEPOTS.iter().flat_map(|depot| std::iter::from_fn(|| depot.take())).flatten();
+    // SAFETY: a depot owned it.
+    blocks.for_each(|block| unsafe { mi_free(block) });
 }
 
 /// Frees the blocks of the calling thread.
@@ -157,16 +196,35 @@ mod tests {
             (0..CLASSES).map(SizeClass).map(|class| class.bytes() * class.capacity()).sum::<usize>()
                 < 1 << 20
         );
+        assert!((0..DEPOT_CLASSES).all(|index| SizeClass(index).capacity() == 2 * BATCH_BLOCKS));
+    }
+
+    #[test]
+    fn blocks_that_another_thread_has_freed_are_reused() {
+        // No other test allocates in this class.
+        let class = SizeClass(17);
+        let addresses = || (0..3 * BATCH_BLOCKS).map(|_| allocate(class).expose_provenance()).collect();
+        let blocks: Vec<usize> = addresses();
+        let free = || {
+            // SAFETY: each block is released once.
+            let free = |address| unsafe { release(class, std::ptr::with_exposed_provenance_mut(address)) };
+            free(allocate(class).expose_provenance());
+            blocks.iter().copied().for_each(free);
+        };
+        std::thread::scope(|scope| scope.spawn(free).join().unwrap());
+        let reused: std::collections::BTreeSet<usize> = addresses().into_iter().collect();
+        assert_eq!(reused.len(), blocks.len());
+        assert!(blocks.iter().filter(|block| reused.contains(block)).count() >= 2 * BATCH_BLOCKS);
     }
 
     #[test]
     fn a_bounded_number_of_blocks_is_reused_until_the_thread_exits() {
-        let class = SizeClass(3);
+        let class = SizeClass(DEPOT_CLASSES);
         let blocks: Vec<_> = (0..100).map(|_| allocate(class)).collect();
         // SAFETY: each block is released once.
         blocks.iter().for_each(|block| unsafe { release(class, *block) });
         let reused = allocate(class);
-        assert_eq!(reused, blocks[LIST_BLOCKS_MAX - 1]);
+        assert_eq!(reused, blocks[class.capacity() - 1]);
         drop(Owner);
         // SAFETY: as above.
         unsafe { release(class, reused) };

@@ -33,6 +33,7 @@ pub(super) fn release_if_requested() {
 #[cold]
 fn release_heap() {
     free_lists::empty();
+    free_lists::empty_depots();
     // SAFETY: it may be called at any time, by any thread.
     unsafe { mi_collect(true) };
 }

@@ -9,7 +9,7 @@ use std::io;
 use bytes::{Buf, BytesMut};
 use flate2::{Compression, Decompress, FlushDecompress};
 use mysql_common::constants::MAX_PAYLOAD_LEN;
-use mysql_common::proto::codec::{compress, packet_to_chunks};
+use mysql_common::proto::codec::compress;
 
 use super::PacketError;
 
@@ -94,15 +94,15 @@ impl Framing {
     }
 
     /// The limit applies only to what clients send.
-    pub(super) fn encode(&mut self, mut payload: &[u8], output: &mut BytesMut) -> Result<(), PacketError> {
+    pub(super) fn encode(&mut self, payload: &[u8], output: &mut BytesMut) -> Result<(), PacketError> {
         let Some(blocks) = &mut self.blocks else {
-            self.frames.sequence = packet_to_chunks(self.frames.sequence, &mut payload, output);
+            self.frames.encode(payload, output);
             return Ok(());
         };
         // Bytes that cannot be compressed grow a little; `compress` cuts them off when there is no room behind them.
         output.reserve(payload.len() + payload.len() / 512 + COMPRESSED_EXTRA_BYTES);
         let mut frames = BytesMut::new();
-        packet_to_chunks(self.frames.sequence, &mut payload, &mut frames);
+        self.frames.encode(payload, &mut frames);
         blocks.sequence = compress(blocks.sequence, Compression::default(), usize::MAX, &mut frames, output)
             .map_err(|error| io::Error::other(error.to_string()))?;
         // As in MySQL, frames continue with the number of the blocks.
@@ -112,6 +112,22 @@ impl Framing {
 }
 
 impl Frames {
+    /// Runs for each row of a result.
+    #[inline]
+    fn encode(&mut self, mut payload: &[u8], output: &mut BytesMut) {
+        loop {
+            let frame;
+            (frame, payload) = payload.split_at(payload.len().min(MAX_PAYLOAD_LEN));
+            output.reserve(FRAME_HEADER_BYTES + frame.len());
+            output.extend_from_slice(&(frame.len() as u32 | u32::from(self.sequence) << 24).to_le_bytes());
+            output.extend_from_slice(frame);
+            self.sequence = self.sequence.wrapping_add(1);
+            if frame.len() < MAX_PAYLOAD_LEN {
+                return;
+            }
+        }
+    }
+
     /// Some clients give a frame the number of its `block`.
     fn decode(
         &mut self,
@@ -212,11 +228,22 @@ fn out_of_order() -> PacketError {
 
 #[cfg(test)]
 mod tests {
-    use mysql_common::proto::codec::PacketCodec;
+    use mysql_common::proto::codec::{PacketCodec, packet_to_chunks};
     use rand::rngs::SmallRng;
     use rand::{RngExt, SeedableRng};
 
     use super::*;
+
+    #[test]
+    fn payloads_are_cut_into_frames_as_a_driver_cuts_them() {
+        let (mut frames, mut sequence) = (Frames { sequence: 252, ..Frames::default() }, 252);
+        for len in [0, 1, 70_000, MAX_PAYLOAD_LEN - 1, MAX_PAYLOAD_LEN, MAX_PAYLOAD_LEN + 1] {
+            let (payload, mut ours, mut theirs) = (vec![7; len], BytesMut::new(), BytesMut::new());
+            frames.encode(&payload, &mut ours);
+            sequence = packet_to_chunks(sequence, &mut &payload[..], &mut theirs);
+            assert!(ours == theirs && frames.sequence == sequence, "{len}");
+        }
+    }
 
     /// The codec of the `mysql` driver is the client.
     #[test]

@@ -10,7 +10,8 @@ use tidewater_chunk::mask_of;
 
 pub(crate) use self::combinations::{CombinationFinder, Combinations, decoded};
 use self::index::GroupIndex;
-pub(crate) use self::index::{KeyList, prefetch};
+pub(crate) use self::index::KeyList;
+pub use self::index::prefetch;
 use self::shortcut::ShortKeys;
 use self::word_keys::WordKeys;
 use crate::keys::{EncodedRows, KeyBatch, KeyKind, KeyLayout, TwoWords};

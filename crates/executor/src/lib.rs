@@ -129,6 +129,7 @@ pub use window::{Window, WindowSpec};
 /// Items for other Tidewater crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::group_table::prefetch;
     pub use crate::hash_join::Matcher;
     pub use crate::memory::{budget_share, quota_room};
     pub use crate::pool::Pool;

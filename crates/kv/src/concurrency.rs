@@ -9,6 +9,7 @@
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
+    hash::BuildHasher,
     ops::{Bound, RangeBounds},
     sync::{
         Arc,
@@ -16,6 +17,7 @@ use std::{
     },
 };
 
+use foldhash::fast::FixedState;
 use parking_lot::RwLock;
 use smallvec::SmallVec;
 use tidewater_codec::{CommitTs, StartTs, TimeStamp, mvcc::Lock};
@@ -25,14 +27,30 @@ use crate::{
     mvcc::{DataKey, PassableLocks, check_memory_lock},
 };
 
+/// The keys of a commit are listed if they are so many, or if the lists are fewer than [`LISTS_MAX`]. A list costs its
+/// writer nothing for each key, but every reader looks at it.
+const LISTED_KEYS_MIN: usize = 256;
+const LISTS_MAX: usize = 8;
+
 /// The locks on a key: one, but for the case above.
 type Published = SmallVec<[(u64, Arc<Lock>); 1]>;
 
-/// One lock that stands for those of many keys.
-struct SharedLock {
+/// One lock that stands for those of all keys of a commit.
+struct ListedLock {
+    guard: u64,
+    /// The union of the [bits](bit_of) of the keys, by which most readers of one key skip the list.
+    bits: u64,
     /// Ascending.
     keys: Vec<DataKey>,
     lock: Lock,
+}
+
+#[derive(Default)]
+struct Locks {
+    /// With the numbers of their guards: where the outcome of a write is unknown its lock stays, and whoever tries the
+    /// key again has one beside it.
+    by_key: BTreeMap<DataKey, Published>,
+    lists: Vec<ListedLock>,
 }
 
 #[derive(Default)]
@@ -42,11 +60,7 @@ pub(crate) struct ConcurrencyManager {
     max_ts: AtomicU64,
     /// How many locks there are: readers look at the maps only when there are any.
     lock_count: AtomicUsize,
-    /// With the numbers of their guards: where the outcome of a write is unknown its lock stays, and whoever tries the
-    /// key again has one beside it.
-    locks: RwLock<BTreeMap<DataKey, Published>>,
-    /// The locks of large one-phase commits, by the numbers of their guards.
-    shared: RwLock<BTreeMap<u64, SharedLock>>,
+    locks: RwLock<Locks>,
     guards: AtomicU64,
     /// Readers do not look: a fault that simulations make.
     is_blind: bool,
@@ -102,10 +116,13 @@ impl ConcurrencyManager {
         if self.is_blind || self.lock_count.load(Ordering::SeqCst) == 0 {
             return Ok(());
         }
-        for shared in self.shared.read().values().filter(|shared| shared.keys.binary_search(key).is_ok()) {
-            check_memory_lock(&shared.lock, key.raw().as_bytes(), read_ts, passable)?;
+        let (bit, locks) = (bit_of(key), self.locks.read());
+        for list in
+            locks.lists.iter().filter(|list| list.bits & bit != 0 && list.keys.binary_search(key).is_ok())
+        {
+            check_memory_lock(&list.lock, key.raw().as_bytes(), read_ts, passable)?;
         }
-        match self.locks.read().get(key) {
+        match locks.by_key.get(key) {
             Some(published) => {
                 let raw = key.raw();
                 published
@@ -134,15 +151,15 @@ impl ConcurrencyManager {
         {
             return Ok(());
         }
-        let range = (Bound::Included(start), end);
-        for SharedLock { keys, lock } in self.shared.read().values() {
+        let (range, locks) = ((Bound::Included(start), end), self.locks.read());
+        for ListedLock { keys, lock, .. } in &locks.lists {
             let first = keys.partition_point(|key| !(range.0.as_ref(), Bound::Unbounded).contains(key));
             // Of two keys one is not the primary, for which some readers do not wait.
             for key in keys[first..].iter().take(2).filter(|key| range.contains(key)) {
                 check_memory_lock(lock, key.raw().as_bytes(), read_ts, passable)?;
             }
         }
-        for (key, published) in self.locks.read().range(range) {
+        for (key, published) in locks.by_key.range(range) {
             for (_, lock) in published {
                 check_memory_lock(lock, key.raw().as_bytes(), read_ts, passable)?;
             }
@@ -152,8 +169,9 @@ impl ConcurrencyManager {
 
     /// The start of the oldest transaction with a lock in memory.
     pub(crate) fn oldest_lock(&self) -> Option<StartTs> {
-        let shared = self.shared.read().values().map(|shared| shared.lock.start_ts).min();
-        self.locks.read().values().flatten().map(|(_, lock)| lock.start_ts).chain(shared).min()
+        let locks = self.locks.read();
+        let listed = locks.lists.iter().map(|list| list.lock.start_ts);
+        locks.by_key.values().flatten().map(|(_, lock)| lock.start_ts).chain(listed).min()
     }
 
     /// Publishes locks, then returns `max_ts` as it was when all of them could be seen, and a guard that withdraws
@@ -170,40 +188,35 @@ impl ConcurrencyManager {
         guard.keys = locks.iter().map(|(key, _)| key.clone()).collect();
         for (key, mut lock) in locks.drain(..) {
             lock.min_commit_ts = min_commit_ts;
-            table.entry(key).or_default().push((guard.guard, Arc::new(lock)));
+            table.by_key.entry(key).or_default().push((guard.guard, Arc::new(lock)));
         }
         (min_commit_ts, guard)
     }
 
-    /// [`Self::publish`] of the same lock on a few keys.
+    /// [`Self::publish`] of the same lock on several keys.
     pub(crate) fn publish_same(
-        self: &Arc<Self>,
-        keys: Vec<DataKey>,
-        lock: Lock,
-        finish: impl FnOnce(TimeStamp) -> TimeStamp,
-    ) -> (TimeStamp, MemoryLockGuard) {
-        let mut table = self.locks.write();
-        let (min_commit_ts, mut guard) = self.announce(keys.len(), finish);
-        let lock = Arc::new(Lock { min_commit_ts, ..lock });
-        for key in &keys {
-            table.entry(key.clone()).or_default().push((guard.guard, lock.clone()));
-        }
-        guard.keys = keys;
-        (min_commit_ts, guard)
-    }
-
-    /// [`Self::publish`] of the same lock on many keys, which costs nothing for each.
-    pub(crate) fn publish_shared(
         self: &Arc<Self>,
         mut keys: Vec<DataKey>,
         lock: Lock,
         finish: impl FnOnce(TimeStamp) -> TimeStamp,
     ) -> (TimeStamp, MemoryLockGuard) {
         keys.sort_unstable();
-        let mut table = self.shared.write();
-        let (min_commit_ts, mut guard) = self.announce(1, finish);
-        guard.is_shared = true;
-        table.insert(guard.guard, SharedLock { keys, lock: Lock { min_commit_ts, ..lock } });
+        let is_large = keys.len() >= LISTED_KEYS_MIN;
+        let bits = if is_large { u64::MAX } else { keys.iter().fold(0, |bits, key| bits | bit_of(key)) };
+        let mut table = self.locks.write();
+        let is_listed = is_large || table.lists.len() < LISTS_MAX;
+        let (min_commit_ts, mut guard) = self.announce(if is_listed { 1 } else { keys.len() }, finish);
+        let lock = Lock { min_commit_ts, ..lock };
+        if is_listed {
+            guard.is_listed = true;
+            table.lists.push(ListedLock { guard: guard.guard, bits, keys, lock });
+            return (min_commit_ts, guard);
+        }
+        let lock = Arc::new(lock);
+        for key in &keys {
+            table.by_key.entry(key.clone()).or_default().push((guard.guard, lock.clone()));
+        }
+        guard.keys = keys;
         (min_commit_ts, guard)
     }
 
@@ -218,8 +231,12 @@ impl ConcurrencyManager {
         let min_commit_ts = finish(max_ts);
         assert!(min_commit_ts > max_ts, "a commit at {min_commit_ts} would change what was read at {max_ts}");
         let guard = self.guards.fetch_add(1, Ordering::Relaxed);
-        (min_commit_ts, MemoryLockGuard { manager: self.clone(), guard, keys: Vec::new(), is_shared: false })
+        (min_commit_ts, MemoryLockGuard { manager: self.clone(), guard, keys: Vec::new(), is_listed: false })
     }
+}
+
+fn bit_of(key: &DataKey) -> u64 {
+    1 << (FixedState::default().hash_one(key.as_bytes()) >> 58)
 }
 
 /// Locks readers see in memory until the writes they stand for are visible.
@@ -227,22 +244,24 @@ pub(crate) struct MemoryLockGuard {
     manager: Arc<ConcurrencyManager>,
     guard: u64,
     keys: Vec<DataKey>,
-    is_shared: bool,
+    is_listed: bool,
 }
 
 impl Drop for MemoryLockGuard {
     fn drop(&mut self) {
-        if self.is_shared {
-            // Its keys are freed after the table is open again.
-            let _withdrawn = self.manager.shared.write().remove(&self.guard);
+        let mut table = self.manager.locks.write();
+        if self.is_listed {
+            let at = table.lists.iter().position(|list| list.guard == self.guard);
+            let _withdrawn = table.lists.swap_remove(at.expect("a list stays until its guard is dropped"));
             self.manager.lock_count.fetch_sub(1, Ordering::SeqCst);
+            // Its keys are freed after the table is open again.
+            drop(table);
             return;
         }
-        let mut table = self.manager.locks.write();
         let count = self.keys.len();
         for key in self.keys.drain(..) {
             // A request may have named a key twice.
-            if let Entry::Occupied(mut published) = table.entry(key) {
+            if let Entry::Occupied(mut published) = table.by_key.entry(key) {
                 published.get_mut().retain(|(guard, _)| *guard != self.guard);
                 if published.get().is_empty() {
                     published.remove();
@@ -301,7 +320,7 @@ mod tests {
         let (manager, passable) = (ConcurrencyManager::new(TimeStamp::new(5)), PassableLocks::default());
         let lock = Lock::new(LockType::Put, b"b".to_vec(), StartTs::new(4), 0);
         let keys = [b"d", b"b"].map(|key| DataKey::from_raw(key)).to_vec();
-        let (_, guard) = manager.publish_shared(keys, lock, |max_ts| max_ts.next());
+        let (_, guard) = manager.publish_same(keys, lock, |max_ts| max_ts.next());
         let stops = |start: &str, end: &str, ts| {
             manager.check_range(start.as_bytes(), end.as_bytes(), ts, &passable).is_err()
         };
@@ -318,6 +337,29 @@ mod tests {
         assert_eq!(manager.oldest_lock(), Some(StartTs::new(4)));
         drop(guard);
         assert!(!stops("", "", now));
+    }
+
+    #[test]
+    fn the_locks_of_more_commits_than_lists_stop_the_same_readers() {
+        let (manager, passable) = (ConcurrencyManager::new(TimeStamp::new(5)), PassableLocks::default());
+        let mut guards = BTreeMap::new();
+        // Each step begins or ends one commit. Neighbors share a key, and every fifth commit is large.
+        for commit in (0..200u16).map(|step| step * 7 % 24 * (1 + step / 50) % 24) {
+            let padding = (0..if commit % 5 == 0 { LISTED_KEYS_MIN as u16 } else { 0 }).map(|at| 1000 + at);
+            let keys = padding.chain([commit + 1, commit]).map(|key| DataKey::from_raw(&key.to_be_bytes()));
+            let lock = Lock::new(LockType::Put, b"k".to_vec(), StartTs::new(4), 0);
+            if guards.remove(&commit).is_none() {
+                guards.insert(commit, manager.publish_same(keys.collect(), lock, |max_ts| max_ts.next()).1);
+            }
+            for key in 0..26u16 {
+                let is_locked = guards.range(key.saturating_sub(1)..=key).next().is_some();
+                let (start, end, now) = (key.to_be_bytes(), (key + 1).to_be_bytes(), TimeStamp::new(9));
+                assert_eq!(manager.check_key(&DataKey::from_raw(&start), now, &passable).is_err(), is_locked);
+                assert_eq!(manager.check_range(&start, &end, now, &passable).is_err(), is_locked);
+            }
+        }
+        drop(guards);
+        assert_eq!((manager.lock_count.load(Ordering::SeqCst), manager.oldest_lock()), (0, None));
     }
 
     #[test]

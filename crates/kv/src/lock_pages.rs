@@ -68,10 +68,6 @@ impl PagedMap {
         self.0.lock().evict(&[])
     }
 
-    pub(crate) fn contains(&self, key: &[u8]) -> bool {
-        self.get(key, |_| ()).is_some()
-    }
-
     pub(crate) fn get<T>(&self, key: &[u8], read: impl FnOnce(&[u8]) -> T) -> Option<T> {
         self.0.lock().with_page(Included(key), |page| Some(read(page.entry(page.find(key).ok()?).1)))?
     }

@@ -23,13 +23,14 @@
 //! expire like [shared locks](crate::shared_locks).
 
 mod inherited;
+mod intended_keys;
 mod intentions;
 mod spans;
 #[cfg(test)]
 mod tests;
 mod wire;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -96,7 +97,8 @@ pub(crate) enum Grant {
 /// Keeps ranges from being granted over the keys of a prewrite until it is dropped.
 pub(crate) struct Prewriting {
     locks: Arc<RangeLocks>,
-    number: u64,
+    /// `None` once it is complete.
+    number: Option<u64>,
 }
 
 #[derive(Default)]
@@ -104,8 +106,8 @@ struct State {
     ranges: BTreeMap<StartTs, Ranges>,
     intentions: Intentions,
     inherited: Inherited,
-    /// The sorted keys of each prewrite in progress.
-    prewrites: BTreeMap<u64, (StartTs, Vec<DataKey>)>,
+    /// The sorted keys of each prewrite in progress, in the order of their numbers. The first usually ends first.
+    prewrites: VecDeque<(u64, StartTs, Vec<DataKey>)>,
     /// Numbers leases and prewrites.
     last_number: u64,
 }
@@ -143,8 +145,9 @@ impl RangeLocks {
     /// See [`PagedMap::make_room`](crate::lock_pages::PagedMap::make_room).
     pub(crate) fn make_room(&self, start_ts: StartTs) -> io::Result<()> {
         let state = self.state.lock();
-        let spans = state.ranges.get(&start_ts).into_iter().flat_map(|own| &own.spans).map(|spans| &spans.0);
-        spans.chain(state.intentions.of(start_ts).map(|own| &own.keys)).try_for_each(|map| map.make_room())
+        let mut spans = state.ranges.get(&start_ts).into_iter().flat_map(|own| &own.spans);
+        spans.try_for_each(|spans| spans.0.make_room())?;
+        state.intentions.of(start_ts).map_or(Ok(()), |own| own.keys.make_room())
     }
 
     /// To be read before keys are checked with [`Self::blockers`], and passed to [`Self::admit_locks`].
@@ -164,13 +167,13 @@ impl RangeLocks {
     pub(crate) fn intenders(&self, key: &DataKey, start_ts: StartTs) -> Blockers {
         let state = self.state.lock();
         let others = state.intentions.iter().filter(|own| self.is_other(&own.holder, start_ts));
-        others.filter(|own| own.is_reserved(key) == Some(false)).map(|own| own.holder).collect()
+        others.filter(|own| own.keys.is_reserved(key) == Some(false)).map(|own| own.holder).collect()
     }
 
     /// How a transaction holds a key through a range or an intention, and the statement that requested that.
     pub(crate) fn hold_on(&self, key: &DataKey, start_ts: StartTs) -> Option<(Mode, RequestTag)> {
         let state = self.state.lock();
-        let intentions = state.intentions.of(start_ts).filter(|own| own.keys.contains(key.as_bytes()));
+        let intentions = state.intentions.of(start_ts).filter(|own| own.keys.contains(key));
         intentions.map(|own| (Mode::Exclusive, own.holder.tag)).or_else(|| {
             let ranges = state.ranges.get(&start_ts)?;
             let tag = |mode| Some((mode, ranges.of(mode).tag_at(key)?));
@@ -182,7 +185,7 @@ impl RangeLocks {
     pub(crate) fn is_intended(&self, key: &DataKey, start_ts: StartTs) -> bool {
         let state = self.state.lock();
         let own = state.intentions.of(start_ts).filter(|own| self.is_live(&own.holder));
-        own.is_some_and(|own| own.keys.contains(key.as_bytes())) || state.inherited.contains(key, start_ts)
+        own.is_some_and(|own| own.keys.contains(key)) || state.inherited.contains(key, start_ts)
     }
 
     /// Whether a range of a transaction contains the key. Intentions do not count.
@@ -243,7 +246,7 @@ impl RangeLocks {
     ) -> bool {
         let (state, start_ts) = (&mut *self.state.lock(), holder.start_ts);
         let is_blocked =
-            state.intentions.iter().any(|own| self.is_other(&own.holder, start_ts) && own.has_any(keys))
+            state.intentions.iter().any(|own| self.is_other(&own.holder, start_ts) && own.keys.has_any(keys))
                 || keys.iter().any(|key| !self.blockers_in(state, key, start_ts, Access::Insert).is_empty());
         if is_blocked || !may_keep() {
             return false;
@@ -269,8 +272,8 @@ impl RangeLocks {
             }
         }
         state.last_number += 1;
-        state.prewrites.insert(state.last_number, (start_ts, keys));
-        Ok(Prewriting { locks: Arc::clone(self), number: state.last_number })
+        state.prewrites.push_back((state.last_number, start_ts, keys));
+        Ok(Prewriting { locks: Arc::clone(self), number: Some(state.last_number) })
     }
 
     /// The parts of a span that other transactions hold in a conflicting mode.
@@ -299,7 +302,7 @@ impl RangeLocks {
                 return Grant::Outdated;
             }
             let others = state.intentions.iter().filter(|own| self.is_other(&own.holder, start_ts));
-            let intended = others.filter_map(|own| own.first_in(span));
+            let intended = others.filter_map(|own| own.keys.first_in(span));
             let written = intended.chain(state.first_prewrite(span, start_ts).cloned()).min();
             blocked = written.into_iter().chain(first_key_lock()).min();
         }
@@ -335,7 +338,7 @@ impl RangeLocks {
         let state = self.state.lock();
         let mut others = state.intentions.iter().filter(|own| self.is_other(&own.holder, start_ts));
         let inherited = || state.inherited.within(span).find(|(_, owner)| *owner != start_ts);
-        others.find_map(|own| own.first_in(span)).or_else(|| inherited().map(|(key, _)| key.clone()))
+        others.find_map(|own| own.keys.first_in(span)).or_else(|| inherited().map(|(key, _)| key.clone()))
     }
 
     /// The first key of a span that another transaction is prewriting.
@@ -423,7 +426,7 @@ impl RangeLocks {
         let state = self.state.lock();
         let live = state.intentions.iter().filter(|own| self.is_live(&own.holder));
         let recorded = live.flat_map(|own| {
-            let keys = own.few_in(region, VERIFIED_INTENTIONS_MAX);
+            let keys = own.keys.few_in(region, VERIFIED_INTENTIONS_MAX);
             keys.into_iter().map(|key| (key, own.holder.start_ts))
         });
         recorded.chain(state.inherited.within(region).cloned()).take(limit).collect()
@@ -471,7 +474,7 @@ impl RangeLocks {
     fn refuses(&self, state: &State, key: &DataKey, start_ts: StartTs, access: Access) -> Option<Holder> {
         let blocker = self.blockers_in(state, key, start_ts, access).first().copied()?;
         let own = state.intentions.of(start_ts).filter(|own| self.is_live(&own.holder));
-        own.is_none_or(|own| !own.keys.contains(key.as_bytes())).then_some(blocker)
+        own.is_none_or(|own| !own.keys.contains(key)).then_some(blocker)
     }
 
     fn blockers_in(&self, state: &State, key: &DataKey, start_ts: StartTs, access: Access) -> Blockers {
@@ -485,7 +488,7 @@ impl RangeLocks {
         let mut blockers: Blockers = others.filter(excludes).map(|own| own.holder).collect();
         for own in state.intentions.reservers().filter(|own| self.is_other(&own.holder, start_ts)) {
             let is_listed = blockers.iter().any(|holder| holder.start_ts == own.holder.start_ts);
-            blockers.extend((!is_listed && own.is_reserved(key) == Some(true)).then_some(own.holder));
+            blockers.extend((!is_listed && own.keys.is_reserved(key) == Some(true)).then_some(own.holder));
         }
         blockers
     }
@@ -515,9 +518,14 @@ impl RangeLocks {
 }
 
 impl State {
+    fn remove_prewrite(&mut self, number: u64) -> Option<(StartTs, Vec<DataKey>)> {
+        let at = self.prewrites.binary_search_by_key(&number, |(number, ..)| *number).ok()?;
+        self.prewrites.remove(at).map(|(_, start_ts, keys)| (start_ts, keys))
+    }
+
     fn first_prewrite(&self, span: &Span, start_ts: StartTs) -> Option<&DataKey> {
-        let others = self.prewrites.values().filter(|(writer, _)| *writer != start_ts);
-        let firsts = others.filter_map(|(_, keys)| keys.get(keys.partition_point(|key| *key < span.start)));
+        let others = self.prewrites.iter().filter(|(_, writer, _)| *writer != start_ts);
+        let firsts = others.filter_map(|(.., keys)| keys.get(keys.partition_point(|key| *key < span.start)));
         firsts.filter(|key| **key < span.end).min()
     }
 }
@@ -535,9 +543,9 @@ impl Ranges {
 
 impl Prewriting {
     /// The engine shows the keys, so their intentions are no longer needed. Returns the transaction if it had any.
-    pub(crate) fn complete(self) -> Option<StartTs> {
+    pub(crate) fn complete(mut self) -> Option<StartTs> {
         let state = &mut *self.locks.state.lock();
-        let (start_ts, keys) = state.prewrites.remove(&self.number)?;
+        let (start_ts, keys) = state.remove_prewrite(self.number.take()?)?;
         debug_assert!(
             keys.iter().all(|key| self.locks.blockers_in(state, key, start_ts, Access::Write).is_empty()),
             "the transaction of {start_ts} has written inside a range that another holds"
@@ -553,7 +561,7 @@ impl Prewriting {
 
 impl Drop for Prewriting {
     fn drop(&mut self) {
-        let keys = self.locks.state.lock().prewrites.remove(&self.number);
+        let keys = self.number.and_then(|number| self.locks.state.lock().remove_prewrite(number));
         drop(keys);
     }
 }

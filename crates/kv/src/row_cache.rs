@@ -32,6 +32,7 @@ use tidewater_codec::{
     CommitTs, StartTs, TimeStamp,
     mvcc::{Lock, WriteType},
 };
+use tidewater_executor::internal::prefetch;
 use tidewater_resource::internal::memory::{Class, Consumer, budget};
 
 use crate::{
@@ -53,6 +54,8 @@ const INLINE_KEY_BYTES: usize = 32;
 const ENTRY_BYTES: u64 = 200;
 /// For sizing: a row with its key.
 const TYPICAL_ENTRY_BYTES: u64 = 384;
+const CACHE_LINE_BYTES: usize = 64;
+const PREFETCHED_BYTES: usize = 4 * CACHE_LINE_BYTES;
 
 /// The newest version of a key.
 #[derive(Debug, Clone, PartialEq)]
@@ -211,6 +214,9 @@ impl RowCache {
             Some(entry) if entry.locked || entry.pending > 0 => Look::Unknown(None),
             Some(entry) => {
                 stripe.hits += 1;
+                // The value then loads together with its reference count, and not only when it is decoded.
+                let value = entry.newest.value.as_deref().unwrap_or_default();
+                (0..PREFETCHED_BYTES).step_by(CACHE_LINE_BYTES).for_each(|at| prefetch(value, at));
                 Look::Known(entry.newest.clone())
             }
             None => {

@@ -225,7 +225,7 @@ fn tag_of<K: Hash + ?Sized>(key: &K) -> u32 {
 
 /// Starts loading an element into the processor's cache. A position beyond the end is harmless.
 #[inline(always)]
-pub(crate) fn prefetch<T>(values: &[T], at: usize) {
+pub fn prefetch<T>(values: &[T], at: usize) {
     let address = values.as_ptr().wrapping_add(at.min(values.len()));
     #[cfg(target_arch = "x86_64")]
     // SAFETY: every x86-64 processor has this instruction, and it does not fault.

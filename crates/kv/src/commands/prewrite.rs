@@ -34,9 +34,6 @@ use crate::{
     shared_locks::{Claim, SharedLocks},
 };
 
-/// So many keys of a one-phase commit share one lock in memory. Every reader looks at each such lock.
-const SHARED_LOCK_KEYS_MIN: usize = 256;
-
 pub(crate) struct Prewrite {
     pub mutations: Vec<Mutation>,
     pub primary: Key,
@@ -664,11 +661,7 @@ impl Prewrite {
                     .map(|new| new.key.clone()),
             );
             let lock = Lock { lock_type: LockType::Put, short_value: None, ..first.lock.clone() };
-            if keys.len() < SHARED_LOCK_KEYS_MIN {
-                context.concurrency.publish_same(keys, lock, above_reads)
-            } else {
-                context.concurrency.publish_shared(keys, lock, above_reads)
-            }
+            context.concurrency.publish_same(keys, lock, above_reads)
         } else {
             let published = new_locks.iter().map(|new| (new.key.clone(), new.lock.clone())).collect();
             context.concurrency.publish(published, above_reads)

@@ -75,6 +75,10 @@ impl LockSpace {
         }
     }
 
+    pub(crate) fn page_bytes(&self) -> usize {
+        self.page_bytes
+    }
+
     /// The memory of all pages.
     pub(crate) fn resident_bytes(&self) -> usize {
         self.resident_bytes.load(Relaxed)

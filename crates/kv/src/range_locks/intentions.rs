@@ -6,7 +6,8 @@ use std::sync::Arc;
 use tidewater_codec::{StartTs, TimeStamp};
 
 use super::Span;
-use crate::lock_pages::{LockSpace, PagedMap, number};
+use super::intended_keys::IntendedKeys;
+use crate::lock_pages::LockSpace;
 use crate::mvcc::DataKey;
 use crate::shared_locks::Holder;
 
@@ -23,38 +24,7 @@ pub(super) struct Intentions {
 
 pub(super) struct Own {
     pub(super) holder: Holder,
-    /// The value of a reserved key is the number of its reservation. That of any other key is empty.
-    pub(super) keys: PagedMap,
-}
-
-impl Own {
-    pub(super) fn is_reserved(&self, key: &DataKey) -> Option<bool> {
-        self.keys.get(key.as_bytes(), |value| !value.is_empty())
-    }
-
-    /// `keys` are sorted.
-    pub(super) fn has_any(&self, keys: &[DataKey]) -> bool {
-        let Some((first, last)) = keys.first().zip(keys.last()) else { return false };
-        self.keys.ceiling(first.as_bytes(), |key, _| key <= last.as_bytes()) == Some(true)
-            && keys.iter().any(|key| self.keys.contains(key.as_bytes()))
-    }
-
-    /// The keys in a span, or none if they are more than `limit`.
-    pub(super) fn few_in(&self, span: &Span, limit: usize) -> Vec<DataKey> {
-        let mut keys = Vec::new();
-        self.keys.scan(span.start.as_bytes(), &mut |key, _| {
-            let is_inside = key < span.end.as_bytes();
-            keys.extend(is_inside.then(|| DataKey::from_engine(key)));
-            is_inside && keys.len() <= limit
-        });
-        if keys.len() <= limit { keys } else { Vec::new() }
-    }
-
-    pub(super) fn first_in(&self, span: &Span) -> Option<DataKey> {
-        self.keys
-            .ceiling(span.start.as_bytes(), |key, _| DataKey::from_engine(key))
-            .filter(|key| *key < span.end)
-    }
+    pub(super) keys: IntendedKeys,
 }
 
 impl Intentions {
@@ -96,11 +66,10 @@ impl Intentions {
             self.retain(|own| own.holder.is_live_at(now));
             self.purge_at = PURGE_TRANSACTIONS_MIN.max(self.by_owner.len() * 2);
         }
-        let new = || Own { holder, keys: PagedMap::new(space) };
+        let new = || Own { holder, keys: IntendedKeys::default() };
         let own = self.by_owner.entry(holder.start_ts).or_insert_with(new);
         own.holder.ttl_ms = own.holder.ttl_ms.max(holder.ttl_ms);
-        let value: &[u8] = if reservation == 0 { &[] } else { &reservation.to_le_bytes() };
-        own.keys.insert_all(&mut keys.map(DataKey::as_bytes), value, |value| !value.is_empty());
+        own.keys.add(space, keys, reservation);
         if reservation != 0 {
             self.reservers.insert(holder.start_ts);
         }
@@ -109,8 +78,7 @@ impl Intentions {
     /// Removes keys; only those of one reservation if that is not zero. Returns whether the transaction had any.
     pub(super) fn withdraw(&mut self, start_ts: StartTs, keys: &[DataKey], reservation: u64) -> bool {
         let Some(own) = self.by_owner.get_mut(&start_ts) else { return false };
-        let is_chosen = |value: &[u8]| reservation == 0 || number(value) == reservation;
-        own.keys.remove_all(&mut keys.iter().map(DataKey::as_bytes), &is_chosen);
+        own.keys.remove(keys, reservation);
         if own.keys.is_empty() {
             self.remove(start_ts);
         }
@@ -124,7 +92,7 @@ impl Intentions {
 
     pub(super) fn forget(&mut self, span: &Span) {
         self.retain(|own| {
-            own.keys.remove_range(span.start.as_bytes(), span.end.as_bytes());
+            own.keys.remove_span(span);
             !own.keys.is_empty()
         });
     }

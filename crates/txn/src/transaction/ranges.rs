@@ -31,7 +31,7 @@ use self::announced::Announced;
 use self::claims::Claims;
 pub(super) use self::coverage::Coverage;
 pub(super) use self::holdings::Holdings;
-use self::request::{Parts, RangeRequest, Reply};
+use self::request::{Parts, RangeRequest, Reply, intend_directly};
 pub(super) use self::request::{await_admission, confirm};
 use super::batched_locks::next_keys;
 use super::heart_beat::HeartBeat;
@@ -149,14 +149,19 @@ impl Transaction {
     ) -> Result<(), TxnError> {
         // Announcing one of these again would conceal its loss.
         writes.retain(|(key, _)| !self.ranges.announced.requires(key));
+        let holdings = self.holdings();
+        if intend_directly(&self.cluster, self.start_ts, self.begun, &writes, Some(&holdings)).is_some() {
+            self.ranges.announced.add(writes.into_iter().map(|(key, _)| key));
+            return Ok(());
+        }
         let had_strays = std::mem::replace(&mut self.ranges.has_stray_intentions, true);
         let mut request = self.range_request(wait);
-        request.holdings = Some(self.holdings());
+        request.holdings = Some(holdings);
         request.backoff.interrupt.clone_from(&self.interrupt);
-        let keys = request.send_intentions(writes, false).await?;
+        let keys = on_heap(|| request.send_intentions(writes, false)).await?;
         match request.has_met_unsupported {
             true => self.ranges.announced.give_up(),
-            false => self.ranges.announced.add(keys),
+            false => self.ranges.announced.add(keys.into_iter()),
         }
         self.ranges.has_stray_intentions = had_strays;
         Ok(())
@@ -168,9 +173,12 @@ impl Transaction {
         writes: Vec<(Bytes, bool)>,
         wait: LockWait,
     ) -> Result<(), TxnError> {
+        if intend_directly(&self.cluster, self.start_ts, self.begun, &writes, None).is_some() {
+            return Ok(());
+        }
         let mut request = self.range_request(wait);
         request.backoff.interrupt.clone_from(&self.interrupt);
-        request.send_intentions(writes, true).await.map(drop)
+        on_heap(|| request.send_intentions(writes, true)).await.map(drop)
     }
 
     /// Notes a non-locking read that sees commits later than the writes and locks so far. See [`announced`].

@@ -59,7 +59,7 @@ impl Transaction {
         // them, since a duplicate would leave its intention behind.
         let first: Vec<_> = intended.iter().filter(|(key, _)| goes_first(key)).cloned().collect();
         if !first.is_empty() && (first.len() < intended.len() || keys.iter().any(|key| !goes_first(key))) {
-            on_heap(|| self.await_admission(first, wait)).await?;
+            self.await_admission(first, wait).await?;
         }
         let locked = if keys.is_empty() {
             Locked::default()
@@ -67,7 +67,7 @@ impl Transaction {
             self.lock_in_order(keys, options, goes_first).await?
         };
         if !intended.is_empty() {
-            on_heap(|| self.intend(intended, wait)).await?;
+            self.intend(intended, wait).await?;
         }
         Ok(locked)
     }

@@ -14,6 +14,8 @@ use tidewater_proto::internal::command::VERIFIED_INTENTIONS_MAX;
 pub(super) struct Announced {
     /// The intentions that stores have recorded.
     keys: BTreeSet<Bytes>,
+    /// Further ones, possibly repeated. Most transactions never rely on theirs, so these are sorted only when needed.
+    unsorted: Vec<Bytes>,
     /// Some were not recorded, or are too many for a leader to pass on. None is verified then.
     is_incomplete: bool,
     is_relied_on: bool,
@@ -22,6 +24,7 @@ pub(super) struct Announced {
 impl Announced {
     pub(super) fn rely(&mut self) {
         self.is_relied_on = true;
+        self.sort();
     }
 
     pub(super) fn is_relied_on(&self) -> bool {
@@ -33,14 +36,21 @@ impl Announced {
         self.is_relied_on && self.keys.contains(key)
     }
 
-    pub(super) fn add(&mut self, keys: Vec<Bytes>) {
+    pub(super) fn add(&mut self, keys: impl ExactSizeIterator<Item = Bytes>) {
+        if self.keys.len() + self.unsorted.len() + keys.len() > VERIFIED_INTENTIONS_MAX {
+            self.sort();
+        }
         if self.is_incomplete || self.keys.len() + keys.len() > VERIFIED_INTENTIONS_MAX {
             return self.give_up();
         }
-        self.keys.extend(keys);
+        match self.is_relied_on {
+            true => self.keys.extend(keys),
+            false => self.unsorted.extend(keys),
+        }
     }
 
     pub(super) fn remove(&mut self, keys: &[Bytes]) {
+        self.sort();
         for key in keys {
             self.keys.remove(key);
         }
@@ -48,6 +58,11 @@ impl Announced {
 
     pub(super) fn give_up(&mut self) {
         self.keys.clear();
+        self.unsorted.clear();
         self.is_incomplete = true;
+    }
+
+    fn sort(&mut self) {
+        self.keys.extend(self.unsorted.drain(..));
     }
 }

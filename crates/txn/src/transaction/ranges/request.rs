@@ -6,15 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use tidewater_codec::{CommitTs, StartTs};
 use tidewater_proto::internal::rangelockpb::request::Command;
 use tidewater_proto::internal::rangelockpb::{self, Claim, Intention, Request, Response};
+use tidewater_types::internal::Shortcut;
 use tokio::time::Instant;
 
 use super::Holdings;
 use crate::backoff::Backoff;
 use crate::cluster::{Cluster, Sent};
 use crate::key_error::{KeyFailure, of_each_holder, rolled_back};
+use crate::metering::record_request;
 use crate::resolver::Met;
 use crate::transaction::commit::TwoPhase;
 use crate::transaction::lock::millis;
@@ -200,6 +203,43 @@ impl Parts {
     pub(super) fn put_back(&mut self, parts: Vec<Claim>) {
         parts.into_iter().rev().for_each(|part| self.0.push_front(part));
     }
+}
+
+/// Announces sorted writes by one call of a store in this process, or only probes if there are no `holdings`.
+///
+/// Returns `None` if that takes a wait, a retry or a second region. The store may then have recorded some of them.
+pub(super) fn intend_directly(
+    cluster: &Cluster,
+    start: StartTs,
+    begun: Instant,
+    writes: &[(Bytes, bool)],
+    holdings: Option<&Holdings>,
+) -> Option<()> {
+    let ((first, _), (last, _)) = writes.first().zip(writes.last())?;
+    if writes.len() > cluster.config.request_keys_max
+        || (first != last && !cluster.regions.find(first)?.contains(last))
+    {
+        return None;
+    }
+    let (mut context, asked) = (Default::default(), Instant::now());
+    let store = cluster.local_leader(Shortcut::DirectLocks, &mut context, first)?;
+    if let Some(holdings) = holdings {
+        holdings.note_store(context.peer?.store_id, None);
+    }
+    let writes = writes.iter().map(|(key, is_delete)| Intention { key: key.clone(), is_delete: *is_delete });
+    let intend =
+        rangelockpb::Intend { writes: writes.collect(), is_probe: holdings.is_none(), reservation: 0 };
+    let request = Request {
+        context: Some(context),
+        start_ts: start.into_inner(),
+        ttl_ms: millis(asked - begun + cluster.config.lock_ttl),
+        command: Some(Command::Intend(intend)),
+        ..Default::default()
+    };
+    let response = store.range_lock(request).now_or_never()?;
+    record_request(None, asked.elapsed());
+    let response = response.ok()??;
+    (response.error.is_none() && response.region_error.is_none() && !response.is_unsupported).then_some(())
 }
 
 /// Fails if another transaction has written to a claimed range, or may still do so before `commit`.

@@ -21,8 +21,8 @@ mod undo;
 use std::sync::Arc;
 
 use tidewater_catalog::{
-    Caching, CheckInfo, CiName, ColumnInfo, DbInfo, ForeignKeyInfo, IndexInfo, InfoSchema, JobKind, SubJob,
-    TableInfo, TableRename, TableSetting, named_policy,
+    Caching, CheckInfo, CiName, ColumnInfo, DbInfo, DefaultValue, ForeignKeyInfo, IndexInfo, InfoSchema,
+    JobKind, SubJob, TableInfo, TableRename, TableSetting, named_policy,
 };
 use tidewater_codec::DbId;
 use tidewater_parser::ast::{self, AlterAction, ColumnDef, TableConstraint, TableOption};
@@ -32,7 +32,7 @@ use crate::codes;
 use crate::define::{
     DefineContext, SHARD_BITS_MAX, build_ttl, charsets, check_auto_random, check_changed_table,
     check_generated, check_identifier, check_options, check_same_charset, check_ttl, collation_of_options,
-    dependencies, foreign_key_info, refuse, resolve_charset, set_default, table_comment,
+    dependencies, foreign_key_info, is_hidden_key, refuse, resolve_charset, set_default, table_comment,
 };
 use crate::error::{DdlError, cant_drop, raise, reject};
 use crate::foreign_keys::{has_index, implicit_index, inherited_index, redundant_indexes};
@@ -543,6 +543,12 @@ impl<'a> Planner<'a> {
     /// rely. For the others it is only a word.
     fn convert_charset(&mut self, collation: Collation) -> Result<(), DdlError> {
         for column in self.table.public_columns().cloned().collect::<Vec<_>>() {
+            if let DefaultValue::Literal(text) = column.default()
+                && column.field_type.is_text()
+                && collation.charset().accepts(text).is_err()
+            {
+                return Err(refuse(ErrorCode::InvalidDefault, &[&column.name]));
+            }
             if let Some(code) = wider_text(&column.field_type, collation.charset()) {
                 let length = FieldType::new(code).length;
                 self.retype_column(&column, FieldType { code, length, ..column.field_type.clone() })?;
@@ -569,7 +575,8 @@ impl<'a> Planner<'a> {
             collation: collation.name().to_owned(),
             convert_columns: true,
         });
-        for own in self.table.columns.iter_mut().map(|column| &mut column.field_type) {
+        let columns = self.table.columns.iter_mut().filter(|column| !is_hidden_key(column));
+        for own in columns.map(|column| &mut column.field_type) {
             if own.has_charset() && !own.is_binary_string() && own.collation.current() != collation {
                 *own = own.clone().with_collation(collation);
             }

@@ -21,14 +21,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::BoxFuture;
-use tidewater_catalog::{Job, JobError, PartitionInfo, Storage, TableInfo};
+use tidewater_catalog::{ColumnInfo, IndexInfo, Job, JobError, PartitionInfo, Storage, TableInfo};
 use tidewater_codec::{IndexId, Key, PhysicalTableId, RowPlace, StartTs, TableId, index_value, physical_key};
 use tidewater_expr::Expr;
 use tidewater_resource::internal::memory::budget;
+use tidewater_table::internal::{check_changing_values, check_indexed_values};
 use tidewater_table::{GeneratedColumns, Partitioner, TableError, TableLayout, mutation};
 use tidewater_txn::internal::lookup;
 use tidewater_txn::{Isolation, LockOptions, LockWait, Stage, Transaction, TxnError, TxnKind};
-use tidewater_types::{ErrorCode, TimeZone};
+use tidewater_types::{Datum, ErrorCode, TimeZone};
 
 use crate::error::{DdlError, reject};
 use crate::meta::Meta;
@@ -349,6 +350,7 @@ impl Batch<'_> {
             let RowPlace { table, handle } = place_of(key)?;
             let row = self.layout.decode_row(&handle, value)?;
             check_nulls(&info, index.primary, &index.columns, &row)?;
+            check_indexed(self.layout, &row, |column| is_part(index, column))?;
             let place = RowPlace { table, handle };
             let row = Arc::new(row);
             entries.extend(
@@ -417,6 +419,7 @@ impl Batch<'_> {
             self.layout.number_row(number);
             let handle = place_of(key)?.handle;
             let row = self.layout.decode_row(&handle, value)?;
+            check_changing_values(self.layout, &row).map_err(DdlError::Rejected)?;
             let completed = self.layout.complete(&row).map_err(|error| refused(error, number))?;
             let completed = completed.0.into_owned();
             let rewritten = self.layout.row_value(&completed)?;
@@ -450,11 +453,25 @@ fn refused(error: TableError, row: u64) -> DdlError {
     }
 }
 
+/// Refuses a row for which the expression of a chosen indexed column fails. No statement could read or delete it.
+fn check_indexed(
+    layout: &TableLayout,
+    row: &[Datum],
+    is_chosen: impl Fn(&ColumnInfo) -> bool,
+) -> Result<(), DdlError> {
+    let Some(generated) = layout.generated() else { return Ok(()) };
+    check_indexed_values(generated, &layout.info, row, is_chosen).map_err(DdlError::Rejected)
+}
+
+fn is_part(index: &IndexInfo, column: &ColumnInfo) -> bool {
+    index.columns.iter().any(|part| part.offset == column.offset)
+}
+
 fn check_nulls(
     info: &TableInfo,
     primary: bool,
     columns: &[tidewater_catalog::IndexColumn],
-    row: &[tidewater_types::Datum],
+    row: &[Datum],
 ) -> Result<(), DdlError> {
     if !primary {
         return Ok(());

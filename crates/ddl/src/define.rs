@@ -32,7 +32,9 @@ pub use data_type::{auto_increment_max, build_field_type};
 pub use default_expression::default_inputs;
 pub use default_text::column_expression_text;
 pub(crate) use default_text::parse_expression;
-pub(crate) use expression_index::{current_index_name, drop_hidden_keys, is_hidden_key, rename_hidden_keys};
+pub(crate) use expression_index::{
+    current_index_name, drop_hidden_keys, is_hidden_key, rename_hidden_keys, retype_hidden_keys,
+};
 pub use generated::check_generated;
 pub(crate) use generated::dependencies;
 pub use index::{add_index, add_index_in_zone, check_index_columns, free_index_name};

@@ -435,7 +435,8 @@ fn check_modify(
     // A column that becomes AUTO_INCREMENT gets new values in place of NULL and 0.
     let is_numbered = column.is_auto_increment() && !old.is_auto_increment();
     let may_break_key = checks == Checks::On
-        && (is_numbered || crate::reorg::changes_values(&old.field_type, &column.field_type));
+        && (is_numbered
+            || crate::reorg::replaces_values(&old.field_type, &column.field_type, column.change.as_deref()));
     for key in &table.foreign_keys {
         let Some(at) = key.columns.iter().position(|name| name == old_name) else { continue };
         if let Some(parent) = schema.table(key.ref_schema.lower(), key.ref_table.lower())

@@ -1,6 +1,6 @@
 //! When a change of a column's type is only words, and when every row must be rewritten.
 
-use tidewater_catalog::{ColumnInfo, IndexInfo, TableInfo};
+use tidewater_catalog::{ColumnChange, ColumnInfo, IndexInfo, TableInfo};
 use tidewater_types::{FieldType, TypeCode};
 
 pub(crate) use tidewater_table::CHANGING_PREFIX;
@@ -68,6 +68,12 @@ pub fn needs_reorganization(old: &FieldType, new: &FieldType) -> bool {
 /// Whether a value may be another one in the new type. NOT NULL alone only looks at the values.
 pub(crate) fn changes_values(old: &FieldType, new: &FieldType) -> bool {
     needs_reorganization(&old.clone().not_null(), new)
+}
+
+/// [`changes_values`] under the rules of a statement. Outside strict mode, NOT NULL replaces NULL instead of failing.
+pub(crate) fn replaces_values(old: &FieldType, new: &FieldType, rules: Option<&ColumnChange>) -> bool {
+    let is_lenient = rules.is_some_and(|rules| !rules.sql_mode.is_strict());
+    if is_lenient { needs_reorganization(old, new) } else { changes_values(old, new) }
 }
 
 /// BINARY(n) is stored padded.

@@ -64,7 +64,11 @@ pub(crate) async fn apply(
         JobKind::ModifyColumn { old_name, column, position, changing_column } => {
             let mut changes =
                 column::modify(meta, job, &old_name, &column, &position, changing_column).await?;
-            foreign_key::follow_column(meta, schema, job, &old_name, &column.name, &mut changes).await?;
+            // A change that rewrites the rows renames the column only in a later step.
+            if job_table(meta, job).await?.column(old_name.lower()).is_none() {
+                let renamed = [(&old_name, column.name.clone())];
+                foreign_key::follow_columns(meta, schema, job, &renamed, &mut changes).await?;
+            }
             Ok(changes)
         }
         JobKind::AddIndex { index } => index::add(meta, job, &index).await,

@@ -10,6 +10,7 @@ use tidewater_expr::internal::current_timestamp;
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_planner::{Assignment, WriteTable};
 use tidewater_statement::error::{from_table, sql_error};
+use tidewater_table::internal::check_indexed_values;
 use tidewater_table::{GeneratedColumns, TableError, TableLayout, implicit_default, literal_default};
 use tidewater_types::{
     ConvertContext, Datum, ErrorCode, FieldType, SqlError, TypeCode, TypeFlags, Warning, WarningLevel,
@@ -286,6 +287,7 @@ impl RowMaker {
                 row[offset] = value.get_or_init(|| convert().unwrap_or(Datum::Null)).clone();
             }
             Default::Expression(expression) => {
+                self.generate_inputs(row, offset, expression);
                 let value = expression.eval_row(&self.eval, row, self.types())?;
                 self.assign(row, offset, &value, expression.field_type_ref())?;
             }
@@ -301,6 +303,23 @@ impl RowMaker {
             }
         }
         Ok(())
+    }
+
+    /// Computes the generated columns that precede a default, if it reads any. [`Self::generate`] computes them again,
+    /// and reports their errors and warnings.
+    fn generate_inputs(&self, row: &mut [Datum], offset: usize, default: &Expr) {
+        let mut reads_generated = false;
+        default.columns(&mut |column| reads_generated |= self.table.columns[column.index].is_generated());
+        if !reads_generated {
+            return;
+        }
+        let warnings = self.eval.warnings.count();
+        for assignment in self.generated.iter().filter(|assignment| assignment.column < offset) {
+            if let Some(expression) = &assignment.value {
+                let _ = self.generate_column(row, assignment.column, expression);
+            }
+        }
+        self.eval.warnings.rewind(warnings);
     }
 
     /// NULL in a NOT NULL column: an error, or without strict mode (and with `forgiving`) the implicit default.
@@ -377,8 +396,14 @@ impl RowMaker {
             let Some(expression) = &assignment.value else { continue };
             self.generate_column(row, assignment.column, expression)?;
         }
+        self.fill_virtual(row)
+    }
+
+    fn fill_virtual(&self, row: &mut [Datum]) -> Result<(), DmlError> {
         if let Some(columns) = &self.virtual_columns {
             columns.fill_virtual(row);
+            // The visible ones have been computed by the statement's rules.
+            check_indexed_values(columns, &self.table, row, |column| column.hidden)?;
         }
         Ok(())
     }

@@ -7,10 +7,11 @@
 
 use std::borrow::Cow;
 
-use tidewater_catalog::TableInfo;
-use tidewater_expr::{EvalContext, Expr, to_column_value};
+use tidewater_catalog::{ColumnInfo, TableInfo};
+use tidewater_expr::{EvalContext, Expr, ExprError, to_column_value};
 use tidewater_types::{
-    ConvertContext, ConvertError, Datum, FieldType, SqlMode, TimeZone, TypeCode, convert_from,
+    ConvertContext, ConvertError, Datum, ErrorCode, FieldType, SqlError, SqlMode, TimeZone, TypeCode,
+    convert_from,
 };
 
 /// The generated columns of a table, ready to be computed.
@@ -104,9 +105,61 @@ impl GeneratedColumns {
             .map_or(Datum::Null, |column| self.evaluate(column, row))
     }
 
+    /// Evaluates the column at `offset`, if it is generated, as a statement with these rules does.
+    pub(crate) fn check(&self, offset: usize, row: &[Datum], rules: &ConvertContext) -> Result<(), SqlError> {
+        let Some(column) = self.columns.iter().find(|column| column.offset == offset) else { return Ok(()) };
+        let (sql_mode, warnings) = (rules.sql_mode, rules.warnings.clone());
+        let eval =
+            EvalContext { sql_mode, warnings, in_dml: true, ignore_errors: false, ..column.eval.clone() };
+        self.try_evaluate(column, row, &eval).map(drop).map_err(|error| error.to_sql_error())
+    }
+
+    /// Only errors count that no `sql_mode` permits. The virtual columns of the row are filled.
+    pub(crate) fn check_indexed(
+        &self,
+        table: &TableInfo,
+        row: &[Datum],
+        is_chosen: &dyn Fn(&ColumnInfo) -> bool,
+    ) -> Result<(), SqlError> {
+        for column in self.columns.iter().filter(|column| column.is_virtual) {
+            let (info, to) = (&table.columns[column.offset], &self.types[column.offset]);
+            // A condition on a visible column sees the value as it was cut, but one on an expression does not.
+            let may_be_cut = info.hidden
+                && !column.is_array
+                && matches!(&row[column.offset], Datum::Bytes(text) if text.len() as i64 >= to.length.into());
+            if !((row[column.offset].is_null() || may_be_cut) && is_chosen(info)) {
+                continue;
+            }
+            let mut indexes = table.indices.iter();
+            let Some(index) = indexes.find(|own| own.columns.iter().any(|part| part.offset == column.offset))
+            else {
+                continue;
+            };
+            let eval = EvalContext { ignore_errors: false, ..column.eval.clone() };
+            let value = self.try_evaluate(column, row, &eval);
+            eval.warnings.take();
+            let value = value.map_err(|error| error.to_sql_error())?;
+            let strict = || ConvertContext::new(SqlMode::STRICT_ALL_TABLES);
+            if may_be_cut
+                && matches!(convert_from(&value, None, to, &strict()), Err(ConvertError::DataTooLong))
+            {
+                return Err(SqlError::with(ErrorCode::FunctionalIndexDataIsTooLong, &[&index.name]));
+            }
+        }
+        Ok(())
+    }
+
+    fn try_evaluate(
+        &self,
+        column: &Generated,
+        row: &[Datum],
+        eval: &EvalContext,
+    ) -> Result<Datum, ExprError> {
+        column.expr.eval_row(eval, &self.in_zone(row, &eval.time_zone), &self.types)
+    }
+
     fn evaluate(&self, column: &Generated, row: &[Datum]) -> Datum {
-        let row = self.in_zone(row, &column.eval.time_zone);
-        let value = column.expr.eval_row(&column.eval, &row, &self.types).unwrap_or(Datum::Null);
+        let value = self.try_evaluate(column, row, &column.eval).unwrap_or(Datum::Null);
         // Warnings are for the statement that writes the row, which computes it by its own rules first.
         column.eval.warnings.take();
         value

@@ -13,7 +13,6 @@ use tidewater_types::{
     Collation, ConvertContext, ConvertError, Datum, FieldType, SqlMode, TimeZone, TypeCode, Warning,
 };
 
-use crate::defaults::implicit_default;
 use crate::error::TableError;
 use crate::generated::GeneratedColumns;
 use crate::partitions::Partitioner;
@@ -23,7 +22,7 @@ mod entry;
 mod several;
 
 pub use converter::RowConverter;
-use converter::convert_column;
+use converter::{convert_column, replacement_of_null};
 pub use entry::IndexEntry;
 
 /// Largest row in bytes: TiDB's largest `txn-entry-size-limit`, above what `max_allowed_packet` lets in by default.
@@ -214,11 +213,16 @@ impl TableLayout {
                 return Err(TableError::NullNotAllowed { column: old.name.to_string() });
             }
             context.warnings.push(ConvertError::Truncated.to_sql_error(&context.column, context.row).into());
-            return Ok(implicit_default(&column.field_type));
+            return Ok(replacement_of_null(&column.field_type));
         }
         let value = convert_column(&value, &old.field_type, &column.field_type, context)
             .map_err(|source| TableError::Conversion { column: old.name.to_string(), source })?;
         Ok(moved(&value, &column.field_type, &context.time_zone, &self.time_zone))
+    }
+
+    /// The offset of each column that will replace another, and the rules of its change.
+    pub(crate) fn changing_rules(&self) -> impl Iterator<Item = (usize, &ConvertContext)> {
+        self.changing.iter().map(|changing| (changing.offset, &changing.context))
     }
 
     /// Numbers the row that is completed next, for what its conversion to a new type warns of.

@@ -42,6 +42,8 @@ pub mod change_log;
 mod defaults;
 mod error;
 mod generated;
+#[doc(hidden)]
+pub mod internal;
 mod layout;
 pub mod mutation;
 mod partitions;

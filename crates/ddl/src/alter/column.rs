@@ -17,7 +17,7 @@ use crate::define::{
     refuse, store_literal,
 };
 use crate::error::{DdlError, reject};
-use crate::reorg::{changes_values, is_kept, needs_reorganization};
+use crate::reorg::{is_kept, needs_reorganization, replaces_values};
 
 impl Planner<'_> {
     pub(super) fn add_column(
@@ -257,9 +257,10 @@ impl Planner<'_> {
         if !column.field_type.is_string() {
             self.remove_prefixes(&old.name);
         }
+        // An integer key that needs a copy becomes an index here, and is then checked as one.
+        self.check_retype(&old, &column);
         check_indexed_type(&self.table, &old.name, &column)?;
         check_auto_random_change(&old, &column)?;
-        self.check_retype(&old, &column);
         if matches!(position, Some(ast::ColumnPosition::After(name)) if old.name.matches(name)) {
             return Err(unknown_column(old_name, &self.table));
         }
@@ -377,9 +378,11 @@ impl Planner<'_> {
     fn check_retype(&mut self, old: &ColumnInfo, column: &ColumnInfo) {
         let (from, to) = (&old.field_type, &column.field_type);
 
-        let has_other_values = changes_values(from, to) || old.generated_expr != column.generated_expr;
+        let has_other_values = replaces_values(from, to, Some(&self.column_change()))
+            || old.generated_expr != column.generated_expr;
         // The same values may be another text, as with more digits of a second.
         let reads_otherwise = has_other_values
+            || (from.code == TypeCode::Bit && from.length != to.length)
             || from.decimals.max(0) != to.decimals.max(0)
             || ((from.flags | to.flags).contains(TypeFlags::ZEROFILL) && from != to);
         if (needs_reorganization(from, to) && self.is_in_handle(old))

@@ -4,7 +4,7 @@
 use tidewater_catalog::{JobKind, SubJob, TableInfo};
 
 use super::{AlterStep, Planned};
-use crate::reorg::{changes_values, rewrites};
+use crate::reorg::{replaces_values, rewrites};
 
 /// Neighboring changes become one job. A look at the rows learns how to take back the changes before it, as far
 /// as their values are still there.
@@ -87,9 +87,9 @@ pub(super) fn may_fail_too_late(table: &TableInfo, steps: &[Planned]) -> bool {
 fn destroys_values(table: &TableInfo, kind: &JobKind) -> bool {
     match kind {
         JobKind::DropColumn { .. } | JobKind::AlterTableCharset { convert_columns: true, .. } => true,
-        JobKind::ModifyColumn { column, .. } => table
-            .column_by_id(column.id)
-            .is_some_and(|old| changes_values(&old.field_type, &column.field_type)),
+        JobKind::ModifyColumn { column, .. } => table.column_by_id(column.id).is_some_and(|old| {
+            replaces_values(&old.field_type, &column.field_type, column.change.as_deref())
+        }),
         _ => false,
     }
 }
@@ -121,6 +121,12 @@ pub(super) fn needs_first(table: &TableInfo, later: &JobKind, removal: &JobKind)
             table.index(name.lower()).is_none_or(|index| {
                 let mut parts = index.columns.iter().map(|part| &table.columns[part.offset]);
                 parts.any(|part| part.id == column.id || part.is_generated())
+            })
+        }
+        // The conversion refuses a column that is still indexed.
+        (JobKind::DropIndex { name, .. }, JobKind::AlterTableCharset { convert_columns: true, .. }) => {
+            table.index(name.lower()).is_none_or(|index| {
+                index.columns.iter().any(|part| table.columns[part.offset].field_type.is_text())
             })
         }
         // A removal that has to stay where it is may be of what this one depends on.

@@ -61,6 +61,7 @@ impl Planner<'_> {
     fn rebuilt(&self, old: &TableInfo) -> Result<TableInfo, DdlError> {
         let mut table = self.table.clone();
         table.renumber();
+        crate::define::retype_hidden_keys(&mut table);
         table.refresh_key_flags();
         table.row_ids_repeat = false;
         table.caching = old.caching;

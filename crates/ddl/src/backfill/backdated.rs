@@ -18,7 +18,7 @@ use tidewater_txn::{ReservedMoment, Transaction, TxnClient, TxnKind};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant};
 
-use super::{BATCH_ROWS, Rows, TRIES_MAX, begin_batch, next_rows, place_of};
+use super::{BATCH_ROWS, Rows, TRIES_MAX, begin_batch, check_indexed, is_part, next_rows, place_of};
 use crate::error::{DdlError, outdated};
 use crate::meta::Meta;
 use crate::worker::{Ddl, may_retry};
@@ -213,6 +213,7 @@ impl Writer {
             for (key, value) in rows {
                 let place = place_of(key)?;
                 let row = self.layout.decode_columns(&place.handle, value, |offset| is_wanted[offset])?;
+                check_indexed(&self.layout, &row, |column| is_part(index, column))?;
                 let own = self.layout.entries_at(index, &row, &place)?;
                 own.iter().for_each(|entry| entries.push(entry.key.as_bytes(), &entry.value));
             }

@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use tidewater_catalog::{CheckInfo, CiName, ColumnChange, DefaultValue, TableInfo};
+use tidewater_catalog::{CheckInfo, CiName, ColumnChange, ColumnInfo, DefaultValue, TableInfo};
+use tidewater_table::internal::check_converted_values;
 use tidewater_table::{RowConverter, TableLayout};
 use tidewater_types::{Datum, ErrorCode, FieldType, Warning};
 
-use super::{layout, refused};
+use super::{check_indexed, layout, refused};
 use crate::define::refuse;
 use crate::error::DdlError;
+use crate::reorg::replaces_values;
 
 /// Converts rows, and refuses those that break a CHECK constraint. It computes what it needs as generated columns: the
 /// defaults that new columns take from the row, and behind all columns one for each constraint.
@@ -16,6 +18,8 @@ pub(super) struct Copier {
     converter: RowConverter,
     computing: TableLayout,
     checks: Vec<CiName>,
+    /// Some expression or value is new. Otherwise the rows stay as their writers' `sql_mode` admitted them.
+    computes_anew: bool,
 }
 
 impl Copier {
@@ -43,7 +47,15 @@ impl Copier {
             let column = computing.add_column(format!("_Check$_{number}").as_str(), FieldType::int());
             (column.generated_expr, column.generated_stored) = (format!("({}) IS FALSE", check.expr), true);
         }
+        let is_new = |column: &ColumnInfo| match old.column_by_id(column.id) {
+            Some(before) => {
+                before.generated_expr != column.generated_expr
+                    || replaces_values(&before.field_type, &column.field_type, Some(rules))
+            }
+            None => column.is_generated(),
+        };
         Ok(Self {
+            computes_anew: computing.columns.iter().any(is_new),
             converter: RowConverter::new(old, &computing, rules),
             computing: layout(&Arc::new(computing))?,
             checks: enforced().map(|check| check.name.clone()).collect(),
@@ -59,6 +71,10 @@ impl Copier {
     ) -> Result<Vec<Datum>, DdlError> {
         let converted = self.converter.convert(old, &self.computing, row, number);
         let mut row = converted.map_err(|error| refused(error, number))?;
+        if self.computes_anew {
+            check_converted_values(&self.converter, &self.computing, &row).map_err(DdlError::Rejected)?;
+        }
+        check_indexed(&self.computing, &row, |_| true)?;
         let broken = row.split_off(row.len() - self.checks.len());
         match broken.iter().position(|is_broken| *is_broken == Datum::Int(1)) {
             Some(at) => Err(refuse(ErrorCode::CheckConstraintViolated, &[&self.checks[at]])),

@@ -107,7 +107,7 @@ fn hidden_column(
     column.generated_zone = Some(time_zone.to_owned());
     column.dependencies = Some(dependencies(expr));
     table.columns.push(column.clone());
-    let own = type_of_last(table)?;
+    let own = type_of(table, table.columns.len() - 1)?;
     column.field_type = key_type(element.unwrap_or(own), &text)?;
     if let Some(last) = table.columns.last_mut() {
         last.field_type = column.field_type.clone();
@@ -140,9 +140,25 @@ fn not_yet(what: &str) -> DdlError {
     reject(ErrorCode::NotSupportedYet, format!("This version of Tidewater doesn't yet support '{what}'"))
 }
 
-/// The type that the expression of the table's last column has.
-fn type_of_last(table: &TableInfo) -> Result<FieldType, DdlError> {
-    let offset = table.columns.len() - 1;
+/// Gives the columns of expression indexes the types that their expressions have now, for a copy of the table. A column
+/// keeps its type if the new one cannot be indexed.
+pub(crate) fn retype_hidden_keys(table: &mut TableInfo) {
+    for offset in 0..table.columns.len() {
+        let column = &table.columns[offset];
+        if is_hidden_key(column)
+            && !column.is_array
+            && let Ok(new) = type_of(table, offset).and_then(|own| key_type(own, &column.generated_expr))
+        {
+            let old = std::mem::replace(&mut table.columns[offset].field_type, new);
+            if super::check_key_lengths(table, &table.columns[offset].name).is_err() {
+                table.columns[offset].field_type = old;
+            }
+        }
+    }
+}
+
+/// The type that the expression of a column has.
+fn type_of(table: &TableInfo, offset: usize) -> Result<FieldType, DdlError> {
     let rejected = |error: tidewater_planner::PlanError| DdlError::Rejected(error.to_sql_error());
     let generated = tidewater_planner::generated_columns(&Arc::new(table.clone())).map_err(rejected)?;
     let value = generated.into_iter().find(|column| column.column == offset).and_then(|column| column.value);

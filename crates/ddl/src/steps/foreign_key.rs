@@ -38,29 +38,29 @@ pub(super) async fn renew_parent(
     Ok(())
 }
 
-/// Foreign keys go on to refer to a column from the step on in which it gets its new name.
-pub(super) async fn follow_column(
+/// Makes foreign keys refer to the new names of columns. All pairs of an old and a new name apply at once.
+pub(super) async fn follow_columns(
     meta: &mut Meta<'_>,
     schema: &InfoSchema,
     job: &Job,
-    old: &CiName,
-    new: &CiName,
+    renamed: &[(&CiName, CiName)],
     changes: &mut Changes,
 ) -> Result<(), DdlError> {
     let table = job_table(meta, job).await?;
-    let (Some(database), None) = (schema.database_by_id(job.schema_id), table.column(old.lower())) else {
-        return Ok(());
-    };
-    for (home, child, key) in
-        references_to(schema, database, &table).filter(|(.., key)| key.ref_columns.contains(old))
-    {
+    let Some(database) = schema.database_by_id(job.schema_id) else { return Ok(()) };
+    for (home, child, key) in references_to(schema, database, &table) {
+        // The schema lacks the earlier changes of this step, which may have renamed the same column.
         let Some(mut child) = meta.table(home.id, child.id).await? else { continue };
-        let keys = child.foreign_keys.iter_mut().filter(|own| own.id == key.id);
-        keys.flat_map(|key| &mut key.ref_columns)
-            .filter(|name| *name == old)
-            .for_each(|name| *name = new.clone());
-        put(meta, home.id, &mut child)?;
-        changes.diff.tables.push((home.id, child.id));
+        let (keys, mut is_changed) = (child.foreign_keys.iter_mut().filter(|own| own.id == key.id), false);
+        for name in keys.flat_map(|key| &mut key.ref_columns) {
+            if let Some((_, new)) = renamed.iter().find(|(old, _)| *old == name) {
+                (*name, is_changed) = (new.clone(), true);
+            }
+        }
+        if is_changed {
+            put(meta, home.id, &mut child)?;
+            changes.diff.tables.push((home.id, child.id));
+        }
     }
     Ok(())
 }

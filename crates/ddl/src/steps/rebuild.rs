@@ -11,7 +11,7 @@
 use tidewater_catalog::{InfoSchema, Job, JobKind, SchemaState, TableInfo};
 use tidewater_codec::{ColumnId, PhysicalTableId, physical_key};
 
-use super::foreign_key::follow_column;
+use super::foreign_key::follow_columns;
 use super::partition::{number_partitions, open_again};
 use super::table::empty_storage;
 use super::{job_table, let_write, next, nothing_left, put};
@@ -102,9 +102,7 @@ async fn replace(
     job.schema_state = SchemaState::WriteOnly;
     let mut changes = Changes { forget_counters: vec![new.id], ..next(job.schema_id, new.id) };
     changes.release_counters = (!is_numbered).then_some((new.id, last));
-    for (from, to) in renamed {
-        follow_column(meta, schema, job, from, &to, &mut changes).await?;
-    }
+    follow_columns(meta, schema, job, &renamed, &mut changes).await?;
     Ok(changes)
 }
 

@@ -4,6 +4,7 @@ use tidewater_catalog::{CheckInfo, InfoSchema, Job, Storage, TableInfo, TableRen
 use tidewater_codec::{PhysicalTableId, TableId};
 use tidewater_types::{Collation, ErrorCode};
 
+use crate::define::is_hidden_key;
 use crate::error::{DdlError, outdated, reject};
 use crate::foreign_keys::references_to;
 use crate::meta::Meta;
@@ -232,7 +233,9 @@ pub(super) fn set_charset(
         .collect();
     for column in &mut table.columns {
         let own = &column.field_type;
-        if !own.has_charset() || own.is_binary_string() || own.collation == collation {
+        // The column of an expression index has the collation of its expression.
+        if !own.has_charset() || own.is_binary_string() || own.collation == collation || is_hidden_key(column)
+        {
             continue;
         }
         // An index has the numbers of an ENUM or a SET.

@@ -34,9 +34,7 @@ impl RowMaker {
                 assigned.push(column.offset);
             }
         }
-        if let Some(columns) = &self.virtual_columns {
-            columns.fill_virtual(row);
-        }
+        self.fill_virtual(row)?;
         self.keeps_checks_among(row, |condition| reads_set_column(condition, old, row, &assigned))
     }
 

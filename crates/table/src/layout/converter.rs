@@ -37,6 +37,11 @@ pub(super) fn convert_column(
     }
 }
 
+/// What NULL becomes outside strict mode. An ENUM gets the empty value, since its first member would pass for data.
+pub(super) fn replacement_of_null(to: &FieldType) -> Datum {
+    if to.code == TypeCode::Enum { Datum::UInt(0) } else { implicit_default(to) }
+}
+
 /// Converts rows whose columns were added, dropped, moved or given other types.
 pub struct RowConverter {
     /// For each new column its offset in the old rows.
@@ -95,7 +100,7 @@ impl RowConverter {
                         context
                             .warnings
                             .push(ConvertError::Truncated.to_sql_error(&context.column, number).into());
-                        implicit_default(to)
+                        replacement_of_null(to)
                     }
                     value => value,
                 };
@@ -104,6 +109,10 @@ impl RowConverter {
             generated.fill_virtual(&mut converted);
         }
         Ok(converted)
+    }
+
+    pub(crate) fn rules(&self) -> &ConvertContext {
+        &self.context
     }
 
     /// What the conversions so far have warned of.

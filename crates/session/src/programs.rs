@@ -20,6 +20,7 @@ mod event;
 mod frame;
 mod function;
 mod interpreter;
+mod locked_tables;
 mod procedure;
 mod trigger;
 
@@ -116,6 +117,7 @@ pub(crate) struct Compiled {
     client_charset: Charset,
     /// The columns of OLD and NEW that a trigger reads.
     read_columns: Vec<String>,
+    locked_tables: locked_tables::LockedTables,
 }
 
 impl Programs {
@@ -130,6 +132,11 @@ impl Programs {
 
     pub(crate) fn is_running(&self) -> bool {
         !self.stack.is_empty()
+    }
+
+    /// Whether an expression of the running program reads a table that the program writes or locks.
+    pub(crate) fn locks_table_of(&self, expression: &Statement) -> bool {
+        self.stack.last().is_some_and(|frame| frame.program.locked_tables.are_read_by(expression))
     }
 
     /// 1442 for a table that a host uses.
@@ -170,8 +177,15 @@ impl Programs {
         let client_charset =
             defining_client_charset(Collation::from_name(&info.collation).unwrap_or_default());
         let read_columns = trigger::read_columns(&body, options.sql_mode);
-        let compiled =
-            Arc::new(Compiled { info: Arc::clone(info), body, types, client_charset, read_columns });
+        let locked_tables = locked_tables::LockedTables::of(&body);
+        let compiled = Arc::new(Compiled {
+            info: Arc::clone(info),
+            body,
+            types,
+            client_charset,
+            read_columns,
+            locked_tables,
+        });
         self.compiled.insert(info.id, Arc::clone(&compiled));
         Ok(compiled)
     }

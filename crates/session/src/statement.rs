@@ -30,8 +30,11 @@ pub(crate) struct StatementState {
     pub(crate) stale_read: Option<StaleRead>,
     /// Planning has met an AS OF TIMESTAMP whose time is not chosen yet.
     pub(crate) wants_as_of: bool,
-    /// The query that is being planned stands for an expression outside of any query.
-    pub(crate) plans_expression: bool,
+    /// The query that is being planned stands for an expression outside of any query, and InnoDB would lock what its
+    /// subqueries read.
+    pub(crate) plans_locking_expression: bool,
+    /// Such an expression is being evaluated, and is the outermost caller of any running function.
+    pub(crate) is_in_expression: bool,
     /// `LAST_INSERT_ID()`.
     pub(crate) last_insert_id: u64,
     /// `ROW_COUNT()`.
@@ -57,7 +60,8 @@ impl Default for StatementState {
             hinted: HintedVariables::default(),
             stale_read: None,
             wants_as_of: false,
-            plans_expression: false,
+            plans_locking_expression: false,
+            is_in_expression: false,
             last_insert_id: 0,
             row_count: -1,
             session_info: None,
@@ -73,9 +77,15 @@ impl Default for StatementState {
 impl StatementState {
     /// Begins the nesting level of a function or trigger, and returns the state to restore afterwards.
     pub(crate) fn nest(&mut self) -> Self {
-        let Self { last_insert_id, row_count, host, .. } = *self;
-        let inner =
-            Self { warnings: self.warnings.clone(), last_insert_id, row_count, host, ..Self::default() };
+        let Self { last_insert_id, row_count, host, is_in_expression, .. } = *self;
+        let inner = Self {
+            warnings: self.warnings.clone(),
+            last_insert_id,
+            row_count,
+            host,
+            is_in_expression,
+            ..Self::default()
+        };
         std::mem::replace(self, inner)
     }
 

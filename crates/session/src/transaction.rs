@@ -657,14 +657,13 @@ impl TransactionState {
         match isolation {
             _ if statement.stale_read.is_some() => false,
             Isolation::Serializable => self.locks_reads(env),
-            // As in InnoDB: the subqueries of SET, DO, IF and RETURN, except in a function that a plain query calls.
-            Isolation::RepeatableRead if statement.plans_expression && env.vars.hot.range_locks => {
+            Isolation::ReadCommitted if statement.is_within_writer() => false,
+            _ if statement.plans_locking_expression && env.vars.hot.range_locks => {
                 let is_pessimistic = match &self.current {
                     Some(open) => open.is_pessimistic() && !open.read_only,
                     None => self.next.pessimistic.unwrap_or(env.vars.hot.pessimistic),
                 };
-                statement.is_within_writer()
-                    || (statement.host.is_none() && self.locks_reads(env) && is_pessimistic)
+                statement.is_within_writer() || (self.locks_reads(env) && is_pessimistic)
             }
             Isolation::RepeatableRead | Isolation::ReadCommitted => false,
         }

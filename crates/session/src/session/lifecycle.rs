@@ -198,6 +198,8 @@ impl Session {
                 if let Some(wait) = self.env.process.holdings.take_wait() {
                     request.add_memory_wait(wait);
                 }
+                // The future of the previous command may have been dropped.
+                self.env.statement.is_in_expression = false;
                 let commits_alone = self.env.vars.hot.autocommit && !self.transaction.explicit;
                 let is_lasting = statement.is_some_and(|statement| {
                     has_lasting_effect(statement, commits_alone, self.transaction.keeps_ddl(&self.env))

@@ -525,6 +525,18 @@ impl Session {
         statement: &ast::Statement,
         arguments: Arguments,
     ) -> Result<Parameter, SqlError> {
+        let outer = self.env.statement.is_in_expression;
+        self.env.statement.is_in_expression |= self.env.statement.host.is_none();
+        let value = self.compute_value(statement, arguments).await;
+        self.env.statement.is_in_expression = outer;
+        value
+    }
+
+    async fn compute_value(
+        &mut self,
+        statement: &ast::Statement,
+        arguments: Arguments,
+    ) -> Result<Parameter, SqlError> {
         let context = self.env.statement_with(&self.transaction, arguments);
         // The condition of a loop must see the current files.
         self.env.statement.execution.files.take_if(|files| files.output.is_none());
@@ -561,9 +573,11 @@ impl Session {
     }
 
     fn plan_expression(&mut self, query: &ast::Statement, context: &Statement) -> Result<Planned, SqlError> {
-        self.env.statement.plans_expression = true;
+        let statement = &mut self.env.statement;
+        statement.plans_locking_expression =
+            statement.is_in_expression || statement.is_within_writer() || self.programs.locks_table_of(query);
         let planned = self.plan_statement(query, context);
-        self.env.statement.plans_expression = false;
+        self.env.statement.plans_locking_expression = false;
         planned
     }
 

@@ -59,6 +59,11 @@ async fn stored_programs_see_what_they_waited_for() {
     play_all(include_str!("program_reads.txt")).await;
 }
 
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn the_subqueries_of_functions_lock_as_in_mysql() {
+    play_all(include_str!("function_locks.txt")).await;
+}
+
 async fn play_all(file: &'static str) {
     let (setup, cases) = file.split_once("\n\n").expect("a setup");
     for regions in [Regions::One, Regions::Many, Regions::Alone] {

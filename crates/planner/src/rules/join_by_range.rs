@@ -1,12 +1,16 @@
 //! `t.id > (SELECT ..)`, `t.id BETWEEN u.low AND u.high` and `t.a = u.x OR t.b = u.x` have no key to hash. The
 //! alternative to comparing all pairs is an apply, whose table reads ranges for each outer row.
+//!
+//! `IN (SELECT .. FOR UPDATE)` has a key, but no index join reaches through its lock. An apply then locks only the rows
+//! that the outer ones refer to.
 
 use std::collections::BTreeSet;
 
 use tidewater_expr::{ColumnRef, Expr};
-use tidewater_plan::JoinKind;
+use tidewater_plan::{JoinKind, LockWait};
 
 use super::{Alternative, RuleContext};
+use crate::equality::matches_one_value;
 use crate::estimate::Estimator;
 use crate::expr_tools::{as_call, covered_by};
 use crate::logical::{Join, Logical};
@@ -28,6 +32,11 @@ pub(super) fn offer<'p>(
     {
         return Vec::new();
     }
+    if join.kind.is_semi() && is_locked_by_key(join) {
+        // Restarts are not counted, because the other plans lock rows that the statement does not need.
+        let (plan, inputs) = (as_apply(join, &join.left, &join.right, cx), vec![(vec![0], &join.left)]);
+        return vec![Alternative { plan, inputs, overhead: 0.0 }];
+    }
     let swapped = (join.kind == JoinKind::Inner && !join.straight).then_some((&join.right, &join.left));
     let sides = [(&join.left, &join.right)].into_iter().chain(swapped);
     sides
@@ -44,6 +53,10 @@ pub(super) fn offer<'p>(
 
 fn as_apply(join: &Join, outer: &Logical, inner: &Logical, cx: &mut RuleContext<'_>) -> Logical {
     let (outer_ids, mut right) = (outer.column_ids(), inner.clone());
+    let rows = match &mut right {
+        Logical::Lock { child, .. } => &mut **child,
+        rows => rows,
+    };
     let mut correlate = |column: ColumnRef| {
         if !outer_ids.contains(&column.unique_id) {
             return Expr::Column(column);
@@ -52,17 +65,39 @@ fn as_apply(join: &Join, outer: &Logical, inner: &Logical, cx: &mut RuleContext<
         cx.slot_count += 1;
         Expr::Correlated { unique_id, slot: cx.slot_count - 1, field_type, name }
     };
-    if let Logical::DataSource(source) = &mut right {
+    if let Logical::DataSource(source) = rows {
         source.conditions.extend(join.conditions.iter().map(|own| own.clone().map_columns(&mut correlate)));
     }
     if join.kind.is_semi() {
-        right = Logical::Limit { child: Box::new(right), offset: 0, count: 1 };
+        rows.replace_with(|rows| Logical::Limit { child: Box::new(rows), offset: 0, count: 1 });
     }
     let mut plan = Join::inner(outer.clone(), right, Vec::new());
     if let Logical::Join(apply) = &mut plan {
         (apply.apply, apply.kind, apply.subquery) = (true, join.kind, join.subquery);
     }
     plan
+}
+
+/// Whether the right side locks one table, in which each left row names a key.
+fn is_locked_by_key(join: &Join) -> bool {
+    let Logical::Lock { child, wait, .. } = &join.right else { return false };
+    let Logical::DataSource(source) = &**child else { return false };
+    let outer_ids = join.left.column_ids();
+    let is_key = |id| {
+        source.is_indexed_by(id)
+            || source.handle_columns().first().is_some_and(|(_, own)| own.unique_id == id)
+    };
+    let names_key = |condition: &Expr| {
+        let Some(call) = condition.as_call("eq") else { return false };
+        let [one, other] = &call.args[..] else { return false };
+        [(one, other), (other, one)].into_iter().any(|(key, value)| {
+            matches!(key, Expr::Column(key) if is_key(key.unique_id))
+                && covered_by(value, &outer_ids)
+                && matches_one_value(call, key, value)
+        })
+    };
+    // A limit below SKIP LOCKED would end at a row that is skipped.
+    *wait != LockWait::SkipLocked && source.hints.joins.is_empty() && join.conditions.iter().any(names_key)
 }
 
 /// Whether each outer row restricts a key of the inner table.

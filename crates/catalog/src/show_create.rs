@@ -274,9 +274,10 @@ impl Printer<'_> {
     /// Shown only where it differs from the table's, as MySQL does.
     fn collation(&self, column: &ColumnInfo, text: &mut String) {
         let field_type = &column.field_type;
-        let has_text = field_type.is_string() || matches!(field_type.code, TypeCode::Enum | TypeCode::Set);
+        let has_members = matches!(field_type.code, TypeCode::Enum | TypeCode::Set);
         let (own, table) = (field_type.collation.current(), self.table.default_collation());
-        if !has_text || own == Collation::Binary {
+        // The name of any other binary type says what it is.
+        if !(has_members || (field_type.is_string() && own != Collation::Binary)) {
             return;
         }
         if own.charset() != table.charset() {

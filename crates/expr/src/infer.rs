@@ -258,10 +258,12 @@ pub fn text_type_of(from: &FieldType, ctx: &EvalContext) -> FieldType {
 
 /// Characters of the longest text of a value of this type; -1 if unknown.
 pub fn text_length(ft: &FieldType) -> i32 {
+    let member =
+        |name: &String| if ft.collation == Collation::Binary { name.len() } else { name.chars().count() };
     match ft.code {
-        TypeCode::Enum => ft.elements.iter().map(|e| e.chars().count()).max().unwrap_or(0) as i32,
+        TypeCode::Enum => ft.elements.iter().map(member).max().unwrap_or(0) as i32,
         TypeCode::Set => {
-            ft.elements.iter().map(|e| e.chars().count() + 1).sum::<usize>().saturating_sub(1) as i32
+            ft.elements.iter().map(|name| member(name) + 1).sum::<usize>().saturating_sub(1) as i32
         }
         // A sign, a point, and a zero before the point if there is no other digit.
         TypeCode::NewDecimal if ft.length >= 0 => {

@@ -12,9 +12,12 @@
 //! * **No I/O**: a result depends only on the definition and the schema snapshot.
 
 mod incompatibility;
+#[doc(hidden)]
+pub mod internal;
 mod names;
 mod printable;
 mod record_size;
+mod relative;
 mod syntax;
 mod table_limits;
 mod view_limits;

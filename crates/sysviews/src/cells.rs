@@ -26,3 +26,8 @@ pub(crate) fn sparse<const N: usize>(columns: Columns, values: [(&str, Datum); N
 pub(crate) fn size(value: &Datum) -> usize {
     size_of::<Datum>() + if let Datum::Bytes(bytes) = value { bytes.len() } else { 0 }
 }
+
+/// The `character_set_client` of a view, in which dumps reload it. Its text is UTF-8 whatever its creator used.
+pub(crate) fn definition_charset(view: &tidewater_catalog::TableInfo) -> &'static str {
+    Some(view.default_collation().charset()).filter(|own| own.is_utf8()).map_or("utf8mb4", |own| own.name())
+}

@@ -443,8 +443,11 @@ impl FieldType {
     }
 
     fn member_name(&self, name: &str) -> String {
+        let escapes = [("\\", "\\\\"), ("'", "''"), ("\0", "\\0"), ("\n", "\\n"), ("\r", "\\r")];
+        let escaped =
+            |member: &String| escapes.iter().fold(member.clone(), |text, (from, to)| text.replace(from, to));
         let members: Vec<String> =
-            self.elements.iter().map(|member| format!("'{}'", member.replace('\'', "''"))).collect();
+            self.elements.iter().map(|member| format!("'{}'", escaped(member))).collect();
         format!("{name}({})", members.join(","))
     }
 

@@ -274,7 +274,9 @@ fn build_enum(
     if code == TypeCode::Set && elements.len() > 64 {
         return Err(reject(ErrorCode::TooBigSet, format!("Too many strings for column {name} and SET")));
     }
-    let lengths = elements.iter().map(|element| element.chars().count());
+    let is_binary = collation == Collation::Binary;
+    let lengths =
+        elements.iter().map(|element| if is_binary { element.len() } else { element.chars().count() });
     let length = match code {
         TypeCode::Enum => lengths.max().unwrap_or(0),
         _ => lengths.sum::<usize>() + elements.len().saturating_sub(1),

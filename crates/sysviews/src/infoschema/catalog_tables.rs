@@ -212,7 +212,7 @@ pub(super) fn views(source: &Source, tables: &[Located<'_>]) -> Vec<Row> {
                 text(if is_updatable { "YES" } else { "NO" }),
                 text(format!("{}@{}", view.definer.user, view.definer.host)),
                 text(if view.security == 0 { "DEFINER" } else { "INVOKER" }),
-                text(table.default_collation().charset().name()),
+                text(crate::cells::definition_charset(table)),
                 text(table.default_collation().name()),
             ])
         })

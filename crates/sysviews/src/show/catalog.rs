@@ -1,19 +1,22 @@
 //! SHOW DATABASES, TABLES, TABLE STATUS, CREATE ...
 
 use tidewater_accounts::Rights;
-use tidewater_catalog::internal::{show_create_encrypted_database, show_create_encrypted_table};
+use tidewater_catalog::internal::{
+    MaterializedView, show_create_encrypted_database, show_create_encrypted_table,
+};
 use tidewater_catalog::{
-    InfoSchema, ShowCreateOptions, show_create_database, show_create_table_of, show_create_view,
+    InfoSchema, ShowCreateOptions, TableInfo, show_create_database, show_create_table_of, show_create_view,
 };
 use tidewater_parser::ast::ObjectName;
+use tidewater_portable::internal::{relative_query, relative_table};
 use tidewater_portable::printable_table;
-use tidewater_statement::error::{from_table, unknown_database, wrong_object};
+use tidewater_statement::error::{from_table, from_txn, unknown_database, wrong_object};
 use tidewater_statement::{StatementContext, convert_context};
 use tidewater_types::{FieldType, SqlError};
 
 use super::{Table, text_type};
 use crate::Source;
-use crate::cells::text;
+use crate::cells::{definition_charset, text};
 use crate::materialized_views::{is_listed_as_view, type_name};
 
 pub(super) fn databases(source: &Source) -> Table {
@@ -113,7 +116,7 @@ pub(super) async fn create_table(
         return create_view(cx, name);
     }
     if table.sequence.is_some() {
-        return create_sequence(cx, name);
+        return create_continued_sequence(cx, &table).await;
     }
     let is_numbered = table.auto_increment_column().is_some() && !table.id.is_temporary();
     let numbered = schema.database(&database).filter(|_| is_numbered).map(|home| (home.id, table.clone()));
@@ -121,13 +124,41 @@ pub(super) async fn create_table(
     let next = next.get(&table.id).copied().unwrap_or(0);
     let options = ShowCreateOptions { next_auto_increment: next, ..options_of(cx) };
     let context = convert_context(&cx.eval);
-    let table = printable_table(&cx.schema(), &database, &table);
+    let table = shown_table(cx, schema, &database, &table);
     let show =
         if cx.services.variables.is_encrypted() { show_create_encrypted_table } else { show_create_table_of };
     Ok(Table::of_text(
         &["Table", "Create Table"],
         vec![vec![text(table.name.as_str()), text(show(&database, &table, options, &context))]],
     ))
+}
+
+fn is_current(cx: &StatementContext, database: &str) -> bool {
+    cx.current_db.as_deref().is_some_and(|current| current.to_lowercase() == database.to_lowercase())
+}
+
+fn shown_table(cx: &StatementContext, schema: &InfoSchema, database: &str, table: &TableInfo) -> TableInfo {
+    match is_current(cx, database) {
+        true => printable_table(schema, database, &relative_table(database, table)),
+        false => printable_table(schema, database, table),
+    }
+}
+
+/// `SHOW CREATE TABLE` is what dumps use, so it states the position of a sequence as it does that of AUTO_INCREMENT.
+async fn create_continued_sequence(cx: &StatementContext, table: &TableInfo) -> Result<Table, SqlError> {
+    let mut sql = tidewater_catalog::show_create_sequence(table).unwrap_or_default();
+    if let Some(info) = &table.sequence {
+        let next = cx.services.sequences.get(table.id, info).unreserved().await;
+        let next = match next.map_err(|error| from_txn(&error))? {
+            next if info.cycle && next > info.max => info.min,
+            next if info.cycle && next < info.min => info.max,
+            next => next.clamp(info.min, info.max),
+        };
+        if next != info.start {
+            sql += &format!(" /*T! RESTART WITH {next} */");
+        }
+    }
+    Ok(Table::of_text(&["Sequence", "Create Sequence"], vec![vec![text(table.name.as_str()), text(sql)]]))
 }
 
 fn options_of(cx: &StatementContext) -> ShowCreateOptions {
@@ -151,19 +182,22 @@ pub(super) fn create_view(cx: &StatementContext, name: &ObjectName) -> Result<Ta
         return Err(wrong_object(format!("'{database}.{}' is not VIEW", table.name)));
     }
     privileges.check_table(&home, &name.name, Rights::SHOW_VIEW, "SHOW VIEW")?;
-    let table = printable_table(&schema, &database, &table);
+    let table = shown_table(cx, &schema, &database, &table);
     let statement = match schema.materialized_view(table.id) {
+        Some(view) if is_current(cx, &database) => {
+            let mut view = MaterializedView::clone(view);
+            view.select = relative_query(&database, &view.select);
+            tidewater_schema::internal::create_text(&table, &view)?
+        }
         Some(view) => tidewater_schema::internal::create_text(&table, view)?,
         None => show_create_view(&table, options_of(cx)),
     };
-    // The text is UTF-8 whatever the client that created the view used, and dumps reload it in this character set.
-    let charset = Some(table.default_collation().charset()).filter(|charset| charset.is_utf8());
     Ok(Table::of_text(
         &["View", "Create View", "character_set_client", "collation_connection"],
         vec![vec![
             text(table.name.as_str()),
             text(statement),
-            text(charset.map_or("utf8mb4", |charset| charset.name())),
+            text(definition_charset(&table)),
             text(table.default_collation().name()),
         ]],
     ))

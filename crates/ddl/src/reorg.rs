@@ -21,10 +21,19 @@ pub(crate) fn rewrites(table: &TableInfo, old: &ColumnInfo, new: &ColumnInfo) ->
     if !old.is_generated() {
         return needs_reorganization(&old.field_type, &new.field_type);
     }
-    let is_same = old.generated_expr == new.generated_expr
+    let is_same = !recomputes(old, new)
         && old.generated_stored == new.generated_stored
         && !needs_reorganization(&old.field_type, &new.field_type);
     !is_same && (new.generated_stored || is_kept(table, old))
+}
+
+/// Whether a generated column may get other values. A wider type keeps what the old one has cut or rounded.
+pub(crate) fn recomputes(old: &ColumnInfo, new: &ColumnInfo) -> bool {
+    let (from, to) = (&old.field_type, &new.field_type);
+    let has_same_range = from.code == to.code
+        && from.elements == to.elements
+        && (from.is_integer() || (from.length, from.decimals.max(0)) == (to.length, to.decimals.max(0)));
+    old.generated_expr != new.generated_expr || (new.is_generated() && !has_same_range)
 }
 
 /// Whether stored values of the old type must be rewritten (or checked) to be values of the new one.

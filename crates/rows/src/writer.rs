@@ -93,6 +93,9 @@ impl Change<'_> {
     }
 
     fn write_to_buffer(self, open: &mut WriteTransaction, layout: &mut TableLayout) -> Result<(), DmlError> {
+        if let Self::Insert((row, _), _) | Self::Update(_, (row, _)) = self {
+            tidewater_table::internal::check_changing_values(layout, row)?;
+        }
         let mut count = |partition| {
             *open.modified.entry(StatsScope { table: layout.info.id, partition }).or_default() += 1
         };

@@ -3,7 +3,7 @@
 //! Generated values are [computed leniently](crate::generated), and an expression that fails gives NULL. These checks
 //! keep such a row from being stored in the first place.
 
-use tidewater_catalog::ColumnInfo;
+use tidewater_catalog::{ColumnInfo, TableInfo};
 use tidewater_types::{Datum, SqlError};
 
 use crate::{GeneratedColumns, RowConverter, TableLayout};
@@ -11,7 +11,7 @@ use crate::{GeneratedColumns, RowConverter, TableLayout};
 /// Fails if the entries of a row in the chosen indexed columns would not be the values of their expressions.
 pub fn check_indexed_values(
     generated: &GeneratedColumns,
-    table: &tidewater_catalog::TableInfo,
+    table: &TableInfo,
     row: &[Datum],
     is_chosen: impl Fn(&ColumnInfo) -> bool,
 ) -> Result<(), SqlError> {
@@ -24,12 +24,13 @@ pub fn check_changing_values(layout: &TableLayout, row: &[Datum]) -> Result<(), 
     layout.changing_rules().try_for_each(|(offset, rules)| generated.check(offset, row, rules))
 }
 
-/// Fails if a generated column fails for a converted row, by the rules of the conversion.
+/// Fails if a generated column at one of these offsets fails for a converted row, by the rules of the conversion.
 pub fn check_converted_values(
     converter: &RowConverter,
     new: &TableLayout,
     row: &[Datum],
+    offsets: &[usize],
 ) -> Result<(), SqlError> {
     let Some(generated) = new.generated() else { return Ok(()) };
-    (0..row.len()).try_for_each(|offset| generated.check(offset, row, converter.rules()))
+    offsets.iter().try_for_each(|offset| generated.check(*offset, row, converter.rules()))
 }

@@ -9,9 +9,7 @@ use tidewater_catalog::{ColumnChange, FULL_LENGTH, HandleKind, IndexInfo, TableI
 use tidewater_codec::{
     ColumnId, DecodeError, Handle, Key, PhysicalTableId, RowPlace, datum, physical_key, row,
 };
-use tidewater_types::{
-    Collation, ConvertContext, ConvertError, Datum, FieldType, SqlMode, TimeZone, TypeCode, Warning,
-};
+use tidewater_types::{Collation, ConvertContext, Datum, FieldType, SqlMode, TimeZone, TypeCode, Warning};
 
 use crate::error::TableError;
 use crate::generated::GeneratedColumns;
@@ -22,7 +20,7 @@ mod entry;
 mod several;
 
 pub use converter::RowConverter;
-use converter::{convert_column, replacement_of_null};
+use converter::{convert_column, replace_null};
 pub use entry::IndexEntry;
 
 /// Largest row in bytes: TiDB's largest `txn-entry-size-limit`, above what `max_allowed_packet` lets in by default.
@@ -201,19 +199,17 @@ impl TableLayout {
         if let Some(value) = of_expression {
             let value =
                 value.map_err(|source| TableError::Conversion { column: old.name.to_string(), source })?;
-            if value.is_null() && column.field_type.is_not_null() {
-                return Err(TableError::NullNotAllowed { column: old.name.to_string() });
-            }
-            return Ok(value);
+            return match value {
+                Datum::Null if column.field_type.is_not_null() => {
+                    replace_null(old, &column.field_type, context)
+                }
+                value => Ok(value),
+            };
         }
         // What a TIMESTAMP means depends on where one stands: rows come in our zone, the change has its own.
         let value = moved(&row[*source], &old.field_type, &self.time_zone, &context.time_zone);
         if value.is_null() && column.field_type.is_not_null() {
-            if context.strict {
-                return Err(TableError::NullNotAllowed { column: old.name.to_string() });
-            }
-            context.warnings.push(ConvertError::Truncated.to_sql_error(&context.column, context.row).into());
-            return Ok(replacement_of_null(&column.field_type));
+            return replace_null(old, &column.field_type, context);
         }
         let value = convert_column(&value, &old.field_type, &column.field_type, context)
             .map_err(|source| TableError::Conversion { column: old.name.to_string(), source })?;
@@ -222,7 +218,8 @@ impl TableLayout {
 
     /// The offset of each column that will replace another, and the rules of its change.
     pub(crate) fn changing_rules(&self) -> impl Iterator<Item = (usize, &ConvertContext)> {
-        self.changing.iter().map(|changing| (changing.offset, &changing.context))
+        let written = self.changing.iter().filter(|changing| changing.is_writable);
+        written.map(|changing| (changing.offset, &changing.context))
     }
 
     /// Numbers the row that is completed next, for what its conversion to a new type warns of.

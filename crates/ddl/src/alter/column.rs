@@ -17,7 +17,7 @@ use crate::define::{
     refuse, store_literal,
 };
 use crate::error::{DdlError, reject};
-use crate::reorg::{is_kept, needs_reorganization, replaces_values};
+use crate::reorg::{is_kept, needs_reorganization, recomputes, replaces_values};
 
 impl Planner<'_> {
     pub(super) fn add_column(
@@ -378,8 +378,8 @@ impl Planner<'_> {
     fn check_retype(&mut self, old: &ColumnInfo, column: &ColumnInfo) {
         let (from, to) = (&old.field_type, &column.field_type);
 
-        let has_other_values = replaces_values(from, to, Some(&self.column_change()))
-            || old.generated_expr != column.generated_expr;
+        let has_other_values =
+            replaces_values(from, to, Some(&self.column_change())) || recomputes(old, column);
         // The same values may be another text, as with more digits of a second.
         let reads_otherwise = has_other_values
             || (from.code == TypeCode::Bit && from.length != to.length)

@@ -8,9 +8,10 @@ use tidewater_table::{RowConverter, TableLayout};
 use tidewater_types::{Datum, ErrorCode, FieldType, Warning};
 
 use super::{check_indexed, layout, refused};
-use crate::define::refuse;
+use crate::alter::depends;
+use crate::define::{is_hidden_key, refuse};
 use crate::error::DdlError;
-use crate::reorg::replaces_values;
+use crate::reorg::{recomputes, replaces_values};
 
 /// Converts rows, and refuses those that break a CHECK constraint. It computes what it needs as generated columns: the
 /// defaults that new columns take from the row, and behind all columns one for each constraint.
@@ -18,8 +19,8 @@ pub(super) struct Copier {
     converter: RowConverter,
     computing: TableLayout,
     checks: Vec<CiName>,
-    /// Some expression or value is new. Otherwise the rows stay as their writers' `sql_mode` admitted them.
-    computes_anew: bool,
+    /// The result of [`recomputed`].
+    recomputed: Vec<usize>,
 }
 
 impl Copier {
@@ -47,15 +48,8 @@ impl Copier {
             let column = computing.add_column(format!("_Check$_{number}").as_str(), FieldType::int());
             (column.generated_expr, column.generated_stored) = (format!("({}) IS FALSE", check.expr), true);
         }
-        let is_new = |column: &ColumnInfo| match old.column_by_id(column.id) {
-            Some(before) => {
-                before.generated_expr != column.generated_expr
-                    || replaces_values(&before.field_type, &column.field_type, Some(rules))
-            }
-            None => column.is_generated(),
-        };
         Ok(Self {
-            computes_anew: computing.columns.iter().any(is_new),
+            recomputed: recomputed(old, &computing, rules),
             converter: RowConverter::new(old, &computing, rules),
             computing: layout(&Arc::new(computing))?,
             checks: enforced().map(|check| check.name.clone()).collect(),
@@ -71,9 +65,8 @@ impl Copier {
     ) -> Result<Vec<Datum>, DdlError> {
         let converted = self.converter.convert(old, &self.computing, row, number);
         let mut row = converted.map_err(|error| refused(error, number))?;
-        if self.computes_anew {
-            check_converted_values(&self.converter, &self.computing, &row).map_err(DdlError::Rejected)?;
-        }
+        check_converted_values(&self.converter, &self.computing, &row, &self.recomputed)
+            .map_err(DdlError::Rejected)?;
         check_indexed(&self.computing, &row, |_| true)?;
         let broken = row.split_off(row.len() - self.checks.len());
         match broken.iter().position(|is_broken| *is_broken == Datum::Int(1)) {
@@ -85,4 +78,23 @@ impl Copier {
     pub(super) fn into_warnings(self) -> Vec<Warning> {
         self.converter.into_warnings()
     }
+}
+
+/// The offsets of the generated columns whose expression or input is new. The others stay as the `sql_mode` of their
+/// writers has admitted them, and that of an expression index is always empty.
+fn recomputed(old: &TableInfo, new: &TableInfo, rules: &ColumnChange) -> Vec<usize> {
+    let is_new = |column: &&ColumnInfo| {
+        old.column_by_id(column.id).is_none_or(|before| {
+            recomputes(before, column) || replaces_values(&before.field_type, &column.field_type, Some(rules))
+        })
+    };
+    let mut changed: Vec<&ColumnInfo> = new.columns.iter().filter(is_new).collect();
+    // Generated columns read only those generated ones that precede them.
+    for column in new.columns.iter().filter(|column| !is_new(column)) {
+        if changed.iter().any(|input| depends(column, &input.name)) {
+            changed.push(column);
+        }
+    }
+    changed.retain(|column| column.is_generated() && !is_hidden_key(column));
+    changed.iter().map(|column| column.offset).collect()
 }

@@ -88,6 +88,23 @@ fn a_duplicate_that_is_removed_meanwhile_leaves_the_other_row_its_entry() {
 }
 
 #[test]
+fn a_write_is_refused_if_the_new_expression_of_a_column_fails_for_it() {
+    simulate(1, async {
+        let node = Cluster::new(1, calm()).await.sql(1).await;
+        let mut client = node.session();
+        let rows = vec!["(1)"; ROWS as usize].join(",");
+        must(&mut client, "CREATE TABLE t (a INT, g INT AS (a) STORED)").await;
+        must(&mut client, &format!("INSERT INTO t (a) VALUES {rows}")).await;
+        let altered = node.spawn("ALTER TABLE t MODIFY g INT AS (10 DIV a) STORED");
+        let job = pause_after_first_rows(&mut client).await;
+        assert_eq!(code(&mut client, "UPDATE t SET a = 0 LIMIT 1").await, 1365);
+        must(&mut client, &format!("UPDATE t SET a = 2 LIMIT 1; ADMIN RESUME DDL JOBS {job}")).await;
+        altered.await.unwrap().unwrap();
+        assert_eq!(values(&mut client, "SELECT DISTINCT g FROM t ORDER BY g").await, "5 10");
+    });
+}
+
+#[test]
 fn numbering_continues_across_batches_and_concurrent_inserts() {
     simulate(1, async {
         let node = Cluster::new(1, calm()).await.sql(1).await;

@@ -1,6 +1,6 @@
 //! Rows of a table in the form of its next description.
 
-use tidewater_catalog::{ColumnChange, TableInfo};
+use tidewater_catalog::{ColumnChange, ColumnInfo, TableInfo};
 use tidewater_types::{
     ConvertContext, ConvertError, Datum, EvalType, FieldType, TypeCode, Warning, convert_from,
 };
@@ -37,9 +37,18 @@ pub(super) fn convert_column(
     }
 }
 
-/// What NULL becomes outside strict mode. An ENUM gets the empty value, since its first member would pass for data.
-pub(super) fn replacement_of_null(to: &FieldType) -> Datum {
-    if to.code == TypeCode::Enum { Datum::UInt(0) } else { implicit_default(to) }
+/// What NULL becomes in a column that is made NOT NULL. There is no empty geometry, and an ENUM gets the empty value,
+/// since its first member would pass for data.
+pub(super) fn replace_null(
+    column: &ColumnInfo,
+    to: &FieldType,
+    context: &ConvertContext,
+) -> Result<Datum, TableError> {
+    if context.strict || to.code == TypeCode::Geometry {
+        return Err(TableError::NullNotAllowed { column: column.name.to_string() });
+    }
+    context.warnings.push(ConvertError::Truncated.to_sql_error(&context.column, context.row).into());
+    Ok(if to.code == TypeCode::Enum { Datum::UInt(0) } else { implicit_default(to) })
 }
 
 /// Converts rows whose columns were added, dropped, moved or given other types.
@@ -93,15 +102,7 @@ impl RowConverter {
             });
             converted[column.offset] =
                 match value.map_err(|source| TableError::Conversion { column: name(), source })? {
-                    Datum::Null if to.is_not_null() && context.strict => {
-                        return Err(TableError::NullNotAllowed { column: name() });
-                    }
-                    Datum::Null if to.is_not_null() => {
-                        context
-                            .warnings
-                            .push(ConvertError::Truncated.to_sql_error(&context.column, number).into());
-                        replacement_of_null(to)
-                    }
+                    Datum::Null if to.is_not_null() => replace_null(column, to, context)?,
                     value => value,
                 };
         }

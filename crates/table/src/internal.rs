@@ -1,6 +1,6 @@
 //! Not part of the public API.
 //!
-//! Generated values are [computed leniently](crate::generated), and an expression that fails gives NULL. These checks
+//! Generated values are computed leniently (see `generated`), and an expression that fails gives NULL. These checks
 //! keep such a row from being stored in the first place.
 
 use tidewater_catalog::{ColumnInfo, TableInfo};

@@ -27,9 +27,9 @@ use crate::{
     mvcc::{DataKey, PassableLocks, check_memory_lock},
 };
 
-/// The keys of a commit are listed if they are so many, or if the lists are fewer than [`LISTS_MAX`]. A list costs its
-/// writer nothing for each key, but every reader looks at it.
+/// A commit with at least this many keys always uses a [`ListedLock`], which avoids one map entry per key.
 const LISTED_KEYS_MIN: usize = 256;
+/// Every reader checks every list, so a smaller commit uses one only while fewer than this many exist.
 const LISTS_MAX: usize = 8;
 
 /// The locks on a key: one, but for the case above.
@@ -47,8 +47,8 @@ struct ListedLock {
 
 #[derive(Default)]
 struct Locks {
-    /// With the numbers of their guards: where the outcome of a write is unknown its lock stays, and whoever tries the
-    /// key again has one beside it.
+    /// Each lock is stored with the number of its guard. A lock remains if the outcome of its write is unknown, so a
+    /// later write of the same key can add a second one.
     by_key: BTreeMap<DataKey, Published>,
     lists: Vec<ListedLock>,
 }

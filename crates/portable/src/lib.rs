@@ -3,7 +3,8 @@
 //! Sits above `ddl`, and below `cdc`, `schema` and `sysviews`. The catalog stores names as they were typed, and
 //! expressions as the release that created them printed them. MySQL on Linux distinguishes case in the names of
 //! databases, tables and aliases, and its grammar is narrower. [`printable_table`] and [`printable_program`] return
-//! copies that the catalog's printing functions turn into text for MySQL.
+//! copies that the catalog's printing functions turn into text for MySQL. The module `relative` removes the name of the
+//! current database from a definition.
 //!
 //! # Invariants
 //! * **The stored definition never changes**, so objects of earlier releases print correctly without a migration.

@@ -114,7 +114,7 @@ impl GeneratedColumns {
         self.try_evaluate(column, row, &eval).map(drop).map_err(|error| error.to_sql_error())
     }
 
-    /// Only errors count that no `sql_mode` permits. The virtual columns of the row are filled.
+    /// Reports only errors that occur in every `sql_mode`. The virtual columns of `row` must already be computed.
     pub(crate) fn check_indexed(
         &self,
         table: &TableInfo,

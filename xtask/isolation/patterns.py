@@ -34,6 +34,14 @@ FIND_IN_BOTH = "(SELECT g FROM t WHERE g = {g} FOR SHARE) UNION (SELECT g FROM t
 COUNT = "SELECT COUNT(*) FROM t WHERE g = {g}"
 NUMBERED = f"SELECT COUNT(DISTINCT n) = COUNT(*) AND MAX(n) = COUNT(*) AND MAX(n) >= {CLIENTS} FROM t WHERE g = {{g}}"
 
+# The body of a function or trigger. Its subquery locks exclusively, because the same routine writes the table.
+TAKE = (
+    "DECLARE taken INT; SET taken = (SELECT n FROM counters WHERE g = wanted) + 1; DO SLEEP(0.005); "
+    "UPDATE counters SET n = taken WHERE g = wanted; INSERT INTO t (g, n) VALUES (wanted, taken);"
+)
+COUNTERS = "CREATE TABLE counters (g INT PRIMARY KEY, n INT)"
+NEW_COUNTER = "INSERT IGNORE INTO counters VALUES ({g}, 0)"
+
 # An insert waits for the range until the total is committed, so the plain read after it sees the total.
 CLOSE_PERIOD = statements(read(f"{COUNT} FOR SHARE"), "INSERT INTO copies (g, n) VALUES ({g}, {n})")
 POST = repeated(2, transaction(INSERT, for_each("SELECT id FROM copies WHERE g = {g}", "ROLLBACK")))
@@ -433,6 +441,26 @@ STORED_PROGRAMS = [
         ],
         statements("SELECT book({g})"),
         count_is(1),
+    ),
+    Pattern(
+        "counter_in_function",
+        [ITEMS, COUNTERS, f"CREATE FUNCTION take(wanted INT) RETURNS INT DETERMINISTIC BEGIN {TAKE} RETURN taken; END"],
+        statements("SELECT take({g})"),
+        NUMBERED,
+        prepare=[NEW_COUNTER],
+    ),
+    Pattern(
+        "counter_in_trigger",
+        [
+            ITEMS,
+            COPIES,
+            COUNTERS,
+            f"CREATE TRIGGER take AFTER INSERT ON copies FOR EACH ROW BEGIN {TAKE.replace('wanted', 'NEW.g')} END",
+        ],
+        transaction("INSERT INTO copies (g) VALUES ({g})"),
+        NUMBERED,
+        prepare=[NEW_COUNTER],
+        settings=["SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"],
     ),
 ]
 

@@ -75,7 +75,7 @@ impl RowReads {
     ) -> Result<Box<Self>, DmlError> {
         let open = session.writing()?;
         let (snapshot, locks) =
-            (open.writer_snapshot(), Arc::new(LockList::new(planned, open, context.scope, None)));
+            (open.writer_snapshot(), Arc::new(LockList::new(planned, open, context, None)));
         let (sender, calls) = Calls::of(planned, Host::Writer);
         let operators = session.operators(
             planned,

@@ -1,6 +1,7 @@
 //! The locks of a locking read: which keys it has seen, and when they are taken.
 
 mod backlog;
+mod exclusive_tables;
 mod points;
 mod ranges;
 mod reads;
@@ -37,6 +38,8 @@ use crate::session::{Scope, WriteContext};
 use crate::transaction::WriteTransaction;
 
 use backlog::Backlog;
+pub use exclusive_tables::ExclusiveTables;
+use exclusive_tables::Promotion;
 use points::PointLocks;
 pub(crate) use ranges::RangeLocking;
 use ranges::Scanned;
@@ -164,6 +167,7 @@ pub struct LockList {
     points: PointLocks,
     point_limits: PointLimits,
     reads: ReadLocks,
+    promotion: Promotion,
     at_once: Option<mpsc::UnboundedSender<LockAtOnce>>,
 }
 
@@ -195,10 +199,10 @@ impl LockList {
     pub(crate) fn new(
         planned: &Planned,
         open: &WriteTransaction,
-        scope: Scope,
+        context: &WriteContext<'_>,
         at_once: Option<mpsc::UnboundedSender<LockAtOnce>>,
     ) -> Self {
-        let locking = RangeLocking::of(open, scope);
+        let locking = RangeLocking::of(open, context.scope);
         let points = match locking.covers_scans() {
             true => PointLocks::default(),
             false => PointLocks::of(planned, open.isolation),
@@ -210,7 +214,8 @@ impl LockList {
         let shares_by_ranges = locking.covers_scans() && !open.keeps_shared_row_locks;
         let backlog = Arc::new(Backlog::of(&open.txn));
         let (noted, point_limits) = (Mutex::default(), PointLimits::of(planned));
-        Self { noted, backlog, locking, shares_by_ranges, points, point_limits, reads, at_once }
+        let promotion = Promotion::of(&context.exclusive_tables, planned);
+        Self { noted, backlog, locking, shares_by_ranges, points, point_limits, reads, promotion, at_once }
     }
 
     /// Records what the locks of a write depend on and its plan does not show. It must precede the first execution.
@@ -297,7 +302,7 @@ impl LockList {
         plan: &PhysicalPlan,
         keys: Option<&[Vec<Datum>]>,
     ) -> Result<Option<BoxedOperator>, ExecError> {
-        match self.reads.get(plan).filter(|lock| plan_scans(plan) && !lock.is_joined) {
+        match self.read_lock(plan).filter(|lock| plan_scans(plan) && !lock.is_joined) {
             Some(lock) => locking_reader(read, plan, keys, self.scanned(lock), lock.wanted),
             None => Ok(None),
         }
@@ -315,7 +320,7 @@ impl LockList {
         let other = if side == BuildSide::Left { BuildSide::Right } else { BuildSide::Left };
         if self.reads.has_joined()
             && let Some(scan) = JoinedScan::of(join, other)
-            && let Some(lock) = self.reads.get(scan.reader).filter(|lock| lock.is_joined)
+            && let Some(lock) = self.read_lock(scan.reader).filter(|lock| lock.is_joined)
         {
             return scan.reported_by(read, rows, self.scanned(lock));
         }
@@ -342,7 +347,7 @@ impl LockList {
     pub fn note_scans(&self, read: &ReadContext, plan: &PhysicalPlan) -> Result<(), ExecError> {
         let mut stack = Vec::from_iter(self.locking.covers_scans().then_some(plan));
         while let Some(node) = stack.pop() {
-            if let Some(lock) = self.reads.get(node)
+            if let Some(lock) = self.read_lock(node)
                 && let Some(ranges) = scanned_ranges(read, node, None)?
             {
                 self.scanned(lock).note_ranges(&ranges);
@@ -350,6 +355,12 @@ impl LockList {
             stack.extend(node.children().into_iter().map(|child| &**child));
         }
         Ok(())
+    }
+
+    fn read_lock(&self, reader: &PhysicalPlan) -> Option<ReadLock> {
+        let mut lock = self.reads.get(reader)?;
+        lock.kind = self.promotion.apply_to_reader(lock.kind, reader);
+        Some(lock)
     }
 
     fn scanned(&self, lock: ReadLock) -> Arc<Scanned> {
@@ -366,6 +377,7 @@ impl LockList {
         let lock = self.reads.get(plan).filter(|lock| !lock.is_joined);
         let kind = lock.map(|lock| Some(lock.kind)).or_else(|| self.points.get(plan));
         let kind = kind.filter(|_| read.locker.is_some())?;
+        let kind = kind.map(|kind| self.promotion.apply_to_reader(kind, plan));
         let mut read = read.clone();
         read.lock_points = kind.map(|kind| kind.wait);
         if kind.is_some_and(|kind| kind.shared) {
@@ -492,8 +504,8 @@ impl KeyLocker for SharedLocker {
 pub struct LockRows {
     child: BoxedOperator,
     schema: Vec<FieldType>,
-    targets: Vec<HandleReader>,
-    kind: LockKind,
+    /// Those whose rows the readers do not lock themselves.
+    targets: Vec<(HandleReader, LockKind)>,
     locks: Arc<LockList>,
     /// Rows that are wanted still.
     left: u64,
@@ -511,9 +523,14 @@ impl LockRows {
         zone: &TimeZone,
     ) -> Self {
         child.expect_rows(wanted);
-        let reader = |target: &LockTarget| HandleReader::new(&target.table.info, target.handle.clone(), zone);
-        let (schema, targets) = (node.base.field_types(), node.targets.iter().map(reader).collect());
-        LockRows { child, schema, targets, kind: LockKind::of(node), locks, left: wanted, unseen: None }
+        let reader = |target: &LockTarget| {
+            let kind = locks.promotion.apply(LockKind::of(node), &target.table);
+            // The readers lock all that they read. As in InnoDB, the rows of a covering index stay unlocked.
+            let is_locked = kind.shared && kind.wait != LockWait::SkipLocked && locks.shares_by_ranges;
+            (!is_locked).then(|| (HandleReader::new(&target.table.info, target.handle.clone(), zone), kind))
+        };
+        let (schema, targets) = (node.base.field_types(), node.targets.iter().filter_map(reader).collect());
+        LockRows { child, schema, targets, locks, left: wanted, unseen: None }
     }
 
     /// The next rows that may be wanted.
@@ -534,30 +551,30 @@ impl LockRows {
     }
 
     /// The rows that no other transaction has locked.
-    async fn lock(&mut self, chunk: Chunk) -> Result<Chunk, ExecError> {
-        // The readers have locked all that they read. As in InnoDB, the rows of a covering index stay unlocked.
-        if self.kind.shared && self.kind.wait != LockWait::SkipLocked && self.locks.shares_by_ranges {
-            return Ok(chunk);
-        }
-        let mut keys = Vec::with_capacity(chunk.num_rows() * self.targets.len());
-        for reader in &self.targets {
-            for row in 0..chunk.num_rows() {
-                let place = reader.place(&chunk, row, self.child.schema())?;
-                keys.extend(place.map(|place| (row, physical_key::row_key(place.table, &place.handle))));
+    async fn lock(&mut self, mut chunk: Chunk) -> Result<Chunk, ExecError> {
+        let groups: Vec<_> = self.targets.chunk_by(|one, next| one.1 == next.1).collect();
+        for targets in groups {
+            let mut keys = Vec::with_capacity(chunk.num_rows() * targets.len());
+            for (reader, _) in targets {
+                for row in 0..chunk.num_rows() {
+                    let place = reader.place(&chunk, row, self.child.schema())?;
+                    keys.extend(place.map(|place| (row, physical_key::row_key(place.table, &place.handle))));
+                }
             }
+            let (wanted, kind) = (keys.iter().map(|(_, key)| key.clone()).collect(), targets[0].1);
+            let skipped =
+                self.locks.add(wanted, kind, |noted| &mut noted.results).await.map_err(ExecError::leaf)?;
+            if skipped.is_empty() {
+                continue;
+            }
+            let skipped: BTreeSet<Key> = skipped.into_iter().collect();
+            let mut is_free = vec![true; chunk.num_rows()];
+            for (row, key) in &keys {
+                is_free[*row] &= !skipped.contains(key);
+            }
+            chunk = chunk.filter(&BooleanArray::from(is_free));
         }
-        let wanted = keys.iter().map(|(_, key)| key.clone()).collect();
-        let skipped =
-            self.locks.add(wanted, self.kind, |noted| &mut noted.results).await.map_err(ExecError::leaf)?;
-        if skipped.is_empty() {
-            return Ok(chunk);
-        }
-        let skipped: BTreeSet<Key> = skipped.into_iter().collect();
-        let mut is_free = vec![true; chunk.num_rows()];
-        for (row, key) in &keys {
-            is_free[*row] &= !skipped.contains(key);
-        }
-        Ok(chunk.filter(&BooleanArray::from(is_free)))
+        Ok(chunk)
     }
 }
 

@@ -20,6 +20,7 @@ use crate::calls::{Call, Host};
 use crate::error::DmlError;
 use crate::operators::{Hooks, Operators};
 use crate::row::RowMaker;
+use crate::row_locks::ExclusiveTables;
 use crate::transaction::WriteTransaction;
 
 /// The session of a statement that writes or locks. Triggers and stored functions run statements in the same
@@ -101,6 +102,9 @@ pub struct WriteContext<'a> {
     /// The shortcuts of the node.
     #[doc(hidden)]
     pub shortcuts: Shortcuts,
+    /// The tables that the function or trigger around the statement writes.
+    #[doc(hidden)]
+    pub exclusive_tables: ExclusiveTables,
     pub(crate) scope: Scope,
 }
 
@@ -125,6 +129,7 @@ impl<'a> WriteContext<'a> {
             uses_result_cache: true,
             is_analyzed: false,
             shortcuts: Shortcuts::ALL,
+            exclusive_tables: ExclusiveTables::default(),
             scope,
         }
     }

@@ -128,7 +128,7 @@ impl RowSource {
         let snapshot = open.writer_snapshot().omitting_large_values(unused_columns(planned, context.scope));
         let changes = matches!(&*planned.plan.root, PhysicalPlan::Update(_) | PhysicalPlan::Delete(_));
         let (at_once, receiver) = skips_locked(planned).then(mpsc::unbounded_channel).unzip();
-        let locks = Arc::new(LockList::new(planned, open, context.scope, at_once));
+        let locks = Arc::new(LockList::new(planned, open, context, at_once));
         let (sender, calls) = Calls::of(planned, Host::Writer);
         let hooks = Hooks {
             locks: Arc::clone(&locks),

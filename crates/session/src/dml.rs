@@ -234,6 +234,7 @@ pub(crate) fn write_context<'s>(
     context.uses_result_cache = statement.uses_result_cache;
     context.is_analyzed = env.statement.execution.analysis.is_some();
     context.shortcuts = env.db.shortcuts;
+    context.exclusive_tables = env.statement.exclusive_tables.clone();
     context
 }
 

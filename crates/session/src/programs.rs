@@ -20,7 +20,7 @@ mod event;
 mod frame;
 mod function;
 mod interpreter;
-mod locked_tables;
+pub(crate) mod locked_tables;
 mod procedure;
 mod trigger;
 

@@ -13,8 +13,10 @@ use tidewater_statement::WarningList;
 use tidewater_tuning::HintedVariables;
 
 use crate::prepared::Parameter;
+use crate::programs::locked_tables::Caller;
 use crate::session::attempts::BeforeCalls;
 use crate::stale_read::StaleRead;
+use tidewater_rows::internal::ExclusiveTables;
 
 pub(crate) use running::{Execution, Observers, Request, RunningStatement, metered};
 
@@ -33,8 +35,10 @@ pub(crate) struct StatementState {
     /// The query that is being planned stands for an expression outside of any query, and InnoDB would lock what its
     /// subqueries read.
     pub(crate) plans_locking_expression: bool,
-    /// Such an expression is being evaluated, and is the outermost caller of any running function.
-    pub(crate) is_in_expression: bool,
+    /// The outermost caller of any running function or trigger.
+    pub(crate) caller: Caller,
+    /// The tables that the running function or trigger writes.
+    pub(crate) exclusive_tables: ExclusiveTables,
     /// `LAST_INSERT_ID()`.
     pub(crate) last_insert_id: u64,
     /// `ROW_COUNT()`.
@@ -61,7 +65,8 @@ impl Default for StatementState {
             stale_read: None,
             wants_as_of: false,
             plans_locking_expression: false,
-            is_in_expression: false,
+            caller: Caller::default(),
+            exclusive_tables: ExclusiveTables::default(),
             last_insert_id: 0,
             row_count: -1,
             session_info: None,
@@ -77,13 +82,13 @@ impl Default for StatementState {
 impl StatementState {
     /// Begins the nesting level of a function or trigger, and returns the state to restore afterwards.
     pub(crate) fn nest(&mut self) -> Self {
-        let Self { last_insert_id, row_count, host, is_in_expression, .. } = *self;
+        let Self { last_insert_id, row_count, host, caller, .. } = *self;
         let inner = Self {
             warnings: self.warnings.clone(),
             last_insert_id,
             row_count,
             host,
-            is_in_expression,
+            caller,
             ..Self::default()
         };
         std::mem::replace(self, inner)
@@ -100,6 +105,13 @@ impl StatementState {
                 }
                 None => writes.push(TableWrites { table, inserted, updated, deleted }),
             }
+        }
+    }
+
+    /// Names the caller of the functions and triggers that follow, unless one is running already.
+    pub(crate) fn set_caller(&mut self, caller: Caller) {
+        if self.host.is_none() {
+            self.caller = caller;
         }
     }
 

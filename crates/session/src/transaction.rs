@@ -647,17 +647,20 @@ impl TransactionState {
         }
     }
 
-    /// Whether reads lock what they read.
-    pub(crate) fn shares_reads(&self, env: &Environment) -> bool {
-        let isolation = match &self.current {
+    /// The level of the open transaction, or else of the next one.
+    pub(crate) fn isolation(&self, env: &Environment) -> Isolation {
+        match &self.current {
             Some(open) => open.isolation,
             None => self.next.isolation.unwrap_or(env.vars.hot.isolation),
-        };
+        }
+    }
+
+    /// Whether reads lock what they read.
+    pub(crate) fn shares_reads(&self, env: &Environment) -> bool {
         let statement = &env.statement;
-        match isolation {
+        match self.isolation(env) {
             _ if statement.stale_read.is_some() => false,
             Isolation::Serializable => self.locks_reads(env),
-            Isolation::ReadCommitted if statement.is_within_writer() => false,
             _ if statement.plans_locking_expression && env.vars.hot.range_locks => {
                 let is_pessimistic = match &self.current {
                     Some(open) => open.is_pessimistic() && !open.read_only,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tidewater_accounts::AccountName;
 use tidewater_catalog::{ProgramInfo, ProgramKind};
 use tidewater_rows::Host;
+use tidewater_rows::internal::ExclusiveTables;
 use tidewater_types::{Charset, Datum, ErrorCode, SqlError};
 
 use super::conditions::Handling;
@@ -32,6 +33,7 @@ struct Surroundings {
     client_charset: Charset,
     prepared_literals: Option<LiteralEncoding>,
     host: Option<Host>,
+    exclusive_tables: ExclusiveTables,
 }
 
 /// What a program is begun with.
@@ -79,6 +81,7 @@ impl ProgramState<'_> {
             let roles = self.env.db.accounts().default_roles_of(&account);
             (Some(account), roles)
         };
+        let host = host.max(self.env.statement.host);
         let caller = self.replace_surroundings(Surroundings {
             account,
             roles,
@@ -87,7 +90,9 @@ impl ProgramState<'_> {
             collation: info.collation.clone(),
             client_charset: program.client_charset,
             prepared_literals: None,
-            host: host.max(self.env.statement.host),
+            host,
+            // A procedure opens its tables for each statement, unless a function or trigger has called it.
+            exclusive_tables: host.map(|_| program.locked_tables.exclusive.clone()).unwrap_or_default(),
         });
         self.programs.stack.push(Frame { program, variables, handling: Vec::new(), caller });
         Ok(())
@@ -137,6 +142,10 @@ impl ProgramState<'_> {
             roles: std::mem::replace(&mut self.env.active_roles, new.roles),
             database: std::mem::replace(&mut self.env.current_db, new.database),
             host: std::mem::replace(&mut self.env.statement.host, new.host),
+            exclusive_tables: std::mem::replace(
+                &mut self.env.statement.exclusive_tables,
+                new.exclusive_tables,
+            ),
         }
     }
 

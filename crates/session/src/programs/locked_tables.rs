@@ -1,51 +1,157 @@
-//! The tables that a function writes or locks. As in InnoDB, its subqueries lock what they read there, also under a
-//! plain query. Otherwise a function that reads a counter and then updates it would lose updates.
+//! What the subqueries of a function or trigger lock. As in InnoDB, that depends on the outermost statement that has
+//! called it, and on the tables that the routine itself writes or locks.
 //!
-//! Tables are compared by name alone, so one of another database can only cause an unnecessary lock.
+//! Tables are compared by name and alias, so one of another database can only cause an unnecessary lock.
 
 use std::collections::BTreeSet;
 
-use tidewater_parser::ast::{Instruction, ObjectName, ProgramBody, Statement};
+use tidewater_parser::ast::{
+    self, Instruction, LockStrength, ObjectName, ProgramBody, Query, QueryBody, SetItem, Statement,
+    TableFactor, TableRef,
+};
+use tidewater_parser::internal::select_into;
+use tidewater_parser::visit::{Visitor, walk};
+use tidewater_rows::internal::ExclusiveTables;
+use tidewater_sysvars::Isolation;
 
-pub(super) struct LockedTables(BTreeSet<String>);
+/// The kind of statement, or expression outside of any query, that calls functions and fires triggers.
+#[derive(Clone, Copy, Default)]
+pub(crate) enum Caller {
+    /// A query, with or without a locking clause.
+    #[default]
+    Query,
+    /// An UPDATE of one table, or a write of a query's rows.
+    PlainWrite,
+    Other,
+}
+
+impl Caller {
+    pub(crate) fn of(statement: &Statement) -> Self {
+        match statement {
+            Statement::Query(_) | Statement::Explain(_) | Statement::Show(_) => Self::Query,
+            Statement::Update(update) if matches!(update.tables[..], [TableRef::Table(_)]) => {
+                Self::PlainWrite
+            }
+            Statement::Insert(insert) => match &insert.source {
+                ast::InsertSource::Query(query) if !matches!(query.body, QueryBody::Values(_)) => {
+                    Self::PlainWrite
+                }
+                _ => Self::Other,
+            },
+            Statement::CreateTable(_) => Self::PlainWrite,
+            _ => Self::Other,
+        }
+    }
+
+    /// Whether subqueries lock tables that their routine only reads.
+    pub(crate) fn locks_reads(self, isolation: Isolation) -> bool {
+        match self {
+            Self::Query => false,
+            Self::PlainWrite => isolation != Isolation::ReadCommitted,
+            Self::Other => true,
+        }
+    }
+}
+
+/// A table's name and alias, in lower case.
+type Named = (String, String);
+
+pub(super) struct LockedTables {
+    locked: BTreeSet<Named>,
+    pub(super) exclusive: ExclusiveTables,
+}
 
 impl LockedTables {
     pub(super) fn of(body: &ProgramBody) -> Self {
-        let mut names = BTreeSet::new();
-        let mut note = |table: &ObjectName| {
-            names.insert(table.name.to_lowercase());
-        };
-        let statements = body.code.iter().filter_map(|instruction| match instruction {
-            Instruction::Run(statement, _) => Some(statement),
-            _ => None,
-        });
-        for statement in statements.chain(&body.cursors) {
-            let tables = match statement {
-                Statement::Update(update) => &update.tables[..],
-                Statement::Delete(delete) => &delete.from[..],
-                Statement::Insert(insert) => {
-                    note(&insert.table);
-                    continue;
-                }
-                Statement::Query(query) if !query.locks.is_empty() => {
-                    query.visit_tables(&mut |table, _| note(table));
-                    continue;
-                }
-                _ => continue,
+        let mut found = Locks::default();
+        for mut statement in body.code.iter().flat_map(statements_of).chain(body.cursors.iter().cloned()) {
+            let written = match &statement {
+                Statement::Insert(insert) => vec![named(&TableFactor::new(insert.table.clone()))],
+                Statement::Update(update) => chosen(&update.tables, &[]),
+                Statement::Delete(delete) => chosen(&delete.from, &delete.targets),
+                _ => Vec::new(),
             };
-            tables.iter().for_each(|table| table.visit_tables(&mut |table, _| note(table)));
+            found.exclusive.extend(written);
+            walk(&mut statement, &mut found);
         }
-        Self(names)
+        let Locks { exclusive, shared } = found;
+        Self { locked: &exclusive | &shared, exclusive: exclusive.into_iter().collect() }
     }
 
     /// Whether the query that stands for an expression names one of them.
     pub(super) fn are_read_by(&self, expression: &Statement) -> bool {
-        let mut is_read = false;
-        if let Statement::Query(query) = expression
-            && !self.0.is_empty()
-        {
-            query.visit_tables(&mut |table, _| is_read |= self.0.contains(&table.name.to_lowercase()));
+        struct Search<'a>(&'a BTreeSet<Named>, bool);
+        impl Visitor for Search<'_> {
+            fn table(&mut self, table: &mut TableFactor) {
+                self.1 |= self.0.contains(&named(table));
+            }
         }
-        is_read
+        let mut reads_tables = false;
+        if let Statement::Query(query) = expression
+            && !self.locked.is_empty()
+        {
+            query.visit_tables(&mut |_, _| reads_tables = true);
+        }
+        let mut search = Search(&self.locked, false);
+        if reads_tables {
+            walk(&mut expression.clone(), &mut search);
+        }
+        search.1
     }
+}
+
+#[derive(Default)]
+struct Locks {
+    exclusive: BTreeSet<Named>,
+    shared: BTreeSet<Named>,
+}
+
+impl Visitor for Locks {
+    fn rewrite_query(&mut self, query: &mut Query) {
+        let Some(select) = query.as_select() else { return };
+        for lock in &query.locks {
+            let tables = match lock.strength {
+                LockStrength::Update => &mut self.exclusive,
+                LockStrength::Share => &mut self.shared,
+            };
+            tables.extend(chosen(&select.from, &lock.tables));
+        }
+    }
+}
+
+/// The statements of an instruction, with a query for each expression of SET and DO.
+fn statements_of(instruction: &Instruction) -> Vec<Statement> {
+    match instruction {
+        Instruction::Run(Statement::Do(values), _) => values.iter().cloned().map(select_into).collect(),
+        Instruction::Run(Statement::Set(items), _) => items
+            .iter()
+            .filter_map(|item| match item {
+                SetItem::User { value, .. } => Some(select_into(value.clone())),
+                _ => None,
+            })
+            .collect(),
+        Instruction::Run(statement, _)
+        | Instruction::Assign(_, statement)
+        | Instruction::JumpUnless { condition: statement, .. }
+        | Instruction::Return(statement) => vec![statement.clone()],
+        _ => Vec::new(),
+    }
+}
+
+/// The tables of a FROM clause, without those of its subqueries, that have one of these aliases. No alias means all.
+fn chosen(from: &[TableRef], aliases: &[ObjectName]) -> Vec<Named> {
+    let (mut tables, mut stack) = (Vec::new(), Vec::from_iter(from));
+    while let Some(table) = stack.pop() {
+        match table {
+            TableRef::Table(factor) => tables.push(named(factor)),
+            TableRef::Join(join) => stack.extend([&join.left, &join.right]),
+            TableRef::Derived(_) | TableRef::Json(_) => {}
+        }
+    }
+    tables.retain(|(_, own)| aliases.is_empty() || aliases.iter().any(|alias| alias.name.lower() == *own));
+    tables
+}
+
+fn named(table: &TableFactor) -> Named {
+    (table.name.name.lower(), table.alias.as_ref().unwrap_or(&table.name.name).lower())
 }

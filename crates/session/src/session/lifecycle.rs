@@ -29,6 +29,7 @@ use crate::error::sql_error;
 use crate::extensions::resource_groups;
 use crate::files::OutputFormat;
 use crate::prepared::{Parameter, Prepared};
+use crate::programs::locked_tables::Caller;
 use crate::result::StatementResult;
 use crate::statement::keeps_diagnostics;
 use crate::statement::{Execution, Request, RunningStatement, metered};
@@ -198,8 +199,6 @@ impl Session {
                 if let Some(wait) = self.env.process.holdings.take_wait() {
                     request.add_memory_wait(wait);
                 }
-                // The future of the previous command may have been dropped.
-                self.env.statement.is_in_expression = false;
                 let commits_alone = self.env.vars.hot.autocommit && !self.transaction.explicit;
                 let is_lasting = statement.is_some_and(|statement| {
                     has_lasting_effect(statement, commits_alone, self.transaction.keeps_ddl(&self.env))
@@ -213,6 +212,7 @@ impl Session {
                     self.plans.begin_statement();
                 }
             }
+            self.env.statement.set_caller(statement.map_or(Caller::Query, Caller::of));
             let own = Execution {
                 fingerprint: request.fingerprint,
                 start_ts: self.transaction.start_ts(),

@@ -11,6 +11,7 @@ use super::lifecycle::Work;
 use crate::context::Arguments;
 use crate::environment::Environment;
 use crate::prepared::Parameter;
+use crate::programs::locked_tables::Caller;
 use crate::programs::{ProgramSession, ProgramState, Running};
 use crate::result::{OkResult, RecordSet, StatementResult};
 use crate::statement::Request;
@@ -41,6 +42,7 @@ impl ProgramSession for Session {
         query: &'a Statement,
         arguments: Arguments,
     ) -> Running<'a, StatementResult> {
+        self.env.statement.set_caller(Caller::Query);
         on_heap(|| self.run_query(query, None, arguments))
     }
 

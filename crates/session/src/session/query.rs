@@ -29,6 +29,7 @@ use crate::metadata_locks::plan_and_lock;
 use crate::planned::{Planned, reads, scans_without_index};
 use crate::prepared::Parameter;
 use crate::programs::ProgramSession;
+use crate::programs::locked_tables::Caller;
 use crate::query_end::QueryEnd;
 use crate::result::{RecordSet, Source, StatementResult, StatusFlags};
 use crate::session::Session;
@@ -525,10 +526,10 @@ impl Session {
         statement: &ast::Statement,
         arguments: Arguments,
     ) -> Result<Parameter, SqlError> {
-        let outer = self.env.statement.is_in_expression;
-        self.env.statement.is_in_expression |= self.env.statement.host.is_none();
+        let outer = self.env.statement.caller;
+        self.env.statement.set_caller(Caller::Other);
         let value = self.compute_value(statement, arguments).await;
-        self.env.statement.is_in_expression = outer;
+        self.env.statement.caller = outer;
         value
     }
 
@@ -573,9 +574,9 @@ impl Session {
     }
 
     fn plan_expression(&mut self, query: &ast::Statement, context: &Statement) -> Result<Planned, SqlError> {
-        let statement = &mut self.env.statement;
-        statement.plans_locking_expression =
-            statement.is_in_expression || statement.is_within_writer() || self.programs.locks_table_of(query);
+        self.env.statement.plans_locking_expression =
+            self.env.statement.caller.locks_reads(self.transaction.isolation(&self.env))
+                || self.programs.locks_table_of(query);
         let planned = self.plan_statement(query, context);
         self.env.statement.plans_locking_expression = false;
         planned

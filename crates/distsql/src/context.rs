@@ -15,6 +15,7 @@ use tidewater_executor::{ExecContext, ExecError, OperatorRows, SortOrder};
 use tidewater_expr::EvalContext;
 use tidewater_plan::{CopNode, LockWait, PushdownTarget};
 use tidewater_proto::tipb::ExecutorExecutionSummary as Summary;
+use tidewater_txn::internal::IndexPage;
 use tidewater_txn::{Snapshot, TxnClient, TxnError, WriteBuffer, WrittenValues};
 use tidewater_types::internal::Shortcut;
 use tokio::time::Instant;
@@ -45,6 +46,22 @@ pub trait DirtyRows: Send + Sync {
         _search: &IndexSearch<'_>,
     ) -> Result<Option<BTreeSet<Bytes>>, ExecError> {
         Ok(None)
+    }
+    /// Whether [`Self::index_page`] is implemented.
+    #[doc(hidden)]
+    fn has_index_pages(&self) -> bool {
+        false
+    }
+    /// The keys of about `count` written rows whose entries come first in the one range of a search, in their order.
+    #[doc(hidden)]
+    fn index_page(
+        &self,
+        _ctx: &ExecContext,
+        _search: &IndexSearch<'_>,
+        _order: SortOrder,
+        _count: usize,
+    ) -> Result<IndexPage, ExecError> {
+        unreachable!("readers ask `has_index_pages` first")
     }
     /// The written rows that have some keys of a unique index, by those keys; `None` if the entries can be trusted.
     #[doc(hidden)]

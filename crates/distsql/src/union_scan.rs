@@ -4,6 +4,7 @@
 //! those in the reader's ranges are decoded, so a lookup costs no more in a transaction that has written much. The
 //! writes are those from before the statement: it does not see the rows it writes itself.
 
+mod index_order;
 mod written;
 
 use std::ops::Range;
@@ -19,6 +20,7 @@ use tidewater_expr::Expr;
 use tidewater_plan::{PhysicalPlan, Ranges, UnionScan};
 use tidewater_types::{Datum, FieldType};
 
+use self::index_order::IndexOrder;
 pub use self::written::PAGE_BYTES;
 use self::written::Written;
 use crate::build::lookup_ranges;
@@ -34,6 +36,8 @@ pub struct UnionScanReader {
     schema: Vec<FieldType>,
     child: Option<BoxedOperator>,
     lookup_keys: Option<Arc<[Vec<Datum>]>>,
+    /// The rows that a limit above takes.
+    wanted: u64,
     /// The child without overwritten rows, joined with the added ones; made by `open`.
     merged: Option<BoxedOperator>,
 }
@@ -47,6 +51,7 @@ impl UnionScanReader {
             schema: plan.base.field_types(),
             child: Some(child),
             lookup_keys: None,
+            wanted: u64::MAX,
             merged: None,
         }
     }
@@ -114,6 +119,7 @@ impl Operator for UnionScanReader {
     }
 
     fn expect_rows(&mut self, rows: u64) {
+        self.wanted = rows;
         self.child.iter_mut().for_each(|child| child.expect_rows(rows));
     }
 
@@ -122,10 +128,9 @@ impl Operator for UnionScanReader {
             return Ok(());
         };
         if let Some(dirty) = &self.ctx.dirty {
-            let (exec, ranges) = (&self.ctx.exec, self.candidates(&**dirty)?);
+            let (exec, added) = (&self.ctx.exec, self.written(dirty)?);
             // A write may have moved a row out of the ranges of an index, but not out of those of the table.
-            let is_written = ranges.iter().any(|range| dirty.has_any(range));
-            if is_written || !matches!(&*self.plan.child, PhysicalPlan::TableReader(_)) {
+            if added.is_some() || !matches!(&*self.plan.child, PhysicalPlan::TableReader(_)) {
                 let handles =
                     HandleReader::new(&self.plan.table.info, self.plan.handle.clone(), &exec.eval.time_zone);
                 merged = Box::new(Unwritten {
@@ -135,9 +140,8 @@ impl Operator for UnionScanReader {
                     dirty: Arc::clone(dirty),
                 });
             }
-            if is_written {
-                merged =
-                    self.merge(merged, Box::new(Written::new(exec, &self.plan, Arc::clone(dirty), ranges)));
+            if let Some(added) = added {
+                merged = self.merge(merged, added);
             }
         }
         merged.open().await?;
@@ -161,11 +165,30 @@ impl Operator for UnionScanReader {
 }
 
 impl UnionScanReader {
-    fn merge(&self, kept: BoxedOperator, mut added: BoxedOperator) -> BoxedOperator {
-        let exec = &self.ctx.exec;
+    /// The written rows that the child would return, in its order; `None` if there are none.
+    fn written(&self, dirty: &Arc<dyn DirtyRows>) -> Result<Option<BoxedOperator>, ExecError> {
+        let (exec, plan) = (&self.ctx.exec, &self.plan);
+        if dirty.has_index_pages()
+            && let Some(index) = IndexOrder::of(&self.ctx, plan, self.wanted)?
+        {
+            return Ok(Some(Box::new(Written::new(exec, plan, Arc::clone(dirty), Vec::new()).by(index))));
+        }
+        let ranges = self.candidates(&**dirty)?;
+        if !ranges.iter().any(|range| dirty.has_any(range)) {
+            return Ok(None);
+        }
+        let rows = Box::new(Written::new(exec, plan, Arc::clone(dirty), ranges));
+        // The ranges of a table reader give the written rows in the order of the stored ones.
+        let is_in_order = matches!(&*plan.child, PhysicalPlan::TableReader(_)) && !plan.child.is_looked_up();
+        Ok(Some(match is_in_order || plan.order.is_empty() {
+            true => rows,
+            false => Box::new(Sort::new(exec, rows, self.sort_keys())),
+        }))
+    }
+
+    fn sort_keys(&self) -> Vec<SortKey> {
         let order = order_of(&self.plan);
-        let keys: Vec<SortKey> = self
-            .plan
+        self.plan
             .order
             .iter()
             .map(|position| {
@@ -175,13 +198,13 @@ impl UnionScanReader {
                 };
                 SortKey { expr: Expr::Column(column), order }
             })
-            .collect();
+            .collect()
+    }
+
+    fn merge(&self, kept: BoxedOperator, added: BoxedOperator) -> BoxedOperator {
+        let (exec, keys) = (&self.ctx.exec, self.sort_keys());
         if keys.is_empty() {
             return Box::new(tidewater_executor::UnionAll::new(exec, self.schema.clone(), vec![added, kept]));
-        }
-        // The ranges of a table reader give the written rows in the order of the stored ones.
-        if !matches!(&*self.plan.child, PhysicalPlan::TableReader(_)) || self.plan.child.is_looked_up() {
-            added = Box::new(Sort::new(exec, added, keys.clone()));
         }
         Box::new(Merge::new(exec, self.schema.clone(), vec![kept, added], keys))
     }

@@ -19,7 +19,7 @@ use tidewater_expr::EvalContext;
 use tidewater_statement::error::from_table;
 use tidewater_table::TableLayout;
 use tidewater_txn::internal::{
-    SecondaryIndex, view_has_writes, view_lookup, view_values, view_values_reverse,
+    IndexPage, ScanOrder, SecondaryIndex, view_has_writes, view_lookup, view_values, view_values_reverse,
 };
 use tidewater_txn::{BufferView, TxnError};
 use tidewater_types::TimeZone;
@@ -46,16 +46,23 @@ impl WrittenRows {
         search: &IndexSearch<'_>,
         entries_of: impl Fn(&[u8], &[u8]) -> Result<Vec<Key>, ExecError>,
     ) -> Result<Option<BTreeSet<Bytes>>, ExecError> {
-        let IndexSearch { table, stored_in, index, ranges } = *search;
-        let mut name = physical_key::index_prefix(stored_in, index.id).into_bytes();
-        name.extend(table.update_ts.to_be_bytes());
-        let index = SecondaryIndex {
-            name,
-            indexed: physical_key::row_range(stored_in),
-            secondary_keys: &entries_of,
-            file_error: |error| ReadError::from(error).into(),
-        };
-        index.search(&self.view, ranges)
+        secondary_index(search, &entries_of).search(&self.view, search.ranges)
+    }
+}
+
+type EntriesOf<'a> = dyn Fn(&[u8], &[u8]) -> Result<Vec<Key>, ExecError> + 'a;
+
+fn secondary_index<'a>(
+    search: &IndexSearch<'_>,
+    entries_of: &'a EntriesOf<'a>,
+) -> SecondaryIndex<'a, ExecError> {
+    let mut name = physical_key::index_prefix(search.stored_in, search.index.id).into_bytes();
+    name.extend(search.table.update_ts.to_be_bytes());
+    SecondaryIndex {
+        name,
+        indexed: physical_key::row_range(search.stored_in),
+        secondary_keys: entries_of,
+        file_error: |error| ReadError::from(error).into(),
     }
 }
 
@@ -107,6 +114,26 @@ impl DirtyRows for WrittenRows {
             ctx.kill.check()?;
             entry_keys(&layout, search.index, key, value)
         })
+    }
+
+    fn has_index_pages(&self) -> bool {
+        true
+    }
+
+    fn index_page(
+        &self,
+        ctx: &ExecContext,
+        search: &IndexSearch<'_>,
+        order: SortOrder,
+        count: usize,
+    ) -> Result<IndexPage, ExecError> {
+        let layout = LazyCell::new(|| table_layout(search.table, &TimeZone::utc()));
+        let entries_of = |key: &[u8], value: &[u8]| {
+            ctx.kill.check()?;
+            entry_keys(&layout, search.index, key, value)
+        };
+        let order = if order == SortOrder::Ascending { ScanOrder::Ascending } else { ScanOrder::Descending };
+        secondary_index(search, &entries_of).page(&self.view, &search.ranges[0], order, count)
     }
 
     fn by_unique_keys(

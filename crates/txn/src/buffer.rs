@@ -31,7 +31,7 @@ use parking_lot::Mutex;
 use tidewater_codec::Key;
 
 pub(crate) use extents::{Extents, WriteKind};
-pub use search::SecondaryIndex;
+pub use search::{IndexPage, SecondaryIndex};
 pub use view::{BufferView, WrittenValues};
 pub use writes::Writes;
 pub(crate) use writes::{Overlay, live_value};

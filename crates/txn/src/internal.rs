@@ -13,7 +13,7 @@ use tidewater_types::internal::Shortcuts;
 use tidewater_types::on_heap;
 
 pub use crate::bounded_reads::{KeyPages, get_page, keys_exist, page_bytes};
-pub use crate::buffer::{SecondaryIndex, Writes};
+pub use crate::buffer::{IndexPage, SecondaryIndex, Writes};
 use crate::cluster::Cluster;
 use crate::keyspace::Mode;
 pub use crate::read_ahead::ReadAhead;

@@ -14,6 +14,7 @@ use tidewater_expr::{Expr, filter_mask};
 use tidewater_plan::{ScanColumn, UnionScan};
 use tidewater_types::FieldType;
 
+use super::index_order::IndexOrder;
 use crate::context::{DirtyPage, DirtyRows};
 use crate::error::ReadError;
 use crate::rows::decode_rows;
@@ -27,6 +28,8 @@ pub(super) struct Written {
     dirty: Arc<dyn DirtyRows>,
     /// What is left to read, the next range first.
     ranges: VecDeque<Range<Key>>,
+    /// Supplies further ranges, each of one row.
+    index: Option<IndexOrder>,
     order: SortOrder,
     sizer: ChunkSizer,
     table: Arc<TableInfo>,
@@ -49,6 +52,7 @@ impl Written {
             ctx: ctx.clone(),
             dirty,
             ranges: ranges.into(),
+            index: None,
             order: super::order_of(plan),
             sizer: ctx.chunk_sizer(),
             table: Arc::clone(&plan.table.info),
@@ -56,6 +60,11 @@ impl Written {
             conditions: plan.conditions.clone(),
             schema: plan.base.field_types(),
         }
+    }
+
+    /// Takes its rows from an index instead of from ranges.
+    pub(super) fn by(self, index: IndexOrder) -> Self {
+        Self { index: Some(index), ..self }
     }
 
     fn next_page(&mut self) -> Result<Vec<(RowPlace, Bytes)>, ReadError> {
@@ -100,7 +109,10 @@ impl Operator for Written {
             self.ctx.kill.check()?;
             let page = self.next_page()?;
             if page.is_empty() {
-                return Ok(None);
+                let Some(index) = &mut self.index else { return Ok(None) };
+                let Some(keys) = index.next_keys(&self.ctx, &*self.dirty)? else { return Ok(None) };
+                self.ranges.extend(keys.iter().map(|key| super::range_of_key(key)));
+                continue;
             }
             let rows = decode_rows(&self.ctx.eval.time_zone, &self.table, &self.columns, &page)?;
             let rows = rows.filter(&filter_mask(&self.conditions, &self.ctx.eval, &rows)?);
@@ -112,5 +124,6 @@ impl Operator for Written {
 
     async fn close(&mut self) {
         self.ranges.clear();
+        self.index = None;
     }
 }

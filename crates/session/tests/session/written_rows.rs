@@ -73,6 +73,12 @@ async fn keys_find_what_a_table_without_keys_has() {
                 2 => "(SELECT * FROM $ ORDER BY id DESC LIMIT 40) x".to_owned(),
                 3 => "(SELECT * FROM $ WHERE id > 3 ORDER BY id LIMIT 20, 50) x".to_owned(),
                 4 => "(SELECT * FROM $ ORDER BY s DESC, id DESC LIMIT 40) x".to_owned(),
+                5 | 6 => {
+                    let (n, desc) = (rng.random_range(1..30), ["", "DESC"][rng.random_range(0..2)]);
+                    let order = ["a $, b $", "at $", "v $", "b $"][rng.random_range(0..4)];
+                    let order = format!("{order}, id $").replace('$', desc);
+                    format!("(SELECT * FROM $ WHERE a > 1 OR b > 3 ORDER BY {order} LIMIT {n}) x")
+                }
                 _ => format!("$ x WHERE {}", condition(rng)),
             };
             let query = format!("SELECT /*+ INL_JOIN(x) */ id, a, b, s FROM {rows} ORDER BY id");
@@ -101,6 +107,15 @@ async fn a_lookup_checks_only_the_written_rows_in_its_ranges() {
     }
     assert_eq!(values(&mut session, "SELECT MAX(id) FROM t WHERE s + 0 = 0").await, "99");
     assert_eq!(values(&mut session, "SELECT @@warning_count < 100").await, "1");
+    for (rest, expected) in [
+        ("AND a > 3 ORDER BY a, id", "8 9 10"),
+        ("ORDER BY a DESC, id DESC", "99 98 97"),
+        ("AND a > 6", "14 15 16"),
+    ] {
+        let query = format!("SELECT id FROM t FORCE INDEX (a) WHERE s + 0 = 0 {rest} LIMIT 3");
+        assert_eq!(values(&mut session, &query).await, expected);
+        assert_eq!(values(&mut session, "SELECT @@warning_count").await, "3", "{rest}");
+    }
 }
 
 #[tokio::test]

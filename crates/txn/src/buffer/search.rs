@@ -10,8 +10,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tidewater_codec::Key;
 
+use super::view::{Entry, entries_within};
 use super::{BufferView, live_value};
 use crate::TxnError;
+use crate::internal::ScanOrder;
 use crate::scan::Direction;
 use crate::spill::{Layer, Layers, SpillMap};
 
@@ -31,6 +33,15 @@ pub struct SecondaryIndex<'a, E> {
     pub file_error: fn(TxnError) -> E,
 }
 
+/// The first keys of a range of a [`SecondaryIndex`].
+#[non_exhaustive]
+pub struct IndexPage {
+    /// In the order of their secondary keys. There can be none although more follow.
+    pub keys: Vec<Bytes>,
+    /// The part of the range that is left to read.
+    pub rest: Option<Range<Key>>,
+}
+
 type SecondaryKeys<'a, E> = dyn Fn(&[u8], &[u8]) -> Result<Vec<Key>, E> + 'a;
 
 impl<E> SecondaryIndex<'_, E> {
@@ -47,9 +58,7 @@ impl<E> SecondaryIndex<'_, E> {
             }
             let limit = (layer.spill().threshold() / FOUND_KEY_BYTES).max(FOUND_KEYS_MIN);
             for range in ranges {
-                let end = if range.end.is_empty() { Vec::new() } else { entry_key(&range.end, &[]) };
-                let entries = Key::new(entry_key(&range.start, &[]))..Key::new(end);
-                for entry in index.scan(&entries, Direction::Forward, 0).filter_map(live_value) {
+                for entry in index.scan(&entry_range(range), Direction::Forward, 0).filter_map(live_value) {
                     let (_, key) = entry.map_err(self.file_error)?;
                     found.insert(Bytes::copy_from_slice(&key));
                     if found.len() > limit {
@@ -59,6 +68,49 @@ impl<E> SecondaryIndex<'_, E> {
             }
         }
         Ok(Some(found))
+    }
+
+    /// Returns about `count` keys whose secondary keys come first in a range. Unlike [`Self::search`], it is exact.
+    pub fn page(
+        &self,
+        view: &BufferView,
+        range: &Range<Key>,
+        order: ScanOrder,
+        count: usize,
+    ) -> Result<IndexPage, E> {
+        let is_forward = order == ScanOrder::Ascending;
+        let mut heads = Heads { count, is_forward, last: None };
+        let mut entries =
+            view.read_index(self.name.clone(), self.indexed.clone(), self.secondary_keys, |entries| {
+                let entries = entries_within(entries, range).cloned().map(Ok);
+                if is_forward { heads.take(entries) } else { heads.take(entries.rev()) }
+            })??;
+        let mut spilled = Vec::new();
+        for layer in view.spilled.iter() {
+            let direction = if is_forward { Direction::Forward } else { Direction::Backward };
+            let found = self.index_of(layer)?.scan(&entry_range(range), direction, 0).filter_map(live_value);
+            spilled.append(&mut heads.take(found.map(|pair| {
+                let (entry, key) = pair.map_err(self.file_error)?;
+                Ok((secondary_of(&entry), Bytes::copy_from_slice(&key)))
+            }))?);
+        }
+        entries.retain(|(secondary, _)| heads.includes(secondary));
+        for (secondary, key) in spilled.into_iter().filter(|(secondary, _)| heads.includes(secondary)) {
+            // A later write may have replaced the value that a run has.
+            if let Some(value) = view.lookup(&key).map_err(self.file_error)?.flatten()
+                && (self.secondary_keys)(&key, &value)?.iter().any(|own| own.as_bytes() == secondary)
+            {
+                entries.push((secondary, key));
+            }
+        }
+        entries.sort_unstable_by(|one, other| if is_forward { one.cmp(other) } else { other.cmp(one) });
+        entries.dedup();
+        let rest = heads.last.and_then(|last| match is_forward {
+            true => Some(Key::new(&last[..]).next()..range.end.clone()),
+            // An empty end would be unbounded.
+            false => (!last.is_empty()).then(|| range.start.clone()..Key::new(&last[..])),
+        });
+        Ok(IndexPage { keys: entries.into_iter().map(|(_, key)| key).collect(), rest })
     }
 
     fn index_of(&self, layer: &Arc<Layer>) -> Result<Layers, E> {
@@ -77,6 +129,54 @@ impl<E> SecondaryIndex<'_, E> {
         indexes.insert(self.name.clone(), index.clone());
         Ok(index)
     }
+}
+
+/// Takes the first entries of several ordered sources, and finds the secondary key up to which they are complete.
+struct Heads {
+    count: usize,
+    is_forward: bool,
+    /// `None` while every source was read to its end.
+    last: Option<Bytes>,
+}
+
+impl Heads {
+    fn take<E>(&mut self, source: impl Iterator<Item = Result<Entry, E>>) -> Result<Vec<Entry>, E> {
+        let mut taken: Vec<Entry> = Vec::new();
+        for entry in source {
+            let entry = entry?;
+            if !self.includes(&entry.0) {
+                break;
+            }
+            if let Some((last, _)) =
+                taken.last().filter(|(last, _)| taken.len() >= self.count && *last != entry.0)
+            {
+                self.last = Some(last.clone());
+                break;
+            }
+            taken.push(entry);
+        }
+        Ok(taken)
+    }
+
+    fn includes(&self, secondary: &Bytes) -> bool {
+        self.last
+            .as_ref()
+            .is_none_or(|last| if self.is_forward { secondary <= last } else { secondary >= last })
+    }
+}
+
+fn entry_range(secondary: &Range<Key>) -> Range<Key> {
+    let end = if secondary.end.is_empty() { Vec::new() } else { entry_key(&secondary.end, &[]) };
+    Key::new(entry_key(&secondary.start, &[]))..Key::new(end)
+}
+
+/// The first argument of [`entry_key`].
+fn secondary_of(entry: &[u8]) -> Bytes {
+    let (mut secondary, mut bytes) = (Vec::with_capacity(entry.len()), entry.iter());
+    while let Some(&byte) = bytes.next().filter(|byte| **byte != 0 || bytes.next() == Some(&1)) {
+        secondary.push(byte);
+    }
+    secondary.into()
 }
 
 /// Joins two keys so that the results sort by the first even if it is a prefix of another.

@@ -29,12 +29,14 @@ pub struct BufferView {
     pub(super) spilled: Layers,
 }
 
+/// A secondary key, and the key of its value.
+pub(super) type Entry = (Bytes, Bytes);
+
 /// The values of a range of keys, by secondary keys.
 #[derive(Debug)]
 struct Index {
     indexed: Range<Key>,
-    /// Secondary keys, each with the key of its value.
-    entries: BTreeSet<(Bytes, Bytes)>,
+    entries: BTreeSet<Entry>,
     secondary_keys: BTreeMap<Bytes, Vec<Bytes>>,
     /// Keys that were written since their entries were made.
     stale: BTreeSet<Bytes>,
@@ -104,12 +106,29 @@ impl BufferView {
         name: Vec<u8>,
         indexed: Range<Key>,
         ranges: &[Range<Key>],
-        mut secondary_keys: impl FnMut(&[u8], &[u8]) -> Result<Vec<Key>, E>,
+        secondary_keys: impl FnMut(&[u8], &[u8]) -> Result<Vec<Key>, E>,
     ) -> Result<BTreeSet<Bytes>, E> {
+        self.read_index(name, indexed, secondary_keys, |entries| {
+            ranges
+                .iter()
+                .flat_map(|range| entries_within(entries, range))
+                .map(|(_, key)| key.clone())
+                .collect()
+        })
+    }
+
+    /// Brings an index of the writes that have not spilled up to date, and reads it.
+    pub(super) fn read_index<T, E>(
+        &self,
+        name: Vec<u8>,
+        indexed: Range<Key>,
+        mut secondary_keys: impl FnMut(&[u8], &[u8]) -> Result<Vec<Key>, E>,
+        read: impl FnOnce(&BTreeSet<Entry>) -> T,
+    ) -> Result<T, E> {
         let written = self.values.range(start_of(&indexed)..).map(|(key, _)| key);
         let mut written = written.take_while(|key| contains(&indexed, key)).peekable();
         if written.peek().is_none() {
-            return Ok(BTreeSet::new());
+            return Ok(read(&BTreeSet::new()));
         }
         let mut indexes = self.indexes.lock();
         let index = indexes.entry(name).or_insert_with(|| Index {
@@ -122,11 +141,7 @@ impl BufferView {
             let value = self.values.get(&key).and_then(Option::as_ref);
             index.renew(key.clone(), value.map_or(Ok(Vec::new()), |value| secondary_keys(&key, value))?);
         }
-        let found = ranges.iter().flat_map(|range| {
-            let entries = index.entries.range((start_of(range), Bytes::new())..);
-            entries.take_while(|(secondary, _)| contains(range, secondary))
-        });
-        Ok(found.map(|(_, key)| key.clone()).collect())
+        Ok(read(&index.entries))
     }
 
     /// Takes in the current writes of some keys; `false` if a statement still reads this view.
@@ -163,6 +178,15 @@ impl Index {
         self.stale.remove(&key);
         self.secondary_keys.insert(key, new);
     }
+}
+
+pub(super) fn entries_within<'a>(
+    entries: &'a BTreeSet<Entry>,
+    range: &Range<Key>,
+) -> impl DoubleEndedIterator<Item = &'a Entry> + use<'a> {
+    let first_of = |secondary: &[u8]| (Bytes::copy_from_slice(secondary), Bytes::new());
+    let (start, end) = bounds_of(range);
+    entries.range((start.map(first_of), end.map(first_of)))
 }
 
 fn start_of(range: &Range<Key>) -> Bytes {

@@ -204,7 +204,7 @@ impl Layer {
         }
     }
 
-    fn last_epoch(&self) -> u64 {
+    pub(super) fn last_epoch(&self) -> u64 {
         self.tallies[self.tallies.len() - 1].epoch
     }
 }

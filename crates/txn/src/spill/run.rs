@@ -64,6 +64,8 @@ pub(super) struct Run {
 struct Segment {
     first: Box<[u8]>,
     last: Box<[u8]>,
+    /// The least of its versions. A rollback to an earlier stage undoes them all.
+    first_epoch: u64,
     directory: Extent,
     cached: OnceLock<Page>,
 }
@@ -175,6 +177,29 @@ impl Run {
             }
         }
         Ok(true)
+    }
+
+    /// Moves past the segments whose versions are all later than an epoch; false at the end of the run.
+    #[inline]
+    pub(super) fn skip_later(
+        &self,
+        at: &mut Position,
+        epoch: u64,
+        direction: Direction,
+    ) -> Result<bool, TxnError> {
+        let is_wanted = |segment: &usize| self.segments[*segment].first_epoch <= epoch;
+        if is_wanted(&at.segment) {
+            return Ok(true);
+        }
+        let next = match direction {
+            Direction::Forward => (at.segment..self.segments.len())
+                .find(is_wanted)
+                .map(|next| self.seek(&self.segments[next].first)),
+            Direction::Backward => {
+                (0..at.segment).rfind(is_wanted).map(|next| self.seek_below(&self.segments[next + 1].first))
+            }
+        };
+        Ok(next.transpose()?.flatten().map(|next| *at = next).is_some())
     }
 
     /// The first segment that does not end below a key.
@@ -371,6 +396,8 @@ pub(crate) struct RunWriter {
     block: PageBuilder,
     directory: PageBuilder,
     hashes: Vec<KeyHash>,
+    /// Of the segment that is being written.
+    first_epoch: u64,
     keys_since_presumption: usize,
     written_bytes: usize,
 }
@@ -397,6 +424,7 @@ impl RunWriter {
             block: PageBuilder::default(),
             directory: PageBuilder::default(),
             hashes: Vec::new(),
+            first_epoch: u64::MAX,
             keys_since_presumption: PRESUMPTION_GAP_KEYS,
             written_bytes: 0,
         })
@@ -470,6 +498,7 @@ impl RunWriter {
         };
         self.run.extents.push(kind, key);
         let tally = &mut self.tallies[depth];
+        self.first_epoch = self.first_epoch.min(tally.epoch);
         tally.writes += 1;
         tally.bytes += key.len() + value.len();
         self.written_bytes += key.len() + value.len();
@@ -516,7 +545,8 @@ impl RunWriter {
         self.end_block()?;
         let directory = self.run.file.append(self.directory.finish(&KeyHash::filter(&self.hashes)))?;
         let first = self.directory.first_key().into();
-        self.run.segments.push(Segment { first, last, directory, cached: OnceLock::new() });
+        let first_epoch = std::mem::replace(&mut self.first_epoch, u64::MAX);
+        self.run.segments.push(Segment { first, last, first_epoch, directory, cached: OnceLock::new() });
         self.directory.clear();
         self.hashes.clear();
         Ok(())

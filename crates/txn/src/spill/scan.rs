@@ -142,7 +142,11 @@ impl Merger {
     /// Adds a cursor to the heads, unless it has no visible key left in the range.
     fn enqueue(&mut self, index: usize) -> Result<(), TxnError> {
         let Cursor { layer, position, key } = &mut self.cursors[index];
-        while let Some(hidden) = layer.hiding(position.key()) {
+        loop {
+            if !layer.run.skip_later(position, layer.last_epoch(), self.direction)? {
+                return Ok(());
+            }
+            let Some(hidden) = layer.hiding(position.key()) else { break };
             let next = match self.direction {
                 Direction::Forward if !hidden.end.is_empty() => layer.run.seek(hidden.end.as_bytes())?,
                 Direction::Backward if !hidden.start.is_empty() => {

@@ -7,6 +7,7 @@ use tidewater_types::{Failure, Remedy};
 
 use super::*;
 use crate::buffer::{SecondaryIndex, WriteKind, Writes};
+use crate::internal::ScanOrder;
 use crate::scan::Direction;
 use crate::{BufferView, Locking, Presumption, Stage, Write, WriteBuffer};
 
@@ -159,6 +160,21 @@ impl Trial {
             secondary_keys: &|_, value| Ok(vec![secondary(value)]),
             file_error: |error| error,
         };
+        let paged = Key::new([first / 2])..range.end.clone();
+        let mut expected = values(pairs(&self.model, |_, _| true));
+        expected.retain(|(_, value)| paged.contains(&secondary(value)));
+        expected.sort_by_key(|(_, value)| secondary(value));
+        for order in [ScanOrder::Ascending, ScanOrder::Descending] {
+            let (mut keys, mut rest) = (Vec::new(), Some(paged.clone()));
+            while let Some(range) = rest {
+                let page =
+                    index.page(&self.buffer.view(), &range, order, self.rng.random_range(1..9)).unwrap();
+                keys.extend(page.keys);
+                rest = page.rest;
+            }
+            assert!(keys.iter().eq(expected.iter().map(|(key, _)| key)), "{order:?}");
+            expected.reverse();
+        }
         let Some(found) = index.search(&self.buffer.view(), std::slice::from_ref(&range)).unwrap() else {
             return;
         };
@@ -350,6 +366,26 @@ fn a_search_finds_exactly_its_keys_and_indexes_each_run_once() {
         );
     }
     assert_eq!((search(0, 150).unwrap(), calls.get()), (None, 300));
+}
+
+#[test]
+fn a_scan_skips_the_segments_that_a_rollback_has_undone() {
+    let (mut buffer, _) = spilling(usize::MAX, u64::MAX);
+    [0, 5_000, 9_999].into_iter().for_each(|number| put(&mut buffer, 2 * number, b"kept").unwrap());
+    let stage = buffer.stage();
+    (0..10_000).for_each(|number| put(&mut buffer, 2 * number + 1, &[7; 400]).unwrap());
+    buffer.spill_now().unwrap();
+    buffer.rollback_to(stage);
+    for direction in [Direction::Forward, Direction::Backward] {
+        let (mut merger, mut visited) = (scan::Merger::new(Range::default(), direction), 0);
+        merger.open(&buffer.layers().list).unwrap();
+        while merger.key().is_some() {
+            visited += 1;
+            merger.advance().unwrap();
+        }
+        assert!(visited < 2_500, "{visited} keys");
+        assert_eq!(buffer.layers().scan(&Range::default(), direction, 0).count(), 3);
+    }
 }
 
 #[test]

@@ -98,6 +98,8 @@ shortcuts! {
     /// A write of many rows reads their duplicates, parents and children together, and locks what its triggers insert
     /// with generated keys at its end. A correlated subquery runs for several rows at once while it waits for a store.
     ReadAhead "read-ahead",
+    /// An index scan under a limit reads uncommitted and temporary rows in index order, and only as many as it needs.
+    OwnRowsByIndex "own-rows-by-index",
 }
 
 /// The shortcuts that a node uses. The default is all of them.

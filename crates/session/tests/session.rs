@@ -86,6 +86,8 @@ mod partition_exchange;
 mod plan_dependencies;
 #[path = "session/plans.rs"]
 mod plans;
+#[path = "session/prefix_indexes.rs"]
+mod prefix_indexes;
 #[path = "session/programs.rs"]
 mod programs;
 #[path = "session/pushdown.rs"]

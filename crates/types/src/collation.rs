@@ -21,7 +21,7 @@
 mod code_page;
 mod data;
 mod list;
-mod prefix;
+pub(crate) mod prefix;
 mod single;
 mod stand_in;
 mod uca;

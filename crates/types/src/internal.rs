@@ -4,6 +4,7 @@ pub mod outage;
 mod shortcuts;
 mod thread_safety;
 
+pub use crate::collation::prefix::floor_of_prefixes;
 pub use crate::duration::{duration_from_decimal, parse_duration};
 pub use crate::internal_send_and_sync as send_and_sync;
 pub use crate::json::editor::JsonEditor;

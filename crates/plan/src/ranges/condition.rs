@@ -1,7 +1,7 @@
 //! What one condition says about one column: a set of values.
 
 use tidewater_expr::{EvalContext, Expr, FunctionCall};
-use tidewater_types::internal::local_part;
+use tidewater_types::internal::{floor_of_prefixes, local_part};
 use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, TypeCode};
 
 use super::RangeColumn;
@@ -105,7 +105,7 @@ pub(super) fn listed(condition: &Expr, column: &RangeColumn, ctx: &EvalContext) 
         if !value.is_null()
             && let Place::Exact(value) = place(&value, &column.field_type)?
         {
-            values.push(cut_to_prefix(value, column).0);
+            values.push(cut_to_prefix(value, column));
         }
     }
     // Integers have their keys' order, and make the longest lists.
@@ -165,7 +165,7 @@ fn same_bytes(value: Datum, by: Collation, column: &RangeColumn) -> Option<Set> 
 
 /// Where the texts with one beginning lie.
 fn beginning_with(prefix: Vec<u8>, column: &RangeColumn) -> Option<Set> {
-    let (Datum::Bytes(prefix), _) = cut_to_prefix(Datum::Bytes(prefix), column) else { return None };
+    let Datum::Bytes(prefix) = cut_to_prefix(Datum::Bytes(prefix), column) else { return None };
     let (low, high) = column.field_type.collation.bounds_of_prefix(&prefix);
     Some(vec![Interval {
         low: Some(Bound::new(Datum::Bytes(low), &column.field_type, true)?),
@@ -251,21 +251,26 @@ fn compare(name: &str, value: &Datum, column: &RangeColumn) -> Option<Restrictio
             };
         }
     };
-    let (value, cut) = cut_to_prefix(value, column);
+    if let (Datum::Bytes(text), Ok(length)) = (&value, usize::try_from(column.length))
+        && !matches!(name, "eq" | "nulleq")
+    {
+        return Some(Restriction { set: vec![prefixes_beyond(name, text, length, column)?], exact: false });
+    }
+    let value = cut_to_prefix(value, column);
     let bound = |inclusive| Bound::new(value.clone(), &column.field_type, inclusive);
     let null = Interval::not_null().low;
-    // With a value cut to the index's prefix, or one between two of the type, strict bounds become loose ones.
+    // With a value between two of the type, strict bounds become loose ones.
     let set = match name {
         "eq" | "nulleq" if !exact => Vec::new(),
         "eq" | "nulleq" => vec![Interval::point(bound(true)?)],
-        "ne" if !exact || cut => vec![Interval::not_null()],
+        "ne" if !exact => vec![Interval::not_null()],
         "ne" => vec![
             Interval { low: null, high: Some(bound(false)?) },
             Interval { low: Some(bound(false)?), high: None },
         ],
-        "gt" => vec![Interval { low: Some(bound(cut)?), high: None }],
-        "ge" => vec![Interval { low: Some(bound(exact || cut)?), high: None }],
-        "lt" => vec![Interval { low: null, high: Some(bound(!exact || cut)?) }],
+        "gt" => vec![Interval { low: Some(bound(false)?), high: None }],
+        "ge" => vec![Interval { low: Some(bound(exact)?), high: None }],
+        "lt" => vec![Interval { low: null, high: Some(bound(!exact)?) }],
         "le" => vec![Interval { low: null, high: Some(bound(true)?) }],
         _ => return None,
     };
@@ -273,22 +278,42 @@ fn compare(name: &str, value: &Datum, column: &RangeColumn) -> Option<Restrictio
     Some(Restriction { set, exact: column.length < 0 })
 }
 
-fn cut_to_prefix(value: Datum, column: &RangeColumn) -> (Datum, bool) {
-    let (Datum::Bytes(bytes), Ok(length)) = (&value, usize::try_from(column.length)) else {
-        return (value, false);
-    };
-    let end = if column.field_type.is_binary_string() {
-        length.min(bytes.len())
-    } else {
-        let text = String::from_utf8_lossy(bytes);
-        text.char_indices().nth(length).map_or(bytes.len(), |(at, _)| at)
-    };
-    if end >= bytes.len() {
-        // A value as long as the prefix still stands for all longer ones.
-        let full = String::from_utf8_lossy(bytes).chars().count() >= length;
-        return (value, full);
+/// Where the prefixes of the strings lie that are unequal to a text. A prefix can equal a text that its string exceeds,
+/// even a shorter one, as `'Ann '` of `'Ann Lee'` equals `'Ann'`.
+fn prefixes_beyond(name: &str, text: &[u8], length: usize, column: &RangeColumn) -> Option<Interval> {
+    let collation = column.field_type.collation;
+    let bound =
+        |text: &[u8], inclusive| Bound::new(Datum::Bytes(text.to_vec()), &column.field_type, inclusive);
+    let below = |high| Some(Interval { high, ..Interval::not_null() });
+    match name {
+        "ne" => Some(Interval::not_null()),
+        "gt" | "ge" => {
+            Some(Interval { low: Some(bound(floor_of_prefixes(collation, text, length), true)?), high: None })
+        }
+        // No prefix sorts above its string. A long text is replaced only to keep the key short.
+        "lt" | "le" => match prefix_bytes(text, column) {
+            end if end == text.len() => below(Some(bound(text, name == "le")?)),
+            end => below(collation.bounds_of_prefix(&text[..end]).1.and_then(|high| bound(&high, false))),
+        },
+        _ => None,
     }
-    (Datum::Bytes(bytes[..end].to_vec()), true)
+}
+
+fn cut_to_prefix(mut value: Datum, column: &RangeColumn) -> Datum {
+    if let Datum::Bytes(bytes) = &mut value {
+        bytes.truncate(prefix_bytes(bytes, column));
+    }
+    value
+}
+
+/// How much of a string an entry holds.
+fn prefix_bytes(bytes: &[u8], column: &RangeColumn) -> usize {
+    let end = match usize::try_from(column.length) {
+        Ok(length) if column.field_type.is_binary_string() => Some(length),
+        Ok(length) => String::from_utf8_lossy(bytes).char_indices().nth(length).map(|(at, _)| at),
+        Err(_) => None,
+    };
+    end.map_or(bytes.len(), |end| end.min(bytes.len()))
 }
 
 /// Finds a constant's place in the column's type. The comparison's casts have left few pairs of types.

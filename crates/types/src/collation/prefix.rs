@@ -1,5 +1,7 @@
 //! Where in an index the texts with one beginning lie.
 
+use std::cmp::Ordering;
+
 use super::{Collation, Weighing, uca};
 
 /// How many characters after a character's own code are tried as its successor.
@@ -58,9 +60,81 @@ impl Collation {
     }
 }
 
+/// A beginning of `text` that sorts at or below the first `length` characters of every text from `text` on.
+///
+/// As in MySQL, this does not hold for a text with so many ignorable characters that its prefix lacks letters.
+pub fn floor_of_prefixes(collation: Collation, text: &[u8], length: usize) -> &[u8] {
+    if collation == Collation::Binary {
+        return &text[..length.min(text.len())];
+    }
+    let text = text.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    // The last character of a prefix may have another case or accent, or be half of a digraph.
+    let is_unicode = matches!(collation.definition().weighing, Weighing::Unicode(..));
+    let (mut room, mut end) = (length.saturating_sub(is_unicode.into()), 0);
+    let (space, letter_bytes) = (collation.weight(' '), collation.primary_key('a').len().max(1));
+    for (at, character) in text.char_indices() {
+        // Another text may spell `ß` as `ss`.
+        let letters = if collation.is_bin() {
+            1
+        } else {
+            collation.primary_key(character).len().div_ceil(letter_bytes)
+        };
+        let Some(rest) = room.checked_sub(letters.max(1)) else { break };
+        // A greater text may have only spaces from here to the end of its prefix, which its key does not hold.
+        let order =
+            if collation.pad_space() { collation.weight(character).cmp(&space) } else { Ordering::Greater };
+        match order {
+            Ordering::Less => break,
+            Ordering::Equal => {}
+            Ordering::Greater => end = at + character.len_utf8(),
+        }
+        room = rest;
+    }
+    &text.as_bytes()[..end]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_prefix_of_a_text_lies_between_its_floor_and_itself() {
+        let parts = ["", "a", "A", "á", "s", "ß", "z", " ", "\t", "中"];
+        let pairs = || parts.into_iter().flat_map(|first| parts.map(|second| [first, second].concat()));
+        let texts: Vec<_> =
+            pairs().flat_map(|pair| ["", " ", "b", "\t"].map(|last| pair.clone() + last)).collect();
+        let names = "binary utf8mb4_bin utf8mb4_0900_bin utf8mb4_general_ci utf8mb4_unicode_ci utf8mb4_0900_ai_ci \
+                     utf8mb4_0900_as_cs utf8mb4_danish_ci latin1_swedish_ci latin1_german2_ci gbk_chinese_ci";
+        for collation in names.split_whitespace().map(|name| Collation::from_name(name).unwrap()) {
+            let key = |text: &[u8]| {
+                let mut key = Vec::new();
+                collation.write_sort_key(text, &mut key);
+                key
+            };
+            let mut texts = Vec::from_iter(texts.iter().map(|text| (key(text.as_bytes()), text)));
+            texts.sort();
+            for length in 1..4 {
+                // The highest floor of the texts so far.
+                let mut highest = (Vec::new(), &texts[0].1[..]);
+                for equal in texts.chunk_by(|one, next| one.0 == next.0) {
+                    for (_, text) in equal {
+                        highest =
+                            highest.max((key(floor_of_prefixes(collation, text.as_bytes(), length)), text));
+                    }
+                    for (whole, text) in equal {
+                        let prefix = match collation {
+                            Collation::Binary => key(&text.as_bytes()[..length.min(text.len())]),
+                            _ => key(String::from_iter(text.chars().take(length)).as_bytes()),
+                        };
+                        assert!(
+                            highest.0 <= prefix && prefix <= *whole,
+                            "{collation:?} {length} {text:?} {highest:?}"
+                        );
+                    }
+                }
+            }
+        }
+    }
 
     #[test]
     fn every_continuation_of_a_prefix_lies_within_its_bounds() {

@@ -6,13 +6,14 @@ use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{IndexInfo, TableInfo};
 use tidewater_codec::datum::encode_value_datum;
-use tidewater_codec::{IndexId, Key, PhysicalTableId, RowPlace, physical_key};
+use tidewater_codec::{Handle, IndexId, Key, PhysicalTableId, RowPlace, physical_key};
 use tidewater_ddl::table_layout;
 use tidewater_parser::ast::{self, MaintainTable, MaintainVerb};
 use tidewater_planner::internal::view_output;
 use tidewater_statement::error::{from_exec, from_expr, from_plan, from_table, from_txn, sql_error};
 use tidewater_statement::{ResultTable, StatementContext, text, text_type};
 use tidewater_table::TableLayout;
+use tidewater_table::internal::is_same_entry_value;
 use tidewater_txn::Snapshot;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TimeZone};
 use xxhash_rust::xxh3::xxh3_64;
@@ -213,7 +214,7 @@ async fn check_physical(
 ) -> Result<(), SqlError> {
     let table = &*layout.info;
     let mut scan = snapshot.scan(physical_key::row_range(physical));
-    let mut batch: Vec<(Key, Vec<u8>, String)> = Vec::new();
+    let mut batch: Vec<(Key, Vec<u8>, &IndexInfo, Handle)> = Vec::new();
     loop {
         let next = scan.next().await.map_err(|error| from_txn(&error))?;
         let at_end = next.is_none();
@@ -226,11 +227,7 @@ async fn check_physical(
             for &index in indexes {
                 for entry in layout.entries_at(index, &row, &place).map_err(from_table)? {
                     *expected.entry((table.place_of_entries(index, physical), index.id)).or_default() += 1;
-                    batch.push((
-                        entry.key,
-                        entry.value,
-                        format!("index:{}, handle:{}", index.name, place.handle),
-                    ));
+                    batch.push((entry.key, entry.value, index, place.handle.clone()));
                 }
             }
         }
@@ -239,9 +236,9 @@ async fn check_physical(
                 .batch_get(batch.iter().map(|(key, ..)| key))
                 .await
                 .map_err(|error| from_txn(&error))?;
-            for (key, value, what) in batch.drain(..) {
-                if found.get(&key).is_none_or(|stored| stored[..] != value[..]) {
-                    return Err(inconsistent(table, &what));
+            for (key, value, index, handle) in batch.drain(..) {
+                if !found.get(&key).is_some_and(|stored| is_same_entry_value(table, index, stored, &value)) {
+                    return Err(inconsistent(table, &format!("index:{}, handle:{handle}", index.name)));
                 }
             }
         }

@@ -3,8 +3,9 @@
 //! Each batch is an optimistic transaction. A client that changes what an entry should be writes that entry, so the
 //! batch conflicts with it and looks again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tidewater_table::internal::is_same_entry_value;
 
 use bytes::Bytes;
 use tidewater_catalog::IndexInfo;
@@ -130,12 +131,18 @@ impl Batch<'_> {
         };
         let keys: Vec<Key> = entries.iter().filter_map(row_key).collect();
         let keys = Vec::from_iter(BTreeSet::from_iter(&keys));
-        let (mut stray, mut rest, mut pages) = (BTreeSet::from_iter(entries), &keys[..], KeyPages::default());
+        let mut stray = BTreeMap::from_iter(entries.iter().map(|(key, value)| (key, value)));
+        let (mut rest, mut pages) = (&keys[..], KeyPages::default());
         while !rest.is_empty() {
             let rows = pages.next(self.txn.snapshot(), rest).await.map_err(told)?;
             for (key, row) in rest.iter().zip(&rows).filter_map(|(key, row)| Some((key, row.as_ref()?))) {
                 for entry in self.entries(key, row)? {
-                    stray.remove(&(entry.key, Bytes::from(entry.value)));
+                    let is_same = |stored: &&Bytes| {
+                        is_same_entry_value(&self.layout.info, self.index, stored, &entry.value)
+                    };
+                    if stray.get(&entry.key).is_some_and(is_same) {
+                        stray.remove(&entry.key);
+                    }
                 }
             }
             rest = &rest[rows.len()..];

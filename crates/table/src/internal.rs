@@ -6,6 +6,7 @@
 use tidewater_catalog::{ColumnInfo, TableInfo};
 use tidewater_types::{Datum, SqlError};
 
+pub use crate::layout::entry_value::is_same_entry_value;
 use crate::{GeneratedColumns, RowConverter, TableLayout};
 
 /// Fails if the entries of a row in the chosen indexed columns would not be the values of their expressions.

@@ -17,6 +17,7 @@ use crate::partitions::Partitioner;
 
 mod converter;
 mod entry;
+pub(crate) mod entry_value;
 mod several;
 
 pub use converter::RowConverter;

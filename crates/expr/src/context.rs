@@ -120,40 +120,70 @@ impl Default for SessionInfo {
 #[derive(Debug, Clone, Default)]
 pub struct RandomSource {
     counter: Arc<AtomicU64>,
-    chosen: Arc<Mutex<Option<SeededRandom>>>,
+    rand: Arc<Mutex<Rand>>,
+}
+
+/// The state of RAND(). A retried statement rewinds it, so identifiers such as UUIDs do not share it.
+#[derive(Debug, Clone, Default)]
+struct Rand {
+    counter: u64,
+    chosen: Option<SeededRandom>,
+}
+
+/// The state of RAND() before a statement.
+pub struct SavedRand(Rand);
+
+impl SavedRand {
+    /// Copies the state.
+    pub fn save(eval: &EvalContext) -> Self {
+        Self(eval.random.rand.lock().clone())
+    }
+
+    /// Makes RAND() repeat the numbers that it has returned since.
+    pub fn restore(&self, eval: &EvalContext) {
+        eval.random.rand.lock().clone_from(&self.0);
+    }
+}
+
+const SPLIT_MIX_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+
+fn split_mix(state: u64) -> u64 {
+    let z = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    z ^ (z >> 31)
+}
+
+fn fraction(bits: u64) -> f64 {
+    (bits >> 11) as f64 / (1u64 << 53) as f64
 }
 
 impl RandomSource {
     /// From a seed.
     pub fn new(seed: u64) -> Self {
-        Self { counter: Arc::new(AtomicU64::new(seed)), chosen: Arc::default() }
+        let rand = Rand { counter: split_mix(!seed), chosen: None };
+        Self { counter: Arc::new(AtomicU64::new(seed)), rand: Arc::new(Mutex::new(rand)) }
     }
 
     /// `SET rand_seed1` (or 2): from here on RAND() gives MySQL's numbers for these seeds.
     pub fn choose_seeds(&self, first: Option<u32>, second: Option<u32>) {
-        self.chosen.lock().get_or_insert_default().choose(first, second);
+        self.rand.lock().chosen.get_or_insert_default().choose(first, second);
     }
 
     /// The next number of RAND(), in `[0, 1)`.
     pub fn next_rand(&self) -> f64 {
-        match self.chosen.lock().as_mut() {
-            Some(chosen) => chosen.next_f64(),
-            None => self.next_f64(),
-        }
+        let Rand { counter, chosen } = &mut *self.rand.lock();
+        *counter = counter.wrapping_add(SPLIT_MIX_STEP);
+        chosen.as_mut().map_or_else(|| fraction(split_mix(*counter)), SeededRandom::next_f64)
     }
 
     /// The next number.
     pub fn next_u64(&self) -> u64 {
-        const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
-        let state = self.counter.fetch_add(STEP, Ordering::Relaxed).wrapping_add(STEP);
-        let z = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        split_mix(self.counter.fetch_add(SPLIT_MIX_STEP, Ordering::Relaxed).wrapping_add(SPLIT_MIX_STEP))
     }
 
     /// The next number in `[0, 1)`.
     pub fn next_f64(&self) -> f64 {
-        (self.next_u64() >> 11) as f64 / (1u64 << 53) as f64
+        fraction(self.next_u64())
     }
 }
 

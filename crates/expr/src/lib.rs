@@ -94,6 +94,7 @@ pub use window::{Frame, FrameBound, WindowCall};
 /// Items for Tidewater's other crates. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::context::SavedRand;
     pub use crate::dependencies::{Dependencies, Reads, record, unrecorded};
     pub use crate::fixed_real::align_in_condition;
     pub use crate::functions::{

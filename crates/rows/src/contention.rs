@@ -3,9 +3,13 @@
 use tidewater_planner::PhysicalPlan;
 use tidewater_statement::Planned;
 use tidewater_sysvars::{Isolation, SessionVariables};
+use tidewater_txn::internal;
+use tidewater_types::ErrorCode;
 
 use crate::error::DmlError;
-use crate::plans::{Reading, filters_points, has_relatives, may_assign_variables, reading, runs_programs};
+use crate::plans::{
+    Reading, filters_points, has_relatives, may_assign_variables, reading, reads_after_locking, runs_programs,
+};
 use crate::row_locks::{RangeLocking, ReadLocks, TentativeLocks, with_target_locks};
 use crate::session::{Scope, WriteContext, WriteSession};
 use crate::source::WriterInput;
@@ -18,6 +22,9 @@ const PESSIMISTIC_WRITES: u32 = 16;
 /// Attempts of an UPDATE or DELETE that lock all matching rows. Without range locks, a stream of rows that are inserted
 /// and then updated would restart the statement forever, so later attempts ignore rows that have appeared since.
 const COMPLETE_ATTEMPTS_MAX: u32 = 4;
+
+/// Attempts that are repeated merely because they have waited. Later ones hold most of their locks from the start.
+const WAITING_ATTEMPTS_MAX: u32 = 8;
 
 /// The recent conflicts of a session.
 #[derive(Debug, Default)]
@@ -36,6 +43,7 @@ impl Contention {
         if self.locks_at_once(planned, vars.hot.foreign_key_checks)
             || open.isolation == Isolation::Serializable
             || locks_read_rows(open, planned)
+            || reads_after_locking(planned, open.isolation)
         {
             open.txn.try_make_pessimistic();
         } else {
@@ -117,6 +125,29 @@ fn may_miss_keys(plan: &PhysicalPlan, rows: &StoredRows) -> bool {
         (PhysicalPlan::BatchPointGet(_), StoredRows::InFile(_)) => true,
         _ => false,
     }
+}
+
+/// Begins an attempt of a statement that chooses its own timestamp.
+pub(crate) fn begin_attempt(open: &mut WriteTransaction, planned: &Planned, tries: u32) {
+    internal::begin_attempt(&mut open.txn, tries);
+    if tries < WAITING_ATTEMPTS_MAX && open.is_pessimistic() && reads_after_locking(planned, open.isolation) {
+        internal::watch_waits(&mut open.txn);
+    }
+}
+
+/// Whether an attempt must be repeated because it has waited for a lock. A conflict shows only the holder's changes to
+/// the locked rows, and the statement may have read others.
+pub(crate) fn is_outdated<T>(open: &mut WriteTransaction, result: &Result<T, DmlError>) -> bool {
+    use ErrorCode::{LockDeadlock, LockNowait, LockWaitTimeout};
+    internal::take_wait(&mut open.txn)
+        && match result {
+            Ok(_) => true,
+            // A trigger may have rejected the row because of what it has read.
+            Err(DmlError::Sql(error)) => {
+                ![LockDeadlock, LockNowait, LockWaitTimeout].iter().any(|code| code.number() == error.code)
+            }
+            Err(_) => false,
+        }
 }
 
 /// What the attempts of one UPDATE or DELETE have locked.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 
 use tidewater_codec::Key;
-use tidewater_expr::internal::SavedLocks;
+use tidewater_expr::internal::{SavedLocks, SavedRand};
 use tidewater_planner::PhysicalPlan;
 use tidewater_statement::Planned;
 use tidewater_statement::error::sql_error;
@@ -19,7 +19,7 @@ use tidewater_types::internal::Shortcut;
 use tidewater_types::{Datum, ErrorCode, FieldType, on_heap};
 
 use crate::changes::KeyLookup;
-use crate::contention::Attempts;
+use crate::contention::{Attempts, begin_attempt, is_outdated};
 use crate::counts::Counts;
 use crate::delete::delete;
 use crate::error::DmlError;
@@ -27,7 +27,7 @@ use crate::insert::insert;
 use crate::key_query::KeyQuery;
 use crate::locked_row::advance_time;
 use crate::plans::{
-    Reading, generates_keys, may_assign_variables, may_use_named_locks, reaches_other_rows, reading,
+    Reading, generates_keys, may_assign_variables, may_be_volatile, reaches_other_rows, reading,
     runs_programs, writes_only_temporary,
 };
 use crate::row_locks;
@@ -72,6 +72,9 @@ pub async fn write(
             let row = || reads_one_row.then(|| KeyLookup::of(planned, context))?.map(|lookup| lookup.row());
             advance_time(open, row).await?;
         }
+        if has_own_time {
+            begin_attempt(open, planned, tries);
+        }
         let stage = open.undo_point();
         let is_enclosed = std::mem::replace(&mut open.is_within_write, true) && context.is_nested();
         let result = write_plan(session, planned, context, &mut attempts).await;
@@ -99,8 +102,10 @@ pub async fn write(
             (duplicate, result) = (Some(key), Err(DmlError::Sql(error)));
         }
         let keeps_locks = has_own_time && !context.is_autocommit();
-        open.keep_if_ok(stage, &result);
+        let is_outdated = has_own_time && is_outdated(open, &result) && duplicate.is_none();
+        open.keep_if_ok(stage, &result.as_ref().ok().filter(|_| !is_outdated).ok_or(()));
         match result {
+            _ if is_outdated => {}
             Ok(counts) => {
                 if tries > 0 {
                     release_unused_locks(open).await;
@@ -203,26 +208,31 @@ pub async fn store_locking(
             let reads_one_row = tries == 0 && context.allows_key_lookups() && !runs_programs(planned);
             advance_time(open, || reads_one_row.then(|| KeyQuery::of(planned))??.locked_row()).await?;
         }
+        if has_own_time {
+            begin_attempt(open, planned, tries);
+        }
         let stage = planned.plan.traits.calls_functions.then(|| open.undo_point());
         let result = read_and_lock(session, planned, context).await;
         let result = session.check_definitions(planned).and(result);
+        let is_outdated =
+            has_own_time && session.transaction().is_some_and(|open| is_outdated(open, &result));
         if let Some((open, stage)) = session.transaction().zip(stage) {
-            open.keep_if_ok(stage, &result);
+            open.keep_if_ok(stage, &result.as_ref().ok().filter(|_| !is_outdated).ok_or(()));
         }
         match result {
+            _ if is_outdated => {}
             Ok(rows) => {
                 if let Some(open) = session.transaction().filter(|_| tries > 0) {
                     release_unused_locks(open).await;
                 }
                 return Ok(rows);
             }
-            Err(error) if has_own_time && error.may_retry(false) && tries < STATEMENT_TRIES_MAX => {
-                before.restore(context);
-                session.undo_calls();
-                tries += 1;
-            }
+            Err(error) if has_own_time && error.may_retry(false) && tries < STATEMENT_TRIES_MAX => {}
             Err(error) => return Err(error),
         }
+        before.restore(context);
+        session.undo_calls();
+        tries += 1;
         session.interrupt().check()?;
     }
 }
@@ -253,18 +263,21 @@ pub struct Effects {
     next_last_insert_id: Option<u64>,
     /// `None` if it cannot change them, and in a nested statement, which runs again only with its host.
     named_locks: Option<AssertUnwindSafe<SavedLocks>>,
+    /// With the same numbers of RAND(), a repeated attempt chooses the rows that it has locked.
+    rand: Option<SavedRand>,
 }
 
 impl Effects {
-    /// Records the warnings, the user variables, the last insert id and the named locks before the first attempt.
+    /// Records the warnings, the user variables, the last insert id, the named locks and the state of RAND().
     pub fn save(planned: &Planned, context: &WriteContext<'_>) -> Self {
         let may_count = !context.is_nested() && may_assign_variables(planned);
-        let may_lock = !context.is_nested() && may_use_named_locks(planned);
+        let is_volatile = !context.is_nested() && may_be_volatile(planned);
         Self {
             warnings: context.eval.warnings.count(),
             user_vars: may_count.then(|| context.eval.user_vars.lock().clone()),
             next_last_insert_id: *context.eval.session.next_last_insert_id.lock(),
-            named_locks: may_lock.then(|| AssertUnwindSafe(SavedLocks::save(context.eval))),
+            named_locks: is_volatile.then(|| AssertUnwindSafe(SavedLocks::save(context.eval))),
+            rand: is_volatile.then(|| SavedRand::save(context.eval)),
         }
     }
 
@@ -277,6 +290,9 @@ impl Effects {
         }
         if let Some(named_locks) = &self.named_locks {
             named_locks.restore(context.eval);
+        }
+        if let Some(rand) = &self.rand {
+            rand.restore(context.eval);
         }
     }
 }

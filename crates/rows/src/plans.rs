@@ -4,6 +4,7 @@ use tidewater_expr::Expr;
 use tidewater_expr::pushdown::can_push_down_bound;
 use tidewater_planner::{Assignment, Insert, InsertSource, JoinKind, LockWait, PhysicalPlan};
 use tidewater_statement::Planned;
+use tidewater_sysvars::Isolation;
 use tidewater_types::{Datum, FieldType, TypeFlags, deeper};
 
 use crate::call_order::writes_between_calls;
@@ -22,6 +23,16 @@ pub(crate) fn has_relatives(planned: &Planned) -> bool {
 
 pub(crate) fn runs_programs(planned: &Planned) -> bool {
     Facts::of(planned).runs_programs
+}
+
+/// Whether a statement may read rows without locking them, which InnoDB would do only after it has locked others.
+pub(crate) fn reads_after_locking(planned: &Planned, isolation: Isolation) -> bool {
+    let has_subquery = || match &*planned.plan.root {
+        PhysicalPlan::Insert(_) | PhysicalPlan::Delete(_) => false,
+        PhysicalPlan::Update(_) if isolation != Isolation::ReadCommitted => false,
+        _ => planned.plan.traits.stored_tables.len() > 1,
+    };
+    isolation != Isolation::Serializable && (runs_programs(planned) || has_subquery())
 }
 
 /// Whether a locking clause has SKIP LOCKED.
@@ -54,9 +65,9 @@ pub(crate) fn may_assign_variables(planned: &Planned) -> bool {
     Facts::of(planned).may_assign_variables
 }
 
-/// Whether a statement may take or release a named lock.
-pub(crate) fn may_use_named_locks(planned: &Planned) -> bool {
-    Facts::of(planned).may_use_named_locks
+/// Whether a statement may draw random numbers, or take or release a named lock.
+pub(crate) fn may_be_volatile(planned: &Planned) -> bool {
+    Facts::of(planned).may_be_volatile
 }
 
 /// Computed once for each plan.
@@ -68,7 +79,7 @@ struct Facts {
     writes_only_temporary: bool,
     generates_keys: bool,
     may_assign_variables: bool,
-    may_use_named_locks: bool,
+    may_be_volatile: bool,
     input_types: Vec<FieldType>,
 }
 
@@ -98,7 +109,7 @@ impl Facts {
                     && written.iter().all(|own| own.source.info.id.is_of_session()),
                 generates_keys: matches!(&*planned.plan.root, PhysicalPlan::Insert(node) if has_generated_keys(node)),
                 may_assign_variables: runs_programs || may_have(&planned.plan.root, Expr::sets_variable),
-                may_use_named_locks: runs_programs || may_have(&planned.plan.root, |expr| !expr.is_deterministic()),
+                may_be_volatile: runs_programs || may_have(&planned.plan.root, |expr| !expr.is_deterministic()),
                 input_types: input.map(|input| input.field_types()).unwrap_or_default(),
             }
         })

@@ -254,6 +254,23 @@ pub fn keep_key_locks(txn: &mut Transaction) {
     txn.keep_key_locks();
 }
 
+/// Begins an attempt of a statement that locks, after `tries` earlier ones.
+#[inline]
+pub fn begin_attempt(txn: &mut Transaction, tries: u32) {
+    txn.begin_attempt(tries);
+}
+
+/// Makes [`take_wait`] report the lock waits of the current attempt. The first of them costs another request.
+pub fn watch_waits(txn: &mut Transaction) {
+    txn.watch_waits();
+}
+
+/// Whether a lock request has waited since [`watch_waits`], which this ends.
+#[inline]
+pub fn take_wait(txn: &mut Transaction) -> bool {
+    txn.take_wait()
+}
+
 /// Whether the transaction has neither locked nor written a key.
 pub fn is_untouched(txn: &Transaction, key: &Key) -> bool {
     txn.is_untouched(key)

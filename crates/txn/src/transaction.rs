@@ -1,6 +1,7 @@
 //! A transaction: reads through its own writes, locks, commits.
 
 mod async_commit;
+mod attempt;
 mod batched_locks;
 mod commit;
 mod gate;
@@ -101,6 +102,7 @@ pub struct Transaction {
     conflict: Option<(TimeStamp, Bytes)>,
     /// Keys that were locked exclusively in spite of a commit and have not been asked for again.
     retained: BTreeSet<Bytes>,
+    attempt: attempt::Attempt,
     /// The key whose lock decides about the transaction, once one is locked.
     primary: Option<Bytes>,
     heart_beat: Option<HeartBeat>,
@@ -139,6 +141,7 @@ tidewater_types::internal::send_and_sync!(Transaction {
     policy,
     conflict,
     retained,
+    attempt,
     primary,
     heart_beat,
     large,
@@ -185,6 +188,7 @@ impl Transaction {
             policy: LockPolicy::default(),
             conflict: None,
             retained: BTreeSet::new(),
+            attempt: attempt::Attempt::default(),
             primary: None,
             heart_beat: None,
             large: None,

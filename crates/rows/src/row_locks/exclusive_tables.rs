@@ -27,7 +27,7 @@ impl FromIterator<(String, String)> for ExclusiveTables {
 pub(super) enum Promotion {
     #[default]
     None,
-    Named(Arc<BTreeSet<(String, String)>>),
+    Named(BTreeSet<(String, String)>),
     /// The statement names a view that the routine writes. The plan does not say which reads belong to it.
     All,
 }
@@ -39,7 +39,13 @@ impl Promotion {
             planned.schema.table(&named.database, &named.table).is_some_and(|table| table.is_view())
                 && tables.iter().any(|(name, _)| *name == named.table.to_lowercase())
         });
-        if names_view { Self::All } else { Self::Named(Arc::clone(tables)) }
+        if names_view {
+            return Self::All;
+        }
+        // MySQL opens the tables of a view separately.
+        let direct = || planned.plan.tables.iter().filter(|named| named.through.is_none());
+        let is_direct = |name: &str| direct().any(|named| named.table.to_lowercase() == name);
+        Self::Named(tables.iter().filter(|(name, _)| is_direct(name)).cloned().collect())
     }
 
     pub(super) fn apply_to_reader(&self, kind: LockKind, reader: &PhysicalPlan) -> LockKind {

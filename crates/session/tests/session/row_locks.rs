@@ -89,6 +89,25 @@ async fn read_committed_releases_a_row_that_no_longer_matches() {
 }
 
 #[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_retry_that_chooses_another_row_does_not_wait_with_the_first() {
+    for regions in [Regions::One, Regions::Alone] {
+        let database = open(regions).await;
+        let case = "a: CREATE TABLE t (id INT KEY, v INT); INSERT INTO t VALUES (1, 0), (2, 1)\n\
+                    a: BEGIN; UPDATE t SET v = 5 WHERE id = 1\n\
+                    c: BEGIN; UPDATE t SET v = 2 WHERE id = 2\n\
+                    b: SET TRANSACTION ISOLATION LEVEL READ COMMITTED\n\
+                    b: BEGIN; UPDATE t SET v = v + 10 ORDER BY v LIMIT 1 -> waits\n\
+                    a: COMMIT\n\
+                    b: -> waits\n\
+                    c: UPDATE t SET v = 6 WHERE id = 1; COMMIT\n\
+                    b: -> ok\n\
+                    b: SELECT v FROM t ORDER BY id -> 6 12";
+        play(&database, case).await;
+        database.close().await;
+    }
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn range_locks_are_listed_and_can_be_turned_off() {
     let database = open(Regions::Alone).await;
     let case = "a: CREATE TABLE t (id INT KEY, k INT, KEY (k)); INSERT INTO t VALUES (10, 10), (20, 20), (30, 30)\n\

@@ -334,7 +334,10 @@ impl Transaction {
                 fresh.push(key);
             }
         }
-        let mut locked = self.lock_fresh(fresh, &options, mode).await?;
+        let mut locked = match self.has_keys_to_shed(&options) {
+            true => on_heap(|| self.lock_or_shed(fresh, &options, mode)).await?,
+            false => self.lock_fresh(fresh, &options, mode).await?,
+        };
         if options.return_values && !held.is_empty() {
             // No one can have changed what we hold.
             let found: BTreeMap<_, _> =
@@ -508,7 +511,7 @@ impl Transaction {
         Ok(locked)
     }
 
-    async fn lock_fresh(
+    pub(super) async fn lock_fresh(
         &mut self,
         keys: Vec<Bytes>,
         options: &LockOptions,
@@ -548,6 +551,7 @@ impl Transaction {
             called,
             options: options.clone(),
             mode: lock_mode,
+            waits: self.attempt.waits.clone(),
         };
         let keeps = options.wait != LockWait::SkipLocked || keys.len() >= SKIPPING_KEYS_KEPT_MIN;
         let error = match self.lock_all(request, wanted).await {

@@ -9,6 +9,7 @@ use tidewater_proto::internal::command::{KeyToLock, Lock, LockMode, LockedKey};
 use tidewater_proto::kvrpcpb::{LockInfo, Op};
 use tokio::time::Instant;
 
+use super::attempt::WaitWatch;
 use super::lock::{LockOptions, LockWait, millis};
 use crate::backoff::{Backoff, Pause};
 use crate::cluster::{Cluster, Sent};
@@ -75,6 +76,7 @@ pub(super) struct Request {
     pub(super) called: Instant,
     pub(super) options: LockOptions,
     pub(super) mode: LockMode,
+    pub(super) waits: WaitWatch,
 }
 
 impl Request {
@@ -114,7 +116,11 @@ impl Request {
             }
             let asked = Instant::now();
             let is_probe = abandoned >= ABANDONED_LOCKS_MIN;
-            let command = || self.command(&wanted, is_probe);
+            let is_watched = self.deadline.is_some() && self.waits.is_armed();
+            let command = || {
+                let command = self.command(&wanted, is_probe);
+                Lock { wait: command.wait.filter(|_| !is_watched), ..command }
+            };
             let Sent::Answer(outcome) = self.cluster.send(&batch.region, backoff, command).await? else {
                 return Ok(Done::Again(batch.items));
             };
@@ -134,6 +140,10 @@ impl Request {
                 }
                 Err(refusal) => locks_of(refusal, self.start)?,
             };
+            if is_watched {
+                self.waits.note_wait();
+                continue;
+            }
             if let [lock] = &locks[..]
                 && self.skips_at_once(lock)
                 && wanted.iter().any(|wanted| wanted.key == lock.key)

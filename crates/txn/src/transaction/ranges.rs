@@ -327,7 +327,10 @@ impl Transaction {
     }
 
     fn range_request(&self, wait: LockWait) -> RangeRequest {
-        RangeRequest::new(&self.cluster, self.start_ts, self.begun, self.weight(), self.patience(wait))
+        let mut request =
+            RangeRequest::new(&self.cluster, self.start_ts, self.begun, self.weight(), self.patience(wait));
+        request.waits = self.attempt.waits.clone();
+        request
     }
 
     fn holdings(&mut self) -> Arc<Holdings> {

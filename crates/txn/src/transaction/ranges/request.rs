@@ -19,6 +19,7 @@ use crate::cluster::{Cluster, Sent};
 use crate::key_error::{KeyFailure, of_each_holder, rolled_back};
 use crate::metering::record_request;
 use crate::resolver::Met;
+use crate::transaction::attempt::WaitWatch;
 use crate::transaction::commit::TwoPhase;
 use crate::transaction::lock::millis;
 use crate::transaction::lock_request::{ABANDONED_LOCKS_MIN, Waiting};
@@ -41,6 +42,7 @@ pub(super) struct RangeRequest {
     pub(super) holdings: Option<Arc<Holdings>>,
     /// A store without range locks was left out.
     pub(super) has_met_unsupported: bool,
+    pub(super) waits: WaitWatch,
 }
 
 pub(super) enum Reply {
@@ -73,6 +75,7 @@ impl RangeRequest {
             backoff,
             holdings: None,
             has_met_unsupported: false,
+            waits: WaitWatch::default(),
         }
     }
 
@@ -130,8 +133,11 @@ impl RangeRequest {
         let (mut waiting, mut abandoned) = (None, 0);
         loop {
             let (asked, is_probe) = (Instant::now(), abandoned >= ABANDONED_LOCKS_MIN);
-            let left =
-                self.deadline.map_or(0, |deadline| millis(deadline.saturating_duration_since(asked)).max(1));
+            let is_watched = self.deadline.is_some() && self.waits.is_armed();
+            let left = self
+                .deadline
+                .filter(|_| !is_watched)
+                .map_or(0, |deadline| millis(deadline.saturating_duration_since(asked)).max(1));
             let note = |store_id, lease| self.holdings.iter().for_each(|own| own.note_store(store_id, lease));
             let request = || {
                 note(region.leader_store(), None);
@@ -155,6 +161,10 @@ impl RangeRequest {
                 Some(KeyFailure::Locked(lock)) => lock,
                 Some(failure) => return Err(failure.into_error(self.start)),
             };
+            if is_watched {
+                self.waits.note_wait();
+                continue;
+            }
             let left =
                 self.cluster.resolve_locks(of_each_holder(*lock), Met::ByWrite, &mut self.backoff).await?;
             abandoned = if left.wait.is_none() { abandoned + 1 } else { 0 };

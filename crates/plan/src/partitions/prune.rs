@@ -9,7 +9,7 @@ use tidewater_catalog::PartitionMap;
 use tidewater_expr::{ColumnRef, EvalContext, Expr};
 use tidewater_stats::KeyRange;
 use tidewater_types::internal::{Passes, passes};
-use tidewater_types::{Datum, Duration, FieldType, Time, TypeCode};
+use tidewater_types::{Datum, Decimal, Duration, FieldType, Time, TypeCode};
 
 use crate::ranges::repeated_hour::add_other_passes;
 use crate::ranges::{RangeColumn, derive};
@@ -134,7 +134,15 @@ impl Pruner {
             Some(bound) => {
                 let last =
                     if range.high_inclusive { bound.clone() } else { before(bound, &column.field_type) };
-                at(&widest(&last, column, ctx, |passes| passes.second)).into_iter().collect()
+                let last = widest(&last, column, ctx, |passes| passes.second);
+                // UNIX_TIMESTAMP falls back to 0 for a time that is invalid or beyond its range.
+                let falls = value.contains(&|part| {
+                    part.as_call("unix_timestamp").is_some()
+                        && !self
+                            .evaluate(part, std::slice::from_ref(&last), ctx)
+                            .is_some_and(|own| is_positive(&own))
+                });
+                at(&last).filter(|_| !falls).into_iter().collect()
             }
         };
         KeyRange { low, low_inclusive, high, high_inclusive: true }
@@ -224,6 +232,14 @@ fn rise_of(expr: &Expr) -> Option<Rise> {
         }
         ("mul" | "intdiv", [arg, number]) if is_number(number, true) => rise_of(arg),
         _ => None,
+    }
+}
+
+fn is_positive(seconds: &Datum) -> bool {
+    match seconds {
+        Datum::Int(seconds) => *seconds > 0,
+        Datum::Decimal(seconds) => *seconds > Decimal::from_i64(0),
+        _ => false,
     }
 }
 

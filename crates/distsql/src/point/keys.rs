@@ -8,7 +8,7 @@ use tidewater_codec::{Handle, IndexId, Key, PhysicalTableId, RowPlace, datum, ph
 use tidewater_executor::ExecError;
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_plan::{PointAccess, TableSource, key_offsets};
-use tidewater_types::Datum;
+use tidewater_types::{Datum, TypeCode};
 
 use crate::error::ReadError;
 use crate::key_ranges::stored;
@@ -108,11 +108,16 @@ impl Locator<'_> {
                 Some(&table.columns[index.columns[position].offset])
             }
         };
+        // The keys of these types are unsigned whatever their flags say.
+        let is_bits = column.is_some_and(|column| {
+            matches!(column.field_type.code, TypeCode::Bit | TypeCode::Enum | TypeCode::Set)
+        });
         let is_unsigned = column.is_some_and(|column| column.field_type.is_unsigned());
         let changes_sign = column.is_none_or(|column| column.field_type.is_integer())
             && is_unsigned != expr.field_type_ref().is_unsigned();
         Ok(match expr.eval_datum(self.eval)? {
-            Datum::Int(value) if changes_sign && is_unsigned => {
+            Datum::Int(value) if is_bits && expr.field_type_ref().is_unsigned() => Datum::UInt(value as u64),
+            Datum::Int(value) if is_bits || (changes_sign && is_unsigned) => {
                 u64::try_from(value).map_or(Datum::Null, Datum::UInt)
             }
             Datum::UInt(value) if changes_sign && !is_unsigned => {

@@ -12,7 +12,7 @@ use tidewater_parser::ast::{BinaryOp, Expr, HandlerPosition, HandlerRead, Ident,
 use tidewater_parser::parse_one;
 use tidewater_statement::Names;
 use tidewater_types::internal::{Passes, passes};
-use tidewater_types::{Datum, ErrorCode, SqlError, TimeZone, TypeCode};
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TimeZone, TypeCode};
 
 use super::Evaluator;
 use crate::error::{from_exec, unsupported, wrong_object};
@@ -252,7 +252,11 @@ fn compared(
             (BinaryOp::Gt | BinaryOp::Ge, false) => format!("{column} > ?"),
             (_, false) => format!("({column} < ? OR {column} IS NULL)"),
         };
-        values.push(value.clone());
+        // A member of a row's ENUM or SET is compared by its number, as in the index.
+        let is_member = matches!(value.field_type.code, TypeCode::Enum | TypeCode::Set)
+            && matches!(value.value, Datum::UInt(_));
+        let field_type = if is_member { FieldType::uint() } else { value.field_type.clone() };
+        values.push(Parameter { value: value.value.clone(), field_type });
         text
     };
     let differing = if op == BinaryOp::Eq { 0..0 } else { 0..key.len() };

@@ -214,6 +214,16 @@ impl ColumnInfo {
                 .try_fold(0u64, |bits, byte| (bits >> 56 == 0).then_some(bits << 8 | u64::from(*byte)))?;
             return Some(Datum::UInt(bits));
         }
+        if self.is_time() && self.field_type.code != TypeCode::Timestamp {
+            // The definition has accepted it, possibly under this mode.
+            let sql_mode = context.sql_mode | SqlMode::ALLOW_INVALID_DATES;
+            return convert(
+                &Datum::Bytes(text),
+                &self.field_type,
+                &ConvertContext { sql_mode, ..context.clone() },
+            )
+            .ok();
+        }
         if !self.has_utc_defaults() {
             return convert(&Datum::Bytes(text), &self.field_type, context).ok();
         }

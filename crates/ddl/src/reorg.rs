@@ -91,10 +91,12 @@ fn is_fixed_binary(field_type: &FieldType) -> bool {
 }
 
 fn string_changes(old: &FieldType, new: &FieldType) -> bool {
+    // The length of a TEXT is in bytes, and that of a VARCHAR in characters.
+    let unit = if new.is_blob() && !old.is_blob() { old.charset().max_bytes() as i32 } else { 1 };
     old.collation != new.collation
         // CHAR is stored without spaces at the end.
         || (new.code == TypeCode::String && old.code != TypeCode::String)
-        || (new.length >= 0 && (old.length < 0 || new.length < old.length))
+        || (new.length >= 0 && (old.length < 0 || new.length < old.length.saturating_mul(unit)))
         || (is_fixed_binary(new) && new.length != old.length)
 }
 

@@ -90,9 +90,17 @@ impl GeneratedColumns {
         if column.is_array {
             return Some(Ok(Datum::Null));
         }
-        let value = self.evaluate(column, row);
-        let from = Some(column.expr.field_type_ref()).filter(|from| !from.is_string() || from.is_vector());
-        let field_type = &self.types[offset];
+        let (mut value, from, field_type) =
+            (self.evaluate(column, row), column.expr.field_type_ref(), &self.types[offset]);
+        // As in an INSERT, a stored binary string gets the bytes that a text has in its own character set.
+        if let Datum::Bytes(text) = &mut value
+            && !column.is_virtual
+            && from.is_text()
+            && field_type.is_binary_string()
+        {
+            *text = from.charset().encode(text).into_owned();
+        }
+        let from = Some(from).filter(|from| !from.is_string() || from.is_vector());
         let value = convert_from(&value, from, field_type, context);
         Some(value.map(|value| self.moved(&value, field_type, &column.eval.time_zone, &self.row_zone)))
     }

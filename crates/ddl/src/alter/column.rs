@@ -3,10 +3,10 @@
 use tidewater_catalog::{CiName, ColumnChange, ColumnInfo, ColumnPosition, JobKind, SubJob, TableInfo};
 use tidewater_codec::ColumnId;
 
-use tidewater_parser::ast::{self, ColumnDef, Expr, IndexKind};
+use tidewater_parser::ast::{self, BinaryOp, ColumnDef, Expr, IndexKind};
 use tidewater_types::internal::portable_name;
 use tidewater_types::{
-    ConvertContext, Datum, ErrorCode, FieldType, SqlError, SqlMode, TimeZone, TypeCode, TypeFlags,
+    Charset, ConvertContext, Datum, ErrorCode, FieldType, SqlError, SqlMode, TimeZone, TypeCode, TypeFlags,
     convert_from, deeper,
 };
 
@@ -56,7 +56,10 @@ impl Planner<'_> {
             self.rebuild();
         } else {
             let is_required_expression = default.is_some() && column.field_type.is_not_null();
-            set_origin_default(&self.ctx.define, &mut column)?;
+            if !set_origin_default(&self.ctx.define, &mut column)? {
+                (column.origin_default, column.origin_default_bytes) = (None, None);
+                self.rebuild();
+            }
             // The expression gives NULL, so this copy also fails if it finds a row.
             if is_required_expression
                 && column.origin_default.is_none()
@@ -384,6 +387,7 @@ impl Planner<'_> {
         let reads_otherwise = has_other_values
             || (from.code == TypeCode::Bit && from.length != to.length)
             || from.decimals.max(0) != to.decimals.max(0)
+            || (from.code != to.code && self.table.columns.iter().any(computes_json))
             || ((from.flags | to.flags).contains(TypeFlags::ZEROFILL) && from != to);
         if (needs_reorganization(from, to) && self.is_in_handle(old))
             || (has_other_values && self.is_in_handle(old))
@@ -461,6 +465,16 @@ pub(crate) fn depends(generated: &ColumnInfo, column: &CiName) -> bool {
         }
 }
 
+/// Whether a generated column may build a JSON value, which records the type of the column that it came from.
+fn computes_json(column: &ColumnInfo) -> bool {
+    let text = column.generated_expr.to_lowercase();
+    column.is_generated()
+        && (column.field_type.code == TypeCode::Json
+            || ["json_array", "json_object", "json_set", "json_insert", "json_replace", "as json"]
+                .iter()
+                .any(|name| text.contains(name)))
+}
+
 /// Whether the DEFAULT of a column is computed from another.
 fn default_reads(defaulted: &ColumnInfo, column: &CiName) -> bool {
     matches!(defaulted.default(), tidewater_catalog::DefaultValue::Expression(text) if reads(text, column))
@@ -475,8 +489,9 @@ fn reads(expression: &str, column: &CiName) -> bool {
     parse_expression(expression).is_some_and(|expr| finds(&expr, column))
 }
 
-/// What rows written before the column came hold: its DEFAULT, or for NOT NULL the type's implicit one.
-fn set_origin_default(ctx: &DefineContext<'_>, column: &mut ColumnInfo) -> Result<(), DdlError> {
+/// What rows written before the column came hold: its DEFAULT, or for NOT NULL the type's implicit one. Returns false if
+/// that may differ from the value that a new row gets.
+fn set_origin_default(ctx: &DefineContext<'_>, column: &mut ColumnInfo) -> Result<bool, DdlError> {
     use tidewater_catalog::DefaultValue;
     match column.default() {
         DefaultValue::Literal(_) => {
@@ -494,6 +509,7 @@ fn set_origin_default(ctx: &DefineContext<'_>, column: &mut ColumnInfo) -> Resul
         DefaultValue::Missing => set_implicit_origin_default(column),
         DefaultValue::Expression(text) => {
             let (value, from) = computed_default(ctx, text)?;
+            let has_quotient = parse_expression(text).is_some_and(|expr| divides(&expr));
             let context =
                 ConvertContext { column: column.name.as_str().into(), row: 1, ..ctx.convert.clone() };
             let mut value = convert_from(
@@ -513,10 +529,27 @@ fn set_origin_default(ctx: &DefineContext<'_>, column: &mut ColumnInfo) -> Resul
             }
             column.origin_default = stored.default_value;
             column.origin_default_bytes = stored.default_bytes;
+            // The constant lacks the hidden digits of a quotient and the bytes of another character set. Its text lacks
+            // the types within a JSON document.
+            let is_recoded =
+                column.field_type.is_binary_string() && from.is_text() && from.charset() != Charset::Utf8mb4;
+            let in_utc =
+                ConvertContext { time_zone: TimeZone::utc(), ..ConvertContext::new(SqlMode::empty()) };
+            let is_kept = column.field_type.code != TypeCode::Json && column.field_type.code != TypeCode::Set
+                || column.origin_default_datum(&in_utc) == value;
+            return Ok(is_kept && !is_recoded && !has_quotient);
         }
         DefaultValue::Null | DefaultValue::AutoIncrement => {}
     }
-    Ok(())
+    Ok(true)
+}
+
+fn divides(expr: &Expr) -> bool {
+    match expr {
+        Expr::Binary { op: BinaryOp::Divide, .. } => true,
+        Expr::Chain(chain) if chain.rest.iter().any(|(op, _)| *op == BinaryOp::Divide) => true,
+        _ => expr.children().into_iter().any(|child| deeper(|| divides(child))),
+    }
 }
 
 /// The one value that a DEFAULT has for all rows that are there: 1674 if it has another one for each.

@@ -320,7 +320,11 @@ pub(super) fn check_columns(table: &TableInfo, planned: &Planned, count: usize) 
         let (old, new) = (&column.field_type, &column_type(field));
         let pads =
             |own: &FieldType| (own.code == TypeCode::String && own.is_binary_string()).then_some(own.length);
+        let width = |own: &FieldType| {
+            (own.code == TypeCode::Bit || own.flags.contains(TypeFlags::ZEROFILL)).then_some(own.length)
+        };
         let fits = match old.is_string() && new.is_string() {
+            _ if width(old).zip(width(new)).is_some_and(|(old, new)| old != new) => false,
             true => {
                 old.collation == new.collation
                     && (old.code != TypeCode::String || (new.code == old.code && pads(old) == pads(new)))

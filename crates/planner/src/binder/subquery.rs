@@ -132,9 +132,23 @@ impl Binder<'_> {
         query: &ast::Query,
         kind: JoinKind,
     ) -> Result<Option<ColumnRef>, PlanError> {
-        let left = self.bind_row(env, expr)?;
+        let left = self.bind_row(env, expr)?.into_iter().map(|value| self.once_per_row(env, value)).collect();
         let inner = self.bind_tested(env, query, Test::Values)?;
         self.semi_in_rows(env, left, inner, kind)
+    }
+
+    /// Computes a value such as RAND() in advance, because it is compared with several values of a subquery.
+    fn once_per_row(&mut self, env: &mut Env<'_>, value: Expr) -> Expr {
+        let varies = |part: &Expr| matches!(part, Expr::Function(call) if !call.function.is_deterministic() && call.function.name != "getvar");
+        if !value.contains(&varies) {
+            return value;
+        }
+        let (column, mut schema) = (self.computed_column(value.field_type()), env.plan.schema());
+        self.computed.note_claims(&column, std::slice::from_ref(&value));
+        let exprs = schema.iter().cloned().map(Expr::Column).chain([value]).collect();
+        schema.push(column.clone());
+        env.plan.replace_with(|child| Logical::Projection { child: Box::new(child), exprs, schema });
+        Expr::Column(column)
     }
 
     fn semi_in_rows(
@@ -213,6 +227,7 @@ impl Binder<'_> {
             _ => {}
         }
         let left = self.bind_expr(env, left)?;
+        let left = self.once_per_row(env, left);
         let inner = self.bind_tested(env, query, Test::Values)?;
         let [column] = inner.columns.as_slice() else {
             return Err(PlanError::OperandColumns(1));

@@ -81,7 +81,7 @@ fn decorrelate(mut join: Join, cx: &mut RuleContext<'_>) -> Result<Logical, Plan
                 join.conditions.extend(outside.into_iter().map(|condition| uncorrelated(condition, &outer)));
                 join.right = child.filtered(inside);
             }
-            Logical::Projection { child, exprs, schema } => {
+            Logical::Projection { child, exprs, mut schema } => {
                 let inner_ids = child.column_ids();
                 let reads_outer = exprs.iter().any(|expr| !correlated_ids(expr).is_disjoint(&outer_ids));
                 if reads_outer && !join.null_aware.is_empty() {
@@ -109,6 +109,9 @@ fn decorrelate(mut join: Join, cx: &mut RuleContext<'_>) -> Result<Logical, Plan
                 let by: BTreeMap<u64, Expr> =
                     schema.iter().map(|column| column.unique_id).zip(exprs.iter().cloned()).collect();
                 substitute_all(&mut join, &by);
+                if join.kind == JoinKind::LeftOuter && !always_matches {
+                    make_nullable(&mut schema);
+                }
                 above.push((exprs, schema));
                 join.right = *child;
             }

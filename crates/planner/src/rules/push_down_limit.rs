@@ -92,11 +92,13 @@ fn push_top_n(plan: Logical, by: Vec<SortItem>, offset: u64, count: u64) -> Logi
 }
 
 fn push_top_n_here(plan: Logical, mut by: Vec<SortItem>, offset: u64, count: u64) -> Logical {
-    by.retain(|item| !is_constant(&item.expr));
+    by.retain(|item| !(is_constant(&item.expr) && item.expr.is_deterministic()));
     if by.is_empty() {
         return push_limit(plan, offset, count);
     }
     let wanted = offset.saturating_add(count);
+    // A second top-N would compute other keys for the same rows.
+    let may_be_copied = by.iter().all(|item| item.expr.is_deterministic());
     match plan {
         Logical::Projection { child, exprs, schema } if exprs.iter().all(Expr::is_deterministic) => {
             let shown: BTreeMap<u64, Expr> =
@@ -104,7 +106,7 @@ fn push_top_n_here(plan: Logical, mut by: Vec<SortItem>, offset: u64, count: u64
             by.iter_mut().for_each(|item| substitute(&mut item.expr, &shown));
             Logical::Projection { child: Box::new(push_top_n(*child, by, offset, count)), exprs, schema }
         }
-        Logical::Union { children, schema } => {
+        Logical::Union { children, schema } if may_be_copied => {
             let children = children
                 .into_iter()
                 .map(|child| {
@@ -121,7 +123,7 @@ fn push_top_n_here(plan: Logical, mut by: Vec<SortItem>, offset: u64, count: u64
             Logical::TopN { child: Box::new(Logical::Union { children, schema }), by, offset, count }
         }
         Logical::Join(mut join)
-            if (join.kind == JoinKind::LeftOuter || join.kind.has_mark()) && {
+            if may_be_copied && (join.kind == JoinKind::LeftOuter || join.kind.has_mark()) && {
                 let left = join.left.column_ids();
                 by.iter().all(|item| covered_by(&item.expr, &left))
             } =>

@@ -31,6 +31,7 @@ use crate::large_values::unused_columns;
 use crate::layout::{column_types, layout_of};
 use crate::operators::RowReads;
 use crate::row::RowMaker;
+use crate::row::is_same_row;
 use crate::session::{WriteContext, WriteSession};
 use crate::source::WriterInput;
 use crate::transaction::WriteTransaction;
@@ -597,7 +598,7 @@ impl InsertTarget {
             OnDuplicate::Replace => {
                 let mut conflict = Some(conflict);
                 while let Some(old) = conflict {
-                    if old.row == row && !self.writer.has_side_effects(&self.layout.info) {
+                    if is_same_row(&old.row, row) && !self.writer.has_side_effects(&self.layout.info) {
                         // By its last key MySQL updates a row, which changes nothing; by others it deletes and inserts
                         // it.
                         let is_updated = self.is_last_unique_key(old.index.as_ref());

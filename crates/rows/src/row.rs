@@ -17,7 +17,7 @@ use tidewater_types::{
     Warnings, convert_from,
 };
 
-pub(crate) use self::update::Assigned;
+pub(crate) use self::update::{Assigned, is_same_row};
 use crate::error::DmlError;
 use crate::layout::column_types;
 

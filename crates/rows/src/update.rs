@@ -23,6 +23,7 @@ use crate::key_set::Purpose;
 use crate::large_values::unused_columns;
 use crate::plans::input_types;
 use crate::row::Assigned;
+use crate::row::is_same_row;
 use crate::session::{WriteContext, WriteSession};
 use crate::source::WriterInput;
 use crate::transaction::WriteTransaction;
@@ -244,7 +245,7 @@ impl<'a> Updater<'a> {
         assigned.extend(session.fire(&target.layout.info, "BEFORE UPDATE", &old.row, &mut new_row).await?);
         preview.undo(&mut new_row, &assigned);
         target.maker.check_updated_nulls(&mut new_row, true)?;
-        if new_row == old.row {
+        if is_same_row(&new_row, &old.row) {
             return session.fire(&target.layout.info, "AFTER UPDATE", &old.row, &mut new_row).await.map(drop);
         }
         if target.maker.finish_update(&old.row, &mut new_row, assigned)?

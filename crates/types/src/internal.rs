@@ -26,6 +26,21 @@ pub fn variable_bytes(value: &crate::Datum) -> usize {
     }
 }
 
+/// Whether two values are stored alike. Unlike `==`, it tells `2` from `2.0` in JSON, and zero from negative zero.
+#[inline]
+pub fn is_identical(one: &crate::Datum, other: &crate::Datum) -> bool {
+    use crate::Datum::{Double, Float, Json};
+    match (one, other) {
+        (Double(one), Double(other)) => one.to_bits() == other.to_bits(),
+        (Float(one), Float(other)) => one.to_bits() == other.to_bits(),
+        // Equal documents can differ in bytes that no client sees.
+        (Json(one), Json(other)) => {
+            one.as_bytes() == other.as_bytes() || (one == other && one.to_string() == other.to_string())
+        }
+        _ => one == other,
+    }
+}
+
 /// The session variables that can change the values that a query computes from given rows.
 pub const EVALUATION_SETTINGS: [&str; 9] = [
     "block_encryption_mode",

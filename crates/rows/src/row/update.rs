@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use tidewater_catalog::ColumnInfo;
 use tidewater_expr::Expr;
 use tidewater_types::Datum;
+use tidewater_types::internal::is_identical;
 
 use super::RowMaker;
 use crate::error::DmlError;
@@ -46,7 +47,15 @@ impl RowMaker {
     }
 }
 
+/// Whether writing a row would store what is there already.
+pub(crate) fn is_same_row(old: &[Datum], new: &[Datum]) -> bool {
+    old.len() == new.len() && old.iter().zip(new).all(|(old, new)| is_identical(old, new))
+}
+
 fn reads_set_column(expr: &Expr, old: &[Datum], new: &[Datum], assigned: &[usize]) -> bool {
-    let is_set = |offset: usize| assigned.contains(&offset) || old.get(offset) != new.get(offset);
+    let is_set = |offset: usize| {
+        assigned.contains(&offset)
+            || !old.get(offset).zip(new.get(offset)).is_some_and(|(old, new)| is_identical(old, new))
+    };
     expr.contains(&|part| matches!(part, Expr::Column(column) if is_set(column.index)))
 }

@@ -10,6 +10,7 @@ use tidewater_catalog::{EntryText, FULL_LENGTH, IndexColumn, IndexInfo};
 use tidewater_codec::{
     ColumnId, Handle, Key, PhysicalTableId, RowPlace, datum, index_value, physical_key, row,
 };
+use tidewater_types::internal::is_identical;
 use tidewater_types::{Datum, FieldType};
 
 use super::{HandleColumns, TableLayout, is_lossy};
@@ -104,7 +105,7 @@ impl TableLayout {
 
     /// Whether an update changes the row's entry in an index, of a row that keeps its handle.
     pub(crate) fn changes_entry(&self, index: &IndexInfo, old: &[Datum], new: &[Datum]) -> bool {
-        let changes = |offset: usize| old[offset] != new[offset];
+        let changes = |offset: usize| !is_identical(&old[offset], &new[offset]);
         if index.multi_valued || index.columns.iter().any(|part| changes(part.offset)) {
             return true;
         }

@@ -53,6 +53,7 @@ mod strict;
 mod subquery;
 mod temporal_numbers;
 mod tested;
+pub(crate) mod untyped;
 mod updatable_view;
 mod variables;
 mod view;

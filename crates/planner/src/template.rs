@@ -18,6 +18,7 @@ use tidewater_plan::{InsertSource, PhysicalPlan, ScanColumn, WriteTable};
 use tidewater_stats::{StatsProvider, TableStats};
 use tidewater_types::{Charset, Collation, Datum, EvalType, FieldType, SqlMode, Time, TypeCode, TypeFlags};
 
+use crate::binder::untyped::NumberForm;
 use crate::binder::{Binder, is_whole};
 use crate::estimate::as_stored;
 use crate::expr_tools::{as_call, column_ids, correlated_ids, has_parameter, visit};
@@ -73,6 +74,7 @@ enum Guard {
     Date,
     DateTime { fsp: u8 },
     NoOffset,
+    Form(Option<NumberForm>),
     Equal(Datum),
 }
 
@@ -272,6 +274,11 @@ impl ValueDependence {
         self.guards.push((index, Guard::Equal(value.clone())));
     }
 
+    /// Restricts the plan to strings that are numbers of one form, or that are none.
+    pub(crate) fn require_form(&mut self, index: usize, form: Option<NumberForm>) {
+        self.guards.push((index, Guard::Form(form)));
+    }
+
     /// Records a number of a `LIMIT` clause.
     pub(crate) fn note_limit(&mut self, number: &ast::Expr, eval: &EvalContext) {
         self.limits.push(match number {
@@ -344,7 +351,9 @@ impl ValueDependence {
             && let Some((value, field_type)) = cx.eval.params.get(index).zip(cx.param_types.get(index))
         {
             self.pin(index, cx.eval);
-            *arg = Expr::Literal { value: value.clone(), field_type: field_type.clone() };
+            let flags = field_type.flags - tidewater_types::TypeFlags::UNTYPED;
+            *arg =
+                Expr::Literal { value: value.clone(), field_type: FieldType { flags, ..field_type.clone() } };
         }
     }
 
@@ -451,6 +460,7 @@ impl Guard {
         match (self, value) {
             (Self::Any, _) => true,
             (Self::Equal(own), _) => own == value,
+            (Self::Form(form), _) => *form == NumberForm::of(value),
             (Self::Integer, _) => is_whole(value),
             (Self::NoOffset, _) => !matches!(value, Datum::Bytes(text) if ends_with_offset(text)),
             (Self::Ascii, Datum::Bytes(text)) => text.is_ascii(),

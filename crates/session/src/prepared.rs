@@ -162,8 +162,11 @@ impl PreparedStatements {
     pub(crate) fn bind(
         &self,
         id: u32,
-        params: Vec<Parameter>,
+        mut params: Vec<Parameter>,
     ) -> Result<(Arc<Prepared>, Arguments), SqlError> {
+        for param in params.iter_mut().filter(|param| param.field_type.is_text()) {
+            param.field_type.flags.insert(TypeFlags::UNTYPED);
+        }
         let Some(prepared) = self.by_id(id) else {
             return Err(unknown_handler(&id.to_string(), "mysqld_stmt_execute"));
         };

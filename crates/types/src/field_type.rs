@@ -121,6 +121,9 @@ bitflags::bitflags! {
         const PART_KEY = 16384;
         /// A number (or TIMESTAMP) to the client.
         const NUM = 32768;
+        /// A string that a client has bound to `?`, whose context may make it a number. Only parameters have it.
+        #[doc(hidden)]
+        const UNTYPED = 1 << 16;
     }
 }
 

@@ -59,7 +59,8 @@ impl Binder<'_> {
         }
         // MySQL removes duplicates with a search tree, and applications rely on the resulting order.
         if function == AggregateFunction::GroupConcat && call.distinct && order_by.is_empty() {
-            let keys = args.iter().filter(|arg| arg.is_deterministic() && !arg.is_constant());
+            let keys =
+                args.iter().filter(|arg| self.is_repeatable(arg) && crate::expr_tools::has_columns(arg));
             order_by.extend(keys.map(|arg| SortItem { expr: arg.clone(), descending: false }));
         }
         let mut bound = AggregateCall::new(function, args, call.distinct, self.cx.eval)?;

@@ -12,6 +12,7 @@ use tidewater_parser::ast;
 use tidewater_types::deeper;
 
 use super::select::has_subquery;
+use super::select_list::listed_exprs;
 use super::{Binder, Env, Scope};
 
 /// The state of one list of assignments while it is bound.
@@ -34,7 +35,6 @@ pub(super) struct Assigned<'a> {
 
 impl AssignmentOrder {
     pub(super) fn new(env: &Env<'_>, assignments: &[ast::Assignment]) -> Self {
-        let needs_operator = |own: &ast::Assignment| has_subquery(&own.value) || may_call_program(&own.value);
         let last_operator = assignments.iter().rposition(needs_operator).unwrap_or(0);
         Self { scope: Rc::clone(&env.scope), last_operator }
     }
@@ -65,6 +65,22 @@ impl AssignmentOrder {
         }
         value
     }
+}
+
+/// Whether an operator below the writer assigns a user variable, as in `SET n = (SELECT @n := @n + 1)`.
+pub(super) fn numbers_rows_early(assignments: &[ast::Assignment]) -> bool {
+    let last = assignments.iter().rposition(needs_operator);
+    last.is_some_and(|last| assignments[..=last].iter().any(|own| assigns_variable(&own.value)))
+}
+
+fn needs_operator(assignment: &ast::Assignment) -> bool {
+    has_subquery(&assignment.value) || may_call_program(&assignment.value)
+}
+
+fn assigns_variable(expr: &ast::Expr) -> bool {
+    let listed = expr.query().and_then(ast::Query::as_select).into_iter().flat_map(listed_exprs);
+    matches!(expr, ast::Expr::Assign { .. })
+        || expr.children().into_iter().chain(listed).any(|child| deeper(|| assigns_variable(child)))
 }
 
 fn may_call_program(expr: &ast::Expr) -> bool {

@@ -46,6 +46,7 @@ impl Binder<'_> {
     }
 
     fn guard_subquery(&mut self, mut plan: &mut Logical, result: u64, guard: Expr) {
+        let is_repeatable = self.is_repeatable(&guard);
         let join = loop {
             plan = match plan {
                 Logical::Join(join) => {
@@ -61,7 +62,7 @@ impl Binder<'_> {
         };
         if let Logical::MaxOneRow { child } = &mut join.right
             && !matches!(**child, Logical::Limit { count: 0 | 1, .. })
-            && guard.is_deterministic()
+            && is_repeatable
             && covered_by(&guard, &join.left.column_ids())
         {
             // As a column the guard has two values, so the runs of the subquery can still be cached.

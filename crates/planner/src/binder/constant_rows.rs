@@ -11,6 +11,7 @@ use tidewater_types::{Datum, FieldType};
 
 use super::{Binder, Bound, Env, ScopeColumn};
 use crate::PlanError;
+use crate::expr_tools::{disjunction, same};
 use crate::logical::{Generate, Logical};
 
 /// Shorter lists are conditions, which may become ranges of an index.
@@ -35,6 +36,17 @@ fn is_literal(expr: &ast::Expr) -> bool {
     }
 }
 
+/// A row of constants, each with its type.
+type Row = Vec<(Datum, FieldType)>;
+
+/// How a row is tested against a long list.
+pub(super) enum RowList {
+    /// The row as it is compared, and the list.
+    Table(Vec<Expr>, Box<Bound>),
+    /// The values of some position are compared in several ways.
+    Condition(Expr),
+}
+
 impl Binder<'_> {
     /// Rows of constants as a table; `None` if there are few, or if the values of a column are of several types.
     pub(super) fn constant_rows<'r>(
@@ -45,8 +57,14 @@ impl Binder<'_> {
         if rows.clone().count() < ROWS_MIN || !is_constant {
             return Ok(None);
         }
-        let mut env = Env::empty("field list");
-        let mut values: Vec<Vec<(Datum, FieldType)>> = Vec::new();
+        self.bind_constants(rows)?.map_or(Ok(None), |values| self.constant_table(values))
+    }
+
+    fn bind_constants<'r>(
+        &mut self,
+        rows: impl Iterator<Item = &'r [ast::Expr]>,
+    ) -> Result<Option<Vec<Row>>, PlanError> {
+        let (mut env, mut values) = (Env::empty("field list"), Vec::new());
         for row in rows {
             let mut bound = Vec::with_capacity(row.len());
             for value in row {
@@ -57,6 +75,10 @@ impl Binder<'_> {
             }
             values.push(bound);
         }
+        Ok(Some(values))
+    }
+
+    fn constant_table(&mut self, values: Vec<Row>) -> Result<Option<Bound>, PlanError> {
         let width = values[0].len();
         let mut types = Vec::with_capacity(width);
         for position in 0..width {
@@ -90,7 +112,7 @@ impl Binder<'_> {
         let scope = columns.iter().cloned().enumerate();
         let scope = scope.map(|(at, column)| ScopeColumn::computed(column, format!("column_{at}"))).collect();
         let plan = Logical::Generate(Box::new(Generate {
-            child: env.plan,
+            child: Env::empty("field list").plan,
             function: TableFunction::Rows(table.into(), types),
             args: Vec::new(),
             columns,
@@ -102,12 +124,26 @@ impl Binder<'_> {
     }
 
     /// The rows of such a list, each integer row once: then no row of the table has two matches.
-    pub(super) fn row_list(&mut self, list: &[ast::Expr]) -> Result<Option<Bound>, PlanError> {
+    pub(super) fn row_list(&mut self, left: Vec<Expr>, list: &[ast::Expr]) -> Result<RowList, PlanError> {
         let rows = list.iter().map(|item| match item {
             ast::Expr::Row(values) => values.as_slice(),
             _ => &[],
         });
-        let Some(mut bound) = self.constant_rows(rows)? else { return Ok(None) };
+        let (mut compared, mut table) = (left.clone(), None);
+        if let Some(mut values) = self.bind_constants(rows.clone())?
+            && self.convert_constants(&mut compared, &mut values)?
+        {
+            table = self.constant_table(values)?;
+        }
+        let Some(mut bound) = table else {
+            let (mut env, mut any) = (Env::empty("where clause"), Vec::new());
+            for row in rows {
+                let row =
+                    row.iter().map(|value| self.bind_expr(&mut env, value)).collect::<Result<_, _>>()?;
+                any.push(self.compare_rows(ast::BinaryOp::Eq, left.clone(), row)?);
+            }
+            return Ok(RowList::Condition(disjunction(any, self.cx.eval)?));
+        };
         if let Logical::Generate(generate) = &mut bound.plan
             && let TableFunction::Rows(rows, _) = &mut generate.function
             && rows.iter().all(|row| integers(row).is_some())
@@ -116,7 +152,41 @@ impl Binder<'_> {
             *rows = rows.iter().filter(|row| seen.insert(integers(row))).cloned().collect();
             generate.has_distinct_rows = true;
         }
-        Ok(Some(bound))
+        Ok(RowList::Table(compared, Box::new(bound)))
+    }
+
+    /// Converts both sides as `=` would for each constant, which a join with their table cannot do: `'9:30'` is a time
+    /// beside a TIME column. Returns false if the constants of a position are not all compared in one way.
+    fn convert_constants(&mut self, left: &mut [Expr], rows: &mut [Row]) -> Result<bool, PlanError> {
+        for (position, operand) in left.iter_mut().enumerate() {
+            let own = operand.field_type();
+            let needs_none = |(value, of): &(Datum, FieldType)| {
+                value.is_null()
+                    || (own.is_integer() && of.is_integer())
+                    || (own.is_text() && of.is_text() && own.charset() == of.charset())
+            };
+            if rows.iter().all(|row| needs_none(&row[position])) {
+                continue;
+            }
+            let mut converted: Option<Expr> = None;
+            for constant in
+                rows.iter_mut().map(|row| &mut row[position]).filter(|(value, _)| !value.is_null())
+            {
+                let literal = Expr::Literal { value: constant.0.clone(), field_type: constant.1.clone() };
+                let equal = self.compare_rows(ast::BinaryOp::Eq, vec![operand.clone()], vec![literal])?;
+                let Some([side, Expr::Literal { value, field_type }]) =
+                    equal.as_call("eq").map(|call| &call.args[..])
+                else {
+                    return Ok(false);
+                };
+                if !same(converted.get_or_insert_with(|| side.clone()), side) {
+                    return Ok(false);
+                }
+                *constant = (value.clone(), field_type.clone());
+            }
+            *operand = converted.unwrap_or_else(|| operand.clone());
+        }
+        Ok(true)
     }
 }
 

@@ -15,7 +15,7 @@ use tidewater_parser::{ParserOptions, ast, parse_one};
 use tidewater_plan::{Assignment, SortItem, TableSource, WriteTable};
 use tidewater_types::{ConvertContext, Datum, ErrorCode, EvalType, FieldType, TypeCode};
 
-use super::assignments::{Assigned, AssignmentOrder};
+use super::assignments::{Assigned, AssignmentOrder, numbers_rows_early};
 use super::common_table::Mentions;
 use super::definition::Settings;
 use super::insertable_view::Insertable;
@@ -191,6 +191,14 @@ impl Binder<'_> {
         if let Some(condition) = &update.selection {
             self.bind_filter(&mut env, condition)?;
         }
+        // Operators below the writer assign variables too, so they must see the rows in their order.
+        let is_sorted_first = notes.len() == 1 && numbers_rows_early(&update.assignments);
+        if is_sorted_first {
+            // A sort below a join is kept only if it has a limit.
+            let all =
+                (!update.order_by.is_empty()).then_some(ast::Expr::Literal(ast::Literal::UInt(u64::MAX)));
+            self.order_and_limit(&mut env, &update.order_by, update.limit.as_ref().or(all.as_ref()))?;
+        }
         env.clause = "field list";
         let mut targets: Vec<WriteTarget> = Vec::new();
         let order = AssignmentOrder::new(&env, if notes.len() == 1 { &update.assignments } else { &[] });
@@ -237,8 +245,9 @@ impl Binder<'_> {
         {
             keep_key_order(&mut env.plan);
         }
-        let plan = self.order_and_limit(env, &update.order_by, update.limit.as_ref())?;
-        let plan = self.finish_common_tables(in_sight, Ok(Bound { plan, columns: Vec::new() }))?.plan;
+        self.order_and_limit(&mut env, &update.order_by, update.limit.as_ref().filter(|_| !is_sorted_first))?;
+        let plan =
+            self.finish_common_tables(in_sight, Ok(Bound { plan: env.plan, columns: Vec::new() }))?.plan;
         Ok(BoundDml { kind: DmlKind::Update { plan, targets }, ignore: update.ignore })
     }
 
@@ -287,35 +296,35 @@ impl Binder<'_> {
             self.note_target(note, TableAccess::Delete);
             targets.push(target);
         }
-        let plan = self.order_and_limit(env, &delete.order_by, delete.limit.as_ref())?;
-        let plan = self.finish_common_tables(in_sight, Ok(Bound { plan, columns: Vec::new() }))?.plan;
+        self.order_and_limit(&mut env, &delete.order_by, delete.limit.as_ref())?;
+        let plan =
+            self.finish_common_tables(in_sight, Ok(Bound { plan: env.plan, columns: Vec::new() }))?.plan;
         Ok(BoundDml { kind: DmlKind::Delete { plan, targets }, ignore: delete.ignore })
     }
 
     fn order_and_limit(
         &mut self,
-        mut env: Env<'_>,
+        env: &mut Env<'_>,
         order_by: &[ast::OrderItem],
         limit: Option<&ast::Expr>,
-    ) -> Result<Logical, PlanError> {
+    ) -> Result<(), PlanError> {
         env.clause = "order clause";
         let mut by = Vec::new();
         for item in order_by {
             if let Some(position) = super::query::position_of(&item.expr) {
                 self.reject(PlanError::UnknownColumn { column: position.to_string(), clause: env.clause })?;
             }
-            let expr = self.bind_expr(&mut env, &item.expr)?;
+            let expr = self.bind_expr(env, &item.expr)?;
             by.push(SortItem { expr, desc: item.descending });
         }
-        let mut plan = env.plan;
         if !by.is_empty() {
-            plan = super::stored_function::sort_before_calls(plan, by);
+            env.plan.replace_with(|plan| super::stored_function::sort_before_calls(plan, by));
         }
         if let Some(limit) = limit {
             let count = self.limit_number(limit)?;
-            plan = Logical::Limit { child: Box::new(plan), offset: 0, count };
+            env.plan.replace_with(|plan| Logical::Limit { child: Box::new(plan), offset: 0, count });
         }
-        Ok(plan)
+        Ok(())
     }
 
     fn write_target(&mut self, note: &SourceNote, plan: &Logical) -> Result<WriteTarget, PlanError> {

@@ -78,8 +78,13 @@ impl Binder<'_> {
             E::Binary { left, op, right } => self.bind_binary(env, left, *op, right),
             E::Chain(chain) => {
                 let mut value = self.bind_expr(env, &chain.first)?;
-                for (op, operand) in &chain.rest {
-                    let operand = self.bind_expr(env, operand)?;
+                for (position, (op, written)) in chain.rest.iter().enumerate() {
+                    let mut operand = self.bind_expr(env, written)?;
+                    // A result so far is no parameter, and neither is the chain.
+                    self.type_parameters([
+                        (if position == 0 { &chain.first } else { expr }, &mut value),
+                        (written, &mut operand),
+                    ]);
                     value = self.call(operator_name(*op), vec![value, operand])?;
                 }
                 Ok(value)
@@ -104,6 +109,7 @@ impl Binder<'_> {
                 let (low, high) = (self.bind_row(env, low)?, self.bind_row(env, high)?);
                 let inside = if value.len() == 1 && low.len() == 1 && high.len() == 1 {
                     let mut args = [value, low, high].concat();
+                    self.type_compared_parameter(expr, &mut args);
                     self.convert_numbers(&env.scope, "between", &mut args, written);
                     self.compare("between", args)?
                 } else {
@@ -359,7 +365,13 @@ impl Binder<'_> {
                 let comparison = self.compare(name, args)?;
                 Ok(in_declared_digits(env, [written.0, written.1], comparison))
             }
-            op => self.call(operator_name(op), vec![left, right]),
+            op => {
+                use ast::BinaryOp::{Divide, IntDivide, Minus, Modulo, Multiply, Plus};
+                if matches!(op, Plus | Minus | Multiply | Divide | IntDivide | Modulo) {
+                    self.type_parameters([(written.0, &mut left), (written.1, &mut right)]);
+                }
+                self.call(operator_name(op), vec![left, right])
+            }
         }
     }
 
@@ -471,6 +483,7 @@ impl Binder<'_> {
                 super::comparison::convert_to_time_of_day(first, expr, second);
                 super::comparison::convert_to_time_of_day(second, item, first);
             }
+            self.type_compared_parameter(expr, &mut args);
             self.convert_numbers(&env.scope, "in", &mut args, std::iter::once(expr).chain(list));
             let is_in = match list {
                 [item] => in_declared_digits(env, [expr, item], self.compare("eq", args)?),
@@ -503,6 +516,18 @@ impl Binder<'_> {
         for (when, then) in &case.branches {
             branches.push((self.bind_expr(env, when)?, self.bind_expr(env, then)?));
         }
+        let mut otherwise =
+            case.otherwise.as_ref().map(|otherwise| self.bind_expr(env, otherwise)).transpose()?;
+        let results =
+            case.branches.iter().zip(&mut branches).map(|(written, bound)| (&written.1, &mut bound.1));
+        self.type_parameters(results.chain(case.otherwise.as_ref().zip(otherwise.as_mut())));
+        if let Some((written, mut operand)) =
+            case.operand.as_ref().zip(operand.clone()).filter(|(_, own)| !own.is_constant())
+        {
+            let whens =
+                case.branches.iter().zip(&mut branches).map(|(written, bound)| (&written.0, &mut bound.0));
+            self.type_parameters(whens.chain([(written, &mut operand)]));
+        }
         let whens = branches.iter().map(|(when, _)| when);
         let shared =
             operand.as_ref().and_then(|operand| shared_collation([operand].into_iter().chain(whens)));
@@ -533,9 +558,7 @@ impl Binder<'_> {
             });
             args.push(then);
         }
-        if let Some(otherwise) = &case.otherwise {
-            args.push(self.bind_expr(env, otherwise)?);
-        }
+        args.extend(otherwise);
         self.call(if volatile.is_some() { "case_value" } else { "case" }, args)
     }
 

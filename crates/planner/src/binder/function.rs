@@ -49,6 +49,13 @@ impl Binder<'_> {
         {
             args[2] = Expr::literal(Datum::Null, self.returning_type(to)?);
         }
+        match call.name.as_str() {
+            "coalesce" | "ifnull" | "field" | "greatest" | "least" => {
+                self.type_parameters(call.args.iter().zip(&mut args))
+            }
+            "if" => self.type_parameters(call.args.iter().zip(&mut args).skip(1)),
+            _ => {}
+        }
         if matches!(call.name.as_str(), "greatest" | "least") {
             numeric_parameters(&call.args, &mut args);
         }

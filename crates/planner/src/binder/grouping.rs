@@ -13,6 +13,7 @@ use tidewater_plan::{JoinKind, ScanColumn};
 use tidewater_types::{SqlMode, deeper};
 
 use super::merged_digits::{from_displayed, is_exact_form};
+use super::variables::varies_by_itself;
 use super::{Scope, ScopeColumn};
 use crate::PlanError;
 use crate::expr_tools::{as_call, column_ids, correlated_ids, covered_by, same};
@@ -56,8 +57,7 @@ impl Grouping {
         let is_rollup = matches!(agg.child, Logical::Expand(_));
         let is_computed =
             |key: &Expr| matches!(key, Expr::Function(_)) || (is_rollup && !matches!(key, Expr::Column(_)));
-        let shown =
-            shown.iter().filter(|(key, _)| is_computed(key) && key.is_deterministic()).cloned().collect();
+        let shown = shown.iter().filter(|(key, _)| is_computed(key)).cloned().collect();
         Grouping { keys, shown, input, determined, enabled, is_rollup }
     }
 
@@ -82,6 +82,8 @@ impl Grouping {
             return Expr::Column(column.clone());
         }
         expr.transform(&mut |expr| match self.shown.iter().find(|(key, _)| same(key, &expr)) {
+            // RAND() within another expression is another call.
+            Some((key, _)) if varies_by_itself(key) => expr,
             Some((Expr::Function(_), column)) => Expr::Column(column.clone()),
             // Only the key itself is NULL in the totals. Other groups take the hidden digits from their first row.
             _ if self.is_rollup => from_displayed(expr, self.shown.iter().map(|(key, column)| (key, column))),

@@ -96,7 +96,8 @@ impl Binder<'_> {
 
     /// A `?`: its value, or itself in a plan that is to be used again.
     pub(super) fn bind_parameter(&mut self, index: usize) -> Result<Expr, PlanError> {
-        let field_type = self.cx.param_types.get(index).cloned();
+        let mut field_type = self.cx.param_types.get(index).cloned();
+        field_type.iter_mut().for_each(|own| own.flags.remove(TypeFlags::UNTYPED));
         if self.cx.vars.keep_parameters {
             let field_type = field_type.unwrap_or_else(FieldType::string);
             let field_type = if let Some(template) = &self.template {

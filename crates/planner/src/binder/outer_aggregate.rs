@@ -159,6 +159,11 @@ impl Binder<'_> {
         let bound = self.bind_aggregate(&mut env, call);
         self.outer.extend(inner);
         let mut bound = bound?;
+        if !matches!(env.plan, Logical::Dual { .. }) {
+            return Err(PlanError::Unsupported(
+                "a stored function in an aggregate of an outer query".to_owned(),
+            ));
+        }
         let displayed = bound.field_type.clone();
         keep_aggregate_digits(&mut bound, self.cx.eval);
         let column = self.computed_column(bound.field_type.clone());

@@ -23,6 +23,8 @@ pub(super) struct GroupedCall {
     program: i64,
     args: Vec<Expr>,
     column: ColumnRef,
+    /// Several places in the keys read it, so it has no guard.
+    is_shared: bool,
 }
 
 impl Binder<'_> {
@@ -48,20 +50,28 @@ impl Binder<'_> {
         }
         let passed = args.into_iter().zip(&program.parameters);
         let args: Vec<_> = passed.map(|(arg, parameter)| stored_as(arg, &parameter.field_type)).collect();
-        let is_same = |known: &&GroupedCall| {
+        let is_same = |known: &&mut GroupedCall| {
             known.program == program.id
                 && known.args.iter().zip(&args).all(|(one, other)| same(one, other))
                 && env.plan.column_ids().contains(&known.column.unique_id)
         };
-        if let Some(known) = self.grouped_calls.iter().find(is_same) {
+        // The argument of an aggregate has branches of its own, and so needs a call of its own.
+        let is_key = env.clause == "group statement";
+        let may_share = is_key || env.aggregates.is_some();
+        if may_share && let Some(known) = self.grouped_calls.iter_mut().find(is_same) {
+            if is_key {
+                known.is_shared = true;
+                remove_guard(&mut env.plan, known.column.unique_id);
+            }
             return Ok(Expr::Column(known.column.clone()));
         }
         let column = self.computed_column(result.field_type.clone());
-        if env.clause == "group statement" {
+        if is_key {
             self.grouped_calls.push(GroupedCall {
                 program: program.id,
                 args: args.clone(),
                 column: column.clone(),
+                is_shared: false,
             });
         }
         self.newest_call = column.unique_id;
@@ -102,7 +112,7 @@ impl Binder<'_> {
 
     /// Guards the calls in the branches of `expr`. The columns that were made for it begin at `first_column`.
     pub(super) fn guard_calls(
-        &self,
+        &mut self,
         plan: &mut Logical,
         expr: &Expr,
         first_column: u64,
@@ -110,11 +120,14 @@ impl Binder<'_> {
         let expr = expr.as_call("cast_displayed").map_or(expr, |call| &call.args[0]);
         let Expr::Function(call) = expr else { return Ok(()) };
         let name = call.function.name;
+        if !matches!(name, "if" | "case" | "ifnull" | "coalesce" | "and" | "or") {
+            return Ok(());
+        }
         let (mut reached, mut unguarded) = (Expr::int(1), first_column);
         for (position, arg) in call.args.iter().enumerate() {
             let mut guard = reached.clone();
             if let Some(before) = position.checked_sub(1).map(|before| &call.args[before]) {
-                if !before.is_deterministic() {
+                if !self.is_repeatable(before) {
                     return Ok(());
                 }
                 let test = |name| self.call(name, vec![before.clone()]);
@@ -149,7 +162,10 @@ impl Binder<'_> {
         loop {
             plan = match plan {
                 Logical::Generate(call) if call.is_call() && call.columns[0].unique_id >= columns.start => {
-                    if columns.contains(&call.columns[0].unique_id) {
+                    let id = call.columns[0].unique_id;
+                    let is_shared =
+                        self.grouped_calls.iter().any(|own| own.is_shared && own.column.unique_id == id);
+                    if columns.contains(&id) && !is_shared {
                         call.args[0] = self.call("and", vec![guard.clone(), call.args[0].clone()])?;
                     }
                     &mut call.child
@@ -163,6 +179,15 @@ impl Binder<'_> {
                 _ => return Ok(()),
             };
         }
+    }
+}
+
+fn remove_guard(plan: &mut Logical, column: u64) {
+    match plan {
+        Logical::Generate(call) if call.is_call() && call.columns[0].unique_id == column => {
+            call.args[0] = Expr::int(1)
+        }
+        _ => plan.children_mut().into_iter().for_each(|child| deeper(|| remove_guard(child, column))),
     }
 }
 

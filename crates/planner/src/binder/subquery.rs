@@ -19,9 +19,11 @@ use tidewater_parser::ast;
 use tidewater_plan::JoinKind;
 use tidewater_types::{Datum, FieldType, TypeCode, TypeFlags};
 
+use super::constant_rows::RowList;
 use super::constant_rows::is_long_row_list;
 use super::expr::negated_subquery;
 use super::tested::Test;
+use super::variables::varies_by_itself;
 use super::{Binder, Bound, Env, OuterBlock, ScopeColumn, keep_selected_digits};
 use crate::PlanError;
 use crate::equality::in_collation;
@@ -78,18 +80,20 @@ impl Binder<'_> {
                 self.semi_in(env, expr, query, kind)?;
                 Ok(())
             }
-            ast::Expr::InList { expr, list, negated } => match self.row_list(list)? {
-                Some(rows) => {
-                    let kind = if *negated { JoinKind::AntiSemi } else { JoinKind::Semi };
-                    let left = self.bind_row(env, expr)?;
-                    self.semi_in_rows(env, left, rows, kind).map(drop)
+            ast::Expr::InList { expr, list, negated } => {
+                let left = self.bind_row(env, expr)?;
+                match self.row_list(left, list)? {
+                    RowList::Table(left, rows) => {
+                        let kind = if *negated { JoinKind::AntiSemi } else { JoinKind::Semi };
+                        self.semi_in_rows(env, left, *rows, kind).map(drop)
+                    }
+                    RowList::Condition(is_in) => {
+                        let condition = self.negate_if(is_in, *negated)?;
+                        env.plan.replace_with(|plan| plan.filtered(vec![as_condition(condition)]));
+                        Ok(())
+                    }
                 }
-                None => {
-                    let condition = self.bind_expr(env, predicate)?;
-                    env.plan.replace_with(|plan| plan.filtered(vec![as_condition(condition)]));
-                    Ok(())
-                }
-            },
+            }
             _ => Err(PlanError::Unsupported("this predicate".to_owned())),
         }
     }
@@ -139,16 +143,10 @@ impl Binder<'_> {
 
     /// Computes a value such as RAND() in advance, because it is compared with several values of a subquery.
     fn once_per_row(&mut self, env: &mut Env<'_>, value: Expr) -> Expr {
-        let varies = |part: &Expr| matches!(part, Expr::Function(call) if !call.function.is_deterministic() && call.function.name != "getvar");
-        if !value.contains(&varies) {
+        if !varies_by_itself(&value) {
             return value;
         }
-        let (column, mut schema) = (self.computed_column(value.field_type()), env.plan.schema());
-        self.computed.note_claims(&column, std::slice::from_ref(&value));
-        let exprs = schema.iter().cloned().map(Expr::Column).chain([value]).collect();
-        schema.push(column.clone());
-        env.plan.replace_with(|child| Logical::Projection { child: Box::new(child), exprs, schema });
-        Expr::Column(column)
+        Expr::Column(self.compute_once(&mut env.plan, value))
     }
 
     fn semi_in_rows(

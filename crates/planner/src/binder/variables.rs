@@ -20,6 +20,8 @@ use crate::logical::Logical;
 pub(crate) struct Variables {
     /// Bound as constants.
     settled: BTreeSet<String>,
+    /// Taken to keep their values between two operators. Stored functions are trusted not to change them.
+    relied_on: BTreeSet<String>,
     assigned: BTreeSet<String>,
     /// A stored function is called, which may assign any.
     pub(crate) calls_function: bool,
@@ -28,12 +30,12 @@ pub(crate) struct Variables {
 impl Variables {
     /// Whether one was taken for a constant that is none.
     pub(crate) fn are_stale(&self) -> bool {
-        self.settled.iter().any(|name| self.may_change(name))
+        self.settled.iter().any(|name| self.may_change(name)) || !self.relied_on.is_disjoint(&self.assigned)
     }
 
     /// What to know from the start when the statement is bound again.
     pub(crate) fn for_next_try(&self) -> Self {
-        Self { settled: BTreeSet::new(), ..self.clone() }
+        Self { settled: BTreeSet::new(), relied_on: BTreeSet::new(), ..self.clone() }
     }
 
     fn may_change(&self, name: &str) -> bool {
@@ -67,6 +69,21 @@ impl Binder<'_> {
             *expr = self.settle(expr.clone())?;
         }
         Ok(())
+    }
+
+    /// Whether an expression may be computed twice for a row. It may read variables that the statement does not assign.
+    pub(super) fn is_repeatable(&mut self, expr: &Expr) -> bool {
+        let mut read = BTreeSet::new();
+        crate::expr_tools::visit(expr, &mut |part| {
+            if let Some([Expr::Literal { value, .. }]) = part.as_call("getvar").map(|call| &call.args[..]) {
+                read.insert(String::from_utf8_lossy(&value.to_text()).to_lowercase());
+            }
+        });
+        let is_repeatable = !varies_by_itself(expr) && read.is_disjoint(&self.variables.assigned);
+        if is_repeatable {
+            self.variables.relied_on.append(&mut read);
+        }
+        is_repeatable
     }
 
     pub(super) fn bind_assignment(
@@ -151,6 +168,13 @@ pub(super) fn carries_variables(select: &ast::Select) -> bool {
         && listed_exprs(select).any(|expr| matches!(expr, ast::Expr::UserVariable(_)))
         && !super::aggregate::is_aggregated(select)
         && !listed_exprs(select).any(super::window::has_window)
+}
+
+/// Whether an expression is volatile for another reason than that it reads user variables.
+pub(super) fn varies_by_itself(expr: &Expr) -> bool {
+    expr.contains(&|part| {
+        matches!(part, Expr::Function(call) if !call.function.is_deterministic() && call.function.name != "getvar")
+    })
 }
 
 fn reads_variable(expr: &ast::Expr) -> bool {

@@ -286,7 +286,7 @@ pub(super) fn sort_before_window(plan: &mut Logical, order: &[(Expr, bool)]) {
     let mut by = Vec::new();
     for (expr, desc) in order {
         let used = column_ids(expr);
-        if !expr.is_deterministic() || !used.is_subset(&available) {
+        if super::variables::varies_by_itself(expr) || !used.is_subset(&available) {
             return;
         }
         if !used.is_empty() {

@@ -1,0 +1,93 @@
+//! Strings that a client binds to `?` among exact numbers.
+//!
+//! Many drivers send decimals and long integers as strings. MySQL gives such a parameter the type of the operands beside
+//! it. As a string it would be computed as a double, and `price * ?` or `COALESCE(?, id)` would lose digits.
+
+use tidewater_expr::{Expr, build_cast};
+use tidewater_parser::ast;
+use tidewater_types::{Datum, FieldType, TypeCode, TypeFlags};
+
+use super::Binder;
+
+const PRECISION_MAX: u8 = 65;
+const SCALE_MAX: usize = 30;
+
+/// What decides the type of a string that is a number in plain notation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct NumberForm {
+    /// `None` if it is a signed integer of 64 bits.
+    scale: Option<u8>,
+    is_negative: bool,
+}
+
+impl NumberForm {
+    pub(crate) fn of(value: &Datum) -> Option<Self> {
+        let Datum::Bytes(text) = value else { return None };
+        let text = std::str::from_utf8(text).ok()?;
+        let (is_negative, digits) = text.strip_prefix('-').map_or((false, text), |digits| (true, digits));
+        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+        let is_plain = !whole.is_empty()
+            && whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit())
+            && fraction.len() <= SCALE_MAX
+            && whole.len() + fraction.len() <= PRECISION_MAX.into();
+        is_plain.then(|| Self {
+            scale: text.parse::<i64>().is_err().then_some(fraction.len() as u8),
+            is_negative,
+        })
+    }
+}
+
+impl Binder<'_> {
+    /// Converts the bound strings among some operands to numbers, if the other operands are exact numbers. A string
+    /// that is no number stays as it is.
+    pub(super) fn type_parameters<'e>(
+        &mut self,
+        operands: impl IntoIterator<Item = (&'e ast::Expr, &'e mut Expr)>,
+    ) {
+        if !self.cx.param_types.iter().any(|own| own.flags.contains(TypeFlags::UNTYPED)) {
+            return;
+        }
+        let (mut untyped, mut has_number, mut has_unsigned) = (Vec::new(), false, false);
+        for (written, operand) in operands {
+            let own = operand.field_type_ref();
+            match *written {
+                ast::Expr::Parameter(index) if self.is_untyped(index) => untyped.push((index, operand)),
+                _ if own.code == TypeCode::Null => {}
+                _ if own.is_integer() || matches!(own.code, TypeCode::NewDecimal | TypeCode::Bit) => {
+                    (has_number, has_unsigned) = (true, has_unsigned || own.is_unsigned());
+                }
+                _ => return,
+            }
+        }
+        for (index, operand) in untyped.into_iter().filter(|_| has_number) {
+            let form = self.cx.eval.params.get(index).and_then(NumberForm::of);
+            match &mut self.template {
+                Some(template) => template.require_form(index, form),
+                None => self.cacheable = false,
+            }
+            let to = match form {
+                None => continue,
+                // An unsigned operand would make a negative result an error.
+                Some(NumberForm { scale: None, is_negative }) if !(is_negative && has_unsigned) => {
+                    FieldType::int()
+                }
+                Some(NumberForm { scale, .. }) => FieldType::decimal(PRECISION_MAX, scale.unwrap_or(0)),
+            };
+            *operand = build_cast(std::mem::replace(operand, Expr::null()), to);
+        }
+    }
+
+    /// The same for the first argument of IN or BETWEEN alone. The comparison converts the others.
+    pub(super) fn type_compared_parameter(&mut self, written: &ast::Expr, args: &mut [Expr]) {
+        if matches!(*written, ast::Expr::Parameter(index) if self.is_untyped(index))
+            && args.iter().any(|arg| !arg.is_constant())
+        {
+            let typed = ast::Expr::Literal(ast::Literal::Null);
+            self.type_parameters(std::iter::once(written).chain(std::iter::repeat(&typed)).zip(args));
+        }
+    }
+
+    fn is_untyped(&self, index: usize) -> bool {
+        self.cx.param_types.get(index).is_some_and(|own| own.flags.contains(TypeFlags::UNTYPED))
+    }
+}

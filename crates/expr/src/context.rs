@@ -136,12 +136,12 @@ pub struct SavedRand(Rand);
 impl SavedRand {
     /// Copies the state.
     pub fn save(eval: &EvalContext) -> Self {
-        Self(eval.random.rand.lock().clone())
+        Self(eval.random().rand.lock().clone())
     }
 
     /// Makes RAND() repeat the numbers that it has returned since.
     pub fn restore(&self, eval: &EvalContext) {
-        eval.random.rand.lock().clone_from(&self.0);
+        eval.random().rand.lock().clone_from(&self.0);
     }
 }
 

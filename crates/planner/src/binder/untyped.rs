@@ -44,9 +44,6 @@ impl Binder<'_> {
         &mut self,
         operands: impl IntoIterator<Item = (&'e ast::Expr, &'e mut Expr)>,
     ) {
-        if !self.cx.param_types.iter().any(|own| own.flags.contains(TypeFlags::UNTYPED)) {
-            return;
-        }
         let (mut untyped, mut has_number, mut has_unsigned) = (Vec::new(), false, false);
         for (written, operand) in operands {
             let own = operand.field_type_ref();

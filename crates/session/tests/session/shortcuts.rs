@@ -255,6 +255,15 @@ impl Server {
                 self.engine_steps.load(Relaxed) < ROWS
             }
             Shortcut::ScanFilters => !self.columnar_scan("v > 890").await.contains("skipped_blocks:0"),
+            Shortcut::OwnRowsByIndex => {
+                // Each uncommitted row that is checked warns that its text is no number.
+                let sql = "BEGIN; UPDATE t SET body = 'x' WHERE id < 50;
+                    SELECT id FROM t FORCE INDEX (n) WHERE id < 50 AND body + 0 = 0 ORDER BY n LIMIT 1";
+                self.run(sql).await;
+                let is_taken = self.text("SELECT @@warning_count < 40").await == "1";
+                self.run("ROLLBACK").await;
+                is_taken
+            }
             _ => panic!("{shortcut:?} needs a test"),
         }
     }

@@ -489,8 +489,8 @@ fn reads(expression: &str, column: &CiName) -> bool {
     parse_expression(expression).is_some_and(|expr| finds(&expr, column))
 }
 
-/// What rows written before the column came hold: its DEFAULT, or for NOT NULL the type's implicit one. Returns false if
-/// that may differ from the value that a new row gets.
+/// Sets the value of the column in existing rows: its DEFAULT, or for NOT NULL the type's implicit one. Returns false
+/// if that may differ from the value that a new row gets.
 fn set_origin_default(ctx: &DefineContext<'_>, column: &mut ColumnInfo) -> Result<bool, DdlError> {
     use tidewater_catalog::DefaultValue;
     match column.default() {

@@ -238,7 +238,7 @@ fn trim_of_side(side: &[Expr]) -> &'static str {
     }
 }
 
-/// Among numbers, a parameter is a number even if the driver sends it as a string.
+/// Among numbers, a string parameter that [`Binder::type_parameters`] has not made exact is compared as a double.
 fn numeric_parameters(written: &[ast::Expr], args: &mut [Expr]) {
     let is_number =
         |own: &FieldType| own.is_integer() || matches!(own.eval_type(), EvalType::Decimal | EvalType::Real);

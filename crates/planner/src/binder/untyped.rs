@@ -1,7 +1,7 @@
 //! Strings that a client binds to `?` among exact numbers.
 //!
-//! Many drivers send decimals and long integers as strings. MySQL gives such a parameter the type of the operands beside
-//! it. As a string it would be computed as a double, and `price * ?` or `COALESCE(?, id)` would lose digits.
+//! Many drivers send decimals and long integers as strings. MySQL gives such a parameter the type of the other
+//! operands. As a string it would be computed as a double, and `price * ?` or `COALESCE(?, id)` would lose digits.
 
 use tidewater_expr::{Expr, build_cast};
 use tidewater_parser::ast;

@@ -1,7 +1,7 @@
 //! The tables on which a stored function or trigger takes only exclusive locks.
 //!
-//! MySQL opens the tables of such a routine once, in the strongest mode that any of its statements needs. A routine that
-//! reads a row and then updates it therefore never upgrades a lock, and concurrent calls wait instead of deadlocking.
+//! MySQL opens the tables of such a routine once, in the strongest mode that any of its statements needs. A routine
+//! that reads a row and then updates it thus never upgrades a lock, and concurrent calls wait instead of deadlocking.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -22,7 +22,7 @@ pub(super) struct Attempt {
     pub(super) waits: WaitWatch,
 }
 
-/// Whether any request has found its keys locked; `None` if nobody asks.
+/// Records whether a lock request was blocked. It is `None` if waits are not tracked.
 #[derive(Clone, Default)]
 pub(super) struct WaitWatch(Option<Arc<AtomicBool>>);
 

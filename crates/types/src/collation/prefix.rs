@@ -62,7 +62,7 @@ impl Collation {
 
 /// A beginning of `text` that sorts at or below the first `length` characters of every text from `text` on.
 ///
-/// As in MySQL, this does not hold for a text with so many ignorable characters that its prefix lacks letters.
+/// As in MySQL, the bound is not guaranteed for strings whose prefix contains ignorable characters.
 pub fn floor_of_prefixes(collation: Collation, text: &[u8], length: usize) -> &[u8] {
     if collation == Collation::Binary {
         return &text[..length.min(text.len())];

@@ -1,6 +1,7 @@
 //! `cargo xtask run`: from a fresh checkout to a running server.
 
 use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
 use clap::Args;
 
@@ -35,7 +36,7 @@ pub struct Options {
 /// Installs what is missing, builds the program and becomes it.
 pub fn run(options: Options) -> anyhow::Result<()> {
     let program = build(if options.release_build { "release" } else { DEFAULT_PROFILE })?;
-    let mut server = std::process::Command::new(program);
+    let mut server = Command::new(program);
     server.args(["serve", "--data", &options.data, "--host", &options.host]);
     server.args(["--port", &options.port.to_string(), "--status-port", &options.status_port.to_string()]);
     server.args(&options.more);
@@ -56,9 +57,22 @@ pub fn build(profile: &str) -> anyhow::Result<PathBuf> {
     // A release is built as `cargo build --release` builds it, so that neither makes the other begin again.
     if !is_release {
         build.envs(rocksdb::environment(rocksdb::Purpose::Server));
+        if accepts_shorter_pipeline() {
+            build.env("RUSTC_WORKSPACE_WRAPPER", command::wrapper("quick"));
+        } else {
+            eprintln!("This compiler rejects the shorter list of LLVM passes, so the build takes longer.");
+        }
     }
     command::run(build.args(["build", "--profile", profile, "--package", "tidewater"]))?;
     Ok(program)
+}
+
+/// The names of LLVM's passes may change with the version of Rust.
+fn accepts_shorter_pipeline() -> bool {
+    let mut probe = Command::new(command::wrapper("quick"));
+    probe.arg(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
+    probe.args(["-C", "opt-level=2", "--crate-type=lib", "--emit=llvm-ir=-", "-"]);
+    probe.stdin(Stdio::null()).output().is_ok_and(|output| output.status.success())
 }
 
 /// What a first build compiles, in its order: cargo names the packages, but not which of them take long.
@@ -73,4 +87,12 @@ fn explain_first_build(release: bool) {
         if release { ", with link-time optimisation at the end" } else { "" }
     );
     eprintln!("Later builds compile what has changed only.");
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_compiler_accepts_the_passes_of_the_default_build() {
+        assert!(super::accepts_shorter_pipeline(), "update xtask/wrappers/quick for this version of LLVM");
+    }
 }

@@ -139,7 +139,7 @@ fn hand_over(patience: Duration) {
         }
     });
     if let Some(turn) = TURN.get() {
-        let pause = turn.pause * 2;
+        let pause = (turn.pause * 2).min(LAST_HANDOVER_MAX);
         TURN.set(Some(Turn { leave_at: Instant::now() + pause, pause }));
     }
 }

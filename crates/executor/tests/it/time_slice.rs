@@ -99,3 +99,11 @@ async fn a_runtime_of_one_thread_is_left_as_it_is() {
     }));
     assert_eq!(result.await, 7);
 }
+
+#[test]
+fn one_turn_may_have_many_long_computations() {
+    beside(|raised| {
+        (0..200).for_each(|_| begin_long_computation());
+        assert!(raised.load(Ordering::Acquire));
+    });
+}

@@ -457,7 +457,12 @@ impl<L: Leaves> Builder<L> {
 /// The operator of a node with one child that may also run in a worker.
 fn over(ctx: &ExecContext, plan: &PhysicalPlan, child: BoxedOperator) -> Result<BoxedOperator, ExecError> {
     Ok(match plan {
-        PhysicalPlan::Selection(node) => Box::new(Selection::new(ctx, child, node.conditions.clone())),
+        PhysicalPlan::Selection(node) => {
+            let mut selection = Selection::new(ctx, child, node.conditions.clone());
+            // It holds conditions that the reader would test, had the transaction not written to the table.
+            selection.passes_on_hint = matches!(*node.child, PhysicalPlan::UnionScan(_));
+            Box::new(selection)
+        }
         PhysicalPlan::Projection(node) => Box::new(Projection::new(ctx, child, node.exprs.clone())),
         PhysicalPlan::HashAgg(node) | PhysicalPlan::StreamAgg(node) => {
             Box::new(HashAggregate::new(ctx, child, node.group_by.clone(), node.aggregates.clone())?)

@@ -22,13 +22,23 @@ pub struct Selection {
     wanted: Option<u64>,
     /// The rows of the current chunk behind the last one that was wanted.
     rest: Option<Chunk>,
+    /// Whether the child, too, is to expect only the rows of a limit.
+    pub(crate) passes_on_hint: bool,
 }
 
 impl Selection {
     /// Rows of `child` for which every condition is true (NULL is not).
     pub fn new(ctx: &ExecContext, child: BoxedOperator, conditions: Vec<Expr>) -> Selection {
         let by_row = conditions.iter().any(Expr::sets_variable);
-        Selection { ctx: ctx.clone(), child, conditions, by_row, wanted: None, rest: None }
+        Selection {
+            ctx: ctx.clone(),
+            child,
+            conditions,
+            by_row,
+            wanted: None,
+            rest: None,
+            passes_on_hint: false,
+        }
     }
 
     fn mask(&self, chunk: &Chunk) -> Result<BooleanArray, ExprError> {
@@ -77,6 +87,9 @@ impl Operator for Selection {
 
     fn expect_rows(&mut self, rows: u64) {
         self.wanted = self.conditions.iter().any(Expr::has_effect).then_some(rows);
+        if self.passes_on_hint {
+            self.child.expect_rows(rows);
+        }
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {

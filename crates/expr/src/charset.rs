@@ -86,7 +86,7 @@ pub(crate) fn is_same_text(from: Charset, to: Charset) -> bool {
         || (to == Charset::Binary && from.is_utf8())
 }
 
-fn to_binary(arg: &mut Expr) {
+pub(crate) fn to_binary(arg: &mut Expr) {
     let field_type = arg.field_type_ref();
     if field_type.is_text() && !field_type.charset().is_utf8() {
         *arg = build_cast(std::mem::replace(arg, Expr::null()), FieldType::binary_string());

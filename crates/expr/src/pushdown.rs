@@ -59,11 +59,21 @@ fn is_bound_later(expr: &Expr) -> bool {
 fn is_pushable_at(expr: &Expr, depth: usize) -> bool {
     depth <= DEPTH_MAX
         && match expr {
+            Expr::Function(call)
+                if call.function.name == "convert_tz" && !call.args[1..].iter().all(is_fixed_zone) =>
+            {
+                false
+            }
             Expr::Function(call) => {
                 call.function.is_pushable() && call.args.iter().all(|arg| is_pushable_at(arg, depth + 1))
             }
             _ => true,
         }
+}
+
+/// `SYSTEM` is the zone of the SQL node, which a store does not know.
+fn is_fixed_zone(zone: &Expr) -> bool {
+    matches!(zone, Expr::Literal { value, .. } if !value.to_text().trim_ascii().eq_ignore_ascii_case(b"SYSTEM"))
 }
 
 /// Whether a store may evaluate the aggregate's partial part.

@@ -7,7 +7,7 @@ use foldhash::HashMap;
 use foldhash::fast::FixedState;
 use tidewater_expr::{EvalContext, Expr, build_function};
 use tidewater_plan::SortItem;
-use tidewater_types::{Datum, FieldType, deeper};
+use tidewater_types::{Datum, EvalType, FieldType, TypeFlags, deeper};
 
 use crate::PlanError;
 use crate::equality::is_same_constant;
@@ -184,6 +184,48 @@ pub(crate) fn never_fails(expr: &Expr) -> bool {
         _ => false,
     }
 }
+
+/// Whether a condition may be tested on rows that an earlier condition rejects, or that the transaction has replaced.
+///
+/// Unlike [`never_fails`], this excludes only what commonly fails for stored values, because a condition that is tested
+/// late makes a statement read and lock more rows.
+pub(crate) fn is_safe_on_any_row(condition: &Expr) -> bool {
+    let has_column = |expr: &Expr| expr.contains(&|part| matches!(part, Expr::Column(_)));
+    !condition.contains(&|part| rejects_some_values(part) && has_column(part))
+}
+
+/// Whether the outermost function parses text, divides by a variable, or computes near the limits of its type.
+fn rejects_some_values(expr: &Expr) -> bool {
+    let is_text = |expr: &Expr| expr.field_type_ref().eval_type() == EvalType::String;
+    let is_json = |expr: &Expr| expr.field_type_ref().eval_type() == EvalType::Json;
+    match as_call(expr) {
+        Some(("cast" | "cast_compared", [from, ..])) => (is_text(from) || is_json(from)) && !is_text(expr),
+        Some(("minus", _)) => expr.field_type_ref().flags.contains(TypeFlags::UNSIGNED),
+        Some(("div" | "intdiv" | "mod", [_, divisor])) => !is_constant(divisor),
+        Some(("json_valid" | "json_quote" | "json_unquote", _)) => false,
+        Some((name, args)) if name.starts_with("json_") => args.first().is_some_and(is_text),
+        Some((name, _)) => PARTIAL_FUNCTIONS.contains(&name),
+        None => false,
+    }
+}
+
+/// Functions that fail or warn for much of what their argument types admit.
+const PARTIAL_FUNCTIONS: &[&str] = &[
+    "bin_to_uuid",
+    "convert_json",
+    "exp",
+    "inet6_aton",
+    "inet_aton",
+    "ln",
+    "log",
+    "log10",
+    "log2",
+    "pow",
+    "str_to_date",
+    "uncompress",
+    "unhex",
+    "uuid_to_bin",
+];
 
 /// An integer constant.
 pub(crate) fn int_literal(value: i64) -> Expr {

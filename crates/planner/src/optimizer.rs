@@ -355,11 +355,21 @@ impl<'a> Optimizer<'a> {
     /// Filters, on the store where possible.
     pub(crate) fn select<'c>(
         &mut self,
-        mut task: Task,
+        task: Task,
         conditions: impl IntoIterator<Item = &'c Expr>,
         rows: f64,
     ) -> Result<Task, PlanError> {
-        let conditions: Vec<&Expr> = conditions.into_iter().collect();
+        self.select_from_store(task, conditions.into_iter().collect(), rows, false)
+    }
+
+    /// Like [`Self::select`]. If the table `is_dirty`, the store still has rows that the transaction has replaced.
+    pub(crate) fn select_from_store(
+        &mut self,
+        mut task: Task,
+        conditions: Vec<&Expr>,
+        rows: f64,
+        is_dirty: bool,
+    ) -> Result<Task, PlanError> {
         if conditions.is_empty() {
             return Ok(task);
         }
@@ -377,7 +387,8 @@ impl<'a> Optimizer<'a> {
         for condition in conditions {
             let on_store = matches!(&task.node, Node::Reader(reader) if reader.takes_filters())
                 && self.vars.cop_push_down
-                && self.can_push(condition);
+                && self.can_push(condition)
+                && ((kept.is_empty() && !is_dirty) || crate::expr_tools::is_safe_on_any_row(condition));
             if on_store { pushed.push(condition.clone()) } else { kept.push(condition.clone()) }
         }
         if let (false, Node::Reader(reader)) = (pushed.is_empty(), &mut task.node) {

@@ -324,7 +324,11 @@ fn prepare_args(function: AggregateFunction, args: Vec<Expr>, ctx: &EvalContext)
             .map(|arg| build_cast(cast_to(arg, EvalType::Int, ctx), FieldType::uint()))
             .collect(),
         AggregateFunction::GroupConcat => {
-            args.into_iter().map(|arg| cast_to(arg, EvalType::String, ctx)).collect()
+            let mut args: Vec<_> = args.into_iter().map(|arg| cast_to(arg, EvalType::String, ctx)).collect();
+            if args.iter().any(|arg| arg.field_type_ref().is_binary_string()) {
+                args.iter_mut().for_each(crate::charset::to_binary);
+            }
+            args
         }
         AggregateFunction::JsonArrayAgg => args.into_iter().map(to_json).collect(),
         AggregateFunction::JsonObjectAgg => {

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use arrow::array::{Array, ArrayRef, AsArray};
 use tidewater_chunk::{ColumnBuilder, datum_at};
-use tidewater_types::{Datum, FieldType};
+use tidewater_types::{Charset, Datum, FieldType};
 
 use super::{AggregateCall, AggregateMode, Aggregator};
 use crate::context::EvalContext;
@@ -46,12 +46,12 @@ struct Concat {
 impl Concat {
     /// Before a group grows, it drops the rows behind the one at which its text is cut.
     fn push(&mut self, group: usize, row: Row) {
-        let rows = &mut self.groups[group];
+        let (rows, charset) = (&mut self.groups[group], self.field_type.charset());
         let cut = |rows: &[Row]| {
-            let mut length = 0;
+            let (mut length, separator) = (0, encoded_length(&self.separator, charset));
             rows.iter().position(|(_, text)| {
-                length += text.len() + self.separator.len();
-                length - self.separator.len() > self.limit
+                length += encoded_length(text, charset) + separator;
+                length - separator > self.limit
             })
         };
         if rows.len() == rows.capacity() && cut(rows).is_some() {
@@ -67,6 +67,25 @@ impl Concat {
         self.bytes += row_bytes(&row);
         rows.push(row);
     }
+}
+
+/// Text is UTF-8 here, but the limit counts the bytes in its own character set.
+fn encoded_length(text: &[u8], charset: Charset) -> usize {
+    if charset.is_utf8() { text.len() } else { charset.encode(text).len() }
+}
+
+/// The length of the whole characters at the start of `text` that fit into `limit` bytes.
+fn fitting_length(text: &[u8], charset: Charset, limit: usize) -> usize {
+    if charset == Charset::Binary {
+        return limit;
+    }
+    let mut length = 0;
+    let characters = text.chunk_by(|_, next| next & 0xc0 == 0x80);
+    let fitting = characters.take_while(|character| {
+        length += encoded_length(character, charset);
+        length <= limit
+    });
+    fitting.map(<[u8]>::len).sum()
 }
 
 /// Among rows with equal keys, MySQL lists the later one first.
@@ -118,24 +137,21 @@ impl Aggregator for Concat {
                 continue;
             }
             sort(&mut rows, &self.order);
-            let mut text = Vec::new();
+            let (mut text, mut length, charset) = (Vec::new(), 0, self.field_type.charset());
             for (i, (_, part)) in rows.iter().enumerate() {
+                let start = text.len();
                 if i > 0 {
                     text.extend_from_slice(&self.separator);
                 }
                 text.extend_from_slice(part);
                 self.rows += 1;
-                if text.len() > self.limit {
+                length += encoded_length(&text[start..], charset);
+                if length > self.limit {
                     break;
                 }
             }
-            if text.len() > self.limit {
-                // A character is not cut in two.
-                let mut end = self.limit;
-                while end > 0 && (text[end] as i8) < -0x40 {
-                    end -= 1;
-                }
-                text.truncate(end);
+            if length > self.limit {
+                text.truncate(fitting_length(&text, charset, self.limit));
                 let cut = tidewater_types::SqlError::with(
                     tidewater_types::ErrorCode::CutValueGroupConcat,
                     &[&self.rows],

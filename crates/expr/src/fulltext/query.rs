@@ -126,7 +126,10 @@ impl Search {
                 for (term, positions) in self.terms.iter().zip(&mut document.positions) {
                     let cut =
                         term.is_prefix.then(|| word.char_indices().nth(term.word.chars().count())).flatten();
-                    if cut.map_or(key == term.key, |(end, _)| self.key(&word[..end]) == term.key)
+                    // A collation may expand a character, as it does `ß` to `ss`.
+                    let is_expanded = term.is_prefix && key.starts_with(&term.key);
+                    if (is_expanded
+                        || cut.map_or(key == term.key, |(end, _)| self.key(&word[..end]) == term.key))
                         && self.tokenizer.is_indexed(word)
                     {
                         positions.push(document.keys.len());
@@ -194,12 +197,15 @@ impl Search {
 
     /// The clauses up to the parenthesis that closes them. Signs that fit nowhere only separate words.
     fn group(&mut self, rest: &mut &str, depth: usize) -> Result<Vec<Clause>, ExprError> {
-        let (mut clauses, mut operator) = (Vec::new(), ' ');
+        let (mut clauses, mut operator, mut is_within_token) = (Vec::new(), ' ', false);
         while let Some(first) = rest.chars().next() {
             let word;
             (word, *rest) = rest.split_at(
                 rest.find(|letter| !is_in_word(letter)).unwrap_or(rest.len()).max(first.len_utf8()),
             );
+            if is_within_token && matches!(first, '(' | '"') {
+                operator = ' ';
+            }
             let pattern = match first {
                 '(' if depth == NESTING_MAX => return Err(refused("searches that are nested this deeply")),
                 '(' => {
@@ -208,17 +214,28 @@ impl Search {
                 ')' if depth > 0 => break,
                 '"' if rest.contains('"') => self.quoted(rest)?,
                 '+' | '-' | '<' | '>' | '~' => {
-                    operator = first;
+                    (operator, is_within_token) = (first, false);
                     continue;
                 }
-                _ if !is_in_word(first) => continue,
+                _ if !is_in_word(first) => {
+                    if first.is_whitespace() && std::mem::take(&mut is_within_token) {
+                        operator = ' ';
+                    }
+                    continue;
+                }
+                _ if is_within_token && rest.starts_with('*') && !self.tokenizer.is_indexed(word) => None,
                 _ if rest.starts_with('*') && self.tokenizer.words(word).len() <= 1 => {
                     Some(Pattern::Term(self.term(word, true)?))
                 }
                 _ => self.phrase(word, None)?,
             };
             clauses.extend(pattern.map(|pattern| Clause { operator, pattern }));
-            operator = ' ';
+            // The operator applies to each word of a token such as `example.com`.
+            let ends_token = |next: char| next.is_whitespace() || "\"*()+-<>~@".contains(next);
+            if !is_in_word(first) || rest.starts_with(ends_token) {
+                operator = ' ';
+            }
+            is_within_token = operator != ' ';
         }
         Ok(clauses)
     }

@@ -126,3 +126,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_system_time_zone_is_not_left_to_a_store() {
+    let is_pushed = |zone: &str| {
+        let text = |text: &str| Expr::Literal { value: text.into(), field_type: FieldType::string() };
+        let time = Expr::Parameter { index: 0, field_type: FieldType::datetime(0) };
+        let call =
+            build_function("convert_tz", vec![time, text(zone), text("+00:00")], &EvalContext::default());
+        pushdown::can_push_down_bound(&call.unwrap())
+    };
+    assert!(is_pushed("+09:00") && !is_pushed("system"));
+}

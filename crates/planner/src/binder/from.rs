@@ -207,7 +207,9 @@ impl Binder<'_> {
         let qualifiers = path.len();
         for column in &info.columns {
             let public = column.state == SchemaState::Public && !column.hidden;
-            let is_written = self.writing && column.state.is_writable();
+            // The writer computes the keys of expression indexes itself, by rules under which they do not fail.
+            let is_key = column.hidden && column.is_virtual_generated();
+            let is_written = self.writing && column.state.is_writable() && !is_key;
             if !public && !is_written {
                 continue;
             }

@@ -84,20 +84,32 @@ impl Binder<'_> {
 }
 
 impl Binder<'_> {
-    /// The type of a column: integers have their own ranges.
+    /// The type of a column, which has the limits and the padding of a stored column, not those of a CAST.
     fn column_type(&self, data_type: &ast::DataType) -> Result<FieldType, PlanError> {
         use ast::TypeName as T;
-        let code = match data_type.name {
-            T::Bool | T::TinyInt => TypeCode::Tiny,
-            T::SmallInt => TypeCode::Short,
-            T::MediumInt => TypeCode::Int24,
-            T::Int => TypeCode::Long,
-            // CAST would pad the value.
-            T::VarBinary => return Ok(FieldType { code: TypeCode::VarString, ..self.cast_type(data_type)? }),
-            _ => return self.cast_type(data_type),
+        let cast = self.cast_type(data_type)?;
+        let mut own = match (data_type.name, data_type.length.zip(data_type.scale)) {
+            (T::Bool | T::TinyInt, _) => FieldType::new(TypeCode::Tiny),
+            (T::SmallInt, _) => FieldType::new(TypeCode::Short),
+            (T::MediumInt, _) => FieldType::new(TypeCode::Int24),
+            (T::Int, _) => FieldType::new(TypeCode::Long),
+            (T::Float | T::Double, Some((digits, scale))) => {
+                let real = if data_type.name == T::Float { FieldType::float() } else { cast };
+                FieldType { length: digits.min(255) as i32, decimals: scale.min(30) as i32, ..real }
+            }
+            (T::Timestamp, _) => FieldType { code: TypeCode::Timestamp, ..cast },
+            (T::Char | T::Binary, _) if data_type.length.is_none() => {
+                FieldType { code: TypeCode::String, length: 1, ..cast }
+            }
+            (T::Char, _) => FieldType { code: TypeCode::String, ..cast },
+            (T::VarBinary, _) => FieldType { code: TypeCode::VarString, ..cast },
+            (T::TinyText | T::TinyBlob, _) => FieldType { code: TypeCode::TinyBlob, length: 0xff, ..cast },
+            _ => cast,
         };
-        let flags = if data_type.unsigned { TypeFlags::UNSIGNED } else { TypeFlags::empty() };
-        Ok(FieldType::new(code).with_flags(flags))
+        if data_type.unsigned {
+            own.flags.insert(TypeFlags::UNSIGNED);
+        }
+        Ok(own)
     }
 }
 

@@ -554,7 +554,18 @@ fn having_scope(scope: &Scope, selected: &[&Expr], grouping: Option<&Grouping>) 
             || grouping
                 .is_some_and(|grouping| grouping.determines(&column.column) || grouping.has_key(column))
     };
-    Scope { columns: scope.columns.iter().filter(is_visible).cloned().collect() }
+    let mut visible = Scope { columns: scope.columns.iter().filter(is_visible).cloned().collect() };
+    // The name of a USING column means the side that is selected.
+    let is_selected = |column: &ScopeColumn| selected.iter().any(|expr| column.is_value(expr));
+    for at in 0..visible.columns.len() {
+        let column = &visible.columns[at];
+        let is_rival =
+            |other: &ScopeColumn| !other.coalesced && other.name.eq_ignore_ascii_case(&column.name);
+        if column.coalesced && is_selected(column) && !visible.columns.iter().any(is_rival) {
+            visible.columns[at].coalesced = false;
+        }
+    }
+    visible
 }
 
 pub(super) fn find_names<'e>(expr: &'e ast::Expr, names: &mut Vec<&'e ast::ColumnName>) {

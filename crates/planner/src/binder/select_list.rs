@@ -329,12 +329,18 @@ pub(super) fn names_of(
 /// ``ORDER BY `COUNT(*)` ``.
 pub(super) fn position_meant(key: &ast::Expr, items: &[Item<'_>], scope: &Scope) -> Option<i64> {
     let ast::Expr::Column(name) = key else { return position_of(key) };
-    if name.table.is_some() || matches!(scope.resolve(name, ""), Ok(Some(_))) {
+    if name.table.is_some() {
         return None;
     }
     let named = || (1..).zip(items).filter(|(_, item)| name.name.eq_ignore_case(&item.name));
 
     let (position, first) = named().find(|(_, item)| item.has_alias).or_else(|| named().next())?;
+    // After USING, FROM knows only one side by this name, and the select list may show the other.
+    let is_shown = |column: &ScopeColumn| Some(column.column.unique_id) == first.column_id(scope);
+    let shows_other_side = !first.has_alias && scope.columns.iter().any(|own| own.coalesced && is_shown(own));
+    if !shows_other_side && matches!(scope.resolve(name, ""), Ok(Some(_))) {
+        return None;
+    }
     (first.has_alias || named().all(|(_, item)| item.column_id(scope) == first.column_id(scope)))
         .then_some(position)
 }

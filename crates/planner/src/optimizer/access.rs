@@ -19,7 +19,7 @@ use super::{Optimizer, Required, base, bind_all, cost, handle_positions};
 use crate::PlanError;
 use crate::cost_factors::{Priced, ScanCost};
 use crate::equality::matches_one_value;
-use crate::expr_tools::covered_by;
+use crate::expr_tools::{covered_by, is_safe_on_any_row};
 use crate::logical::{DataSource, place_scan_columns};
 use crate::ranges::Ranges;
 
@@ -205,7 +205,7 @@ impl Optimizer<'_> {
             }
             Some(index) => {
                 let index_columns = index_columns(source, path);
-                let covers = only_counts || covers(source, path, &columns);
+                let covers = (only_counts && !repeats_rows(index)) || covers(source, path, &columns);
                 let width = 12.0 + 10.0 * index.columns.len() as f64;
                 let scan_cost = cost_of_scan(width) * self.factor(Priced::IndexScan);
                 if covers {
@@ -258,7 +258,7 @@ impl Optimizer<'_> {
         }
         let task = Task::reader(reader, cost);
         let rows = wanted.map_or(rows, |wanted| rows.min(wanted));
-        let task = self.select(task, filters, rows)?;
+        let task = self.select_from_store(task, filters, rows, source.dirty)?;
         Ok(Some(if source.dirty { self.union_scan(source, path, task, order)? } else { task }))
     }
 
@@ -287,7 +287,16 @@ impl Optimizer<'_> {
     fn is_early(&self, source: &DataSource, path: &Path) -> impl Fn(&Expr) -> bool {
         let ids: BTreeSet<u64> =
             index_columns_full(source, path).iter().map(|(_, column)| column.unique_id).collect();
-        move |filter| covered_by(filter, &ids) && self.can_push(filter)
+        // Within a range, MySQL also tests the entries first.
+        let is_in_turn = move |filter: &Expr| {
+            let is_in_range = path.is_restricted || matches!(path.ranges, Ranges::Lookup { .. });
+            !source.dirty && (is_in_range || source.conditions.first() == Some(filter))
+        };
+        move |filter| {
+            covered_by(filter, &ids)
+                && self.can_push(filter)
+                && (is_in_turn(filter) || is_safe_on_any_row(filter))
+        }
     }
 
     /// The filters of a path that its reader has not checked.
@@ -429,7 +438,8 @@ impl Optimizer<'_> {
                 .chain(key.chain(ids.iter().copied()).filter(|id| !wanted.contains(id)));
             all.filter_map(|id| schema.iter().position(|column| column.unique_id == id)).collect()
         });
-        let conditions = bind_all(source.conditions.clone(), &schema);
+        let mut conditions = bind_all(source.conditions.clone(), &schema);
+        conditions.retain(|condition| !above.contains(condition));
         let node = UnionScan {
             base: base(rows, schema.clone()),
             child: Arc::new(child),
@@ -567,18 +577,24 @@ pub(crate) fn index_columns(source: &DataSource, path: &Path) -> Vec<(ScanColumn
     columns
 }
 
+/// Whether a row may have several entries. Only a lookup returns it once.
+fn repeats_rows(index: &tidewater_catalog::IndexInfo) -> bool {
+    index.multi_valued || index.spatial || index.fulltext.is_some()
+}
+
 /// Whether the index alone has the values of these columns.
 pub(crate) fn covers(source: &DataSource, path: &Path, columns: &[(ScanColumn, ColumnRef)]) -> bool {
     let Some(index) = &path.index else { return true };
     let info = &source.table.info;
     let given = index_columns(source, path);
-    columns.iter().all(|(wanted, _)| {
-        given.iter().any(|(own, _)| own == wanted)
-            && match wanted {
-                ScanColumn::Column(offset) => info.entries_keep(index, &info.columns[*offset]),
-                ScanColumn::RowId | ScanColumn::Partition => true,
-            }
-    })
+    !repeats_rows(index)
+        && columns.iter().all(|(wanted, _)| {
+            given.iter().any(|(own, _)| own == wanted)
+                && match wanted {
+                    ScanColumn::Column(offset) => info.entries_keep(index, &info.columns[*offset]),
+                    ScanColumn::RowId | ScanColumn::Partition => true,
+                }
+        })
 }
 
 /// The columns whose whole values an index keeps.

@@ -308,7 +308,7 @@ impl Optimizer<'_> {
         let filters = self.late_filters(source, path, &reader);
         let share = crate::estimate::source_selectivity(source, &source.conditions, &self.estimator);
         let task = Task::reader(reader, total + cost::REQUEST);
-        let task = self.select(task, filters, path.rows * share)?;
+        let task = self.select_from_store(task, filters, path.rows * share, source.dirty)?;
         // Written rows come whatever their keys; the join compares these.
         if source.dirty { self.union_scan(source, path, task, None) } else { Ok(task) }
     }

@@ -75,7 +75,7 @@ impl Optimizer<'_> {
         let cost = cost::column_scan(path.rows * source.share_read(), path.range_count, reader.width);
         let task = Task::reader(reader, cost * self.factor(Priced::ColumnScan));
         let rows = source_selectivity(source, &source.conditions, &self.estimator) * source.stats.row_count;
-        let task = self.select(task, path.filters(source), rows)?;
+        let task = self.select_from_store(task, path.filters(source).collect(), rows, source.dirty)?;
         let task = if source.dirty { self.union_scan(source, &path, task, None)? } else { task };
         if keep_order { Ok(task) } else { self.enforce(task, required) }
     }

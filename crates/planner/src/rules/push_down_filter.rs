@@ -17,8 +17,8 @@ use super::{RuleContext, empty};
 use crate::PlanError;
 use crate::equality::{compares_as_grouped, equal_columns, keeps_groups_whole};
 use crate::expr_tools::{
-    ExprSet, as_call, conjunction, covered_by, disjunction, distinct, is_constant, same, split_and,
-    substitute, truth,
+    ExprSet, as_call, conjunction, covered_by, disjunction, distinct, is_constant, is_safe_on_any_row, same,
+    split_and, substitute, truth,
 };
 use crate::logical::{Join, Logical};
 
@@ -123,8 +123,15 @@ fn push_here(plan: Logical, conditions: Vec<Expr>, ctx: &EvalContext) -> Result<
         }
         Logical::Generate(mut generate) => {
             let input = generate.child.column_ids();
+            // A stored function in an earlier condition may be the guard of a later one.
+            let mut is_guarded = false;
             let (down, stay): (Vec<_>, Vec<_>) = conditions.into_iter().partition(|condition| {
-                covered_by(condition, &input) && condition.is_deterministic() && !is_constant(condition)
+                let is_covered = covered_by(condition, &input);
+                is_guarded |= !is_covered && generate.is_call();
+                is_covered
+                    && condition.is_deterministic()
+                    && !is_constant(condition)
+                    && (!is_guarded || is_safe_on_any_row(condition))
             });
             generate.child = push(generate.child, down, ctx)?;
             Logical::Generate(generate).filtered(stay)

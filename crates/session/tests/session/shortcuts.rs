@@ -256,9 +256,9 @@ impl Server {
             }
             Shortcut::ScanFilters => !self.columnar_scan("v > 890").await.contains("skipped_blocks:0"),
             Shortcut::OwnRowsByIndex => {
-                // Each uncommitted row that is checked warns that its text is no number.
-                let sql = "BEGIN; UPDATE t SET body = 'x' WHERE id < 50;
-                    SELECT id FROM t FORCE INDEX (n) WHERE id < 50 AND body + 0 = 0 ORDER BY n LIMIT 1";
+                // Each uncommitted row that is checked warns that the result is too long.
+                let sql = "BEGIN; UPDATE t SET body = 'x' WHERE id < 50; SELECT id FROM t FORCE INDEX (n)
+                    WHERE id < 50 AND REPEAT(body, IF(body = 'x', 1 << 30, 0)) IS NULL ORDER BY n LIMIT 1";
                 self.run(sql).await;
                 let is_taken = self.text("SELECT @@warning_count < 40").await == "1";
                 self.run("ROLLBACK").await;

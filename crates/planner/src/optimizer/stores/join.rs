@@ -3,8 +3,9 @@
 //! A task can decide that a row has no match only if it sees all possible matches. So only an input whose rows are
 //! never returned on their own is broadcast, and null-aware keys, whose NULL concerns every row, are never hashed.
 
-use tidewater_expr::Expr;
+use tidewater_expr::{Expr, build_cast};
 use tidewater_plan::{BuildSide, ExchangeType, JoinKey, JoinKind};
+use tidewater_types::{FieldType, TypeCode};
 
 use super::exchange::is_hashable;
 use super::{Layout, Placement};
@@ -140,8 +141,13 @@ fn strategies(kind: JoinKind, keys: &[JoinKey], inputs: &[HashedInput; 2]) -> Ve
 fn hashed_pair(key: &JoinKey) -> Option<[Expr; 2]> {
     let sides = [&key.left, &key.right];
     let is_alike = key.left.field_type_ref().eval_type() == key.right.field_type_ref().eval_type();
-    (is_alike && sides.into_iter().all(is_hashable))
-        .then(|| sides.map(|own| in_collation(own.clone(), key.collation)))
+    // Beside another type, a TIMESTAMP matches by its local time, which a repeated hour has twice.
+    let is_timestamp = |own: &Expr| own.field_type_ref().code == TypeCode::Timestamp;
+    let hashed = |own: &Expr| match is_timestamp(own) && !sides.into_iter().all(is_timestamp) {
+        true => build_cast(own.clone(), FieldType::datetime(own.field_type_ref().fsp())),
+        false => in_collation(own.clone(), key.collation),
+    };
+    (is_alike && sides.into_iter().all(is_hashable)).then(|| sides.map(hashed))
 }
 
 /// Keeps only the preferred strategies if there are any, and returns whether there are.
@@ -149,4 +155,25 @@ fn prefer(strategies: &mut Vec<Strategy>, is_preferred: impl Fn(&Strategy) -> bo
     let found = strategies.iter().any(&is_preferred);
     strategies.retain(|own| !found || is_preferred(own));
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use tidewater_expr::ColumnRef;
+    use tidewater_types::Collation;
+
+    use super::*;
+
+    #[test]
+    fn a_timestamp_is_hashed_as_an_instant_only_beside_another() {
+        let column = |code| {
+            let field_type = FieldType { code, ..FieldType::datetime(0) };
+            Expr::Column(ColumnRef { unique_id: 1, index: 0, field_type, name: "c".into() })
+        };
+        for other in [TypeCode::Timestamp, TypeCode::DateTime] {
+            let (left, right) = (column(TypeCode::Timestamp), column(other));
+            let key = JoinKey { left, right, collation: Collation::Binary, null_safe: false };
+            assert_eq!(hashed_pair(&key).unwrap().map(|side| side.field_type_ref().code), [other; 2]);
+        }
+    }
 }

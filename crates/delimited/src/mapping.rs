@@ -1,8 +1,11 @@
 //! The INSERT that a line of a file stands for. Fields for columns are its parameters; fields for user variables are
 //! assigned to these.
 
+use std::borrow::Cow;
+
 use tidewater_catalog::TableInfo;
 use tidewater_expr::EvalContext;
+use tidewater_expr::internal::current_timestamp;
 use tidewater_parser::ast::{self, ColumnName, Expr, LoadConflict, LoadData, LoadTarget};
 use tidewater_types::{Collation, Datum, ErrorCode, FieldType, SqlError, TypeCode, deeper};
 
@@ -17,19 +20,40 @@ pub struct LineMapping {
     pub fields: usize,
     /// Whether values go to columns as they are, without any expression.
     pub plain: bool,
+    /// The places and types of the fields for `TIMESTAMP NOT NULL` columns.
+    timestamps: Vec<(usize, FieldType)>,
 }
 
 impl LineMapping {
     /// Creates the mapping of a statement. `collation` is that of the database.
     pub fn new(load: &LoadData, table: &TableInfo, collation: Collation) -> Self {
         let (targets, _) = targets(load, table);
+        let timestamp = |(place, target): (usize, &LoadTarget)| {
+            let LoadTarget::Column(column) = target else { return None };
+            let own = &table.public_column(&column.name)?.field_type;
+            (own.code == TypeCode::Timestamp && own.is_not_null()).then(|| (place, own.clone()))
+        };
         Self {
+            timestamps: targets.iter().enumerate().filter_map(timestamp).collect(),
             statement: insert_of(load, &targets),
             variables: LineVariables::new(&targets, collation),
             fields: targets.len(),
             plain: load.assignments.is_empty()
                 && targets.iter().all(|target| matches!(target, LoadTarget::Column(_))),
         }
+    }
+
+    /// Replaces NULL with the current time in the fields for `TIMESTAMP NOT NULL` columns.
+    #[doc(hidden)]
+    pub fn with_timestamps<'f>(&self, fields: &'f [Datum], eval: &EvalContext) -> Cow<'f, [Datum]> {
+        let mut fields = Cow::Borrowed(fields);
+        for (place, own) in &self.timestamps {
+            if fields.get(*place).is_some_and(Datum::is_null) {
+                fields.to_mut()[*place] =
+                    Datum::Bytes(current_timestamp(eval, own).format(own.fsp()).into_bytes());
+            }
+        }
+        fields
     }
 
     /// Reports a line with too few or too many fields: as an error in strict mode without IGNORE, else as a warning.

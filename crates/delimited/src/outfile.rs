@@ -51,7 +51,7 @@ impl Outfile {
                     .iter()
                     .zip(types)
                     .filter(|(value, _)| !value.is_null())
-                    .for_each(|(value, field_type)| write_datum(value, field_type, &mut line)),
+                    .for_each(|(value, field_type)| line.extend(encoded(value, field_type, None).0)),
             }
             self.file.write(&line)?;
             line.clear();
@@ -89,7 +89,8 @@ struct LineForm {
     escape: Option<u8>,
     line_start: Vec<u8>,
     line_end: Vec<u8>,
-    charset: Charset,
+    /// Without one, each value keeps its own.
+    charset: Option<Charset>,
 }
 
 impl LineForm {
@@ -104,17 +105,20 @@ impl LineForm {
                 ));
             }
         }
-        let form = Self {
+        let mut form = Self {
             field_end: bytes(&fields.terminated, "\t"),
             enclosed: fields.enclosed.as_ref().and_then(|text| text.bytes().next()),
             optionally: fields.optionally,
             escape: bytes(&fields.escaped, "\\").first().copied(),
             line_start: bytes(&lines.starting, ""),
             line_end: bytes(&lines.terminated, "\n"),
-            charset: charset.map_or(Ok(Charset::Utf8mb4), charset_of_file)?,
+            charset: charset.map(charset_of_file).transpose()?.filter(|charset| *charset != Charset::Binary),
         };
         if form.field_end.is_empty() && form.enclosed.is_none() {
             return Err(unsupported("fixed-size INTO OUTFILE"));
+        }
+        if form.line_end.is_empty() {
+            form.line_end.clone_from(&form.field_end);
         }
         Ok(form)
     }
@@ -135,11 +139,7 @@ impl LineForm {
     }
 
     fn write_value(&self, value: &Datum, field_type: &FieldType, line: &mut Vec<u8>) {
-        let mut text = Vec::new();
-        write_datum(value, field_type, &mut text);
-        if !field_type.is_binary_string() {
-            text = self.charset.encode(&text).into_owned();
-        }
+        let (text, charset) = encoded(value, field_type, self.charset);
         let is_number = matches!(
             value,
             Datum::Int(_) | Datum::UInt(_) | Datum::Float(_) | Datum::Double(_) | Datum::Decimal(_)
@@ -150,7 +150,12 @@ impl LineForm {
         line.extend(enclosed);
         // What begins the end of a field matters only where no character encloses it.
         let ends_field = enclosed.or_else(|| self.field_end.first().copied());
-        for byte in text {
+        let mut rest = &text[..];
+        while let Some(&byte) = rest.first() {
+            // The second byte of such a character may look like a backslash, and LOAD DATA does not take it for one.
+            let is_long = !byte.is_ascii() && !charset.is_utf8() && !charset.is_wide();
+            let code;
+            (code, rest) = rest.split_at(if is_long { charset.code_length(rest) } else { 1 });
             let means_something = byte == 0
                 || Some(byte) == self.escape
                 || Some(byte) == ends_field
@@ -159,9 +164,18 @@ impl LineForm {
                 Some(escape) => line.extend([escape, if byte == 0 { b'0' } else { byte }]),
                 None => line.push(byte),
             }
+            line.extend_from_slice(&code[1..]);
         }
         line.extend(enclosed);
     }
+}
+
+/// Returns the bytes of a value and their character set, which is `wanted` for all but binary strings.
+fn encoded(value: &Datum, field_type: &FieldType, wanted: Option<Charset>) -> (Vec<u8>, Charset) {
+    let mut text = Vec::new();
+    write_datum(value, field_type, &mut text);
+    let charset = wanted.filter(|_| !field_type.is_binary_string()).unwrap_or(field_type.charset());
+    (charset.encode(&text).into_owned(), charset)
 }
 
 /// A file that is removed again unless it is finished.

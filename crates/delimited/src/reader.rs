@@ -3,7 +3,7 @@
 use tidewater_catalog::TableInfo;
 use tidewater_parser::ast::{LoadData, LoadTarget};
 use tidewater_statement::error::unsupported;
-use tidewater_types::{Datum, SqlError, Warnings};
+use tidewater_types::{Charset, Datum, SqlError, Warnings};
 
 use crate::decoder::{Decoder, charset_of_file};
 use crate::first_look::{LOOK_BYTES, look};
@@ -17,6 +17,8 @@ pub struct LineReader {
     generated: GeneratedFields,
     /// The expected number of fields, including those of generated columns.
     width: usize,
+    /// A binary file has each field in the character set of its column. These are the fields that are not UTF-8.
+    own_charsets: Vec<(usize, Charset)>,
     /// Decoded bytes, of which those before `position` have been returned.
     buffer: Vec<u8>,
     position: usize,
@@ -41,7 +43,13 @@ impl LineReader {
             }
             LoadTarget::Variable(_) => false,
         };
+        let own_charset = |(place, target): (usize, &LoadTarget)| {
+            let LoadTarget::Column(column) = target else { return None };
+            let own = table.public_column(&column.name)?.field_type.charset();
+            (charset == Charset::Binary && !own.is_utf8()).then_some((place, own))
+        };
         Ok(Self {
+            own_charsets: targets.iter().enumerate().filter_map(own_charset).collect(),
             decoder: Decoder::new(charset, format.escape(), targets.iter().map(is_binary).collect()),
             format,
             width: targets.len() + generated.count(),
@@ -106,6 +114,15 @@ impl LineReader {
         self.position += used;
         self.generated.remove_from(&mut fields);
         self.decoder.finish_fields(&mut fields);
+        for (place, charset) in &self.own_charsets {
+            if let Some(Datum::Bytes(field)) = fields.get_mut(*place) {
+                *field = match charset.decode(field) {
+                    Ok(text) => text.into_owned(),
+                    // The assignment reports the invalid byte.
+                    Err(valid) => [&charset.decode_lossy(&field[..valid])[..], &[0xff]].concat(),
+                };
+            }
+        }
         Some((fields, used))
     }
 }

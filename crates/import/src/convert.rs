@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tidewater_catalog::{ColumnInfo, InfoSchema, TableInfo};
+use tidewater_ddl::internal::default_inputs;
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_parser::ast::{self, Import, LoadTarget, ObjectName};
 use tidewater_planner::{InsertSource, PhysicalPlan, WriteTable};
@@ -39,6 +40,8 @@ pub(crate) struct Converter {
     offsets: Vec<Option<usize>>,
     assignments: Vec<(usize, Option<Expr>)>,
     types: Vec<FieldType>,
+    /// By column, whether its default reads other columns.
+    reads_row: Vec<bool>,
     /// By column, the times and JSON documents that it has altered. Other conversions have notes of their own.
     rounded: Vec<AtomicU64>,
 }
@@ -89,6 +92,7 @@ impl Converter {
             offsets,
             assignments: insert.columns.iter().copied().zip(values[0].clone()).collect(),
             types: info.columns.iter().map(|column| column.field_type.clone()).collect(),
+            reads_row: info.columns.iter().map(|column| !default_inputs(column).is_empty()).collect(),
             rounded: info.columns.iter().map(|_| AtomicU64::new(0)).collect(),
         })
     }
@@ -130,12 +134,14 @@ impl Converter {
         layout: &'a Layout,
         batch: &'a Batch,
     ) -> Result<impl ExactSizeIterator<Item = Row>, SqlError> {
+        let defaulted = self.defaulted(layout)?;
         let mut builder = RowBuilder {
             converter: self,
             layout,
             maker: self.row_maker().0,
             eval: self.eval.clone(),
-            defaulted: self.defaulted(layout)?,
+            has_final_default: vec![false; defaulted.len()],
+            defaulted,
             buffer: Vec::new(),
             source_types: [FieldType::string(), FieldType::binary_string(), FieldType::uint()],
         };
@@ -177,6 +183,8 @@ struct RowBuilder<'a> {
     maker: RowMaker,
     eval: EvalContext,
     defaulted: Vec<usize>,
+    /// Which of them the current row has, and must keep because an assignment may have read them.
+    has_final_default: Vec<bool>,
     /// Spares an allocation per field.
     buffer: Vec<u8>,
     source_types: [FieldType; 3],
@@ -198,14 +206,21 @@ impl RowBuilder<'_> {
         if !assignments.is_empty() {
             self.eval.params = variables.into();
             // An assignment can read a column that the file lacks. A missing default is reported below.
-            self.defaulted.iter().for_each(|offset| _ = self.maker.assign_default(&mut row, *offset));
+            for (offset, is_final) in self.defaulted.iter().zip(&mut self.has_final_default) {
+                let reads_row = self.converter.reads_row[*offset];
+                *is_final = self.maker.assign_default(&mut row, *offset).is_ok() && !reads_row;
+            }
         }
         for (offset, expr) in assignments {
             let Some(expr) = expr else { continue };
             let value = expr.eval_row(&self.eval, &row, types).map_err(|error| error.to_sql_error())?;
             self.maker.assign(&mut row, *offset, &value, expr.field_type_ref())?;
         }
-        self.defaulted.iter().try_for_each(|offset| self.maker.assign_default(&mut row, *offset))?;
+        for (offset, _) in
+            self.defaulted.iter().zip(&self.has_final_default).filter(|(_, is_final)| !**is_final)
+        {
+            self.maker.assign_default(&mut row, *offset)?;
+        }
         self.maker.check_nulls(&mut row, false)?;
         Ok(row)
     }

@@ -82,3 +82,21 @@ fn jobs_are_listed_with_their_outcome() {
     fixture.fails("SHOW IMPORT JOB 4", "Job ID 4 doesn't exist");
     fixture.fails("SHOW IMPORT ERRORS", "max_rejected_rows");
 }
+
+#[test]
+fn an_assignment_reads_the_default_that_the_row_keeps() {
+    let mut fixture = Fixture::new();
+    fixture.run("CREATE TABLE t (a INT, u CHAR(36) DEFAULT (UUID()), v CHAR(36), d INT DEFAULT (a + 1))");
+    let file = fixture.file("a.csv", "1\n2\n");
+    fixture.run(&format!("IMPORT INTO t (@x) SET a = @x * 10, v = u FROM {file} WITH header = false"));
+    assert_eq!(fixture.value("SELECT GROUP_CONCAT(d ORDER BY d) FROM t WHERE u = v"), "11,21");
+}
+
+#[test]
+fn flashback_passes_over_the_empty_table_that_an_import_has_replaced() {
+    let mut fixture = Fixture::new();
+    let file = fixture.file("a.csv", "a\n1\n");
+    fixture.run("CREATE TABLE t (a INT); INSERT INTO t VALUES (9); TRUNCATE t");
+    fixture.run(&format!("IMPORT INTO t FROM {file}; FLASHBACK TABLE t TO old"));
+    assert_eq!(fixture.value("SELECT GROUP_CONCAT(a) FROM old"), "9");
+}

@@ -13,7 +13,7 @@ use tidewater_planner::{InsertSource, PhysicalPlan};
 use tidewater_rows::internal::continue_at_line;
 use tidewater_rows::{Counts, DmlError, InsertTarget, RowChanges, reaches_other_rows, read_rows};
 use tidewater_txn::{Remedy, TxnError};
-use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, on_heap};
 use tokio::task::JoinHandle;
 
 use super::Loader;
@@ -72,6 +72,14 @@ pub(super) struct Committing {
     /// How many warnings there were before it.
     warned: usize,
     commit: JoinHandle<Result<(), TxnError>>,
+}
+
+/// Adds the counts that LOAD DATA reports.
+fn followed_by(mut counts: Counts, next: &Counts) -> Counts {
+    counts.affected += next.affected;
+    counts.duplicates += next.duplicates;
+    counts.generated_id = counts.generated_id.or(next.generated_id);
+    counts
 }
 
 impl Loader {
@@ -252,10 +260,13 @@ impl Loader {
         }
         let conflict = if self.presumes_new_keys() { LoadConflict::Error } else { self.on_duplicate };
         let mut target = InsertTarget::for_load(session, &node.table, &write, conflict)?;
-        let mut rows = Vec::with_capacity(batch.rows.len());
+        // Triggers read the variables of their line, and SET reads what they have done for earlier lines.
+        let is_line_by_line = !self.mapping.plain && !node.table.source.info.triggers.is_empty();
+        let (mut rows, mut counts) = (Vec::with_capacity(batch.rows.len()), Counts::default());
         for (index, fields) in batch.rows.iter().enumerate() {
             let line = batch.lines_before + index as u64 + 1;
             self.mapping.check_width(fields.len(), line, &context.eval)?;
+            let fields = self.mapping.with_timestamps(fields, &context.eval);
             let given = fields.len().min(self.mapping.fields);
             let row = if self.mapping.plain {
                 // Columns without a field take their defaults.
@@ -279,8 +290,13 @@ impl Loader {
                 }
             };
             rows.push(row);
+            if is_line_by_line && index + 1 < batch.rows.len() {
+                let written = on_heap(|| target.load(session, std::mem::take(&mut rows))).await;
+                counts = followed_by(counts, &session.check_definitions(&planned).and(written)?);
+                target = InsertTarget::for_load(session, &node.table, &write, conflict)?;
+            }
         }
-        let result = target.load(session, rows).await;
+        let result = target.load(session, rows).await.map(|last| followed_by(counts, &last));
         session.check_definitions(&planned).and(result)
     }
 

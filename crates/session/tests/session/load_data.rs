@@ -245,3 +245,12 @@ async fn a_bad_line_fails_a_replace_and_counts_as_skipped_otherwise() {
     assert_eq!(ok.info, "Records: 4  Deleted: 0  Skipped: 3  Warnings: 3");
     database.close().await;
 }
+
+#[tokio::test]
+async fn null_for_a_timestamp_is_the_current_time() {
+    let mut session = root(&open(Regions::One).await);
+    let setup = "CREATE TABLE t (a TIMESTAMP NOT NULL, b TIMESTAMP NULL); SET time_zone = '+00:00', timestamp = 86400";
+    run(&mut session, setup).await.unwrap();
+    load(&mut session, "LOAD DATA LOCAL INFILE 'f' INTO TABLE t", "\\N\t\\N\n").await.unwrap();
+    assert_eq!(rows(&mut session, "SELECT a, b IS NULL FROM t").await, [["1970-01-02 00:00:00", "1"]]);
+}

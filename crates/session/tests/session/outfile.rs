@@ -105,3 +105,46 @@ async fn files_are_made_once_and_only_where_they_may_be() {
     assert_eq!(code(run(&mut session, &sql).await), Some(1290));
     database.close().await;
 }
+
+#[tokio::test]
+async fn text_keeps_its_bytes_in_other_character_sets() {
+    let folder = Folder::new("outfile-charsets");
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    for (number, (charset, text, clause, bytes)) in [
+        ("utf8mb4", "表n", "CHARACTER SET sjis", &b"\x95\\n\n"[..]),
+        ("utf8mb4", "誠t", "CHARACTER SET gbk", b"\xd5\\t\n"),
+        ("latin1", "café", "", b"caf\xe9\n"),
+        ("latin1", "Ã©", "CHARACTER SET binary", b"\xc3\xa9\n"),
+        ("utf8mb4", "a", "FIELDS TERMINATED BY ',' LINES TERMINATED BY ''", b"a,"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let file = folder.file(&number.to_string());
+        let sql = format!(
+            "CREATE DATABASE d{number} CHARSET {charset}; USE d{number}; CREATE TABLE t (a VARCHAR(9));
+             INSERT INTO t VALUES ('{text}'); SELECT a FROM t INTO OUTFILE '{file}' {clause};
+             LOAD DATA INFILE '{file}' INTO TABLE t {clause}"
+        );
+        run(&mut session, &sql).await.expect(&sql);
+        assert_eq!(std::fs::read(&file).unwrap(), bytes, "{sql}");
+        assert_eq!(rows(&mut session, "SELECT a FROM t").await, [[text], [text]], "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn triggers_and_assignments_of_load_data_alternate() {
+    let folder = Folder::new("outfile-triggers");
+    let database = open(Regions::One).await;
+    let (mut session, file) = (root(&database), folder.file("lines"));
+    std::fs::write(&file, "1\t5\n2\t7\n").unwrap();
+    let sql = format!(
+        "CREATE TABLE t (a INT, b INT, n INT); CREATE FUNCTION f() RETURNS INT RETURN @n;
+         CREATE TRIGGER b BEFORE INSERT ON t FOR EACH ROW SET NEW.b = @v, @n = @n + 1;
+         SET @n = 0; LOAD DATA INFILE '{file}' INTO TABLE t (a, @v) SET n = f()"
+    );
+    let Answer::Ok(loaded) = run(&mut session, &sql).await.unwrap() else { panic!("rows") };
+    assert_eq!(loaded, 2);
+    assert_eq!(rows(&mut session, "SELECT * FROM t ORDER BY a").await, [["1", "5", "0"], ["2", "7", "1"]]);
+}

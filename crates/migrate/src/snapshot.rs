@@ -9,6 +9,10 @@ use crate::options::Plan;
 use crate::server::{Server, list, rejection};
 
 const LOCK_WAIT_TIMEOUT: u16 = 1205;
+const PREPARED_XA: &str =
+    "the source has prepared XA transactions; finish those that XA RECOVER lists, then try again";
+const XA_CHECKS_MAX: u32 = 100;
+const XA_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(20);
 const ATTEMPTS_MAX: u32 = 10;
 
 pub(crate) struct Snapshot {
@@ -35,7 +39,7 @@ impl Snapshot {
                 return Ok(snapshot);
             }
         }
-        refuse("the source has prepared XA transactions; finish those that XA RECOVER lists, then try again")
+        refuse(PREPARED_XA)
     }
 
     /// Blocks writes to the source while the transactions begin.
@@ -60,8 +64,7 @@ impl Snapshot {
             reader.begin_snapshot().await?;
         }
         let coordinates = Coordinates::current(&mut barrier).await?;
-        let has_prepared_xa =
-            rejection(barrier.rows::<0>("XA RECOVER").await)?.is_ok_and(|rows| !rows.is_empty());
+        let has_prepared_xa = has_prepared_xa(&mut barrier).await?;
         barrier.run("UNLOCK TABLES").await?;
         Ok(Self { readers, coordinates, has_prepared_xa, _guard: guard })
     }
@@ -84,6 +87,21 @@ impl Coordinates {
         let gtids = (variable(server, "gtid_mode").await? == "ON" && !gtids.is_empty()).then_some(gtids);
         Ok(Self { position: Position { file: file.into(), offset }, gtids })
     }
+}
+
+/// Fails unless a moment comes without prepared XA transactions. Their rows would be committed on the source alone.
+pub(crate) async fn wait_for_prepared_xa(source: &mut Server) -> Result<()> {
+    for _ in 0..XA_CHECKS_MAX {
+        if !has_prepared_xa(source).await? {
+            return Ok(());
+        }
+        tokio::time::sleep(XA_CHECK_INTERVAL).await;
+    }
+    refuse(PREPARED_XA)
+}
+
+async fn has_prepared_xa(server: &mut Server) -> Result<bool> {
+    Ok(rejection(server.rows::<0>("XA RECOVER").await)?.is_ok_and(|rows| !rows.is_empty()))
 }
 
 async fn lock(server: &mut Server, tables: impl Iterator<Item = &Table>) -> Result<()> {

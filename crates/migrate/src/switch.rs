@@ -8,7 +8,7 @@ use crate::inventory::{Definition, Inventory};
 use crate::migration::Migration;
 use crate::options::Options;
 use crate::server::{Server, literal, qualified};
-use crate::snapshot::Coordinates;
+use crate::snapshot::{Coordinates, wait_for_prepared_xa};
 use crate::state::{self, Phase, SourceMark, State};
 use crate::verify::{self, Changes, Proof, Rows};
 use crate::{channel, inventory, tokens, way_back};
@@ -155,6 +155,7 @@ async fn source_mark(migration: &mut Migration) -> Result<SourceMark> {
     let Migration { plan, source, .. } = migration;
     let fingerprint =
         Box::pin(Inventory::read(source, &plan.scope, &mut Report::default())).await?.fingerprint();
+    wait_for_prepared_xa(source).await?;
     let position = Coordinates::current(source).await?.position;
     Ok(SourceMark { file: position.file.to_string(), offset: position.offset, fingerprint })
 }

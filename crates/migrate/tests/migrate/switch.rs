@@ -190,3 +190,15 @@ async fn accounts_that_can_no_longer_be_read_prevent_the_switch() {
     let result = migrate_as("mover", &source, &target, &["--databases=shop", "--switch"]).await;
     assert!(matches!(result, Err(MigrateError::Differences(1))), "{result:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prepared_xa_transaction_prevents_the_switch() {
+    let (source, target) = small_servers("DO 0").await;
+    migrate(&source, &target, &[]).await.unwrap();
+    source.run("XA START 'x'; INSERT INTO shop.t VALUES (2); XA END 'x'; XA PREPARE 'x'").await;
+    let error = migrate(&source, &target, &["--switch"]).await.unwrap_err();
+    assert!(error.to_string().contains("prepared XA"), "{error}");
+    source.run("XA COMMIT 'x'").await;
+    migrate(&source, &target, &["--switch"]).await.unwrap();
+    assert_eq!(target.text("SELECT GROUP_CONCAT(id) FROM shop.t").await, "1,2");
+}

@@ -10,8 +10,10 @@ mod partitions;
 
 use tidewater_binlog_client::QueryEvent;
 use tidewater_catalog::{InfoSchema, TableInfo};
-use tidewater_parser::ast::{AlterAction, ColumnOption, Expr, Statement, TableConstraint, TableOption};
-use tidewater_types::{SqlError, deeper};
+use tidewater_parser::ast::{
+    AlterAction, ColumnOption, Expr, FunctionCall, ObjectName, Statement, TableConstraint, TableOption,
+};
+use tidewater_types::{IntervalUnit, SqlError, deeper};
 
 use super::local::Local;
 use super::probe::Probe;
@@ -95,16 +97,15 @@ pub(super) async fn check(
         ))
         .into());
     }
+    // The log does not have `default_storage_engine`.
+    if let Statement::CreateTable(create) = &local.statement {
+        return check_source_engine(cx, local, &create.name).await;
+    }
     let Statement::AlterTable(alter) = &local.statement else { return Ok(()) };
     let Some(table) = local.table(schema, &alter.table) else { return Ok(()) };
     let mut change =
         Change { cx, query, local, database: local.database_of(&alter.table), table, probe: Probe::new(cx)? };
-    // An engine that the channel's account cannot see is taken for InnoDB, the only one that has a use for the key.
-    if adds_foreign_key(local) && engine(local).is_none() {
-        let definition = change.ask_definition().await?.unwrap_or_default();
-        let name = definition.split_once("\n) ENGINE=").and_then(|(_, rest)| rest.split_whitespace().next());
-        check_engine(local, name.map(str::to_ascii_uppercase))?;
-    }
+    check_source_engine(cx, local, &alter.table).await?;
     change.check_computed_values().await?;
     numbering::check(&mut change).await?;
     // Another Tidewater places and converts rows as this one does.
@@ -113,6 +114,27 @@ pub(super) async fn check(
         conversion::check(&mut change).await?;
     }
     Ok(())
+}
+
+/// An engine that the channel's account cannot see is taken for InnoDB, the only one that has a use for a foreign key.
+async fn check_source_engine(cx: &Context, local: &Local, table: &ObjectName) -> Result<(), Failure> {
+    if adds_foreign_key(local) && engine(local).is_none() {
+        let definition = ask_definition(cx, local.database_of(table), &table.name).await?.unwrap_or_default();
+        let name = definition.split_once("\n) ENGINE=").and_then(|(_, rest)| rest.split_whitespace().next());
+        check_engine(local, name.map(str::to_ascii_uppercase))?;
+    }
+    Ok(())
+}
+
+/// Returns a table's present definition on the source, which has what the local catalog does not record.
+async fn ask_definition(
+    cx: &Context,
+    database: &str,
+    table: &str,
+) -> Result<Result<String, String>, Failure> {
+    let database = identifier(cx.filter().source_name(database));
+    let question = format!("SHOW CREATE TABLE {database}.{}", identifier(table));
+    Ok(ask(cx, &question).await?.map(|rows| rows.concat().pop().unwrap_or_default()))
 }
 
 fn engine(local: &Local) -> Option<String> {
@@ -202,17 +224,17 @@ impl Change<'_> {
         .into()
     }
 
-    /// Returns the table's present definition on the source, which has what the local catalog does not record.
-    async fn ask_definition(&mut self) -> Result<Result<String, String>, Failure> {
-        let database = identifier(self.cx.filter().source_name(self.database));
-        let question = format!("SHOW CREATE TABLE {database}.{}", identifier(self.table.name.as_str()));
-        Ok(ask(self.cx, &question).await?.map(|rows| rows.concat().pop().unwrap_or_default()))
-    }
-
     async fn source_definition(&mut self, subject: &str) -> Result<String, Failure> {
-        let definition = self.ask_definition().await?;
+        let definition = ask_definition(self.cx, self.database, self.table.name.as_str()).await?;
         definition.map_err(|error| self.refusal(&format!("{subject} on the source cannot be read ({error})")))
     }
+}
+
+fn reads_week_format(call: &FunctionCall) -> bool {
+    matches!(
+        (call.name.as_str(), &call.args[..]),
+        ("week", [_]) | ("extract", [Expr::Unit(IntervalUnit::Week), _])
+    )
 }
 
 fn unrepeatable_part(expr: &Expr, query: &QueryEvent) -> Option<String> {
@@ -221,9 +243,7 @@ fn unrepeatable_part(expr: &Expr, query: &QueryEvent) -> Option<String> {
         Expr::Function(call) if UNREPEATABLE_FUNCTIONS.contains(&call.name.as_str()) => {
             Some(format!("{}()", call.name.to_ascii_uppercase()))
         }
-        Expr::Function(call) if call.name == "week" && call.args.len() == 1 => {
-            Some("default_week_format".to_owned())
-        }
+        Expr::Function(call) if reads_week_format(call) => Some("default_week_format".to_owned()),
         Expr::Function(call)
             if query.time_locale != 0 && LOCALIZED_FUNCTIONS.contains(&call.name.as_str()) =>
         {

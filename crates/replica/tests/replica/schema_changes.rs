@@ -35,6 +35,14 @@ async fn a_hashed_partition_is_truncated_only_if_it_has_the_same_rows() {
 }
 
 #[tokio::test]
+async fn a_new_foreign_key_is_refused_if_the_default_engine_of_the_source_ignores_it() {
+    let create = "CREATE TABLE t (a INT, FOREIGN KEY (a) REFERENCES p (id) ON DELETE CASCADE)";
+    let parent = "CREATE TABLE p (id INT PRIMARY KEY)";
+    assert_eq!(defined(INNODB).run(create).replica(parent).await.replicate().await, "0");
+    defined(LINEAR).run(create).replica(parent).await.assert_stops("MYISAM").await;
+}
+
+#[tokio::test]
 async fn rows_are_numbered_only_in_the_order_of_a_primary_key() {
     let (keyed, rows, change) = ("(k INT PRIMARY KEY)", "(3), (1)", "ADD a INT AUTO_INCREMENT UNIQUE");
     check(defined(INNODB), keyed, rows, change, Ok("1,2")).await;
@@ -51,6 +59,10 @@ async fn values_are_converted_only_where_the_servers_agree() {
         ("FLOAT", "(1234567.9)", "DECIMAL(12, 2)", Ok("1234567.88")),
         ("VARCHAR(9)", "(' 12')", "INT", Ok("12")),
         ("VARCHAR(9)", "('12')", "BIT(8)", Err("may convert differently")),
+        ("CHAR(3) CHARSET latin1", "('a')", "BINARY(3)", Err("may convert differently")),
+        ("FLOAT", "(1.2345678)", "FLOAT(7, 2)", Err("may convert differently")),
+        ("FLOAT", "(1.23)", "FLOAT(7, 2)", Ok("1.23")),
+        ("DECIMAL(25, 1)", "(18446744073709551610)", "BIGINT UNSIGNED", Err("may convert differently")),
         ("INT", "(7)", "ENUM('7')", Err("may convert differently")),
         ("INT", "(7)", "BIGINT, ALGORITHM = INSTANT", Ok("7")),
         ("TIMESTAMP NULL", "(NULL)", "TIMESTAMP NOT NULL", Err("may replace NULL")),

@@ -61,6 +61,13 @@ pub(super) async fn check(change: &mut Change<'_>) -> Result<(), Failure> {
         _ => false,
     };
     if local.actions().iter().any(to_binary) {
+        for column in table.public_columns().filter(|column| has_byte_padding(&column.field_type)) {
+            let name = identifier(column.name.as_str());
+            let problem = format!("the source pads column '{}' with spaces", column.name);
+            change
+                .refuse_if(&format!("CHAR_LENGTH({name}) < {}", column.field_type.length), &problem)
+                .await?;
+        }
         for column in table.public_columns().filter(|column| !column.field_type.charset().is_utf8()) {
             if column.field_type.elements.iter().any(|member| !member.is_ascii()) {
                 change
@@ -97,6 +104,15 @@ fn doubtful_values(change: &Change<'_>, c: &str, from: &FieldType, to: &DataType
         from.code == TypeCode::String && change.local.sql_mode.contains(SqlMode::PAD_CHAR_TO_FULL_LENGTH);
     Some(match (old, new) {
         (Text, _) if is_padded && to.name != TypeName::Char => format!("CHAR_LENGTH({c}) < {}", from.length),
+        // MySQL copies the padding, and the values of a FLOAT or DOUBLE that only gets a scale.
+        (Text, Binary) if to.name == TypeName::Binary && has_byte_padding(from) => {
+            format!("CHAR_LENGTH({c}) < {}", from.length)
+        }
+        (Float, Float) | (Double, Double) if to.scale.is_some() => {
+            let scale = to.scale?;
+            format!("{c} <> CAST(ROUND({c}, {scale}) AS {})", if old == Float { "FLOAT" } else { "DOUBLE" })
+        }
+        (Decimal, Integer) if to.unsigned => format!("{c} > {}", i64::MAX),
         (Integer | Decimal | Year, Integer | Decimal | Float | Double | Year | Text | Binary)
         | (Integer | Year | Members, Bit)
         | (Float | Double, Float | Double | Decimal)
@@ -159,6 +175,10 @@ fn doubtful_values(change: &Change<'_>, c: &str, from: &FieldType, to: &DataType
         (Text | Binary, Binary) => return None,
         _ => "TRUE".to_owned(),
     })
+}
+
+fn has_byte_padding(column: &FieldType) -> bool {
+    column.code == TypeCode::String && column.is_text() && column.charset().max_bytes() == 1
 }
 
 fn charset(table: &TableInfo, to: &DataType) -> Charset {

@@ -306,6 +306,10 @@ fn check_key(
     let is_own = key.ref_schema == database.name && key.ref_table == table.name;
     let parent: &TableInfo = match schema.table(key.ref_schema.lower(), key.ref_table.lower()) {
         _ if is_own => table,
+        // Its rows end with their transaction.
+        Some(parent) if parent.id.is_temporary() && checks == Checks::On => {
+            return Err(refuse(ErrorCode::CannotAddForeign, &[]));
+        }
         Some(parent) if parent.is_base_table() => parent,
         _ if checks == Checks::Off => return Ok(()),
         _ => return Err(refuse(ErrorCode::FkCannotOpenParent, &[&key.ref_table])),

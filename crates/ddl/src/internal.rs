@@ -7,6 +7,7 @@ pub use crate::branches::{
     BranchChange, ClonedTable, DatabaseClone, Source, change_branch, current_pins, has_base, refuse_on_branch,
 };
 pub use crate::define::{catalog_text, column_expression_text, default_inputs, row_bytes};
+pub use crate::definition_locks::DefinitionLock;
 pub use crate::error::job_state_name;
 pub use crate::members::versions::node_versions;
 pub use crate::meta::automatic_replicas::{Automatic, AutomaticReplicas, Revision, choose_columnar_replicas};
@@ -14,4 +15,3 @@ pub use crate::meta::journal::{JournalStep, has_journal, read_journal};
 pub use crate::meta::materialized_views::{alter_materialized_view, refresh_state};
 pub use crate::transaction::locks::until_deadlock;
 pub use crate::transaction::{Checkpoint, PrivateSchema, SchemaTransaction, not_transactional};
-pub use crate::validation::Validation;

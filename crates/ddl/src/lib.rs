@@ -30,6 +30,7 @@ mod backfill;
 mod branches;
 mod codes;
 pub mod define;
+mod definition_locks;
 mod error;
 mod flashback;
 pub mod foreign_keys;
@@ -61,7 +62,6 @@ mod table_leases;
 mod table_locks;
 mod table_versions;
 mod transaction;
-mod validation;
 mod worker;
 
 pub use alter::{AlterContext, AlterStep, AlteredCopy, check_new_name, plan_alter, plan_copy};

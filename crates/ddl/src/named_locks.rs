@@ -27,17 +27,30 @@ pub(crate) type NamedLockWaits = BTreeMap<u64, (i64, String)>;
 impl Ddl {
     /// Takes a named lock for a connection of this node, unless one of another node has it.
     pub async fn take_named_lock(&self, name: &str, connection: u64) -> Result<bool, DdlError> {
-        let (node, name) = (self.node(), name.to_owned());
+        self.take_named_locks(vec![name.to_owned()], connection).await
+    }
+
+    /// Takes all of the locks or none.
+    pub(crate) async fn take_named_locks(
+        &self,
+        names: Vec<String>,
+        connection: u64,
+    ) -> Result<bool, DdlError> {
+        let node = self.node();
         self.with_meta(move |meta| {
-            let name = name.clone();
+            let names = names.clone();
             Box::pin(async move {
-                if let Some(held) = meta.named_lock(&name).await?
-                    && held.node != node
-                    && !evict_if_gone(meta, held.node).await?
-                {
-                    return Ok(false);
+                for name in &names {
+                    if let Some(held) = meta.named_lock(name).await?
+                        && held.node != node
+                        && !evict_if_gone(meta, held.node).await?
+                    {
+                        return Ok(false);
+                    }
                 }
-                meta.put_named_lock(&name, Some(&NamedLock { node, connection }))?;
+                for name in &names {
+                    meta.put_named_lock(name, Some(&NamedLock { node, connection }))?;
+                }
                 Ok(true)
             })
         })

@@ -22,6 +22,7 @@ use tidewater_txn::{Remedy, Transaction, TxnClient, TxnError, TxnKind, TxnOption
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
+use crate::definition_locks::DefinitionLocks;
 use crate::error::DdlError;
 use crate::members::{Members, Membership, NodeInfo};
 use crate::meta::{DeleteRange, Meta};
@@ -30,7 +31,6 @@ use crate::queue::Unfinished;
 use crate::schema::SchemaCache;
 use crate::signals::{Signals, Topic};
 use crate::staged_tables::Staging;
-use crate::validation::Validations;
 
 /// Jobs that backfill at the same time.
 const BACKFILLS_MAX: usize = 16;
@@ -51,8 +51,7 @@ pub struct Ddl {
     pub(crate) backfills: Semaphore,
     pub(crate) backfill_meters: std::sync::OnceLock<Box<dyn Fn() -> Option<Meter> + Send + Sync>>,
     pub(crate) staging: Arc<Staging>,
-    /// The tables whose constraints this node is validating.
-    pub(crate) validations: Mutex<Validations>,
+    pub(crate) definition_locks: Mutex<DefinitionLocks>,
     /// The IDs of the lock requests that transactions of this node still need.
     pub(crate) owned_requests: Mutex<BTreeSet<i64>>,
     /// Sessions that wait for the end of a job, by the job's id.
@@ -81,7 +80,7 @@ tidewater_types::internal::send_and_sync!(Ddl {
     backfills,
     backfill_meters,
     staging,
-    validations,
+    definition_locks,
     owned_requests,
     waiting,
     unfinished,
@@ -129,7 +128,7 @@ impl Ddl {
                 backfills: Semaphore::new(BACKFILLS_MAX),
                 backfill_meters: Default::default(),
                 staging: Arc::default(),
-                validations: Mutex::default(),
+                definition_locks: Mutex::default(),
                 owned_requests: Mutex::default(),
                 waiting: Mutex::default(),
                 unfinished: Mutex::default(),

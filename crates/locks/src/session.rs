@@ -54,10 +54,33 @@ impl SessionLocks {
 
     /// Replaces the locks of LOCK TABLES. The session must have no open transaction.
     pub async fn lock_tables(&mut self, waiter: &LockWaiter, request: LockRequest) -> Result<(), SqlError> {
+        self.replace_locks(waiter, request, false).await
+    }
+
+    /// Like [`Self::lock_tables`], for a DDL statement that may itself have locked the definitions of the tables.
+    #[doc(hidden)]
+    pub async fn lock_tables_for_ddl(
+        &mut self,
+        waiter: &LockWaiter,
+        request: LockRequest,
+    ) -> Result<(), SqlError> {
+        self.replace_locks(waiter, request, true).await
+    }
+
+    async fn replace_locks(
+        &mut self,
+        waiter: &LockWaiter,
+        request: LockRequest,
+        is_ddl: bool,
+    ) -> Result<(), SqlError> {
         self.locked = None;
         self.refuse_writes_under_read_lock(&request.tables)?;
         if self.read_lock.is_none() {
-            self.locked = Some(Locked { _held: waiter.lock(&request.tables).await?, request });
+            let held = match is_ddl {
+                true => waiter.lock(&request.tables).await?,
+                false => waiter.lock_after_ddl(&request.tables).await?,
+            };
+            self.locked = Some(Locked { _held: held, request });
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidewater_catalog::{Job, TableInfo};
 use tidewater_codec::TableId;
-use tidewater_ddl::internal::SchemaTransaction;
+use tidewater_ddl::internal::{DefinitionLock, SchemaTransaction};
 use tidewater_ddl::{HeldLock, JobOptions, LockMode};
 use tidewater_statement::Interrupt;
 use tidewater_statement::error::{SCHEMA_CHANGED, from_ddl, from_exec};
@@ -22,6 +22,8 @@ use crate::plan_tables::TableUse;
 use crate::session::Blocked;
 use crate::table_locks::report::TableWait;
 use crate::table_locks::{Claim, GivesWay, Mode, Tables};
+
+const WAIT_UNDER_TABLE_LOCKS_MAX: Duration = Duration::from_secs(50);
 
 /// Waits for locks on behalf of one statement, subject to `lock_wait_timeout` and to KILL.
 #[derive(Clone)]
@@ -66,6 +68,26 @@ impl LockWaiter {
         Ok(Box::new(held))
     }
 
+    /// Like [`Self::lock`], but also waits for the statements that have locked the definitions of the tables to be
+    /// written. Such a statement may need the table later, and this session may want to alter it.
+    pub(crate) async fn lock_after_ddl(&self, tables: &Tables) -> Result<Box<dyn Send + Sync>, SqlError> {
+        let ddl = &self.node.ddl;
+        loop {
+            let held = self.lock(tables).await?;
+            let (schema, mut ids) = (ddl.schema(), BTreeSet::new());
+            for ((database, name), _) in tables.iter().filter(|(_, mode)| **mode == Mode::Write) {
+                ids.extend(schema.table(database, name).map(|table| table.id));
+            }
+            if !DefinitionLock::is_held(ddl, &ids).await.map_err(from_ddl)? {
+                return Ok(held);
+            }
+            drop(held);
+            let shown = ShownWait(self.clone());
+            shown.show(&Vec::from_iter(ids.iter().copied()), None);
+            self.limited(DefinitionLock::until_free(ddl, &ids)).await?.map_err(from_ddl)?;
+        }
+    }
+
     /// Runs a DDL job subject to the session's `lock_wait_timeout` and to KILL.
     pub async fn run_job(&self, job: Job, options: JobOptions<'_>) -> Result<Job, SqlError> {
         let shown = ShownWait(self.clone());
@@ -86,6 +108,22 @@ impl LockWaiter {
         let shown = ShownWait(self.clone());
         shown.show(&Vec::from_iter(tables.iter().copied()), None);
         self.limited(changes.lock(tables)).await?.map_err(from_ddl)
+    }
+
+    /// Waits for a [`DefinitionLock`]. No one detects a cycle through the session's table locks, so the wait is limited
+    /// if it `holds_tables`.
+    #[doc(hidden)]
+    pub async fn lock_definitions(
+        &self,
+        tables: &BTreeSet<TableId>,
+        related: &BTreeSet<TableId>,
+        holds_tables: bool,
+    ) -> Result<DefinitionLock, SqlError> {
+        let shown = ShownWait(self.clone());
+        shown.show(&Vec::from_iter(tables.iter().copied()), None);
+        let timeout = if holds_tables { self.timeout.min(WAIT_UNDER_TABLE_LOCKS_MAX) } else { self.timeout };
+        let lock = DefinitionLock::acquire(&self.node.ddl, tables, related, holds_tables);
+        self.until(Instant::now() + timeout, lock).await?.map_err(from_ddl)
     }
 
     /// A column or index that is half added or half dropped would mislead the planning of an ALTER TABLE. Waits for

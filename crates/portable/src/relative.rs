@@ -33,7 +33,12 @@ pub fn relative_query(database: &str, query: &str) -> String {
     let mut rivals = Rivals { home: database.to_lowercase(), ..Rivals::default() };
     walk(&mut parsed.statement, &mut rivals);
     walk(&mut parsed.statement, &mut Unqualify(rivals));
-    compact(&parsed.statement.to_string(), true)
+    compact(&parsed.statement.to_string(), has_marked_strings(query))
+}
+
+/// Whether the stored query of a view has introducers that its author did not write.
+pub(crate) fn has_marked_strings(query: &str) -> bool {
+    query.contains("_UTF8MB4'")
 }
 
 /// The names, in lower case, that stand for something other than a table of the database.

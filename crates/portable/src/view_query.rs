@@ -25,7 +25,8 @@ pub(crate) fn make_printable(schema: &InfoSchema, database: &str, collation: Col
         || matches!(collation.name(), "utf8mb4_0900_ai_ci" | "utf8mb4_0900_bin" | "utf8mb4_bin")
         || !has_call(&tokens(&view.select, SqlMode::DEFAULT));
     walk(&mut parsed.statement, &mut Rewriter { keeps_introducers });
-    let text = replace_invalid_names(&compact(&parsed.statement.to_string(), keeps_introducers));
+    let marks_strings = keeps_introducers && crate::relative::has_marked_strings(&view.select);
+    let text = replace_invalid_names(&compact(&parsed.statement.to_string(), marks_strings));
     view.select = respell(schema, database, &text, SqlMode::DEFAULT);
     let mut taken = view.columns.iter().map(|name| name.lower().to_owned()).collect();
     for name in view.columns.iter_mut().filter(|name| !is_valid_name(name.as_str())) {

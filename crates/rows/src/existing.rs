@@ -15,6 +15,7 @@ pub(crate) use self::kept::KeptDuplicates;
 use self::stored_values::StoredValues;
 use crate::error::DmlError;
 use crate::transaction::{WriteTransaction, is_row_key};
+use crate::writer::is_unproven;
 
 /// Locks return the rows of a batch only if their types limit them to this size.
 const LOCKED_ROW_BYTES_MAX: usize = 16 << 20;
@@ -179,12 +180,7 @@ impl Existing {
         row: &[Datum],
         place: &NewPlace,
     ) -> Result<Option<Conflict>, DmlError> {
-        for (key, index) in mutation::unique_keys(layout, row, place)? {
-            if let Some(owner) = self.owner(open, layout, &key, index).await? {
-                return Ok(Some(owner));
-            }
-        }
-        Ok(None)
+        self.first_owner(open, layout, row, mutation::unique_keys(layout, row, place)?).await
     }
 
     /// The first row that has a key which an updated row takes anew.
@@ -199,12 +195,29 @@ impl Existing {
         let mut fresh = mutation::unique_keys(layout, new.0, &new.1.into())?;
         fresh.retain(|(key, _)| !old_keys.iter().any(|(old, _)| old == key));
         self.fetch(open, layout, fresh.iter().map(|(key, _)| key.clone()).collect()).await?;
-        for (key, index) in fresh {
-            if let Some(owner) = self.owner(open, layout, &key, index).await? {
+        self.first_owner(open, layout, new.0, fresh).await
+    }
+
+    /// A duplicate that only an unfinished index sees is an error in every mode. That index may yet be rolled back, so
+    /// no row may be replaced, changed or skipped because of it.
+    async fn first_owner(
+        &mut self,
+        open: &mut WriteTransaction,
+        layout: &TableLayout,
+        row: &[Datum],
+        keys: Vec<(Key, Option<&IndexInfo>)>,
+    ) -> Result<Option<Conflict>, DmlError> {
+        let mut unproven = None;
+        for (key, index) in keys {
+            let Some(owner) = self.owner(open, layout, &key, index).await? else { continue };
+            if !index.is_some_and(is_unproven) {
                 return Ok(Some(owner));
             }
+            unproven = unproven.or(index);
         }
-        Ok(None)
+        unproven.map_or(Ok(None), |index| {
+            Err(layout.duplicate(Some(index), &layout.complete_stored(row).0).into())
+        })
     }
 
     /// The row that has a unique key.

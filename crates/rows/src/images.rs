@@ -10,7 +10,7 @@ mod search;
 
 use std::sync::Arc;
 
-use tidewater_catalog::{InfoSchema, TableInfo};
+use tidewater_catalog::{ColumnInfo, InfoSchema, TableInfo};
 use tidewater_codec::{Handle, RowPlace};
 use tidewater_expr::EvalContext;
 use tidewater_planner::WriteTable;
@@ -18,6 +18,7 @@ use tidewater_statement::convert_context;
 use tidewater_statement::error::tidb_error;
 use tidewater_table::{AutoId, AutoIdKind, TableLayout, mutation};
 use tidewater_types::Datum;
+use tidewater_types::internal::is_identical;
 
 use crate::changes::OldRow;
 use crate::error::DmlError;
@@ -210,11 +211,26 @@ impl Target {
         }
         self.maker.check_updated_nulls(&mut row, false)?;
         if omitted.iter().any(|column| column.generated_stored) {
+            let logged = row.clone();
             self.maker.generate(&mut row)?;
-        } else if let Some(generated) = self.layout.generated() {
+            // The source may have computed the others in another time zone.
+            for column in self.layout.info.columns.iter().filter(|column| column.generated_stored) {
+                if !omitted.iter().any(|other| other.offset == column.offset) {
+                    row[column.offset] = logged[column.offset].clone();
+                } else if let Some(old) = old.filter(|old| self.has_same_inputs(column, &old.row, &row)) {
+                    row[column.offset] = old.row[column.offset].clone();
+                }
+            }
+        }
+        if let Some(generated) = self.layout.generated() {
             generated.fill_virtual(&mut row);
         }
         Ok(row)
+    }
+
+    fn has_same_inputs(&self, column: &ColumnInfo, old: &[Datum], new: &[Datum]) -> bool {
+        let mut inputs = column.dependencies.iter().flatten().map(|(name, _)| self.layout.info.column(name));
+        inputs.all(|input| input.is_some_and(|input| is_identical(&old[input.offset], &new[input.offset])))
     }
 }
 

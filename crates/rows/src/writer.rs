@@ -128,7 +128,7 @@ impl Change<'_> {
 }
 
 /// Whether an index is unique, and not all rows are known to agree.
-fn is_unproven(index: &IndexInfo) -> bool {
+pub(crate) fn is_unproven(index: &IndexInfo) -> bool {
     index.unique && !index.state.is_public()
 }
 

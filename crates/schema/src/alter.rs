@@ -5,9 +5,7 @@ use std::sync::Arc;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{DbInfo, InfoSchema, JobKind, TableInfo};
 use tidewater_codec::DbId;
-use tidewater_ddl::internal::{
-    Validation, has_base, hide_new_keys, plan_alter_in_transaction, refuse_on_branch,
-};
+use tidewater_ddl::internal::{has_base, hide_new_keys, plan_alter_in_transaction, refuse_on_branch};
 use tidewater_ddl::{AlterContext, AlterStep, foreign_keys, plan_alter};
 use tidewater_parser::ast::{self, ObjectName};
 use tidewater_statement::StatementContext;
@@ -23,7 +21,9 @@ use crate::define::{Outcome, Plans};
 use crate::hidden_constraints::publish_foreign_keys;
 use crate::host::SchemaHost;
 use crate::jobs::{run_planned_job, run_to_completion, run_undo};
-use crate::lookup::{base_table, check_rename_rights, check_right, define_context, writable_database};
+use crate::lookup::{
+    base_table, check_rename_rights, check_right, define_context, parent_tables, writable_database,
+};
 use crate::policy::check_policies_of;
 use crate::temporary::{alter_temporary_table, unsupported_on_temporary};
 
@@ -50,6 +50,15 @@ pub(crate) async fn alter_table(
     let database = writable_database(cx, &schema, alter.table.schema.as_deref())?;
     check_right(cx, &database, &alter.table.name, Rights::ALTER, "ALTER")?;
     let table = base_table(&schema, &database, &alter.table)?;
+    let constraints = alter.actions.iter().flat_map(added_constraints);
+    let mut related = parent_tables(&schema, &database, constraints);
+    for action in &alter.actions {
+        if let ast::AlterAction::ExchangePartition { table: other, .. } = action {
+            related.extend(exchanged_table(cx, host, &schema, other).ok().map(|(_, other)| other));
+        }
+    }
+    related.retain(|other| other.id != table.id);
+    host.lock_definitions(std::slice::from_ref(&table), &related).await?;
     host.wait_for_background_job(&table).await?;
     if alter.actions.iter().any(removes_rows) {
         check_right(cx, &database, table.name.lower(), Rights::DROP, "DROP")?;
@@ -153,6 +162,7 @@ async fn alter_index_once(
     let database = writable_database(cx, &schema, table.schema.as_deref())?;
     check_right(cx, &database, &table.name, Rights::INDEX, "INDEX")?;
     let table = base_table(&schema, &database, table)?;
+    host.lock_definitions(std::slice::from_ref(&table), &[]).await?;
     host.wait_for_background_job(&table).await?;
     let steps = plan_steps(cx, host, &schema, &database, &table, actions)?;
     check_foreign_keys(cx, &schema, &database, &table, &steps)?;
@@ -228,11 +238,6 @@ async fn run_steps(
     });
     // No other session sees the changes of a transaction before they are validated.
     let is_online = cx.private_schema.is_none();
-    let _validation = if is_online && last_validation.is_some() {
-        Some(Box::pin(Validation::begin(&cx.services.ddl, table.id)).await)
-    } else {
-        None
-    };
     let mut hidden_keys = Vec::new();
     if is_online && cx.vars.hot.foreign_key_checks {
         hidden_keys.extend(foreign_keys::added_by(&steps).iter().map(|key| key.id));
@@ -303,6 +308,14 @@ async fn run_steps(
         cx.warnings.push_note(code.number(), message);
     }
     Ok(Outcome::of_records(cx, 0))
+}
+
+fn added_constraints(action: &ast::AlterAction) -> &[ast::TableConstraint] {
+    match action {
+        ast::AlterAction::AddConstraint(constraint) => std::slice::from_ref(constraint),
+        ast::AlterAction::AddColumns { constraints, .. } => constraints,
+        _ => &[],
+    }
 }
 
 /// Whether an action needs the right to drop tables.

@@ -20,6 +20,9 @@ use crate::lookup::{base_table, check_not_system, check_right, writable_database
 use crate::presplit::split_new_table;
 use crate::temporary::unsupported_on_temporary;
 
+/// Begins the statement of an import's jobs.
+pub(crate) const IMPORT_JOB_PREFIX: &str = "IMPORT INTO ";
+
 /// An unpublished table. If it is dropped, garbage collection removes its rows.
 pub struct BulkTarget {
     /// Its database.
@@ -201,7 +204,7 @@ impl BulkTarget {
     }
 
     async fn publish_locked(&self, cx: &StatementContext, host: &mut dyn SchemaHost) -> Result<(), SqlError> {
-        let (sql, mut options) = (format!("IMPORT INTO {}", self.table.name), JobOptions::default());
+        let (sql, mut options) = (format!("{IMPORT_JOB_PREFIX}{}", self.table.name), JobOptions::default());
         (options.is_staged, options.planned) = (true, self.old.as_ref().map(|old| old.update_ts));
         let (kind, subject) = match &self.old {
             Some(old) => (JobKind::TruncateTable { new_id: self.table.id }, old),

@@ -6,7 +6,7 @@ use tidewater_catalog::{CheckInfo, CiName, ForeignKeyInfo, InfoSchema, TableInfo
 use tidewater_codec::TableId;
 use tidewater_parser::{ParserOptions, parse_one};
 use tidewater_statement::StatementContext;
-use tidewater_types::{Datum, ErrorCode, SqlError};
+use tidewater_types::{Datum, ErrorCode, SqlError, TypeCode};
 
 use crate::host::SchemaHost;
 
@@ -95,8 +95,13 @@ pub(crate) fn orphan_query(database: &CiName, table: &TableInfo, key: &ForeignKe
     let given: Vec<_> =
         key.columns.iter().map(|column| format!("c.{} IS NOT NULL", quoted(column))).collect();
     let pairs = key.columns.iter().zip(&key.ref_columns);
-    let equal: Vec<_> =
-        pairs.map(|(own, parent)| format!("c.{} = p.{}", quoted(own), quoted(parent))).collect();
+    let equal = pairs.map(|(own, parent)| {
+        // Writes match these types by number, and SQL compares them by name.
+        let code = table.column(own.lower()).map(|column| column.field_type.code);
+        let number = if matches!(code, Some(TypeCode::Enum | TypeCode::Set)) { " | 0" } else { "" };
+        format!("c.{}{number} = p.{}{number}", quoted(own), quoted(parent))
+    });
+    let equal: Vec<_> = equal.collect();
     format!(
         "SELECT 1 FROM {}.{} c WHERE {} AND NOT EXISTS (SELECT 1 FROM {}.{} p WHERE {}) LIMIT 1",
         quoted(database),

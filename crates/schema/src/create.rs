@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{ColumnInfo, DbInfo, JobKind, SchemaState, TableInfo};
 use tidewater_ddl::define::{build_table_like, build_table_with};
-use tidewater_ddl::internal::{Validation, not_transactional};
+use tidewater_ddl::internal::{DefinitionLock, not_transactional};
 use tidewater_ddl::{JobOptions, StagedTable, foreign_keys};
 use tidewater_parser::ast::{self, ObjectName, Temporary};
 use tidewater_statement::error::{from_ddl, sql_error, wrong_object};
@@ -18,7 +18,7 @@ use crate::define::Outcome;
 use crate::hidden_constraints::publish_foreign_keys;
 use crate::host::{Fill, SchemaHost, TemporaryChange};
 use crate::jobs::{number_table, run_job, run_job_with, run_undo};
-use crate::lookup::{check_right, define_context, writable_database};
+use crate::lookup::{check_right, define_context, parent_tables, writable_database};
 use crate::policy::check_policies;
 use crate::presplit::split_new_table;
 use crate::selected::selected_columns;
@@ -63,6 +63,9 @@ pub(crate) async fn create_table(
             define_table(cx, &database, create, &[])?;
         }
         return Err(sql_error(ErrorCode::TableExistsError, message));
+    }
+    if !is_local {
+        host.lock_definitions(&[], &parent_tables(&schema, &database, &create.constraints)).await?;
     }
     let create = &*with_collations_named(cx, create);
     let mut model = None;
@@ -216,7 +219,7 @@ pub(crate) async fn publish_staged_table(
     }
     // Until the table is published, other sessions can delete parent rows without seeing these children.
     created.foreign_keys.iter_mut().for_each(|key| key.state = SchemaState::WriteOnly);
-    let _validation = Validation::begin(&cx.services.ddl, table.id).await;
+    let _lock = DefinitionLock::try_acquire(&cx.services.ddl, table.id).await.map_err(from_ddl)?;
     let kind = JobKind::CreateTable { table: created };
     run_job_with(cx, host, kind, database, Some(table), options, sql).await?;
     let result = validate_foreign_keys(cx, host, table, sql).await;

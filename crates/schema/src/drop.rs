@@ -237,6 +237,7 @@ pub(crate) async fn truncate_table(
     let database = writable_database(cx, &schema, name.schema.as_deref())?;
     let table = base_table(&schema, &database, name)?;
     check_not_system(cx, &database, &table)?;
+    host.lock_definitions(std::slice::from_ref(&table), &[]).await?;
     if cx.vars.hot.foreign_key_checks {
         foreign_keys::check_truncate(&schema, &database, &table).map_err(from_ddl)?;
     }

@@ -14,6 +14,7 @@ use tidewater_statement::error::{from_ddl, sql_error, unsupported};
 use tidewater_txn::TxnError;
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
+use crate::bulk_target::IMPORT_JOB_PREFIX;
 use crate::check::verify_foreign_key;
 use crate::columnar::copy_replica;
 use crate::host::SchemaHost;
@@ -109,6 +110,8 @@ async fn find<'h>(
         let is_candidate = match command {
             Flashback::Job(id) => removes_table && job.id.unsigned_abs() == *id,
             _ if job.schema_name.to_lowercase() != database => false,
+            // An import replaces a table only if it is empty.
+            _ if job.query.starts_with(IMPORT_JOB_PREFIX) => false,
             _ if removes_table => table == Some(job.table_name.to_lowercase()),
             _ => matches!(job.kind, JobKind::DropDatabase),
         };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tidewater_catalog::{CheckInfo, DbInfo, InfoSchema, Job, JobKind, SchemaState, TableInfo};
 use tidewater_codec::TableId;
-use tidewater_ddl::internal::{Validation, discard_key, publish_keys};
+use tidewater_ddl::internal::{DefinitionLock, discard_key, publish_keys};
 use tidewater_statement::error::{SCHEMA_CHANGED, from_ddl};
 use tidewater_statement::{Services, StatementContext};
 use tidewater_types::{ErrorCode, SqlError};
@@ -49,8 +49,7 @@ pub(crate) async fn publish_foreign_keys(
     }
 }
 
-/// Completes the validations whose statements have ended. Every node must run it, because only the node itself knows
-/// that one of its statements has failed to release its [`Validation`].
+/// Completes the validations whose statements have ended, and so hold no [`DefinitionLock`].
 #[derive(Debug, Default)]
 pub struct ConstraintRecovery {
     /// The last schema version that had no hidden constraint.
@@ -67,8 +66,8 @@ impl ConstraintRecovery {
         Box::pin(async move {
             let mut result = Ok(());
             for table in self.due_tables(&services.schema()) {
-                let validation = Validation::take_over(&services.ddl, table).await.map_err(from_ddl)?;
-                if validation.is_some()
+                let lock = DefinitionLock::try_acquire(&services.ddl, table).await.map_err(from_ddl)?;
+                if lock.is_some()
                     && let Err(error) = recover(services, table).await
                 {
                     self.retry_times.insert(table, Instant::now() + RETRY_PAUSE);

@@ -39,6 +39,23 @@ pub trait SchemaHost: Send + Sync {
     /// If a job has left a column or index of the table half built, waits for it and returns a retryable error.
     async fn wait_for_background_job(&self, table: &TableInfo) -> Result<(), SqlError>;
 
+    /// Returns the last `AUTO_INCREMENT` value that a temporary table has used.
+    #[doc(hidden)]
+    fn last_temporary_id(&self, _database: DbId, _table: &TableInfo) -> u64 {
+        0
+    }
+
+    /// Until the statement ends, keeps other statements from changing the definitions of the `changed` tables and of
+    /// the `related` ones against which it is checked. Returns a retryable error if one of them has already changed.
+    #[doc(hidden)]
+    async fn lock_definitions(
+        &mut self,
+        _changed: &[Arc<TableInfo>],
+        _related: &[Arc<TableInfo>],
+    ) -> Result<(), SqlError> {
+        Ok(())
+    }
+
     /// Locks a table for writing as LOCK TABLES does, so that the session's own jobs do not yield to waiting sessions.
     async fn lock_table(&mut self, database: &str, table: &str) -> Result<TableLock, SqlError>;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{DbInfo, InfoSchema, TableInfo};
 use tidewater_ddl::define::DefineContext;
-use tidewater_parser::ast::ObjectName;
+use tidewater_parser::ast::{ObjectName, TableConstraint};
 use tidewater_statement::error::{no_such_table, unknown_database, wrong_object};
 use tidewater_statement::{StatementContext, convert_context};
 use tidewater_types::{ErrorCode, SqlError};
@@ -47,6 +47,21 @@ pub(crate) fn base_table(
         return Err(wrong_object(format!("'{}.{}' is not BASE TABLE", database.name, table.name)));
     }
     Ok(Arc::clone(table))
+}
+
+/// The existing tables to which the foreign keys among `constraints` refer.
+pub(crate) fn parent_tables<'c>(
+    schema: &InfoSchema,
+    database: &DbInfo,
+    constraints: impl IntoIterator<Item = &'c TableConstraint>,
+) -> Vec<Arc<TableInfo>> {
+    let parent = |constraint: &TableConstraint| {
+        let TableConstraint::ForeignKey(key) = constraint else { return None };
+        let name = &key.references.table;
+        let home = name.schema.as_deref().unwrap_or(database.name.lower());
+        schema.table(home, &name.name).filter(|table| table.is_base_table()).cloned()
+    };
+    constraints.into_iter().filter_map(parent).collect()
 }
 
 pub(crate) fn check_right(

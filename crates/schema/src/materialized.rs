@@ -33,6 +33,7 @@ use tidewater_txn::Snapshot;
 use tidewater_types::SqlError;
 
 pub use self::create::proposed_view;
+pub(crate) use self::delta::is_same_row;
 pub use self::refresh::Maintainer;
 pub use self::statements::{create_text, run_materialized_view, schedule_text};
 use crate::TypedValues;

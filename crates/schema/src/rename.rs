@@ -58,6 +58,8 @@ pub(crate) async fn rename_table(
         });
     }
     let Some((database, table)) = first else { return Ok(Outcome::default()) };
+    let renamed = renames.iter().filter_map(|rename| schema.table_by_id(rename.table_id).cloned());
+    host.lock_definitions(&Vec::from_iter(renamed), &[]).await?;
     run_job(cx, host, JobKind::RenameTables { renames }, &database, Some(&table), sql).await?;
     Ok(Outcome::default())
 }

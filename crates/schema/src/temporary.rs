@@ -48,6 +48,9 @@ pub(crate) async fn alter_temporary_table(
         plan_copy(&context, &database, &old, &changes).map_err(from_ddl)?
     };
     (copy.table.name, copy.table.ttl) = (target.name.as_str().into(), None);
+    if old.auto_increment_column().is_some() && !actions.iter().any(sets_counter) {
+        copy.table.auto_inc_id = host.last_temporary_id(database.id, &old).saturating_add(1).cast_signed();
+    }
     let rows = copy_temporary_rows(cx, host, &database, &old, &copy.table).await?;
     let id = host.temporary_table(&home, COPY).map(|own| own.id).ok_or_else(|| no_such_table(&home, COPY))?;
     drop_temporary_table(cx, host, name)?;
@@ -56,6 +59,11 @@ pub(crate) async fn alter_temporary_table(
         cx.warnings.push_note(code.number(), message);
     }
     Ok(Some(Outcome::of_records(cx, rows)))
+}
+
+fn sets_counter(action: &AlterAction) -> bool {
+    let AlterAction::Options(options) = action else { return false };
+    options.iter().any(|option| matches!(option, TableOption::AutoIncrement(_)))
 }
 
 /// Leaves the table [`COPY`] with all rows, or nothing.
@@ -83,7 +91,12 @@ async fn copy_temporary_rows(
         // ALTER TABLE keeps the displayed digits of a FLOAT, where INSERT would write more.
         let is_displayed = from.field_type.code == TypeCode::Float
             && matches!(column.field_type.code, TypeCode::String | TypeCode::VarChar);
-        Some(if is_displayed { format!("CONCAT({name})") } else { name })
+        // It also converts to and from members by their text, where INSERT would take a number for a position.
+        let has_members = |code| matches!(code, TypeCode::Enum | TypeCode::Set);
+        let (before, after) = (from.field_type.code, column.field_type.code);
+        let is_member = (has_members(after) && !has_members(before) && before != TypeCode::Bit)
+            || (has_members(before) && after == TypeCode::Json);
+        Some(if is_displayed || is_member { format!("CONCAT({name})") } else { name })
     };
     let (targets, sources): (Vec<_>, Vec<_>) =
         written.filter_map(|own| Some((quote(own.name.as_str()), value(own)?))).unzip();

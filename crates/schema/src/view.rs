@@ -77,10 +77,12 @@ pub(crate) async fn create_view(
         ));
     }
     let home = cx.current_db.as_deref().unwrap_or(database.name.as_str());
-    let Definition { select, columns } =
-        view_definition(&planned.schema, &create.query, &planned.plan.output, &create.columns, home)?;
-    let mut view = TableInfo::new(TableId(new_id(cx).await?), create.name.name.as_str());
     let collation = cx.vars.hot.collation_connection;
+    let (fields, marks_strings) =
+        (&planned.plan.output, collation.charset() == tidewater_types::Charset::Utf8mb4);
+    let Definition { select, columns } =
+        view_definition(&planned.schema, &create.query, fields, &create.columns, home, marks_strings)?;
+    let mut view = TableInfo::new(TableId(new_id(cx).await?), create.name.name.as_str());
     view.charset = collation.charset().name().to_owned();
     view.collation = collation.name().to_owned();
     for (name, field) in columns.iter().zip(planned.plan.output.iter()) {

@@ -38,12 +38,16 @@ pub(crate) fn check_variables(query: &ast::Query) -> Result<(), SqlError> {
 }
 
 /// The definition of a view whose query returns these fields. Its text keeps its meaning when a table gets new columns.
+///
+/// With `marks_strings`, strings get the introducer `_UTF8MB4`, as in TiDB. The planner takes it for the collation of
+/// the connection only in an ordinary view, and only if that is one of utf8mb4.
 pub(crate) fn view_definition(
     schema: &InfoSchema,
     query: &ast::Query,
     fields: &[OutputColumn],
     named: &[ast::Ident],
     home: &str,
+    marks_strings: bool,
 ) -> Result<Definition, SqlError> {
     let mut query = query.clone();
     pin_names(&mut query, schema, home);
@@ -57,7 +61,7 @@ pub(crate) fn view_definition(
     let mut statement = ast::Statement::Query(Box::new(query));
     qualify(&mut statement, home);
     walk(&mut statement, &mut NameItems);
-    Ok(Definition { select: compact(&statement.to_string(), true), columns })
+    Ok(Definition { select: compact(&statement.to_string(), marks_strings), columns })
 }
 
 fn check_names(columns: &[String]) -> Result<(), SqlError> {

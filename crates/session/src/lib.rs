@@ -100,8 +100,8 @@ pub mod internal {
     pub use crate::files::{FileAccess, FileSink, FileSource, OutputFormat};
     pub use crate::memory::{CommandCost, Grant};
     pub use crate::registered_tables::{register_table, unregister_table};
-    pub use crate::session::abandon_load;
     pub use crate::session::buffers::{command_spool, reserve_command, session_memory};
+    pub use crate::session::{abandon_load, settle_cursor};
 
     /// Returns the functions that the extensions of a database have added.
     pub fn extension_functions(

@@ -147,6 +147,11 @@ pub(crate) struct PreparedStatements {
 }
 
 impl PreparedStatements {
+    /// Removes all statements. Their IDs are not reused, because the client may still have handles.
+    pub(crate) fn clear(&mut self) {
+        *self = Self { last_id: self.last_id, ..Self::default() };
+    }
+
     pub(crate) fn add(&mut self, prepared: Prepared, memory: MemoryReservation) -> u32 {
         self.last_id = self.last_id.wrapping_add(1).max(1);
         let id = self.last_id;

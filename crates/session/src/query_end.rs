@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use tidewater_statement::WarningList;
+use tokio::time::Instant;
 
 use crate::environment::Environment;
 use crate::processes::Process;
@@ -19,7 +21,14 @@ pub(crate) struct QueryEnd {
     pub(crate) offset: u64,
     /// The rows that it skipped otherwise, if the operators count them.
     pub(crate) skipped: Option<Arc<AtomicU64>>,
+    cursor: Option<Box<Cursor>>,
     finished: bool,
+}
+
+struct Cursor {
+    /// The number of the statement that opened it. `FOUND_ROWS()` belongs to any later one.
+    statement: u64,
+    suspended_at: Instant,
 }
 
 impl QueryEnd {
@@ -30,8 +39,28 @@ impl QueryEnd {
             rows: 0,
             offset: 0,
             skipped: None,
+            cursor: None,
             finished: false,
         }
+    }
+
+    /// The end of rows that have already been counted.
+    pub(crate) fn counted(env: &Environment) -> Self {
+        let mut end = Self::new(env);
+        end.finished = true;
+        end
+    }
+
+    pub(crate) fn suspend(&mut self) {
+        let statement =
+            self.cursor.as_ref().map_or(self.process.statement_count(), |cursor| cursor.statement);
+        self.cursor = Some(Box::new(Cursor { statement, suspended_at: Instant::now() }));
+    }
+
+    /// Returns the length of the pause.
+    pub(crate) fn resume(&self) -> Duration {
+        self.process.interrupt.flag().reset_statement();
+        self.cursor.as_ref().map_or(Duration::ZERO, |cursor| cursor.suspended_at.elapsed())
     }
 
     pub(crate) fn count_rows(&mut self, rows: u64) {
@@ -56,7 +85,9 @@ impl QueryEnd {
             return;
         }
         self.process.release_query_locks();
-        if error.is_none() {
+        if error.is_none()
+            && self.cursor.as_ref().is_none_or(|cursor| cursor.statement == self.process.statement_count())
+        {
             let found = match (self.rows, &self.skipped) {
                 (0, Some(skipped)) => skipped.load(Ordering::Relaxed).min(self.offset),
                 (0, None) => 0,

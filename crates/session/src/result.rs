@@ -391,6 +391,19 @@ impl RecordSet {
         Ok((chunks, true))
     }
 
+    /// Keeps the remaining rows as a cursor, while other statements may run.
+    #[doc(hidden)]
+    pub fn suspend(&mut self) {
+        self.end.iter_mut().for_each(QueryEnd::suspend);
+    }
+
+    /// Continues a cursor. The pause does not count toward its time limit, and a KILL during it was not meant for it.
+    #[doc(hidden)]
+    pub fn resume(&mut self) {
+        let pause = self.end.as_ref().map(QueryEnd::resume).unwrap_or_default();
+        self.deadline = self.deadline.map(|deadline| deadline + pause);
+    }
+
     /// Ends the statement early: operators are dropped, later calls of `next` answer `None`.
     pub async fn close(&mut self) {
         self.rest = None;

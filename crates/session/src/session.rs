@@ -4,6 +4,7 @@ pub(crate) mod analyze;
 pub(crate) mod attempts;
 mod branch;
 pub(crate) mod buffers;
+mod definition_locks;
 mod dispatch;
 pub(crate) mod evolution;
 mod import;
@@ -397,7 +398,8 @@ impl Session {
         self.env.process.holdings.clear_user_vars();
         self.env.tracker = Default::default();
         self.env.current_db = None;
-        self.prepared = PreparedStatements::default();
+        self.prepared.clear();
+        self.env.random = tidewater_expr::RandomSource::new(self.env.db.next_seed());
         self.plans = PlanManager::new(Arc::clone(&self.env.db.plans));
         let (user, host) = (self.env.options.user.clone(), self.env.options.client_address.clone());
         self.env.process.update(|info| {
@@ -515,6 +517,23 @@ impl std::fmt::Debug for Session {
 /// Undoes a `LOAD DATA LOCAL` that the caller will not finish. Otherwise it keeps its locks until the next command.
 pub fn abandon_load(session: &mut Session) {
     session.transaction.abandon_load(&session.env);
+}
+
+/// Computes all rows of a cursor now if its prepared statement may use variables, which later statements can change.
+pub fn settle_cursor(
+    session: &mut Session,
+    id: u32,
+    rows: crate::RecordSet,
+) -> futures::future::BoxFuture<'_, Result<crate::RecordSet, SqlError>> {
+    Box::pin(async move {
+        if !session.prepared.by_id(id).is_some_and(|prepared| prepared.text.contains('@')) {
+            return Ok(rows);
+        }
+        let ctx = session.env.exec_context(session.env.eval_context(&session.transaction));
+        Ok(crate::programs::buffered(&ctx, rows)
+            .await?
+            .ending(crate::query_end::QueryEnd::counted(&session.env)))
+    })
 }
 
 impl Drop for Session {

@@ -1,7 +1,7 @@
 //! The planned changes of one statement become as few jobs as possible, in an order that lets a failure take all of
 //! them back.
 
-use tidewater_catalog::{JobKind, SubJob, TableInfo};
+use tidewater_catalog::{JobKind, SubJob, TableInfo, TableSetting};
 
 use super::{AlterStep, Planned};
 use crate::reorg::{replaces_values, rewrites};
@@ -44,8 +44,9 @@ fn job_of(mut changes: Vec<SubJob>) -> Option<JobKind> {
     }
 }
 
-/// Removals go behind what may fail, unless a later change needs the name that they free. So does a new value of the
-/// counter, which has no undo. A new name of the table comes at the very end: the job finds the table by its database.
+/// Removals go behind what may fail, unless a later change needs the name that they free. So do a new value of the
+/// counter, which has no undo, and a TTL, which deletes rows. A new name of the table comes at the very end: the job
+/// finds the table by its database.
 pub(super) fn removals_last(table: &TableInfo, steps: Vec<Planned>) -> Vec<Planned> {
     let mut order: Vec<(u8, Planned)> = Vec::with_capacity(steps.len());
     for step in steps.into_iter().rev() {
@@ -74,14 +75,24 @@ pub(super) fn is_postponed(kind: &JobKind) -> bool {
             | JobKind::DropIndex { .. }
             | JobKind::RebaseAutoIncrement { .. }
             | JobKind::RenameTables { .. }
+            | JobKind::ChangeSetting { setting: TableSetting::Ttl(Some(_)) }
     )
 }
 
-/// Whether a step goes through the rows, and so may fail or be cancelled, when an earlier one has destroyed values.
-/// Only a copy of the table can then make all of the changes or none.
+/// Whether a step goes through the rows, and so may fail or be cancelled, when an earlier one has destroyed values
+/// or redirected writes. Only a copy of the table can then make all of the changes or none.
 pub(super) fn may_fail_too_late(table: &TableInfo, steps: &[Planned]) -> bool {
-    let first = steps.iter().position(|step| step.change().is_some_and(|kind| destroys_values(table, kind)));
+    let is_final = |kind| destroys_values(table, kind) || reuses_name(table, kind);
+    let first = steps.iter().position(|step| step.change().is_some_and(is_final));
     first.is_some_and(|first| steps[first + 1..].iter().any(|step| may_fail(table, step)))
+}
+
+/// Whether a column gets the name of another one. After an undo, what clients wrote under that name would be misplaced.
+fn reuses_name(table: &TableInfo, kind: &JobKind) -> bool {
+    let (JobKind::AddColumn { column, .. } | JobKind::ModifyColumn { column, .. }) = kind else {
+        return false;
+    };
+    table.column(column.name.lower()).is_some_and(|old| old.id != column.id)
 }
 
 fn destroys_values(table: &TableInfo, kind: &JobKind) -> bool {
@@ -129,6 +140,10 @@ pub(super) fn needs_first(table: &TableInfo, later: &JobKind, removal: &JobKind)
                 index.columns.iter().any(|part| table.columns[part.offset].field_type.is_text())
             })
         }
+        (
+            JobKind::ChangeSetting { setting: TableSetting::Ttl(Some(ttl)) },
+            JobKind::ModifyColumn { old_name, column, .. },
+        ) => *old_name == ttl.column && column.name != ttl.column,
         // A removal that has to stay where it is may be of what this one depends on.
         (JobKind::DropIndex { .. } | JobKind::DropColumn { .. }, JobKind::DropColumn { .. }) => true,
         _ => false,

@@ -49,6 +49,9 @@ impl Planner<'_> {
     }
 
     pub(super) fn partition_by(&mut self, by: &PartitionBy) -> Result<(), DdlError> {
+        if self.table.id.is_temporary() {
+            return Err(refuse(ErrorCode::PartitionNoTemporary, &[]));
+        }
         let info = build_partitions(&self.ctx.define, &self.table, by)?;
         self.move_rows(Storage::Partitions(info), true)
     }

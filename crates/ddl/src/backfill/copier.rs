@@ -33,6 +33,7 @@ impl Copier {
                 && column.origin_default_bytes.is_none()
             {
                 (column.generated_expr, column.generated_stored) = (text.to_owned(), true);
+                column.generated_zone = Some(rules.time_zone.clone());
             }
         }
         let is_same = |name: &CiName| {

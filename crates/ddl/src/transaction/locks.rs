@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use tidewater_catalog::JobState;
 use tidewater_codec::{StartTs, TableId, meta_key};
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::time::{Instant, sleep, timeout};
@@ -36,6 +37,8 @@ const REOPENED_TIME: Duration = Duration::from_millis(250);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a wait lasts before it is checked for a deadlock, and between two checks.
 const DEADLOCK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a transaction waits for a statement that has locked a definition, and runs no job on that table.
+const STATEMENT_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Limits the delay that removing abandoned requests adds to the renewal of a lease.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -75,7 +78,28 @@ impl ExclusiveLocks {
                 tables: tables.clone(),
                 owner: Some(self.owner),
             };
-            while !self.publish(guard.id, &request).await? {
+            let mut progressed_at = Instant::now();
+            loop {
+                // A job has no request between a restart and its next step.
+                let mut jobs = ddl.queued_jobs().await?;
+                jobs.retain(|job| Reach::of(job).has_any(tables));
+                if jobs.iter().any(|job| job.state != JobState::Queueing) {
+                    progressed_at = Instant::now();
+                } else if ddl.is_definition_locked(tables).await? {
+                    // Its holder may be waiting for this transaction, which is detected only if a job waits.
+                    if !jobs.is_empty() {
+                        progressed_at = Instant::now();
+                    } else if progressed_at.elapsed() >= STATEMENT_WAIT_MAX {
+                        return Err(deadlock());
+                    }
+                } else if self.publish(guard.id, &request).await? {
+                    break;
+                } else {
+                    progressed_at = Instant::now();
+                }
+                if ddl.is_stopped() {
+                    return Err(DdlError::Stopped);
+                }
                 self.check_deadlock(&request, &mut check_at).await?;
                 sleep(POLL_INTERVAL).await;
             }
@@ -83,6 +107,10 @@ impl ExclusiveLocks {
             let reopens_at = Instant::now() + closed_time;
             while Instant::now() < reopens_at {
                 if ddl.is_granted(request.id).await? && on_tables(&ddl.client, tables).await?.is_empty() {
+                    // A statement may have locked a definition since the request was published.
+                    if ddl.is_definition_locked(tables).await? {
+                        break;
+                    }
                     ddl.catch_up().await?;
                     self.granted.push(guard);
                     self.tables.extend(tables);
@@ -103,17 +131,11 @@ impl ExclusiveLocks {
         }
     }
 
-    /// Returns `false` if a job or another transaction is using one of the tables for DDL.
+    /// Returns `false` if a job or another transaction has requested one of the tables.
     async fn publish(&self, id: i64, request: &Request) -> Result<bool, DdlError> {
         let ddl = &self.ddl;
         if ddl.is_stopped() {
             return Err(DdlError::Stopped);
-        }
-        // A job has no request between a restart and its next step.
-        let has_begun = |job: &&tidewater_catalog::Job| job.state != tidewater_catalog::JobState::Queueing;
-        let jobs = ddl.queued_jobs().await?;
-        if jobs.iter().filter(has_begun).any(|job| Reach::of(job).has_any(&request.tables)) {
-            return Ok(false);
         }
         if !ddl.is_one_of_several() {
             return Ok(ddl.locks.install_unless_contended(id, request));
@@ -142,7 +164,7 @@ impl ExclusiveLocks {
         if self.ddl.locks.must_give_way(self.owner, request, !self.tables.is_empty())
             || !self.ddl.row_lock_waiters(self.owner.start_ts).await.is_empty()
         {
-            return Err(DdlError::Rejected(SqlError::with(ErrorCode::LockDeadlock, &[])));
+            return Err(deadlock());
         }
         *check_at = Instant::now() + DEADLOCK_INTERVAL;
         Ok(())
@@ -169,6 +191,10 @@ impl ExclusiveLocks {
         self.unloaded = None;
         self.granted.clear();
     }
+}
+
+fn deadlock() -> DdlError {
+    DdlError::Rejected(SqlError::with(ErrorCode::LockDeadlock, &[]))
 }
 
 impl Drop for ExclusiveLocks {

@@ -17,6 +17,7 @@ use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeFlags};
 
 use super::find;
 use crate::lookup::base_table;
+use crate::materialized::is_same_row;
 
 const RESULT_BYTES_MAX: usize = 64 << 20;
 
@@ -154,7 +155,9 @@ async fn visit(
                 let stored = [change.base.as_deref(), change.value.as_deref()];
                 let (old, new) = (decode(stored[0])?, decode(stored[1])?);
                 let bytes = stored.iter().flatten().map(|value| value.len()).sum();
-                if old != new && visitor(RowChange { old, new, bytes }).is_break() {
+                if !is_same_row(old.as_ref(), new.as_ref())
+                    && visitor(RowChange { old, new, bytes }).is_break()
+                {
                     return Ok(());
                 }
             }

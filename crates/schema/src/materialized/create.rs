@@ -114,7 +114,7 @@ fn define(
     }
     let home = cx.current_db.as_deref().unwrap_or(database.name.as_str());
     let Definition { select, columns: names } =
-        view_definition(&planned.schema, &create.query, &planned.plan.output, &create.columns, home)?;
+        view_definition(&planned.schema, &create.query, &planned.plan.output, &create.columns, home, false)?;
     if let Some(name) = names.iter().find(|name| name.to_lowercase().starts_with(HIDDEN_PREFIX)) {
         return Err(SqlError::with(ErrorCode::WrongColumnName, &[name]));
     }

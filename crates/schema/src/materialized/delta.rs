@@ -19,7 +19,7 @@ use tidewater_resource::internal::memory::budget;
 use tidewater_statement::Row;
 use tidewater_statement::error::from_table;
 use tidewater_table::TableLayout;
-use tidewater_types::internal::{local_part, passes};
+use tidewater_types::internal::{is_identical, local_part, passes};
 use tidewater_types::{Datum, FieldType, SqlError, Time, TimeZone, TypeCode};
 
 use super::groups::{Groups, Merged};
@@ -122,7 +122,7 @@ impl FastView<'_> {
         let mut delta = Delta::new();
         for (key, old) in removed {
             let new = added.remove(&key);
-            if new.as_ref() != Some(&old) {
+            if !is_same_row(new.as_ref(), Some(&old)) {
                 delta.insert(key, new);
             }
         }
@@ -307,7 +307,7 @@ impl FastView<'_> {
                         continue;
                     }
                 };
-                if new.as_ref() != stored.get(key) {
+                if !is_same_row(new.as_ref(), stored.get(key)) {
                     delta.insert(key.to_vec(), new);
                 }
             }
@@ -446,4 +446,12 @@ fn keys_of(
         Ok(offsets.iter().map(|offset| row[*offset].clone()).collect())
     };
     change.old_value.into_iter().chain(change.value).map(key).collect()
+}
+
+/// Equal values may still differ for a client, as the JSON numbers `1` and `1.0` do.
+pub(crate) fn is_same_row(one: Option<&Row>, other: Option<&Row>) -> bool {
+    match (one, other) {
+        (Some(one), Some(other)) => one.iter().zip(other).all(|(one, other)| is_identical(one, other)),
+        _ => one.is_none() && other.is_none(),
+    }
 }

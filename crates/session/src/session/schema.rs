@@ -4,17 +4,18 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use tidewater_catalog::{Definer, InfoSchema, Job, JobKind, ProgramInfo, TableInfo};
-use tidewater_codec::StartTs;
+use tidewater_codec::{DbId, StartTs};
 use tidewater_ddl::JobOptions;
-use tidewater_ddl::internal::SchemaTransaction;
+use tidewater_ddl::internal::{DefinitionLock, SchemaTransaction};
 use tidewater_locks::internal::no_table;
 use tidewater_locks::{Admission, Claim, LockWaiter, Mode, SessionLocks, Tables, tables_of};
 use tidewater_parser::ast::{Expr, Statement};
 use tidewater_schema::{Fill, Outcome, SchemaHost, TableLock, TableRegions, TemporaryChange};
 use tidewater_statement::error::{SCHEMA_CHANGED, from_ddl, from_exec, from_plan, tidb_error};
 use tidewater_statement::{Planned, StatementContext};
-use tidewater_types::{Datum, FieldType, SqlError, SqlMode, on_heap};
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, SqlMode, on_heap};
 
+use super::definition_locks::{self, table_ids};
 use crate::context::Arguments;
 use crate::database::{Database, TableSplit};
 use crate::programs::row_column;
@@ -31,6 +32,7 @@ pub(crate) struct Host<'a> {
     claim: Option<(Tables, Claim)>,
     /// Whether the session's table lock is that of [`SchemaHost::lock_table`], which must not outlast the statement.
     owns_table_lock: bool,
+    definitions: Option<DefinitionLock>,
 }
 
 /// The tables on which a job must wait for the LOCK TABLES of other sessions.
@@ -71,7 +73,7 @@ impl Database {
 
 impl<'a> Host<'a> {
     pub(crate) fn new(session: &'a mut Session) -> Self {
-        Self { session, keeps_claim: false, claim: None, owns_table_lock: false }
+        Self { session, keeps_claim: false, claim: None, owns_table_lock: false, definitions: None }
     }
 
     pub(crate) async fn define(
@@ -175,6 +177,11 @@ impl SchemaHost for Host<'_> {
         self.session.transaction.change_temporary(change);
     }
 
+    fn last_temporary_id(&self, database: DbId, table: &TableInfo) -> u64 {
+        let kind = tidewater_table::AutoIdKind::of_column(table);
+        self.session.transaction.counter(&self.session.env, database, table, kind).last_used()
+    }
+
     async fn run_job(&mut self, job: Job, options: JobOptions<'_>) -> Result<Job, SqlError> {
         let session = &mut *self.session;
         if let Some(changes) = session.transaction.schema_changes() {
@@ -203,6 +210,12 @@ impl SchemaHost for Host<'_> {
         }
         let _claim = if self.keeps_claim { None } else { self.claim.take() };
         session.env.process.release_query_locks();
+        // The first job is refused if its table has changed, but a later one relies on the lock.
+        if let Some(lock) = self.definitions.as_ref().filter(|_| !options.is_undo)
+            && session.env.statement.execution.has_committed_job
+        {
+            definition_locks::confirm(lock).await?;
+        }
         let mut options = options;
         options.precondition = session.env.checkpoint.as_ref().map(|at| (at.key.clone(), at.before.clone()));
         let job = lock_waiter(&session.env).run_job(job, options).await?;
@@ -221,6 +234,30 @@ impl SchemaHost for Host<'_> {
         lock_waiter(&self.session.env).for_background_job(table).await
     }
 
+    async fn lock_definitions(
+        &mut self,
+        changed: &[Arc<TableInfo>],
+        related: &[Arc<TableInfo>],
+    ) -> Result<(), SqlError> {
+        let ids = table_ids(changed.iter().chain(related));
+        if let Some(changes) = self.session.transaction.schema_changes() {
+            return changes.require(ids).map_err(from_ddl);
+        }
+        if !ids.is_empty() && !self.definitions.as_ref().is_some_and(|lock| lock.covers(&ids)) {
+            (self.definitions, self.claim) = (None, None);
+            self.definitions =
+                Some(on_heap(|| definition_locks::acquire(self.session, changed, related)).await?);
+        }
+        let schema = self.session.env.db.schema();
+        let is_current = |old: &Arc<TableInfo>| {
+            schema.table_by_id(old.id).is_some_and(|new| new.update_ts == old.update_ts)
+        };
+        match changed.iter().chain(related).all(is_current) {
+            true => Ok(()),
+            false => Err(SqlError::new(ErrorCode::InfoSchemaChanged, SCHEMA_CHANGED)),
+        }
+    }
+
     async fn lock_table(&mut self, database: &str, table: &str) -> Result<TableLock, SqlError> {
         let name = (Arc::from(database), Arc::from(table));
         let Session { env, transaction, .. } = &mut *self.session;
@@ -232,7 +269,7 @@ impl SchemaHost for Host<'_> {
         // A lock also waits for the claims of its own session.
         self.claim = None;
         let tables = Tables::from([(name, Mode::Write)]);
-        transaction.table_locks.lock_tables(&lock_waiter(env), tables.into()).await?;
+        transaction.table_locks.lock_tables_for_ddl(&lock_waiter(env), tables.into()).await?;
         self.owns_table_lock = true;
         // A prepared XA transaction has no claim, but may still commit rows.
         on_heap(|| transaction.wait_for_prepared(env, lock_wait_timeout(env))).await?;
@@ -266,6 +303,7 @@ impl SchemaHost for Host<'_> {
         let session = &mut *self.session;
         let commits = !matches!(target, Fill::Temporary) && session.transaction.schema_changes().is_none();
         let mut saved_mode = None;
+        let kept_id = matches!(target, Fill::Copy { .. }).then_some(session.env.statement.last_insert_id);
         match target {
             Fill::Staged(..) if !commits => {}
             Fill::Staged(database, table) => session.transaction.metadata.staged = Some((database, table)),
@@ -280,6 +318,7 @@ impl SchemaHost for Host<'_> {
         }
         let arguments = Arguments { values: session.env.statement.arguments.clone(), ..Arguments::default() };
         let mut filled = on_heap(|| crate::dml::run(session, insert, arguments)).await;
+        session.env.statement.last_insert_id = kept_id.unwrap_or(session.env.statement.last_insert_id);
         if commits && filled.is_ok() {
             filled = on_heap(|| session.transaction.commit(&session.env)).await.and(filled);
         }

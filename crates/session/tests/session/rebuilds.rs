@@ -10,7 +10,7 @@ use crate::harness::{Answer, code, run};
 use crate::nodes::{Cluster, Sql, calm, must, simulate, values};
 
 /// More than one batch.
-const ROWS: u32 = 2_300;
+pub(crate) const ROWS: u32 = 2_300;
 
 /// Runs `alter` on rows with `u = id`, and `writes` when its first batch is through. Gives how it has ended, and the
 /// rows in which `u` differs.
@@ -35,7 +35,7 @@ fn with_writes_half_way(before: &str, alter: &str, writes: &str) -> (Result<Answ
 }
 
 /// The job is paused while its first batch is under way, which then still commits.
-async fn pause_after_first_rows(client: &mut Session) -> String {
+pub(crate) async fn pause_after_first_rows(client: &mut Session) -> String {
     let jobs =
         "SELECT job_id, row_count FROM information_schema.ddl_jobs WHERE state IN ('running', 'paused')";
     let job = loop {
@@ -175,6 +175,45 @@ fn the_old_definition_holds_until_no_clause_can_fail() {
             assert_eq!(values(&mut client, "SHOW CREATE TABLE t").await, before, "{clauses}");
         }
         must(&mut client, "ADMIN CHECK TABLE t").await;
+    });
+}
+
+#[test]
+fn no_row_is_replaced_or_skipped_because_of_an_unfinished_index() {
+    simulate(1, async {
+        let node = Cluster::new(1, calm()).await.sql(1).await;
+        let mut client = node.session();
+        create_constrained_table(&mut client).await;
+        let before = values(&mut client, "SELECT * FROM t ORDER BY id").await;
+        for write in [
+            "REPLACE INTO t (id, a, n) VALUES (0, 5, 0)",
+            "INSERT INTO t (id, a, n) VALUES (0, 5, 0) ON DUPLICATE KEY UPDATE n = 9",
+            "INSERT IGNORE INTO t (id, a, n) VALUES (0, 5, 0)",
+            "UPDATE IGNORE t SET a = 5 WHERE id = 1",
+        ] {
+            assert_eq!(fail_after_write(&node, "ADD UNIQUE (a)", write).await.0, 1062, "{write}");
+        }
+        // A finished key finds the row first.
+        let write = "REPLACE INTO t VALUES (5, 5, 5, 1, 1, 1)";
+        assert_eq!(fail_after_write(&node, "ADD UNIQUE (a)", write).await.0, 0);
+        assert!(values(&mut client, "SELECT * FROM t ORDER BY id").await == before, "rows differ");
+    });
+}
+
+#[test]
+fn a_write_reaches_the_old_column_until_its_name_is_reused_for_good() {
+    simulate(1, async {
+        let node = Cluster::new(1, calm()).await.sql(1).await;
+        let mut client = node.session();
+        create_constrained_table(&mut client).await;
+        for (value, clauses) in [
+            (7, "RENAME COLUMN n TO old, ADD n BIGINT, ADD UNIQUE (a)"),
+            (8, "RENAME COLUMN n TO p, RENAME COLUMN p TO n, ADD UNIQUE (a)"),
+        ] {
+            let write = format!("UPDATE t SET n = {value} WHERE id = 1");
+            assert_eq!(fail_after_write(&node, clauses, &write).await.0, 0, "{clauses}");
+            assert_eq!(values(&mut client, "SELECT n, p FROM t WHERE id = 1").await, format!("{value} 1"));
+        }
     });
 }
 

@@ -154,6 +154,7 @@ fn walk_tables(tables: &mut [TableRef], common: &mut Vec<String>, visitor: &mut 
         match table {
             TableRef::Table(factor) => {
                 walk_table(factor, common, visitor);
+                walk_condition(factor.as_of.as_mut(), common, visitor);
             }
             TableRef::Derived(derived) => walk_query(&mut derived.query, common, visitor),
             TableRef::Json(table) => walk_condition(Some(&mut table.document), common, visitor),

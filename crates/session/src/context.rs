@@ -26,3 +26,11 @@ pub(crate) struct Statement {
     pub(crate) uses_result_cache: bool,
     pub(crate) key: Option<StatementKey>,
 }
+
+impl Statement {
+    /// Returns copies of the values of `?`.
+    pub(crate) fn parameters(&self) -> Vec<Parameter> {
+        let pairs = self.eval.params.iter().cloned().zip(self.param_types.iter().cloned());
+        pairs.map(|(value, field_type)| Parameter { value, field_type }).collect()
+    }
+}

@@ -31,6 +31,11 @@ impl StaleRead {
         Self { snapshot, schema, is_as_of: false }
     }
 
+    /// The same time, for the statements of a stored function.
+    pub(crate) fn for_callee(&self) -> Self {
+        Self::at(self.snapshot.clone(), Arc::clone(&self.schema))
+    }
+
     pub(crate) fn schema(&self) -> &Arc<InfoSchema> {
         &self.schema
     }
@@ -47,7 +52,10 @@ impl StaleRead {
 impl TransactionState {
     /// Decides at the start of a query whether it reads the past.
     pub(crate) async fn choose_stale_read(&mut self, env: &mut Environment) -> Result<(), SqlError> {
-        env.statement.stale_read = None;
+        env.statement.stale_read = env.statement.callers_read.as_ref().map(StaleRead::for_callee);
+        if env.statement.stale_read.is_some() {
+            return Ok(());
+        }
         let staleness = env.vars.hot.read_staleness_secs;
         let snapshot = match &self.named_snapshot {
             Some(named) => named.clone(),

@@ -30,6 +30,8 @@ pub(crate) struct StatementState {
     pub(crate) hinted: HintedVariables,
     /// The time that the statement reads at, if it does not read the present.
     pub(crate) stale_read: Option<StaleRead>,
+    /// The time of the AS OF query that has called this function.
+    pub(crate) callers_read: Option<StaleRead>,
     /// Planning has met an AS OF TIMESTAMP whose time is not chosen yet.
     pub(crate) wants_as_of: bool,
     /// The query that is being planned stands for an expression outside of any query, and InnoDB would lock what its
@@ -63,6 +65,7 @@ impl Default for StatementState {
             arguments: Vec::new(),
             hinted: HintedVariables::default(),
             stale_read: None,
+            callers_read: None,
             wants_as_of: false,
             plans_locking_expression: false,
             caller: Caller::default(),
@@ -85,6 +88,12 @@ impl StatementState {
         let Self { last_insert_id, row_count, host, caller, .. } = *self;
         let inner = Self {
             warnings: self.warnings.clone(),
+            callers_read: self
+                .stale_read
+                .iter()
+                .find(|past| past.is_as_of())
+                .or(self.callers_read.as_ref())
+                .map(StaleRead::for_callee),
             last_insert_id,
             row_count,
             host,

@@ -77,7 +77,9 @@ impl TemporaryTables {
         }
         let mut builder = InfoSchemaBuilder::from_schema(&base);
         for table in &self.tables {
-            builder.put_table(table.database, Arc::clone(&table.info));
+            // The database may have been replaced by another of the same name.
+            let database = base.database(&table.database_name).map_or(table.database, |database| database.id);
+            builder.put_table(database, Arc::clone(&table.info));
         }
         let all = Arc::new(builder.build(base.version() + self.changes * OWN_VERSIONS));
         *known = Some((base, Arc::clone(&all)));
@@ -133,6 +135,16 @@ impl TemporaryTables {
         *self.schema.get_mut() = None;
     }
 
+    /// As for a stored table, the `AUTO_INCREMENT` option no longer applies.
+    fn restart_numbering(&mut self, id: TableId) {
+        self.forget_counters(|table| table == id);
+        if let Some(own) = self.tables.iter_mut().find(|own| own.info.id == id && own.info.auto_inc_id > 1) {
+            Arc::make_mut(&mut own.info).auto_inc_id = 0;
+            self.changes += 1;
+            *self.schema.get_mut() = None;
+        }
+    }
+
     fn forget_counters(&self, is_forgotten: impl Fn(TableId) -> bool) {
         self.counters.lock().retain(|(table, _), _| !is_forgotten(*table));
     }
@@ -176,9 +188,11 @@ impl TransactionState {
         self.temporary.forget_counters(|table| !table.is_of_session());
     }
 
-    /// Whether there are rows of a table that only this session sees.
-    pub(crate) fn has_own_rows(&self, table: TableId) -> bool {
+    /// Whether the statement sees rows of a table that no other session does.
+    pub(crate) fn has_own_rows(&self, env: &Environment, table: TableId) -> bool {
         match &self.current {
+            // The past has no uncommitted rows.
+            _ if env.statement.stale_read.is_some() && !table.is_temporary() => false,
             Some(open) => open.is_dirty(table),
             None => {
                 table.is_of_session()
@@ -188,8 +202,8 @@ impl TransactionState {
     }
 
     /// The same rows, for the readers of a statement.
-    pub(crate) fn own_rows(&self, tables: &[TableId]) -> Option<Arc<dyn DirtyRows>> {
-        if !tables.iter().any(|table| self.has_own_rows(*table)) {
+    pub(crate) fn own_rows(&self, env: &Environment, tables: &[TableId]) -> Option<Arc<dyn DirtyRows>> {
+        if !tables.iter().any(|table| self.has_own_rows(env, *table)) {
             return None;
         }
         let view =
@@ -222,7 +236,7 @@ impl TransactionState {
         match change {
             TemporaryChange::Add(database, table) => self.temporary.add(database, table.clone()),
             TemporaryChange::Replace(database, table) => self.temporary.describe(database, table.clone()),
-            TemporaryChange::Truncate(id) => self.temporary.forget_counters(|table| table == id),
+            TemporaryChange::Truncate(id) => self.temporary.restart_numbering(id),
             TemporaryChange::Drop(id) => self.temporary.remove(id),
         }
     }

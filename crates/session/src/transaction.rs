@@ -238,10 +238,12 @@ impl TransactionState {
         let mut status = StatusFlags::empty();
         status.set(StatusFlags::AUTOCOMMIT, env.vars.hot.autocommit);
         status.set(StatusFlags::IN_TRANS, self.is_active(env));
-        status.set(
-            StatusFlags::NO_BACKSLASH_ESCAPES,
-            env.vars.hot.sql_mode.contains(SqlMode::NO_BACKSLASH_ESCAPES),
-        );
+        // Drivers escape their next statement by this flag, so the mode of a hint or a function must not show.
+        let has_no_escapes = match env.statement.hinted.is_empty() && env.statement.host.is_none() {
+            true => env.vars.hot.sql_mode.contains(SqlMode::NO_BACKSLASH_ESCAPES),
+            false => env.process.status().contains(StatusFlags::NO_BACKSLASH_ESCAPES),
+        };
+        status.set(StatusFlags::NO_BACKSLASH_ESCAPES, has_no_escapes);
         status.set(StatusFlags::IN_TRANS_READONLY, self.in_read_only_transaction(env));
         env.process.status.store(status.bits(), Ordering::Relaxed);
     }
@@ -318,7 +320,9 @@ impl TransactionState {
     /// The schema that a statement uses: the newest, with the table versions that its transaction has locked.
     pub(crate) fn schema(&self, env: &Environment) -> Arc<InfoSchema> {
         if let Some(past) = &env.statement.stale_read {
-            return Arc::clone(past.schema());
+            // A temporary table has no past to name with AS OF.
+            let schema = Arc::clone(past.schema());
+            return if past.is_as_of() { schema } else { self.temporary.over(schema) };
         }
         let fixed = self.past_schema(env).or(self.metadata.snapshot_schema.as_ref());
         self.temporary.over(match (fixed, self.metadata_locks()) {

@@ -24,6 +24,8 @@ mod columnar;
 mod comparisons;
 #[path = "session/concurrency.rs"]
 mod concurrency;
+#[path = "session/definition_locks.rs"]
+mod definition_locks;
 #[path = "session/fixed_order.rs"]
 mod fixed_order;
 #[path = "session/foreign_keys.rs"]
@@ -54,6 +56,8 @@ mod keyed_statements;
 mod kill;
 #[path = "session/large_statements.rs"]
 mod large_statements;
+#[path = "session/leftover_state.rs"]
+mod leftover_state;
 #[path = "session/lifecycle.rs"]
 mod lifecycle;
 #[path = "session/load_atomicity.rs"]

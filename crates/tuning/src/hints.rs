@@ -64,6 +64,12 @@ const HINTABLE: &[&str] = &[
 pub struct HintedVariables(Vec<(VariableId, Arc<str>)>);
 
 impl HintedVariables {
+    /// Whether no hint is in effect.
+    #[doc(hidden)]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Restores the previous values.
     pub fn restore(&mut self, vars: &mut SessionVariables) {
         while let Some((id, value)) = self.0.pop() {

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::pin::pin;
 
+use tidewater_session::internal::settle_cursor;
 use tidewater_session::{Parameter, RecordSet, StatementResult, StatusFlags};
 use tidewater_types::{Charset, Collation, Datum, ErrorCode, ErrorDefinition, SqlError};
 
@@ -74,18 +75,26 @@ impl Connection {
             Err(error) => Err(error),
         };
         match result {
-            Ok(StatementResult::Rows(rows)) if cursor && !rows.is_followed() => self.open_cursor(id, rows),
+            Ok(StatementResult::Rows(rows)) if cursor && !rows.is_followed() => {
+                let settling = settle_cursor(&mut self.session, id, rows);
+                let settled = attended(&mut self.stream, &self.process, pin!(settling)).await;
+                match settled {
+                    Ok(rows) => self.open_cursor(id, rows),
+                    Err(error) => self.send_error(&error),
+                }
+            }
             Ok(result) => self.send_result(result, RowFormat::Binary, false).await.map(drop),
             Err(error) => self.send_error(&error),
         }
     }
 
     /// Sends the columns and keeps the rows for `COM_STMT_FETCH`.
-    fn open_cursor(&mut self, id: u32, rows: RecordSet) -> Result<(), ConnectionError> {
+    fn open_cursor(&mut self, id: u32, mut rows: RecordSet) -> Result<(), ConnectionError> {
         self.session.process().release_query_locks();
         self.send_columns(rows.fields())?;
         self.send_end_of_rows(rows.warnings(), rows.status() | StatusFlags::CURSOR_EXISTS)?;
         if let Some(statement) = self.statements.get_mut(&id) {
+            rows.suspend();
             statement.cursor = Some(rows);
         }
         Ok(())
@@ -98,6 +107,7 @@ impl Connection {
         let Some(mut cursor) = statement.cursor.take() else {
             return self.send_error(&NO_OPEN_CURSOR.with(&[&id]));
         };
+        cursor.resume();
         let (fields, mut wanted) = (cursor.fields().clone(), wanted as usize);
         let last = loop {
             // A client may ask for all rows at once, so they are sent as they come.
@@ -123,6 +133,7 @@ impl Connection {
         let end = if last { StatusFlags::LAST_ROW_SENT } else { StatusFlags::CURSOR_EXISTS };
         self.send_end_of_rows(cursor.warnings(), cursor.status() | end)?;
         if !last && let Some(statement) = self.statements.get_mut(&id) {
+            cursor.suspend();
             statement.cursor = Some(cursor);
         }
         Ok(())

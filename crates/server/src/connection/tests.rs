@@ -324,6 +324,26 @@ async fn a_cursor_returns_as_many_rows_as_were_asked_for() {
 }
 
 #[tokio::test]
+async fn a_cursor_is_independent_of_later_statements() {
+    let mut server = Fixture::start().await;
+    let mut client = server.app().await;
+    let rows: Vec<_> = (0..5000).map(|id| format!("({id}, '')")).collect();
+    client.query(&format!("INSERT INTO t VALUES {}", rows.join(","))).await.unwrap();
+    for query in ["SELECT id FROM t WHERE id + 0 >= 0", "SELECT id FROM t WHERE (@n := @n + 1) > 0"] {
+        client.query("SET @n = 0").await.unwrap();
+        let id = client.prepare(query).await;
+        client.send(0x17, &[&id[..], &[1, 1, 0, 0, 0]].concat()).await;
+        client.section().await.unwrap();
+        client.query("SET @n = -9000").await.unwrap();
+        client.query("SELECT 1").await.unwrap();
+        server.admin.query(&format!("KILL QUERY {}", client.id)).await.unwrap();
+        client.send(0x1c, &[&id[..], &u32::MAX.to_le_bytes()].concat()).await;
+        assert_eq!(client.section().await.unwrap().len(), 5000, "{query}");
+        assert_eq!(client.query("SELECT CONCAT(FOUND_ROWS(), @n)").await.unwrap(), ["1-9000"], "{query}");
+    }
+}
+
+#[tokio::test]
 async fn clients_that_are_logging_in_do_not_take_the_place_of_an_administrator() {
     let mut server = Fixture::start().await;
     server.admin.query("SET GLOBAL max_connections = 1").await.unwrap();

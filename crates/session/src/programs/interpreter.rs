@@ -80,6 +80,8 @@ pub(super) async fn run_hosted(
     };
     let before: Vec<_> = used.iter().map(|table| changes(&state, table)).collect();
     let outer = state.env.statement.nest();
+    // What it writes must not be computed from the past.
+    state.env.statement.callers_read.take_if(|_| invocation.program.body.code.iter().any(may_write));
     state.programs.used.extend(used);
     let mut finished = run_program(session, invocation).await;
     let state = session.program_state();
@@ -131,6 +133,7 @@ impl<'p> Interpreter<'p> {
             state.env.statement.stale_read = None;
             let flow = self.step(session, address).await;
             let mut state = session.program_state();
+            state.env.statement.hinted.restore(&mut state.env.vars);
             let resume = statement_end(&program.body, address);
             let next = match flow {
                 Ok(Flow::Return(value)) => return Ok(value),
@@ -271,4 +274,14 @@ pub(crate) async fn buffered(ctx: &ExecContext, mut rows: RecordSet) -> Result<R
     let mut scan = writer.finish().map_err(from_exec)?.scan(ctx);
     scan.open().await.map_err(from_exec)?;
     Ok(RecordSet::new(Arc::clone(rows.fields()), Source::Inline(scan), None).with_buffered_rows(count))
+}
+
+/// Whether an instruction changes or locks rows, or calls a procedure that may.
+fn may_write(instruction: &Instruction) -> bool {
+    let Instruction::Run(statement, _) = instruction else { return false };
+    match statement {
+        Statement::Query(query) => !query.locks.is_empty(),
+        Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::Call(_) => true,
+        _ => false,
+    }
 }

@@ -116,7 +116,7 @@ pub(crate) async fn run_triggers(
         let used = if updated.contains(&table.id) { &updated } else { std::slice::from_ref(&table.id) };
         let variables = run_hosted(session, invocation, used).await?.variables;
         for (number, offset, before) in outputs {
-            if variables[number].value != before {
+            if !tidewater_types::internal::is_identical(&variables[number].value, &before) {
                 new[offset] = variables[number].value.clone();
                 changed.push(offset);
             }

@@ -48,7 +48,7 @@ impl ProgramSession for Session {
 
     fn select_value<'a>(&'a mut self, query: &'a Statement, arguments: Arguments) -> Running<'a, Parameter> {
         on_heap(|| async move {
-            if self.transaction.named_snapshot.is_some() {
+            if self.transaction.named_snapshot.is_some() || self.env.statement.callers_read.is_some() {
                 self.transaction.choose_stale_read(&mut self.env).await?;
             }
             self.value_of(query, arguments).await

@@ -67,7 +67,7 @@ impl Session {
         sql: Option<&str>,
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
-        if self.transaction.explicit && self.transaction.current.is_none() && asks_for_start(statement) {
+        if self.must_open_for(statement) {
             self.transaction.open(&self.env).await?;
         }
         let mut context = self.env.statement_with(&self.transaction, arguments);
@@ -76,18 +76,22 @@ impl Session {
                 first_select(query).is_none_or(|select| !select.modifiers.sql_no_cache);
         }
         self.transaction.choose_stale_read(&mut self.env).await?;
-        let mut rows;
-        if let ast::Statement::Query(query) = statement
-            && counts_found_rows(query)
-        {
-            rows = self.run_counted(query, &context).await;
-        } else {
-            rows = self.begin_query(statement, sql, &context).await;
-            if rows.is_err() && crate::stale_read::choose_as_of(self, statement).await? {
-                rows = self.begin_query(statement, sql, &context).await;
+        let mut rows = loop {
+            let rows = match statement {
+                ast::Statement::Query(query) if counts_found_rows(query) => {
+                    self.run_counted(query, &context).await
+                }
+                _ => self.begin_query(statement, sql, &context).await,
+            };
+            if rows.is_ok() || !self.env.statement.wants_as_of {
+                break rows?;
             }
-        }
-        let mut rows = rows?;
+            // The time may be a parameter.
+            self.env.statement.arguments = context.parameters();
+            if !crate::stale_read::choose_as_of(self, statement).await? {
+                break rows?;
+            }
+        };
         let ast::Statement::Query(query) = statement else { return Ok(StatementResult::Rows(rows)) };
         if let Some(offset) = query.limit.as_ref().and_then(|limit| limit.offset.as_ref())
             && !counts_found_rows(query)
@@ -102,6 +106,15 @@ impl Session {
             Some(SelectInto::Targets(targets)) => self.select_into(rows, targets.clone()).await,
             Some(into) => on_heap(|| crate::outfile::write(&self.env, &self.transaction, rows, into)).await,
         }
+    }
+
+    /// A transaction begins at its first use, or when a statement asks for its timestamp.
+    fn must_open_for(&self, statement: &ast::Statement) -> bool {
+        let ast::Statement::Query(query) = statement else { return false };
+        let asks = |item: &ast::SelectItem| matches!(item, ast::SelectItem::Expr { expr, .. } if asks_for_start(expr));
+        self.transaction.explicit
+            && self.transaction.current.is_none()
+            && query.as_select().is_some_and(|select| select.items.iter().any(asks))
     }
 
     async fn begin_query(
@@ -304,7 +317,8 @@ impl Session {
         let Some(query) = KeyQuery::of(planned).filter(|_| !needs_operators) else {
             return on_heap(|| self.run_operators(planned, context, snapshot, is_cached)).await;
         };
-        let written = self.transaction.current.as_ref().map(|open| open.txn.buffer());
+        let open = self.transaction.current.as_ref().filter(|_| self.env.statement.stale_read.is_none());
+        let written = open.map(|open| open.txn.buffer());
         let row = query.read(&context.eval, written, snapshot).await.map_err(from_exec)?;
         self.single_row(planned, Vec::from_iter(row))
     }
@@ -428,7 +442,7 @@ impl Session {
         read.lookup_batch_rows = self.env.vars.hot.lookup_batch_rows;
         let Hooks { locks, lock_points, calls, .. } = hooks;
         read.lock_points = lock_points;
-        read.dirty = self.transaction.own_rows(&plan.traits.stored_tables);
+        read.dirty = self.transaction.own_rows(&self.env, &plan.traits.stored_tables);
         // An optimistic autocommit statement does not lock while it reads.
         if self
             .transaction
@@ -538,6 +552,9 @@ impl Session {
         statement: &ast::Statement,
         arguments: Arguments,
     ) -> Result<Parameter, SqlError> {
+        if self.must_open_for(statement) {
+            on_heap(|| self.transaction.open(&self.env)).await?;
+        }
         let context = self.env.statement_with(&self.transaction, arguments);
         // The condition of a loop must see the current files.
         self.env.statement.execution.files.take_if(|files| files.output.is_none());
@@ -642,14 +659,11 @@ async fn drive(mut operator: BoxedOperator, sender: mpsc::Sender<Result<Option<C
     let _ = sender.send(result.map(|()| None).map_err(from_exec)).await;
 }
 
-/// Whether a query asks when the transaction began, which it then has to do.
-fn asks_for_start(statement: &ast::Statement) -> bool {
-    let ast::Statement::Query(query) = statement else { return false };
-    let asks = |item: &ast::SelectItem| {
-        matches!(item, ast::SelectItem::Expr { expr: ast::Expr::SystemVariable(variable), .. }
-            if variable.name.eq_ignore_ascii_case("tidb_current_ts"))
-    };
-    query.as_select().is_some_and(|select| select.items.iter().any(asks))
+fn asks_for_start(expr: &ast::Expr) -> bool {
+    match expr {
+        ast::Expr::SystemVariable(variable) => variable.name.eq_ignore_ascii_case("tidb_current_ts"),
+        _ => tidewater_types::deeper(|| expr.children().into_iter().any(asks_for_start)),
+    }
 }
 
 /// Whether FOUND_ROWS() is to tell how many rows there were without LIMIT.

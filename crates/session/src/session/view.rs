@@ -78,7 +78,7 @@ impl PlanView for Session {
     }
 
     fn has_own_rows(&self, table: TableId) -> bool {
-        self.transaction.has_own_rows(table)
+        self.transaction.has_own_rows(&self.env, table)
     }
 
     fn file_tables(&self) -> Option<&tidewater_tuning::internal::FileTables> {

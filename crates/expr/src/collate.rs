@@ -138,6 +138,8 @@ pub fn derive(operation: &str, args: &[Expr]) -> Result<(Collation, Coercibility
         args.first().filter(|_| FIRST_DECIDES.contains(&operation))
     };
     let args = decisive.filter(|arg| arg.field_type_ref().has_charset()).map_or(args, std::slice::from_ref);
+    // The number that selects is no part of the text.
+    let args = &args[usize::from(matches!(operation, "elt" | "make_set" | "export_set") && args.len() > 1)..];
     let claims: Vec<Claim> = args.iter().map(Claim::of).collect();
     let Some((first, others)) = claims.split_first() else {
         return Ok((Collation::default(), Coercibility::Ignorable));

@@ -26,6 +26,8 @@ mod comparisons;
 mod concurrency;
 #[path = "session/definition_locks.rs"]
 mod definition_locks;
+#[path = "session/extreme_values.rs"]
+mod extreme_values;
 #[path = "session/fixed_order.rs"]
 mod fixed_order;
 #[path = "session/foreign_keys.rs"]

@@ -263,6 +263,7 @@ fn coalesce(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
 
 /// NULLIF(a, b): its comparison is a third, hidden argument.
 fn infer_nullif(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
+    super::rewrite::check_copyable(&i.args[0])?;
     let equal = crate::infer::build_function("eq", i.args.clone(), i.ctx)?;
     let mut field_type = without_column_traits(value_type(&i.args[0]));
     field_type.flags.remove(tidewater_types::TypeFlags::NOT_NULL);

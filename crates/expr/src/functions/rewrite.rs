@@ -1,6 +1,6 @@
 //! Calls that are other calls in disguise: BETWEEN, comparisons of rows, IN over a list of mixed types.
 
-use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit, TypeCode};
+use tidewater_types::{Datum, ErrorCode, EvalType, FieldType, IntervalUnit, SqlError, TypeCode};
 
 use super::compare::{beside_date, compare_type, times_beside_dates, times_between};
 use super::in_list::common_compare_type;
@@ -53,6 +53,7 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
                     }
                 };
             }
+            check_copyable(value)?;
             let value = &beside_date(&beside_date(value, low, ctx), high, ctx);
             // All three are compared alike: one bound that is a number makes numbers of the texts.
             let is_text = |arg: &Expr| arg.field_type_ref().is_string();
@@ -79,6 +80,7 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
             || args.iter().any(|item| repeated_instant(item, &args[0], ctx).is_some())
             || (args.len() >= 2 && (has_short_year(args) || common_compare_type(args).is_none())) =>
         {
+            check_copyable(&args[0])?;
             let shared = shared_collation(args);
             let equal = |item: &Expr| {
                 let pair = vec![beside_date(&args[0], item, ctx), beside_date(item, &args[0], ctx)];
@@ -110,6 +112,21 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
         _ if rows => return Err(ExprError::OperandColumns { columns: 1 }),
         _ => None,
     })
+}
+
+/// Refuses an operand that is too large to be repeated. Nested functions that do so would grow exponentially.
+pub(super) fn check_copyable(operand: &Expr) -> Result<(), ExprError> {
+    const NODES_MAX: usize = 50_000;
+    let nodes = std::cell::Cell::new(0);
+    // Literals do not count, because a long list of them is ordinary.
+    if operand
+        .contains(&|part| matches!(part, Expr::Function(_)) && nodes.replace(nodes.get() + 1) == NODES_MAX)
+    {
+        let message =
+            format!("The operand of IN, BETWEEN or NULLIF expands to more than {NODES_MAX} operations");
+        return Err(ExprError::Refused(Box::new(SqlError::new(ErrorCode::StackOverrunNeedMore, message))));
+    }
+    Ok(())
 }
 
 fn has_short_year(args: &[Expr]) -> bool {

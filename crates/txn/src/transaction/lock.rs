@@ -646,7 +646,8 @@ impl Transaction {
     pub(super) fn patience(&self, wait: LockWait) -> Option<Duration> {
         match wait {
             LockWait::Default => Some(self.lock_wait_timeout),
-            LockWait::For(wait) => Some(wait),
+            // MySQL's longest `innodb_lock_wait_timeout`. A much later deadline would overflow.
+            LockWait::For(wait) => Some(wait.min(Duration::from_secs(1 << 30))),
             LockWait::NoWait | LockWait::SkipLocked => None,
         }
     }

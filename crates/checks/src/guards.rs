@@ -47,6 +47,12 @@ pub fn check_before_planning(session: &dyn SessionView, statement: &Statement) -
                 && session.names().known_table(&session.schema(), &create.name).is_ok();
             if is_skipped || makes_primary_key(session, create) { Ok(()) } else { Err(without_primary_key()) }
         }
+        Statement::DropIndex(drop)
+            if session.vars().hot.require_primary_key
+                && drop.name.as_str().eq_ignore_ascii_case("PRIMARY") =>
+        {
+            Err(without_primary_key())
+        }
         Statement::AlterTable(alter)
             if session.vars().hot.require_primary_key && loses_primary_key(alter) =>
         {

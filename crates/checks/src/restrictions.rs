@@ -27,7 +27,13 @@ pub fn check_state(session: &dyn SessionView, statement: &Statement) -> Result<(
 /// Row changes are not decided here, but when they run in their transaction.
 fn violates_read_only(session: &dyn SessionView, statement: &Statement) -> bool {
     let by_default = session.vars().hot.read_only;
-    let currently = || if session.in_transaction() { session.in_read_only_transaction() } else { by_default };
+    let currently = || {
+        if session.in_transaction() {
+            session.in_read_only_transaction()
+        } else {
+            session.is_next_read_only()
+        }
+    };
     match statement {
         Statement::Query(query)
             if query.locks.iter().any(|lock| lock.strength == LockStrength::Update) && currently() =>

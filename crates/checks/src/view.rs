@@ -37,4 +37,9 @@ pub trait SessionView {
     fn in_transaction(&self) -> bool;
     /// Whether that transaction is read-only.
     fn in_read_only_transaction(&self) -> bool;
+    /// Outside a transaction, whether the next one will be read-only.
+    #[doc(hidden)]
+    fn is_next_read_only(&self) -> bool {
+        self.vars().hot.read_only
+    }
 }

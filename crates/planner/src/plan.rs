@@ -152,11 +152,22 @@ pub(crate) fn bind_outermost(
     } else {
         binder.bind_query(query)?
     };
-    if vars.select_limit != u64::MAX && query.limit.is_none() {
+    if vars.select_limit != u64::MAX && takes_select_limit(query) {
         bound.plan = Logical::Limit { child: Box::new(bound.plan), offset: 0, count: vars.select_limit };
     }
     let shown = bound.columns.iter().filter(|_| vars.orders_results).map(|own| own.column.clone()).collect();
     Ok((bound, shown))
+}
+
+/// `sql_select_limit` yields to a LIMIT, also within parentheses, and is not for a query that stands for an expression.
+fn takes_select_limit(mut query: &ast::Query) -> bool {
+    if matches!(&query.into, Some(ast::SelectInto::Targets(targets)) if targets.is_empty()) {
+        return false;
+    }
+    while let (None, ast::QueryBody::Query(inner)) = (&query.limit, &query.body) {
+        query = inner;
+    }
+    query.limit.is_none()
 }
 
 pub(crate) fn finish(

@@ -93,6 +93,7 @@ pub mod internal {
     pub use crate::columnar::automatic::{Action, AutoColumnar, AutoColumnarState, Decision, Phase, Record};
     pub use crate::gc::start_collection;
     pub use crate::hidden_constraints::ConstraintRecovery;
+    pub use crate::maintain::maintain_tables_in;
     pub use crate::materialized::{
         FeedRequest, Maintainer, Moment, RefreshHost, RowStream, VisitChange, create_text, proposed_view,
         run_materialized_view, schedule_text,

@@ -14,7 +14,7 @@ use tidewater_statement::error::{from_exec, from_expr, from_plan, from_table, fr
 use tidewater_statement::{ResultTable, StatementContext, text, text_type};
 use tidewater_table::TableLayout;
 use tidewater_table::internal::is_same_entry_value;
-use tidewater_txn::Snapshot;
+use tidewater_txn::{Snapshot, Transaction};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TimeZone};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -54,6 +54,15 @@ pub fn maintain_tables<'a>(
     cx: &'a StatementContext,
     maintain: &'a MaintainTable,
 ) -> BoxFuture<'a, Result<ResultTable, SqlError>> {
+    maintain_tables_in(cx, maintain, None)
+}
+
+/// Like [`maintain_tables`]. A checksum includes the changes of the session's `own` transaction.
+pub fn maintain_tables_in<'a>(
+    cx: &'a StatementContext,
+    maintain: &'a MaintainTable,
+    own: Option<&'a Transaction>,
+) -> BoxFuture<'a, Result<ResultTable, SqlError>> {
     Box::pin(async move {
         let schema = cx.services.schema();
         let mut rows = Vec::new();
@@ -73,7 +82,7 @@ pub fn maintain_tables<'a>(
                 let sum = match found {
                     Ok((database, table)) => {
                         cx.privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
-                        let summing = Box::pin(checksum(cx, &table));
+                        let summing = Box::pin(checksum(cx, &table, own));
                         Datum::UInt(cx.interrupt.interruptible(summing).await.map_err(from_exec)??)
                     }
                     Err(error) => {
@@ -150,14 +159,25 @@ pub fn maintain_tables<'a>(
 }
 
 /// The sum of the hashes of the rows' values, so that tables with equal rows agree however they are stored.
-async fn checksum(cx: &StatementContext, table: &Arc<TableInfo>) -> Result<u64, SqlError> {
+async fn checksum(
+    cx: &StatementContext,
+    table: &Arc<TableInfo>,
+    own: Option<&Transaction>,
+) -> Result<u64, SqlError> {
     let ts = cx.services.current_ts().await?;
     let snapshot = cx.services.client.snapshot(tidewater_codec::StartTs(ts));
     let layout = table_layout(table, &TimeZone::utc());
     let (mut sum, mut encoded) = (0_u32, Vec::new());
     for physical in table.physical_tables() {
-        let mut scan = snapshot.scan(physical_key::row_range(physical));
-        while let Some((key, value)) = scan.next().await.map_err(|error| from_txn(&error))? {
+        let range = physical_key::row_range(physical);
+        let (mut stored, mut changed) =
+            (snapshot.scan(range.clone()), own.map(|txn| txn.scan_over(&snapshot, range)));
+        loop {
+            let next = match &mut changed {
+                Some(changed) => changed.next().await,
+                None => stored.next().await,
+            };
+            let Some((key, value)) = next.map_err(|error| from_txn(&error))? else { break };
             let (_, handle) = physical_key::decode_row_key(key.as_bytes())
                 .map_err(|error| inconsistent(table, &error.to_string()))?;
             let row = layout.decode_row(&handle, &value).map_err(from_table)?;

@@ -102,7 +102,8 @@ impl Write<'_> {
         let mut claims = Vec::new();
         loop {
             let (env, transaction) = session.state();
-            if self.retries > 0 {
+            // A read-only transaction may write temporary tables only if it is pessimistic.
+            if self.retries > 0 || (self.autocommit && transaction.is_read_only(env)) {
                 transaction.next.pessimistic = Some(true);
             }
             let version = (self.autocommit && claims.is_empty()).then(|| env.db.locks.table_locks_version());

@@ -245,7 +245,7 @@ pub(crate) fn uses_definitions(statement: &ast::Statement) -> bool {
     use ShowKind as K;
     let show = match statement {
         ast::Statement::Show(show) => show,
-        ast::Statement::DescribeTable(_) => return true,
+        ast::Statement::DescribeTable(_) | ast::Statement::MaintainTable(_) => return true,
         ast::Statement::Begin(_) | ast::Statement::Flush(_) => return false,
         _ => return statement.commits_implicitly(),
     };

@@ -38,11 +38,17 @@ impl WarningList {
         self.push(Warning { level: WarningLevel::Note, code, message });
     }
 
-    /// Returns `@@warning_count`.
+    /// Returns the number of warnings, as far as the protocol can report it.
     #[inline]
     pub fn count(&self) -> u16 {
-        let omitted = if self.without_notes { self.notes() } else { 0 };
-        u16::try_from(self.warnings.count().saturating_sub(omitted)).unwrap_or(u16::MAX)
+        u16::try_from(self.total()).unwrap_or(u16::MAX)
+    }
+
+    /// Returns `@@warning_count`.
+    #[doc(hidden)]
+    #[inline]
+    pub fn total(&self) -> usize {
+        self.warnings.count().saturating_sub(if self.without_notes { self.notes() } else { 0 })
     }
 
     fn notes(&self) -> usize {

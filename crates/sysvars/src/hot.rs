@@ -296,7 +296,8 @@ impl Hot {
             "transaction_read_only" | "tx_read_only" => self.read_only = on,
             "tidb_txn_mode" => self.pessimistic = text == "pessimistic",
             "max_allowed_packet" => self.max_allowed_packet = number(),
-            "wait_timeout" => self.wait_timeout_secs = number(),
+            // A limit of zero would end every connection before its first command.
+            "wait_timeout" => self.wait_timeout_secs = if number() == 0 { 365 * 86_400 } else { number() },
             "innodb_lock_wait_timeout" => self.lock_wait_timeout_ms = number().saturating_mul(1000),
             "max_execution_time" => self.max_execution_time_ms = number(),
             "tidb_mem_quota_query" => self.memory_quota = text.parse().ok().filter(|quota| *quota > 0),

@@ -206,8 +206,8 @@ impl Statement {
             | Self::Begin(_)
             | Self::LockTables(_)
             | Self::Analyze(_)
-            | Self::Flush(_)
-            | Self::MaintainTable(_) => true,
+            | Self::Flush(_) => true,
+            Self::MaintainTable(maintain) => maintain.verb != super::MaintainVerb::Checksum,
             Self::Query(_)
             | Self::Insert(_)
             | Self::Update(_)

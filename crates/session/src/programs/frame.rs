@@ -47,6 +47,16 @@ pub(super) struct Invocation {
 }
 
 impl ProgramState<'_> {
+    /// Exchanges the current account with that of the statement that has called the outermost function.
+    pub(crate) fn swap_account_with_host(&mut self) {
+        if let Some(frame) =
+            self.programs.stack.iter_mut().find(|frame| frame.program.info.kind == ProgramKind::Function)
+        {
+            std::mem::swap(&mut self.env.options.account, &mut frame.caller.account);
+            std::mem::swap(&mut self.env.active_roles, &mut frame.caller.roles);
+        }
+    }
+
     /// Compiles a program and converts its arguments.
     pub(super) fn invocation(
         &mut self,

@@ -26,7 +26,13 @@ impl Host<&mut Session> {
         analyze: &AnalyzeTable,
     ) -> Result<Option<ResultTable>, SqlError> {
         let statistics = self.0.env.db.stats();
-        let report = tidewater_analyze::analyze_tables(cx, &statistics, &mut self, analyze).await?;
+        let report = tidewater_analyze::analyze_tables(cx, &statistics, &mut self, analyze).await;
+        // Without autocommit, the scans have opened a transaction, whose snapshot must not serve later queries.
+        let session = &mut *self.0;
+        if !session.transaction.keeps_ddl(&session.env) {
+            tidewater_types::on_heap(|| session.transaction.commit(&session.env)).await?;
+        }
+        let report = report?;
         // The result rows are all that mysqlcheck prints, so it gets them whatever the setting.
         let is_check_tool = self.0.env.options.attributes.iter().any(|(name, value)| {
             name == "program_name" && matches!(value.as_str(), "mysqlcheck" | "mariadb-check")

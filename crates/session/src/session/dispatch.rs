@@ -21,6 +21,7 @@ use crate::extensions::{CommandHandler, Effect, resource_groups};
 use crate::infile::{Destination, LocalInfile};
 use crate::metadata_locks::{confirm_lease, uses_definitions};
 use crate::processes::KillTarget;
+use crate::programs::ProgramSession;
 use crate::query_end::QueryEnd;
 use crate::result::{OkResult, RecordSet, StatementResult};
 use crate::statements::{accounts, set, transactions};
@@ -183,7 +184,11 @@ impl Session {
             }
             Statement::Admin(admin) => on_heap(|| self.admin(cx, admin)).await,
             Statement::MaintainTable(maintain) => {
-                on_heap(|| tidewater_schema::maintain_tables(cx, maintain)).await.map(Some)
+                if self.transaction.schema_changes().is_some() {
+                    return Err(unsupported("CHECKSUM TABLE in a transaction that has run DDL"));
+                }
+                let own = self.transaction.current.as_ref().map(|open| &open.txn);
+                tidewater_schema::internal::maintain_tables_in(cx, maintain, own).await.map(Some)
             }
             Statement::SplitTable(split) => {
                 let host = &mut schema::Host::new(self);
@@ -373,6 +378,16 @@ impl Session {
             return Err(SqlError::with(ErrorCode::MustChangePassword, &[]));
         }
         checks::internal::check_before_planning(self, statement)?;
+        // As in MySQL, the definer of a function does not exempt its caller from `read_only`.
+        if self.env.statement.host.is_some()
+            && self.env.db.services.variables.writes().is_some()
+            && checks::writes(statement)
+        {
+            self.program_state().swap_account_with_host();
+            let checked = checks::check_writable(self);
+            self.program_state().swap_account_with_host();
+            checked?;
+        }
         // A transaction that wrote before the server became read-only does not become durable after it.
         if matches!(statement, Statement::Commit(_))
             && self.transaction.current.as_ref().is_some_and(|open| open.has_changes())

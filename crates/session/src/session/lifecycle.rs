@@ -293,7 +293,17 @@ impl Session {
         let is_limited = limit_ms > 0 && is_top_level && matches!(statement, Statement::Query(_));
         let deadline = is_limited.then(|| Instant::now() + Duration::from_millis(limit_ms));
         let _limit = deadline.map(|deadline| env.process.time_limit(deadline));
+        let pending = self.transaction.next.is_set().then(|| self.transaction.next.clone());
         let mut result = on_heap(|| self.dispatch(statement, sql, arguments)).await;
+        // A refused write was no transaction, so SET TRANSACTION still applies to the next one.
+        if let (Some(pending), Err(error)) = (pending, &result)
+            && error.is(tidewater_types::ErrorCode::CantExecuteInReadOnlyTransaction)
+            && !matches!(statement, Statement::Call(_))
+            && self.transaction.current.is_none()
+            && !self.transaction.locks_reads(&self.env)
+        {
+            self.transaction.next = pending;
+        }
         if let (Ok(StatementResult::Rows(rows)), Some(deadline)) = (&mut result, deadline) {
             rows.set_deadline(deadline);
         }

@@ -168,6 +168,11 @@ impl Session {
         // Such a statement always runs this way, so the plans under its key are those without LIMIT.
         let mut unlimited = query.clone();
         let limit = unlimited.limit.take();
+        if self.env.vars.hot.select_limit != u64::MAX {
+            // Without a LIMIT, `sql_select_limit` would apply.
+            let count = ast::Expr::Literal(ast::Literal::UInt(u64::MAX));
+            unlimited.limit = Some(ast::Limit { count, offset: None });
+        }
         let unlimited = ast::Statement::Query(Box::new(unlimited));
         let mut rows = self
             .run_by_newest_schema(context, |session, context| session.plan_statement(&unlimited, context))

@@ -20,8 +20,16 @@ impl Database {
     /// A session of the system itself: nobody's rights, everything allowed.
     pub(crate) fn internal_session(self: &Arc<Self>) -> Result<Session, SqlError> {
         let mut session = self.listed_internal_session()?;
-        // Its statements do not expect deadlocks between gaps and inserts.
-        session.env.vars.set_known("tidewater_range_locks", "OFF");
+        for (name, value) in [
+            // Its statements do not expect deadlocks between gaps and inserts.
+            ("tidewater_range_locks", "OFF"),
+            // The limits for clients must not keep the server from starting.
+            ("max_execution_time", "0"),
+            ("tidb_mem_quota_query", "0"),
+            ("transaction_read_only", "OFF"),
+        ] {
+            session.env.vars.set_known(name, value);
+        }
         self.processes.remove(session.id());
         Ok(session)
     }
@@ -87,12 +95,9 @@ impl SystemSession {
         // The defaults for client sessions must not change the meaning of these statements.
         for (name, value) in [
             ("transaction_isolation", "REPEATABLE-READ"),
-            ("transaction_read_only", "OFF"),
             ("sql_mode", "STRICT_ALL_TABLES"),
             ("time_zone", "+00:00"),
             ("collation_connection", "utf8mb4_bin"),
-            ("max_execution_time", "0"),
-            ("tidb_mem_quota_query", "0"),
             ("innodb_lock_wait_timeout", "50"),
         ] {
             session.env.vars.set_known(name, value);

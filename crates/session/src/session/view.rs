@@ -66,6 +66,10 @@ impl SessionView for Session {
     fn in_read_only_transaction(&self) -> bool {
         self.transaction.in_read_only_transaction(&self.env)
     }
+
+    fn is_next_read_only(&self) -> bool {
+        self.transaction.is_read_only(&self.env)
+    }
 }
 
 impl PlanView for Session {
@@ -140,7 +144,7 @@ impl ShowSession for Session {
     fn variable_text(&self, id: VariableId) -> String {
         let definition = id.definition();
         match definition.name {
-            "warning_count" => self.env.statement.warnings.count().to_string(),
+            "warning_count" => self.env.statement.warnings.total().to_string(),
             "error_count" => self.env.statement.warnings.error_count().to_string(),
             "last_insert_id" | "identity" => self.env.statement.last_insert_id.to_string(),
             "last_plan_from_binding" => u8::from(self.plans.last_origin().from_binding).to_string(),

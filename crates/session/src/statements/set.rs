@@ -393,6 +393,11 @@ async fn store_session(
         "autocommit" if value == "ON" && !env.vars.hot.autocommit => {
             transaction.commit_for(env, "SET autocommit").await?
         }
+        name @ ("transaction_isolation" | "tx_isolation" | "transaction_read_only" | "tx_read_only")
+            if !transaction.is_active(env) =>
+        {
+            transaction.next.unset(name)
+        }
         "tidb_snapshot" => transaction.name_snapshot(env, value).await?,
         "last_insert_id" => env.statement.last_insert_id = value.parse().unwrap_or(0),
         "rand_seed1" => env.random.choose_seeds(value.parse().ok(), None),

@@ -21,6 +21,14 @@ impl NextTransaction {
         }
     }
 
+    /// A new value for the session replaces that of `SET TRANSACTION`.
+    pub(crate) fn unset(&mut self, name: &str) {
+        match name {
+            "transaction_isolation" | "tx_isolation" => self.isolation = None,
+            _ => self.read_only = None,
+        }
+    }
+
     /// Whether the next transaction differs from the session's others.
     pub(crate) fn is_set(&self) -> bool {
         self.isolation.is_some() || self.read_only.is_some() || self.pessimistic.is_some()

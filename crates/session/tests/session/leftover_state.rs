@@ -1,8 +1,8 @@
-//! What one statement, or one user of a pooled connection, has set does not reach the next.
+//! What one statement, or one user of a pooled connection, has set applies only where it is meant to.
 
 use tidewater_session::StatusFlags;
 
-use crate::harness::{Regions, open, root};
+use crate::harness::{Regions, account, code, open, root};
 use crate::nodes::{must, values};
 
 #[tokio::test]
@@ -47,4 +47,43 @@ async fn a_reset_invalidates_handles_and_forgets_the_random_seed() {
     session.prepare("SELECT 2").await.unwrap();
     assert_eq!(session.execute_prepared(old, Vec::new()).await.unwrap_err().code, 1243);
     assert_ne!(values(&mut session, "SELECT RAND()").await, seeded);
+}
+
+#[tokio::test]
+async fn a_checksum_includes_the_open_transaction_and_does_not_commit_it() {
+    let mut session = root(&open(Regions::One).await);
+    must(&mut session, "CREATE TABLE t (a INT PRIMARY KEY); INSERT INTO t VALUES (1), (2)").await;
+    let change = "BEGIN; DELETE FROM t WHERE a = 1; INSERT INTO t VALUES (3)";
+    let before = values(&mut session, "CHECKSUM TABLE t").await;
+    let within = values(&mut session, &format!("{change}; CHECKSUM TABLE t")).await;
+    assert_eq!(values(&mut session, "ROLLBACK; CHECKSUM TABLE t").await, before);
+    assert_eq!(values(&mut session, &format!("{change}; COMMIT; CHECKSUM TABLE t")).await, within);
+    assert_ne!(before, within);
+}
+
+#[tokio::test]
+async fn the_definer_of_a_function_does_not_lift_read_only() {
+    let database = open(Regions::One).await;
+    let mut admin = root(&database);
+    let setup = "CREATE TABLE t (a INT); CREATE USER u; GRANT ALL ON test.* TO u;
+        CREATE FUNCTION f() RETURNS INT BEGIN INSERT INTO t VALUES (1); RETURN 1; END;
+        CREATE PROCEDURE p() DO f(); SET GLOBAL read_only = ON";
+    must(&mut admin, setup).await;
+    let mut user = account(&database, "u");
+    for (sql, expected) in [("SELECT f()", 1290), ("SET @a = f()", 1290), ("CALL p()", 0)] {
+        assert_eq!(code(&mut user, sql).await, expected, "{sql}");
+    }
+    assert_eq!(values(&mut admin, "DO f(); SELECT COUNT(*) FROM t").await, "2");
+}
+
+#[tokio::test]
+async fn internal_statements_ignore_the_defaults_for_clients() {
+    let mut session = root(&open(Regions::One).await);
+    must(
+        &mut session,
+        "CREATE TABLE t (a INT); SET GLOBAL transaction_read_only = ON, GLOBAL tidb_mem_quota_query = 1",
+    )
+    .await;
+    must(&mut session, "ANALYZE TABLE t; CREATE GLOBAL BINDING FOR SELECT * FROM t USING SELECT * FROM t")
+        .await;
 }

@@ -71,12 +71,7 @@ pub(super) fn warnings(
 }
 
 pub(super) fn warning_count(cx: &StatementContext, name: &str, errors_only: bool) -> Table {
-    let count = cx
-        .warnings
-        .list()
-        .iter()
-        .filter(|warning| !errors_only || warning.level == WarningLevel::Error)
-        .count();
+    let count = if errors_only { cx.warnings.error_count() } else { cx.warnings.total() };
     Table::new(&[(name, FieldType::int())], vec![vec![Datum::Int(count as i64)]])
 }
 

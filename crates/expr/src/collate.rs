@@ -94,9 +94,10 @@ pub(crate) fn claiming_arguments<'a>(function: &str, args: &'a [Expr]) -> &'a [E
     let claiming = match function {
         "left" | "repeat" | "right" | "substring" => 0..1,
         "date_format" | "time_format" => 1..2,
-        "bin" | "bin_to_uuid" | "conv" | "dayname" | "format" | "hex" | "inet6_ntoa" | "inet_ntoa"
-        | "json_pretty" | "json_quote" | "json_type" | "json_unquote" | "json_value" | "md5"
-        | "monthname" | "oct" | "sha1" | "sha2" | "space" | "to_base64" => 0..0,
+        "regexp_replace" | "regexp_substr" => 0..2,
+        "bin" | "bin_to_uuid" | "char" | "conv" | "dayname" | "format" | "hex" | "inet6_ntoa"
+        | "inet_ntoa" | "json_pretty" | "json_quote" | "json_type" | "json_unquote" | "json_value"
+        | "md5" | "monthname" | "oct" | "sha1" | "sha2" | "space" | "to_base64" => 0..0,
         _ => return args,
     };
     args.get(claiming).unwrap_or(args)

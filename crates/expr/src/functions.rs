@@ -69,6 +69,7 @@ pub(crate) use logic::is_harmless;
 pub use offset_literal::ends_with_offset;
 pub(crate) use random::SeededRandom;
 pub use recursive_value::recursive_value;
+pub use rewrite::check_copyable;
 pub(crate) use rewrite::rewrite;
 pub use services::{FunctionServices, is_locale};
 pub use shared_collation::{in_shared_collation, shared_collation};

@@ -98,8 +98,8 @@ pub mod internal {
     pub use crate::dependencies::{Dependencies, Reads, record, unrecorded};
     pub use crate::fixed_real::align_in_condition;
     pub use crate::functions::{
-        SavedLocks, ends_with_offset, in_shared_collation, locale_name, recursive_value, shared_collation,
-        times_beside_dates,
+        SavedLocks, check_copyable, ends_with_offset, in_shared_collation, locale_name, recursive_value,
+        shared_collation, times_beside_dates,
     };
     pub use crate::hidden_digits::{displayed_as, keep_aggregate_digits};
     pub use crate::infer::forced_cast;

@@ -227,6 +227,15 @@ const PARTIAL_FUNCTIONS: &[&str] = &[
     "uuid_to_bin",
 ];
 
+/// The most calls that a rewrite may add by copying an expression. Nested copies would grow exponentially.
+pub(crate) const COPIED_CALLS_MAX: usize = 10_000;
+
+pub(crate) fn call_count(expr: &Expr) -> usize {
+    let mut calls = 0;
+    visit(expr, &mut |part| calls += usize::from(matches!(part, Expr::Function(_))));
+    calls
+}
+
 /// An integer constant.
 pub(crate) fn int_literal(value: i64) -> Expr {
     Expr::Literal { value: Datum::Int(value), field_type: FieldType::int().not_null() }

@@ -40,7 +40,9 @@ pub(super) fn unify(i: &mut Inference<'_>, results: impl Fn(usize) -> bool) -> F
         && !field_type.is_vector()
         && let Ok((collation, coercibility)) = crate::collate::derive(i.name, &claims)
     {
-        let text = |ft: &FieldType| ft.is_string() || matches!(ft.code, TypeCode::Enum | TypeCode::Set);
+        let text = |ft: &FieldType| {
+            ft.is_string() || matches!(ft.code, TypeCode::Enum | TypeCode::Set | TypeCode::Json)
+        };
         let collation =
             if claims.iter().any(|c| text(c.field_type_ref())) { collation } else { i.ctx.collation() };
         (i.collation, i.coercibility) = (collation, coercibility);

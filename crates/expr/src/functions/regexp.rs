@@ -36,7 +36,10 @@ fn infer_like(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 fn cast_args(i: &mut Inference<'_>, strings: &[usize]) -> Result<(), ExprError> {
+    // Only the subject and the pattern decide the collation.
+    let others = i.args.split_off(2);
     i.derive_collation()?;
+    i.args.extend(others);
     for index in 0..i.args.len() {
         i.cast(index, if strings.contains(&index) { EvalType::String } else { EvalType::Int });
     }

@@ -115,15 +115,14 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
 }
 
 /// Refuses an operand that is too large to be repeated. Nested functions that do so would grow exponentially.
-pub(super) fn check_copyable(operand: &Expr) -> Result<(), ExprError> {
+pub fn check_copyable(operand: &Expr) -> Result<(), ExprError> {
     const NODES_MAX: usize = 50_000;
     let nodes = std::cell::Cell::new(0);
     // Literals do not count, because a long list of them is ordinary.
     if operand
         .contains(&|part| matches!(part, Expr::Function(_)) && nodes.replace(nodes.get() + 1) == NODES_MAX)
     {
-        let message =
-            format!("The operand of IN, BETWEEN or NULLIF expands to more than {NODES_MAX} operations");
+        let message = format!("The operand of a comparison expands to more than {NODES_MAX} operations");
         return Err(ExprError::Refused(Box::new(SqlError::new(ErrorCode::StackOverrunNeedMore, message))));
     }
     Ok(())

@@ -63,7 +63,11 @@ const BASE64_LINE: usize = 76;
 fn infer_concat(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_all(EvalType::String);
     i.derive_collation()?;
-    let total: i64 = i.args.iter().map(|arg| known_length(arg.field_type_ref())).sum();
+    let mut total: i64 = i.args.iter().map(|arg| length_in(arg.field_type_ref(), i.collation)).sum();
+    if i.name == "concat_ws" {
+        // The sum has the separator once.
+        total += length_in(i.arg(0), i.collation) * (i.args.len() as i64 - 3).max(0);
+    }
     Ok(i.text(clamp_length(total)))
 }
 
@@ -129,7 +133,7 @@ fn infer_pad(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn infer_insert(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_each(&[EvalType::String, EvalType::Int, EvalType::Int, EvalType::String]);
     i.derive_collation()?;
-    Ok(i.text(clamp_length(known_length(i.arg(0)) + known_length(i.arg(3)))))
+    Ok(i.text(clamp_length(length_in(i.arg(0), i.collation) + length_in(i.arg(3), i.collation))))
 }
 
 fn infer_hex(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
@@ -218,6 +222,12 @@ fn infer_export_set(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 fn known_length(field_type: &FieldType) -> i64 {
     if field_type.length < 0 { KNOWN_LENGTH_MAX } else { i64::from(field_type.length) }
+}
+
+/// The length of a string within a result of this collation. A binary one counts bytes.
+fn length_in(field_type: &FieldType, result: Collation) -> i64 {
+    let each = if result == Collation::Binary { field_type.charset().max_bytes() as i64 } else { 1 };
+    known_length(field_type) * each
 }
 
 /// An unknown or very long length is -1.

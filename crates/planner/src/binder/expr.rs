@@ -16,6 +16,7 @@ use super::result_type::with_type;
 use super::scope::column_text;
 use super::{Binder, Env, Scope};
 use crate::PlanError;
+use crate::expr_tools::{COPIED_CALLS_MAX, call_count};
 
 /// Whether an expression computes a value from operands that may be parameters of a template.
 fn is_computation(expr: &ast::Expr) -> bool {
@@ -406,6 +407,7 @@ impl Binder<'_> {
         left: NestedRow,
         right: NestedRow,
     ) -> Result<Expr, PlanError> {
+        left.values.iter().try_for_each(tidewater_expr::internal::check_copyable)?;
         match left.widths.iter().zip(&right.widths).find(|(left, right)| left != right) {
             Some((expected, _)) => Err(PlanError::OperandColumns(*expected)),
             None => self.compare_rows(op, left.values, right.values),
@@ -509,8 +511,9 @@ impl Binder<'_> {
             _ => operand,
         });
         let mut args = Vec::with_capacity(2 * case.branches.len() + 2);
-        // One that gives another value each time must be evaluated once.
-        let volatile = operand.as_ref().filter(|operand| !operand.is_deterministic());
+        // One that gives another value each time must be evaluated once, and so must one that is too large to copy.
+        let is_large = |operand| call_count(operand) * case.branches.len() > COPIED_CALLS_MAX;
+        let volatile = operand.as_ref().filter(|operand| !operand.is_deterministic() || is_large(operand));
         args.extend(volatile.cloned());
         let mut branches = Vec::with_capacity(case.branches.len());
         for (when, then) in &case.branches {

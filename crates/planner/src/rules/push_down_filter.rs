@@ -17,8 +17,8 @@ use super::{RuleContext, empty};
 use crate::PlanError;
 use crate::equality::{compares_as_grouped, equal_columns, keeps_groups_whole};
 use crate::expr_tools::{
-    ExprSet, as_call, conjunction, covered_by, disjunction, distinct, is_constant, is_safe_on_any_row, same,
-    split_and, substitute, truth,
+    COPIED_CALLS_MAX, ExprSet, as_call, call_count, conjunction, covered_by, disjunction, distinct,
+    is_constant, is_safe_on_any_row, same, split_and, substitute, truth,
 };
 use crate::logical::{Join, Logical};
 
@@ -62,8 +62,14 @@ fn push_here(plan: Logical, conditions: Vec<Expr>, ctx: &EvalContext) -> Result<
                 .collect();
             let known: BTreeSet<u64> = by.keys().copied().collect();
             let all_fixed = exprs.iter().all(Expr::is_deterministic);
-            let (mut down, stay): (Vec<_>, Vec<_>) =
-                conditions.into_iter().partition(|condition| all_fixed && covered_by(condition, &known));
+            let stays_small = |condition: &Expr| {
+                let mut added = 0;
+                condition.columns(&mut |column| added += by.get(&column.unique_id).map_or(0, call_count));
+                added <= COPIED_CALLS_MAX
+            };
+            let (mut down, stay): (Vec<_>, Vec<_>) = conditions
+                .into_iter()
+                .partition(|condition| all_fixed && covered_by(condition, &known) && stays_small(condition));
             down.iter_mut().for_each(|condition| substitute(condition, &by));
             let child = Box::new(push(*child, down, ctx)?);
             Logical::Projection { child, exprs, schema }.filtered(stay)

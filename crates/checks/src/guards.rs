@@ -6,10 +6,12 @@ mod safe_updates;
 mod security;
 
 use tidewater_parser::ast::{
-    AlterAction, AlterTable, ColumnDef, ColumnOption, CreateTable, IndexKind, Statement, TableConstraint,
+    Admin, AlterAction, AlterTable, ColumnDef, ColumnOption, CreateTable, ExplainTarget, IndexKind,
+    Statement, TableConstraint, TableRef,
 };
 use tidewater_planner::PlanContext;
 use tidewater_planner::internal::writes_without_key;
+use tidewater_statement::Names;
 use tidewater_statement::error::{from_plan, sql_error, tidb_error};
 use tidewater_sysvars::Writes;
 use tidewater_types::{ErrorCode, SqlError};
@@ -17,6 +19,7 @@ use tidewater_types::{ErrorCode, SqlError};
 use self::safe_updates::check_uses_key;
 pub use self::security::is_allowed_when_expired;
 use crate::SessionView;
+use crate::restrictions::is_temporary;
 
 /// Refuses a client's statement that a setting forbids. The statement's hints must have been applied.
 ///
@@ -36,7 +39,8 @@ pub fn check_settings(session: &dyn SessionView, statement: &Statement) -> Resul
 
 /// Like [`check_settings`], but leaves `sql_safe_updates` to [`check_safe_update`].
 pub fn check_before_planning(session: &dyn SessionView, statement: &Statement) -> Result<(), SqlError> {
-    if writes(statement) {
+    if session.globals().writes().is_some() && writes(statement) && !writes_only_temporary(session, statement)
+    {
         check_writable(session)?;
     }
     security::check_definition(session, statement)?;
@@ -73,19 +77,35 @@ pub fn check_safe_update(statement: &Statement, cx: &PlanContext<'_>) -> Result<
 
 /// Fails if the server is read-only for this account.
 pub fn check_writable(session: &dyn SessionView) -> Result<(), SqlError> {
-    let option = match session.globals().writes() {
-        None => return Ok(()),
-        Some(Writes::OfAdministrators)
-            if session.names().require_admin("SUPER or CONNECTION_ADMIN").is_ok() =>
-        {
-            return Ok(());
-        }
-        Some(Writes::RefusedAsByTidb) if is_replica_writer(&session.privileges()) => return Ok(()),
-        Some(Writes::OfAdministrators) => "--read-only",
-        Some(Writes::Refused) => "--super-read-only",
-        Some(Writes::RefusedAsByTidb) => return Err(tidb_error(1836, "Running in read-only mode")),
+    session.globals().writes().map_or(Ok(()), |writes| check_writer(writes, &session.names()))
+}
+
+/// Fails unless a read-only server exempts this account.
+pub fn check_writer(writes: Writes, names: &Names) -> Result<(), SqlError> {
+    let option = match writes {
+        Writes::OfAdministrators if names.require_admin("SUPER or CONNECTION_ADMIN").is_ok() => return Ok(()),
+        Writes::RefusedAsByTidb if is_replica_writer(&names.privileges) => return Ok(()),
+        Writes::OfAdministrators => "--read-only",
+        Writes::Refused => "--super-read-only",
+        Writes::RefusedAsByTidb => return Err(tidb_error(1836, "Running in read-only mode")),
     };
     Err(SqlError::with(ErrorCode::OptionPreventsStatement, &[&option]))
+}
+
+/// Whether a statement changes only a temporary table of the session.
+pub fn writes_only_temporary(session: &dyn SessionView, statement: &Statement) -> bool {
+    let is_own = |name| is_temporary(session, name);
+    let is_one =
+        |tables: &[TableRef]| matches!(tables, [TableRef::Table(one)] if is_temporary(session, &one.name));
+    match statement {
+        Statement::Insert(insert) => is_own(&insert.table),
+        Statement::LoadData(load) => is_own(&load.table),
+        Statement::Update(update) => is_one(&update.tables),
+        Statement::Delete(delete) => is_one(&delete.from),
+        Statement::TruncateTable(name) => is_own(name),
+        Statement::DropTable(drop) => !drop.global && drop.tables.iter().all(is_own),
+        _ => false,
+    }
 }
 
 /// The privilege must have been granted, so a session without an account does not have it.
@@ -110,6 +130,10 @@ fn makes_primary_key(session: &dyn SessionView, create: &CreateTable) -> bool {
 pub fn writes(statement: &Statement) -> bool {
     match statement {
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::LoadData(_) => true,
+        Statement::Explain(explain) => {
+            explain.analyze && matches!(&explain.target, ExplainTarget::Statement(inner) if writes(inner))
+        }
+        Statement::Admin(Admin::RecoverIndex { .. } | Admin::CleanupIndex { .. }) => true,
         Statement::Begin(_)
         | Statement::LockTables(_)
         | Statement::Analyze(_)

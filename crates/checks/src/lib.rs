@@ -28,7 +28,7 @@ pub use view::SessionView;
 /// Items for other Tidewater crates. They can change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::guards::{check_before_planning, check_safe_update};
+    pub use crate::guards::{check_before_planning, check_safe_update, check_writer, writes_only_temporary};
 }
 
 /// Runs the examples of the README as documentation tests.

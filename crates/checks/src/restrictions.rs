@@ -55,7 +55,7 @@ fn violates_read_only(session: &dyn SessionView, statement: &Statement) -> bool 
     }
 }
 
-fn is_temporary(session: &dyn SessionView, name: &ObjectName) -> bool {
+pub(crate) fn is_temporary(session: &dyn SessionView, name: &ObjectName) -> bool {
     session
         .names()
         .database_name(name.schema.as_deref())

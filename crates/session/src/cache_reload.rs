@@ -47,7 +47,16 @@ pub(crate) async fn settings(database: &Arc<Database>, loaded: &mut Option<Notic
     let variables = loaded.is_none_or(|loaded| loaded.variables != current.variables);
     let accounts = loaded.is_none_or(|loaded| loaded.accounts != current.accounts);
     if variables {
+        let writes = database.services.variables.writes();
         database.load_global_variables().await?;
+        if database.services.variables.writes().is_some_and(|now| Some(now) != writes) {
+            // This outlasts the wait of the statement, which then warns.
+            _ = tokio::time::timeout(
+                ACKNOWLEDGEMENT_TIMEOUT + RETRY_PAUSE,
+                crate::write_fence::wait_for_permits(database),
+            )
+            .await;
+        }
     }
     if accounts {
         crate::privileges::catch_up(database, current.accounts).await?;

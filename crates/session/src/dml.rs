@@ -135,6 +135,10 @@ impl Write<'_> {
         }
         env.statement.execution.start_ts = transaction.start_ts();
         let mut open = transaction.current.take();
+        let _permit = match open.as_mut().filter(|_| result.is_ok()) {
+            Some(written) => crate::write_fence::WritePermit::to_commit(env, written).await?,
+            None => None,
+        };
         let error = match (result, &mut open) {
             (Ok(counts), None) => return Ok(Some(counts)),
             (Ok(counts), Some(written)) => match written.commit(&env.db, &env.process).await {

@@ -72,6 +72,7 @@ mod transaction;
 mod update_times;
 mod upgrade;
 mod views;
+mod write_fence;
 
 use tidewater_statement::error;
 use tidewater_sysvars as variables;

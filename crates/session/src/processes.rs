@@ -32,6 +32,7 @@ use crate::memory::Holdings;
 use crate::result::StatusFlags;
 use crate::session::SessionOptions;
 use crate::statement::Request;
+use crate::write_fence::Permits;
 use activity::Activity;
 use history::TransactionHistory;
 
@@ -64,6 +65,7 @@ pub struct Process {
     pub(crate) found_rows: AtomicU64,
     activity: Mutex<Activity>,
     statement_count: AtomicU64,
+    pub(crate) permits: Permits,
     pub(crate) meter: Meter,
     pub(crate) group: Membership,
     /// `None` for a session of the server itself.
@@ -94,6 +96,7 @@ tidewater_types::internal::send_and_sync!(Process {
     found_rows,
     activity,
     statement_count,
+    permits,
     meter,
     group,
     recorder,
@@ -435,6 +438,7 @@ impl ProcessList {
             found_rows: AtomicU64::new(0),
             activity: Mutex::new(Activity::new(info)),
             statement_count: AtomicU64::new(0),
+            permits: Permits::default(),
             meter: Meter::default(),
             group: Membership::default(),
             recorder,

@@ -684,6 +684,8 @@ impl TransactionState {
             self.refresh_status(env);
             return Ok(());
         };
+        let permit = crate::write_fence::WritePermit::to_commit(env, &mut open).await;
+        let _permit = permit.inspect_err(|_| self.refresh_status(env))?;
         if open.schema_changes.is_some() {
             let result = on_heap(|| open.commit_with_schema(env)).await;
             self.refresh_status(env);

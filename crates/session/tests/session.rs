@@ -170,6 +170,8 @@ mod wide_rows;
 mod workers;
 #[path = "session/write_counts.rs"]
 mod write_counts;
+#[path = "session/write_fence.rs"]
+mod write_fence;
 #[path = "session/written_rows.rs"]
 mod written_rows;
 

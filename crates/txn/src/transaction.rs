@@ -254,7 +254,8 @@ impl Transaction {
     }
 
     /// Whether anything is written for others than the session itself.
-    fn has_writes_for_all(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_writes_for_all(&self) -> bool {
         match &self.own {
             Some(own) if self.buffer.may_overlap(own.keys()) => {
                 let Range { start, end } = own.keys().clone();

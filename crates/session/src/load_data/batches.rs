@@ -21,6 +21,7 @@ use crate::context::Statement;
 use crate::dml::{DmlSession, write_context};
 use crate::error::{from_txn, sql_error};
 use crate::metadata_locks::plan_and_lock;
+use crate::write_fence::WritePermit;
 
 /// Times a batch that met another transaction is run again.
 const TRIES_MAX: u32 = 32;
@@ -118,7 +119,11 @@ impl Loader {
         };
         let changes = open.take_changes();
         let (db, process) = (Arc::clone(&env.db), Arc::clone(&env.process));
-        let commit = compute.spawn(tidewater_meter::inherit(async move { open.commit(&db, &process).await }));
+        let permit = WritePermit::to_commit(env, &mut open).await?;
+        let commit = compute.spawn(tidewater_meter::inherit(async move {
+            let _permit = permit;
+            open.commit(&db, &process).await
+        }));
         self.committing = Some(Committing { batch, counts, changes, warned, commit });
         Ok(())
     }
@@ -208,6 +213,7 @@ impl Loader {
                 result?;
                 return Err(sql_error(ErrorCode::UnknownError, "the transaction of LOAD DATA has ended"));
             };
+            let _permit = WritePermit::to_commit(env, &mut open).await?;
             let error = match result {
                 Ok(counts) => match open.commit(&env.db, &env.process).await {
                     Ok(()) => {

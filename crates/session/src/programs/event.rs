@@ -110,7 +110,14 @@ async fn run(
             ..ProgramInfo::clone(event)
         });
         let cx = state.env.context(state.transaction);
-        tidewater_schema::end_event(&cx, &mut schema::Host::new(&mut session), home, event, disabled).await?;
+        tidewater_schema::end_event(
+            &cx,
+            &mut schema::Host::for_housekeeping(&mut session),
+            home,
+            event,
+            disabled,
+        )
+        .await?;
     }
     outcome
 }

@@ -1,5 +1,6 @@
 //! The session's part in ANALYZE.
 
+use std::mem::replace;
 use std::ops::DerefMut;
 use std::sync::Arc;
 
@@ -46,7 +47,12 @@ impl<S: DerefMut<Target = Session> + Send> AnalyzeHost for Host<S> {
     fn plan(&mut self, query: &Statement) -> Result<Planned, SqlError> {
         let session = &mut *self.0;
         let context = session.env.statement(&session.transaction, Vec::new());
-        Ok(session.plan_statement(query, &context)?.base)
+        // The scan reads all rows and locks none, as it would under autocommit.
+        let hot = &mut session.env.vars.hot;
+        let saved = (replace(&mut hot.select_limit, u64::MAX), replace(&mut hot.autocommit, true));
+        let planned = session.plan_statement(query, &context);
+        (session.env.vars.hot.select_limit, session.env.vars.hot.autocommit) = saved;
+        Ok(planned?.base)
     }
 
     async fn run(

@@ -239,6 +239,7 @@ impl Session {
         }
         if effect != Effect::Read {
             on_heap(|| self.transaction.commit(&self.env)).await?;
+            self.transaction.next = Default::default();
         }
         self.env.statement.arguments = arguments.values;
         let cx = self.env.context(&self.transaction);
@@ -314,7 +315,8 @@ impl Session {
                 on_heap(|| self.trace(format, statement, sql, arguments)).await?
             }
             (Command::Xa(command), _) => {
-                let writable = checks::check_writable(self);
+                let permit = crate::write_fence::WritePermit::take(&self.env);
+                let writable = permit.as_ref().map(drop).map_err(SqlError::clone);
                 match on_heap(|| self.transaction.run_xa(&self.env, command, writable)).await? {
                     Some(table) => table,
                     None => return Ok(StatementResult::Ok(self.env.ok())),
@@ -382,19 +384,12 @@ impl Session {
         if self.env.statement.host.is_some()
             && self.env.db.services.variables.writes().is_some()
             && checks::writes(statement)
+            && !checks::internal::writes_only_temporary(self, statement)
         {
             self.program_state().swap_account_with_host();
             let checked = checks::check_writable(self);
             self.program_state().swap_account_with_host();
             checked?;
-        }
-        // A transaction that wrote before the server became read-only does not become durable after it.
-        if matches!(statement, Statement::Commit(_))
-            && self.transaction.current.as_ref().is_some_and(|open| open.has_changes())
-            && let Err(error) = checks::check_writable(self)
-        {
-            on_heap(|| self.transaction.rollback(&self.env)).await;
-            return Err(error);
         }
         checks::check_state(self, statement)?;
         self.transaction.check_locked_tables(&self.env, statement)

@@ -22,6 +22,7 @@ use crate::programs::row_column;
 use crate::result::{OkResult, StatusFlags};
 use crate::session::Session;
 use crate::table_locks::{lock_wait_timeout, lock_waiter};
+use crate::write_fence::WritePermit;
 
 pub(crate) struct Host<'a> {
     pub(crate) session: &'a mut Session,
@@ -33,6 +34,8 @@ pub(crate) struct Host<'a> {
     /// Whether the session's table lock is that of [`SchemaHost::lock_table`], which must not outlast the statement.
     owns_table_lock: bool,
     definitions: Option<DefinitionLock>,
+    /// Taken for the first job, so that `read_only` does not stop a statement halfway.
+    permit: Option<WritePermit>,
 }
 
 /// The tables on which a job must wait for the LOCK TABLES of other sessions.
@@ -73,7 +76,22 @@ impl Database {
 
 impl<'a> Host<'a> {
     pub(crate) fn new(session: &'a mut Session) -> Self {
-        Self { session, keeps_claim: false, claim: None, owns_table_lock: false, definitions: None }
+        Self {
+            session,
+            keeps_claim: false,
+            claim: None,
+            owns_table_lock: false,
+            definitions: None,
+            permit: None,
+        }
+    }
+
+    /// A host whose jobs run on a read-only server too.
+    pub(crate) fn for_housekeeping(session: &'a mut Session) -> Self {
+        let permit = WritePermit::unchecked(&session.env);
+        let mut host = Self::new(session);
+        host.permit = Some(permit);
+        host
     }
 
     pub(crate) async fn define(
@@ -207,6 +225,9 @@ impl SchemaHost for Host<'_> {
         if self.claim.is_none() && !options.is_undo {
             let claim = session.transaction.enter_tables(&session.env, &tables).await?;
             self.claim = claim.map(|claim| (tables, claim));
+        }
+        if self.permit.is_none() && !options.is_undo {
+            self.permit = Some(WritePermit::take(&session.env)?);
         }
         let _claim = if self.keeps_claim { None } else { self.claim.take() };
         session.env.process.release_query_locks();
@@ -344,6 +365,7 @@ impl SchemaHost for Host<'_> {
                 // The validation of a schema change does not depend on the session's choice of engines.
                 let mut vars = cx.vars.clone();
                 vars.engines_mut().reads_rows = true;
+                vars.select_limit = u64::MAX;
                 tidewater_planner::plan(query, &tidewater_planner::PlanContext { vars, ..*cx })
             })
             .map_err(|error| from_plan(&error))?;

@@ -40,7 +40,9 @@ impl TtlHost for Host {
         ]);
         let [reader, writer] = &mut **self.sessions.insert(sessions);
         reader.env.vars.set_known("tidb_distsql_scan_concurrency", "1");
+        reader.env.vars.set_known("max_execution_time", "0");
         writer.set_recorded(false);
+        writer.env.vars.set_known("foreign_key_checks", "ON");
         writer.env.vars.set_known("autocommit", "ON");
         let StatementResult::Rows(rows) = reader.execute(sql).await? else {
             return Ok(stream::empty().boxed());

@@ -79,7 +79,7 @@ pub(crate) async fn run_set(session: &mut dyn Evaluator, items: &[SetItem]) -> R
         }
     }
     if !globals.is_empty() {
-        store_globals(env, &globals).await?;
+        store_globals(env, transaction, &globals).await?;
     }
     // What may fail goes first. The sort is stable: of two values for one variable, the later one stays.
     changes.sort_by_key(|change| !change.may_fail());
@@ -365,7 +365,11 @@ fn speak(env: &mut Environment, charset: Charset) {
     env.vars.set_known("character_set_results", charset.name());
 }
 
-async fn store_globals(env: &Environment, assignments: &[(&str, &str)]) -> Result<(), SqlError> {
+async fn store_globals(
+    env: &Environment,
+    transaction: &TransactionState,
+    assignments: &[(&str, &str)],
+) -> Result<(), SqlError> {
     let mut values = Vec::new();
     for &assignment in assignments {
         values.push(assignment);
@@ -379,6 +383,9 @@ async fn store_globals(env: &Environment, assignments: &[(&str, &str)]) -> Resul
     }
     env.db.set_global_variables(&values).await?;
     crate::cache_reload::wait_for_other_nodes(env).await;
+    if values.iter().any(|value| matches!(value, ("read_only" | "tidb_super_read_only", "ON"))) {
+        tidewater_types::on_heap(|| crate::write_fence::wait_for_writers(env, transaction)).await?;
+    }
     Ok(())
 }
 
@@ -456,7 +463,7 @@ pub(crate) async fn run_set_transaction(
             Some(VariableScope::Session) => store_session(env, transaction, id, value).await?,
             Some(_) => {
                 env.names().require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?;
-                store_globals(env, &[(name, value)]).await?;
+                store_globals(env, transaction, &[(name, value)]).await?;
             }
         }
     }

@@ -62,6 +62,7 @@ impl TransactionState {
         let is_alone = self.end_load(true);
         let changes = self.writing()?.take_changes();
         if let Some(mut open) = self.current.take_if(|_| is_alone) {
+            let _permit = crate::write_fence::WritePermit::to_commit(env, &mut open).await?;
             let committed = open.commit(&env.db, &env.process).await;
             committed.map_err(|error| open.reported(error.into(), &env.vars.hot.time_zone))?;
         }

@@ -46,6 +46,12 @@ impl OpenTransaction {
         !self.txn.is_readonly() || self.schema_changes.as_ref().is_some_and(|changes| !changes.ddl.is_empty())
     }
 
+    /// Whether other sessions would see that effect.
+    pub(crate) fn has_shared_changes(&self) -> bool {
+        self.txn.has_writes_for_all()
+            || self.schema_changes.as_ref().is_some_and(|changes| !changes.ddl.is_empty())
+    }
+
     pub(super) fn schema_checkpoint(&mut self) -> Checkpoint {
         self.schema_changes.as_mut().map(|changes| changes.ddl.checkpoint()).unwrap_or_default()
     }

@@ -2,7 +2,7 @@
 
 use tidewater_session::StatusFlags;
 
-use crate::harness::{Regions, account, code, open, root};
+use crate::harness::{Regions, open, root};
 use crate::nodes::{must, values};
 
 #[tokio::test]
@@ -59,21 +59,6 @@ async fn a_checksum_includes_the_open_transaction_and_does_not_commit_it() {
     assert_eq!(values(&mut session, "ROLLBACK; CHECKSUM TABLE t").await, before);
     assert_eq!(values(&mut session, &format!("{change}; COMMIT; CHECKSUM TABLE t")).await, within);
     assert_ne!(before, within);
-}
-
-#[tokio::test]
-async fn the_definer_of_a_function_does_not_lift_read_only() {
-    let database = open(Regions::One).await;
-    let mut admin = root(&database);
-    let setup = "CREATE TABLE t (a INT); CREATE USER u; GRANT ALL ON test.* TO u;
-        CREATE FUNCTION f() RETURNS INT BEGIN INSERT INTO t VALUES (1); RETURN 1; END;
-        CREATE PROCEDURE p() DO f(); SET GLOBAL read_only = ON";
-    must(&mut admin, setup).await;
-    let mut user = account(&database, "u");
-    for (sql, expected) in [("SELECT f()", 1290), ("SET @a = f()", 1290), ("CALL p()", 0)] {
-        assert_eq!(code(&mut user, sql).await, expected, "{sql}");
-    }
-    assert_eq!(values(&mut admin, "DO f(); SELECT COUNT(*) FROM t").await, "2");
 }
 
 #[tokio::test]

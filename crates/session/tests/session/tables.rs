@@ -34,7 +34,7 @@ fn rows_expire_unless_they_are_needed_or_jobs_are_off() {
         let mut session = nodes[1].session();
         sleep(Duration::from_secs(15)).await;
         assert_eq!(values(&mut session, "SELECT COUNT(*) FROM t").await, "6");
-        must(&mut session, "SET GLOBAL tidb_ttl_job_enable = ON").await;
+        must(&mut session, "SET GLOBAL foreign_key_checks = OFF, GLOBAL tidb_ttl_job_enable = ON").await;
         sleep(Duration::from_secs(30)).await;
         assert_eq!(
             values(&mut session, "ADMIN CHECK TABLE t; SELECT k FROM t ORDER BY k").await,

@@ -25,7 +25,8 @@ fn infer_subset(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 fn infer_subtract(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_all(EvalType::String);
-    Ok(i.text(i.arg(0).length))
+    // Splitting an interval makes the text longer.
+    Ok(i.text(-1))
 }
 
 /// `uuid:1-5:7, uuid:3`.

@@ -52,7 +52,11 @@ fn infer_wait(_: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn infer_name(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.coercibility = Coercibility::SystemConstant;
     i.collation = i.ctx.collation();
-    Ok(i.text(64))
+    Ok(i.text(match i.name {
+        "current_role" => -1,
+        "user" | "current_user" => 288,
+        _ => 64,
+    }))
 }
 
 fn infer_load_file(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {

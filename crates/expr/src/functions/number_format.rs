@@ -19,7 +19,8 @@ fn infer_format(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast(1, EvalType::Int);
     i.cast(2, EvalType::String);
     i.collation = i.ctx.collation();
-    Ok(i.text(100))
+    // A double has up to 309 digits and 102 separators before its 30 decimal places.
+    Ok(i.text(if is_real { 443 } else { 100 }))
 }
 
 fn format(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {

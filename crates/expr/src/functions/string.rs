@@ -188,7 +188,7 @@ fn infer_weights(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn infer_encode(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.collation = i.ctx.collation();
     i.cast(0, EvalType::String);
-    Ok(i.text(clamp_length(known_length(i.arg(0)) * 6)))
+    Ok(i.text(clamp_length((known_length(i.arg(0)) * 6).max(8))))
 }
 
 fn infer_char(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
@@ -208,7 +208,7 @@ fn infer_elt(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         i.cast(index, EvalType::String);
     }
     i.derive_collation()?;
-    let lengths = i.args[1..].iter().map(|arg| known_length(arg.field_type_ref()));
+    let lengths = i.args[1..].iter().map(|arg| length_in(arg.field_type_ref(), i.collation));
     let length =
         if i.name == "elt" { lengths.max().unwrap_or(0) } else { lengths.map(|length| length + 1).sum() };
     Ok(i.text(clamp_length(length)))

@@ -102,15 +102,18 @@ fn recorded<'a>(
 /// again without.
 fn plan_with_variables(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Plan, PlanError> {
     let (cx, warned) = (binder.cx, binder.cx.eval.warnings.count());
-    let plan = plan_statement(binder, statement);
-    if !binder.variables.are_stale() {
-        return plan;
+    // A wider type of one variable can widen another, so a few tries may be needed.
+    for _ in 0..4 {
+        let plan = plan_statement(binder, statement);
+        if !binder.variables.are_stale() {
+            return plan;
+        }
+        cx.eval.warnings.rewind(warned);
+        let (trace, variables) = (binder.trace.as_ref().map(|_| Vec::new()), binder.variables.for_next_try());
+        let origins = binder.origins.take();
+        *binder = Binder::new(cx);
+        (binder.trace, binder.variables, binder.origins) = (trace, variables, origins);
     }
-    cx.eval.warnings.rewind(warned);
-    let (trace, variables) = (binder.trace.as_ref().map(|_| Vec::new()), binder.variables.for_next_try());
-    let origins = binder.origins.take();
-    *binder = Binder::new(cx);
-    (binder.trace, binder.variables, binder.origins) = (trace, variables, origins);
     plan_statement(binder, statement)
 }
 

@@ -1,12 +1,12 @@
 //! User variables and `LAST_INSERT_ID()`. In a condition they are constants, by which an index can be searched, unless
 //! the statement may change them between two rows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tidewater_expr::{Coercibility, Expr};
 use tidewater_parser::ast;
 use tidewater_plan::JoinKind;
-use tidewater_types::deeper;
+use tidewater_types::{EvalType, FieldType, MAX_PRECISION, MAX_SCALE, deeper};
 
 use super::select_list::listed_exprs;
 use super::subquery::split_ast_and;
@@ -23,19 +23,54 @@ pub(crate) struct Variables {
     /// Taken to keep their values between two operators. Stored functions are trusted not to change them.
     relied_on: BTreeSet<String>,
     assigned: BTreeSet<String>,
+    /// The types in which to read those whose present types cannot hold what is assigned.
+    widened: BTreeMap<String, FieldType>,
+    /// The same when this try began.
+    widened_before: BTreeMap<String, FieldType>,
     /// A stored function is called, which may assign any.
     pub(crate) calls_function: bool,
 }
 
 impl Variables {
-    /// Whether one was taken for a constant that is none.
+    /// Whether one was taken for a constant that is none, or read in a type that is too narrow.
     pub(crate) fn are_stale(&self) -> bool {
-        self.settled.iter().any(|name| self.may_change(name)) || !self.relied_on.is_disjoint(&self.assigned)
+        self.settled.iter().any(|name| self.may_change(name))
+            || !self.relied_on.is_disjoint(&self.assigned)
+            || self.widened != self.widened_before
     }
 
     /// What to know from the start when the statement is bound again.
     pub(crate) fn for_next_try(&self) -> Self {
-        Self { settled: BTreeSet::new(), relied_on: BTreeSet::new(), ..self.clone() }
+        Self {
+            settled: BTreeSet::new(),
+            relied_on: BTreeSet::new(),
+            widened_before: self.widened.clone(),
+            ..self.clone()
+        }
+    }
+
+    /// Notes that `value` is assigned to a variable that is read as `held`. MySQL's functions see such a value whole.
+    fn widen(&mut self, name: String, held: &FieldType, value: &Expr) {
+        let reads_itself = value.contains(&|part| variable_read(part).is_some_and(|read| read == name));
+        let given = value.field_type_ref();
+        let wider = match (held.eval_type(), given.eval_type()) {
+            (EvalType::Int | EvalType::Decimal, EvalType::Real) => FieldType::double(),
+            (EvalType::Int | EvalType::Decimal, EvalType::Decimal)
+                if given.decimals > held.decimals.max(0) =>
+            {
+                // A product or quotient of the variable gains digits in each row.
+                let grows = reads_itself && self.widened_before.contains_key(&name);
+                let scale = if grows { MAX_SCALE } else { given.decimals.min(MAX_SCALE.into()) as u8 };
+                FieldType::decimal(MAX_PRECISION, scale)
+            }
+            (EvalType::Int | EvalType::Decimal | EvalType::Real, EvalType::String)
+                if reads_itself && given.is_text() =>
+            {
+                FieldType::string().with_collation(given.collation)
+            }
+            _ => return,
+        };
+        self.widened.insert(name, wider);
     }
 
     fn may_change(&self, name: &str) -> bool {
@@ -46,7 +81,10 @@ impl Variables {
 impl Binder<'_> {
     pub(super) fn bind_user_variable(&mut self, env: &Env<'_>, name: &str) -> Result<Expr, PlanError> {
         let text = self.bind_literal(&ast::Literal::String(ast::StringLiteral::new(name)))?;
-        let (read, name) = (self.call("getvar", vec![text])?, name.to_lowercase());
+        let (mut read, name) = (self.call("getvar", vec![text])?, name.to_lowercase());
+        if let (Expr::Function(call), Some(wider)) = (&mut read, self.variables.widened.get(&name)) {
+            call.field_type = wider.clone();
+        }
         if !env.is_condition() || self.variables.may_change(&name) {
             return Ok(read);
         }
@@ -74,11 +112,7 @@ impl Binder<'_> {
     /// Whether an expression may be computed twice for a row. It may read variables that the statement does not assign.
     pub(super) fn is_repeatable(&mut self, expr: &Expr) -> bool {
         let mut read = BTreeSet::new();
-        crate::expr_tools::visit(expr, &mut |part| {
-            if let Some([Expr::Literal { value, .. }]) = part.as_call("getvar").map(|call| &call.args[..]) {
-                read.insert(String::from_utf8_lossy(&value.to_text()).to_lowercase());
-            }
-        });
+        crate::expr_tools::visit(expr, &mut |part| read.extend(variable_read(part)));
         let is_repeatable = !varies_by_itself(expr) && read.is_disjoint(&self.variables.assigned);
         if is_repeatable {
             self.variables.relied_on.append(&mut read);
@@ -95,6 +129,8 @@ impl Binder<'_> {
         self.cacheable = false;
         self.variables.assigned.insert(name.to_lowercase());
         let value = self.bind_expr(env, value)?;
+        let held = self.bind_user_variable(env, name)?;
+        self.variables.widen(name.to_lowercase(), held.field_type_ref(), &value);
         let name = self.bind_literal(&ast::Literal::String(ast::StringLiteral::new(name)))?;
         self.call("setvar", vec![name, value])
     }
@@ -175,6 +211,12 @@ pub(super) fn varies_by_itself(expr: &Expr) -> bool {
     expr.contains(&|part| {
         matches!(part, Expr::Function(call) if !call.function.is_deterministic() && call.function.name != "getvar")
     })
+}
+
+/// The lower-case name of the user variable that an expression is.
+fn variable_read(expr: &Expr) -> Option<String> {
+    let [Expr::Literal { value, .. }] = &expr.as_call("getvar")?.args[..] else { return None };
+    Some(String::from_utf8_lossy(&value.to_text()).to_lowercase())
 }
 
 fn reads_variable(expr: &ast::Expr) -> bool {

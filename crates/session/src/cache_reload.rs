@@ -4,16 +4,19 @@
 //! A change increments a counter in the store ([`Notices`]). For accounts and global variables it does so in its own
 //! transaction, and the statement then waits until every live node has acknowledged the new counter.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidewater_ddl::Notices;
 use tidewater_statement::{Interrupt, WarningList};
 use tidewater_types::{ErrorCode, SqlError, Warning};
+use tokio::time::timeout;
 
 use crate::database::Database;
 use crate::environment::Environment;
 use crate::error::from_ddl;
+use crate::write_fence::wait_for_permits;
 
 /// Pause after a copy could not be loaded.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -34,7 +37,7 @@ pub(crate) async fn wait_for_acknowledgements(db: &Database, interrupt: &Interru
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     };
-    let wait = Box::pin(async { tokio::time::timeout(ACKNOWLEDGEMENT_TIMEOUT, wait).await });
+    let wait = Box::pin(async { timeout(ACKNOWLEDGEMENT_TIMEOUT, wait).await });
     if db.ddl().is_one_of_several() && !matches!(interrupt.interruptible(wait).await, Ok(Ok(()))) {
         let message = "The change is committed, but not every SQL node has confirmed that it is in effect";
         warnings.push(Warning::new(ErrorCode::UnknownError, message));
@@ -49,13 +52,9 @@ pub(crate) async fn settings(database: &Arc<Database>, loaded: &mut Option<Notic
     if variables {
         let writes = database.services.variables.writes();
         database.load_global_variables().await?;
+        // Not for `read_only` that was already set, under which administrators may keep writing.
         if database.services.variables.writes().is_some_and(|now| Some(now) != writes) {
-            // This outlasts the wait of the statement, which then warns.
-            _ = tokio::time::timeout(
-                ACKNOWLEDGEMENT_TIMEOUT + RETRY_PAUSE,
-                crate::write_fence::wait_for_permits(database),
-            )
-            .await;
+            Box::pin(wait_for_writers(database, current)).await?;
         }
     }
     if accounts {
@@ -66,6 +65,24 @@ pub(crate) async fn settings(database: &Arc<Database>, loaded: &mut Option<Notic
         database.ddl().acknowledge(current).await.map_err(from_ddl)?;
     }
     *loaded = Some(current);
+    Ok(())
+}
+
+/// Delays the acknowledgement of `read_only` until this node's earlier commits have ended, or the statement has warned
+/// that they have not. Later settings take effect meanwhile.
+async fn wait_for_writers(database: &Arc<Database>, mut loaded: Notices) -> Result<(), SqlError> {
+    let mut permits = pin!(timeout(ACKNOWLEDGEMENT_TIMEOUT + RETRY_PAUSE, wait_for_permits(database)));
+    while database.services.variables.writes().is_some() && timeout(RETRY_PAUSE, &mut permits).await.is_err()
+    {
+        let Some(current) = current_notices(database) else { break };
+        if current.variables != loaded.variables {
+            database.load_global_variables().await?;
+        }
+        if current.accounts != loaded.accounts {
+            crate::privileges::catch_up(database, current.accounts).await?;
+        }
+        loaded = current;
+    }
     Ok(())
 }
 

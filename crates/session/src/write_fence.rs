@@ -44,12 +44,6 @@ impl WritePermit {
         }
     }
 
-    /// For the server's own housekeeping in a session of a user.
-    pub(crate) fn unchecked(env: &Environment) -> Self {
-        env.process.permits.held.fetch_add(1, Ordering::SeqCst);
-        Self(Arc::clone(&env.process))
-    }
-
     /// A transaction that has changed only temporary tables needs none. One that is refused is rolled back.
     pub(crate) async fn to_commit(
         env: &Environment,

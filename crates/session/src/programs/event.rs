@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tidewater_catalog::{DbInfo, ProgramInfo, Schedule};
 use tidewater_executor::TimeSliced;
+use tidewater_sysvars::Writes;
 use tidewater_types::SqlError;
 use tidewater_types::internal::outage::is_outage;
 use tokio::task::JoinHandle;
@@ -50,7 +51,11 @@ impl EventScheduler {
 
     /// One round, for the node that owns schema changes.
     pub(crate) fn run_round(&mut self, database: &Arc<Database>) {
-        if database.services.variables.is_on("event_scheduler") {
+        // Ending an event is a write too, which a server that refuses all writes must not make.
+        let variables = &database.services.variables;
+        if variables.is_on("event_scheduler")
+            && variables.writes().is_none_or(|writes| writes == Writes::OfAdministrators)
+        {
             self.runs = start_due(database, std::mem::take(&mut self.runs));
         }
     }
@@ -74,7 +79,7 @@ fn start_due(database: &Arc<Database>, mut before: BTreeMap<i64, Run>) -> BTreeM
                 let task = tokio::spawn(TimeSliced::new(Box::pin(async move {
                     if let Err(error) = run(&database, &home, &event, schedule, moment).await {
                         tracing::warn!(%error, database = %home.name, event = %event.name, "scheduled event failed");
-                        repeat.store(is_outage(error.code), Ordering::Relaxed);
+                        repeat.store(is_outage(error.code) || database.services.variables.writes().is_some(), Ordering::Relaxed);
                     }
                 })));
                 Run { moment, task, must_repeat }
@@ -110,14 +115,7 @@ async fn run(
             ..ProgramInfo::clone(event)
         });
         let cx = state.env.context(state.transaction);
-        tidewater_schema::end_event(
-            &cx,
-            &mut schema::Host::for_housekeeping(&mut session),
-            home,
-            event,
-            disabled,
-        )
-        .await?;
+        tidewater_schema::end_event(&cx, &mut schema::Host::new(&mut session), home, event, disabled).await?;
     }
     outcome
 }

@@ -315,9 +315,7 @@ impl Session {
                 on_heap(|| self.trace(format, statement, sql, arguments)).await?
             }
             (Command::Xa(command), _) => {
-                let permit = crate::write_fence::WritePermit::take(&self.env);
-                let writable = permit.as_ref().map(drop).map_err(SqlError::clone);
-                match on_heap(|| self.transaction.run_xa(&self.env, command, writable)).await? {
+                match on_heap(|| self.transaction.run_xa(&self.env, command)).await? {
                     Some(table) => table,
                     None => return Ok(StatementResult::Ok(self.env.ok())),
                 }

@@ -86,14 +86,6 @@ impl<'a> Host<'a> {
         }
     }
 
-    /// A host whose jobs run on a read-only server too.
-    pub(crate) fn for_housekeeping(session: &'a mut Session) -> Self {
-        let permit = WritePermit::unchecked(&session.env);
-        let mut host = Self::new(session);
-        host.permit = Some(permit);
-        host
-    }
-
     pub(crate) async fn define(
         mut self,
         cx: &StatementContext,

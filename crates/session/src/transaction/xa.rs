@@ -30,6 +30,7 @@ use tidewater_types::{Datum, ErrorCode, ErrorDefinition, FieldType, SqlError, on
 use super::TransactionState;
 use crate::environment::Environment;
 use crate::error::{from_txn, unsupported};
+use crate::write_fence::WritePermit;
 
 const INVALID: ErrorDefinition =
     ErrorDefinition::new(1398, b"XAE05", "XAER_INVAL: Invalid arguments (or unsupported command)");
@@ -123,12 +124,11 @@ impl Drop for Branch {
 }
 
 impl TransactionState {
-    /// Runs an XA statement. `writable` is the error that a read-only server has for this account.
+    /// Runs an XA statement.
     pub(crate) async fn run_xa(
         &mut self,
         env: &Environment,
         command: &XaCommand,
-        writable: Result<(), SqlError>,
     ) -> Result<Option<ResultTable>, SqlError> {
         let state = self.xa.as_ref().map(|branch| branch.state);
         let is_own = |xid: &Xid| self.xa.as_ref().is_some_and(|branch| branch.xid == *xid);
@@ -149,11 +149,12 @@ impl TransactionState {
                 self.branch(xid)?;
                 // The branch stays idle, so that it can still be committed in one phase.
                 Feature::PreparedTransactions.require(env.db.client())?;
-                let _branch = self.detach(env, writable).await?;
+                let permit = WritePermit::take(env);
+                let _branch = self.detach(env, permit.as_ref().map(drop).map_err(SqlError::clone)).await?;
                 on_heap(|| self.prepare(env, xid)).await?;
             }
             (XaCommand::CommitOnePhase(xid), Some(State::Idle)) if is_own(xid) => {
-                self.detach(env, writable).await?;
+                self.detach(env, WritePermit::take(env).map(drop)).await?;
                 on_heap(|| self.commit_explicitly(env)).await?;
             }
             (XaCommand::Commit(xid) | XaCommand::CommitOnePhase(xid), Some(State::RollbackOnly))
@@ -166,7 +167,7 @@ impl TransactionState {
                 self.discard_branch(env).await;
             }
             (XaCommand::Commit(xid) | XaCommand::CommitOnePhase(xid), None) if !self.is_active(env) => {
-                on_heap(|| self.commit_prepared(env, xid, writable)).await?;
+                on_heap(|| self.commit_prepared(env, xid)).await?;
             }
             (XaCommand::Rollback(xid), None) if !self.is_active(env) => {
                 finish(env, &find(env, xid).await?.0, Decision::Rollback).await?;
@@ -295,20 +296,15 @@ impl TransactionState {
         waited.inspect_err(|_| self.table_locks.unlock_tables())
     }
 
-    async fn commit_prepared(
-        &self,
-        env: &Environment,
-        xid: &Xid,
-        writable: Result<(), SqlError>,
-    ) -> Result<(), SqlError> {
+    async fn commit_prepared(&self, env: &Environment, xid: &Xid) -> Result<(), SqlError> {
         let ((prepared, note), schema) = (find(env, xid).await?, env.db.schema());
         let mut tables = Tables::new();
         if note.tables.iter().any(|id| schema.table_by_id(*id).is_some()) {
-            writable?;
             // LOCK TABLES waits for this commit, so only FLUSH TABLES WITH READ LOCK may block it.
             tables = no_table();
         }
         let _claim = self.enter_tables(env, &tables).await?;
+        let _permit = (!tables.is_empty()).then(|| WritePermit::take(env)).transpose()?;
         finish(env, &prepared, Decision::Commit).await?;
         env.process.count(Counter::HandlerCommit);
         env.db.update_times.record(note.tables.into_iter(), env.db.options.clock.now_micros());

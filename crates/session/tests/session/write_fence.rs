@@ -83,3 +83,45 @@ async fn the_definer_of_a_function_does_not_lift_read_only() {
     }
     assert_eq!(values(&mut admin, "DO f(); SELECT COUNT(*) FROM t").await, "2");
 }
+
+#[test]
+fn the_statement_does_not_wait_for_what_the_read_lock_holds_back() {
+    simulate(1, async {
+        let node = Cluster::new(1, calm()).await.sql(1).await;
+        let mut admin = node.session();
+        let setup =
+            "CREATE TABLE t (a INT); XA START 'x'; INSERT INTO t VALUES (1); XA END 'x'; XA PREPARE 'x';
+            CREATE EVENT early ON SCHEDULE AT NOW() + INTERVAL 1 SECOND DO DO 1;
+            CREATE EVENT late ON SCHEDULE AT NOW() + INTERVAL 9 SECOND DO INSERT INTO t VALUES (2);
+            FLUSH TABLES WITH READ LOCK";
+        must(&mut admin, setup).await;
+        let commit = node.spawn("XA COMMIT 'x'");
+        sleep(Duration::from_secs(4)).await;
+        must(&mut admin, &format!("{FENCE}; UNLOCK TABLES")).await;
+        assert_eq!(commit.await.unwrap().unwrap_err().code, 1290);
+        let state = "SELECT (SELECT COUNT(*) FROM t), COUNT(*) FROM information_schema.events";
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(values(&mut admin, state).await, "0 2");
+        must(&mut admin, "SET GLOBAL super_read_only = OFF; XA COMMIT 'x'").await;
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(values(&mut admin, state).await, "2 0");
+    });
+}
+
+#[test]
+fn a_node_that_waits_for_a_schema_change_still_loads_settings() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let nodes = [cluster.sql(1).await, cluster.sql(2).await];
+        let mut admin = nodes[0].session();
+        must(&mut admin, "CREATE TABLE t (a INT); BEGIN; SELECT * FROM t").await;
+        let _alter = nodes[1].spawn("ALTER TABLE t ADD b INT");
+        sleep(Duration::from_secs(1)).await;
+        let fence = nodes[0].spawn(FENCE);
+        sleep(Duration::from_secs(3)).await;
+        assert!(!fence.is_finished());
+        let undo = nodes[0].spawn("SET GLOBAL read_only = OFF");
+        sleep(Duration::from_secs(3)).await;
+        assert!(undo.is_finished());
+    });
+}

@@ -136,6 +136,17 @@ impl Request {
     }
 }
 
+impl State {
+    /// Grants the request at `position` unless an earlier one or a claim conflicts with it.
+    fn try_grant(&mut self, position: usize) -> bool {
+        let tables = &self.requests[position].tables;
+        let is_free = self.requests[..position].iter().all(|earlier| earlier.conflict(tables).is_none())
+            && !self.claims.values().flat_map(|(_, names)| names).any(|name| covers(tables, name));
+        self.requests[position].is_granted |= is_free;
+        is_free
+    }
+}
+
 impl TableLocks {
     pub(crate) fn is_idle(&self) -> bool {
         self.request_count.load(Ordering::SeqCst) == 0
@@ -143,6 +154,11 @@ impl TableLocks {
 
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::SeqCst)
+    }
+
+    /// Whether a session holds or waits for the lock on all tables.
+    pub(crate) fn has_global(&self) -> bool {
+        self.state.lock().requests.iter().any(Request::is_global)
     }
 
     pub(crate) fn list(&self) -> Vec<TableLockInfo> {
@@ -222,12 +238,9 @@ impl Held {
     /// Waits for earlier requests that conflict, and for the transactions that have written to the tables.
     pub(crate) async fn granted(&self) {
         let try_grant = || {
-            let State { requests, claims, .. } = &mut *self.locks.state.lock();
-            let own = requests.iter().position(|request| request.ticket == self.ticket)?;
-            let tables = &requests[own].tables;
-            let is_free = requests[..own].iter().all(|earlier| earlier.conflict(tables).is_none())
-                && !claims.values().flat_map(|(_, names)| names).any(|name| covers(tables, name));
-            is_free.then(|| requests[own].is_granted = true)
+            let mut state = self.locks.state.lock();
+            let own = state.requests.iter().position(|request| request.ticket == self.ticket)?;
+            state.try_grant(own).then_some(())
         };
         self.locks.until(try_grant).await;
         self.locks.version.fetch_add(1, Ordering::SeqCst);
@@ -237,7 +250,13 @@ impl Held {
 impl Drop for Held {
     fn drop(&mut self) {
         self.locks.version.fetch_add(1, Ordering::SeqCst);
-        self.locks.state.lock().requests.retain(|request| request.ticket != self.ticket);
+        let mut state = self.locks.state.lock();
+        state.requests.retain(|request| request.ticket != self.ticket);
+        // A statement that gives way only to granted requests must not get between this one and the next.
+        for position in 0..state.requests.len() {
+            state.try_grant(position);
+        }
+        drop(state);
         self.locks.request_count.fetch_sub(1, Ordering::SeqCst);
         self.locks.changed.notify_waiters();
     }

@@ -59,6 +59,15 @@ fn requests_queue_in_order_until_one_is_cancelled() {
 }
 
 #[test]
+fn a_released_lock_passes_to_the_next_request_at_once() {
+    let (locks, wanted) = (Arc::<TableLocks>::default(), table("t", Write));
+    let [first, _next] = [1, 2].map(|connection| locks.request(connection, wanted.clone()));
+    assert!(is_granted(&first));
+    drop(first);
+    assert!(locks.try_enter(3, &wanted, GivesWay::ToGranted).is_err());
+}
+
+#[test]
 fn the_global_read_lock_covers_every_table() {
     let locks = Arc::<TableLocks>::default();
     let claim = locks.try_enter(1, &table("t", Write), GivesWay::ToAll).unwrap();

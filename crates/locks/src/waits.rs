@@ -51,6 +51,8 @@ impl LockWaiter {
     /// Waits until no other session's LOCK TABLES blocks a statement. Returns the claim on the tables that it writes.
     pub async fn enter(&self, blocked: Blocked<'_>) -> Result<Option<Claim>, SqlError> {
         let _listed = self.node.tables.list_blocked(self.connection, blocked.wanted, blocked.gives_way);
+        let shown = ShownWait(self.clone());
+        shown.show_table_locks(blocked.wanted, Some(LockMode::Write));
         let enter = || self.node.tables.try_enter(self.connection, blocked.wanted, blocked.gives_way).ok();
         let claim = self.limited(self.unless_deadlocked(self.node.tables.until(enter))).await??;
         Ok((!claim.tables.is_empty()).then_some(claim))
@@ -58,12 +60,15 @@ impl LockWaiter {
 
     /// Waits until the tables are locked on all nodes. They stay locked until the result is dropped.
     pub(crate) async fn lock(&self, tables: &Tables) -> Result<Box<dyn Send + Sync>, SqlError> {
+        // A client that sees the wait may rely on the place of the request in the queue.
+        let shown = ShownWait(self.clone());
+        let show = || shown.show_table_locks(tables, None);
         if self.node.ddl.is_one_of_several() {
-            return Ok(Box::new(
-                self.limited(Box::pin(self.node.mirror.lock(self.connection, tables))).await??,
-            ));
+            let requested = Box::pin(self.node.mirror.lock(self.connection, tables, show));
+            return Ok(Box::new(self.limited(requested).await??));
         }
         let held = self.node.tables.request(self.connection, tables.clone());
+        show();
         self.limited(held.granted()).await?;
         Ok(Box::new(held))
     }
@@ -244,6 +249,14 @@ impl NodeWaits {
 struct Pending {
     locks: Vec<PendingLock>,
     since: Instant,
+    cause: Cause,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    MetadataLock,
+    TableLock,
+    GlobalReadLock,
 }
 
 /// The metadata locks that the sessions of a node wait for. Clones share their state.
@@ -251,9 +264,18 @@ struct Pending {
 pub struct MetadataWaits(Arc<Mutex<BTreeMap<u64, Pending>>>);
 
 impl MetadataWaits {
-    /// Whether a session waits for a metadata lock.
+    /// Whether a session waits for a metadata lock or a table lock.
     pub fn is_waiting(&self, connection: u64) -> bool {
         self.0.lock().contains_key(&connection)
+    }
+
+    /// Returns the state of a waiting session, in the words of MySQL's process list.
+    #[doc(hidden)]
+    pub fn state(&self, connection: u64) -> Option<&'static str> {
+        Some(match self.0.lock().get(&connection)?.cause {
+            Cause::MetadataLock | Cause::TableLock => "Waiting for table metadata lock",
+            Cause::GlobalReadLock => "Waiting for global read lock",
+        })
     }
 
     pub(crate) fn list(&self) -> Vec<PendingLock> {
@@ -262,7 +284,10 @@ impl MetadataWaits {
 
     fn timed(&self) -> Vec<(PendingLock, u64)> {
         let mut timed = Vec::new();
-        for Pending { locks, since } in self.0.lock().values() {
+        // The others are among the waits that table locks cause.
+        for Pending { locks, since, .. } in
+            self.0.lock().values().filter(|wait| wait.cause == Cause::MetadataLock)
+        {
             timed.extend(locks.iter().map(|lock| (lock.clone(), since.elapsed().as_micros() as u64)));
         }
         timed
@@ -278,10 +303,27 @@ impl ShownWait {
         if tables.is_empty() {
             waits.remove(&connection);
         } else {
-            let pending =
-                waits.entry(connection).or_insert(Pending { locks: Vec::new(), since: Instant::now() });
+            let pending = waits.entry(connection).or_insert(Pending {
+                locks: Vec::new(),
+                since: Instant::now(),
+                cause: Cause::MetadataLock,
+            });
             pending.locks = tables.iter().map(|&table| PendingLock { connection, table, mode }).collect();
         }
+    }
+
+    /// Shows a wait in the queue of table locks. `written` is the mode of the tables that are wanted for writing.
+    fn show_table_locks(&self, tables: &Tables, written: Option<LockMode>) {
+        let LockWaiter { node, connection, .. } = &self.0;
+        let (schema, mut locks) = (node.ddl.schema(), Vec::new());
+        for ((database, name), mode) in tables {
+            let mode = if *mode == Mode::Write { written } else { Some(LockMode::Read) };
+            let lock =
+                |table: &Arc<TableInfo>| PendingLock { connection: *connection, table: table.id, mode };
+            locks.extend(schema.table(database, name).map(lock));
+        }
+        let cause = if node.tables.has_global() { Cause::GlobalReadLock } else { Cause::TableLock };
+        node.waits.0.lock().insert(*connection, Pending { locks, since: Instant::now(), cause });
     }
 }
 

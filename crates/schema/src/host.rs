@@ -56,6 +56,13 @@ pub trait SchemaHost: Send + Sync {
         Ok(())
     }
 
+    /// If another session has a table lock on one of the tables, queues behind it and locks them all until the
+    /// statement ends. The statement then runs before the reads and writes that wait for the same lock.
+    #[doc(hidden)]
+    async fn follow_table_locks(&mut self, _tables: &[Arc<TableInfo>]) -> Result<(), SqlError> {
+        Ok(())
+    }
+
     /// Locks a table for writing as LOCK TABLES does, so that the session's own jobs do not yield to waiting sessions.
     async fn lock_table(&mut self, database: &str, table: &str) -> Result<TableLock, SqlError>;
 

@@ -58,8 +58,11 @@ pub(crate) async fn rename_table(
         });
     }
     let Some((database, table)) = first else { return Ok(Outcome::default()) };
-    let renamed = renames.iter().filter_map(|rename| schema.table_by_id(rename.table_id).cloned());
-    host.lock_definitions(&Vec::from_iter(renamed), &[]).await?;
+    let renamed =
+        Vec::from_iter(renames.iter().filter_map(|rename| schema.table_by_id(rename.table_id).cloned()));
+    // Tools such as gh-ost swap a locked table, and would lose a write that reached the old one after UNLOCK TABLES.
+    host.follow_table_locks(&renamed).await?;
+    host.lock_definitions(&renamed, &[]).await?;
     run_job(cx, host, JobKind::RenameTables { renames }, &database, Some(&table), sql).await?;
     Ok(Outcome::default())
 }

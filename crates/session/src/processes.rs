@@ -285,8 +285,8 @@ impl Process {
         if self.status().contains(StatusFlags::IN_TRANS) {
             info.state = "in transaction".into();
         }
-        if self.waits.is_waiting(self.id) {
-            info.state = "Waiting for table metadata lock".into();
+        if let Some(state) = self.waits.state(self.id) {
+            info.state = state.into();
         }
         if self.holdings.is_queued() {
             info.state = "Waiting for memory".into();

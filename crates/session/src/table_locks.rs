@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use tidewater_accounts::Rights;
+use tidewater_catalog::InfoSchema;
 use tidewater_checks::planned_parts;
+use tidewater_codec::TableId;
 use tidewater_locks::{
-    Admission, Claim, LockRequest, LockWaiter, Tables, check_locked_tables, unclaimed_tables,
+    Admission, Claim, LockRequest, LockWaiter, Mode, Tables, check_locked_tables, unclaimed_tables,
 };
 use tidewater_parser::ast::{self, LockTables, TableLockKind};
 use tidewater_planner::TableAccess;
@@ -66,6 +68,18 @@ pub(crate) async fn take_read_lock(
         tables.push(ast::TableLock { table: name.clone(), alias: None, kind: TableLockKind::Read });
     }
     lock_tables(session, &LockTables { tables }).await.map(drop)
+}
+
+/// Adds those of the tables that exist in `schema`.
+pub(crate) fn add_tables(
+    tables: &mut Tables,
+    schema: &InfoSchema,
+    ids: impl Iterator<Item = TableId>,
+    mode: Mode,
+) {
+    for (database, table) in ids.filter_map(|id| schema.located_table(id)) {
+        tables.insert((database.as_str().into(), table.name.as_str().into()), mode);
+    }
 }
 
 pub(crate) fn lock_waiter(env: &Environment) -> LockWaiter {

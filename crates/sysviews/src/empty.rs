@@ -93,9 +93,6 @@ const INSTRUMENTS: Tables = &[
     ("setup_consumers", columns! {
         NAME ENABLED: Long,
     }),
-    ("setup_instruments", columns! {
-        NAME ENABLED TIMED PROPERTIES FLAGS: Long, VOLATILITY: Int, DOCUMENTATION: Long,
-    }),
     ("table_lock_waits_summary_by_table", columns! {
         OBJECT_TYPE OBJECT_SCHEMA OBJECT_NAME: Long, COUNT_STAR SUM_TIMER_WAIT MIN_TIMER_WAIT AVG_TIMER_WAIT
         MAX_TIMER_WAIT COUNT_READ SUM_TIMER_READ MIN_TIMER_READ AVG_TIMER_READ MAX_TIMER_READ COUNT_WRITE

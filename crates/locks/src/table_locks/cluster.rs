@@ -66,11 +66,12 @@ impl Mirror {
         Ok(())
     }
 
-    /// Waits until all nodes keep their clients away from the tables.
+    /// Waits until all nodes keep their clients away from the tables. Calls `on_queued` once the request has its place.
     pub(crate) async fn lock(
         self: &Arc<Self>,
         connection: u64,
         tables: &Tables,
+        on_queued: impl FnOnce(),
     ) -> Result<Requested, SqlError> {
         let requested = Requested { mirror: Arc::clone(self), connection };
         self.wanted.lock().insert(connection, None);
@@ -86,6 +87,7 @@ impl Mirror {
             .map_err(from_ddl)?;
         self.wanted.lock().insert(connection, Some(id));
         self.follow().await?;
+        on_queued();
         while !self.ddl.is_table_lock_held(id).await.map_err(from_ddl)? {
             sleep(LOOK_INTERVAL).await;
         }

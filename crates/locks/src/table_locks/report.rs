@@ -95,7 +95,7 @@ impl TableLocks {
 }
 
 impl Request {
-    fn is_global(&self) -> bool {
+    pub(super) fn is_global(&self) -> bool {
         self.tables.contains_key(&all_tables())
     }
 

@@ -14,7 +14,7 @@ use tidewater_statement::error::from_ddl;
 use tidewater_types::{ErrorCode, SqlError, on_heap};
 
 use super::Session;
-use crate::table_locks::lock_waiter;
+use crate::table_locks::{add_tables, lock_waiter};
 
 pub(super) async fn acquire(
     session: &mut Session,
@@ -31,9 +31,7 @@ pub(super) async fn acquire(
     let (schema, mut wanted) = (env.db.schema(), Tables::new());
     // LOCK TABLES need not name the parents of its tables.
     for (tables, mode) in [(if holds_tables { &[] } else { related }, Mode::Read), (changed, Mode::Write)] {
-        for (database, table) in tables.iter().filter_map(|table| schema.located_table(table.id)) {
-            wanted.insert((database.as_str().into(), table.name.as_str().into()), mode);
-        }
+        add_tables(&mut wanted, &schema, tables.iter().map(|table| table.id), mode);
     }
     let (all, related) = (table_ids(changed.iter().chain(related)), table_ids(related.iter()));
     loop {

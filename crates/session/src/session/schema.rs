@@ -21,7 +21,7 @@ use crate::database::{Database, TableSplit};
 use crate::programs::row_column;
 use crate::result::{OkResult, StatusFlags};
 use crate::session::Session;
-use crate::table_locks::{lock_wait_timeout, lock_waiter};
+use crate::table_locks::{add_tables, lock_wait_timeout, lock_waiter};
 use crate::write_fence::WritePermit;
 
 pub(crate) struct Host<'a> {
@@ -31,7 +31,7 @@ pub(crate) struct Host<'a> {
     keeps_claim: bool,
     /// The table of the last job. No LOCK TABLES is granted before the statement's next job on it.
     claim: Option<(Tables, Claim)>,
-    /// Whether the session's table lock is that of [`SchemaHost::lock_table`], which must not outlast the statement.
+    /// Whether the session's table lock was taken by this statement, and so must not outlast it.
     owns_table_lock: bool,
     definitions: Option<DefinitionLock>,
     /// Taken for the first job, so that `read_only` does not stop a statement halfway.
@@ -49,9 +49,7 @@ fn changed_tables(schema: &InfoSchema, job: &Job) -> Tables {
         JobKind::RenameTables { renames } => renames.iter().map(|rename| rename.table_id).collect(),
         _ => Vec::new(),
     };
-    for (database, table) in others.into_iter().filter_map(|id| schema.located_table(id)) {
-        tables.insert((database.as_str().into(), table.name.as_str().into()), Mode::Write);
-    }
+    add_tables(&mut tables, schema, others.into_iter(), Mode::Write);
     tables
 }
 
@@ -269,6 +267,23 @@ impl SchemaHost for Host<'_> {
             true => Ok(()),
             false => Err(SqlError::new(ErrorCode::InfoSchemaChanged, SCHEMA_CHANGED)),
         }
+    }
+
+    async fn follow_table_locks(&mut self, tables: &[Arc<TableInfo>]) -> Result<(), SqlError> {
+        let Session { env, transaction, .. } = &mut *self.session;
+        if env.internal || !transaction.table_locks.is_empty() || transaction.metadata_locks().is_some() {
+            return Ok(());
+        }
+        let mut wanted = Tables::new();
+        add_tables(&mut wanted, &env.db.schema(), tables.iter().map(|table| table.id), Mode::Write);
+        let locks = env.db.locks.table_locks();
+        if locks.iter().filter_map(|lock| lock.table.as_ref()).any(|name| wanted.contains_key(name)) {
+            (self.definitions, self.claim) = (None, None);
+            env.process.release_query_locks();
+            transaction.table_locks.lock_tables(&lock_waiter(env), wanted.into()).await?;
+            self.owns_table_lock = true;
+        }
+        Ok(())
     }
 
     async fn lock_table(&mut self, database: &str, table: &str) -> Result<TableLock, SqlError> {

@@ -19,7 +19,7 @@ use super::{NextTransaction, OpenTransaction, TransactionState};
 use crate::database::Database;
 use crate::environment::Environment;
 use crate::error::{SCHEMA_CHANGED, from_ddl, from_exec, from_txn, tidb_error};
-use crate::table_locks::lock_waiter;
+use crate::table_locks::{add_tables, lock_waiter};
 
 pub(crate) struct SchemaChanges {
     pub(crate) ddl: Box<SchemaTransaction>,
@@ -235,11 +235,8 @@ impl TransactionState {
         env: &Environment,
         tables: &BTreeSet<TableId>,
     ) -> Result<(), SqlError> {
-        let schema = env.db.schema();
-        let located = tables.iter().filter_map(|id| schema.located_table(*id));
-        let names: Tables = located
-            .map(|(database, table)| ((database.as_str().into(), table.name.as_str().into()), Mode::Write))
-            .collect();
+        let mut names = Tables::new();
+        add_tables(&mut names, &env.db.schema(), tables.iter().copied(), Mode::Write);
         // LOCK TABLES comes first, because its holder would wait for the metadata lock.
         self.claim(env, &names).await?;
         let changes = self.schema_changes_mut().expect("a DDL statement has begun");

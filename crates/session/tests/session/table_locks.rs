@@ -158,6 +158,70 @@ fn locks_hold_on_all_nodes_and_end_with_their_own() {
     });
 }
 
+/// The cut-over of gh-ost.
+#[test]
+fn a_waiting_rename_precedes_the_statements_that_wait_for_the_same_lock() {
+    for (seed, node_count) in [(1, 1), (2, 2), (3, 3)] {
+        simulate(seed, async move {
+            let cluster = Cluster::new(seed, calm()).await;
+            let mut nodes = Vec::new();
+            for id in 1..=node_count {
+                nodes.push(cluster.sql(id).await);
+            }
+            let node = |at: usize| &nodes[at % nodes.len()];
+            let mut holder = node(0).session();
+            let setup =
+                "CREATE TABLE t (id INT PRIMARY KEY); CREATE TABLE ghost LIKE t; CREATE TABLE sentry LIKE t;
+                CREATE TABLE other (n INT); LOCK TABLES t WRITE, sentry WRITE";
+            must(&mut holder, setup).await;
+            let mut clients = Vec::new();
+            for at in 0..3 {
+                clients.push(node(at).spawn("INSERT INTO t VALUES (CONNECTION_ID())"));
+                clients.push(node(at).spawn("SELECT * FROM t WHERE id = 1"));
+                let sql =
+                    "BEGIN; INSERT INTO other VALUES (1); INSERT INTO t VALUES (CONNECTION_ID()); COMMIT";
+                clients.push(node(at).spawn(sql));
+            }
+            sleep(Duration::from_secs(1)).await;
+            clients.push(node(1).spawn("RENAME TABLE t TO sentry, ghost TO t"));
+            let waiting = "SELECT COUNT(*) FROM information_schema.processlist
+                WHERE info LIKE 'RENAME%' AND state = 'Waiting for table metadata lock'";
+            let mut observer = node(1).session();
+            while values(&mut observer, waiting).await == "0" {
+                sleep(Duration::from_millis(1)).await;
+            }
+            must(&mut holder, "DROP TABLE sentry; UNLOCK TABLES").await;
+            for done in join_all(clients).await {
+                done.unwrap().unwrap();
+            }
+            let counts = "SELECT COUNT(*), (SELECT COUNT(*) FROM sentry) FROM t";
+            assert_eq!(values(&mut holder, counts).await, "6 0");
+        });
+    }
+}
+
+#[test]
+fn the_process_list_shows_waits_for_table_locks() {
+    simulate(1, async {
+        let node = node().await;
+        let (mut holder, mut observer) = (node.session(), node.session());
+        let shown = "SELECT state, (SELECT lock_type FROM performance_schema.metadata_locks WHERE lock_status = 'PENDING')
+            FROM information_schema.processlist WHERE state LIKE 'Waiting%'";
+        for (lock, sql, expected) in [
+            ("LOCK TABLES t WRITE", "SELECT * FROM t", "table metadata lock SHARED_READ"),
+            ("LOCK TABLES t READ", "RENAME TABLE t TO x, x TO t", "table metadata lock EXCLUSIVE"),
+            ("FLUSH TABLES WITH READ LOCK", "DELETE FROM t", "global read lock SHARED_WRITE"),
+        ] {
+            must(&mut holder, lock).await;
+            let waiter = node.spawn(sql);
+            sleep(Duration::from_secs(1)).await;
+            assert_eq!(values(&mut observer, shown).await, format!("Waiting for {expected}"));
+            must(&mut holder, "UNLOCK TABLES").await;
+            waiter.await.unwrap().unwrap();
+        }
+    });
+}
+
 #[test]
 fn the_read_lock_of_dumps_halts_all_writers_and_outlasts_begin() {
     simulate(7, async {

@@ -1,4 +1,5 @@
 //! `performance_schema.metadata_locks` and `mysql.tidb_mdl_view`. Both cover all SQL nodes and require PROCESS.
+//! `setup_instruments` tells clients that the first is filled.
 
 use tidewater_codec::TableId;
 use tidewater_ddl::LockMode;
@@ -8,7 +9,8 @@ use tidewater_types::{Datum, SqlError};
 
 use super::{Row, Source, optional, text};
 use crate::Column::{self, DateTime, Int, Long, Text, UInt};
-use crate::{MYSQL, PERFORMANCE_SCHEMA, Privilege, Rows, VirtualTable, peers};
+use crate::table::columns;
+use crate::{Columns, MYSQL, PERFORMANCE_SCHEMA, Privilege, Rows, VirtualTable, peers};
 
 const METADATA_LOCKS: &[(&str, Column)] = &[
     ("OBJECT_TYPE", Text(64)),
@@ -34,12 +36,29 @@ const MDL_VIEW: &[(&str, Column)] = &[
     ("SQL_DIGESTS", Long),
 ];
 
+const SETUP_INSTRUMENTS: Columns = columns! {
+    NAME ENABLED TIMED PROPERTIES FLAGS: Long, VOLATILITY: Int, DOCUMENTATION: Long,
+};
+
 pub(super) fn tables() -> Vec<VirtualTable> {
     let tables = [
         VirtualTable::new(PERFORMANCE_SCHEMA, "metadata_locks", METADATA_LOCKS, Rows::fetched(locks)),
         VirtualTable::new(MYSQL, "tidb_mdl_view", MDL_VIEW, Rows::fetched(blockers)),
     ];
-    tables.map(|table| table.requiring(Privilege::Process)).into()
+    let instruments = VirtualTable::new(
+        PERFORMANCE_SCHEMA,
+        "setup_instruments",
+        SETUP_INSTRUMENTS,
+        Rows::computed(instrument),
+    );
+    let tables = tables.into_iter().map(|table| table.requiring(Privilege::Process));
+    tables.chain([instruments.requiring(Privilege::Select)]).collect()
+}
+
+/// Tools look for this row before they rely on `metadata_locks`.
+fn instrument(_: &Source) -> Vec<Row> {
+    let named = ["wait/lock/metadata/sql/mdl", "YES", "YES", ""].map(text);
+    vec![[&named[..], &[Datum::Null, Datum::Int(0), Datum::Null]].concat()]
 }
 
 /// One row for each lock that is held or waited for.

@@ -249,14 +249,14 @@ impl NodeWaits {
 struct Pending {
     locks: Vec<PendingLock>,
     since: Instant,
-    cause: Cause,
+    kind: LockKind,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Cause {
-    MetadataLock,
-    TableLock,
-    GlobalReadLock,
+enum LockKind {
+    Metadata,
+    Table,
+    Global,
 }
 
 /// The metadata locks that the sessions of a node wait for. Clones share their state.
@@ -272,9 +272,9 @@ impl MetadataWaits {
     /// Returns the state of a waiting session, in the words of MySQL's process list.
     #[doc(hidden)]
     pub fn state(&self, connection: u64) -> Option<&'static str> {
-        Some(match self.0.lock().get(&connection)?.cause {
-            Cause::MetadataLock | Cause::TableLock => "Waiting for table metadata lock",
-            Cause::GlobalReadLock => "Waiting for global read lock",
+        Some(match self.0.lock().get(&connection)?.kind {
+            LockKind::Metadata | LockKind::Table => "Waiting for table metadata lock",
+            LockKind::Global => "Waiting for global read lock",
         })
     }
 
@@ -286,7 +286,7 @@ impl MetadataWaits {
         let mut timed = Vec::new();
         // The others are among the waits that table locks cause.
         for Pending { locks, since, .. } in
-            self.0.lock().values().filter(|wait| wait.cause == Cause::MetadataLock)
+            self.0.lock().values().filter(|wait| wait.kind == LockKind::Metadata)
         {
             timed.extend(locks.iter().map(|lock| (lock.clone(), since.elapsed().as_micros() as u64)));
         }
@@ -306,7 +306,7 @@ impl ShownWait {
             let pending = waits.entry(connection).or_insert(Pending {
                 locks: Vec::new(),
                 since: Instant::now(),
-                cause: Cause::MetadataLock,
+                kind: LockKind::Metadata,
             });
             pending.locks = tables.iter().map(|&table| PendingLock { connection, table, mode }).collect();
         }
@@ -322,8 +322,8 @@ impl ShownWait {
                 |table: &Arc<TableInfo>| PendingLock { connection: *connection, table: table.id, mode };
             locks.extend(schema.table(database, name).map(lock));
         }
-        let cause = if node.tables.has_global() { Cause::GlobalReadLock } else { Cause::TableLock };
-        node.waits.0.lock().insert(*connection, Pending { locks, since: Instant::now(), cause });
+        let kind = if node.tables.has_global() { LockKind::Global } else { LockKind::Table };
+        node.waits.0.lock().insert(*connection, Pending { locks, since: Instant::now(), kind });
     }
 }
 

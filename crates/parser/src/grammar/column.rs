@@ -393,11 +393,7 @@ impl Cursor<'_> {
                     .is_some_and(|word| word != "VIRTUAL");
                 ColumnOption::Generated { expr, text, stored }
             } else if self.is_word("CONSTRAINT") || self.is_word("CHECK") {
-                let name = if self.eat_word("CONSTRAINT") && !self.is_word("CHECK") {
-                    Some(self.ident()?)
-                } else {
-                    None
-                };
+                let name = if self.eat_word("CONSTRAINT") { self.constraint_name()? } else { None };
                 if !self.is_word("CHECK") {
                     return self.fail();
                 }

@@ -147,11 +147,8 @@ impl Cursor<'_> {
 
     /// A key, foreign key or check, if one stands here.
     pub fn optional_constraint(&mut self) -> Result<Option<TableConstraint>> {
-        let mut name = None;
         let constraint = self.eat_word("CONSTRAINT");
-        if constraint && !self.is_one_of(&["PRIMARY", "UNIQUE", "FOREIGN", "CHECK"]) {
-            name = Some(self.ident()?);
-        }
+        let mut name = if constraint { self.constraint_name()? } else { None };
         if self.eat_words(&["PRIMARY", "KEY"]) {
             return self.index_tail(IndexKind::Primary, name).map(Some);
         }
@@ -196,6 +193,19 @@ impl Cursor<'_> {
             return self.index_tail(kind, None).map(Some);
         }
         Ok(None)
+    }
+
+    /// The optional name after CONSTRAINT. Schema tools write an empty one for an unnamed CHECK.
+    pub(super) fn constraint_name(&mut self) -> Result<Option<Ident>> {
+        if self.is_empty_name() && self.is_one_of_at(1, &["PRIMARY", "CHECK"]) {
+            self.advance();
+        }
+        self.reject_empty_name(ErrorCode::WrongNameForIndex)?;
+        if self.is_one_of(&["PRIMARY", "UNIQUE", "FOREIGN", "CHECK"]) {
+            Ok(None)
+        } else {
+            self.ident().map(Some)
+        }
     }
 
     /// `[name] [USING ..] (parts) options`.

@@ -4,7 +4,6 @@
 
 use std::borrow::Cow;
 
-use tidewater_types::charset::shown_bytes;
 use tidewater_types::internal::{
     duration_from_decimal, fit_duration, fit_time, parse_duration, time_from_decimal,
 };
@@ -295,9 +294,14 @@ pub fn text_of(value: &Datum, from: &FieldType) -> Vec<u8> {
 fn to_string(value: &Datum, from: &FieldType, to: &FieldType, ctx: &EvalContext) -> Result<Datum, ExprError> {
     let text = text_of(value, from);
     let mut text = crate::fixed_real::shortened(value, from, text.len()).unwrap_or(text);
-    let has_other_bytes = || from.charset().is_wide() || to.charset().is_wide() || !text.is_ascii();
-    if from.has_charset() && from.charset() != to.charset() && has_other_bytes() {
-        let Some(converted) = in_charset(text, from.charset(), to.charset(), ctx) else {
+    let source = match from.code {
+        TypeCode::Bit => Some(Charset::Binary),
+        _ => from.has_charset().then(|| from.charset()),
+    };
+    if let Some(source) = source.filter(|source| *source != to.charset())
+        && (source.is_wide() || to.charset().is_wide() || !text.is_ascii())
+    {
+        let Some(converted) = in_charset(text, source, to.charset(), ctx) else {
             return Ok(Datum::Null);
         };
         text = converted;
@@ -343,7 +347,7 @@ pub fn in_charset(text: Vec<u8>, from: Charset, to: Charset, ctx: &EvalContext) 
         Err(valid) => Some(valid),
     };
     let Some(valid) = valid else { return Some(text) };
-    let shown = shown_bytes(&text[valid..]);
+    let shown: String = text[valid..].iter().take(3).map(|byte| format!("{byte:02X}")).collect();
     ctx.warn(1300, format!("Invalid {} character string: '{shown}'", to.name()));
     if ctx.sql_mode().is_strict() {
         return None;

@@ -12,8 +12,6 @@ use crate::infer::build_cast;
 
 /// Functions whose first argument counts by its bytes.
 const OF_BYTES: &[&str] = &[
-    "aes_decrypt",
-    "aes_encrypt",
     "ascii",
     "bit_length",
     "compress",
@@ -30,13 +28,14 @@ const OF_BYTES: &[&str] = &[
     "to_base64",
 ];
 
-/// Gives functions of bytes the bytes that their argument has in its charset.
+/// Gives functions of bytes the bytes that their arguments have in their charsets.
 pub(crate) fn take_bytes(function: &str, args: &mut [Expr]) {
-    if let [first, ..] = args
-        && OF_BYTES.contains(&function)
-    {
-        to_binary(first);
-    }
+    let count = match function {
+        // The data, the key and the initialization vector.
+        "aes_decrypt" | "aes_encrypt" => 3,
+        _ => usize::from(OF_BYTES.contains(&function)),
+    };
+    args.iter_mut().take(count).for_each(to_binary);
 }
 
 /// Makes strings comparable under the collation that an operation has found for them.

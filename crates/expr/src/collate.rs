@@ -50,6 +50,8 @@ pub fn of(expr: &Expr) -> (Collation, Coercibility) {
         Expr::Function(call) if matches!(call.function.name, "getvar" | "setvar") && text => {
             Coercibility::Implicit
         }
+        // Where a string is needed, a BIT value is a binary string.
+        _ if field_type.code == TypeCode::Bit => return (Collation::Binary, Coercibility::Implicit),
         // The texts a number was made of have no claim on it.
         _ if !text && field_type.eval_type() != EvalType::Json => Coercibility::Numeric,
         Expr::Function(call) => call.coercibility,
@@ -57,6 +59,12 @@ pub fn of(expr: &Expr) -> (Collation, Coercibility) {
         Expr::Column(_) | Expr::Correlated { .. } => Coercibility::Implicit,
     };
     (field_type.collation, coercibility)
+}
+
+/// Whether the text of an expression has a collation of its own, unlike that of a number or a time.
+pub(crate) fn has_claim(expr: &Expr) -> bool {
+    let field_type = expr.field_type_ref();
+    field_type.has_charset() || matches!(field_type.code, TypeCode::Json | TypeCode::Bit)
 }
 
 /// Operations that join strings: strings of equal claims may meet there, and their result claims no collation. Where
@@ -92,8 +100,8 @@ const FIRST_DECIDES: &[&str] = &[
 /// that, and text that the function generates is as weak as a literal.
 pub(crate) fn claiming_arguments<'a>(function: &str, args: &'a [Expr]) -> &'a [Expr] {
     let claiming = match function {
-        "left" | "repeat" | "right" | "substring" => 0..1,
-        "date_format" | "time_format" => 1..2,
+        "date_add" | "date_sub" | "left" | "repeat" | "right" | "substring" => 0..1,
+        "date_format" | "from_unixtime" | "time_format" => 1..2,
         "regexp_replace" | "regexp_substr" => 0..2,
         "bin" | "bin_to_uuid" | "char" | "conv" | "dayname" | "format" | "hex" | "inet6_ntoa"
         | "inet_ntoa" | "json_pretty" | "json_quote" | "json_type" | "json_unquote" | "json_value"
@@ -139,8 +147,9 @@ pub fn derive(operation: &str, args: &[Expr]) -> Result<(Collation, Coercibility
         args.first().filter(|_| FIRST_DECIDES.contains(&operation))
     };
     let args = decisive.filter(|arg| arg.field_type_ref().has_charset()).map_or(args, std::slice::from_ref);
-    // The number that selects is no part of the text.
+    // The number that selects is no part of the text, nor is the count of EXPORT_SET.
     let args = &args[usize::from(matches!(operation, "elt" | "make_set" | "export_set") && args.len() > 1)..];
+    let args = args.get(..3).filter(|_| operation == "export_set").unwrap_or(args);
     let claims: Vec<Claim> = args.iter().map(Claim::of).collect();
     let Some((first, others)) = claims.split_first() else {
         return Ok((Collation::default(), Coercibility::Ignorable));
@@ -223,7 +232,7 @@ fn contains(whole: Claim, part: Claim) -> bool {
     let (wide, narrow) = (whole.collation.charset(), part.collation.charset());
     let stronger = whole.coercibility < part.coercibility;
     let equal = whole.coercibility == part.coercibility;
-    let is_wider = !narrow.is_unicode() || (wide == Charset::Utf8mb4 && narrow == Charset::Utf8);
+    let is_wider = !narrow.is_unicode() || matches!(wide, Charset::Utf8mb4 | Charset::Utf32);
     (wide.is_unicode() && (stronger || (equal && is_wider)))
         || (part.is_ascii && (stronger || (equal && !whole.is_ascii)))
 }
@@ -233,7 +242,7 @@ fn only_ascii(expr: &Expr) -> bool {
     match expr {
         Expr::Literal { value: Datum::Bytes(text), .. } => text.is_ascii(),
         _ if !field_type.is_string() => {
-            !matches!(field_type.code, TypeCode::Enum | TypeCode::Set | TypeCode::Json)
+            !matches!(field_type.code, TypeCode::Enum | TypeCode::Set | TypeCode::Json | TypeCode::Bit)
         }
         Expr::Function(call) if call.function.name == "cast" => only_ascii(&call.args[0]),
         _ => field_type.charset() == Charset::Ascii,

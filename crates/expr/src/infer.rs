@@ -133,12 +133,8 @@ fn is_same_for_evaluation(from: &FieldType, to: &FieldType) -> bool {
 }
 
 fn string_claim(operation: &str, args: &[Expr], ctx: &EvalContext) -> (Collation, Coercibility) {
-    let is_text = |expr: &Expr| {
-        let ft = expr.field_type_ref();
-        ft.is_string() || matches!(ft.code, TypeCode::Enum | TypeCode::Set | TypeCode::Json)
-    };
     let args = collate::claiming_arguments(operation, args);
-    if !args.iter().any(is_text) {
+    if !args.iter().any(collate::has_claim) {
         return (ctx.collation(), Coercibility::Coercible);
     }
     collate::derive(operation, args).unwrap_or((ctx.collation(), Coercibility::Coercible))

@@ -233,8 +233,11 @@ fn common_real(types: &[&FieldType]) -> FieldType {
 }
 
 fn common_string(types: &[&FieldType]) -> FieldType {
-    let claims: Vec<Collation> =
-        types.iter().filter(|own| own.has_charset()).map(|own| own.collation).collect();
+    let claim = |own: &&FieldType| match own.code {
+        TypeCode::Bit => Some(Collation::Binary),
+        _ => own.has_charset().then_some(own.collation),
+    };
+    let claims: Vec<Collation> = types.iter().filter_map(claim).collect();
     let collation = match claims.first() {
         None => Collation::default(),
         Some(first) if claims.iter().all(|own| own == first) => *first,

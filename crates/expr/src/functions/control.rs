@@ -40,17 +40,17 @@ pub(super) fn unify(i: &mut Inference<'_>, results: impl Fn(usize) -> bool) -> F
         && !field_type.is_vector()
         && let Ok((collation, coercibility)) = crate::collate::derive(i.name, &claims)
     {
-        let text = |ft: &FieldType| {
-            ft.is_string() || matches!(ft.code, TypeCode::Enum | TypeCode::Set | TypeCode::Json)
-        };
         let collation =
-            if claims.iter().any(|c| text(c.field_type_ref())) { collation } else { i.ctx.collation() };
+            if claims.iter().any(crate::collate::has_claim) { collation } else { i.ctx.collation() };
         (i.collation, i.coercibility) = (collation, coercibility);
         field_type = field_type.with_collation(collation);
     }
     for index in (0..i.args.len()).filter(|index| results(*index)) {
         refuse_overflow(i, index, &field_type);
-        let expr = std::mem::replace(&mut i.args[index], Expr::null());
+        let mut expr = std::mem::replace(&mut i.args[index], Expr::null());
+        if field_type.is_binary_string() {
+            crate::charset::to_binary(&mut expr);
+        }
         // Text of any length passes as it is: a cast could only cut it.
         i.args[index] =
             if expr.field_type_ref().is_string() && field_type.is_string() && !field_type.is_vector() {

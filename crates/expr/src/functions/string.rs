@@ -77,7 +77,6 @@ fn infer_text_to_int(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 fn infer_cut(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    bit_as_bytes(i);
     i.cast_each(&[EvalType::String, EvalType::Int, EvalType::Int]);
     let own = known_length(i.arg(0));
     let wanted = i.constant(i.args.len() - 1).as_ref().and_then(as_int);
@@ -88,15 +87,7 @@ fn infer_cut(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     })
 }
 
-/// A BIT value is a binary string, and so is a result that consists of its bytes.
-fn bit_as_bytes(i: &mut Inference<'_>) {
-    if i.arg(0).code == tidewater_types::TypeCode::Bit {
-        i.collation = tidewater_types::Collation::Binary;
-    }
-}
-
 fn infer_same(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    bit_as_bytes(i);
     i.cast_all(EvalType::String);
     if i.args.len() > 1 {
         i.derive_collation()?;
@@ -111,7 +102,6 @@ fn infer_soundex(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 fn infer_grow(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    bit_as_bytes(i);
     i.cast_each(&[EvalType::String, EvalType::Int]);
     let times = i.constant(1).as_ref().and_then(as_int).map_or(KNOWN_LENGTH_MAX, |times| times.max(0));
     Ok(i.text(clamp_length(known_length(i.arg(0)).saturating_mul(times))))

@@ -54,7 +54,11 @@ impl ModeEffect {
                 Self::OtherValues
             }
             // Bytes that are not valid text.
-            "cast" | "convert_using" if mode.is_strict() && first.is_binary_string() && result.is_text() => {
+            "cast" | "convert_using"
+                if mode.is_strict()
+                    && (first.is_binary_string() || first.code == TypeCode::Bit)
+                    && result.is_text() =>
+            {
                 Self::MoreNulls
             }
             // It also reads numbers as dates.

@@ -79,7 +79,8 @@ fn start_due(database: &Arc<Database>, mut before: BTreeMap<i64, Run>) -> BTreeM
                 let task = tokio::spawn(TimeSliced::new(Box::pin(async move {
                     if let Err(error) = run(&database, &home, &event, schedule, moment).await {
                         tracing::warn!(%error, database = %home.name, event = %event.name, "scheduled event failed");
-                        repeat.store(is_outage(error.code) || database.services.variables.writes().is_some(), Ordering::Relaxed);
+                        let is_read_only = database.services.variables.writes().is_some();
+                        repeat.store(is_outage(error.code) || is_read_only, Ordering::Relaxed);
                     }
                 })));
                 Run { moment, task, must_repeat }

@@ -205,7 +205,8 @@ fn the_process_list_shows_waits_for_table_locks() {
     simulate(1, async {
         let node = node().await;
         let (mut holder, mut observer) = (node.session(), node.session());
-        let shown = "SELECT state, (SELECT lock_type FROM performance_schema.metadata_locks WHERE lock_status = 'PENDING')
+        let shown = "SELECT state,
+            (SELECT lock_type FROM performance_schema.metadata_locks WHERE lock_status = 'PENDING')
             FROM information_schema.processlist WHERE state LIKE 'Waiting%'";
         for (lock, sql, expected) in [
             ("LOCK TABLES t WRITE", "SELECT * FROM t", "table metadata lock SHARED_READ"),

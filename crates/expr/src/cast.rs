@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use tidewater_types::internal::{
-    duration_from_decimal, fit_duration, fit_time, parse_duration, time_from_decimal,
+    duration_from_decimal, fit_duration, fit_time, own_collation, parse_duration, time_from_decimal,
 };
 use tidewater_types::{
     Charset, Collation, Datum, Decimal, Duration, ErrorCode, EvalType, FieldType, Geometry, Json, JsonError,
@@ -294,10 +294,7 @@ pub fn text_of(value: &Datum, from: &FieldType) -> Vec<u8> {
 fn to_string(value: &Datum, from: &FieldType, to: &FieldType, ctx: &EvalContext) -> Result<Datum, ExprError> {
     let text = text_of(value, from);
     let mut text = crate::fixed_real::shortened(value, from, text.len()).unwrap_or(text);
-    let source = match from.code {
-        TypeCode::Bit => Some(Charset::Binary),
-        _ => from.has_charset().then(|| from.charset()),
-    };
+    let source = own_collation(from).map(Collation::charset);
     if let Some(source) = source.filter(|source| *source != to.charset())
         && (source.is_wide() || to.charset().is_wide() || !text.is_ascii())
     {
@@ -489,10 +486,9 @@ pub fn parse_json(value: &Datum, from: &FieldType, ctx: &EvalContext) -> Result<
 /// Parses the argument of a function; `position` counts from 1.
 pub(crate) fn json_argument(text: &[u8], position: usize, function: &str) -> Result<Json, ExprError> {
     Json::parse(&String::from_utf8_lossy(text)).map_err(|error| match error {
-        JsonError::InvalidText { reason, position: offset } => ExprError::refused(
-            ErrorCode::InvalidJsonTextInParam,
-            &[&position, &function, &reason, &offset, &""],
-        ),
+        JsonError::InvalidText { reason, position: offset } => {
+            ExprError::refused(ErrorCode::InvalidJsonTextInParam, &[&position, &function, &reason, &offset])
+        }
         other => other.into(),
     })
 }
@@ -501,7 +497,7 @@ pub(crate) fn json_argument(text: &[u8], position: usize, function: &str) -> Res
 pub fn value_to_json(value: &Datum, from: &FieldType, _ctx: &EvalContext) -> Json {
     match value {
         // Comparisons and IS TRUE give JSON booleans.
-        Datum::Int(v) if from.length == 1 && from.code == TypeCode::LongLong => Json::from_bool(*v != 0),
+        Datum::Int(v) if crate::result_type::is_boolean(from) => Json::from_bool(*v != 0),
         Datum::Bytes(bytes) if from.code == TypeCode::Geometry => match Geometry::from_bytes(bytes) {
             Some(geometry) => tidewater_spatial::to_geojson(&geometry, usize::MAX, 0).to_json(),
             None => Json::from_datum(value, from),

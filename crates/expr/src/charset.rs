@@ -30,12 +30,13 @@ const OF_BYTES: &[&str] = &[
 
 /// Gives functions of bytes the bytes that their arguments have in their charsets.
 pub(crate) fn take_bytes(function: &str, args: &mut [Expr]) {
-    let count = match function {
-        // The data, the key and the initialization vector.
-        "aes_decrypt" | "aes_encrypt" => 3,
-        _ => usize::from(OF_BYTES.contains(&function)),
+    let positions: &[usize] = match function {
+        // All but the name of the key derivation.
+        "aes_decrypt" | "aes_encrypt" => &[0, 1, 2, 4, 5],
+        _ if OF_BYTES.contains(&function) => &[0],
+        _ => return,
     };
-    args.iter_mut().take(count).for_each(to_binary);
+    args.iter_mut().enumerate().filter(|(at, _)| positions.contains(at)).for_each(|(_, arg)| to_binary(arg));
 }
 
 /// Makes strings comparable under the collation that an operation has found for them.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use tidewater_types::internal::own_collation;
 use tidewater_types::{Charset, Collation, Datum, EvalType, TypeCode};
 
 use crate::error::ExprError;
@@ -64,7 +65,7 @@ pub fn of(expr: &Expr) -> (Collation, Coercibility) {
 /// Whether the text of an expression has a collation of its own, unlike that of a number or a time.
 pub(crate) fn has_claim(expr: &Expr) -> bool {
     let field_type = expr.field_type_ref();
-    field_type.has_charset() || matches!(field_type.code, TypeCode::Json | TypeCode::Bit)
+    own_collation(field_type).is_some() || field_type.code == TypeCode::Json
 }
 
 /// Operations that join strings: strings of equal claims may meet there, and their result claims no collation. Where

@@ -6,6 +6,7 @@ mod between;
 mod bit;
 pub(crate) mod bit_string;
 mod case_value;
+mod checked_text;
 mod column_value;
 mod compare;
 mod computed_constant;
@@ -60,6 +61,7 @@ use crate::registry::FunctionDef;
 
 pub use aes::is_encryption_mode;
 pub(crate) use arithmetic::{LastDigit, divide};
+pub(crate) use checked_text::convert_pieces;
 pub use column_value::{build_column_value, to_column_value};
 pub use compare::times_beside_dates;
 pub(crate) use json::check_key as check_json_key;

@@ -359,6 +359,7 @@ impl Inference<'_> {
     pub fn derive_collation(&mut self) -> Result<(), ExprError> {
         if self.args.iter().any(|arg| arg.field_type_ref().has_charset()) {
             (self.collation, self.coercibility) = collate::derive(self.name, &self.args)?;
+            functions::convert_pieces(self);
             charset::agree(&mut self.args, self.collation)?;
         }
         Ok(())

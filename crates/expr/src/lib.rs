@@ -108,7 +108,8 @@ pub mod internal {
     };
     pub use crate::pieces::Pieces;
     pub use crate::result_type::{
-        WIDE_INTEGER_LENGTH, as_result, byte_length, character_length, is_boolean, merged_type, value_type,
+        WIDE_INTEGER_LENGTH, as_result, byte_length, character_length, is_boolean, merged_type, not_boolean,
+        value_type,
     };
 }
 

@@ -4,6 +4,7 @@
 //! length of a computed integer limits its values, and decides the precision of a decimal that is derived from it.
 //! [`value_type`] converts the first kind to the second.
 
+use tidewater_types::internal::own_collation;
 use tidewater_types::{
     Collation, Datum, EvalType, FieldType, GeometryKind, MAX_PRECISION, TypeCode, TypeFlags,
 };
@@ -97,7 +98,7 @@ pub(crate) fn integer_of(digits: i32, is_unsigned: bool) -> FieldType {
 }
 
 /// The result of a function that passes a truth value on is an ordinary integer, which shows in JSON.
-fn not_boolean(field_type: FieldType) -> FieldType {
+pub fn not_boolean(field_type: FieldType) -> FieldType {
     if is_boolean(&field_type) { FieldType { length: 2, ..field_type } } else { field_type }
 }
 
@@ -233,11 +234,7 @@ fn common_real(types: &[&FieldType]) -> FieldType {
 }
 
 fn common_string(types: &[&FieldType]) -> FieldType {
-    let claim = |own: &&FieldType| match own.code {
-        TypeCode::Bit => Some(Collation::Binary),
-        _ => own.has_charset().then_some(own.collation),
-    };
-    let claims: Vec<Collation> = types.iter().filter_map(claim).collect();
+    let claims: Vec<Collation> = types.iter().copied().filter_map(own_collation).collect();
     let collation = match claims.first() {
         None => Collation::default(),
         Some(first) if claims.iter().all(|own| own == first) => *first,

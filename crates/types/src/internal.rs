@@ -26,6 +26,20 @@ pub fn variable_bytes(value: &crate::Datum) -> usize {
     }
 }
 
+/// The collation that a value has of its own where a string is needed. `BIT` is then a binary string; the text of a
+/// number or a time takes the collation of its context.
+pub fn own_collation(field_type: &crate::FieldType) -> Option<crate::Collation> {
+    match field_type.code {
+        crate::TypeCode::Bit => Some(crate::Collation::Binary),
+        _ => field_type.has_charset().then_some(field_type.collation),
+    }
+}
+
+/// Whether a value is a binary string where a string is needed.
+pub fn is_bytes(field_type: &crate::FieldType) -> bool {
+    own_collation(field_type) == Some(crate::Collation::Binary)
+}
+
 /// Whether two values are stored alike. Unlike `==`, it tells `2` from `2.0` in JSON, and zero from negative zero.
 #[inline]
 pub fn is_identical(one: &crate::Datum, other: &crate::Datum) -> bool {

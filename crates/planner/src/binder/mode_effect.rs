@@ -3,6 +3,7 @@
 //! `registry_tests` checks these rules against every function.
 
 use tidewater_expr::{Expr, FunctionCall, FunctionTraits};
+use tidewater_types::internal::is_bytes;
 use tidewater_types::{EvalType, FieldType, SqlMode, TypeCode, deeper};
 
 use crate::rules::is_strict;
@@ -54,11 +55,7 @@ impl ModeEffect {
                 Self::OtherValues
             }
             // Bytes that are not valid text.
-            "cast" | "convert_using"
-                if mode.is_strict()
-                    && (first.is_binary_string() || first.code == TypeCode::Bit)
-                    && result.is_text() =>
-            {
+            "cast" | "convert_using" if mode.is_strict() && is_bytes(first) && result.is_text() => {
                 Self::MoreNulls
             }
             // It also reads numbers as dates.

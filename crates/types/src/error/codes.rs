@@ -512,7 +512,7 @@ error_codes! {
     WarnUnknownQbName = 3127, "HY000", "Query block name %s is not found for %s hint";
     UnresolvedHintName = 3128, "HY000", "Unresolved name '%s' for %s hint";
     InvalidJsonText = 3140, "22032", "Invalid JSON text: \"%s\" at position %u in value for column '%-.200s'.";
-    InvalidJsonTextInParam = 3141, "22032", "Invalid JSON text in argument %u to function %s: \"%s\" at position %u.%-.0s";
+    InvalidJsonTextInParam = 3141, "22032", "Invalid JSON text in argument %u to function %s: \"%s\" at position %u.";
     InvalidJsonBinaryData = 3142, "22032", "The JSON binary value contains invalid data.";
     InvalidJsonPath = 3143, "42000", "Invalid JSON path expression. The error is around character position %u.%s";
     InvalidJsonCharset = 3144, "22032", "Cannot create a JSON value from a string with CHARACTER SET '%s'.";

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use tidewater_parser::ast::{Hint, HintArg, QueryBody, Statement};
+use tidewater_parser::visit::{Visitor, walk};
 use tidewater_statement::WarningList;
 use tidewater_statement::error::tidb_error;
 use tidewater_sysvars::{self as sysvars, Scope, SessionVariables, VariableId};
@@ -79,13 +80,24 @@ impl HintedVariables {
 
     /// Takes back what hints of the last statement set, and sets what those of this one say.
     pub fn follow(&mut self, vars: &mut SessionVariables, warnings: &WarningList, statement: &Statement) {
+        self.follow_text(vars, warnings, statement, "");
+    }
+
+    /// As [`Self::follow`], and also follows `SET_VAR` in the inner query blocks of `sql`, the statement's text.
+    #[doc(hidden)]
+    pub fn follow_text(
+        &mut self,
+        vars: &mut SessionVariables,
+        warnings: &WarningList,
+        statement: &Statement,
+        sql: &str,
+    ) {
         self.restore(vars);
-        for hint in hints(statement) {
-            for (name, value) in settings(hint) {
-                if let Err(error) = self.set(vars, warnings, &name, &value) {
-                    let (level, code, message) = (WarningLevel::Warning, error.code, error.message);
-                    warnings.push(Warning { level, code, message });
-                }
+        let inner = if mentions_set_var(sql) { inner_set_var(statement) } else { Vec::new() };
+        for (name, value) in hints(statement).iter().chain(&inner).flat_map(settings) {
+            if let Err(error) = self.set(vars, warnings, &name, &value) {
+                let (level, code, message) = (WarningLevel::Warning, error.code, error.message);
+                warnings.push(Warning { level, code, message });
             }
         }
     }
@@ -107,7 +119,13 @@ impl HintedVariables {
         if !is_hintable || !matches!(definition.scope, Scope::Both | Scope::Session) {
             return Err(tidb_error(3637, format!("Variable '{name}' cannot be set using SET_VAR hint.")));
         }
-        self.set_for_statement(vars, warnings, id, text)
+        if self.0.iter().any(|(earlier, _)| *earlier == id) {
+            return Err(tidb_error(
+                3126,
+                format!("Hint SET_VAR({name}={text}) is ignored as conflicting/duplicated"),
+            ));
+        }
+        self.set_for_statement(vars, warnings, id, with_suffix(text).as_deref().unwrap_or(text))
     }
 
     /// Checks a value, and sets a variable to it until the statement ends.
@@ -159,6 +177,40 @@ fn of_body(body: &QueryBody) -> &[Hint] {
         QueryBody::Query(query) => of_body(&query.body),
         QueryBody::Values(_) | QueryBody::Table(_) => &[],
     }
+}
+
+/// Spares nearly all statements a copy and a walk of their syntax tree.
+fn mentions_set_var(sql: &str) -> bool {
+    const NAME: &[u8] = b"set_var";
+    sql.contains("/*+") && sql.as_bytes().windows(NAME.len()).any(|word| word.eq_ignore_ascii_case(NAME))
+}
+
+/// The `SET_VAR` hints that [`hints`] does not return. They apply to the whole statement too.
+fn inner_set_var(statement: &Statement) -> Vec<Hint> {
+    struct Collect(Vec<Hint>);
+    impl Visitor for Collect {
+        fn hints(&mut self, hints: &mut Vec<Hint>) {
+            self.0.extend(hints.drain(..).filter(|hint| hint.name == "set_var"));
+        }
+    }
+    let mut copy = match crate::explain::explained(statement).unwrap_or(statement) {
+        Statement::CreateTable(create) => match &create.query {
+            Some(query) => Statement::Query(query.clone()),
+            None => return Vec::new(),
+        },
+        other => other.clone(),
+    };
+    let mut found = Collect(Vec::new());
+    walk(&mut copy, &mut found);
+    found.0.retain(|hint| !hints(statement).contains(hint));
+    found.0
+}
+
+/// The number that a value such as `16M` stands for.
+fn with_suffix(text: &str) -> Option<String> {
+    let mut units = [(['k', 'K'], 10), (['m', 'M'], 20), (['g', 'G'], 30)].into_iter();
+    let (digits, shift) = units.find_map(|(unit, shift)| Some((text.strip_suffix(unit)?, shift)))?;
+    Some(digits.parse::<u64>().ok()?.checked_mul(1 << shift)?.to_string())
 }
 
 /// What a hint sets.

@@ -284,7 +284,7 @@ impl Session {
             || self.plans.rewrite(&env.vars, env.current_db.as_deref(), statement, &mut arguments.key);
         let rewritten = is_top_level.then(rewrite).flatten();
         let statement = rewritten.as_ref().unwrap_or(statement);
-        env.statement.hinted.follow(&mut env.vars, &env.statement.warnings, statement);
+        env.statement.hinted.follow_text(&mut env.vars, &env.statement.warnings, statement, sql);
         if resource_groups::applies(env, statement) {
             on_heap(|| resource_groups::admit(env, Some(statement), sql)).await?;
         }

@@ -28,7 +28,9 @@ impl ColumnStats {
             && let Ok(value) = encode_values(&range.low, types)
         {
             if range.low.len() == 1 && range.low[0].is_null() && types.len() == 1 {
-                return self.null_count;
+                // The statistics of an index count NULL as one of its values.
+                let frequent = self.top_n.iter().find(|top| top.value == value).map(|top| top.count);
+                return self.null_count + frequent.unwrap_or_else(|| self.histogram.rows_equal(&value));
             }
             return self.prefix_rows(&value, range.low.len() == types.len(), range.low.len());
         }

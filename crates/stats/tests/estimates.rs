@@ -125,6 +125,18 @@ fn nulls_are_counted_apart() {
 }
 
 #[test]
+fn an_index_of_one_column_knows_its_nulls() {
+    let (types, options) = ([FieldType::int()], BuildOptions::default());
+    let (columns, indexes) = (vec![(ColumnId(1), FieldType::int())], vec![(IndexId(1), vec![0])]);
+    let mut builder = StatsBuilder::new(columns, indexes, options, SmallRng::seed_from_u64(1));
+    let mut chunk = ChunkBuilder::new(&types, 600);
+    (0..600).for_each(|row| chunk.push_row(&[if row < 40 { Datum::Null } else { Datum::Int(row) }]));
+    builder.push(&chunk.finish()).expect("integers have key forms");
+    let nulls = [KeyRange::point(vec![Datum::Null])];
+    assert_eq!(builder.finish().index_rows(IndexId(1), &nulls, &types, false), 40.0);
+}
+
+#[test]
 fn statistics_survive_their_stored_form() {
     let stats = analyze(&(0..500).map(Some).collect::<Vec<_>>());
     let back = TableStats::from_json(&stats.to_json()).expect("it was just written");

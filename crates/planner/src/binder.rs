@@ -61,7 +61,7 @@ mod view_check;
 mod window;
 mod written;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -156,6 +156,8 @@ pub(crate) struct Binder<'a> {
     /// The column of the last call of a stored function; 0 before the first.
     newest_call: u64,
     grouped_calls: Vec<stored_function::GroupedCall>,
+    /// The columns that tell whether a row takes the branch of a subquery.
+    guards: BTreeSet<u64>,
     /// Of the subquery that is bound and not joined yet.
     subquery_hint: Option<crate::hints::SubqueryHint>,
     /// The query being bound calls RAND(), UUID() or their like, outside of its derived tables.
@@ -239,6 +241,7 @@ impl<'a> Binder<'a> {
             in_stored_expr: false,
             newest_call: 0,
             grouped_calls: Vec::new(),
+            guards: BTreeSet::new(),
             subquery_hint: None,
             calls_volatile: false.into(),
             view_hints: Vec::new(),
@@ -275,8 +278,11 @@ impl<'a> Binder<'a> {
 
     fn call(&self, name: &str, args: Vec<Expr>) -> Result<Expr, PlanError> {
         self.check_call(name, &args)?;
-        let expr =
+        let mut expr =
             self.computed.build_call(args, |args| crate::expr_tools::call(name, args, self.cx.eval))?;
+        if let Expr::Function(call) = &mut expr {
+            call.args.iter_mut().for_each(|arg| self.computed.keep_number_in_json(arg));
+        }
         // These three mostly read a value, and are no reason to run a subquery again.
         if let Expr::Function(call) = &expr
             && !call.function.is_deterministic()

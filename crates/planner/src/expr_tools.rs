@@ -195,13 +195,15 @@ pub(crate) fn is_safe_on_any_row(condition: &Expr) -> bool {
 }
 
 /// Whether the outermost function parses text, divides by a variable, or computes near the limits of its type.
-fn rejects_some_values(expr: &Expr) -> bool {
+pub(crate) fn rejects_some_values(expr: &Expr) -> bool {
     let is_text = |expr: &Expr| expr.field_type_ref().eval_type() == EvalType::String;
     let is_json = |expr: &Expr| expr.field_type_ref().eval_type() == EvalType::Json;
     match as_call(expr) {
         Some(("cast" | "cast_compared", [from, ..])) => (is_text(from) || is_json(from)) && !is_text(expr),
         Some(("minus", _)) => expr.field_type_ref().flags.contains(TypeFlags::UNSIGNED),
-        Some(("div" | "intdiv" | "mod", [_, divisor])) => !is_constant(divisor),
+        Some(("div" | "intdiv" | "mod", [_, divisor])) => {
+            divisor.contains(&|part| matches!(part, Expr::Column(_) | Expr::Correlated { .. }))
+        }
         Some(("json_valid" | "json_quote" | "json_unquote", _)) => false,
         Some((name, args)) if name.starts_with("json_") => args.first().is_some_and(is_text),
         Some((name, _)) => PARTIAL_FUNCTIONS.contains(&name),

@@ -491,6 +491,13 @@ impl Logical {
         }
     }
 
+    /// Whether it reads a table whose scanned ranges are locked.
+    pub(crate) fn locks_ranges(&self) -> bool {
+        let mut locks = false;
+        self.for_each(&mut |node| locks |= matches!(node, Logical::DataSource(own) if own.locks_ranges));
+        locks
+    }
+
     /// Takes the node out, leaving an empty one.
     pub(crate) fn take(&mut self) -> Logical {
         std::mem::replace(self, Logical::Dual { rows: 0, schema: Vec::new() })

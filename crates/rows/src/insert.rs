@@ -37,6 +37,7 @@ use crate::source::WriterInput;
 use crate::transaction::WriteTransaction;
 use crate::view_checks::ViewChecks;
 use crate::writer::{Change, RowWriter};
+use crate::written_as::has_values;
 
 /// Rows whose keys are looked up together.
 const LOOKUP_ROWS: usize = 1024;
@@ -112,12 +113,9 @@ pub(crate) async fn insert(
         OnDuplicate::Fail
     };
     let mut target = InsertTarget::new(session, &node.table, Some(planned), context, mode)?;
-    target.expect(match &node.source {
-        InsertSource::Values(rows) => Demand::Rows(rows.len() as u64),
-        InsertSource::Query(_) => Demand::Query,
-    });
     match &node.source {
         InsertSource::Values(rows) => {
+            target.expect(Demand::Rows(rows.len() as u64));
             target.is_multi_row = rows.len() > 1;
             let mut rows = rows.iter();
             while rows.len() > 0 {
@@ -128,7 +126,13 @@ pub(crate) async fn insert(
             }
         }
         InsertSource::Query(child) => {
-            on_heap(|| target.insert_query(session, &node.columns, child, planned, context)).await?
+            let rows = queries_of_values(planned, child);
+            target.expect(rows.map_or(Demand::Query, |rows| Demand::Rows(rows.len() as u64)));
+            // A subquery of VALUES sees the rows before its own.
+            let reads_target = planned.plan.traits.stored_tables.contains(&node.table.source.info.id);
+            for query in rows.filter(|_| reads_target).unwrap_or(std::slice::from_ref(child)) {
+                on_heap(|| target.insert_query(session, &node.columns, query, planned, context)).await?;
+            }
         }
     }
     target.lock_kept(session).await?;
@@ -719,6 +723,17 @@ impl InsertTarget {
         self.counts.explicit_id = self.maker.insert_id(&new_row).or(self.counts.explicit_id);
         Ok(())
     }
+}
+
+/// The query of each row, if `source` was planned for VALUES with subqueries or stored functions.
+fn queries_of_values<'p>(
+    planned: &Planned,
+    source: &'p Arc<PhysicalPlan>,
+) -> Option<&'p [Arc<PhysicalPlan>]> {
+    has_values(planned).then(|| match &**source {
+        PhysicalPlan::UnionAll(union) => &union.children,
+        _ => std::slice::from_ref(source),
+    })
 }
 
 /// Takes rows until they fill a batch or one fails. Expressions and defaults can make a row larger than its source.

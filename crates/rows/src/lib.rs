@@ -49,6 +49,7 @@ mod transaction;
 mod update;
 mod view_checks;
 mod writer;
+mod written_as;
 mod written_rows;
 
 #[cfg(test)]

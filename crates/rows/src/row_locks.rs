@@ -6,7 +6,6 @@ mod points;
 mod ranges;
 mod reads;
 mod serializable;
-mod sharing;
 mod tentative;
 
 use std::collections::BTreeSet;
@@ -221,7 +220,7 @@ impl LockList {
     /// Records what the locks of a write depend on and its plan does not show. It must precede the first execution.
     #[doc(hidden)]
     pub fn note_statement(planned: &Planned, statement: &ast::Statement) {
-        sharing::note_statement(planned, statement);
+        crate::written_as::note_statement(planned, statement);
     }
 
     /// Whether so much is noted that the statement has to call [`Self::lock_page`] before it reads on.

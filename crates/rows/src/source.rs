@@ -228,7 +228,11 @@ impl Requests {
             tokio::select! {
                 biased;
                 result = &mut work => return Ok(result?),
-                Some(call) = self.calls.next() => self.calls.serve(session, call).await?,
+                Some(call) = self.calls.next() => {
+                    // As in InnoDB, a row is locked before the function that it is passed to takes locks of its own.
+                    self.list.lock_page(session.writing()?).await?;
+                    self.calls.serve(session, call).await?;
+                }
                 Some(request) = async { self.at_once.as_mut()?.recv().await } => {
                     let skipped = request.kind.lock(session.writing()?, request.keys).await?;
                     // An operator that has been dropped needs no response.

@@ -64,6 +64,7 @@ impl Binder<'_> {
             order_by.extend(keys.map(|arg| SortItem { expr: arg.clone(), descending: false }));
         }
         let mut bound = AggregateCall::new(function, args, call.distinct, self.cx.eval)?;
+        bound.args.iter_mut().for_each(|arg| self.computed.keep_number_in_json(arg));
         bound.order_by = order_by;
         if let Some(separator) = &call.separator {
             bound.separator.clone_from(separator);

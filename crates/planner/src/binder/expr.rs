@@ -67,7 +67,7 @@ impl Binder<'_> {
         use ast::Expr as E;
         match expr {
             E::Literal(literal) => self.bind_literal(literal),
-            E::Column(name) => self.bind_column(env, name),
+            E::Column(name) => self.bind_column(env, name).inspect(|named| self.computed.note_name(named)),
             E::UserVariable(name) => self.bind_user_variable(env, name),
             E::SystemVariable(variable) => self.bind_system_variable(variable),
             E::Assign { name, value } => self.bind_assignment(env, name, value),
@@ -162,7 +162,9 @@ impl Binder<'_> {
                 let arg = self.bind_expr(env, expr)?;
                 let field_type = self.cast_type(to)?;
                 self.reject_call(cast_error(arg.field_type_ref(), to))?;
-                Ok(explicit_cast(arg, field_type))
+                let mut cast = explicit_cast(arg, field_type);
+                self.computed.keep_number_in_json(&mut cast);
+                Ok(cast)
             }
             E::Cast { array: true, .. } => Err(PlanError::Unsupported("CAST AS ARRAY".to_owned())),
             E::ConvertUsing { expr, charset: name } => {

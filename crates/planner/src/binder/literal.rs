@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use tidewater_expr::internal::not_boolean;
 use tidewater_expr::{EvalContext, Expr, ExprError, date_literal, time_literal, timestamp_literal};
 use tidewater_parser::ast;
 use tidewater_types::{Charset, Collation, Datum, Decimal, ErrorCode, FieldType, SqlMode, TypeFlags};
@@ -96,7 +97,7 @@ impl Binder<'_> {
 
     /// A `?`: its value, or itself in a plan that is to be used again.
     pub(super) fn bind_parameter(&mut self, index: usize) -> Result<Expr, PlanError> {
-        let mut field_type = self.cx.param_types.get(index).cloned();
+        let mut field_type = self.cx.param_types.get(index).cloned().map(not_boolean);
         field_type.iter_mut().for_each(|own| own.flags.remove(TypeFlags::UNTYPED));
         if self.cx.vars.keep_parameters {
             let field_type = field_type.unwrap_or_else(FieldType::string);

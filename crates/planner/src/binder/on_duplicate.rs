@@ -244,7 +244,7 @@ pub(super) fn further_columns(
     query: &ast::Query,
 ) -> Vec<ast::ColumnName> {
     let Some(select) = query.as_select() else { return Vec::new() };
-    if insert.on_duplicate.is_empty() || select.distinct || super::aggregate::is_aggregated(select) {
+    if insert.on_duplicate.is_empty() || super::aggregate::is_aggregated(select) {
         return Vec::new();
     }
     let mut names = Vec::new();
@@ -265,7 +265,9 @@ pub(super) fn further_columns(
     let is_selected = |name: &ast::ColumnName| selects(select, name) && (name.table.is_none() || !has_join);
     let mut further: Vec<ast::ColumnName> = Vec::new();
     for name in names {
-        if !is_target(name) && !is_selected(name) && !further.contains(name) {
+        // Another column would change which rows are distinct.
+        let may_be_added = !select.distinct || selects_under_alias(select, name);
+        if may_be_added && !is_target(name) && !is_selected(name) && !further.contains(name) {
             further.push(name.clone());
         }
     }
@@ -280,14 +282,22 @@ fn selects(select: &ast::Select, name: &ast::ColumnName) -> bool {
             name.table.as_ref().is_none_or(|own| own.eq_ignore_case(&table.name))
         }
         ast::SelectItem::Expr { expr: ast::Expr::Column(column), alias: None, .. } => {
-            column.name.eq_ignore_case(&name.name)
-                && match (&column.table, &name.table) {
-                    (Some(column), Some(name)) => column.eq_ignore_case(name),
-                    _ => true,
-                }
+            may_be_same(column, name)
         }
         ast::SelectItem::Expr { .. } => false,
     })
+}
+
+fn selects_under_alias(select: &ast::Select, name: &ast::ColumnName) -> bool {
+    select.items.iter().any(|item| {
+        matches!(item, ast::SelectItem::Expr { expr: ast::Expr::Column(column), alias: Some(_), .. }
+            if may_be_same(column, name))
+    })
+}
+
+fn may_be_same(one: &ast::ColumnName, other: &ast::ColumnName) -> bool {
+    one.name.eq_ignore_case(&other.name)
+        && one.table.as_ref().zip(other.table.as_ref()).is_none_or(|(one, other)| one.eq_ignore_case(other))
 }
 
 /// The query with these columns behind its own; `None` if there are none.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidewater_expr::internal::{as_result, forced_cast, value_type};
+use tidewater_expr::internal::{as_result, forced_cast, is_boolean, not_boolean, value_type};
 use tidewater_expr::{Coercibility, ColumnRef, Expr, collate};
 use tidewater_types::{FieldType, TypeCode, TypeFlags};
 
@@ -21,6 +21,8 @@ pub(super) struct ComputedColumns {
     claims: BTreeMap<u64, Coercibility>,
     /// Values of type BIGINT that cannot be longer than their declared length.
     narrow: BTreeSet<u64>,
+    /// The results of EXISTS and IN, which stand for predicates instead of names.
+    marks: BTreeSet<u64>,
 }
 
 impl ComputedColumns {
@@ -97,6 +99,33 @@ impl ComputedColumns {
         if column.field_type.code == TypeCode::LongLong && column.field_type.length < FieldType::int().length
         {
             self.narrow.insert(column.unique_id);
+        }
+    }
+
+    pub(super) fn note_mark(&mut self, column: &ColumnRef) {
+        self.marks.insert(column.unique_id);
+    }
+
+    /// A derived table can give the result of a predicate a name.
+    pub(super) fn note_name(&mut self, named: &Expr) {
+        if let Expr::Column(ColumnRef { unique_id, .. }) | Expr::Correlated { unique_id, .. } = named {
+            self.marks.remove(unique_id);
+        }
+    }
+
+    /// Makes a conversion to JSON give a number for a column that has the type of truth values, such as a `BIGINT(1)`
+    /// or a comparison in a view. Only a predicate that is written in place gives `true` or `false`.
+    pub(super) fn keep_number_in_json(&self, expr: &mut Expr) {
+        if let Expr::Function(call) = expr
+            && call.field_type.code == TypeCode::Json
+            && let [value] = &mut call.args[..]
+            && let Expr::Column(ColumnRef { unique_id, field_type, .. })
+            | Expr::Correlated { unique_id, field_type, .. } = &*value
+            && is_boolean(field_type)
+            && !self.marks.contains(unique_id)
+        {
+            // A cast remains if a rule replaces the column by its expression.
+            *value = forced_cast(value.clone(), not_boolean(field_type.clone()));
         }
     }
 

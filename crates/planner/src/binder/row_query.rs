@@ -6,7 +6,7 @@ use std::rc::Rc;
 use tidewater_catalog::{ColumnInfo, DefaultValue, TableInfo};
 use tidewater_expr::{ColumnRef, Expr, build_cast, build_column_value, cast_to, hex_as_number};
 use tidewater_parser::ast;
-use tidewater_types::{EvalType, FieldType, TypeCode, TypeFlags};
+use tidewater_types::{EvalType, FieldType, TypeCode, TypeFlags, deeper};
 
 use super::dml::{as_sent, stored};
 use super::{Binder, Bound, BoundSource, Env, Scope, ScopeColumn};
@@ -27,6 +27,7 @@ impl Binder<'_> {
         for (position, offset) in columns.iter().enumerate() {
             self.keep_values_in_union(&mut operands, position, &info.columns[*offset].field_type);
         }
+        operands.iter_mut().skip(1).for_each(|row| see_earlier_rows(&mut row.plan, info));
         Ok(BoundSource::Query(self.union_all(operands)?))
     }
 
@@ -139,5 +140,13 @@ impl Binder<'_> {
         schema.push(column.clone());
         plan.replace_with(|child| Logical::Projection { child: Box::new(child), exprs, schema });
         column
+    }
+}
+
+/// A subquery of the target table sees the rows before its own, which are then among the transaction's writes.
+fn see_earlier_rows(plan: &mut Logical, target: &TableInfo) {
+    match plan {
+        Logical::DataSource(source) => source.dirty |= source.table.info.id == target.id,
+        _ => plan.children_mut().into_iter().for_each(|child| deeper(|| see_earlier_rows(child, target))),
     }
 }

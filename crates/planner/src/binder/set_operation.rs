@@ -3,7 +3,7 @@
 use tidewater_expr::internal::merged_type;
 use tidewater_expr::{AggregateCall, AggregateFunction, Expr, TableFunction};
 use tidewater_parser::ast;
-use tidewater_types::{Datum, FieldType, TypeFlags};
+use tidewater_types::{Datum, FieldType, TypeCode, TypeFlags};
 
 use super::{Binder, Bound, ScopeColumn};
 use crate::PlanError;
@@ -69,6 +69,9 @@ impl Binder<'_> {
             .map(|position| {
                 let each: Vec<_> =
                     sources(position).iter().map(|own| self.computed.value_type(own)).collect();
+                if let Some(members) = members_beside_nulls(&each) {
+                    return Ok(members);
+                }
                 let common = merged_type(&each);
                 if !common.is_string()
                     || common.is_vector()
@@ -235,6 +238,14 @@ impl Binder<'_> {
 enum Presence {
     LeftOnly,
     Both,
+}
+
+/// An ENUM or SET stays one if all other operands are NULL. Beside any other type, even its own, it becomes text.
+fn members_beside_nulls(types: &[FieldType]) -> Option<FieldType> {
+    let mut known = types.iter().filter(|own| own.code != TypeCode::Null);
+    let only = known.next().filter(|own| matches!(own.code, TypeCode::Enum | TypeCode::Set))?;
+    let flags = only.flags & (TypeFlags::ENUM | TypeFlags::SET | TypeFlags::BINARY);
+    known.next().is_none().then(|| FieldType { flags, ..only.clone() })
 }
 
 /// The expression of a select list that a column shows: a literal claims its collation less than a column does.

@@ -322,6 +322,7 @@ impl Binder<'_> {
         let may_be_unknown = !null_aware.is_empty();
         let mark =
             kind.has_mark().then(|| self.computed_column(tidewater_expr::boolean_type(!may_be_unknown)));
+        mark.iter().for_each(|mark| self.computed.note_mark(mark));
         let outer_columns = env.plan.column_ids();
         let apply =
             self.subquery_hint == Some(SubqueryHint::Uncacheable) || refers_to(&inner, &outer_columns);

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidewater_expr::internal::not_boolean;
 use tidewater_expr::{Coercibility, Expr};
 use tidewater_parser::ast;
 use tidewater_plan::JoinKind;
@@ -82,8 +83,9 @@ impl Binder<'_> {
     pub(super) fn bind_user_variable(&mut self, env: &Env<'_>, name: &str) -> Result<Expr, PlanError> {
         let text = self.bind_literal(&ast::Literal::String(ast::StringLiteral::new(name)))?;
         let (mut read, name) = (self.call("getvar", vec![text])?, name.to_lowercase());
-        if let (Expr::Function(call), Some(wider)) = (&mut read, self.variables.widened.get(&name)) {
-            call.field_type = wider.clone();
+        if let Expr::Function(call) = &mut read {
+            call.field_type =
+                not_boolean(self.variables.widened.get(&name).unwrap_or(&call.field_type).clone());
         }
         if !env.is_condition() || self.variables.may_change(&name) {
             return Ok(read);

@@ -46,7 +46,9 @@ impl Optimizer<'_> {
         if let Some(forms) = memo.forms(group) {
             return forms.to_vec();
         }
-        if cost < EXPLORED_COST_MIN || self.forms_left == 0 || self.choices.is_some() {
+        // However quick a scan is, its locks last until the transaction ends.
+        let is_cheap = cost < EXPLORED_COST_MIN && !plan.locks_ranges();
+        if is_cheap || self.forms_left == 0 || self.choices.is_some() {
             return Vec::new();
         }
         rules.next_id = self.next_id;

@@ -48,13 +48,7 @@ fn locks_few_keys(join: &Join, lookups: &Task) -> bool {
 
 /// Whether this is a `STRAIGHT_JOIN` that locks. Its left side is read first, which decides what is locked, and when.
 pub(super) fn locks_left_first(join: &Join) -> bool {
-    let mut locks = false;
-    if join.straight && join.kind == JoinKind::Inner {
-        for side in [&join.left, &join.right] {
-            side.for_each(&mut |node| locks |= matches!(node, Logical::DataSource(own) if own.locks_ranges));
-        }
-    }
-    locks
+    join.straight && join.kind == JoinKind::Inner && (join.left.locks_ranges() || join.right.locks_ranges())
 }
 
 /// The only side of a locking inner join that is one row, named by its key. As in MySQL it is read first, so that

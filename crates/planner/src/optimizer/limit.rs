@@ -15,6 +15,13 @@ const PRESORTED_MAX: usize = 3;
 /// The most partitions that each get a reader of their own.
 const ORDERED_PARTITIONS_MAX: usize = 128;
 
+/// How much more a read that stops at a limit may cost than sorting all rows.
+///
+/// A queue that is estimated to be empty costs about the same either way, but a sort locks its whole backlog.
+pub(super) fn full_read_margin(input: &Logical) -> f64 {
+    if matches!(input, Logical::DataSource(source) if source.locks_ranges) { 1.5 } else { 1.0 }
+}
+
 impl Optimizer<'_> {
     pub(crate) fn limit(
         &mut self,
@@ -92,7 +99,7 @@ impl Optimizer<'_> {
                 cost,
             );
         }
-        Ok(ordered.filter(|ordered| ordered.cost <= best.cost).unwrap_or(best))
+        Ok(ordered.filter(|ordered| ordered.cost <= best.cost * full_read_margin(child)).unwrap_or(best))
     }
 
     /// Partitions have no common order. A statement that locks what it scans reads only the first rows of each, if an

@@ -40,7 +40,8 @@ impl Optimizer<'_> {
             && can_order(child, &required)
         {
             let ordered = self.best(child, &required)?;
-            if ordered.cost_at_root() < sorted.cost {
+            let margin = rows_wanted.map_or(1.0, |_| super::limit::full_read_margin(child));
+            if ordered.cost_at_root() < sorted.cost * margin {
                 return Ok(ordered.gathered());
             }
         }

@@ -17,7 +17,9 @@ use super::push_down_filter::factor_alternatives;
 use super::{RuleContext, apply_below};
 use crate::PlanError;
 use crate::equality::{in_collation, matches_one_value};
-use crate::expr_tools::{call, correlated_ids, covered_by, has_columns, substitute, truth};
+use crate::expr_tools::{
+    call, correlated_ids, covered_by, has_columns, is_safe_on_any_row, substitute, truth,
+};
 use crate::hints::SubqueryHint;
 use crate::logical::{Aggregation, Join, Logical, make_nullable};
 
@@ -45,6 +47,9 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
 fn decorrelate(mut join: Join, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     if makes_rows(&join) {
         return Ok(generated(join));
+    }
+    if filters_only_its_rows(&join) {
+        return Ok(Logical::Join(Box::new(join)));
     }
     // What cannot be finished is better left as it was: conditions inside let the inner side use an index.
     let original = join.clone();
@@ -167,6 +172,36 @@ fn decorrelate(mut join: Join, cx: &mut RuleContext<'_>) -> Result<Logical, Plan
     }
     debug_assert!(visible.is_subset(&plan.column_ids()) || visible.is_empty());
     Ok(plan)
+}
+
+/// Whether a subquery that is a value could fail on rows that belong to no outer row, and an index finds its own.
+///
+/// A join would evaluate it on the whole table. Without an index an apply would take quadratic time.
+fn filters_only_its_rows(join: &Join) -> bool {
+    if join.kind != JoinKind::LeftOuter && !join.kind.has_mark() {
+        return false;
+    }
+    let (outer, mut may_fail, mut keys) = (join.left.column_ids(), false, Vec::new());
+    join.right.for_each(&mut |node| {
+        for expr in node.exprs() {
+            may_fail |= !is_safe_on_any_row(expr);
+            if let Some([one, other]) = expr.as_call("eq").map(|call| &call.args[..]) {
+                keys.extend([(one, other), (other, one)].into_iter().filter_map(|(key, value)| match key {
+                    Expr::Column(key)
+                        if !has_columns(value) && !correlated_ids(value).is_disjoint(&outer) =>
+                    {
+                        Some(key.unique_id)
+                    }
+                    _ => None,
+                }));
+            }
+        }
+    });
+    let mut is_indexed = false;
+    join.right.for_each(&mut |node| {
+        is_indexed |= matches!(node, Logical::DataSource(table) if keys.iter().any(|key| table.is_indexed_by(*key)));
+    });
+    may_fail && is_indexed
 }
 
 /// Whether the inner side is nothing but the rows that a function makes of the outer one.

@@ -3,11 +3,16 @@
 //!
 //! `IN (SELECT .. FOR UPDATE)` has a key, but no index join reaches through its lock. An apply then locks only the rows
 //! that the outer ones refer to.
+//!
+//! The ranges of an apply are derived as those of constants are, so it also serves keys that an index join cannot use:
+//! prefixes, values of another type, and ranges behind the joined columns.
 
 use std::collections::BTreeSet;
 
+use tidewater_catalog::IndexColumn;
 use tidewater_expr::{ColumnRef, Expr};
-use tidewater_plan::{JoinKind, LockWait};
+use tidewater_plan::{JoinKind, LockWait, ScanColumn};
+use tidewater_types::TypeCode;
 
 use super::{Alternative, RuleContext};
 use crate::equality::matches_one_value;
@@ -18,6 +23,8 @@ use crate::ranges::integer_below_cast;
 
 /// Building a reader and waiting for its response costs about as much as comparing 10,000 pairs.
 const RESTART_COST: f64 = 2700.0;
+/// So many restarts are worth locking fewer rows.
+const RESTARTS_FOR_LOCKS: f64 = 100.0;
 
 pub(super) fn offer<'p>(
     plan: &'p Logical,
@@ -40,13 +47,17 @@ pub(super) fn offer<'p>(
     let swapped = (join.kind == JoinKind::Inner && !join.straight).then_some((&join.right, &join.left));
     let sides = [(&join.left, &join.right)].into_iter().chain(swapped);
     sides
-        .filter(|(outer, inner)| {
-            has_key_ranges(outer, inner, &join.conditions) && join.equalities().is_empty()
-        })
-        .map(|(outer, inner)| Alternative {
-            plan: as_apply(join, outer, inner, cx),
-            inputs: vec![(vec![0], outer)],
-            overhead: (estimator.rows(outer) - 1.0).max(0.0) * RESTART_COST,
+        .filter_map(|(outer, inner)| {
+            let restarts = (estimator.rows(outer) - 1.0).max(0.0);
+            let counted = if is_beyond_index_join(outer, inner, &join.conditions) {
+                if inner.locks_ranges() { (restarts - RESTARTS_FOR_LOCKS).max(0.0) } else { restarts }
+            } else if has_key_ranges(outer, inner, &join.conditions) && join.equalities().is_empty() {
+                restarts
+            } else {
+                return None;
+            };
+            let (plan, inputs) = (as_apply(join, outer, inner, cx), vec![(vec![0], outer)]);
+            Some(Alternative { plan, inputs, overhead: counted * RESTART_COST })
         })
         .collect()
 }
@@ -130,4 +141,49 @@ fn has_key_ranges(outer: &Logical, inner: &Logical, conditions: &[Expr]) -> bool
         _ => false,
     };
     source.hints.joins.is_empty() && conditions.iter().any(|own| is_range(own) || is_points(own))
+}
+
+/// Whether an apply would read fewer rows of the inner table than an index join can.
+fn is_beyond_index_join(outer: &Logical, inner: &Logical, conditions: &[Expr]) -> bool {
+    let Logical::DataSource(source) = inner else { return false };
+    let outer_ids = outer.column_ids();
+    let is_part = |key: &ColumnRef, test: &dyn Fn(usize, &IndexColumn) -> bool| {
+        let mut parts =
+            source.table.info.ordered_indices().flat_map(|index| index.columns.iter().enumerate());
+        parts.any(|(position, part)| {
+            test(position, part)
+                && source
+                    .column(&ScanColumn::Column(part.offset))
+                    .is_some_and(|own| own.unique_id == key.unique_id)
+        })
+    };
+    let is_inexact_key = |key: &Expr, value: &Expr| {
+        let Expr::Column(key) = integer_below_cast(key).unwrap_or(key) else { return false };
+        let (own, other) = (&key.field_type, value.field_type_ref());
+        let is_other_decimal =
+            other.code == TypeCode::NewDecimal && (own.code, own.decimals) != (other.code, other.decimals);
+        covered_by(value, &outer_ids)
+            && (is_part(key, &|_, part| part.is_prefix())
+                || (is_other_decimal && source.is_indexed_by(key.unique_id)))
+    };
+    let is_inexact = |condition: &Expr| match as_call(condition) {
+        Some(("eq", [one, other])) => is_inexact_key(one, other) || is_inexact_key(other, one),
+        _ => false,
+    };
+    let bounds_later_part = |condition: &Expr| match as_call(condition) {
+        Some(("lt" | "le" | "gt" | "ge" | "in", args)) => args
+            .iter()
+            .any(|arg| matches!(arg, Expr::Column(key) if is_part(key, &|position, _| position > 0))),
+        _ => false,
+    };
+    let is_joined = |condition: &Expr| {
+        let mut is_key = false;
+        condition.columns(&mut |column| is_key |= is_part(column, &|_, _| true));
+        is_key
+    };
+    let is_narrower = || {
+        conditions.iter().any(is_joined) && conditions.iter().chain(&source.conditions).any(bounds_later_part)
+    };
+    source.hints.joins.is_empty()
+        && (conditions.iter().any(is_inexact) || (source.locks_ranges && is_narrower()))
 }

@@ -10,8 +10,8 @@ use tidewater_planner::{LockWait, PhysicalPlan};
 use tidewater_statement::Planned;
 use tidewater_sysvars::Isolation;
 
-use super::sharing::shares_rows;
 use super::{LockKind, address};
+use crate::written_as::shares_rows;
 
 /// By the address of the plan node.
 #[derive(Clone, Default)]

@@ -7,7 +7,7 @@
 //! | any other table of a write, or of a SERIALIZABLE query | shared |
 //! | any other table of a query | nothing |
 //!
-//! At READ COMMITTED, only the other tables of [some writes](super::sharing) are listed here. Their scans lock the rows
+//! At READ COMMITTED, only the other tables of [some writes](shares_rows) are listed here. Their scans lock the rows
 //! that pass their filters, and the conditions of the nearest join.
 
 use std::sync::{Arc, OnceLock};
@@ -22,8 +22,8 @@ use tidewater_sysvars::Isolation;
 use tidewater_txn::internal::ScanOrder;
 use tidewater_types::deeper;
 
-use super::sharing::shares_rows;
 use super::{LockKind, address, plan_scans};
+use crate::written_as::shares_rows;
 
 /// By the address of the plan node, in its order.
 #[derive(Clone, Default)]
@@ -50,10 +50,59 @@ pub(super) struct ReadLock {
 #[derive(Clone, Default)]
 struct Above<'p> {
     /// Later entries take precedence.
-    targets: Vec<(&'p TableSource, LockKind)>,
+    targets: Vec<Target<'p>>,
     wanted: Wanted,
     /// A join above does not read it if its other input is empty.
     may_be_skipped: bool,
+}
+
+/// A table that a locking clause names or a statement changes.
+#[derive(Clone, Copy)]
+struct Target<'p> {
+    table: &'p TableSource,
+    kind: LockKind,
+    /// Whether other references to the table under the same alias, as in a derived table, are locked alike.
+    includes_namesakes: bool,
+}
+
+impl<'p> Target<'p> {
+    /// Its derived tables lock exclusively too, because upgrades may deadlock.
+    fn changed(table: &'p TableSource) -> Self {
+        Self { table, kind: LockKind::EXCLUSIVE, includes_namesakes: true }
+    }
+
+    /// If no reader below `clause` is recognized as the table's own, locking too much is the safe choice.
+    fn named(table: &'p TableSource, kind: LockKind, clause: &PhysicalPlan) -> Self {
+        Self { table, kind, includes_namesakes: !reads_reference(clause, table) }
+    }
+
+    fn covers(&self, read: &TableSource) -> bool {
+        is_same_reference(self.table, read)
+            || (self.includes_namesakes
+                && self.table.info.id == read.info.id
+                && self.table.alias == read.alias)
+    }
+}
+
+/// The planner allocates an alias for each mention of a table, and all nodes for that mention share it.
+fn is_same_reference(one: &TableSource, other: &TableSource) -> bool {
+    one.info.id == other.info.id && Arc::ptr_eq(&one.alias, &other.alias)
+}
+
+fn reads_reference(plan: &PhysicalPlan, table: &TableSource) -> bool {
+    table_of(plan).is_some_and(|read| is_same_reference(read, table))
+        || plan.children().into_iter().any(|child| deeper(|| reads_reference(child, table)))
+}
+
+fn table_of(node: &PhysicalPlan) -> Option<&TableSource> {
+    match node {
+        PhysicalPlan::PointGet(read) => Some(&read.table),
+        PhysicalPlan::BatchPointGet(read) => Some(&read.table),
+        PhysicalPlan::TableReader(read) => Some(&read.table),
+        PhysicalPlan::IndexReader(read) => Some(&read.table),
+        PhysicalPlan::IndexLookUp(read) => Some(&read.table),
+        _ => None,
+    }
 }
 
 impl ReadLocks {
@@ -114,7 +163,7 @@ impl ReadLocks {
             _ => Vec::new(),
         };
         let implied = shares_others.then_some(LockKind::SHARED);
-        let targets = changed.into_iter().map(|table| (table, LockKind::EXCLUSIVE)).collect();
+        let targets = changed.into_iter().map(Target::changed).collect();
         let (mut reads, mut stack) = (Vec::new(), vec![(root, Above { targets, ..Above::default() })]);
         let mut joined = Vec::new();
         while let Some((node, mut above)) = stack.pop() {
@@ -130,7 +179,10 @@ impl ReadLocks {
                 PhysicalPlan::IndexLookUp(read) => (&read.table, false),
                 _ => {
                     if let PhysicalPlan::SelectLock(lock) = node {
-                        above.targets.extend(lock.targets.iter().map(|own| (&own.table, LockKind::of(lock))));
+                        let kind = LockKind::of(lock);
+                        above
+                            .targets
+                            .extend(lock.targets.iter().map(|own| Target::named(&own.table, kind, node)));
                     }
                     let children = node.children().into_iter().enumerate();
                     stack
@@ -138,8 +190,7 @@ impl ReadLocks {
                     continue;
                 }
             };
-            let is_read = |own: &TableSource| own.info.id == table.info.id && own.alias == table.alias;
-            let named = above.targets.iter().rfind(|(own, _)| is_read(own)).map(|(_, kind)| *kind);
+            let named = above.targets.iter().rfind(|own| own.covers(table)).map(|own| own.kind);
             if only_matches && named.is_some() {
                 continue;
             }
@@ -266,6 +317,7 @@ impl Above<'_> {
                 self.wanted.filtered()
             }
             PhysicalPlan::IndexJoin(_) | PhysicalPlan::Apply(_) if position == 0 => self.wanted.filtered(),
+            PhysicalPlan::Apply(apply) if apply.kind == JoinKind::Inner => self.wanted.filtered(),
             // The first row decides whether any exists.
             PhysicalPlan::Apply(apply)
                 if is_semi(apply.kind) && apply.conditions.is_empty() && apply.null_aware_keys.is_empty() =>

@@ -334,6 +334,10 @@ impl Operator for NestedLoopApply {
         &self.schema
     }
 
+    fn expect_rows(&mut self, rows: u64) {
+        self.outer.expect_rows(rows);
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         self.outer.open().await
     }

@@ -379,6 +379,9 @@ impl<'a> Estimator<'a> {
             }
             ("lt" | "le" | "gt" | "ge", _) => 1.0 / PSEUDO_LESS_RATE,
             ("in", [left, list @ ..]) => (self.share_of_value(left) * list.len() as f64).min(1.0),
+            ("isnull", [Expr::Column(column)]) => {
+                self.null_share(column.unique_id).max(1.0 / PSEUDO_EQUAL_RATE)
+            }
             ("isnull", _) => 1.0 / PSEUDO_EQUAL_RATE,
             ("like", _) => 0.1,
             _ => DEFAULT_SELECTIVITY,

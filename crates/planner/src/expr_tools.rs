@@ -204,7 +204,11 @@ pub(crate) fn rejects_some_values(expr: &Expr) -> bool {
         Some(("div" | "intdiv" | "mod", [_, divisor])) => {
             divisor.contains(&|part| matches!(part, Expr::Column(_) | Expr::Correlated { .. }))
         }
-        Some(("json_valid" | "json_quote" | "json_unquote", _)) => false,
+        Some(("json_array" | "json_object" | "json_valid" | "json_quote" | "json_unquote", _)) => false,
+        Some(("json_contains" | "json_memberof" | "json_overlaps", args)) => args
+            .iter()
+            .take(2)
+            .any(|arg| is_text(arg) && !matches!(arg, Expr::Literal { .. } | Expr::Parameter { .. })),
         Some((name, args)) if name.starts_with("json_") => args.first().is_some_and(is_text),
         Some((name, _)) => PARTIAL_FUNCTIONS.contains(&name),
         None => false,

@@ -121,6 +121,8 @@ pub(crate) struct DataSource {
     pub lock: Option<LockWait>,
     /// The statement may lock all that it scans of this table.
     pub locks_ranges: bool,
+    /// It is the inner side of an apply that has one outer row at most.
+    pub has_one_outer_row: bool,
     /// Unless another order is required, rows come in that of the key by which they are read, as in InnoDB.
     pub keeps_key_order: bool,
 }
@@ -488,6 +490,16 @@ impl Logical {
         visit(self);
         for child in self.children() {
             deeper(|| child.for_each(visit));
+        }
+    }
+
+    /// Whether it gives exactly one row, whatever its input.
+    pub(crate) fn gives_one_row(&self) -> bool {
+        match self {
+            Logical::Aggregation(agg) => agg.group_by.is_empty(),
+            Logical::Projection { child, .. } | Logical::Sort { child, .. } => child.gives_one_row(),
+            Logical::Dual { rows, .. } => *rows == 1,
+            _ => false,
         }
     }
 

@@ -301,13 +301,7 @@ impl<'a> Optimizer<'a> {
                 self.lock(child, targets, *wait, *shared, required)
             }
             Logical::Aggregation(agg) => self.aggregate(plan, agg, required),
-            Logical::Join(join) if join::has_order_of_inner(join, required) => {
-                self.apply(plan, join, required)
-            }
-            Logical::Join(join) if join.apply => {
-                let task = self.apply(plan, join, &Required::none())?;
-                self.enforce(task, required)
-            }
+            Logical::Join(join) if join.apply => self.apply(plan, join, required),
             Logical::Join(join) => self.join(plan, join, required),
             Logical::Union { children, schema } => {
                 let operands = children.iter().map(|child| self.operand(child)).collect::<Result<_, _>>()?;

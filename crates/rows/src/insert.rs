@@ -120,8 +120,9 @@ pub(crate) async fn insert(
             let mut rows = rows.iter();
             while rows.len() > 0 {
                 session.check_writer()?;
+                let count = target.begin_batch(session, planned, context)?.min(LOOKUP_ROWS);
                 let make = |values: &Vec<_>| target.row_of_exprs(&node.columns, values, target.is_multi_row);
-                let (made, making) = next_batch(rows.by_ref().take(LOOKUP_ROWS).map(make));
+                let (made, making) = next_batch(rows.by_ref().take(count).map(make));
                 target.insert_made(session, made, making).await?;
             }
         }
@@ -194,6 +195,25 @@ impl InsertTarget {
         }
     }
 
+    /// Returns the most rows that the next batch may have. If a subquery of ON DUPLICATE KEY UPDATE may read the table,
+    /// it has to see each earlier row.
+    fn begin_batch(
+        &mut self,
+        session: &mut dyn WriteSession,
+        planned: &Planned,
+        context: &WriteContext<'_>,
+    ) -> Result<usize, DmlError> {
+        match &mut self.mode {
+            OnDuplicate::Update { reads: Some(reads), .. }
+                if planned.plan.traits.stored_tables.contains(&self.layout.info.id)
+                    && !reads.is_settled() =>
+            {
+                reads.refresh(session, planned, context).map(|()| 1)
+            }
+            _ => Ok(usize::MAX),
+        }
+    }
+
     async fn insert_query(
         &mut self,
         session: &mut dyn WriteSession,
@@ -208,8 +228,11 @@ impl InsertTarget {
             let mut left = 0..chunk.num_rows();
             while !left.is_empty() {
                 session.check_writer()?;
+                let count = self.begin_batch(session, planned, context)?;
                 let (made, making) = next_batch(
-                    left.by_ref().map(|index| self.row_of_query(columns, (&chunk, index), &types)),
+                    left.by_ref()
+                        .take(count)
+                        .map(|index| self.row_of_query(columns, (&chunk, index), &types)),
                 );
                 self.insert_made(session, made, making).await?;
             }

@@ -112,6 +112,8 @@ mod resource_groups;
 mod retried_statements;
 #[path = "session/row_locks.rs"]
 mod row_locks;
+#[path = "session/rows_read.rs"]
+mod rows_read;
 #[path = "session/rules.rs"]
 mod rules;
 #[path = "session/scan_order.rs"]

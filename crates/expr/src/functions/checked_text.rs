@@ -17,7 +17,7 @@ const EDITING: &[&str] =
 
 /// It is in no table of functions, so SQL cannot call it and stores cannot evaluate it.
 static FUNCTION: FunctionDef =
-    FunctionDef::new("checked_text", 1, 1, |i| Ok(i.arg(0).clone()), Kernel::Strict(checked_text))
+    FunctionDef::new("checked_text", 1, 2, |i| Ok(i.arg(0).clone()), Kernel::Strict(checked_text))
         .with(FunctionTraits::SESSION);
 
 /// Adds the conversion to those arguments of a call that may need it. The call's collation has been derived.
@@ -26,12 +26,15 @@ pub(crate) fn convert_pieces(i: &mut Inference<'_>) {
     if to == Charset::Binary || !EDITING.contains(&i.name) {
         return;
     }
-    for piece in i.args.iter_mut().skip(1).filter(|piece| can_fail(piece, to)) {
+    let Some((edited, pieces)) = i.args.split_first_mut() else { return };
+    for piece in pieces.iter_mut().filter(|piece| can_fail(piece, to)) {
+        // Beside NULL nothing is converted. Only a column is repeated, so that nested calls do not multiply.
+        let edited = (matches!(edited, Expr::Column(_)) && !piece.is_constant()).then(|| edited.clone());
         let length = piece.field_type_ref().length;
         let (_, coercibility) = collate::of(piece);
         *piece = Expr::Function(Box::new(FunctionCall {
             function: &FUNCTION,
-            args: vec![std::mem::replace(piece, Expr::null())],
+            args: [std::mem::replace(piece, Expr::null())].into_iter().chain(edited).collect(),
             collation,
             field_type: FieldType::varchar(length).with_collation(collation),
             coercibility,

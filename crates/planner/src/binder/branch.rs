@@ -1,8 +1,9 @@
 //! Subqueries in the branches of IF, CASE, IFNULL, COALESCE, AND and OR.
 //!
 //! A subquery is joined to every row, but must not fail for a row that does not take its branch. The condition of the
-//! branch, its *guard*, therefore becomes a column of the outer rows. Where it is false, operations that could reject
-//! the outer values give NULL, and a scalar subquery has no rows to count. The subquery can still become a join.
+//! branch, its *guard*, therefore becomes a column of the outer rows. Where it is false, the *hazards*, operations
+//! that could reject the outer values, give NULL and pass no rows on. Equalities stay, so that the subquery can still
+//! become a join.
 
 use std::collections::BTreeSet;
 
@@ -13,6 +14,7 @@ use super::Binder;
 use crate::PlanError;
 use crate::expr_tools::{column_ids, conjunction, covered_by, rejects_some_values, same};
 use crate::logical::{Join, Logical};
+use crate::rules::is_strict;
 
 /// The condition of a branch repeats those before it, so later branches of a long CASE stay unguarded.
 const GUARDED_ARGUMENTS_MAX: usize = 64;
@@ -36,9 +38,13 @@ impl Binder<'_> {
             while let Some(result) = results.pop_last() {
                 let Some(join) = join_of(plan, result) else { continue };
                 results = &results - &join.right.column_ids();
-                // In a condition, this would turn many uncorrelated subqueries into applies.
-                let counts_rows = !matches!(name, "and" | "or") && may_have_several_rows(join);
-                if counts_rows || self.guard_of(join).is_some() || may_reject_outer_values(join) {
+                let outer = join.left.column_ids();
+                let has_inner_hazard = has_hazard_within(&join.right, &outer);
+                // In a condition, this alone would turn many uncorrelated subqueries into applies.
+                let counts_rows =
+                    (has_inner_hazard || !matches!(name, "and" | "or")) && may_have_several_rows(join);
+                let may_fail = has_inner_hazard || compared(join).any(|value| has_hazard(value, &outer));
+                if counts_rows || may_fail || self.guard_of(join).is_some() {
                     let guard = self.guard(name, &call.args[..position])?;
                     self.guard_subquery(join, guard, counts_rows)?;
                 }
@@ -83,12 +89,10 @@ impl Binder<'_> {
             // As a column the guard has two values, so the runs of the subquery can still be cached.
             let column = self.compute_once(&mut join.left, guard);
             self.guards.insert(column.unique_id);
-            let (beside, within) = (Expr::Column(column.clone()), self.correlated(&column));
-            for_each_hazard(join, &outer, &mut |hazard, is_within| {
-                let is_taken = if is_within { within.clone() } else { beside.clone() };
-                *hazard = self.call("if", vec![is_taken, hazard.clone(), Expr::null()])?;
-                Ok(())
-            })?;
+            let beside = Expr::Column(column.clone());
+            compared(join).try_for_each(|value| self.mask(value, &beside, &outer))?;
+            let within = self.correlated(&column);
+            self.guard_plan(&mut join.right, &within, &outer)?;
             column
         };
         if counts_rows && let Logical::MaxOneRow { child } = &mut join.right {
@@ -98,6 +102,56 @@ impl Binder<'_> {
             }
             join.apply = true;
         }
+        Ok(())
+    }
+
+    fn guard_plan(
+        &self,
+        plan: &mut Logical,
+        is_taken: &Expr,
+        outer: &BTreeSet<u64>,
+    ) -> Result<(), PlanError> {
+        plan.children_mut()
+            .into_iter()
+            .try_for_each(|child| deeper(|| self.guard_plan(child, is_taken, outer)))?;
+        if !has_own_hazard(plan, outer) {
+            return Ok(());
+        }
+        match plan {
+            Logical::Selection { .. } | Logical::Join(_) => {
+                for condition in plan.exprs_mut() {
+                    if is_null_with_hazards(condition, outer) {
+                        self.mask(condition, is_taken, outer)?;
+                    } else {
+                        self.null_unless(condition, is_taken)?;
+                    }
+                }
+            }
+            Logical::Generate(table) if matches!(table.function, TableFunction::JsonTable(_)) => {
+                self.null_unless(&mut table.args[0], is_taken)?;
+            }
+            // A NULL that the data never had could fail here. The mask holds if a rule moves the filter.
+            _ => {
+                plan.exprs_mut().into_iter().try_for_each(|expr| self.mask(expr, is_taken, outer))?;
+                for child in plan.children_mut() {
+                    child.replace_with(|rows| rows.filtered(vec![is_taken.clone()]));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the outermost hazards of an expression NULL where the branch is not taken.
+    fn mask(&self, expr: &mut Expr, is_taken: &Expr, outer: &BTreeSet<u64>) -> Result<(), PlanError> {
+        if is_hazard(expr, outer) {
+            return self.null_unless(expr, is_taken);
+        }
+        let Expr::Function(call) = expr else { return Ok(()) };
+        call.args.iter_mut().try_for_each(|arg| deeper(|| self.mask(arg, is_taken, outer)))
+    }
+
+    fn null_unless(&self, expr: &mut Expr, is_taken: &Expr) -> Result<(), PlanError> {
+        *expr = self.call("if", vec![is_taken.clone(), expr.clone(), Expr::null()])?;
         Ok(())
     }
 }
@@ -124,52 +178,42 @@ fn may_have_several_rows(join: &Join) -> bool {
     matches!(&join.right, Logical::MaxOneRow { child } if !matches!(**child, Logical::Limit { count: 0 | 1, .. }))
 }
 
-fn may_reject_outer_values(join: &mut Join) -> bool {
-    let (outer, mut found) = (join.left.column_ids(), false);
-    let visited = for_each_hazard(join, &outer, &mut |_, _| {
-        found = true;
-        Ok(())
-    });
-    visited.is_ok() && found
+/// The comparisons of IN, or their outer operands.
+fn compared(join: &mut Join) -> impl Iterator<Item = &mut Expr> {
+    join.conditions.iter_mut().chain(join.null_aware.iter_mut().map(|(left, _)| left))
 }
 
-/// Receives an expression, and whether it is within the subquery's plan.
-type Visit<'v> = dyn FnMut(&mut Expr, bool) -> Result<(), PlanError> + 'v;
-
-/// Visits the outermost expressions of a subquery that may fail for values of the `outer` columns.
-fn for_each_hazard(join: &mut Join, outer: &BTreeSet<u64>, visit: &mut Visit<'_>) -> Result<(), PlanError> {
-    let compared = join.null_aware.iter_mut().map(|(left, _)| left);
-    join.conditions.iter_mut().chain(compared).try_for_each(|expr| in_expr(expr, outer, false, visit))?;
-    in_plan(&mut join.right, outer, visit)
+fn has_hazard_within(plan: &Logical, outer: &BTreeSet<u64>) -> bool {
+    let mut found = false;
+    plan.for_each(&mut |node| found = found || has_own_hazard(node, outer));
+    found
 }
 
-fn in_plan(plan: &mut Logical, outer: &BTreeSet<u64>, visit: &mut Visit<'_>) -> Result<(), PlanError> {
-    match plan {
-        Logical::Generate(table) if parses_outer_text(&table.function, &table.args, outer) => {
-            visit(&mut table.args[0], true)?;
+fn has_own_hazard(plan: &Logical, outer: &BTreeSet<u64>) -> bool {
+    let parses_outer_text = matches!(plan, Logical::Generate(table)
+        if matches!(table.function, TableFunction::JsonTable(_))
+            && table.args[0].field_type_ref().code != TypeCode::Json
+            && reads(&table.args[0], outer));
+    parses_outer_text || plan.exprs().into_iter().any(|expr| has_hazard(expr, outer))
+}
+
+fn has_hazard(expr: &Expr, outer: &BTreeSet<u64>) -> bool {
+    expr.contains(&|part| is_hazard(part, outer))
+}
+
+fn is_hazard(expr: &Expr, outer: &BTreeSet<u64>) -> bool {
+    rejects_some_values(expr) && reads(expr, outer)
+}
+
+/// Whether each hazard of an expression makes it NULL by being NULL.
+fn is_null_with_hazards(expr: &Expr, outer: &BTreeSet<u64>) -> bool {
+    match expr {
+        _ if is_hazard(expr, outer) => true,
+        Expr::Function(call) if is_strict(call.function.name) => {
+            call.args.iter().all(|arg| deeper(|| is_null_with_hazards(arg, outer)))
         }
-        _ => plan.exprs_mut().into_iter().try_for_each(|expr| in_expr(expr, outer, true, visit))?,
+        _ => !has_hazard(expr, outer),
     }
-    plan.children_mut().into_iter().try_for_each(|child| deeper(|| in_plan(child, outer, visit)))
-}
-
-fn parses_outer_text(function: &TableFunction, args: &[Expr], outer: &BTreeSet<u64>) -> bool {
-    matches!(function, TableFunction::JsonTable(_))
-        && args[0].field_type_ref().code != TypeCode::Json
-        && reads(&args[0], outer)
-}
-
-fn in_expr(
-    expr: &mut Expr,
-    outer: &BTreeSet<u64>,
-    is_within: bool,
-    visit: &mut Visit<'_>,
-) -> Result<(), PlanError> {
-    if rejects_some_values(expr) && reads(expr, outer) {
-        return visit(expr, is_within);
-    }
-    let Expr::Function(call) = expr else { return Ok(()) };
-    call.args.iter_mut().try_for_each(|arg| deeper(|| in_expr(arg, outer, is_within, visit)))
 }
 
 fn reads(expr: &Expr, outer: &BTreeSet<u64>) -> bool {

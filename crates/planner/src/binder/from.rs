@@ -288,6 +288,7 @@ impl Binder<'_> {
             is_sample: false,
             lock: None,
             locks_ranges: self.writing || self.cx.eval.in_dml,
+            has_one_outer_row: false,
             keeps_key_order: false,
             table,
         };

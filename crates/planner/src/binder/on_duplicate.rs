@@ -14,6 +14,7 @@ use tidewater_plan::{Assignment, TableSource};
 
 use super::assignments::{Assigned, AssignmentOrder};
 use super::dml::{generated, stored};
+use super::row_query::see_earlier_rows;
 use super::scope::column_text;
 use super::select::find_names;
 use super::{Binder, Env, ScopeColumn};
@@ -198,6 +199,7 @@ impl Binder<'_> {
         if matches!(env.plan, Logical::WorkingTable { .. }) {
             return Ok((assignments, None));
         }
+        see_earlier_rows(&mut env.plan, &info);
         let columns = place_subqueries(&mut assignments, &env.plan, &known, 2 * width + selected.len());
         Ok((assignments, Some(DuplicateReads { row: number, plan: env.plan, columns })))
     }

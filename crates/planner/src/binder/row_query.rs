@@ -144,7 +144,7 @@ impl Binder<'_> {
 }
 
 /// A subquery of the target table sees the rows before its own, which are then among the transaction's writes.
-fn see_earlier_rows(plan: &mut Logical, target: &TableInfo) {
+pub(super) fn see_earlier_rows(plan: &mut Logical, target: &TableInfo) {
     match plan {
         Logical::DataSource(source) => source.dirty |= source.table.info.id == target.id,
         _ => plan.children_mut().into_iter().for_each(|child| deeper(|| see_earlier_rows(child, target))),

@@ -21,7 +21,6 @@ use super::{Optimizer, Required, base, bind_all, cost};
 use crate::PlanError;
 use crate::cost_factors::{CostFactors, Priced, ScanCost};
 use crate::equality::in_collation;
-use crate::expr_tools::as_call;
 use crate::hints::{JoinHint, JoinMethod};
 use crate::logical::{DataSource, Join, Logical};
 use crate::ranges::{RangeColumn, Ranges, integer_below_cast};
@@ -476,13 +475,14 @@ fn finds_all(value: &FieldType, column: &FieldType) -> bool {
 /// The constant a condition makes a column equal to.
 fn constant_of(column: &RangeColumn, source: &DataSource) -> Option<Expr> {
     source.conditions.iter().find_map(|condition| {
-        let ("eq", [left, right]) = as_call(condition)? else {
-            return None;
-        };
+        let call = condition.as_call("eq")?;
+        let [left, right] = &call.args[..] else { return None };
         [(left, right), (right, left)].into_iter().find_map(|(one, other)| {
             let is_own = matches!(one, Expr::Column(own) if own.unique_id == column.unique_id);
-            (is_own && other.is_constant() && is_same_kind(&other.field_type(), &column.field_type))
-                .then(|| other.clone())
+            (is_own
+                && other.is_constant()
+                && is_same_kind(&compared_as(other, call.collation), &column.field_type))
+            .then(|| other.clone())
         })
     })
 }

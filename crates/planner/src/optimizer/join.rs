@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr, TableFunction, build_cast};
 use tidewater_plan::*;
-use tidewater_types::{Collation, FieldType, TypeCode};
+use tidewater_types::{Collation, FieldType, TypeCode, deeper};
 
 use super::column_scan::{drops_unmatched, is_filtered_key};
 use super::distribution::join_task;
@@ -13,7 +13,7 @@ use super::reader::{Node, Task};
 use super::{Optimizer, Required, base, bind, bind_all, cost, table_of};
 use crate::PlanError;
 use crate::cost_factors::Priced;
-use crate::expr_tools::call;
+use crate::expr_tools::{call, covered_by};
 use crate::hint_warnings::{CONFLICT, CONFLICT_OF_SIDES, no_index_join};
 use crate::hints::{JoinHint, JoinMethod, SubqueryHint};
 use crate::logical::{Join, Logical, make_nullable};
@@ -313,17 +313,41 @@ impl Optimizer<'_> {
         })
     }
 
-    /// Runs the inner side for each outer row, in this order.
+    /// Runs the inner side for each outer row.
     pub(crate) fn apply(
         &mut self,
         plan: &Logical,
         join: &Join,
         required: &Required,
     ) -> Result<Task, PlanError> {
-        let outer = self.best(&join.left, &Required::none())?;
-        let inner = self.without_mpp(|this| this.best(&join.right, required))?;
-        let rows = self.estimator.rows(plan);
-        let total = outer.cost_at_root() + outer.rows().max(1.0) * (inner.cost_at_root() + 10.0);
+        let any = Required::none();
+        if has_order_of_inner(join, required) {
+            return self.apply_in_order(plan, join, [&any, required], 1.0);
+        }
+        let unordered = self.apply_in_order(plan, join, [&any, &any], 1.0)?;
+        let sorted = self.enforce(unordered, required)?;
+        if !has_order_of_outer(join, required) {
+            return Ok(sorted);
+        }
+        let share = required.share_of(self.estimator.rows(plan));
+        let of_outer = required.taking(Some((self.estimator.rows(&join.left) * share).max(1.0)));
+        let ordered = self.apply_in_order(plan, join, [&of_outer, &any], share)?;
+        Ok(if ordered.cost < sorted.cost { ordered } else { sorted })
+    }
+
+    /// An apply whose sides have these orders, and of whose rows a limit takes a `share`.
+    fn apply_in_order(
+        &mut self,
+        plan: &Logical,
+        join: &Join,
+        [of_outer, of_inner]: [&Required; 2],
+        share: f64,
+    ) -> Result<Task, PlanError> {
+        let outer = self.best(&join.left, of_outer)?;
+        let inner = self.without_mpp(|this| this.best(&join.right, of_inner))?;
+        let rows = self.estimator.rows(plan) * share;
+        let runs = of_outer.rows_wanted.unwrap_or(outer.rows()).max(1.0);
+        let total = outer.cost_at_root() + runs * (inner.cost_at_root() + 10.0);
         let (outer, inner) = (Arc::new(outer.close()), Arc::new(inner.close()));
         let both = both_schemas(&outer, &inner);
         let correlated = self.correlated_columns(&join.right, outer.schema());
@@ -364,6 +388,15 @@ impl Optimizer<'_> {
 /// `WHERE id > (SELECT ..) ORDER BY id LIMIT 10`.
 pub(super) fn has_order_of_inner(join: &Join, required: &Required) -> bool {
     join.apply && join.kind == JoinKind::Inner && orders_for_one_row(&join.left, &join.right, required)
+}
+
+/// Whether an apply can stop at a limit if its outer rows come in the order.
+pub(super) fn has_order_of_outer(join: &Join, required: &Required) -> bool {
+    let outer = join.left.column_ids();
+    required.has_order()
+        && required.rows_wanted.is_some()
+        && required.order.iter().all(|item| covered_by(&item.expr, &outer))
+        && deeper(|| super::can_order(&join.left, required))
 }
 
 /// Whether the rule `join_by_range` may offer such an apply for a join.

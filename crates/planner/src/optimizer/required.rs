@@ -131,7 +131,9 @@ pub(crate) fn can_order(plan: &Logical, required: &Required) -> bool {
         Logical::Join(join) if join::may_read_range_in_order(join, required) => true,
         // These pay for an order, which only a limit makes up for.
         _ if required.rows_wanted.is_none() => false,
-        Logical::Join(join) if join.apply => join::has_order_of_inner(join, required),
+        Logical::Join(join) if join.apply => {
+            join::has_order_of_inner(join, required) || join::has_order_of_outer(join, required)
+        }
         Logical::Join(join) => deeper(|| can_order(&join.left, required) || can_order(&join.right, required)),
         Logical::Aggregation(agg) => aggregation::input_order(agg, required)
             .is_some_and(|below| deeper(|| can_order(&agg.child, &below))),

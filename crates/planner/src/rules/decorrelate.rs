@@ -17,11 +17,15 @@ use super::push_down_filter::factor_alternatives;
 use super::{RuleContext, apply_below};
 use crate::PlanError;
 use crate::equality::{in_collation, matches_one_value};
+use crate::estimate::source_ndv;
 use crate::expr_tools::{
     call, correlated_ids, covered_by, has_columns, is_safe_on_any_row, substitute, truth,
 };
 use crate::hints::SubqueryHint;
-use crate::logical::{Aggregation, Join, Logical, make_nullable};
+use crate::logical::{Aggregation, DataSource, Join, Logical, make_nullable};
+
+/// Reading this many rows costs about as much as starting the reader.
+const ROWS_PER_KEY_MAX: f64 = 100.0;
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     apply_below(&mut plan, cx, apply)?;
@@ -65,7 +69,7 @@ fn decorrelate(mut join: Join, cx: &mut RuleContext<'_>) -> Result<Logical, Plan
         }
         match join.right.take() {
             Logical::Selection { child, conditions }
-                if join.kind == JoinKind::LeftOuter && gives_one_row(&child) =>
+                if join.kind == JoinKind::LeftOuter && child.gives_one_row() =>
             {
                 // A filter above a scalar aggregation: it decides between one row and none.
                 join.right = Logical::Selection { child, conditions };
@@ -106,7 +110,7 @@ fn decorrelate(mut join: Join, cx: &mut RuleContext<'_>) -> Result<Logical, Plan
                 let padded_right =
                     exprs.iter().all(|expr| is_null_with(expr, &inner_ids)) || join.kind == JoinKind::Inner;
                 // What an ON leaves unmatched is padded with NULL, not with what the projection makes of NULLs.
-                let always_matches = gives_one_row(&child) && join.conditions.is_empty();
+                let always_matches = child.gives_one_row() && join.conditions.is_empty();
                 if !padded_right && !always_matches {
                     join.right = Logical::Projection { child, exprs: original, schema };
                     break;
@@ -176,7 +180,7 @@ fn decorrelate(mut join: Join, cx: &mut RuleContext<'_>) -> Result<Logical, Plan
 
 /// Whether a subquery that is a value could fail on rows that belong to no outer row, and an index finds its own.
 ///
-/// A join would evaluate it on the whole table. Without an index an apply would take quadratic time.
+/// A join would evaluate it on the whole table. Without a selective index an apply would take quadratic time.
 fn filters_only_its_rows(join: &Join) -> bool {
     if join.kind != JoinKind::LeftOuter && !join.kind.has_mark() {
         return false;
@@ -197,10 +201,16 @@ fn filters_only_its_rows(join: &Join) -> bool {
             }
         }
     });
+    let finds_few = |table: &DataSource| {
+        table.columns.iter().any(|(scan, column)| {
+            keys.contains(&column.unique_id)
+                && table.is_indexed_by(column.unique_id)
+                && table.stats.row_count <= source_ndv(table, scan) * ROWS_PER_KEY_MAX
+        })
+    };
     let mut is_indexed = false;
-    join.right.for_each(&mut |node| {
-        is_indexed |= matches!(node, Logical::DataSource(table) if keys.iter().any(|key| table.is_indexed_by(*key)));
-    });
+    join.right
+        .for_each(&mut |node| is_indexed |= matches!(node, Logical::DataSource(table) if finds_few(table)));
     may_fail && is_indexed
 }
 
@@ -247,16 +257,6 @@ fn reads(plan: &Logical, outer: &BTreeSet<u64>) -> bool {
         reads |= node.exprs().iter().any(|expr| !correlated_ids(expr).is_disjoint(outer));
     });
     reads
-}
-
-/// Whether the plan always gives exactly one row.
-fn gives_one_row(plan: &Logical) -> bool {
-    match plan {
-        Logical::Aggregation(agg) => agg.group_by.is_empty(),
-        Logical::Projection { child, .. } | Logical::Sort { child, .. } => gives_one_row(child),
-        Logical::Dual { rows, .. } => *rows == 1,
-        _ => false,
-    }
 }
 
 /// Outer columns as plain columns: the expression now stands where they can be seen.

@@ -17,7 +17,7 @@ use tidewater_types::TypeCode;
 use super::{Alternative, RuleContext};
 use crate::equality::matches_one_value;
 use crate::estimate::Estimator;
-use crate::expr_tools::{as_call, covered_by};
+use crate::expr_tools::{as_call, covered_by, is_constant};
 use crate::logical::{Join, Logical};
 use crate::ranges::integer_below_cast;
 
@@ -25,6 +25,8 @@ use crate::ranges::integer_below_cast;
 const RESTART_COST: f64 = 2700.0;
 /// So many restarts are worth locking fewer rows.
 const RESTARTS_FOR_LOCKS: f64 = 100.0;
+/// Each join of a chain copies the subqueries below it.
+const SUBQUERIES_MAX: usize = 8;
 
 pub(super) fn offer<'p>(
     plan: &'p Logical,
@@ -41,8 +43,12 @@ pub(super) fn offer<'p>(
     }
     if join.kind.is_semi() && is_locked_by_key(join) {
         // Restarts are not counted, because the other plans lock rows that the statement does not need.
-        let (plan, inputs) = (as_apply(join, &join.left, &join.right, cx), vec![(vec![0], &join.left)]);
+        let (plan, inputs) =
+            (as_apply(join, &join.conditions, &join.left, &join.right, cx), vec![(vec![0], &join.left)]);
         return vec![Alternative { plan, inputs, overhead: 0.0 }];
+    }
+    if let Some(plan) = with_all_subqueries(join, cx) {
+        return vec![Alternative { plan, inputs: Vec::new(), overhead: 0.0 }];
     }
     let swapped = (join.kind == JoinKind::Inner && !join.straight).then_some((&join.right, &join.left));
     let sides = [(&join.left, &join.right)].into_iter().chain(swapped);
@@ -56,13 +62,43 @@ pub(super) fn offer<'p>(
             } else {
                 return None;
             };
-            let (plan, inputs) = (as_apply(join, outer, inner, cx), vec![(vec![0], outer)]);
+            let (plan, inputs) = (as_apply(join, &join.conditions, outer, inner, cx), vec![(vec![0], outer)]);
             Some(Alternative { plan, inputs, overhead: counted * RESTART_COST })
         })
         .collect()
 }
 
-fn as_apply(join: &Join, outer: &Logical, inner: &Logical, cx: &mut RuleContext<'_>) -> Logical {
+/// Reads a table after several scalar subqueries, which all restrict it: `id BETWEEN (SELECT ..) AND (SELECT ..)`.
+fn with_all_subqueries(join: &Join, cx: &mut RuleContext<'_>) -> Option<Logical> {
+    let is_plain = |join: &Join| join.kind == JoinKind::Inner && !join.apply && !join.straight;
+    let (mut pending, mut conditions) = (vec![Some(join).filter(|join| is_plain(join))?], Vec::new());
+    let (mut subqueries, mut tables) = (Vec::new(), Vec::new());
+    while let Some(next) = pending.pop() {
+        conditions.extend(next.conditions.iter().cloned());
+        for side in [&next.left, &next.right] {
+            match side {
+                Logical::Join(below) if is_plain(below) => pending.push(below),
+                _ if matches!(side, Logical::MaxOneRow { .. }) || side.gives_one_row() => {
+                    subqueries.push(side)
+                }
+                _ => tables.push(side),
+            }
+        }
+    }
+    let ([table], 2..=SUBQUERIES_MAX) = (&tables[..], subqueries.len()) else { return None };
+    let outer = subqueries.into_iter().cloned().reduce(|left, right| Join::inner(left, right, Vec::new()))?;
+    let is_useful =
+        conditions.iter().all(Expr::is_deterministic) && has_key_ranges(&outer, table, &conditions);
+    is_useful.then(|| as_apply(join, &conditions, &outer, table, cx))
+}
+
+fn as_apply(
+    join: &Join,
+    conditions: &[Expr],
+    outer: &Logical,
+    inner: &Logical,
+    cx: &mut RuleContext<'_>,
+) -> Logical {
     let (outer_ids, mut right) = (outer.column_ids(), inner.clone());
     let rows = match &mut right {
         Logical::Lock { child, .. } => &mut **child,
@@ -77,7 +113,8 @@ fn as_apply(join: &Join, outer: &Logical, inner: &Logical, cx: &mut RuleContext<
         Expr::Correlated { unique_id, slot: cx.slot_count - 1, field_type, name }
     };
     if let Logical::DataSource(source) = rows {
-        source.conditions.extend(join.conditions.iter().map(|own| own.clone().map_columns(&mut correlate)));
+        source.has_one_outer_row = has_at_most_one_row(outer);
+        source.conditions.extend(conditions.iter().map(|own| own.clone().map_columns(&mut correlate)));
     }
     if join.kind.is_semi() {
         rows.replace_with(|rows| Logical::Limit { child: Box::new(rows), offset: 0, count: 1 });
@@ -122,25 +159,45 @@ fn has_key_ranges(outer: &Logical, inner: &Logical, conditions: &[Expr]) -> bool
     let has_points = |id| is_handle(id) || source.is_indexed_by(id);
     let finds = |key: &Expr, value: &Expr| restricts(key, value, &has_points);
     // A range of an index may lose against a scan of all rows, which must not be repeated.
-    let has_ranges = |id| {
-        is_handle(id) || (source.is_indexed_by(id) && outer.unique_keys().iter().any(BTreeSet::is_empty))
-    };
+    let has_one_row = has_at_most_one_row(outer);
+    let has_ranges = |id| is_handle(id) || (source.is_indexed_by(id) && has_one_row);
     let bounds =
         |key: &Expr, value: &Expr| restricts(integer_below_cast(key).unwrap_or(key), value, &has_ranges);
-    let is_equality = |condition: &Expr| match as_call(condition) {
-        Some(("eq", [one, other])) => finds(one, other) || finds(other, one),
+    let is_range = |condition: &Expr| match as_call(condition) {
+        Some(("lt" | "le" | "gt" | "ge", [one, other])) => bounds(one, other) || bounds(other, one),
+        // The pattern may begin with a wildcard.
+        Some(("like", [key, pattern, ..])) => has_one_row && bounds(key, pattern),
         _ => false,
     };
     let is_points = |condition: &Expr| match as_call(condition) {
+        Some(("eq", [one, other])) => finds(one, other) || finds(other, one),
         Some(("in", [key, values @ ..])) => values.iter().all(|value| finds(key, value)),
-        Some(("or", _)) => condition.operands("or").into_iter().all(is_equality),
         _ => false,
     };
-    let is_range = |condition: &Expr| match as_call(condition) {
-        Some(("lt" | "le" | "gt" | "ge", [one, other])) => bounds(one, other) || bounds(other, one),
-        _ => false,
+    let has_key = |alternative: &Expr| {
+        alternative.operands("and").into_iter().any(|part| is_points(part) || (has_one_row && is_range(part)))
     };
-    source.hints.joins.is_empty() && conditions.iter().any(|own| is_range(own) || is_points(own))
+    let is_restriction = |condition: &Expr| match as_call(condition) {
+        Some(("or", _)) => condition.operands("or").into_iter().all(has_key),
+        _ => is_range(condition) || is_points(condition),
+    };
+    source.hints.joins.is_empty() && conditions.iter().any(is_restriction)
+}
+
+/// Whether a plan has one row at most, also if that follows from constants for a whole unique key.
+fn has_at_most_one_row(plan: &Logical) -> bool {
+    let mut fixed = BTreeSet::new();
+    if let Logical::DataSource(source) = plan {
+        for call in source.conditions.iter().filter_map(|condition| condition.as_call("eq")) {
+            if let [key @ Expr::Column(column), value] | [value, key @ Expr::Column(column)] = &call.args[..]
+                && is_constant(value)
+                && matches_one_value(call, key, value)
+            {
+                fixed.insert(column.unique_id);
+            }
+        }
+    }
+    plan.unique_keys().iter().any(|key| key.is_subset(&fixed))
 }
 
 /// Whether an apply would read fewer rows of the inner table than an index join can.

@@ -9,7 +9,7 @@ use tidewater_expr::Expr;
 use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
-use crate::expr_tools::{as_call, truth};
+use crate::expr_tools::{as_call, column_ids, truth};
 use crate::logical::{Join, Logical};
 
 /// Makes an outer join an inner one if these conditions above it reject its padded rows.
@@ -20,9 +20,21 @@ pub(super) fn convert(join: &mut Join, conditions: &[Expr]) {
         JoinKind::RightOuter => join.left.column_ids(),
         _ => return,
     };
-    if conditions.iter().any(|condition| rejects_nulls(condition, &padded)) {
+    if conditions.iter().any(|condition| rejects_nulls(condition, &padded))
+        || (never_pads(join)
+            && conditions.iter().any(|condition| !column_ids(condition).is_disjoint(&padded)))
+    {
         join.kind = JoinKind::Inner;
     }
+}
+
+/// Whether it joins an uncorrelated scalar subquery, which has a row of NULLs if it finds none. As a condition of an
+/// inner join, `a = 1 OR b = (SELECT ..)` can then use indexes.
+fn never_pads(join: &Join) -> bool {
+    join.kind == JoinKind::LeftOuter
+        && !join.apply
+        && join.conditions.is_empty()
+        && (matches!(join.right, Logical::MaxOneRow { .. }) || join.right.gives_one_row())
 }
 
 /// The same for the joins in one side of an inner join, whose conditions cannot move there.

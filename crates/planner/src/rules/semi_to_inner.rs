@@ -8,14 +8,16 @@
 
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::JoinKind;
-use tidewater_types::EvalType;
+use tidewater_types::{EvalType, TypeCode};
 
 use super::push_down_aggregation::has_few_groups;
 use super::{Alternative, RuleContext, apply_below};
 use crate::PlanError;
+use crate::equality::{in_collation, matches_one_value};
 use crate::estimate::Estimator;
 use crate::hints::SubqueryHint;
 use crate::logical::{Aggregation, Join, Logical};
+use crate::ranges::integer_below_cast;
 
 /// Looking a row up costs about as much as scanning so many.
 const ROWS_PER_LOOKUP: f64 = 8.0;
@@ -29,7 +31,7 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
         && (join.subquery == Some(SubqueryHint::InnerJoin)
             || (cx.vars.subqueries_lead && leads(join, &keys, cx)))
     {
-        join_with_groups(join, keys);
+        join_with_groups(join, keys, cx);
     }
     Ok(plan)
 }
@@ -41,14 +43,14 @@ pub(super) fn offer<'p>(
 ) -> Vec<Alternative<'p>> {
     let Logical::Join(join) = plan else { return Vec::new() };
     let Some(keys) = grouping_keys(join).filter(|_| cx.vars.subqueries_lead) else { return Vec::new() };
-    if !has_few_groups(&join.right, keys.iter().map(|(_, key)| key), estimator)
+    if !has_few_groups(&join.right, keys.iter().map(|key| &key.column), estimator)
         || join.left.has_join_hints()
         || join.right.has_join_hints()
     {
         return Vec::new();
     }
     let mut inner = join.clone();
-    join_with_groups(&mut inner, keys);
+    join_with_groups(&mut inner, keys, cx);
     let inputs = vec![(vec![0], &join.left), (vec![1, 0], &join.right)];
     vec![Alternative { plan: Logical::Join(inner), inputs, overhead: 0.0 }]
 }
@@ -60,20 +62,58 @@ fn is_convertible(join: &Join) -> bool {
         && join.subquery != Some(SubqueryHint::SemiJoin)
 }
 
-/// The keys of a semi join, if grouping its right side by them leaves one match.
-fn grouping_keys(join: &Join) -> Option<Vec<(Expr, ColumnRef)>> {
-    let keys = is_convertible(join).then(|| join.right_keys())?;
-    let is_plain = |column: &ColumnRef| {
-        column.field_type.is_string()
-            || !matches!(column.field_type.eval_type(), EvalType::String | EvalType::Json | EvalType::Real)
-    };
-    (!keys.is_empty() && keys.len() == join.conditions.len() && keys.iter().all(|(_, key)| is_plain(key)))
-        .then_some(keys)
+/// An equality of a semi join.
+struct Key {
+    left: Expr,
+    column: ColumnRef,
+    /// The column as the equality compares it, if that is as a number or in another collation.
+    converted: Option<Expr>,
 }
 
-fn join_with_groups(join: &mut Join, keys: Vec<(Expr, ColumnRef)>) {
-    let mut group_by: Vec<_> =
-        keys.into_iter().map(|(_, column)| (Expr::Column(column.clone()), column)).collect();
+/// The keys of a semi join in the order of its conditions, if grouping its right side by them leaves one match.
+fn grouping_keys(join: &Join) -> Option<Vec<Key>> {
+    let equalities = is_convertible(join).then(|| join.equalities())?;
+    if equalities.is_empty() || equalities.len() != join.conditions.len() {
+        return None;
+    }
+    let key = |(left, right, _, position): (Expr, Expr, bool, usize)| {
+        let equality = join.conditions[position].as_call("eq")?;
+        let grouped = in_collation(right.clone(), equality.collation);
+        let column = match (&right, right.as_call("cast").map(|cast| &cast.args[0])) {
+            (Expr::Column(column), _) if is_plain(column) => column,
+            (_, Some(Expr::Column(text)))
+                if text.field_type.is_string() && right.field_type_ref().code == TypeCode::Double =>
+            {
+                text
+            }
+            _ => return None,
+        };
+        let is_converted = !matches!(grouped, Expr::Column(_));
+        matches_one_value(equality, &grouped, &left).then(|| Key {
+            left,
+            column: column.clone(),
+            converted: is_converted.then_some(grouped),
+        })
+    };
+    equalities.into_iter().map(key).collect()
+}
+
+fn is_plain(column: &ColumnRef) -> bool {
+    column.field_type.is_string()
+        || !matches!(column.field_type.eval_type(), EvalType::String | EvalType::Json | EvalType::Real)
+}
+
+fn join_with_groups(join: &mut Join, keys: Vec<Key>, cx: &mut RuleContext<'_>) {
+    let mut group_by = Vec::new();
+    for (key, condition) in keys.into_iter().zip(&mut join.conditions) {
+        let (Some(converted), Expr::Function(equality)) = (key.converted, condition) else {
+            group_by.push((Expr::Column(key.column.clone()), key.column));
+            continue;
+        };
+        let column = cx.new_column(converted.field_type());
+        equality.args = vec![key.left, Expr::Column(column.clone())];
+        group_by.push((converted, column));
+    }
     group_by.sort_by_key(|(_, column)| column.unique_id);
     group_by.dedup_by_key(|(_, column)| column.unique_id);
     join.right.replace_with(|child| {
@@ -82,7 +122,7 @@ fn join_with_groups(join: &mut Join, keys: Vec<(Expr, ColumnRef)>) {
     join.kind = JoinKind::Inner;
 }
 
-fn leads(join: &Join, keys: &[(Expr, ColumnRef)], cx: &RuleContext<'_>) -> bool {
+fn leads(join: &Join, keys: &[Key], cx: &RuleContext<'_>) -> bool {
     let mut estimator = Estimator::new(cx.eval);
     estimator.note_columns(&join.right);
     let mut leads = false;
@@ -90,7 +130,7 @@ fn leads(join: &Join, keys: &[(Expr, ColumnRef)], cx: &RuleContext<'_>) -> bool 
         let Logical::DataSource(source) = node else { return };
         let is_indexed = keys
             .iter()
-            .any(|(key, _)| matches!(key, Expr::Column(key) if source.is_indexed_by(key.unique_id)));
+            .any(|Key { left, .. }| matches!(integer_below_cast(left).unwrap_or(left), Expr::Column(key) if source.is_indexed_by(key.unique_id)));
         leads |= is_indexed && estimator.rows(&join.right).max(1.0) * ROWS_PER_LOOKUP < estimator.rows(node);
     });
     leads

@@ -1,0 +1,82 @@
+//! Statements that MySQL answers from a few rows do not scan their tables, and give the results of a scan.
+
+use tidewater_session::Session;
+
+use crate::harness::{Answer, Regions, open, root, run};
+
+const ROWS: usize = 2_000;
+
+/// The connection's collation differs from that of the tables.
+const QUERIES: &[&str] = &[
+    "WITH x AS (SELECT * FROM posts WHERE deleted IS NULL) \
+     SELECT b.id FROM x a LEFT JOIN x b ON b.id = a.parent WHERE a.slug = 's8'",
+    "SELECT id FROM posts p WHERE (SELECT v FROM meta WHERE post = p.id ORDER BY id DESC LIMIT 1) <> '' \
+     ORDER BY id DESC LIMIT 3",
+    "SELECT id FROM posts WHERE id IN (SELECT v FROM meta WHERE post IN (8, 9))",
+    "SELECT id FROM posts WHERE slug IN (SELECT narrow FROM meta WHERE id < 5)",
+    "SELECT id FROM posts WHERE slug = 'S5' OR parent = (SELECT id FROM posts WHERE slug = 's8')",
+    "SELECT id FROM posts WHERE parent = 7 OR parent = (SELECT id FROM posts WHERE slug = 'none')",
+    "SELECT id FROM posts WHERE id = COALESCE((SELECT post FROM meta WHERE id = 0), 9)",
+    "SELECT slug FROM posts WHERE id BETWEEN (SELECT post FROM meta WHERE id = 6) \
+     AND (SELECT MAX(id) FROM meta WHERE id < 9) FOR UPDATE",
+    "SELECT * FROM posts WHERE parent > (SELECT parent FROM posts WHERE id = 1990)",
+    "SELECT c.* FROM posts p JOIN posts c ON c.parent BETWEEN p.parent AND p.parent + 2 WHERE p.id = 50",
+    "SELECT c.id FROM posts p JOIN posts c ON (c.parent = p.id AND c.deleted IS NULL) OR c.id = p.parent \
+     WHERE p.id = 5",
+    "SELECT parent FROM posts WHERE slug LIKE CONCAT((SELECT slug FROM posts WHERE id = 190), '%')",
+    "SELECT m.post FROM posts p JOIN meta m ON m.k = 'REF' AND m.v = CONCAT(p.id, '') WHERE p.parent = 4",
+    "SELECT m.id FROM posts p JOIN meta m ON m.title = p.slug WHERE p.id = 4",
+];
+
+async fn rows(session: &mut Session, sql: &str) -> Vec<Vec<String>> {
+    match run(session, sql).await {
+        Ok(Answer::Rows(rows)) => rows,
+        Ok(Answer::Ok(_)) => Vec::new(),
+        Err(error) => panic!("{sql}: {error}"),
+    }
+}
+
+/// `keys` are the indexes of the two tables. Texts such as '4' and '04' in `meta.v` are one number.
+async fn load(session: &mut Session, database: &str, keys: [&str; 2]) {
+    let numbers =
+        format!("WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {ROWS})");
+    let [of_posts, of_meta] = keys;
+    let setup = format!(
+        "SET cte_max_recursion_depth = {ROWS};
+         CREATE DATABASE {database} COLLATE utf8mb4_0900_ai_ci; USE {database};
+         CREATE TABLE posts (id INT NOT NULL, parent INT, slug VARCHAR(20), deleted DATE {of_posts});
+         CREATE TABLE meta (id INT NOT NULL, post INT, k CHAR(5), v VARCHAR(9), title TEXT,
+                            narrow VARCHAR(9) CHARSET utf8mb3 {of_meta});
+         INSERT INTO posts {numbers}
+         SELECT i, i DIV 2, CONCAT('s', i), IF(i % 50 = 1, '2020-01-01', NULL) FROM n;
+         INSERT INTO meta {numbers}
+         SELECT i, i, 'ref', CONCAT(IF(i % 2, '0', ''), i DIV 2), CONCAT('S', i), CONCAT('S', i DIV 2) FROM n;
+         ANALYZE TABLE posts, meta"
+    );
+    rows(session, &setup).await;
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn selective_queries_read_few_rows() {
+    let database = open(Regions::One).await;
+    let [mut indexed, mut plain] = [(); 2].map(|()| root(&database));
+    let keys = [
+        ", PRIMARY KEY (id), KEY (parent), UNIQUE (slug)",
+        ", PRIMARY KEY (id), KEY (post), KEY (k, v), KEY (title(9))",
+    ];
+    load(&mut indexed, "indexed", keys).await;
+    // Without this key, the correlated subquery would take quadratic time.
+    load(&mut plain, "plain", ["", ", KEY (post)"]).await;
+    for sql in QUERIES {
+        let [mut actual, mut expected] = [rows(&mut indexed, sql).await, rows(&mut plain, sql).await];
+        actual.sort();
+        expected.sort();
+        assert!(!expected.is_empty() && actual == expected, "{sql}: {actual:?} instead of {expected:?}");
+        let plan = rows(&mut indexed, &format!("EXPLAIN ANALYZE {sql}")).await;
+        let scans = plan.iter().filter(|node| node[0].contains("Scan"));
+        let read: usize = scans.map(|node| node[2].parse::<usize>().expect("a number of rows")).sum();
+        let operators: Vec<_> = plan.iter().map(|node| &node[..3]).collect();
+        assert!(read < ROWS / 8, "{sql} reads {read} rows: {operators:?}");
+    }
+    database.close().await;
+}

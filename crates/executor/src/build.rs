@@ -459,8 +459,10 @@ fn over(ctx: &ExecContext, plan: &PhysicalPlan, child: BoxedOperator) -> Result<
     Ok(match plan {
         PhysicalPlan::Selection(node) => {
             let mut selection = Selection::new(ctx, child, node.conditions.clone());
-            // It holds conditions that the reader would test, had the transaction not written to the table.
-            selection.passes_on_hint = matches!(*node.child, PhysicalPlan::UnionScan(_));
+            // It holds conditions that the reader would test, had the transaction not written to the table. Each row
+            // that an apply reads ahead costs a run of its subquery.
+            selection.passes_on_hint =
+                matches!(*node.child, PhysicalPlan::UnionScan(_) | PhysicalPlan::Apply(_));
             Box::new(selection)
         }
         PhysicalPlan::Projection(node) => Box::new(Projection::new(ctx, child, node.exprs.clone())),

@@ -3,6 +3,7 @@
 mod load;
 mod numbering;
 mod reservation;
+mod subqueries;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,13 +24,13 @@ use tidewater_types::{Datum, ErrorCode, FieldType, on_heap};
 pub use self::load::{LoadStage, continue_at_line};
 use self::numbering::{Numbering, assign_generated};
 use self::reservation::Demand;
+use self::subqueries::Subqueries;
 use crate::counts::Counts;
 use crate::error::DmlError;
 use crate::existing::{Conflict, Existing, KeptDuplicates};
 use crate::key_set::Purpose;
 use crate::large_values::unused_columns;
 use crate::layout::{column_types, layout_of};
-use crate::operators::RowReads;
 use crate::row::RowMaker;
 use crate::row::is_same_row;
 use crate::session::{WriteContext, WriteSession};
@@ -82,7 +83,7 @@ enum OnDuplicate {
         /// The types of the old row's columns, the new one's, the query's, and those of `reads`.
         types: Vec<FieldType>,
         /// Computes what the assignments' subqueries give.
-        reads: Option<Box<RowReads>>,
+        reads: Option<Subqueries>,
     },
 }
 
@@ -103,9 +104,9 @@ pub(crate) async fn insert(
         let reads = node
             .reads
             .as_ref()
-            .map(|reads| RowReads::new(session, reads, planned, context, &types))
+            .map(|reads| Subqueries::new(session, reads, planned, context, &types))
             .transpose()?;
-        types.extend(reads.iter().flat_map(|reads| reads.plan.field_types()));
+        types.extend(node.reads.iter().flat_map(|reads| reads.plan.field_types()));
         OnDuplicate::Update { assignments: node.on_duplicate.clone(), types, reads }
     } else if node.ignore {
         OnDuplicate::Skip
@@ -120,9 +121,8 @@ pub(crate) async fn insert(
             let mut rows = rows.iter();
             while rows.len() > 0 {
                 session.check_writer()?;
-                let count = target.begin_batch(session, planned, context)?.min(LOOKUP_ROWS);
                 let make = |values: &Vec<_>| target.row_of_exprs(&node.columns, values, target.is_multi_row);
-                let (made, making) = next_batch(rows.by_ref().take(count).map(make));
+                let (made, making) = next_batch(rows.by_ref().take(LOOKUP_ROWS).map(make));
                 target.insert_made(session, made, making).await?;
             }
         }
@@ -130,8 +130,7 @@ pub(crate) async fn insert(
             let rows = queries_of_values(planned, child);
             target.expect(rows.map_or(Demand::Query, |rows| Demand::Rows(rows.len() as u64)));
             // A subquery of VALUES sees the rows before its own.
-            let reads_target = planned.plan.traits.stored_tables.contains(&node.table.source.info.id);
-            for query in rows.filter(|_| reads_target).unwrap_or(std::slice::from_ref(child)) {
+            for query in rows.filter(|_| reads_target(planned)).unwrap_or(std::slice::from_ref(child)) {
                 on_heap(|| target.insert_query(session, &node.columns, query, planned, context)).await?;
             }
         }
@@ -195,25 +194,6 @@ impl InsertTarget {
         }
     }
 
-    /// Returns the most rows that the next batch may have. If a subquery of ON DUPLICATE KEY UPDATE may read the table,
-    /// it has to see each earlier row.
-    fn begin_batch(
-        &mut self,
-        session: &mut dyn WriteSession,
-        planned: &Planned,
-        context: &WriteContext<'_>,
-    ) -> Result<usize, DmlError> {
-        match &mut self.mode {
-            OnDuplicate::Update { reads: Some(reads), .. }
-                if planned.plan.traits.stored_tables.contains(&self.layout.info.id)
-                    && !reads.is_settled() =>
-            {
-                reads.refresh(session, planned, context).map(|()| 1)
-            }
-            _ => Ok(usize::MAX),
-        }
-    }
-
     async fn insert_query(
         &mut self,
         session: &mut dyn WriteSession,
@@ -228,11 +208,8 @@ impl InsertTarget {
             let mut left = 0..chunk.num_rows();
             while !left.is_empty() {
                 session.check_writer()?;
-                let count = self.begin_batch(session, planned, context)?;
                 let (made, making) = next_batch(
-                    left.by_ref()
-                        .take(count)
-                        .map(|index| self.row_of_query(columns, (&chunk, index), &types)),
+                    left.by_ref().map(|index| self.row_of_query(columns, (&chunk, index), &types)),
                 );
                 self.insert_made(session, made, making).await?;
             }
@@ -675,7 +652,7 @@ impl InsertTarget {
         let mut both = old_row.clone();
         both.extend_from_slice(row);
         if let Some(reads) = reads {
-            both.extend(reads.of(session, &both).await?);
+            both.extend(on_heap(|| reads.of(session, &both)).await?);
         }
         let mut assigned = Vec::with_capacity(assignments.len());
         let mut new_row = old_row.clone();
@@ -746,6 +723,12 @@ impl InsertTarget {
         self.counts.explicit_id = self.maker.insert_id(&new_row).or(self.counts.explicit_id);
         Ok(())
     }
+}
+
+/// Whether an INSERT has a query or subquery of the table that it writes.
+fn reads_target(planned: &Planned) -> bool {
+    let plan = &planned.plan;
+    matches!(&*plan.root, PhysicalPlan::Insert(node) if plan.traits.stored_tables.contains(&node.table.source.info.id))
 }
 
 /// The query of each row, if `source` was planned for VALUES with subqueries or stored functions.

@@ -6,7 +6,7 @@ use tidewater_chunk::ChunkBuilder;
 use tidewater_executor::{BoxedOperator, Builder, ExecContext, ExecError, Leaves, Run, WorkingRows, collect};
 use tidewater_planner::{DuplicateReads, LockWait, PhysicalPlan};
 use tidewater_statement::Planned;
-use tidewater_types::{Datum, FieldType, deeper};
+use tidewater_types::{Datum, FieldType};
 
 use crate::calls::{CallSender, Calls, Host};
 use crate::error::DmlError;
@@ -63,7 +63,6 @@ pub(crate) struct RowReads {
     row: u64,
     row_types: Vec<FieldType>,
     pub(crate) plan: Arc<PhysicalPlan>,
-    has_run: bool,
 }
 
 impl RowReads {
@@ -85,24 +84,7 @@ impl RowReads {
             Hooks { calls: sender, locks: Arc::clone(&locks), ..Hooks::default() },
         );
         let (plan, row_types) = (Arc::clone(&reads.plan), row_types.to_vec());
-        Ok(Box::new(Self { operators, calls, locks, row: reads.row, row_types, plan, has_run: false }))
-    }
-
-    /// Whether later writes make no difference. MySQL runs an uncorrelated subquery once, when it is first needed.
-    pub(crate) fn is_settled(&self) -> bool {
-        self.has_run && !reads_row(&self.plan, self.row)
-    }
-
-    /// Makes later reads see what the statement has written so far.
-    pub(crate) fn refresh(
-        &mut self,
-        session: &mut dyn WriteSession,
-        planned: &Planned,
-        context: &WriteContext<'_>,
-    ) -> Result<(), DmlError> {
-        let reads = DuplicateReads { row: self.row, plan: Arc::clone(&self.plan) };
-        *self = *Self::new(session, &reads, planned, context, &self.row_types)?;
-        Ok(())
+        Ok(Box::new(Self { operators, calls, locks, row: reads.row, row_types, plan }))
     }
 
     pub(crate) async fn of(
@@ -110,7 +92,6 @@ impl RowReads {
         session: &mut dyn WriteSession,
         row: &[Datum],
     ) -> Result<Vec<Datum>, DmlError> {
-        self.has_run = true;
         let mut chunk = ChunkBuilder::new(&self.row_types, 1);
         chunk.push_row(row);
         let row = Run::of(self.operators.exec(), self.row_types.clone(), chunk.finish());
@@ -121,12 +102,5 @@ impl RowReads {
         let types = self.plan.field_types();
         let found = chunks.iter().find(|chunk| chunk.num_rows() > 0);
         Ok(found.map_or_else(|| vec![Datum::Null; types.len()], |chunk| chunk.row(0, &types)))
-    }
-}
-
-fn reads_row(plan: &PhysicalPlan, row: u64) -> bool {
-    match plan {
-        PhysicalPlan::WorkingTable(node) if node.table == row => !node.positions.is_empty(),
-        _ => plan.children().into_iter().any(|child| deeper(|| reads_row(child, row))),
     }
 }

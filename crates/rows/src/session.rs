@@ -108,6 +108,33 @@ pub struct WriteContext<'a> {
     pub(crate) scope: Scope,
 }
 
+/// A [`WriteContext`] that borrows nothing.
+pub(crate) struct KeptContext {
+    eval: EvalContext,
+    param_types: Vec<FieldType>,
+    uses_result_cache: bool,
+    is_analyzed: bool,
+    shortcuts: Shortcuts,
+    exclusive_tables: ExclusiveTables,
+    scope: Scope,
+}
+
+impl KeptContext {
+    pub(crate) fn of(context: &WriteContext<'_>) -> Self {
+        let WriteContext { eval, param_types, uses_result_cache, is_analyzed, shortcuts, scope, .. } =
+            *context;
+        let (eval, param_types) = (eval.clone(), param_types.to_vec());
+        let exclusive_tables = context.exclusive_tables.clone();
+        Self { eval, param_types, uses_result_cache, is_analyzed, shortcuts, exclusive_tables, scope }
+    }
+
+    pub(crate) fn get(&self) -> WriteContext<'_> {
+        let Self { ref eval, ref param_types, uses_result_cache, is_analyzed, shortcuts, scope, .. } = *self;
+        let exclusive_tables = self.exclusive_tables.clone();
+        WriteContext { eval, param_types, uses_result_cache, is_analyzed, shortcuts, exclusive_tables, scope }
+    }
+}
+
 /// How a statement relates to its transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

@@ -299,11 +299,15 @@ impl Binder<'_> {
 
     /// VALUES(column): the value that was to be inserted.
     fn bind_values(&mut self, env: &Env<'_>, name: &ast::ColumnName) -> Result<Expr, PlanError> {
-        match env.new_row {
+        let around = self.outer.iter().rev().find_map(|block| block.new_row.clone());
+        // In a subquery, MySQL takes the name for that of the subquery's own column, if it has one.
+        let is_own = env.new_row.is_none() && env.scope.resolve(name, env.clause)?.is_some();
+        match env.new_row.or(around.as_deref()).filter(|_| !is_own) {
             Some(row) => match row.resolve(
                 &ast::ColumnName { schema: None, table: None, name: name.name.clone() },
                 "field list",
             )? {
+                Some(column) if env.new_row.is_none() => Ok(self.correlated(&column.column)),
                 Some(column) => Ok(Expr::Column(column.column.clone())),
                 None => Err(PlanError::UnknownColumn { column: column_text(name), clause: "field list" }),
             },

@@ -29,6 +29,8 @@ pub(crate) struct OuterBlock {
     aggregates: Option<Rc<BlockAggregates>>,
     /// `scope` holds the aliases of the next block's select list.
     is_select_list: bool,
+    /// The row to be inserted, if the block is an ON DUPLICATE KEY UPDATE.
+    pub(super) new_row: Option<Rc<Scope>>,
 }
 
 /// The aggregates that subqueries add to a block.
@@ -59,12 +61,12 @@ impl BlockAggregates {
 impl OuterBlock {
     /// A block that may have no aggregates here.
     pub(super) fn plain(scope: Rc<Scope>) -> Self {
-        OuterBlock { scope, aggregates: None, is_select_list: false }
+        OuterBlock { scope, aggregates: None, is_select_list: false, new_row: None }
     }
 
     /// The aliases of the block that follows.
     pub(super) fn select_list(scope: Rc<Scope>) -> Self {
-        OuterBlock { scope, aggregates: None, is_select_list: true }
+        OuterBlock { scope, aggregates: None, is_select_list: true, new_row: None }
     }
 
     pub(super) fn is_grouped(&self) -> bool {
@@ -78,6 +80,7 @@ impl OuterBlock {
             scope: Rc::clone(scope),
             aggregates: env.added_aggregates.clone(),
             is_select_list: false,
+            new_row: env.new_row.cloned().map(Rc::new),
         }
     }
 }

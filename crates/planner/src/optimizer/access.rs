@@ -75,10 +75,16 @@ impl Optimizer<'_> {
         let mut best: Option<Task> = None;
         // The restricted paths first: their costs are the bound at which the others are given up.
         let (restricted, whole): (Vec<&Path>, Vec<&Path>) = paths.iter().partition(|path| path.is_restricted);
+        // If one unknown range is wide, its index costs a few times as much as a scan of the table. If it is narrow,
+        // the scan can cost thousands of times as much.
+        let avoids_scan = source.has_one_outer_row && !restricted.is_empty();
         for path in restricted.into_iter().chain(whole) {
             let direction =
                 scan_direction(path, required, source).filter(|_| source.hints.ordered != Some(false));
             let ordered = direction.is_some();
+            if avoids_scan && best.is_some() && !path.is_restricted && !(ordered && required.has_order()) {
+                continue;
+            }
             let is_forced = ordered && source.hints.ordered == Some(true);
             let bound = best.as_ref().filter(|_| !is_forced).map_or(f64::INFINITY, Task::cost_at_root);
             let Some(mut task) = self.read_path(source, path, rows, required, direction, bound)? else {

@@ -22,6 +22,8 @@ const METHODS: [JoinMethod; 3] = [JoinMethod::Hash, JoinMethod::Merge, JoinMetho
 
 /// A locking statement with more outer rows chooses its join method by cost.
 const LOCKED_LOOKUPS_MAX: f64 = 10_000.0;
+/// A reader without a limit of its own may look for this many matches before it returns the first.
+const ROWS_READ_AHEAD: f64 = 512.0;
 
 /// What a join's conditions come to: keys over each side, and the rest.
 pub(crate) struct JoinConditions {
@@ -330,7 +332,7 @@ impl Optimizer<'_> {
             return Ok(sorted);
         }
         let share = required.share_of(self.estimator.rows(plan));
-        let of_outer = required.taking(Some((self.estimator.rows(&join.left) * share).max(1.0)));
+        let of_outer = required.taking(Some((self.estimator.rows(&join.left) * share).max(ROWS_READ_AHEAD)));
         let ordered = self.apply_in_order(plan, join, [&of_outer, &any], share)?;
         Ok(if ordered.cost < sorted.cost { ordered } else { sorted })
     }
@@ -346,7 +348,7 @@ impl Optimizer<'_> {
         let outer = self.best(&join.left, of_outer)?;
         let inner = self.without_mpp(|this| this.best(&join.right, of_inner))?;
         let rows = self.estimator.rows(plan) * share;
-        let runs = of_outer.rows_wanted.unwrap_or(outer.rows()).max(1.0);
+        let runs = if share < 1.0 { self.estimator.rows(&join.left) * share } else { outer.rows() }.max(1.0);
         let total = outer.cost_at_root() + runs * (inner.cost_at_root() + 10.0);
         let (outer, inner) = (Arc::new(outer.close()), Arc::new(inner.close()));
         let both = both_schemas(&outer, &inner);

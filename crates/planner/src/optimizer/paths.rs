@@ -17,9 +17,6 @@ use crate::template::combined_comparisons;
 
 /// Far below the number of ranges at which a column is given up, along with the conditions that count as exact.
 const NARROWED_RANGES_MAX: usize = 1024;
-/// Favors an index for a single range with one unknown bound. If the range is wide, the index costs a few times as much
-/// as a scan of the table; if it is narrow, the scan can cost thousands of times as much. Many ranges average out.
-const OPEN_RANGE_BIAS: f64 = 0.3;
 
 /// One way into a table, restricted by the conditions that its key can use.
 pub(crate) struct Path {
@@ -270,14 +267,7 @@ impl Optimizer<'_> {
                 let types: Vec<FieldType> = columns.iter().map(|column| column.field_type.clone()).collect();
                 self.range_rows(source, index.as_ref(), &derived.ranges, &types, &derived.used, unique, width)
             }
-            None => {
-                let is_bound = |own: &&Expr| {
-                    matches!(as_call(own), Some(("lt" | "le" | "gt" | "ge", _))) && !is_known(own)
-                };
-                let is_open = source.has_one_outer_row && used.iter().filter(is_bound).count() == 1;
-                let bias = if is_open { OPEN_RANGE_BIAS } else { 1.0 };
-                (source_selectivity(source, &used, &self.estimator) * all * bias).max(1.0)
-            }
+            None => (source_selectivity(source, &used, &self.estimator) * all).max(1.0),
         };
         let has_two_keys = |(column, value): (&RangeColumn, &Expr)| {
             !(is_unique && shape.equal_columns == width) && may_match_two_passes(column, value, self.eval)

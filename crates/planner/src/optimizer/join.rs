@@ -9,6 +9,7 @@ use tidewater_types::{Collation, FieldType, TypeCode, deeper};
 
 use super::column_scan::{drops_unmatched, is_filtered_key};
 use super::distribution::join_task;
+use super::limit::has_sort;
 use super::reader::{Node, Task};
 use super::{Optimizer, Required, base, bind, bind_all, cost, table_of};
 use crate::PlanError;
@@ -332,7 +333,11 @@ impl Optimizer<'_> {
             return Ok(sorted);
         }
         let share = required.share_of(self.estimator.rows(plan));
-        let of_outer = required.taking(Some((self.estimator.rows(&join.left) * share).max(ROWS_READ_AHEAD)));
+        let runs = (self.estimator.rows(&join.left) * share).max(1.0);
+        let ahead = required.taking(Some(runs.max(ROWS_READ_AHEAD)));
+        // If few outer rows match, sorting them is cheaper than looking for the first ones in order.
+        let of_outer =
+            if has_sort(&self.best(&join.left, &ahead)?) { ahead } else { required.taking(Some(runs)) };
         let ordered = self.apply_in_order(plan, join, [&of_outer, &any], share)?;
         Ok(if ordered.cost < sorted.cost { ordered } else { sorted })
     }

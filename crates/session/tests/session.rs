@@ -179,4 +179,4 @@ mod written_rows;
 
 /// The server's allocator. These tests would spend about 8% of their time in the system's.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tidewater_daemon::Allocator = tidewater_daemon::Allocator;

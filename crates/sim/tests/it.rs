@@ -19,7 +19,7 @@ use tidewater_sim::{
 
 /// The server's allocator. These tests would spend about 7% of their time in the system's.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tidewater_daemon::Allocator = tidewater_daemon::Allocator;
 
 /// Seeds of each workload with replicas: five stores and three members of the placement driver. Many short runs meet
 /// more than a few long ones, and most of a run is what befalls the cluster meanwhile.

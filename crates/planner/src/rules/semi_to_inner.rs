@@ -128,9 +128,9 @@ fn leads(join: &Join, keys: &[Key], cx: &RuleContext<'_>) -> bool {
     let mut leads = false;
     join.left.for_each(&mut |node| {
         let Logical::DataSource(source) = node else { return };
-        let is_indexed = keys
-            .iter()
-            .any(|Key { left, .. }| matches!(integer_below_cast(left).unwrap_or(left), Expr::Column(key) if source.is_indexed_by(key.unique_id)));
+        let is_indexed = keys.iter().any(|Key { left, .. }| {
+            matches!(integer_below_cast(left).unwrap_or(left), Expr::Column(key) if source.is_indexed_by(key.unique_id))
+        });
         leads |= is_indexed && estimator.rows(&join.right).max(1.0) * ROWS_PER_LOOKUP < estimator.rows(node);
     });
     leads

@@ -1,4 +1,4 @@
-//! What only the text of a write tells.
+//! Properties of a write that its plan does not record.
 //!
 //! The plan of a joined UPDATE can equal that of an UPDATE of one table, and the plan of VALUES with subqueries that of
 //! INSERT ... SELECT.

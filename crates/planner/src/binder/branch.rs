@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use tidewater_expr::{ColumnRef, Expr, TableFunction};
+use tidewater_expr::{ColumnRef, Expr, FunctionCall, TableFunction};
 use tidewater_types::{TypeCode, deeper};
 
 use super::Binder;
@@ -27,12 +27,8 @@ impl Binder<'_> {
         expr: &Expr,
         first_column: u64,
     ) -> Result<(), PlanError> {
-        let expr = expr.as_call("cast_displayed").map_or(expr, |call| &call.args[0]);
-        let Expr::Function(call) = expr else { return Ok(()) };
+        let Some(call) = as_branching_call(expr) else { return Ok(()) };
         let name = call.function.name;
-        if !matches!(name, "if" | "case" | "ifnull" | "coalesce" | "and" | "or") {
-            return Ok(());
-        }
         for (position, arg) in call.args.iter().enumerate().take(GUARDED_ARGUMENTS_MAX).skip(1) {
             let mut results = column_ids(arg).split_off(&first_column);
             while let Some(result) = results.pop_last() {
@@ -54,7 +50,7 @@ impl Binder<'_> {
     }
 
     /// The condition under which a function evaluates the argument that follows `earlier`.
-    fn guard(&mut self, function: &str, earlier: &[Expr]) -> Result<Expr, PlanError> {
+    pub(super) fn guard(&mut self, function: &str, earlier: &[Expr]) -> Result<Expr, PlanError> {
         let has_conditions = matches!(function, "if" | "case");
         let mut tests = Vec::new();
         for (at, before) in earlier.iter().enumerate().step_by(1 + usize::from(has_conditions)) {
@@ -154,6 +150,12 @@ impl Binder<'_> {
         *expr = self.call("if", vec![is_taken.clone(), expr.clone(), Expr::null()])?;
         Ok(())
     }
+}
+
+/// The call of a function that evaluates only some of its arguments.
+pub(super) fn as_branching_call(expr: &Expr) -> Option<&FunctionCall> {
+    let expr = expr.as_call("cast_displayed").map_or(expr, |call| &call.args[0]);
+    ["if", "case", "ifnull", "coalesce", "and", "or"].into_iter().find_map(|name| expr.as_call(name))
 }
 
 /// The join with the subquery that has this result.

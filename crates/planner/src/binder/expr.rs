@@ -300,8 +300,8 @@ impl Binder<'_> {
     /// VALUES(column): the value that was to be inserted.
     fn bind_values(&mut self, env: &Env<'_>, name: &ast::ColumnName) -> Result<Expr, PlanError> {
         let around = self.outer.iter().rev().find_map(|block| block.new_row.clone());
-        // In a subquery, MySQL takes the name for that of the subquery's own column, if it has one.
-        let is_own = env.new_row.is_none() && env.scope.resolve(name, env.clause)?.is_some();
+        // As in MySQL, a column of the subquery hides that of the new row, and the result is then NULL.
+        let is_own = env.new_row.is_none() && !matches!(env.scope.resolve(name, env.clause), Ok(None));
         match env.new_row.or(around.as_deref()).filter(|_| !is_own) {
             Some(row) => match row.resolve(
                 &ast::ColumnName { schema: None, table: None, name: name.name.clone() },

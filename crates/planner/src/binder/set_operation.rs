@@ -240,7 +240,7 @@ enum Presence {
     Both,
 }
 
-/// An ENUM or SET stays one if all other operands are NULL. Beside any other type, even its own, it becomes text.
+/// An ENUM or SET keeps its type if all other operands are NULL. Otherwise it becomes text, even with the same type.
 fn members_beside_nulls(types: &[FieldType]) -> Option<FieldType> {
     let mut known = types.iter().filter(|own| own.code != TypeCode::Null);
     let only = known.next().filter(|own| matches!(own.code, TypeCode::Enum | TypeCode::Set))?;

@@ -12,6 +12,7 @@ use tidewater_parser::ast;
 use tidewater_plan::{JoinKind, SortItem};
 use tidewater_types::{ErrorCode, SqlError, deeper};
 
+use super::branch::as_branching_call;
 use super::dml::stored_as;
 use super::{Binder, Env};
 use crate::PlanError;
@@ -117,35 +118,18 @@ impl Binder<'_> {
         expr: &Expr,
         first_column: u64,
     ) -> Result<(), PlanError> {
-        let expr = expr.as_call("cast_displayed").map_or(expr, |call| &call.args[0]);
-        let Expr::Function(call) = expr else { return Ok(()) };
+        let Some(call) = as_branching_call(expr) else { return Ok(()) };
         let name = call.function.name;
-        if !matches!(name, "if" | "case" | "ifnull" | "coalesce" | "and" | "or") {
-            return Ok(());
-        }
-        let (mut reached, mut unguarded) = (Expr::int(1), first_column);
+        let mut unguarded = first_column;
         for (position, arg) in call.args.iter().enumerate() {
-            let mut guard = reached.clone();
-            if let Some(before) = position.checked_sub(1).map(|before| &call.args[before]) {
-                if !self.is_repeatable(before) {
-                    return Ok(());
-                }
-                let test = |name| self.call(name, vec![before.clone()]);
-                let unless = |name| self.call("not", vec![test(name)?]);
-                let also = |condition| self.call("and", vec![reached.clone(), condition]);
-                let both = |condition| also(condition).map(|guard| (guard.clone(), guard));
-                (guard, reached) = match name {
-                    "if" | "case" if position % 2 == 1 => (also(test("istrue")?)?, also(unless("istrue")?)?),
-                    "if" | "case" => (guard, reached.clone()),
-                    "ifnull" | "coalesce" => both(test("isnull")?)?,
-                    "and" => both(unless("isfalse")?)?,
-                    "or" => both(unless("istrue")?)?,
-                    _ => return Ok(()),
-                };
+            let earlier = &call.args[..position];
+            if earlier.last().is_some_and(|before| !self.is_repeatable(before)) {
+                return Ok(());
             }
             // Arguments were bound in order, so each has its own run of columns.
             let end = column_ids(arg).last().map_or(0, |last| last + 1).max(unguarded);
             if position > 0 && end > unguarded {
+                let guard = self.guard(name, earlier)?;
                 self.add_guard(plan, unguarded..end, &guard)?;
             }
             unguarded = end;

@@ -23,7 +23,7 @@ use crate::ranges::integer_below_cast;
 
 /// Building a reader and waiting for its response costs about as much as comparing 10,000 pairs.
 const RESTART_COST: f64 = 2700.0;
-/// So many restarts are worth locking fewer rows.
+/// The number of restarts that are not counted for a locking read, because an apply locks fewer rows than a join.
 const RESTARTS_FOR_LOCKS: f64 = 100.0;
 /// Each join of a chain copies the subqueries below it.
 const SUBQUERIES_MAX: usize = 8;

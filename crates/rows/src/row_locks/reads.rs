@@ -171,13 +171,11 @@ impl ReadLocks {
                 let sides = [BuildSide::Left, BuildSide::Right].into_iter();
                 joined.extend(sides.filter_map(|side| joined_scan(node, side)).map(address));
             }
-            let (table, is_point) = match node {
-                PhysicalPlan::PointGet(read) if read.lock.is_none() => (&read.table, true),
-                PhysicalPlan::BatchPointGet(read) if read.lock.is_none() => (&read.table, true),
-                PhysicalPlan::TableReader(read) => (&read.table, false),
-                PhysicalPlan::IndexReader(read) => (&read.table, false),
-                PhysicalPlan::IndexLookUp(read) => (&read.table, false),
-                _ => {
+            let (table, is_point) = match (node, table_of(node)) {
+                (PhysicalPlan::PointGet(read), _) if read.lock.is_some() => continue,
+                (PhysicalPlan::BatchPointGet(read), _) if read.lock.is_some() => continue,
+                (_, Some(table)) => (table, !plan_scans(node)),
+                (_, None) => {
                     if let PhysicalPlan::SelectLock(lock) = node {
                         let kind = LockKind::of(lock);
                         above

@@ -55,6 +55,8 @@ pub trait ScanLocker: Send + Sync {
     fn wants_only_matches(&self) -> bool {
         false
     }
+    /// If it wants only matches, this reports the scanned ranges and the fetched rows before they are filtered.
+    fn note_visited(&self, _ranges: &[Range<Key>], _rows: &[RowPlace]) {}
 }
 
 /// How many rows of a scan the operators above it take.

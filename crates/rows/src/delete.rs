@@ -62,9 +62,7 @@ impl Deleter<'_> {
         let mut rows = open_input(session, attempts, input, planned, context).await?;
         let finder = |target| ChunkRows::new(target, planned, Vec::new(), context.eval);
         let mut finders: Vec<_> = self.targets.iter().map(finder).collect();
-        if let Some(stored) = rows.stored() {
-            lock_targets(session, attempts, &self.targets, &mut finders, input, stored).await?;
-        }
+        lock_targets(session, attempts, &self.targets, &mut finders, input, &mut rows).await?;
         while let Some(chunk) = rows.next(session).await? {
             session.check_writer()?;
             for (target, finder) in finders.iter_mut().enumerate() {

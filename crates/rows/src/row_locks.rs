@@ -3,6 +3,7 @@
 mod backlog;
 mod exclusive_tables;
 mod points;
+mod probes;
 mod ranges;
 mod reads;
 mod serializable;
@@ -40,6 +41,7 @@ use backlog::Backlog;
 pub use exclusive_tables::ExclusiveTables;
 use exclusive_tables::Promotion;
 use points::PointLocks;
+pub(crate) use probes::BlockedProbes;
 pub(crate) use ranges::RangeLocking;
 use ranges::Scanned;
 pub(crate) use reads::ReadLocks;
@@ -163,6 +165,8 @@ pub struct LockList {
     locking: RangeLocking,
     /// Whether a shared locking clause leaves all locking to the readers.
     shares_by_ranges: bool,
+    /// See [`probes`].
+    is_probing: bool,
     points: PointLocks,
     point_limits: PointLimits,
     reads: ReadLocks,
@@ -183,6 +187,8 @@ struct Noted {
     results: Vec<(Key, LockKind)>,
     /// Some keys were locked while the statement was reading.
     has_pages: bool,
+    /// See [`LockList::defer_probes`].
+    deferred: Option<BlockedProbes>,
 }
 
 /// Keys to be locked before the statement goes on.
@@ -214,7 +220,29 @@ impl LockList {
         let backlog = Arc::new(Backlog::of(&open.txn));
         let (noted, point_limits) = (Mutex::default(), PointLimits::of(planned));
         let promotion = Promotion::of(&context.exclusive_tables, planned);
-        Self { noted, backlog, locking, shares_by_ranges, points, point_limits, reads, promotion, at_once }
+        Self {
+            noted,
+            backlog,
+            locking,
+            shares_by_ranges,
+            is_probing: locking == RangeLocking::Wait && probes::is_probing(open),
+            points,
+            point_limits,
+            reads,
+            promotion,
+            at_once,
+        }
+    }
+
+    /// Makes [`Self::lock_noted`] leave blocked probes to a caller that locks the matching rows itself.
+    pub(crate) fn defer_probes(&self) {
+        if self.is_probing && !self.reads.has_scans() {
+            self.noted.lock().deferred = Some(BlockedProbes::default());
+        }
+    }
+
+    pub(crate) fn take_deferred_probes(&self) -> BlockedProbes {
+        self.noted.lock().deferred.take().unwrap_or_default()
     }
 
     /// Records what the locks of a write depend on and its plan does not show. It must precede the first execution.
@@ -246,11 +274,12 @@ impl LockList {
 
     async fn lock_at(&self, open: &mut WriteTransaction, timing: Timing) -> Result<(), DmlError> {
         self.backlog.clear();
-        let Noted { mut found, mut missing, scans, mut results, has_pages } = {
+        let Noted { mut found, mut missing, scans, mut results, has_pages, deferred: _ } = {
             let noted = &mut *self.noted.lock();
             // The readers keep their scans, and go on noting in them.
             let (scans, has_pages) = (noted.scans.clone(), noted.has_pages || timing == Timing::Page);
-            std::mem::replace(noted, Noted { scans, has_pages, ..Noted::default() })
+            let deferred = noted.deferred.take();
+            std::mem::replace(noted, Noted { scans, has_pages, deferred, ..Noted::default() })
         };
         if self.locking == RangeLocking::Off {
             found.append(&mut missing);
@@ -265,11 +294,20 @@ impl LockList {
             let protected = self.locking.protect_missing(open, keys, kind).await;
             timing.tolerate(open, protected)?;
         }
+        let mut blocked = BlockedProbes::default();
+        if self.is_probing && !scans.is_empty() {
+            let probed = on_heap(|| self.probe(open, &scans, &results, timing)).await;
+            timing.tolerate(open, probed.map(|probes| blocked = probes))?;
+        }
         // See `with_target_locks`.
         while self.locking == RangeLocking::Wait
             && let Some((keys, kind)) = take_kind(&mut results)
         {
             kind.lock_existing(open, keys, timing).await?;
+        }
+        if !blocked.is_empty() {
+            let waited = on_heap(|| blocked.wait(open)).await;
+            timing.tolerate(open, waited)?;
         }
         if let [scan] = &scans[..] {
             scan.await_results(open, &results).await?;
@@ -284,6 +322,28 @@ impl LockList {
             check_conflict(&open.txn)?;
         }
         Ok(())
+    }
+
+    /// Probes what the scans have visited. Returns the probes that have to wait after `results` are locked.
+    async fn probe(
+        &self,
+        open: &mut WriteTransaction,
+        scans: &[Arc<Scanned>],
+        results: &[(Key, LockKind)],
+        timing: Timing,
+    ) -> Result<BlockedProbes, DmlError> {
+        let mut blocked = BlockedProbes::default();
+        // All are taken at once, so that none remains in memory after a conflict.
+        for probe in scans.iter().map(|scan| scan.take_probe()).collect::<Vec<_>>() {
+            blocked.try_probe(open, probe).await?;
+        }
+        if let Some(deferred) = self.noted.lock().deferred.as_mut().filter(|_| timing == Timing::End) {
+            *deferred = std::mem::take(&mut blocked);
+        }
+        if !blocked.is_empty() {
+            blocked.wait_if_free(open, &Vec::from_iter(results.iter().map(|(key, _)| key.clone()))).await?;
+        }
+        Ok(blocked)
     }
 
     /// The reader of a list of keys that is locked only as far as a limit takes rows; `None` for any other node.
@@ -330,7 +390,7 @@ impl LockList {
     #[doc(hidden)]
     pub fn locks_as_it_reads(&self, plan: &PhysicalPlan) -> bool {
         let limit = |node| {
-            self.point_limits.get(node).map(Some).or(self.reads.get(node).map(|lock| lock.wanted.rows()))
+            self.point_limits.get(node).map(Some).or(self.read_lock(node).map(|lock| lock.wanted.rows()))
         };
         drivers(plan).find_map(limit).flatten().is_some()
     }
@@ -358,6 +418,10 @@ impl LockList {
 
     fn read_lock(&self, reader: &PhysicalPlan) -> Option<ReadLock> {
         let mut lock = self.reads.get(reader)?;
+        lock.probes &= self.is_probing;
+        if !(lock.keeps_locks || lock.probes) {
+            return None;
+        }
         lock.kind = self.promotion.apply_to_reader(lock.kind, reader);
         Some(lock)
     }
@@ -428,7 +492,7 @@ pub(crate) fn with_target_locks(
         return None;
     }
     let (root, reads) = (&*planned.plan.root, ReadLocks::of(planned, open.isolation));
-    if !reads.has_scans() || drivers(root).any(|node| reads.get(node).is_some()) {
+    if !reads.has_scans() || drivers(root).any(|node| reads.keeps_locks(node)) {
         return None;
     }
     let target = |table: &WriteTable, row: &RowPositions| LockTarget {

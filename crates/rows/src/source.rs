@@ -17,7 +17,7 @@ use crate::key_set::{KEY_BYTES, collection_bytes_max};
 use crate::large_values::unused_columns;
 use crate::operators::{Hooks, Operators};
 use crate::plans::{is_independent_scan, runs_programs, skips_locked};
-use crate::row_locks::{LockAtOnce, LockList, RangeLocking};
+use crate::row_locks::{BlockedProbes, LockAtOnce, LockList, RangeLocking};
 use crate::session::{WriteContext, WriteSession};
 use crate::stored_rows::{Pass, RowFileWriter, RowsRead, StoredRows};
 use crate::transaction::WriteTransaction;
@@ -46,8 +46,8 @@ pub(crate) async fn store_rows(
 
 /// The input of INSERT, UPDATE or DELETE. It never shows the writes of the statement itself.
 pub(crate) enum WriterInput {
-    /// Read to the end before the first write.
-    Stored { rows: StoredRows, pass: Pass },
+    /// Read to the end before the first write. `blocked` is left for the step that locks the rows to change.
+    Stored { rows: StoredRows, pass: Pass, blocked: BlockedProbes },
     /// A large scan whose ranges are locked, which protects all its rows. `first` precedes the rows of `source`.
     Scanned { first: std::vec::IntoIter<Chunk>, source: Box<RowSource> },
     /// Read on demand, so that stored functions see the rows that the statement has already written.
@@ -65,15 +65,19 @@ impl WriterInput {
         if writes_between_calls(&planned.plan) {
             return Ok(Self::Called(Box::new(source)));
         }
+        let locks = Arc::clone(&source.requests.list);
+        if !matches!(&*planned.plan.root, PhysicalPlan::Insert(_)) {
+            locks.defer_probes();
+        }
         let first = source.read_first(session).await?;
         let open = session.writing()?;
         if !source.has_ended && may_stream(open, plan, planned, context) {
             // The scan has noted all its ranges, so a conflict shows before anything is computed from the rows.
-            on_heap(|| source.requests.list.lock_noted(open)).await?;
+            on_heap(|| locks.lock_noted(open)).await?;
             return Ok(Self::Scanned { first: first.into_iter(), source: Box::new(source) });
         }
         let rows = source.store(session, first).await?;
-        Ok(Self::Stored { pass: rows.pass().await?, rows })
+        Ok(Self::Stored { pass: rows.pass().await?, rows, blocked: locks.take_deferred_probes() })
     }
 
     /// All rows, if they are known in advance.

@@ -134,9 +134,7 @@ impl<'a> Updater<'a> {
             ChunkRows::new(target, planned, is_read, context.eval)
         };
         let mut finders: Vec<_> = self.targets.iter().zip(&self.node.targets).map(finder).collect();
-        if let Some(stored) = rows.stored() {
-            lock_targets(session, attempts, &self.targets, &mut finders, input, stored).await?;
-        }
+        lock_targets(session, attempts, &self.targets, &mut finders, input, &mut rows).await?;
         while let Some(chunk) = rows.next(session).await? {
             session.check_writer()?;
             self.existing = Existing::read_only();

@@ -112,6 +112,7 @@ struct Filter {
 
 impl Filter {
     async fn report(&self, mut ranges: KeyRanges, mut fetched: Vec<RowPlace>) -> Result<(), ExecError> {
+        self.locker.note_visited(&ranges, &fetched);
         match &self.plan {
             PhysicalPlan::TableReader(node) if !ranges.is_empty() => {
                 ranges.sort_unstable_by(|left, right| left.start.cmp(&right.start));

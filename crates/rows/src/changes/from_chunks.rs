@@ -9,16 +9,21 @@ use tidewater_executor::ExecError;
 use tidewater_expr::EvalContext;
 use tidewater_planner::PhysicalPlan;
 use tidewater_statement::Planned;
-use tidewater_types::{Datum, FieldType};
+use tidewater_types::{Datum, FieldType, on_heap};
 
 use super::{FoundRow, OldRow, Target, is_changing};
 use crate::contention::Attempts;
 use crate::error::DmlError;
 use crate::key_set::{KeySet, Purpose};
 use crate::plans::{Reading, input_types, notes_rows, reading};
+use crate::row_locks::BlockedProbes;
 use crate::session::WriteSession;
+use crate::source::WriterInput;
 use crate::stored_rows::StoredRows;
 use crate::transaction::WriteTransaction;
+
+/// A statement whose probe is blocked checks this many of its rows for locks.
+const CHECKED_ROWS_MAX: usize = 1024;
 
 /// Finds the rows of one target in the chunks of a statement's input.
 pub(crate) struct ChunkRows<'p> {
@@ -40,16 +45,36 @@ pub(crate) struct Fresh {
     pub(crate) full: BTreeMap<RowPlace, Vec<Datum>>,
 }
 
-/// Locks the rows that `plan` has returned, in one pass in key order and before anything is computed from them.
+/// Locks the rows that `plan` has returned, if they are known in advance: in one pass in key order, and before anything
+/// is computed from them.
 pub(crate) async fn lock_targets(
     session: &mut dyn WriteSession,
     attempts: &mut Attempts,
     targets: &[Target<'_>],
     finders: &mut [ChunkRows<'_>],
     plan: &PhysicalPlan,
-    rows: &StoredRows,
+    input: &mut WriterInput,
 ) -> Result<(), DmlError> {
-    let Some(open) = session.transaction().filter(|open| open.is_pessimistic()) else { return Ok(()) };
+    let (Some(open), WriterInput::Stored { rows, blocked, .. }) = (session.transaction(), input) else {
+        return Ok(());
+    };
+    if open.is_pessimistic() {
+        lock_rows(open, attempts, (targets, finders), plan, rows, blocked).await?;
+    }
+    if !blocked.is_empty() {
+        on_heap(|| blocked.wait(open)).await?;
+    }
+    Ok(())
+}
+
+async fn lock_rows(
+    open: &mut WriteTransaction,
+    attempts: &mut Attempts,
+    (targets, finders): (&[Target<'_>], &mut [ChunkRows<'_>]),
+    plan: &PhysicalPlan,
+    rows: &StoredRows,
+    blocked: &mut BlockedProbes,
+) -> Result<(), DmlError> {
     // Point reads have locked their rows.
     if matches!(reading(plan), Reading::Points) {
         if !attempts.tentative.is_empty() {
@@ -72,6 +97,10 @@ pub(crate) async fn lock_targets(
         {
             (keys, finder.met) = (locked, new);
         }
+    }
+    if !blocked.is_empty() {
+        let first = keys.keys().take(CHECKED_ROWS_MAX).collect::<Result<Vec<_>, _>>()?;
+        on_heap(|| blocked.wait_if_free(open, &first)).await?;
     }
     let locked = keys.lock(open, Purpose::Change).await;
     if locked.is_ok() || keys.keys().all(|key| key.is_ok_and(|key| open.txn.holds_lock(&key))) {

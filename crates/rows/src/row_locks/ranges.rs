@@ -13,6 +13,7 @@ use tidewater_txn::internal::{
 };
 
 use super::backlog::Backlog;
+use super::probes::Probe;
 use super::reads::ReadLock;
 use super::{LockKind, Timing, lock_wait};
 use crate::error::DmlError;
@@ -25,7 +26,7 @@ pub(crate) enum RangeLocking {
     /// Scans lock no ranges. A lookup locks its key whether or not it exists.
     #[default]
     Off,
-    /// READ COMMITTED: a lookup only waits for an uncommitted insert of its key, and scans lock no gaps.
+    /// READ COMMITTED: lookups and scans wait for uncommitted writes, and lock no gaps.
     Wait,
     /// Scans and lookups lock their ranges.
     Lock,
@@ -109,14 +110,23 @@ pub(super) struct Scanned {
     kind: LockKind,
     order: ScanOrder,
     locking: RangeLocking,
+    keeps_locks: bool,
     noted: Mutex<(Vec<Range<Key>>, Vec<Key>)>,
+    /// The keys to probe, if the scan does that.
+    visited: Option<Mutex<Vec<Range<Key>>>>,
     backlog: Arc<Backlog>,
 }
 
 impl Scanned {
     pub(super) fn new(lock: ReadLock, locking: RangeLocking, backlog: Arc<Backlog>) -> Self {
-        let ReadLock { node, is_index_only, kind, order, .. } = lock;
-        Self { node, is_index_only, kind, order, locking, noted: Mutex::default(), backlog }
+        let ReadLock { node, is_index_only, kind, order, keeps_locks, .. } = lock;
+        let (noted, visited) = (Mutex::default(), lock.probes.then(Mutex::default));
+        Self { node, is_index_only, kind, order, locking, keeps_locks, noted, visited, backlog }
+    }
+
+    pub(super) fn take_probe(&self) -> Probe {
+        let ranges = self.visited.as_ref().map(|visited| std::mem::take(&mut *visited.lock()));
+        Probe { ranges: ranges.unwrap_or_default(), wait: self.kind.wait }
     }
 
     /// Locks the ranges before the rows that their entries lead to, so that two scans of one range cannot deadlock.
@@ -161,18 +171,35 @@ impl Scanned {
 
 impl ScanLocker for Scanned {
     fn note_ranges(&self, ranges: &[Range<Key>]) {
+        if !self.keeps_locks {
+            return self.note_visited(ranges, &[]);
+        }
         self.noted.lock().0.extend_from_slice(ranges);
         self.backlog.add(ranges.len());
     }
 
     fn note_rows(&self, rows: &[RowPlace]) {
-        if self.kind.wait != LockWait::SkipLocked {
-            self.noted.lock().1.extend(rows.iter().map(|row| physical_key::row_key(row.table, &row.handle)));
+        if !self.keeps_locks {
+            self.note_visited(&[], rows);
+        } else if self.kind.wait != LockWait::SkipLocked {
+            self.noted.lock().1.extend(rows.iter().map(row_key));
             self.backlog.add(rows.len());
         }
     }
 
     fn wants_only_matches(&self) -> bool {
-        self.locking == RangeLocking::Wait
+        self.keeps_locks && self.locking == RangeLocking::Wait
     }
+
+    fn note_visited(&self, ranges: &[Range<Key>], rows: &[RowPlace]) {
+        if let Some(visited) = &self.visited {
+            let fetched = rows.iter().map(row_key).map(|key| key.clone()..key.next());
+            visited.lock().extend(ranges.iter().cloned().chain(fetched));
+            self.backlog.add(ranges.len() + rows.len());
+        }
+    }
+}
+
+fn row_key(row: &RowPlace) -> Key {
+    physical_key::row_key(row.table, &row.handle)
 }

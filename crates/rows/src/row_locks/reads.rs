@@ -7,8 +7,9 @@
 //! | any other table of a write, or of a SERIALIZABLE query | shared |
 //! | any other table of a query | nothing |
 //!
-//! At READ COMMITTED, only the other tables of [some writes](shares_rows) are listed here. Their scans lock the rows
-//! that pass their filters, and the conditions of the nearest join.
+//! At READ COMMITTED, only the reads of the other tables of [some writes](shares_rows) keep locks. Their scans lock the
+//! rows that pass their filters, and the conditions of the nearest join. The scans of named and changed tables only
+//! [probe](super::probes), and their statement locks the matching rows.
 
 use std::sync::{Arc, OnceLock};
 
@@ -41,6 +42,10 @@ pub(super) struct ReadLock {
     pub(super) is_index_only: bool,
     /// The other input of a join reports what it locks, in place of its own reader.
     pub(super) is_joined: bool,
+    /// False for a scan that only probes.
+    pub(super) keeps_locks: bool,
+    /// At READ COMMITTED, it waits for the uncommitted writes that it passes.
+    pub(super) probes: bool,
     /// It locks single rows too, which an optimistic statement cannot do.
     locks_rows: bool,
     is_point: bool,
@@ -134,8 +139,13 @@ impl ReadLocks {
         self.0.iter().flat_map(|reads| reads.iter()).any(|read| read.locks_rows)
     }
 
+    /// Whether any scan keeps locks.
     pub(super) fn has_scans(&self) -> bool {
-        self.0.iter().flat_map(|reads| reads.iter()).any(|read| !read.is_point)
+        self.0.iter().flat_map(|reads| reads.iter()).any(|read| read.keeps_locks && !read.is_point)
+    }
+
+    pub(super) fn keeps_locks(&self, node: &PhysicalPlan) -> bool {
+        self.get(node).is_some_and(|read| read.keeps_locks)
     }
 
     pub(super) fn has_joined(&self) -> bool {
@@ -149,14 +159,13 @@ impl ReadLocks {
 
     pub(super) fn any_within(&self, plan: &PhysicalPlan) -> bool {
         let is_locked_below = || plan.children().into_iter().any(|child| deeper(|| self.any_within(child)));
-        self.0.is_some() && (self.get(plan).is_some() || is_locked_below())
+        self.0.is_some() && (self.keeps_locks(plan) || is_locked_below())
     }
 
     fn find(root: &PhysicalPlan, isolation: Isolation, shares_others: bool) -> Self {
         let only_matches = isolation == Isolation::ReadCommitted;
-        if only_matches && !shares_others {
-            return Self(None);
-        }
+        // InnoDB's semi-consistent read: an UPDATE of one table skips a locked row unless its committed version matches.
+        let is_semi_consistent = matches!(root, PhysicalPlan::Update(_)) && !shares_others;
         let changed: Vec<&TableSource> = match root {
             PhysicalPlan::Update(node) => node.targets.iter().map(|own| &own.table.source).collect(),
             PhysicalPlan::Delete(node) => node.targets.iter().map(|own| &own.table.source).collect(),
@@ -188,16 +197,23 @@ impl ReadLocks {
                     continue;
                 }
             };
-            let named = above.targets.iter().rfind(|own| own.covers(table)).map(|own| own.kind);
-            if only_matches && named.is_some() {
+            let named = above.targets.iter().rfind(|own| own.covers(table));
+            let kind = named.map(|own| own.kind).or(implied);
+            let probes = only_matches
+                && !is_point
+                && !(is_semi_consistent && matches!(node, PhysicalPlan::TableReader(_)))
+                && kind.is_some_and(|kind| kind.wait != LockWait::SkipLocked)
+                && (shares_others || named.is_some_and(|own| is_same_reference(own.table, table)));
+            let keeps_locks = !(only_matches && named.is_some());
+            if !(keeps_locks || probes) {
                 continue;
             }
-            let kind = named.or(implied);
             // The locking clause itself locks the rows that it does not skip.
             let kind = kind.filter(|kind| {
                 !(table.info.id.is_temporary() || (is_point && kind.wait == LockWait::SkipLocked))
             });
-            let locks_rows = only_matches || is_point || matches!(node, PhysicalPlan::IndexLookUp(_));
+            let locks_rows =
+                keeps_locks && (only_matches || is_point || matches!(node, PhysicalPlan::IndexLookUp(_)));
             reads.extend(kind.map(|kind| ReadLock {
                 node: address(node),
                 kind,
@@ -209,12 +225,14 @@ impl ReadLocks {
                 is_covered: is_covered(node),
                 is_index_only: matches!(node, PhysicalPlan::IndexReader(_)),
                 is_joined: joined.contains(&address(node)),
+                keeps_locks,
+                probes,
                 locks_rows,
                 is_point,
             }));
         }
         reads.sort_by_key(|read| read.node);
-        Self(Some(reads.into()))
+        Self((!reads.is_empty()).then(|| reads.into()))
     }
 }
 

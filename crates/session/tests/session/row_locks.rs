@@ -69,6 +69,11 @@ async fn joins_and_limits_lock_no_more_than_in_mysql() {
     play_all(include_str!("lock_bounds.txt")).await;
 }
 
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn scans_at_read_committed_wait_as_in_mysql() {
+    play_all(include_str!("committed_scans.txt")).await;
+}
+
 async fn play_all(file: &'static str) {
     let (setup, cases) = file.split_once("\n\n").expect("a setup");
     for regions in [Regions::One, Regions::Many, Regions::Alone] {

@@ -83,7 +83,7 @@ pub(crate) use query::{Bound, limit_value};
 pub(crate) use scope::{Scope, ScopeColumn};
 pub use updatable_view::{has_outer_join, is_updatable};
 pub use view::defining_client_charset;
-pub(crate) use view_check::BoundViewCheck;
+pub(crate) use view_check::{BoundViewCheck, ViewTest};
 
 /// Subqueries and views may nest this deep; MySQL allows 63 levels.
 const DEPTH_MAX: usize = 128;
@@ -149,8 +149,8 @@ pub(crate) struct Binder<'a> {
     subquery_reads: Option<Vec<written::SubqueryRead>>,
     /// The FROM clause of the query block that was completed last, unless that block is grouped.
     last_ungrouped_scope: Option<Rc<Scope>>,
-    /// The query that checks a row for WITH CHECK OPTION is being bound.
-    checks_view: bool,
+    /// Set while the query that tests a row against a view is bound.
+    view_test: Option<ViewTest>,
     /// An expression from a table definition is being bound.
     in_stored_expr: bool,
     /// The column of the last call of a stored function; 0 before the first.
@@ -237,7 +237,7 @@ impl<'a> Binder<'a> {
             pending_reads: Vec::new(),
             subquery_reads: None,
             last_ungrouped_scope: None,
-            checks_view: false,
+            view_test: None,
             in_stored_expr: false,
             newest_call: 0,
             grouped_calls: Vec::new(),

@@ -117,7 +117,7 @@ pub mod internal {
     pub use crate::materialized::{
         ADDED_ROWS, Groups, REMOVED_ROWS, VIEW_OVERHEAD, ViewPlan, plan_from_view, readable_views,
     };
-    pub use crate::plan::plan_with_origins;
+    pub use crate::plan::{plan_with_origins, view_filter};
     pub use crate::stored_view::view_output;
 }
 

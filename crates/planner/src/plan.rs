@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tidewater_codec::TableId;
 use tidewater_expr::internal::record;
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_parser::ast;
@@ -11,7 +12,8 @@ use tidewater_types::deeper;
 
 use crate::binder::origins::ColumnOrigins;
 use crate::binder::{
-    Binder, Bound, BoundDml, BoundSource, BoundViewCheck, DmlKind, WriteTarget, keep_selected_digits,
+    Binder, Bound, BoundDml, BoundSource, BoundViewCheck, DmlKind, ViewTest, WriteTarget,
+    keep_selected_digits,
 };
 use crate::budget::Budget;
 use crate::logical::Logical;
@@ -63,16 +65,29 @@ pub struct ViewCheck {
 /// Plans the query that one of the [`WriteTable::view_checks`] stands for. Returns `None` for a plain condition.
 pub fn view_check(condition: &Expr, cx: &PlanContext<'_>) -> Result<Option<ViewCheck>, PlanError> {
     let Expr::Correlated { unique_id, slot, .. } = condition else { return Ok(None) };
+    view_test(TableId(unique_id.cast_signed()), *slot, ViewTest::CheckOption, cx).map(Some)
+}
+
+/// Plans the query that tells whether a view of one table shows a row of that table.
+pub fn view_filter(view: TableId, cx: &PlanContext<'_>) -> Result<ViewCheck, PlanError> {
+    view_test(view, 0, ViewTest::AllFilters, cx)
+}
+
+fn view_test(
+    view: TableId,
+    position: usize,
+    test: ViewTest,
+    cx: &PlanContext<'_>,
+) -> Result<ViewCheck, PlanError> {
     let binder = &mut Binder::new(cx);
     let mut row = 0;
     let plan = recorded(binder, |binder| {
-        let BoundViewCheck { working_table, query } =
-            binder.bind_view_check(tidewater_codec::TableId(unique_id.cast_signed()), *slot)?;
+        let BoundViewCheck { working_table, query } = binder.bind_view_check(view, position, test)?;
         row = working_table;
         let root = plan_query(binder, query, Vec::new())?;
         Ok(finish(binder, root, Vec::new()))
     })?;
-    Ok(Some(ViewCheck { row, plan }))
+    Ok(ViewCheck { row, plan })
 }
 
 pub(crate) fn plan_with(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Plan, PlanError> {

@@ -21,7 +21,7 @@ use tidewater_txn::internal::ReadAhead;
 use tidewater_types::internal::variable_bytes;
 use tidewater_types::{Datum, ErrorCode, FieldType, on_heap};
 
-pub use self::load::{LoadStage, continue_at_line};
+pub use self::load::{LoadStage, continue_at_line, load_target};
 use self::numbering::{Numbering, assign_generated};
 use self::reservation::Demand;
 use self::subqueries::Subqueries;
@@ -36,7 +36,7 @@ use crate::row::is_same_row;
 use crate::session::{WriteContext, WriteSession};
 use crate::source::WriterInput;
 use crate::transaction::WriteTransaction;
-use crate::view_checks::ViewChecks;
+use crate::view_checks::{ReplacedView, ViewChecks};
 use crate::writer::{Change, RowWriter};
 use crate::written_as::has_values;
 
@@ -51,6 +51,7 @@ pub struct InsertTarget {
     maker: RowMaker,
     writer: RowWriter,
     view_checks: ViewChecks,
+    replaced_view: Option<ReplacedView>,
     numbering: Numbering,
     /// Whether an existing row has the AUTO_INCREMENT value of the row that is being written.
     is_value_taken: bool,
@@ -114,6 +115,9 @@ pub(crate) async fn insert(
         OnDuplicate::Fail
     };
     let mut target = InsertTarget::new(session, &node.table, Some(planned), context, mode)?;
+    if node.replace {
+        target.replaced_view = ReplacedView::of(session, &node.table, &planned.plan, Some(planned), context)?;
+    }
     match &node.source {
         InsertSource::Values(rows) => {
             target.expect(Demand::Rows(rows.len() as u64));
@@ -169,6 +173,7 @@ impl InsertTarget {
             maker,
             writer: RowWriter::new(session, context.eval, planned, [info.id]),
             view_checks: ViewChecks::new(session, table, &[], planned, context)?,
+            replaced_view: None,
             numbering,
             is_value_taken: false,
             row_ids,
@@ -602,6 +607,9 @@ impl InsertTarget {
             OnDuplicate::Replace => {
                 let mut conflict = Some(conflict);
                 while let Some(old) = conflict {
+                    if let Some(view) = &mut self.replaced_view {
+                        on_heap(|| view.check(session, &old.row)).await?;
+                    }
                     if is_same_row(&old.row, row) && !self.writer.has_side_effects(&self.layout.info) {
                         // By its last key MySQL updates a row, which changes nothing; by others it deletes and inserts
                         // it.

@@ -79,7 +79,7 @@ pub use written_rows::WrittenRows;
 pub mod internal {
     pub use crate::execute::store_locking;
     pub use crate::foreign_keys::lock_parents;
-    pub use crate::insert::{LoadStage, continue_at_line};
+    pub use crate::insert::{LoadStage, continue_at_line, load_target};
     pub use crate::row_locks::ExclusiveTables;
     pub use crate::stored_rows::{RowFile, StoredRows};
 }

@@ -14,7 +14,7 @@ use tidewater_sysvars::SessionVariables;
 use tidewater_table::{AutoId, AutoIdKind};
 use tidewater_txn::Snapshot;
 use tidewater_types::internal::{Shortcut, Shortcuts};
-use tidewater_types::{Datum, FieldType, SqlError};
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 
 use crate::calls::{Call, Host};
 use crate::error::DmlError;
@@ -62,6 +62,11 @@ pub trait WriteSession: Send + Sync + 'static {
         condition: &Expr,
         context: &WriteContext<'_>,
     ) -> Result<Option<(Planned, u64)>, SqlError>;
+    /// Like [`Self::plan_view_check`], for all conditions of a view of one table.
+    #[doc(hidden)]
+    fn plan_view_filter(&self, _view: TableId, _: &WriteContext<'_>) -> Result<(Planned, u64), SqlError> {
+        Err(SqlError::with(ErrorCode::NotSupportedYet, &[&"REPLACE into a view"]))
+    }
     /// Runs the triggers of a moment such as `BEFORE INSERT`, at which one of the rows may be empty. Returns the
     /// columns of `new` that they changed.
     fn run_triggers<'a>(

@@ -22,7 +22,7 @@ impl Binder<'_> {
     pub(super) fn effective_locks<'q>(&self, written: &'q [ast::Locking]) -> &'q [ast::Locking] {
         let vars = &self.cx.vars;
         match written {
-            _ if self.writing && self.checks_view => &[],
+            _ if self.writing && self.view_test.is_some() => &[],
             [] if vars.share_reads && !vars.ignore_locks && !self.writing => &SHARE,
             written => written,
         }

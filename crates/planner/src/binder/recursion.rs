@@ -127,8 +127,10 @@ impl Binder<'_> {
         others: &[ast::SetOperand],
         steps: &[ast::SetOperand],
     ) -> Result<Bound, PlanError> {
-        let first = self.bind_body(&set.first)?;
-        let first = self.bind_unions(first, others)?;
+        let first = match others {
+            [] => self.bind_body(&set.first)?,
+            _ => self.bind_chain(&set.first, others)?,
+        };
         self.bind_steps(common, first, steps)
     }
 

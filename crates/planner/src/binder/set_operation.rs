@@ -1,50 +1,110 @@
 //! UNION, EXCEPT, INTERSECT.
 
-use tidewater_expr::internal::merged_type;
-use tidewater_expr::{AggregateCall, AggregateFunction, Expr, TableFunction};
-use tidewater_parser::ast;
-use tidewater_types::{Datum, FieldType, TypeCode, TypeFlags};
+use std::vec;
 
+use tidewater_expr::internal::merged_type;
+use tidewater_expr::{AggregateCall, AggregateFunction, ColumnRef, Expr, TableFunction};
+use tidewater_parser::ast;
+use tidewater_types::{Datum, FieldType, TypeCode, TypeFlags, deeper};
+
+use super::query::without_parentheses;
 use super::{Binder, Bound, ScopeColumn};
 use crate::PlanError;
-use crate::equality::in_form_of;
+use crate::equality::{in_form_of, is_same_form};
 use crate::logical::{Aggregation, Generate, Logical};
+use crate::optimizer::internal;
 
 impl Binder<'_> {
     pub(super) fn bind_set_operation(&mut self, set: &ast::SetOperation) -> Result<Bound, PlanError> {
-        set.rest.iter().try_for_each(|operand| self.check_inner_options(&operand.body))?;
-        let mut left = self.bind_operand(&set.first)?;
-        let mut rest = set.rest.as_slice();
-        while let [operand, others @ ..] = rest {
-            if operand.operator == ast::SetOperator::Union {
-                let count = rest.iter().take_while(|next| next.operator == ast::SetOperator::Union).count();
-                left = self.bind_unions(left, &rest[..count])?;
-                rest = &rest[count..];
+        self.bind_chain(&set.first, &set.rest)
+    }
+
+    /// As in MySQL, each query block is converted directly to the types of the result, not to those of each step.
+    pub(super) fn bind_chain(
+        &mut self,
+        first: &ast::QueryBody,
+        rest: &[ast::SetOperand],
+    ) -> Result<Bound, PlanError> {
+        let mut blocks = Vec::new();
+        let has_nested = self.bind_blocks(first, rest, &mut blocks)?;
+        let is_union = |operand: &ast::SetOperand| operand.operator == ast::SetOperator::Union;
+        let is_one_union = rest.iter().all(is_union) && [0, rest.len()].contains(&distinct_operands(rest));
+        if has_nested || (rest.len() > 1 && !is_one_union) {
+            let types = self.common_types(&blocks)?;
+            blocks = blocks.into_iter().map(|block| self.converted(block, &types)).collect();
+        }
+        self.combine(first, rest, &mut blocks.into_iter())
+    }
+
+    /// Binds the operands of a chain, and those of the chains nested in it. Returns whether there are such chains.
+    fn bind_blocks(
+        &mut self,
+        first: &ast::QueryBody,
+        rest: &[ast::SetOperand],
+        blocks: &mut Vec<Bound>,
+    ) -> Result<bool, PlanError> {
+        rest.iter().try_for_each(|operand| self.check_inner_options(&operand.body))?;
+        let mut has_nested = false;
+        for body in std::iter::once(first).chain(rest.iter().map(|operand| &operand.body)) {
+            match without_parentheses(body) {
+                ast::QueryBody::SetOperation(set) => {
+                    has_nested = true;
+                    deeper(|| self.bind_blocks(&set.first, &set.rest, blocks))?;
+                }
+                _ => blocks.push(self.bind_operand(body)?),
+            }
+        }
+        Ok(has_nested)
+    }
+
+    /// Applies the operators of a chain to the result of [`Self::bind_blocks`].
+    fn combine(
+        &mut self,
+        first: &ast::QueryBody,
+        rest: &[ast::SetOperand],
+        blocks: &mut vec::IntoIter<Bound>,
+    ) -> Result<Bound, PlanError> {
+        let mut left = self.combined(first, blocks)?;
+        let is_union = |operand: &ast::SetOperand| operand.operator == ast::SetOperator::Union;
+        for operands in rest.chunk_by(|one, next| is_union(one) && is_union(next)) {
+            let operand = &operands[0];
+            if is_union(operand) {
+                left = self.unite(left, operands, blocks)?;
                 continue;
             }
-            let right = self.bind_operand(&operand.body)?;
-            if operand.all {
-                left = self.by_count(left, right, operand.operator)?;
-                rest = others;
-                continue;
-            }
-            let wanted = match operand.operator {
-                ast::SetOperator::Intersect => Presence::Both,
-                _ => Presence::LeftOnly,
+            let right = self.combined(&operand.body, blocks)?;
+            left = match operand.operator {
+                operator if operand.all => self.by_count(left, right, operator)?,
+                ast::SetOperator::Intersect => self.by_presence(left, right, Presence::Both)?,
+                _ => self.by_presence(left, right, Presence::LeftOnly)?,
             };
-            left = self.by_presence(left, right, wanted)?;
-            rest = others;
         }
         Ok(left)
     }
 
+    fn combined(
+        &mut self,
+        body: &ast::QueryBody,
+        blocks: &mut vec::IntoIter<Bound>,
+    ) -> Result<Bound, PlanError> {
+        match without_parentheses(body) {
+            ast::QueryBody::SetOperation(set) => deeper(|| self.combine(&set.first, &set.rest, blocks)),
+            _ => blocks.next().ok_or_else(|| internal("a set operation lacks an operand")),
+        }
+    }
+
     /// A chain of unions as one, or as two: a DISTINCT union makes all rows before it distinct, so only the
     /// last one counts.
-    pub(super) fn bind_unions(&mut self, first: Bound, rest: &[ast::SetOperand]) -> Result<Bound, PlanError> {
-        let distinct = rest.iter().rposition(|operand| !operand.all).map_or(0, |last| last + 1);
+    fn unite(
+        &mut self,
+        first: Bound,
+        rest: &[ast::SetOperand],
+        blocks: &mut vec::IntoIter<Bound>,
+    ) -> Result<Bound, PlanError> {
+        let distinct = distinct_operands(rest);
         let mut operands = vec![first];
         for (position, operand) in rest.iter().enumerate() {
-            operands.push(self.bind_operand(&operand.body)?);
+            operands.push(self.combined(&operand.body, blocks)?);
             if position + 1 == distinct {
                 let union = self.union_all(std::mem::take(&mut operands))?;
                 operands.push(self.distinct(union));
@@ -53,22 +113,59 @@ impl Binder<'_> {
         self.union_all(operands)
     }
 
+    /// A block whose values have the form of these types. A bare NULL fits any.
+    fn converted(&mut self, block: Bound, types: &[FieldType]) -> Bound {
+        let fits = |own: &FieldType, to: &FieldType| own.code == TypeCode::Null || is_same_form(own, to);
+        if block.columns.iter().zip(types).all(|(own, to)| fits(&own.column.field_type, to)) {
+            return block;
+        }
+        let (mut exprs, mut columns) = (Vec::new(), Vec::new());
+        for (own, to) in block.columns.into_iter().zip(types) {
+            let expr = match fits(&own.column.field_type, to) {
+                true => Expr::Column(own.column),
+                false => self.column_as(own.column, to),
+            };
+            let column = self.computed_column(expr.field_type());
+            self.computed.note_claims(&column, std::slice::from_ref(&expr));
+            columns.push(ScopeColumn::computed(column, own.name));
+            exprs.push(expr);
+        }
+        let schema = columns.iter().map(|own| own.column.clone()).collect();
+        Bound { plan: Logical::Projection { child: Box::new(block.plan), exprs, schema }, columns }
+    }
+
     /// The rows of all operands, brought to common types. Names are the first one's.
     pub(super) fn union_all(&mut self, mut operands: Vec<Bound>) -> Result<Bound, PlanError> {
         if operands.len() == 1 {
             return Ok(operands.remove(0));
         }
+        let types = self.common_types(&operands)?;
+        let columns: Vec<ScopeColumn> = operands[0]
+            .columns
+            .iter()
+            .zip(&types)
+            .map(|(first, field_type)| {
+                ScopeColumn::computed(self.computed_column(field_type.clone()), first.name.clone())
+            })
+            .collect();
+        for (position, own) in columns.iter().enumerate() {
+            self.computed.note_length(&own.column);
+            self.computed.note_claims(&own.column, &sources(&operands, position));
+        }
+        let children = operands.into_iter().map(|operand| self.operand(operand, &types)).collect();
+        let schema = columns.iter().map(|column| column.column.clone()).collect();
+        Ok(Bound { plan: Logical::Union { children, schema }, columns })
+    }
+
+    fn common_types(&self, operands: &[Bound]) -> Result<Vec<FieldType>, PlanError> {
         let width = operands[0].columns.len();
         if operands.iter().any(|operand| operand.columns.len() != width) {
             return Err(PlanError::SetColumnCounts);
         }
-        let sources = |position: usize| -> Vec<Expr> {
-            operands.iter().map(|operand| Expr::Column(operand.columns[position].column.clone())).collect()
-        };
-        let types: Vec<FieldType> = (0..width)
+        (0..width)
             .map(|position| {
                 let each: Vec<_> =
-                    sources(position).iter().map(|own| self.computed.value_type(own)).collect();
+                    sources(operands, position).iter().map(|own| self.computed.value_type(own)).collect();
                 if let Some(members) = members_beside_nulls(&each) {
                     return Ok(members);
                 }
@@ -95,22 +192,7 @@ impl Binder<'_> {
                     Ok((collation, _)) => Ok(common.with_collation(collation)),
                 }
             })
-            .collect::<Result<_, _>>()?;
-        let columns: Vec<ScopeColumn> = operands[0]
-            .columns
-            .iter()
-            .zip(&types)
-            .map(|(first, field_type)| {
-                ScopeColumn::computed(self.computed_column(field_type.clone()), first.name.clone())
-            })
-            .collect();
-        for (position, own) in columns.iter().enumerate() {
-            self.computed.note_length(&own.column);
-            self.computed.note_claims(&own.column, &sources(position));
-        }
-        let children = operands.into_iter().map(|operand| self.operand(operand, &types)).collect();
-        let schema = columns.iter().map(|column| column.column.clone()).collect();
-        Ok(Bound { plan: Logical::Union { children, schema }, columns })
+            .collect()
     }
 
     /// An operand with exactly its output columns, in the form of these types. Rules may therefore evaluate an
@@ -119,15 +201,18 @@ impl Binder<'_> {
         let mut schema = Vec::new();
         let mut exprs = Vec::new();
         for (column, field_type) in operand.columns.into_iter().zip(types) {
-            // A number loses its padding before it becomes text.
-            let is_padded = column.column.field_type.flags.contains(TypeFlags::ZEROFILL);
-            let expr = Expr::Column(column.column);
-            let expr = if is_padded && field_type.is_string() { self.passed_on(expr) } else { expr };
-            let expr = in_form_of(expr, field_type);
+            let expr = self.column_as(column.column, field_type);
             schema.push(self.computed_column(expr.field_type()));
             exprs.push(expr);
         }
         Logical::Projection { child: Box::new(operand.plan), exprs, schema }
+    }
+
+    fn column_as(&mut self, column: ColumnRef, to: &FieldType) -> Expr {
+        // A number loses its padding before it becomes text.
+        let is_padded = column.field_type.flags.contains(TypeFlags::ZEROFILL);
+        let expr = Expr::Column(column);
+        in_form_of(if is_padded && to.is_string() { self.passed_on(expr) } else { expr }, to)
     }
 
     /// Each different row once.
@@ -160,7 +245,7 @@ impl Binder<'_> {
         };
         let least = extreme(self, AggregateFunction::Min)?;
         let greatest = extreme(self, AggregateFunction::Max)?;
-        let is = |binder: &Self, column: &tidewater_expr::ColumnRef, value| {
+        let is = |binder: &Self, column: &ColumnRef, value| {
             binder.call("eq", vec![Expr::Column(column.clone()), Expr::int(value)])
         };
         let conditions = vec![
@@ -240,6 +325,15 @@ enum Presence {
     Both,
 }
 
+/// The number of further operands of a chain of unions whose rows become distinct.
+fn distinct_operands(rest: &[ast::SetOperand]) -> usize {
+    rest.iter().rposition(|operand| !operand.all).map_or(0, |last| last + 1)
+}
+
+fn sources(operands: &[Bound], position: usize) -> Vec<Expr> {
+    operands.iter().map(|operand| Expr::Column(operand.columns[position].column.clone())).collect()
+}
+
 /// An ENUM or SET keeps its type if all other operands are NULL. Otherwise it becomes text, even with the same type.
 fn members_beside_nulls(types: &[FieldType]) -> Option<FieldType> {
     let mut known = types.iter().filter(|own| own.code != TypeCode::Null);
@@ -249,7 +343,7 @@ fn members_beside_nulls(types: &[FieldType]) -> Option<FieldType> {
 }
 
 /// The expression of a select list that a column shows: a literal claims its collation less than a column does.
-fn shown_by(mut plan: &Logical, column: &tidewater_expr::ColumnRef) -> Expr {
+fn shown_by(mut plan: &Logical, column: &ColumnRef) -> Expr {
     let mut id = column.unique_id;
     loop {
         let position = plan.schema().iter().position(|own| own.unique_id == id);
@@ -264,9 +358,8 @@ fn shown_by(mut plan: &Logical, column: &tidewater_expr::ColumnRef) -> Expr {
             (Logical::Sort { child, .. } | Logical::Limit { child, .. }, _) => child,
             (Logical::Aggregation(agg), _) => &agg.child,
             (Logical::Union { children, .. }, Some(position)) => {
-                let claims = children
-                    .iter()
-                    .map(|child| tidewater_types::deeper(|| shown_by(child, &child.schema()[position])));
+                let claims =
+                    children.iter().map(|child| deeper(|| shown_by(child, &child.schema()[position])));
                 return claims
                     .min_by_key(|claim| tidewater_expr::collate::of(claim).1)
                     .unwrap_or_else(Expr::null);

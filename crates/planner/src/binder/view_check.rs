@@ -29,6 +29,13 @@ pub(super) struct CheckOption {
     needs_query: bool,
 }
 
+/// Which conditions of a view, and of the views below it, a row is tested against.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ViewTest {
+    CheckOption,
+    AllFilters,
+}
+
 /// A query that returns a row if the row of a working table is visible in a view.
 pub(crate) struct BoundViewCheck {
     pub(crate) working_table: u64,
@@ -100,12 +107,13 @@ impl Binder<'_> {
         &mut self,
         view: TableId,
         position: usize,
+        test: ViewTest,
     ) -> Result<BoundViewCheck, PlanError> {
         let missing = || internal("the view of a CHECK OPTION has changed");
         let (database, info) = self.cx.info_schema.located_table(view).ok_or_else(missing)?;
         let name =
             ast::ObjectName { schema: Some(database.as_str().into()), name: info.name.as_str().into() };
-        self.checks_view = true;
+        self.view_test = Some(test);
         let (mut env, notes) = self.bind_written_table(&name)?;
         let handle = notes.get(position).ok_or_else(missing)?.handle[0];
         let found = self.computed_column(FieldType::int());
@@ -137,7 +145,7 @@ impl Binder<'_> {
         let mut query = Cow::Borrowed(query);
         let mut above =
             self.views.iter().filter_map(|id| self.cx.info_schema.table_by_id(*id)?.view.as_ref());
-        if self.checks_view
+        if self.view_test == Some(ViewTest::CheckOption)
             && view.check_kind().is_none()
             && !above.any(|view| view.check_cascades())
             && let ast::QueryBody::Select(select) = &mut query.to_mut().body

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tidewater_parser::ast::LoadConflict;
-use tidewater_planner::WriteTable;
+use tidewater_planner::{Plan, WriteTable};
 use tidewater_txn::TxnError;
 use tidewater_txn::internal::{defer_intentions, intend_deferred};
 use tidewater_types::{Datum, FieldType, on_heap};
@@ -14,10 +14,22 @@ use crate::counts::Counts;
 use crate::error::DmlError;
 use crate::session::{WriteContext, WriteSession};
 use crate::transaction::{UndoPoint, WriteTransaction};
+use crate::view_checks::ReplacedView;
 
 /// Makes errors and warnings about the next row name this line of the file, counted from 1.
 pub fn continue_at_line(target: &mut InsertTarget, line: u64) {
     target.next_row = line - 1;
+}
+
+/// Like [`InsertTarget::for_load`], for the table of `plan`, which may be reached through a view.
+pub fn load_target(
+    session: &mut dyn WriteSession,
+    (plan, table): (&Plan, &WriteTable),
+    context: &WriteContext<'_>,
+    conflict: LoadConflict,
+) -> Result<InsertTarget, DmlError> {
+    let replaced_view = ReplacedView::of(session, table, plan, None, context)?;
+    Ok(InsertTarget { replaced_view, ..InsertTarget::for_load(session, table, context, conflict)? })
 }
 
 /// The writes of all batches of one statement. Like an `INSERT ... SELECT`, it announces those that have no lock of

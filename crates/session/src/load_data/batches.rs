@@ -10,8 +10,8 @@ use std::sync::Arc;
 use tidewater_expr::internal::SavedLocks;
 use tidewater_parser::ast::LoadConflict;
 use tidewater_planner::{InsertSource, PhysicalPlan};
-use tidewater_rows::internal::continue_at_line;
-use tidewater_rows::{Counts, DmlError, InsertTarget, RowChanges, reaches_other_rows, read_rows};
+use tidewater_rows::internal::{continue_at_line, load_target};
+use tidewater_rows::{Counts, DmlError, RowChanges, reaches_other_rows, read_rows};
 use tidewater_txn::{Remedy, TxnError};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, on_heap};
 use tokio::task::JoinHandle;
@@ -265,7 +265,7 @@ impl Loader {
             }
         }
         let conflict = if self.presumes_new_keys() { LoadConflict::Error } else { self.on_duplicate };
-        let mut target = InsertTarget::for_load(session, &node.table, &write, conflict)?;
+        let mut target = load_target(session, (&planned.plan, &node.table), &write, conflict)?;
         // Triggers read the variables of their line, and SET reads what they have done for earlier lines.
         let is_line_by_line = !self.mapping.plain && !node.table.source.info.triggers.is_empty();
         let (mut rows, mut counts) = (Vec::with_capacity(batch.rows.len()), Counts::default());
@@ -299,7 +299,7 @@ impl Loader {
             if is_line_by_line && index + 1 < batch.rows.len() {
                 let written = on_heap(|| target.load(session, std::mem::take(&mut rows))).await;
                 counts = followed_by(counts, &session.check_definitions(&planned).and(written)?);
-                target = InsertTarget::for_load(session, &node.table, &write, conflict)?;
+                target = load_target(session, (&planned.plan, &node.table), &write, conflict)?;
             }
         }
         let result = target.load(session, rows).await.map(|last| followed_by(counts, &last));

@@ -129,6 +129,18 @@ impl WriteSession for Session {
             .map(|query| (Planned::new(query.plan, schema), query.row)))
     }
 
+    fn plan_view_filter(
+        &self,
+        view: TableId,
+        context: &WriteContext<'_>,
+    ) -> Result<(Planned, u64), SqlError> {
+        let schema = self.transaction.schema(&self.env);
+        let input = PlanInput::new(self, context.eval, context.param_types);
+        let query = input.with_context(&schema, |cx| planner::internal::view_filter(view, &cx));
+        let query = query.map_err(|error| from_plan(&error))?;
+        Ok((Planned::new(query.plan, schema), query.row))
+    }
+
     fn run_triggers<'a>(
         &'a mut self,
         table: &'a TableInfo,

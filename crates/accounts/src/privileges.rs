@@ -371,11 +371,12 @@ impl Privileges {
             || !self.under(&self.accounts.tables, &[database]).is_empty()
     }
 
-    /// Whether any privilege is held on a table or on one of its columns.
+    /// Whether any table privilege is held on a table or on one of its columns.
     pub fn sees_table(&self, database: &str, table: &str) -> bool {
         self.is_public(&[database, table])
             || self.is_unlimited()
-            || !(self.on_table(database, table) | self.on_columns(&[database, table])).is_empty()
+            || (self.on_table(database, table) | self.on_columns(&[database, table]))
+                .intersects(Rights::TABLE)
     }
 
     /// Whether a table can be read without a grant.

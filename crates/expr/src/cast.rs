@@ -80,8 +80,16 @@ pub fn to_i64(value: &Datum, from: &FieldType, ctx: &EvalContext) -> Result<i64,
             let read = number::integer_prefix(v);
             if read.overflow && read.value > 0 {
                 // A positive text beyond BIGINT is read unsigned, and reinterpreted.
-                ctx.truncated("INTEGER", v)?;
-                return Ok(number::unsigned_prefix(v).value as i64);
+                let read = number::unsigned_prefix(v);
+                if read.truncated || read.overflow {
+                    ctx.truncated("INTEGER", v)?;
+                }
+                if !read.overflow {
+                    let message =
+                        "Cast to signed converted positive out-of-range integer to its negative complement";
+                    ctx.warn(1105, message.to_owned());
+                }
+                return Ok(read.value as i64);
             }
             if read.truncated || read.overflow {
                 ctx.truncated("INTEGER", v)?;
@@ -313,15 +321,8 @@ fn to_string(value: &Datum, from: &FieldType, to: &FieldType, ctx: &EvalContext)
             text.truncate(limit);
         } else if to.code == TypeCode::String && text.len() < limit {
             // CAST(... AS BINARY(n)) pads with zero bytes.
-            let max = ctx.max_allowed_packet();
-            if limit > max {
-                ctx.warn(
-                    1301,
-                    format!(
-                        "Result of cast_as_binary() was larger than max_allowed_packet ({max}) - truncated"
-                    ),
-                );
-                return Ok(Datum::Null);
+            if limit > ctx.max_allowed_packet() {
+                return ctx.too_long("cast_as_binary");
             }
             text.resize(limit, 0);
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tidewater_types::clock::{ManualClock, WallClock};
 use tidewater_types::{
-    Charset, Collation, Datum, FieldType, SqlMode, TimeZone, Warning, WarningLevel, Warnings,
+    Charset, Collation, Datum, ErrorCode, FieldType, SqlMode, TimeZone, Warning, WarningLevel, Warnings,
 };
 
 use crate::error::ExprError;
@@ -258,8 +258,17 @@ impl EvalContext {
 
     /// A text that a function cannot read, and gives NULL for.
     pub(crate) fn unreadable(&self, kind: &str, text: &str, function: &str) -> Result<Datum, ExprError> {
-        let error =
-            ExprError::refused(tidewater_types::ErrorCode::WrongValueForType, &[&kind, &text, &function]);
+        self.null_for(ExprError::refused(ErrorCode::WrongValueForType, &[&kind, &text, &function]))
+    }
+
+    /// A result that is longer than `max_allowed_packet`.
+    pub(crate) fn too_long(&self, function: &str) -> Result<Datum, ExprError> {
+        let max = self.max_allowed_packet();
+        self.null_for(ExprError::refused(ErrorCode::WarnAllowedPacketOverflowed, &[&function, &max]))
+    }
+
+    /// NULL and a warning, or the error in a strict write.
+    pub(crate) fn null_for(&self, error: ExprError) -> Result<Datum, ExprError> {
         self.report(self.truncate_severity(), error).map(|()| Datum::Null)
     }
 

@@ -65,6 +65,10 @@ pub fn displayed_as(value: Expr, shown: &FieldType) -> Expr {
 pub fn as_condition(expr: Expr) -> Expr {
     let mut expr = crate::member_numbers::in_numeric_context(expr);
     keep_hidden_digits(&mut expr);
+    // The cast reports text that is not a number.
+    if expr.field_type_ref().is_string() {
+        return crate::build_cast(expr, tidewater_types::FieldType::double());
+    }
     expr
 }
 

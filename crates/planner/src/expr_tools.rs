@@ -218,10 +218,13 @@ pub(crate) fn rejects_some_values(expr: &Expr) -> bool {
 /// Functions that fail or warn for much of what their argument types admit.
 const PARTIAL_FUNCTIONS: &[&str] = &[
     "bin_to_uuid",
+    "conv",
     "convert_json",
     "exp",
     "inet6_aton",
+    "inet6_ntoa",
     "inet_aton",
+    "inet_ntoa",
     "ln",
     "log",
     "log10",

@@ -129,7 +129,9 @@ fn may_miss_keys(plan: &PhysicalPlan, rows: &StoredRows) -> bool {
 
 /// Begins an attempt of a statement that chooses its own timestamp.
 pub(crate) fn begin_attempt(open: &mut WriteTransaction, planned: &Planned, tries: u32) {
-    open.failed_attempts = tries;
+    if tries == 0 {
+        open.probe_conflicts = 0;
+    }
     internal::begin_attempt(&mut open.txn, tries);
     if tries < WAITING_ATTEMPTS_MAX && open.is_pessimistic() && reads_after_locking(planned, open.isolation) {
         internal::watch_waits(&mut open.txn);

@@ -41,7 +41,7 @@ use backlog::Backlog;
 pub use exclusive_tables::ExclusiveTables;
 use exclusive_tables::Promotion;
 use points::PointLocks;
-pub(crate) use probes::BlockedProbes;
+pub(crate) use probes::{BlockedProbes, CHECKED_ROWS_MAX};
 pub(crate) use ranges::RangeLocking;
 use ranges::Scanned;
 pub(crate) use reads::ReadLocks;
@@ -294,20 +294,15 @@ impl LockList {
             let protected = self.locking.protect_missing(open, keys, kind).await;
             timing.tolerate(open, protected)?;
         }
-        let mut blocked = BlockedProbes::default();
         if self.is_probing && !scans.is_empty() {
             let probed = on_heap(|| self.probe(open, &scans, &results, timing)).await;
-            timing.tolerate(open, probed.map(|probes| blocked = probes))?;
+            timing.tolerate(open, probed)?;
         }
         // See `with_target_locks`.
         while self.locking == RangeLocking::Wait
             && let Some((keys, kind)) = take_kind(&mut results)
         {
             kind.lock_existing(open, keys, timing).await?;
-        }
-        if !blocked.is_empty() {
-            let waited = on_heap(|| blocked.wait(open)).await;
-            timing.tolerate(open, waited)?;
         }
         if let [scan] = &scans[..] {
             scan.await_results(open, &results).await?;
@@ -324,26 +319,20 @@ impl LockList {
         Ok(())
     }
 
-    /// Probes what the scans have visited. Returns the probes that have to wait after `results` are locked.
     async fn probe(
         &self,
         open: &mut WriteTransaction,
         scans: &[Arc<Scanned>],
         results: &[(Key, LockKind)],
         timing: Timing,
-    ) -> Result<BlockedProbes, DmlError> {
-        let mut blocked = BlockedProbes::default();
-        // All are taken at once, so that none remains in memory after a conflict.
-        for probe in scans.iter().map(|scan| scan.take_probe()).collect::<Vec<_>>() {
-            blocked.try_probe(open, probe).await?;
-        }
+    ) -> Result<(), DmlError> {
+        let blocked =
+            BlockedProbes::among(open, scans.iter().map(|scan| scan.take_probe()).collect()).await?;
         if let Some(deferred) = self.noted.lock().deferred.as_mut().filter(|_| timing == Timing::End) {
-            *deferred = std::mem::take(&mut blocked);
+            *deferred = blocked;
+            return Ok(());
         }
-        if !blocked.is_empty() {
-            blocked.wait_if_free(open, &Vec::from_iter(results.iter().map(|(key, _)| key.clone()))).await?;
-        }
-        Ok(blocked)
+        blocked.wait(open, results).await
     }
 
     /// The reader of a list of keys that is locked only as far as a limit takes rows; `None` for any other node.
@@ -437,8 +426,19 @@ impl LockList {
 
     /// The context for a point read that takes other locks than `read` would give it.
     pub fn point_context(self: &Arc<Self>, read: &ReadContext, plan: &PhysicalPlan) -> Option<ReadContext> {
-        let lock = self.reads.get(plan).filter(|lock| !lock.is_joined);
+        let lock = self.reads.get(plan).filter(|lock| lock.keeps_locks && !lock.is_joined);
         let kind = lock.map(|lock| Some(lock.kind)).or_else(|| self.points.get(plan));
+        if kind.is_none()
+            && read.lock_points.is_none()
+            && let Some(probing) = self.read_lock(plan).filter(|lock| !lock.keeps_locks)
+        {
+            let locker: Arc<dyn KeyLocker> = self.scanned(probing);
+            return Some(ReadContext {
+                lock_points: Some(probing.kind.wait),
+                locker: Some(locker),
+                ..read.clone()
+            });
+        }
         let kind = kind.filter(|_| read.locker.is_some())?;
         let kind = kind.map(|kind| self.promotion.apply_to_reader(kind, plan));
         let mut read = read.clone();

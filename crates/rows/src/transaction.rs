@@ -52,8 +52,8 @@ pub struct WriteTransaction {
     pub(crate) has_old_time: bool,
     /// A statement is running that will lock all writes since its start, including those of its triggers.
     pub(crate) is_within_write: bool,
-    /// Of the outermost running statement.
-    pub(crate) failed_attempts: u32,
+    /// The attempts of the outermost running statement that a probe has ended.
+    pub(crate) probe_conflicts: u32,
     pub(crate) changes: RowChanges,
     pub(crate) incomplete: IncompleteRows,
     /// For what it has written.
@@ -86,7 +86,7 @@ impl WriteTransaction {
             keeps_shared_row_locks: false,
             has_old_time: false,
             is_within_write: false,
-            failed_attempts: 0,
+            probe_conflicts: 0,
             changes: RowChanges::default(),
             incomplete: IncompleteRows::default(),
             memory,

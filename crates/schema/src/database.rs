@@ -7,7 +7,7 @@ use tidewater_ddl::define::{check_same_charset, resolve_charset};
 use tidewater_ddl::foreign_keys;
 use tidewater_parser::ast::{self, DatabaseOption};
 use tidewater_statement::StatementContext;
-use tidewater_statement::error::{from_ddl, sql_error};
+use tidewater_statement::error::{from_ddl, sql_error, unsupported};
 use tidewater_types::{Collation, ErrorCode, ErrorDefinition, SqlError};
 
 use crate::built_in::{is_replaceable, warn_kept};
@@ -150,6 +150,9 @@ fn options_collation(options: &[DatabaseOption], default: Collation) -> Result<C
                     ErrorCode::WrongPartitionValue,
                     &[&"argument (should be Y or N)", value],
                 ));
+            }
+            DatabaseOption::ReadOnly(value) if value == "1" => {
+                return Err(unsupported("read-only databases"));
             }
             DatabaseOption::Encryption(_)
             | DatabaseOption::PlacementPolicy(_)

@@ -51,6 +51,7 @@ mod planned;
 mod prepared;
 mod privileges;
 mod processes;
+mod producer;
 mod programs;
 mod query_end;
 mod registered_tables;

@@ -29,6 +29,7 @@ use tokio::time::Instant;
 
 use crate::error::from_exec;
 use crate::memory::Holdings;
+use crate::producer::AbandonedTasks;
 use crate::result::StatusFlags;
 use crate::session::SessionOptions;
 use crate::statement::Request;
@@ -76,6 +77,7 @@ pub struct Process {
     pub(crate) last_plan: Mutex<Option<Arc<tidewater_planner::PhysicalPlan>>>,
     /// The metadata locks of a query that runs outside a transaction.
     pub(crate) query_locks: Mutex<Option<LockSet>>,
+    pub(crate) abandoned: AbandonedTasks,
     waits: MetadataWaits,
     history: Arc<TransactionHistory>,
 }
@@ -103,6 +105,7 @@ tidewater_types::internal::send_and_sync!(Process {
     last_commit,
     last_plan,
     query_locks,
+    abandoned,
     waits,
     history
 });
@@ -445,6 +448,7 @@ impl ProcessList {
             last_commit: Mutex::default(),
             last_plan: Mutex::default(),
             query_locks: Mutex::default(),
+            abandoned: AbandonedTasks::default(),
             waits: self.waits.clone(),
             history: Arc::clone(&self.history),
         });

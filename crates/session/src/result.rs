@@ -8,12 +8,12 @@ use futures::stream::BoxStream;
 use tidewater_chunk::Chunk;
 use tidewater_executor::{BoxedOperator, MemoryReservation};
 use tidewater_statement::ResultTable;
-use tidewater_types::{ErrorCode, FieldType, SqlError};
-use tokio::sync::mpsc;
+use tidewater_types::{FieldType, SqlError};
 use tokio::time::Instant;
 
-use crate::error::{from_exec, sql_error};
+use crate::error::from_exec;
 use crate::infile::LocalInfile;
+use crate::producer::Producer;
 use crate::query_end::QueryEnd;
 use crate::statement::{RunningStatement, metered};
 
@@ -166,9 +166,8 @@ pub(crate) enum Source {
     Held { chunks: VecDeque<Chunk>, _memory: Option<MemoryReservation> },
     /// Operators run on the caller's task.
     Inline(BoxedOperator),
-    /// Operators run on the compute runtime; the channel is bounded, so that a slow client slows the scan.
-    /// `None` is the end.
-    Task(mpsc::Receiver<Result<Option<Chunk>, SqlError>>),
+    /// Operators run on the compute runtime.
+    Task(Producer),
     /// Nothing more.
     Done,
 }
@@ -356,13 +355,7 @@ impl RecordSet {
                     let meter = self.running.as_ref().and_then(|running| running.meter());
                     metered(meter, operator.next()).await.map_err(from_exec)?
                 }
-                Source::Task(receiver) => match receiver.recv().await {
-                    Some(next) => next?,
-                    None => {
-                        let message = "the task that computes the rows has failed: see the server's log";
-                        return Err(sql_error(ErrorCode::UnknownError, message));
-                    }
-                },
+                Source::Task(producer) => producer.next().await?,
             };
             match chunk {
                 Some(chunk) if chunk.num_rows() == 0 => continue,

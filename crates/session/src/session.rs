@@ -180,6 +180,14 @@ impl Session {
         Ok(())
     }
 
+    /// Must precede [`Self::begin_command`] wherever the command can run a statement or release named locks.
+    async fn end_abandoned_tasks(&mut self) {
+        let process = &self.env.process;
+        if !process.abandoned.is_empty() {
+            process.abandoned.end(&process.interrupt).await;
+        }
+    }
+
     /// Begins a command of the client. A library's user may have dropped the future of the last one.
     fn begin_command(&mut self) {
         self.env.process.interrupt.flag().reset_statement();
@@ -382,6 +390,7 @@ impl Session {
 
     /// `COM_CHANGE_USER`, after authentication: as a fresh session of another user, under the same connection id.
     pub async fn change_user(&mut self, options: SessionOptions) -> Result<OkResult, SqlError> {
+        self.end_abandoned_tasks().await;
         self.begin_command();
         self.transaction.rollback(&self.env).await;
         self.env.db.locks.named().release_all(self.env.process.id);
@@ -414,6 +423,7 @@ impl Session {
     /// Rolls back what is open and leaves the process list. Dropping a session does the same without waiting.
     pub async fn close(mut self) {
         self.transaction.rollback(&self.env).await;
+        self.end_abandoned_tasks().await;
     }
 
     /// Rolls back the open transaction without waiting: its locks are released in the background.
@@ -539,6 +549,9 @@ pub fn settle_cursor(
 impl Drop for Session {
     fn drop(&mut self) {
         self.env.db.processes.remove(self.env.process.id);
+        if !self.env.process.abandoned.is_empty() {
+            self.env.process.interrupt.raise(tidewater_executor::KillFlag::kill_query);
+        }
         // Others may keep the process for a while.
         self.env.process.holdings.clear_user_vars();
         self.env.db.locks.named().release_all(self.env.process.id);

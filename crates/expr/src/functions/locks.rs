@@ -115,12 +115,13 @@ fn begin_wait(call: &CallContext<'_>, name: &str) -> Result<(), ExprError> {
 fn acquire_within(call: &CallContext<'_>, name: &str, mut left: Duration) -> Result<Datum, ExprError> {
     let mut pause = TRY_EVERY;
     loop {
+        // A statement that was stopped during the pause has already reported that.
+        call.eval.check_killed()?;
         match try_everywhere(call, name)? {
             Some(true) => return Ok(Datum::Int(1)),
             Some(false) => {}
             None => return Ok(Datum::Null),
         }
-        call.eval.check_killed()?;
         let Some(sleeper) = call.eval.sleeper().filter(|_| !left.is_zero()) else {
             return Ok(Datum::Int(0));
         };

@@ -315,11 +315,11 @@ fn exp(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     finite(call, real(&args[0]).exp())
 }
 
-/// Logarithms of what is not positive are NULL, with MySQL's warning 3020.
 fn logarithm(call: &CallContext<'_>, value: f64, logarithm: impl Fn(f64) -> f64) -> Result<Datum, ExprError> {
     if value <= 0.0 {
-        call.eval.warn(3020, "Invalid argument for logarithm".to_owned());
-        return Ok(Datum::Null);
+        return call
+            .eval
+            .null_for(ExprError::refused(tidewater_types::ErrorCode::InvalidArgumentForLogarithm, &[]));
     }
     finite(call, logarithm(value))
 }
@@ -387,7 +387,7 @@ fn pi(_: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
 }
 
 /// Bases 2 to 36; a negative base means signed numbers.
-fn conv(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
+fn conv(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let (from, to) = (int(&args[1]), int(&args[2]));
     let valid = |base: i64| (2..=36).contains(&base.unsigned_abs());
     if !valid(from) || !valid(to) {
@@ -395,7 +395,7 @@ fn conv(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     }
     let value = match &args[0] {
         Datum::UInt(number) => Some(*number),
-        text => number_in_base(bytes(text), from),
+        text => number_in_base(call, bytes(text), from)?,
     };
     let Some(value) = value else { return Ok(Datum::Null) };
     Ok(Datum::Bytes(if to < 0 {
@@ -409,10 +409,10 @@ fn conv(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 
 /// The number a text begins with, negative ones as their two's complement; `None` of no text at all. With a negative
 /// base, the number is limited to the signed range.
-fn number_in_base(text: &[u8], base: i64) -> Option<u64> {
+fn number_in_base(call: &CallContext<'_>, text: &[u8], base: i64) -> Result<Option<u64>, ExprError> {
     let (is_signed, base) = (base < 0, base.unsigned_abs());
     if text.is_empty() {
-        return None;
+        return Ok(None);
     }
     let (negative, digits) = match text.trim_ascii() {
         [b'-', rest @ ..] => (true, rest),
@@ -427,7 +427,13 @@ fn number_in_base(text: &[u8], base: i64) -> Option<u64> {
     let limit = if is_signed { i64::MAX.unsigned_abs() + u64::from(negative) } else { u64::MAX };
     let overflow = if negative && !is_signed { 0 } else { limit };
     let value = magnitude.map_or(overflow, |value| value.min(limit));
-    Some(if negative { value.wrapping_neg() } else { value })
+    // Characters after the first digit are ignored without a warning.
+    if magnitude != Some(value)
+        || !digits.first().is_some_and(|&first| char::from(first).is_digit(base as u32))
+    {
+        call.eval.truncated("DECIMAL", text)?;
+    }
+    Ok(Some(if negative { value.wrapping_neg() } else { value }))
 }
 
 fn in_base(mut value: u64, base: u64) -> String {
@@ -442,21 +448,21 @@ fn in_base(mut value: u64, base: u64) -> String {
     }
 }
 
-fn bin(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(in_other_base(&args[0], 2))
+fn bin(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
+    in_other_base(call, &args[0], 2)
 }
 
-fn oct(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(in_other_base(&args[0], 8))
+fn oct(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
+    in_other_base(call, &args[0], 8)
 }
 
-fn in_other_base(number: &Datum, base: u64) -> Datum {
+fn in_other_base(call: &CallContext<'_>, number: &Datum, base: u64) -> Result<Datum, ExprError> {
     let value = match number {
         Datum::UInt(value) => Some(*value),
-        Datum::Bytes(text) => number_in_base(text, 10),
+        Datum::Bytes(text) => number_in_base(call, text, 10)?,
         other => Some(int(other) as u64),
     };
-    value.map_or(Datum::Null, |value| Datum::Bytes(in_base(value, base).into_bytes()))
+    Ok(value.map_or(Datum::Null, |value| Datum::Bytes(in_base(value, base).into_bytes())))
 }
 
 #[cfg(test)]

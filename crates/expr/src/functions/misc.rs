@@ -193,8 +193,7 @@ fn infer_benchmark(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn benchmark(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let Datum::Int(count) = args[0] else { return Ok(Datum::Null) };
     if count < 0 {
-        call.eval.warn(1411, format!("Incorrect count value: '{count}' for function benchmark"));
-        return Ok(Datum::Null);
+        return call.eval.unreadable("count", &count.to_string(), "benchmark");
     }
     let expr = &call.call.args[1];
     if expr.is_constant() || !matches!(expr, Expr::Column(_)) {
@@ -256,13 +255,16 @@ fn infer_ntoa(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     Ok(i.text(15))
 }
 
-fn inet_ntoa(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let address = match &args[0] {
-        Datum::Int(v) => u32::try_from(*v).ok(),
-        Datum::UInt(v) => u32::try_from(*v).ok(),
-        _ => None,
+fn inet_ntoa(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
+    let number = match args[0] {
+        Datum::Int(number) => i128::from(number),
+        Datum::UInt(number) => i128::from(number),
+        _ => return Ok(Datum::Null),
     };
-    Ok(address.map_or(Datum::Null, |a| Datum::Bytes(Ipv4Addr::from(a).to_string().into_bytes())))
+    match u32::try_from(number) {
+        Ok(address) => Ok(Datum::Bytes(Ipv4Addr::from(address).to_string().into_bytes())),
+        Err(_) => call.eval.unreadable("integer", &number.to_string(), "inet_ntoa"),
+    }
 }
 
 fn infer_aton6(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
@@ -289,8 +291,11 @@ fn infer_ntoa6(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 fn inet6_ntoa(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let (Datum::Bytes(bytes), true) = (&args[0], counts_bytes(call, 0)) else { return Ok(Datum::Null) };
-    Ok(ip_address::to_text(bytes).map_or(Datum::Null, |text| Datum::Bytes(text.into_bytes())))
+    let Datum::Bytes(bytes) = &args[0] else { return Ok(Datum::Null) };
+    match ip_address::to_text(bytes).filter(|_| counts_bytes(call, 0)) {
+        Some(text) => Ok(Datum::Bytes(text.into_bytes())),
+        None => call.eval.unreadable("string", &String::from_utf8_lossy(bytes), "inet6_ntoa"),
+    }
 }
 
 fn address_test(args: &[Datum], of: impl Fn([u16; 8]) -> bool) -> Datum {

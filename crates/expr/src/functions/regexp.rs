@@ -233,7 +233,7 @@ fn replace(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
             }
         }
         if out.len() > call.eval.max_allowed_packet() {
-            return Ok(limited(call, out.len(), Vec::new));
+            return limited(call, out.len(), Vec::new);
         }
         if index + 1 == search.occurrence {
             break;
@@ -242,7 +242,7 @@ fn replace(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     out.push_str(&text[copied..]);
     let out = encode(out, call.call.collation);
     let len = out.len();
-    Ok(limited(call, len, || out))
+    limited(call, len, || out)
 }
 
 /// What a match is replaced by.

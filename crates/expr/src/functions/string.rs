@@ -280,27 +280,27 @@ pub(super) fn char_offset(text: &[u8], n: usize, bytewise: bool) -> usize {
     starts.map(|(at, _)| at).nth(n).unwrap_or(text.len())
 }
 
-/// A result that may have grown beyond `max_allowed_packet`: then NULL and warning 1301.
-pub(super) fn limited(call: &CallContext<'_>, len: usize, make: impl FnOnce() -> Vec<u8>) -> Datum {
-    let max = call.eval.max_allowed_packet();
-    if len > max {
-        let name = call.call.function.name;
-        call.eval
-            .warn(1301, format!("Result of {name}() was larger than max_allowed_packet ({max}) - truncated"));
-        return Datum::Null;
+/// A result that may have grown beyond `max_allowed_packet`.
+pub(super) fn limited(
+    call: &CallContext<'_>,
+    len: usize,
+    make: impl FnOnce() -> Vec<u8>,
+) -> Result<Datum, ExprError> {
+    if len > call.eval.max_allowed_packet() {
+        return call.eval.too_long(call.call.function.name);
     }
-    Datum::Bytes(make())
+    Ok(Datum::Bytes(make()))
 }
 
 // ---- kernels
 
 fn concat(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let len = args.iter().map(|arg| bytes(arg).len()).sum();
-    Ok(limited(call, len, || {
+    limited(call, len, || {
         let mut out = Vec::with_capacity(len);
         args.iter().for_each(|arg| out.extend_from_slice(bytes(arg)));
         out
-    }))
+    })
 }
 
 /// A NULL separator makes NULL; NULL parts are left out.
@@ -308,7 +308,7 @@ fn concat_ws(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError>
     let Datum::Bytes(separator) = &args[0] else { return Ok(Datum::Null) };
     let parts: Vec<&[u8]> = args[1..].iter().filter(|arg| !arg.is_null()).map(bytes).collect();
     let len = parts.iter().map(|part| part.len() + separator.len()).sum();
-    Ok(limited(call, len, || parts.join(&separator[..])))
+    limited(call, len, || parts.join(&separator[..]))
 }
 
 fn length(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
@@ -514,12 +514,12 @@ fn cut_back<'a>(mut text: &'a [u8], remove: &[u8]) -> &'a [u8] {
 fn repeat(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let text = bytes(&args[0]);
     let times = usize::try_from(int(&args[1])).unwrap_or(0);
-    Ok(limited(call, text.len().saturating_mul(times), || text.repeat(times)))
+    limited(call, text.len().saturating_mul(times), || text.repeat(times))
 }
 
 fn space(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let times = usize::try_from(int(&args[0])).unwrap_or(0);
-    Ok(limited(call, times, || vec![b' '; times]))
+    limited(call, times, || vec![b' '; times])
 }
 
 fn lpad(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
@@ -550,11 +550,11 @@ fn pad(
     let missing = wanted - have;
     let len = text.len().saturating_add((missing / unit + 1).saturating_mul(filling.len()));
     if missing > call.eval.max_allowed_packet() {
-        return Ok(limited(call, len, Vec::new));
+        return limited(call, len, Vec::new);
     }
     let mut fill = filling.repeat(missing / unit);
     fill.extend_from_slice(&filling[..char_offset(filling, missing % unit, bytewise)]);
-    Ok(limited(call, text.len() + fill.len(), || join(text, &fill)))
+    limited(call, text.len() + fill.len(), || join(text, &fill))
 }
 
 /// A position outside of the text leaves it as it is.
@@ -570,7 +570,7 @@ fn insert(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let removed = usize::try_from(int(&args[2])).unwrap_or(usize::MAX);
     let from = char_offset(text, start - 1, bytewise);
     let to = from + char_offset(&text[from..], removed, bytewise);
-    Ok(limited(call, text.len() + new.len(), || [&text[..from], new, &text[to..]].concat()))
+    limited(call, text.len() + new.len(), || [&text[..from], new, &text[to..]].concat())
 }
 
 fn hex(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
@@ -582,10 +582,13 @@ fn hex(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 }
 
 /// An odd number of digits has an invisible leading zero; anything else that is no hexadecimal text is NULL.
-fn unhex(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
+fn unhex(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let text = bytes(&args[0]);
     let decoded = if text.len() % 2 == 1 { hex::decode([b"0", text].concat()) } else { hex::decode(text) };
-    Ok(decoded.map_or(Datum::Null, Datum::Bytes))
+    match decoded {
+        Ok(decoded) => Ok(Datum::Bytes(decoded)),
+        Err(_) => call.eval.unreadable("string", &String::from_utf8_lossy(text), "unhex"),
+    }
 }
 
 fn ascii(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
@@ -664,10 +667,10 @@ fn soundex_digit(letter: char) -> char {
 fn to_base64(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     use base64::Engine;
     let text = bytes(&args[0]);
-    Ok(limited(call, text.len().div_ceil(3) * 4, || {
+    limited(call, text.len().div_ceil(3) * 4, || {
         let encoded = base64::engine::general_purpose::STANDARD.encode(text).into_bytes();
         encoded.chunks(BASE64_LINE).collect::<Vec<_>>().join(&b'\n')
-    }))
+    })
 }
 
 fn from_base64(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
@@ -701,7 +704,7 @@ fn export_set(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError
     let count = if (0..=64).contains(&count) { count as usize } else { 64 };
     let parts: Vec<&[u8]> = (0..count).map(|bit| if bits >> bit & 1 == 1 { on } else { off }).collect();
     let len = parts.iter().map(|part| part.len() + separator.len()).sum();
-    Ok(limited(call, len, || parts.join(separator)))
+    limited(call, len, || parts.join(separator))
 }
 
 fn weight_string(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {

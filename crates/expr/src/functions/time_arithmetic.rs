@@ -135,6 +135,10 @@ fn interval(
                 }
                 Interval::from_int(read.value, unit)
             } else {
+                let is_malformed = || tidewater_types::number::parse_decimal(text.as_bytes()).truncated;
+                if unit == IntervalUnit::Second && matches!(other, Datum::Bytes(_)) && is_malformed() {
+                    call.eval.truncated("DECIMAL", text.as_bytes())?;
+                }
                 Interval::parse(&text, unit)
             }
         }

@@ -265,7 +265,7 @@ fn update_xml(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError
     let replacement = bytes(&args[2]);
     let (before, after) = (&source.as_bytes()[..span.start], &source.as_bytes()[span.end..]);
     let len = before.len() + replacement.len() + after.len();
-    Ok(limited(call, len, || [before, replacement, after].concat()))
+    limited(call, len, || [before, replacement, after].concat())
 }
 
 impl<'a> Document<'a> {

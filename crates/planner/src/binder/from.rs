@@ -140,6 +140,12 @@ impl Binder<'_> {
         self.has_search_index |=
             info.indices.iter().any(|index| index.multi_valued || index.spatial || index.condition.is_some());
         let hints = access_hints(&info, &factor.index_hints)?;
+        let mut hinted = hints.only.iter().flatten().chain(&hints.ignore);
+        if let Some(index) = hinted
+            .find_map(|name| info.public_indices().find(|own| own.invisible && own.name.lower() == name))
+        {
+            self.reject(PlanError::NoSuchKey { key: index.name.to_string(), table: alias.to_string() })?;
+        }
         self.check_index_hints(&factor.index_hints)?;
         self.note_subquery_read(&info, &alias);
         let source = TableSource { database, alias, info, partitions: None };
@@ -342,7 +348,7 @@ impl Binder<'_> {
         let mut env = Env { scope: Rc::new(std::mem::take(&mut scope)), ..Env::empty("on clause") };
         let bound = self.bind_expr(&mut env, condition)?;
         let mut conditions = Vec::new();
-        crate::expr_tools::split_and(bound, &mut conditions);
+        crate::expr_tools::split_and(tidewater_expr::as_condition(bound), &mut conditions);
         let subqueries = env.plan;
         scope = Rc::unwrap_or_clone(env.scope);
         let Logical::Join(mut join) = joined.plan else {

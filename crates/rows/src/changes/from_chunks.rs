@@ -16,14 +16,11 @@ use crate::contention::Attempts;
 use crate::error::DmlError;
 use crate::key_set::{KeySet, Purpose};
 use crate::plans::{Reading, input_types, notes_rows, reading};
-use crate::row_locks::BlockedProbes;
+use crate::row_locks::{BlockedProbes, CHECKED_ROWS_MAX, LockKind};
 use crate::session::WriteSession;
 use crate::source::WriterInput;
 use crate::stored_rows::StoredRows;
 use crate::transaction::WriteTransaction;
-
-/// A statement whose probe is blocked checks this many of its rows for locks.
-const CHECKED_ROWS_MAX: usize = 1024;
 
 /// Finds the rows of one target in the chunks of a statement's input.
 pub(crate) struct ChunkRows<'p> {
@@ -58,23 +55,13 @@ pub(crate) async fn lock_targets(
     let (Some(open), WriterInput::Stored { rows, blocked, .. }) = (session.transaction(), input) else {
         return Ok(());
     };
-    if open.is_pessimistic() {
-        lock_rows(open, attempts, (targets, finders), plan, rows, blocked).await?;
-    }
     if !blocked.is_empty() {
-        on_heap(|| blocked.wait(open)).await?;
+        let blocked = std::mem::take(blocked);
+        on_heap(|| await_probes(open, blocked, targets, finders, rows)).await?;
     }
-    Ok(())
-}
-
-async fn lock_rows(
-    open: &mut WriteTransaction,
-    attempts: &mut Attempts,
-    (targets, finders): (&[Target<'_>], &mut [ChunkRows<'_>]),
-    plan: &PhysicalPlan,
-    rows: &StoredRows,
-    blocked: &mut BlockedProbes,
-) -> Result<(), DmlError> {
+    if !open.is_pessimistic() {
+        return Ok(());
+    }
     // Point reads have locked their rows.
     if matches!(reading(plan), Reading::Points) {
         if !attempts.tentative.is_empty() {
@@ -98,15 +85,27 @@ async fn lock_rows(
             (keys, finder.met) = (locked, new);
         }
     }
-    if !blocked.is_empty() {
-        let first = keys.keys().take(CHECKED_ROWS_MAX).collect::<Result<Vec<_>, _>>()?;
-        on_heap(|| blocked.wait_if_free(open, &first)).await?;
-    }
     let locked = keys.lock(open, Purpose::Change).await;
     if locked.is_ok() || keys.keys().all(|key| key.is_ok_and(|key| open.txn.holds_lock(&key))) {
         attempts.note_complete_attempt(keys.len());
     }
     locked
+}
+
+async fn await_probes(
+    open: &mut WriteTransaction,
+    blocked: BlockedProbes,
+    targets: &[Target<'_>],
+    finders: &[ChunkRows<'_>],
+    rows: &StoredRows,
+) -> Result<(), DmlError> {
+    let mut first = Vec::new();
+    if open.is_pessimistic() {
+        for key in target_keys(open, targets, finders, rows).await?.keys().take(CHECKED_ROWS_MAX) {
+            first.push((key?, LockKind::EXCLUSIVE));
+        }
+    }
+    blocked.wait(open, &first).await
 }
 
 /// The keys of all rows to change.

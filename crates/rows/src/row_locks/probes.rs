@@ -1,81 +1,84 @@
-//! At READ COMMITTED, a scan that locks waits for the uncommitted writes among the keys that it has visited, since
+//! At READ COMMITTED, a read that locks waits for the uncommitted writes among the keys that it has visited, since
 //! their rows may come to match. As in InnoDB, it keeps no lock on them.
 //!
-//! If a holder has committed, the statement runs again. Nothing stops further writers meanwhile, so only the first
-//! attempts probe.
+//! If a holder has committed, the statement runs again. Nothing stops further writers meanwhile, so it does that only a
+//! few times.
 
 use std::ops::Range;
 
-use tidewater_codec::Key;
+use tidewater_codec::{Key, StartTs};
 use tidewater_planner::LockWait;
 use tidewater_txn::TxnError;
-use tidewater_txn::internal::{RangeMode, ScanOrder, await_keys, lock_scanned};
+use tidewater_txn::internal::{RangeMode, ScanOrder, await_keys, check_conflict, lock_scanned};
 
-use super::lock_wait;
+use super::{LockKind, Timing, lock_wait};
 use crate::error::DmlError;
 use crate::transaction::WriteTransaction;
 
-/// One attempt sees all writes that preceded the statement. A limit or a join can lead the next ones to other keys.
-const PROBING_ATTEMPTS_MAX: u32 = 3;
+/// One repetition sees all writes that preceded the statement. A limit or a join can lead it to other keys.
+const PROBE_CONFLICTS_MAX: u32 = 3;
+/// A statement whose probe is blocked looks for the holder's lock among this many of its matching rows.
+pub(crate) const CHECKED_ROWS_MAX: usize = 1024;
 
-/// Whether the scans of the current attempt probe.
+/// Whether the reads of the current attempt probe.
 pub(super) fn is_probing(open: &WriteTransaction) -> bool {
-    open.failed_attempts < PROBING_ATTEMPTS_MAX
+    open.probe_conflicts < PROBE_CONFLICTS_MAX
 }
 
-/// The keys that one scan has visited.
+/// The keys that one read has visited.
 pub(super) struct Probe {
     pub(super) ranges: Vec<Range<Key>>,
     pub(super) wait: LockWait,
 }
 
-/// Probes that have met a lock. The statement must [wait](Self::wait) for them before it uses its rows.
+/// Probes that have met a lock, each with its holder. The statement must [wait](Self::wait) before it locks its rows.
 #[derive(Default)]
 #[must_use]
-pub(crate) struct BlockedProbes(Vec<Probe>);
+pub(crate) struct BlockedProbes(Vec<(Probe, StartTs)>);
 
 impl BlockedProbes {
-    /// Sends a probe without waiting, and keeps it if it is blocked.
-    pub(super) async fn try_probe(
-        &mut self,
-        open: &mut WriteTransaction,
-        probe: Probe,
-    ) -> Result<(), DmlError> {
-        if probe.ranges.is_empty() {
-            return Ok(());
+    /// Sends probes without waiting.
+    pub(super) async fn among(open: &mut WriteTransaction, probes: Vec<Probe>) -> Result<Self, DmlError> {
+        let mut blocked = Vec::new();
+        for probe in probes.into_iter().filter(|probe| !probe.ranges.is_empty()) {
+            match send(open, probe.ranges.clone(), LockWait::NoWait).await {
+                Err(DmlError::Txn(TxnError::LockNotAvailable { holder, .. })) => {
+                    blocked.push((probe, holder))
+                }
+                result => result?,
+            }
         }
-        match send(open, probe.ranges.clone(), LockWait::NoWait).await {
-            Err(DmlError::Txn(TxnError::LockNotAvailable { .. })) => self.0.push(probe),
-            result => result?,
-        }
-        Ok(())
+        Ok(Self(blocked))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Waits before the statement locks its matching rows, so that the holders can still lock those. If one of the rows
-    /// is locked too, it does nothing: the queue of a row serves requests in order, and probes wake all at once.
-    pub(crate) async fn wait_if_free(
-        &mut self,
+    /// Waits for the holders, and fails with a write conflict if one commits a change to the visited keys.
+    ///
+    /// Probes wake all at once. If the first holder has one of the matching `rows`, the statement therefore queues for
+    /// that row, which keeps the order of arrival. As in InnoDB, it holds the rows before it, but none after it.
+    pub(crate) async fn wait(
+        self,
         open: &mut WriteTransaction,
-        rows: &[Key],
+        rows: &[(Key, LockKind)],
     ) -> Result<(), DmlError> {
-        if self.is_empty() {
-            return Ok(());
-        }
-        let check = await_keys(&open.txn, rows, true, tidewater_txn::LockWait::NoWait);
+        let Some((_, first_holder)) = self.0.first() else { return Ok(()) };
+        let rows = &rows[..rows.len().min(CHECKED_ROWS_MAX)];
+        let keys = Vec::from_iter(rows.iter().map(|(key, _)| key.clone()));
+        let check = await_keys(&open.txn, &keys, true, tidewater_txn::LockWait::NoWait);
         match open.interrupt.interruptible(check).await? {
-            Ok(()) => self.wait(open).await,
-            Err(TxnError::LockNotAvailable { .. }) => Ok(()),
-            Err(error) => Err(error.into()),
+            Err(TxnError::LockNotAvailable { key, holder }) => {
+                if let Some((_, kind)) = rows.iter().find(|(row, _)| *row == key && holder == *first_holder) {
+                    let earlier = rows.iter().filter(|(row, own)| *row <= key && own == kind);
+                    kind.lock_existing(open, earlier.map(|(row, _)| row.clone()).collect(), Timing::End)
+                        .await?;
+                }
+            }
+            result => result?,
         }
-    }
-
-    /// Fails with a write conflict if a holder commits a change to the visited keys.
-    pub(crate) async fn wait(&mut self, open: &mut WriteTransaction) -> Result<(), DmlError> {
-        for probe in std::mem::take(&mut self.0) {
+        for (probe, _) in self.0 {
             send(open, probe.ranges, probe.wait).await?;
         }
         Ok(())
@@ -83,7 +86,11 @@ impl BlockedProbes {
 }
 
 async fn send(open: &mut WriteTransaction, ranges: Vec<Range<Key>>, wait: LockWait) -> Result<(), DmlError> {
+    // An earlier conflict of this attempt does not count.
+    check_conflict(&open.txn)?;
     let probing =
         lock_scanned(&mut open.txn, ranges, RangeMode::Probe, ScanOrder::Ascending, lock_wait(wait));
-    Ok(open.interrupt.interruptible(probing).await??)
+    let result = open.interrupt.interruptible(probing).await?;
+    open.probe_conflicts += u32::from(matches!(result, Err(TxnError::WriteConflict { .. })));
+    Ok(result?)
 }

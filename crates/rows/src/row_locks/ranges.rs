@@ -3,11 +3,14 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use parking_lot::Mutex;
 use tidewater_codec::{Key, RowPlace, physical_key};
+use tidewater_distsql::KeyLocker;
 use tidewater_distsql::internal::ScanLocker;
 use tidewater_planner::LockWait;
 use tidewater_sysvars::Isolation;
+use tidewater_txn::TxnError;
 use tidewater_txn::internal::{
     RangeMode, ScanOrder, await_keys, lock_scanned, lookup, uses_range_locks, validate_ranges,
 };
@@ -99,7 +102,7 @@ impl RangeLocking {
         keys.retain(|key| {
             !(open.txn.holds_lock(key) && matches!(lookup(open.txn.buffer(), key.as_bytes()), Ok(Some(_))))
         });
-        self.protect(open, keys.into_iter().map(|key| key.clone()..key.next()).collect(), kind).await
+        self.protect(open, keys.into_iter().map(range_of).collect(), kind).await
     }
 }
 
@@ -193,11 +196,24 @@ impl ScanLocker for Scanned {
 
     fn note_visited(&self, ranges: &[Range<Key>], rows: &[RowPlace]) {
         if let Some(visited) = &self.visited {
-            let fetched = rows.iter().map(row_key).map(|key| key.clone()..key.next());
+            let fetched = rows.iter().map(row_key).map(range_of);
             visited.lock().extend(ranges.iter().cloned().chain(fetched));
             self.backlog.add(ranges.len() + rows.len());
         }
     }
+}
+
+/// A point read that only probes.
+#[async_trait]
+impl KeyLocker for Scanned {
+    async fn lock(&self, keys: Vec<Key>, _: LockWait) -> Result<Vec<Key>, TxnError> {
+        self.note_visited(&Vec::from_iter(keys.into_iter().map(range_of)), &[]);
+        Ok(Vec::new())
+    }
+}
+
+fn range_of(key: Key) -> Range<Key> {
+    key.clone()..key.next()
 }
 
 fn row_key(row: &RowPlace) -> Key {

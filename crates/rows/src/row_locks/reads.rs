@@ -8,7 +8,7 @@
 //! | any other table of a query | nothing |
 //!
 //! At READ COMMITTED, only the reads of the other tables of [some writes](shares_rows) keep locks. Their scans lock the
-//! rows that pass their filters, and the conditions of the nearest join. The scans of named and changed tables only
+//! rows that pass their filters, and the conditions of the nearest join. The reads of named and changed tables only
 //! [probe](super::probes), and their statement locks the matching rows.
 
 use std::sync::{Arc, OnceLock};
@@ -42,7 +42,7 @@ pub(super) struct ReadLock {
     pub(super) is_index_only: bool,
     /// The other input of a join reports what it locks, in place of its own reader.
     pub(super) is_joined: bool,
-    /// False for a scan that only probes.
+    /// False for a read that only probes.
     pub(super) keeps_locks: bool,
     /// At READ COMMITTED, it waits for the uncommitted writes that it passes.
     pub(super) probes: bool,
@@ -200,7 +200,6 @@ impl ReadLocks {
             let named = above.targets.iter().rfind(|own| own.covers(table));
             let kind = named.map(|own| own.kind).or(implied);
             let probes = only_matches
-                && !is_point
                 && !(is_semi_consistent && matches!(node, PhysicalPlan::TableReader(_)))
                 && kind.is_some_and(|kind| kind.wait != LockWait::SkipLocked)
                 && (shares_others || named.is_some_and(|own| is_same_reference(own.table, table)));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidewater_catalog::InfoSchema;
 use tidewater_chunk::Chunk;
 use tidewater_distsql::{CopStats, ReadContext};
-use tidewater_executor::{BoxedOperator, ExecError, TimeSliced, Workers};
+use tidewater_executor::Workers;
 use tidewater_expr::EvalContext;
 use tidewater_meter::Span;
 use tidewater_mpp::MppStatement;
@@ -17,7 +17,6 @@ use tidewater_tuning::PlanInput;
 use tidewater_txn::Snapshot;
 use tidewater_types::internal::Shortcut;
 use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError, on_heap};
-use tokio::sync::mpsc;
 
 use super::view_rewrite;
 use crate::context::{Arguments, Statement};
@@ -28,6 +27,7 @@ use crate::leaves::{Builder, StatementLeaves};
 use crate::metadata_locks::plan_and_lock;
 use crate::planned::{Planned, reads, scans_without_index};
 use crate::prepared::Parameter;
+use crate::producer::{Producer, Start};
 use crate::programs::ProgramSession;
 use crate::programs::locked_tables::Caller;
 use crate::query_end::QueryEnd;
@@ -39,10 +39,6 @@ use crate::transaction::Reads;
 const INLINE_ROWS_MAX: f64 = 1_000.0;
 /// How often a query is planned because tables change under it.
 const PLANS_MAX: u32 = 32;
-/// Chunks that wait for a slow client.
-const CHUNKS_AHEAD: usize = 4;
-/// After a larger chunk, the next one is not computed before the client has taken it.
-const CHUNK_AHEAD_BYTES_MAX: usize = 1 << 20;
 
 impl Session {
     /// SELECT and its relatives.
@@ -384,14 +380,13 @@ impl Session {
         let heavy = !single_key && (plan.traits.rows_max > INLINE_ROWS_MAX || plan.traits.may_wait);
         let source = match (&self.env.db.options.compute, heavy) {
             (Some(compute), true) => {
-                let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
-                let mut rows = Box::pin(drive(operator, sender));
-                // What a range of parameters holds was a guess, and mostly it is so little that one turn will do.
-                let is_guess = plan.cacheable && !context.eval.params.is_empty() && !plan.traits.may_wait;
-                if !is_guess || futures::poll!(&mut rows).is_pending() {
-                    compute.spawn(tidewater_meter::inherit(TimeSliced::new(rows)));
-                }
-                Source::Task(receiver)
+                let start = match plan.traits.may_wait {
+                    true => Start::Waiting,
+                    // What a range of parameters holds was a guess, and mostly it is so little that one turn will do.
+                    false if plan.cacheable && !context.eval.params.is_empty() => Start::AfterOneTurn,
+                    false => Start::Computing,
+                };
+                Source::Task(Producer::start(operator, compute, start, Arc::clone(&self.env.process)).await)
             }
             _ => {
                 operator.open().await.map_err(from_exec)?;
@@ -638,30 +633,6 @@ impl Session {
         }
         Ok(StatementResult::Ok(ok))
     }
-}
-
-/// Runs operators on the compute runtime and hands the chunks over.
-async fn drive(mut operator: BoxedOperator, sender: mpsc::Sender<Result<Option<Chunk>, SqlError>>) {
-    // The inner scope charges the work when it ends, before the session can learn of that and read its meter.
-    let run = tidewater_meter::inherit(async {
-        operator.open().await?;
-        while let Some(chunk) = operator.next().await? {
-            let is_large = chunk.memory_size() > CHUNK_AHEAD_BYTES_MAX;
-            if sender.send(Ok(Some(chunk))).await.is_err()
-                || (is_large && sender.reserve_many(sender.max_capacity()).await.is_err())
-            {
-                // The client has gone, or wants no more.
-                break;
-            }
-        }
-        Ok::<(), ExecError>(())
-    });
-    let result = run.await;
-    operator.close().await;
-    // What operators share, as a common table, is freed only now. The session's next statement has the same quota.
-    drop(operator);
-    // The end is said: without a word the task has failed, and the rows are not all there.
-    let _ = sender.send(result.map(|()| None).map_err(from_exec)).await;
 }
 
 fn asks_for_start(expr: &ast::Expr) -> bool {

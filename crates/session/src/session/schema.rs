@@ -126,6 +126,15 @@ impl<'a> Host<'a> {
             env.current_db = None;
             env.tracker.mark_schema();
             env.process.update(|info| info.db = None);
+            let collation = env.vars.by_name("collation_server").to_owned();
+            env.vars.set_known("collation_database", &collation);
+        }
+        if let Statement::AlterDatabase(alter) = statement
+            && let Some(current) = env.current_db.as_deref()
+            && let Some(database) = env.db.schema().database(current)
+            && alter.name.as_deref().is_none_or(|name| database.name.matches(name))
+        {
+            env.vars.set_known("collation_database", database.default_collation().name());
         }
         Ok(OkResult { affected_rows, last_insert_id, info, ..env.ok() })
     }

@@ -105,7 +105,15 @@ async fn all_checked(session: &mut dyn Evaluator, items: &[SetItem]) -> Result<V
 async fn checked(session: &mut dyn Evaluator, item: &SetItem) -> Result<Change, SqlError> {
     check_set_item(session, item)?;
     match item {
-        SetItem::System { scope, name, value } => checked_system(session, *scope, name, value).await,
+        SetItem::System { scope, name, value } => {
+            let change = checked_system(session, *scope, name, value).await?;
+            if *scope == Some(VariableScope::PersistOnly) {
+                let message =
+                    format!("PERSIST_ONLY acts as GLOBAL: '{name}' has changed for the running server");
+                session.state().0.statement.warnings.push(Warning::new(ErrorCode::NotSupportedYet, message));
+            }
+            Ok(change)
+        }
         SetItem::User { name, value } => {
             let (value, field_type) = session.evaluate_expr(value).await?;
             Ok(Change::User { name: name.to_lowercase(), value, field_type })

@@ -162,3 +162,15 @@ async fn a_denied_schema_change_does_not_reveal_whether_the_table_exists() {
         }
     }
 }
+
+#[tokio::test]
+async fn only_table_privileges_reveal_the_tables_of_a_database() {
+    let database = open(Regions::One).await;
+    let mut admin = root(&database);
+    must(&mut admin, "CREATE TABLE t (id INT); CREATE USER u; GRANT EXECUTE, EVENT ON test.* TO u").await;
+    let listed = "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'test'";
+    assert_eq!(values(&mut account(&database, "u"), listed).await, "0");
+    must(&mut admin, "GRANT TRIGGER ON test.* TO u").await;
+    assert_eq!(values(&mut account(&database, "u"), listed).await, "1");
+    database.close().await;
+}

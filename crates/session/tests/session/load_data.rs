@@ -206,6 +206,18 @@ async fn fields_of_generated_columns_are_passed_over() {
 }
 
 #[tokio::test]
+async fn a_load_does_not_replace_a_row_that_its_view_hides() {
+    let mut session = root(&open(Regions::One).await);
+    let setup = "CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (1, 1), (2, 9);
+        CREATE VIEW v AS SELECT * FROM t WHERE n < 5";
+    run(&mut session, setup).await.unwrap();
+    let sql = "LOAD DATA LOCAL INFILE 'f' REPLACE INTO TABLE v";
+    load(&mut session, sql, "1\t2\n").await.unwrap();
+    assert_eq!(load(&mut session, sql, "2\t2\n").await.err().map(|error| error.code), Some(3059));
+    assert_eq!(rows(&mut session, "SELECT n FROM t").await, [["2"], ["9"]]);
+}
+
+#[tokio::test]
 async fn a_line_without_an_end_stops_at_the_memory_quota() {
     let database = open(Regions::One).await;
     let mut session = root(&database);

@@ -93,3 +93,28 @@ async fn only_the_connection_that_lost_its_lock_is_closed() {
     a.database.close().await;
     b.database.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wait_that_was_interrupted_does_not_take_the_lock() {
+    let mut cluster = Cluster::new(1, calm()).await;
+    cluster.sleeper = Some(Arc::new(Blocking));
+    cluster.compute = Some(tokio::runtime::Handle::current());
+    let node = cluster.sql(1).await;
+    let (mut holder, mut waiter) = (node.session(), node.session());
+    for is_dropped in [false, true] {
+        assert_eq!(value(&mut holder, "GET_LOCK('l', 0)").await, "1");
+        if is_dropped {
+            let waiting = run(&mut waiter, "SELECT GET_LOCK('l', 60)");
+            assert!(tokio::time::timeout(Duration::from_millis(50), waiting).await.is_err());
+        } else {
+            let waited = run(&mut waiter, "SELECT /*+ MAX_EXECUTION_TIME(50) */ GET_LOCK('l', 60)").await;
+            assert_eq!(waited.expect_err("the limit ends it").code, 3024);
+        }
+        assert_eq!(value(&mut waiter, "GET_LOCK('l', 0)").await, "0");
+        assert_eq!(value(&mut holder, "RELEASE_LOCK('l')").await, "1");
+        // Longer than a waiter pauses.
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        assert_eq!(value(&mut holder, "IS_FREE_LOCK('l')").await, "1");
+    }
+    node.database.close().await;
+}

@@ -1,0 +1,134 @@
+//! The task that computes the rows of a query on the compute runtime.
+//!
+//! A statement can end before its task does. The task shares the session's kill flag, which the next statement lowers,
+//! so it could then run on and take a named lock. The session therefore ends such tasks first.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tidewater_chunk::Chunk;
+use tidewater_executor::{BoxedOperator, ExecError, KillFlag, TimeSliced};
+use tidewater_statement::Interrupt;
+use tidewater_types::{ErrorCode, SqlError};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use crate::error::{from_exec, sql_error};
+use crate::processes::Process;
+
+/// Chunks that wait for a slow client.
+const CHUNKS_AHEAD: usize = 4;
+/// After a larger chunk, the next one is not computed before the client has taken it.
+const CHUNK_AHEAD_BYTES_MAX: usize = 1 << 20;
+
+/// `None` is the end.
+type Message = Result<Option<Chunk>, SqlError>;
+
+/// When operators move to the compute runtime.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Start {
+    /// At once.
+    Computing,
+    /// At once. They call functions that can wait for a long time.
+    Waiting,
+    /// Only if they have not finished after one turn on the caller's task.
+    AfterOneTurn,
+}
+
+/// The receiving end of a task. The channel is bounded, so that a slow client slows the scan.
+pub(crate) struct Producer {
+    receiver: mpsc::Receiver<Message>,
+    /// `None` once the operators are gone.
+    task: Option<JoinHandle<()>>,
+    may_wait: bool,
+    process: Arc<Process>,
+}
+
+impl Producer {
+    pub(crate) async fn start(
+        operator: BoxedOperator,
+        compute: &Handle,
+        start: Start,
+        process: Arc<Process>,
+    ) -> Self {
+        let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
+        let mut rows = Box::pin(drive(operator, sender));
+        let task = (start != Start::AfterOneTurn || futures::poll!(&mut rows).is_pending())
+            .then(|| compute.spawn(tidewater_meter::inherit(TimeSliced::new(rows))));
+        Self { receiver, task, may_wait: start == Start::Waiting, process }
+    }
+
+    pub(crate) async fn next(&mut self) -> Message {
+        let message = self.receiver.recv().await.unwrap_or_else(|| {
+            Err(sql_error(
+                ErrorCode::UnknownError,
+                "the task that computes the rows has failed: see the server's log",
+            ))
+        });
+        if !matches!(message, Ok(Some(_))) {
+            self.task = None;
+        }
+        message
+    }
+}
+
+impl Drop for Producer {
+    fn drop(&mut self) {
+        // Any other task ends by itself with its next chunk.
+        if let Some(task) = self.task.take()
+            && (self.may_wait || self.process.interrupt.check().is_err())
+        {
+            self.process.abandoned.0.lock().push(task);
+        }
+    }
+}
+
+/// The tasks that have outlived their statements.
+#[derive(Default)]
+pub(crate) struct AbandonedTasks(Mutex<Vec<JoinHandle<()>>>);
+
+impl AbandonedTasks {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
+    /// Stops the tasks and waits for them. It leaves the kill flag raised.
+    pub(crate) async fn end(&self, interrupt: &Interrupt) {
+        interrupt.raise(KillFlag::kill_query);
+        // A task stays in the list until it has ended, since the caller can be dropped.
+        std::future::poll_fn(|cx| {
+            let tasks = &mut *self.0.lock();
+            tasks.retain_mut(|task| {
+                task.abort();
+                std::pin::Pin::new(task).poll(cx).is_pending()
+            });
+            if tasks.is_empty() { std::task::Poll::Ready(()) } else { std::task::Poll::Pending }
+        })
+        .await;
+    }
+}
+
+/// Runs operators on the compute runtime and hands the chunks over.
+async fn drive(mut operator: BoxedOperator, sender: mpsc::Sender<Message>) {
+    // The inner scope charges the work when it ends, before the session can learn of that and read its meter.
+    let run = tidewater_meter::inherit(async {
+        operator.open().await?;
+        while let Some(chunk) = operator.next().await? {
+            let is_large = chunk.memory_size() > CHUNK_AHEAD_BYTES_MAX;
+            if sender.send(Ok(Some(chunk))).await.is_err()
+                || (is_large && sender.reserve_many(sender.max_capacity()).await.is_err())
+            {
+                // The client has gone, or wants no more.
+                break;
+            }
+        }
+        Ok::<(), ExecError>(())
+    });
+    let result = run.await;
+    operator.close().await;
+    // What operators share, as a common table, is freed only now. The session's next statement has the same quota.
+    drop(operator);
+    // The end is said: without a word the task has failed, and the rows are not all there.
+    let _ = sender.send(result.map(|()| None).map_err(from_exec)).await;
+}

@@ -15,6 +15,7 @@ from .actions import (
 from .workload import CLIENTS, Pattern
 
 LOCK_NOWAIT = 3572
+READ_COMMITTED = "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"
 
 
 def table(columns: str, name: str = "t") -> str:
@@ -113,6 +114,14 @@ CHECK_THEN_INSERT = [
         transaction("SET @g = {g}", if_absent("EXECUTE find USING @g", INSERT)),
         count_is(1),
         settings=["PREPARE find FROM 'SELECT * FROM t WHERE g = ? FOR UPDATE'"],
+    ),
+    # Without gap locks, the check has to follow the insert. It waits for the rows that others have not committed.
+    Pattern(
+        "quota_at_read_committed",
+        [ITEMS],
+        transaction(INSERT, for_each(f"{COUNT} HAVING COUNT(*) > 2 FOR SHARE", "ROLLBACK")),
+        count_is(2),
+        settings=[READ_COMMITTED],
     ),
     Pattern(
         "nowait",
@@ -460,7 +469,7 @@ STORED_PROGRAMS = [
         transaction("INSERT INTO copies (g) VALUES ({g})"),
         NUMBERED,
         prepare=[NEW_COUNTER],
-        settings=["SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED"],
+        settings=[READ_COMMITTED],
     ),
 ]
 

@@ -38,7 +38,14 @@ pub(crate) struct BlockedProbes(Vec<(Probe, StartTs)>);
 
 impl BlockedProbes {
     /// Sends probes without waiting.
-    pub(super) async fn among(open: &mut WriteTransaction, probes: Vec<Probe>) -> Result<Self, DmlError> {
+    pub(super) async fn among(open: &mut WriteTransaction, mut probes: Vec<Probe>) -> Result<Self, DmlError> {
+        // One probe reports a conflict only after it has passed all its ranges, so a busy table hides no other.
+        probes.dedup_by(|next, probe| {
+            probe.wait == next.wait && {
+                probe.ranges.append(&mut next.ranges);
+                true
+            }
+        });
         let mut blocked = Vec::new();
         for probe in probes.into_iter().filter(|probe| !probe.ranges.is_empty()) {
             match send(open, probe.ranges.clone(), LockWait::NoWait).await {

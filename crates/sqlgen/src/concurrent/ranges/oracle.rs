@@ -6,7 +6,8 @@
 //! that two locks on one row conflict too.
 //!
 //! `SKIP LOCKED` protects only the rows that it returned. `READ COMMITTED` protects only the rows that it changed or
-//! locked; once another write has committed, its statements cannot be repeated, and the transaction is not judged.
+//! locked, but a read or `DELETE` waits for earlier writes. Once another write has committed, its statements cannot be
+//! repeated, and the transaction is not judged.
 
 use std::collections::BTreeSet;
 
@@ -93,13 +94,14 @@ impl<C: Connection> Oracle<'_, C> {
                         "Clients {client} and {other} both change or lock {table} {row}"
                     )));
                 }
-                if !transaction.locks_ranges() {
+                if !transaction.is_protected(transaction.statements.len() - 1) {
                     continue;
                 }
                 self.reset().await?;
                 self.effects(first).await?;
                 let second = self.effects(transaction).await?;
-                if let Some(index) = alone.iter().zip(&second).position(|(alone, second)| alone != second) {
+                let differing = alone.iter().zip(&second).position(|(alone, second)| alone != second);
+                if let Some(index) = differing.filter(|index| transaction.is_protected(*index)) {
                     let sql = &transaction.statements[index].0.sql;
                     return Ok(Some(format!(
                         "Client {other} affects this statement of client {client}: {sql}"

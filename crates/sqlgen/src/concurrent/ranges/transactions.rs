@@ -17,6 +17,8 @@ pub(super) struct Transaction {
     running: Option<Step>,
     /// Whether another transaction has committed writes since the first statement.
     is_overtaken: bool,
+    /// Whether its last statement has begun and ended in the last event.
+    is_newest: bool,
 }
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +37,13 @@ impl Transaction {
     /// Whether its statements must have the same effect if they run again on the committed rows.
     pub fn is_repeatable(&self) -> bool {
         self.locks_ranges() || !self.is_overtaken
+    }
+
+    /// Whether the statement at `index` must have the same effect whether or not other open transactions commit first.
+    /// At READ COMMITTED, this holds only until those write again, and not for statements that read without locking.
+    pub fn is_protected(&self, index: usize) -> bool {
+        let waits = || ["SELECT", "DELETE"].iter().any(|kind| self.statements[index].0.sql.starts_with(kind));
+        self.locks_ranges() || (self.is_newest && index + 1 == self.statements.len() && waits())
     }
 
     fn finish(&mut self, outcome: &Outcome) {
@@ -74,8 +83,12 @@ pub(super) fn apply(transactions: &mut [Transaction], event: &Event) {
     } else {
         transactions[*client].running = Some(event.step.clone());
     }
+    let before = transactions[*client].statements.len();
     for (client, outcome) in &event.finished {
         transactions[*client].finish(outcome);
+    }
+    for (own, transaction) in transactions.iter_mut().enumerate() {
+        transaction.is_newest = own == *client && transaction.statements.len() > before;
     }
 }
 
@@ -119,6 +132,18 @@ mod tests {
         assert_eq!(held(&[(0, "DELETE"), (1, "BEGIN")]), 0);
         assert_eq!(held(&[(0, &serializable), (0, "SELECT 1")]), 0);
         assert_eq!(held(&[(0, &serializable), (0, "BEGIN"), (0, "SELECT 1")]), 1);
+    }
+
+    #[test]
+    fn read_committed_protects_only_its_newest_locking_read() {
+        let level = format!("{SET_LEVEL}READ COMMITTED");
+        let is_protected = |last: &[(usize, &str)]| {
+            after(&[&[(0, level.as_str()), (0, "BEGIN")], last].concat())[0].is_protected(0)
+        };
+        assert!(is_protected(&[(0, "DELETE")]));
+        assert!(!is_protected(&[(0, "UPDATE")]));
+        assert!(!is_protected(&[(0, "DELETE"), (0, "DELETE")]));
+        assert!(!is_protected(&[(0, "DELETE"), (1, "BEGIN")]));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use tidewater_disk::internal::sync_output_name;
 use tidewater_expr::write_datum;
 use tidewater_parser::ast::{FieldsFormat, LinesFormat, SelectInto};
 use tidewater_statement::error::{sql_error, unsupported};
-use tidewater_types::{Charset, Datum, ErrorCode, FieldType, SqlError};
+use tidewater_types::{Charset, Datum, ErrorCode, FieldType, SqlError, TypeCode};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::decoder::charset_of_file;
@@ -170,11 +170,13 @@ impl LineForm {
     }
 }
 
-/// Returns the bytes of a value and their character set, which is `wanted` for all but binary strings.
+/// Returns the bytes of a value and their character set, which is `wanted` unless the value is binary.
 fn encoded(value: &Datum, field_type: &FieldType, wanted: Option<Charset>) -> (Vec<u8>, Charset) {
     let mut text = Vec::new();
     write_datum(value, field_type, &mut text);
-    let charset = wanted.filter(|_| !field_type.is_binary_string()).unwrap_or(field_type.charset());
+    let is_bytes =
+        field_type.is_binary_string() || matches!(field_type.code, TypeCode::Bit | TypeCode::Geometry);
+    let charset = if is_bytes { Charset::Binary } else { wanted.unwrap_or(field_type.charset()) };
     (charset.encode(&text).into_owned(), charset)
 }
 

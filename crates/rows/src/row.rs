@@ -10,7 +10,7 @@ use tidewater_expr::internal::current_timestamp;
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_planner::{Assignment, WriteTable};
 use tidewater_statement::error::{from_table, sql_error};
-use tidewater_table::internal::check_indexed_values;
+use tidewater_table::internal::{check_indexed_values, null_replacement};
 use tidewater_table::{GeneratedColumns, TableError, TableLayout, implicit_default, literal_default};
 use tidewater_types::{
     ConvertContext, Datum, ErrorCode, FieldType, SqlError, TypeCode, TypeFlags, Warning, WarningLevel,
@@ -384,7 +384,7 @@ impl RowMaker {
         let message = format!("Column '{}' cannot be null", column.name);
         if self.eval.ignore_errors || (forgiving && !self.convert.strict) {
             self.warn(ErrorCode::BadNullError, message);
-            row[offset] = implicit_default(&column.field_type);
+            row[offset] = null_replacement(&column.field_type);
             return Ok(());
         }
         Err(sql_error(ErrorCode::BadNullError, message).into())

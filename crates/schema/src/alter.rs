@@ -48,7 +48,11 @@ pub(crate) async fn alter_table(
     let alter = &*alter;
     let schema = cx.schema();
     let database = writable_database(cx, &schema, alter.table.schema.as_deref())?;
-    check_right(cx, &database, &alter.table.name, Rights::ALTER, "ALTER")?;
+    let (right, name) = match alter.actions[..] {
+        [ast::AlterAction::TruncatePartitions(_)] => (Rights::DROP, "DROP"),
+        _ => (Rights::ALTER, "ALTER"),
+    };
+    check_right(cx, &database, &alter.table.name, right, name)?;
     let table = base_table(&schema, &database, &alter.table)?;
     let constraints = alter.actions.iter().flat_map(added_constraints);
     let mut related = parent_tables(&schema, &database, constraints);

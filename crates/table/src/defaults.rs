@@ -5,6 +5,11 @@ use tidewater_types::{
     ConvertContext, Datum, Decimal, Duration, FieldType, Json, SqlMode, Time, TimeZone, TypeCode,
 };
 
+/// What NULL becomes in a NOT NULL column. An ENUM gets the empty value, since its first member would pass for data.
+pub fn null_replacement(field_type: &FieldType) -> Datum {
+    if field_type.code == TypeCode::Enum { Datum::UInt(0) } else { implicit_default(field_type) }
+}
+
 /// MySQL's implicit default of a NOT NULL column: zero, the empty string, the zero date, an ENUM's first member.
 pub fn implicit_default(field_type: &FieldType) -> Datum {
     match field_type.code {

@@ -43,7 +43,8 @@ fn push_here(plan: Logical, conditions: Vec<Expr>, ctx: &EvalContext) -> Result<
             let (fixed, free): (Vec<Expr>, Vec<Expr>) =
                 own.into_iter().partition(|own| !own.is_deterministic());
             if fixed.is_empty() {
-                conditions.extend(free);
+                // The filter of a view comes first, so that an outer condition cannot fail on a row that it hides.
+                conditions.splice(..0, free);
                 push(*child, conditions, ctx)?
             } else {
                 push(*child, free, ctx)?.filtered(fixed).filtered(conditions)

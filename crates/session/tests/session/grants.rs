@@ -174,3 +174,18 @@ async fn only_table_privileges_reveal_the_tables_of_a_database() {
     assert_eq!(values(&mut account(&database, "u"), listed).await, "1");
     database.close().await;
 }
+
+#[tokio::test]
+async fn truncating_a_partition_takes_only_the_drop_privilege() {
+    let database = open(Regions::One).await;
+    let setup = "CREATE TABLE t (id INT) PARTITION BY HASH (id) PARTITIONS 2;
+        CREATE USER dropper, alterer; GRANT DROP ON t TO dropper; GRANT ALTER ON t TO alterer";
+    must(&mut root(&database), setup).await;
+    for (user, expected) in [("dropper", 0), ("alterer", 1142)] {
+        assert_eq!(
+            code(&mut account(&database, user), "ALTER TABLE t TRUNCATE PARTITION p0").await,
+            expected
+        );
+    }
+    database.close().await;
+}

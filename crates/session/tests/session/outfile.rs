@@ -148,3 +148,17 @@ async fn triggers_and_assignments_of_load_data_alternate() {
     assert_eq!(loaded, 2);
     assert_eq!(rows(&mut session, "SELECT * FROM t ORDER BY a").await, [["1", "5", "0"], ["2", "7", "1"]]);
 }
+
+#[tokio::test]
+async fn bits_are_not_converted_to_the_character_set_of_the_file() {
+    let folder = Folder::new("outfile-bits");
+    let mut session = root(&open(Regions::One).await);
+    let file = folder.file("bits");
+    let script = format!(
+        "CREATE TABLE t (b BIT(8)); INSERT INTO t VALUES (200);
+         SELECT * FROM t INTO OUTFILE '{file}' CHARACTER SET latin1;
+         LOAD DATA INFILE '{file}' INTO TABLE t CHARACTER SET latin1"
+    );
+    run(&mut session, &script).await.unwrap();
+    assert_eq!(rows(&mut session, "SELECT b + 0 FROM t").await, [["200"], ["200"]]);
+}

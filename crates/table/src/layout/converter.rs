@@ -6,7 +6,7 @@ use tidewater_types::{
 };
 
 use super::{TableLayout, change_context, moved};
-use crate::defaults::implicit_default;
+use crate::defaults::null_replacement;
 use crate::error::TableError;
 
 /// Converts a value of a column whose type changes. As in MySQL, some pairs of types differ from an assignment.
@@ -25,6 +25,10 @@ pub(super) fn convert_column(
         {
             convert_from(value, None, to, context)
         }
+        // The number that a string spells, not its bytes.
+        (Datum::Bytes(_), TypeCode::Bit) if from.is_string() => {
+            convert_from(&convert_from(value, Some(from), &FieldType::uint(), context)?, None, to, context)
+        }
         // The empty value that stands for an invalid one is kept, even in strict mode.
         (Datum::UInt(0), TypeCode::Enum) if from.code == TypeCode::Enum => Ok(Datum::UInt(0)),
         // A number is the name of a member before it is a position.
@@ -37,8 +41,7 @@ pub(super) fn convert_column(
     }
 }
 
-/// What NULL becomes in a column that is made NOT NULL. There is no empty geometry, and an ENUM gets the empty value,
-/// since its first member would pass for data.
+/// What NULL becomes in a column that is made NOT NULL. There is no empty geometry.
 pub(super) fn replace_null(
     column: &ColumnInfo,
     to: &FieldType,
@@ -48,7 +51,7 @@ pub(super) fn replace_null(
         return Err(TableError::NullNotAllowed { column: column.name.to_string() });
     }
     context.warnings.push(ConvertError::Truncated.to_sql_error(&context.column, context.row).into());
-    Ok(if to.code == TypeCode::Enum { Datum::UInt(0) } else { implicit_default(to) })
+    Ok(null_replacement(to))
 }
 
 /// Converts rows whose columns were added, dropped, moved or given other types.

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use tidewater_codec::{PhysicalTableId, TableId};
 use tidewater_ddl::StatsScope;
+use tidewater_resource::internal::memory::budget;
 use tidewater_statement::Services;
 use tidewater_statement::error::from_ddl;
 use tidewater_stats::{ExtendedStats, StatsProvider, TableStats};
@@ -17,12 +18,16 @@ use crate::locks::lock_id;
 use crate::partition_records::PartitionRecords;
 
 /// Tables whose statistics one query reads.
-pub(crate) const LOADED_AT_ONCE: usize = 64;
+pub(crate) const LOADED_AT_ONCE: usize = 16;
+/// Without a quota of their own, statistics get this fraction of the memory limit.
+const MEMORY_DIVISOR: u64 = 8;
 
 /// The statistics state of one SQL node. Tables that were never analyzed have pseudo statistics.
 #[derive(Default)]
 pub struct Statistics {
     tables: RwLock<HashMap<TableId, Arc<TableStats>>>,
+    /// The memory size of `tables`. It changes under their write lock.
+    bytes: AtomicUsize,
     version: AtomicU64,
     /// What the newest statistics of each table have replaced.
     earlier: Mutex<HashMap<TableId, Arc<TableStats>>>,
@@ -104,22 +109,34 @@ impl Statistics {
     }
 
     fn put(&self, table: TableId, stats: TableStats) {
-        let version = stats.version;
-        let replaced = self.tables.write().insert(table, Arc::new(stats));
+        let (version, size) = (stats.version, stats.memory_size());
+        let mut tables = self.tables.write();
+        let replaced = tables.insert(table, Arc::new(stats));
+        self.bytes.fetch_add(size, Ordering::Relaxed);
+        self.bytes.fetch_sub(replaced.as_ref().map_or(0, |old| old.memory_size()), Ordering::Relaxed);
+        drop(tables);
         self.earlier.lock().extend(replaced.filter(|old| old.version != version).map(|old| (table, old)));
         self.version.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Until all fit a quota, the largest statistics lose their values and keep their counts. 0 is no quota.
+    fn retain(&self, is_kept: impl Fn(&TableId) -> bool) {
+        for (_, removed) in self.tables.write().extract_if(|table, _| !is_kept(table)) {
+            self.bytes.fetch_sub(removed.memory_size(), Ordering::Relaxed);
+        }
+        self.earlier.lock().retain(|table, _| is_kept(table));
+    }
+
+    /// If all exceed a quota, the largest statistics lose their values and keep their counts.
     fn shrink_to(&self, quota: usize) {
-        if quota == 0 {
+        if self.bytes.load(Ordering::Relaxed) <= quota {
             return;
         }
         let mut tables = self.tables.write();
         let mut sizes: Vec<_> = tables.iter().map(|(table, stats)| (stats.memory_size(), *table)).collect();
         sizes.sort_unstable();
         let mut total: usize = sizes.iter().map(|(size, _)| size).sum();
-        while total > quota
+        // The margin spares the next tables another pass over all.
+        while total > quota - quota / 8
             && let Some((size, table)) = sizes.pop()
             && let Some(stats) = tables.get_mut(&table)
         {
@@ -127,6 +144,7 @@ impl Statistics {
             total -= size - stats.memory_size();
             self.earlier.lock().remove(&table);
         }
+        self.bytes.store(total, Ordering::Relaxed);
         self.version.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -169,8 +187,7 @@ impl Statistics {
             .iter()
             .filter_map(|row| Some((TableId(row[0].parse().ok()?), row[1].parse().ok()?)))
             .collect();
-        self.tables.write().retain(|table, _| stored.contains_key(table));
-        self.earlier.lock().retain(|table, _| stored.contains_key(table));
+        self.retain(|table| stored.contains_key(table));
         let is_new = |(table, version): &(&TableId, &u64)| {
             self.tables.read().get(table).is_none_or(|own| own.version != **version)
         };
@@ -244,11 +261,13 @@ impl Statistics {
         if changes.is_empty() { Ok(()) } else { self.store_modified(services, changes).await }
     }
 
-    /// Keeps to `tidb_stats_cache_mem_quota`.
+    /// Keeps to `tidb_stats_cache_mem_quota` or, if that is 0, to a share of the memory limit.
     pub(crate) fn fit_statistics(&self, services: &Services) {
         let quota =
             services.global_variable("tidb_stats_cache_mem_quota").and_then(|quota| quota.parse().ok());
-        self.shrink_to(quota.unwrap_or(0));
+        let quota =
+            quota.filter(|quota| *quota > 0).unwrap_or_else(|| budget().share(MEMORY_DIVISOR, 0, u64::MAX));
+        self.shrink_to(usize::try_from(quota).unwrap_or(usize::MAX));
     }
 
     /// Adds to the store's counts of changed rows, or takes from them, and learns those of all nodes.
@@ -298,6 +317,17 @@ mod tests {
         }
         let rows = [1, 2, 3].map(|version| Some(statistics.of_version(table, version)?.row_count));
         assert_eq!(rows, [None, Some(20.0), Some(30.0)]);
+    }
+
+    #[test]
+    fn the_size_follows_replaced_and_removed_tables() {
+        let (statistics, size) = (Statistics::default(), analyzed(1, 1.0).memory_size());
+        [1, 2, 2, 3].into_iter().for_each(|table| statistics.put(TableId(table), analyzed(1, 1.0)));
+        statistics.retain(|table| *table != TableId(3));
+        assert_eq!(statistics.bytes.load(Ordering::Relaxed), 2 * size);
+        let version = statistics.version();
+        statistics.shrink_to(2 * size);
+        assert_eq!(statistics.version(), version, "statistics that fit invalidate no plan");
     }
 
     #[test]

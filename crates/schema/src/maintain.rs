@@ -110,7 +110,10 @@ pub fn maintain_tables_in<'a>(
                 Ok((_, table)) if maintain.verb == MaintainVerb::Check && table.is_base_table() => {
                     match check_indexes(cx, &table, None).await {
                         Ok(()) => push("status", "OK"),
-                        Err(error) => push("error", &error.message),
+                        Err(error) => {
+                            cx.interrupt.check().map_err(from_exec)?;
+                            push("error", &error.message);
+                        }
                     }
                 }
                 Ok((database, table))
@@ -173,6 +176,7 @@ async fn checksum(
         let (mut stored, mut changed) =
             (snapshot.scan(range.clone()), own.map(|txn| txn.scan_over(&snapshot, range)));
         loop {
+            cx.interrupt.check().map_err(from_exec)?;
             let next = match &mut changed {
                 Some(changed) => changed.next().await,
                 None => stored.next().await,
@@ -205,11 +209,12 @@ pub(crate) async fn check_indexes(
     let (indexes, mut expected) =
         (Vec::from_iter(table.public_indices().filter(is_checked)), EntryCounts::new());
     for physical in table.physical_tables() {
-        check_physical(&snapshot, &layout, &indexes, physical, &mut expected).await?;
+        check_physical(cx, &snapshot, &layout, &indexes, physical, &mut expected).await?;
     }
     for ((place, index), rows) in expected {
         let (mut scan, mut entries) = (snapshot.scan(physical_key::index_range(place, index)), 0);
         while scan.next().await.map_err(|error| from_txn(&error))?.is_some() {
+            cx.interrupt.check().map_err(from_exec)?;
             entries += 1;
         }
         if let Some(index) = table.index_by_id(index).filter(|_| entries != rows) {
@@ -226,6 +231,7 @@ type EntryCounts = std::collections::BTreeMap<(PhysicalTableId, IndexId), u64>;
 
 /// Looks up the entries of each row of a table, or of one of its partitions, and counts them.
 async fn check_physical(
+    cx: &StatementContext,
     snapshot: &Snapshot,
     layout: &TableLayout,
     indexes: &[&IndexInfo],
@@ -236,6 +242,7 @@ async fn check_physical(
     let mut scan = snapshot.scan(physical_key::row_range(physical));
     let mut batch: Vec<(Key, Vec<u8>, &IndexInfo, Handle)> = Vec::new();
     loop {
+        cx.interrupt.check().map_err(from_exec)?;
         let next = scan.next().await.map_err(|error| from_txn(&error))?;
         let at_end = next.is_none();
         if let Some((key, value)) = next {

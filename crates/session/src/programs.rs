@@ -1,6 +1,6 @@
 //! Running stored programs.
 //!
-//! The parser compiles a body to instructions, once per session. `interpreter` runs them; ordinary statements among
+//! The parser compiles a body to instructions, once for all sessions that use it. `interpreter` runs them; ordinary statements among
 //! them take the session's usual way, with the program's variables as parameters, so their plans are cached.
 //!
 //! ```text
@@ -15,6 +15,7 @@
 //! again.
 
 mod assignment;
+mod bodies;
 mod conditions;
 mod event;
 mod frame;
@@ -32,21 +33,20 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_catalog::{ProgramInfo, TableInfo};
 use tidewater_codec::TableId;
+use tidewater_parser::ParserOptions;
 use tidewater_parser::ast::{ProgramBody, ProgramVariable, Statement};
-use tidewater_parser::{ParserOptions, parse_stored_program};
 use tidewater_planner::internal::defining_client_charset;
 use tidewater_schema::internal::variable_type;
-use tidewater_sysvars::SessionVariables;
 use tidewater_types::{Charset, Collation, ErrorCode, FieldType, SqlError};
 
 use crate::context::Arguments;
 use crate::environment::Environment;
-use crate::error::unsupported;
 use crate::prepared::Parameter;
 use crate::result::{OkResult, RecordSet, StatementResult};
 use crate::statements::Evaluator;
 use crate::transaction::TransactionState;
 
+pub(crate) use bodies::Bodies;
 pub(crate) use conditions::{get_diagnostics, run_signal};
 pub(crate) use event::EventScheduler;
 pub(crate) use function::{called_function, run_function};
@@ -110,7 +110,7 @@ pub(crate) struct ProgramState<'a> {
 
 pub(crate) struct Compiled {
     info: Arc<ProgramInfo>,
-    pub(crate) body: ProgramBody,
+    pub(crate) body: Arc<ProgramBody>,
     /// In step with the body's variables; NULL for those that are not declared.
     types: Vec<FieldType>,
     /// The character set in which the body's strings were sent.
@@ -151,23 +151,22 @@ impl Programs {
     pub(crate) fn compile(
         &mut self,
         info: &Arc<ProgramInfo>,
-        vars: &SessionVariables,
+        env: &Environment,
     ) -> Result<Arc<Compiled>, SqlError> {
         if let Some(known) = self.compiled.get(&info.id) {
             return Ok(Arc::clone(known));
         }
         let options = ParserOptions { sql_mode: info.sql_mode.parse().unwrap_or_default() };
-        let parsed = parse_stored_program(&info.create_statement("table"), &options)
-            .map_err(|error| error.to_sql_error())?;
-        let body = if let Statement::CreateProgram(create) = parsed.statement { create.body } else { None };
-        let body = body.ok_or_else(|| unsupported("a stored program without a body"))?;
+        let body = env.db.program_bodies.parse(info.create_statement("table"), &options)?;
         let collation = Collation::from_name(&info.database_collation).unwrap_or(Collation::Utf8mb4Bin);
         let type_of = |(index, variable): (usize, &ProgramVariable)| match variable {
             // The parameters come first, and keep the collations with which they were created.
             ProgramVariable::Declared(..) if index < info.parameters.len() => {
                 Ok(info.parameters[index].field_type.clone())
             }
-            ProgramVariable::Declared(name, data_type) => variable_type(vars, name, data_type, collation),
+            ProgramVariable::Declared(name, data_type) => {
+                variable_type(&env.vars, name, data_type, collation)
+            }
             _ => Ok(FieldType::null()),
         };
         let types = body.variables.iter().enumerate().map(type_of).collect::<Result<_, _>>()?;

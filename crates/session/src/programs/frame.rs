@@ -65,7 +65,7 @@ impl ProgramState<'_> {
         arguments: &[Parameter],
         host: Option<Host>,
     ) -> Result<Invocation, SqlError> {
-        let program = self.programs.compile(info, &self.env.vars)?;
+        let program = self.programs.compile(info, self.env)?;
         let mut variables: Vec<_> = program
             .types
             .iter()

@@ -409,7 +409,7 @@ impl SchemaHost for Host<'_> {
     }
 
     fn check_program(&mut self, program: &ProgramInfo, table: Option<&TableInfo>) -> Result<(), SqlError> {
-        let compiled = self.session.programs.compile(&Arc::new(program.clone()), &self.session.env.vars)?;
+        let compiled = self.session.programs.compile(&Arc::new(program.clone()), &self.session.env)?;
         let Some(table) = table else { return Ok(()) };
         compiled.body.variables.iter().try_for_each(|variable| row_column(table, variable).map(drop))
     }

@@ -40,7 +40,7 @@ fn others_go_on_and_a_kill_gets_through() {
         runtime.shutdown_background();
     });
     let codes = finished.recv_timeout(PATIENCE).expect("a statement keeps the only thread for itself");
-    assert_eq!(codes, vec![1317; ENDLESS.len()]);
+    assert_eq!(codes, vec![1317; ENDLESS.len() + 1]);
 }
 
 /// The errors of the endless statements, each of which is killed once another session has had an answer beside it.
@@ -56,7 +56,8 @@ async fn kill_all() -> Vec<u16> {
         run(&mut other, statement).await.expect(statement);
     }
     let mut codes = Vec::new();
-    for statement in ENDLESS {
+    let check: &str = format!("ADMIN CHECK TABLE t{}", ", t".repeat(20_000)).leak();
+    for statement in ENDLESS.iter().copied().chain([check]) {
         let mut session = root(&database);
         let process = Arc::clone(session.process());
         let running =

@@ -114,6 +114,7 @@ pub(super) struct Scanned {
     order: ScanOrder,
     locking: RangeLocking,
     keeps_locks: bool,
+    takes_fetched_rows: bool,
     noted: Mutex<(Vec<Range<Key>>, Vec<Key>)>,
     /// The keys to probe, if the scan does that.
     visited: Option<Mutex<Vec<Range<Key>>>>,
@@ -122,9 +123,20 @@ pub(super) struct Scanned {
 
 impl Scanned {
     pub(super) fn new(lock: ReadLock, locking: RangeLocking, backlog: Arc<Backlog>) -> Self {
-        let ReadLock { node, is_index_only, kind, order, keeps_locks, .. } = lock;
+        let ReadLock { node, is_index_only, kind, order, keeps_locks, takes_fetched_rows, .. } = lock;
         let (noted, visited) = (Mutex::default(), lock.probes.then(Mutex::default));
-        Self { node, is_index_only, kind, order, locking, keeps_locks, noted, visited, backlog }
+        Self {
+            node,
+            is_index_only,
+            kind,
+            order,
+            locking,
+            keeps_locks,
+            takes_fetched_rows,
+            noted,
+            visited,
+            backlog,
+        }
     }
 
     pub(super) fn take_probe(&self) -> Probe {
@@ -196,6 +208,7 @@ impl ScanLocker for Scanned {
 
     fn note_visited(&self, ranges: &[Range<Key>], rows: &[RowPlace]) {
         if let Some(visited) = &self.visited {
+            let rows = if self.takes_fetched_rows { &[] } else { rows };
             let fetched = rows.iter().map(row_key).map(range_of);
             visited.lock().extend(ranges.iter().cloned().chain(fetched));
             self.backlog.add(ranges.len() + rows.len());

@@ -46,6 +46,8 @@ pub(super) struct ReadLock {
     pub(super) keeps_locks: bool,
     /// At READ COMMITTED, it waits for the uncommitted writes that it passes.
     pub(super) probes: bool,
+    /// The statement locks every row that it fetches through an index, so it need not probe them.
+    pub(super) takes_fetched_rows: bool,
     /// It locks single rows too, which an optimistic statement cannot do.
     locks_rows: bool,
     is_point: bool,
@@ -59,6 +61,8 @@ struct Above<'p> {
     wanted: Wanted,
     /// A join above does not read it if its other input is empty.
     may_be_skipped: bool,
+    /// Some of its rows may not reach the nearest locking clause or write.
+    may_drop_rows: bool,
 }
 
 /// A table that a locking clause names or a statement changes.
@@ -226,6 +230,8 @@ impl ReadLocks {
                 is_joined: joined.contains(&address(node)),
                 keeps_locks,
                 probes,
+                takes_fetched_rows: !above.may_drop_rows
+                    && matches!(node, PhysicalPlan::IndexLookUp(read) if read.table_cop.is_empty()),
                 locks_rows,
                 is_point,
             }));
@@ -348,6 +354,13 @@ impl Above<'_> {
         let may_be_skipped =
             self.may_be_skipped || matches!(parent, PhysicalPlan::HashJoin(_) | PhysicalPlan::MergeJoin(_));
         let targets = if is_subquery { Vec::new() } else { self.targets.clone() };
-        Self { targets, wanted, may_be_skipped }
+        let may_drop_rows = match parent {
+            PhysicalPlan::SelectLock(_) | PhysicalPlan::Update(_) | PhysicalPlan::Delete(_) => false,
+            PhysicalPlan::Projection(_) | PhysicalPlan::Sort(_) | PhysicalPlan::UnionScan(_) => {
+                self.may_drop_rows
+            }
+            _ => true,
+        };
+        Self { targets, wanted, may_be_skipped, may_drop_rows }
     }
 }

@@ -376,7 +376,7 @@ impl Privileges {
         self.is_public(&[database, table])
             || self.is_unlimited()
             || (self.on_table(database, table) | self.on_columns(&[database, table]))
-                .intersects(Rights::TABLE)
+                .intersects(Rights::TABLE | Rights::GRANT)
     }
 
     /// Whether a table can be read without a grant.

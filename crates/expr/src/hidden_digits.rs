@@ -65,8 +65,8 @@ pub fn displayed_as(value: Expr, shown: &FieldType) -> Expr {
 pub fn as_condition(expr: Expr) -> Expr {
     let mut expr = crate::member_numbers::in_numeric_context(expr);
     keep_hidden_digits(&mut expr);
-    // The cast reports text that is not a number.
-    if expr.field_type_ref().is_string() {
+    // The cast reports text that is not a number. MySQL does not for the results of many functions.
+    if expr.field_type_ref().is_string() && !matches!(expr, Expr::Function(_)) {
         return crate::build_cast(expr, tidewater_types::FieldType::double());
     }
     expr

@@ -10,7 +10,7 @@ use tidewater_types::{Datum, FieldType, TypeCode, TypeFlags, deeper};
 use super::query::without_parentheses;
 use super::{Binder, Bound, ScopeColumn};
 use crate::PlanError;
-use crate::equality::{in_form_of, is_same_form};
+use crate::equality::in_form_of;
 use crate::logical::{Aggregation, Generate, Logical};
 use crate::optimizer::internal;
 
@@ -30,7 +30,11 @@ impl Binder<'_> {
         let is_union = |operand: &ast::SetOperand| operand.operator == ast::SetOperator::Union;
         let is_one_union = rest.iter().all(is_union) && [0, rest.len()].contains(&distinct_operands(rest));
         if has_nested || (rest.len() > 1 && !is_one_union) {
-            let types = self.common_types(&blocks)?;
+            // Only text shows the type of a step. A BIT is compared as a number, and becomes text as its bytes.
+            let has_bits =
+                |at: usize| blocks.iter().any(|own| own.columns[at].column.field_type.code == TypeCode::Bit);
+            let types = self.common_types(&blocks)?.into_iter().enumerate();
+            let types = Vec::from_iter(types.map(|(at, to)| (to.is_string() && !has_bits(at)).then_some(to)));
             blocks = blocks.into_iter().map(|block| self.converted(block, &types)).collect();
         }
         self.combine(first, rest, &mut blocks.into_iter())
@@ -113,17 +117,17 @@ impl Binder<'_> {
         self.union_all(operands)
     }
 
-    /// A block whose values have the form of these types. A bare NULL fits any.
-    fn converted(&mut self, block: Bound, types: &[FieldType]) -> Bound {
-        let fits = |own: &FieldType, to: &FieldType| own.code == TypeCode::Null || is_same_form(own, to);
-        if block.columns.iter().zip(types).all(|(own, to)| fits(&own.column.field_type, to)) {
+    /// A block with strings in the columns that have one of `types`. A bare NULL stays as it is.
+    fn converted(&mut self, block: Bound, types: &[Option<FieldType>]) -> Bound {
+        let is_kept = |own: &ColumnRef| own.field_type.is_string() || own.field_type.code == TypeCode::Null;
+        if block.columns.iter().zip(types).all(|(own, to)| to.is_none() || is_kept(&own.column)) {
             return block;
         }
         let (mut exprs, mut columns) = (Vec::new(), Vec::new());
         for (own, to) in block.columns.into_iter().zip(types) {
-            let expr = match fits(&own.column.field_type, to) {
-                true => Expr::Column(own.column),
-                false => self.column_as(own.column, to),
+            let expr = match to {
+                Some(to) if !is_kept(&own.column) => self.column_as(own.column, to),
+                _ => Expr::Column(own.column),
             };
             let column = self.computed_column(expr.field_type());
             self.computed.note_claims(&column, std::slice::from_ref(&expr));

@@ -43,8 +43,10 @@ fn push_here(plan: Logical, conditions: Vec<Expr>, ctx: &EvalContext) -> Result<
             let (fixed, free): (Vec<Expr>, Vec<Expr>) =
                 own.into_iter().partition(|own| !own.is_deterministic());
             if fixed.is_empty() {
-                // The filter of a view comes first, so that an outer condition cannot fail on a row that it hides.
-                conditions.splice(..0, free);
+                // A view's filter guards the outer conditions as far as it cannot fail, and they guard the rest of it.
+                let (safe, failing): (Vec<Expr>, Vec<Expr>) = free.into_iter().partition(is_safe_on_any_row);
+                conditions.splice(..0, safe);
+                conditions.extend(failing);
                 push(*child, conditions, ctx)?
             } else {
                 push(*child, free, ctx)?.filtered(fixed).filtered(conditions)
@@ -163,12 +165,23 @@ fn push_here(plan: Logical, conditions: Vec<Expr>, ctx: &EvalContext) -> Result<
             for condition in std::mem::take(&mut source.conditions).into_iter().chain(conditions) {
                 split_and(condition, &mut all);
             }
+            // MySQL tests these first, wherever they are written.
+            if !all.iter().all(is_safe_on_any_row) {
+                all.sort_by_key(|condition| !is_equality_with_constant(condition));
+            }
             source.conditions = distinct(all);
             Logical::DataSource(source)
         }
         Logical::Dual { rows: 0, schema } => Logical::Dual { rows: 0, schema },
         other => other.filtered(conditions),
     })
+}
+
+fn is_equality_with_constant(condition: &Expr) -> bool {
+    matches!(
+        as_call(condition),
+        Some(("eq", [Expr::Column(_), other] | [other, Expr::Column(_)])) if is_constant(other)
+    )
 }
 
 /// Splits, simplifies, and drops what is always true.

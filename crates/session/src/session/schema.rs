@@ -18,6 +18,7 @@ use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, SqlMode, on_heap};
 use super::definition_locks::{self, table_ids};
 use crate::context::Arguments;
 use crate::database::{Database, TableSplit};
+use crate::environment::Environment;
 use crate::programs::row_column;
 use crate::result::{OkResult, StatusFlags};
 use crate::session::Session;
@@ -126,15 +127,10 @@ impl<'a> Host<'a> {
             env.current_db = None;
             env.tracker.mark_schema();
             env.process.update(|info| info.db = None);
-            let collation = env.vars.by_name("collation_server").to_owned();
-            env.vars.set_known("collation_database", &collation);
         }
-        if let Statement::AlterDatabase(alter) = statement
-            && let Some(current) = env.current_db.as_deref()
-            && let Some(database) = env.db.schema().database(current)
-            && alter.name.as_deref().is_none_or(|name| database.name.matches(name))
-        {
-            env.vars.set_known("collation_database", database.default_collation().name());
+        // The default database of a stored program is not the session's.
+        if !self.session.programs.is_running() {
+            follow_database_collation(env, statement, dropped_current_database);
         }
         Ok(OkResult { affected_rows, last_insert_id, info, ..env.ok() })
     }
@@ -428,5 +424,19 @@ impl SchemaHost for Host<'_> {
             TableSplit::Apart => TableRegions::Separate,
             TableSplit::Tiny => TableRegions::Tiny,
         }
+    }
+}
+
+/// Updates `collation_database` after a statement that may have altered or dropped the default database.
+fn follow_database_collation(env: &mut Environment, statement: &Statement, is_dropped: bool) {
+    if is_dropped {
+        let collation = env.vars.by_name("collation_server").to_owned();
+        env.vars.set_known("collation_database", &collation);
+    } else if let Statement::AlterDatabase(alter) = statement
+        && let Some(current) = env.current_db.as_deref()
+        && let Some(database) = env.db.schema().database(current)
+        && alter.name.as_deref().is_none_or(|name| database.name.matches(name))
+    {
+        env.vars.set_known("collation_database", database.default_collation().name());
     }
 }

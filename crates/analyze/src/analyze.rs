@@ -21,6 +21,7 @@ use tidewater_executor::MemoryTracker;
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_parser::ast::{self, AnalyzeTable};
 use tidewater_planner::{CopNode, CopOp, PhysicalPlan, PushdownTarget};
+use tidewater_resource::internal::memory::budget;
 use tidewater_statement::error::{from_exec, sql_error};
 use tidewater_statement::{Planned, ResultTable, StatementContext, WarningList, text};
 use tidewater_stats::{BuildOptions, ColumnGroup, SampleSpec, StatsBuilder};
@@ -34,6 +35,9 @@ use crate::statistics::Statistics;
 /// The most buckets or frequent values that a statement may ask for, as in TiDB, and the most that it gets.
 const DETAIL_MAX: f64 = 100_000.0;
 const CELLS_MAX: usize = 16_384;
+/// A sample of the default size takes this fraction of the memory limit, unless it would have too few rows.
+const SAMPLE_MEMORY_DIVISOR: u64 = 16;
+const DEFAULT_SAMPLES_MIN: usize = 1000;
 /// The most rows of a sample.
 const SAMPLES_MAX: f64 = 5_000_000.0;
 const UNSUPPORTED: &str = "The storage engine for the table doesn't support analyze";
@@ -163,7 +167,7 @@ pub(crate) async fn analyze_one(
     options: &[(String, String)],
 ) -> Result<(), SqlError> {
     let rows_expected = statistics.row_count(table.id);
-    let options = build_options(&cx.warnings, options, rows_expected)?;
+    let options = build_options(&cx.warnings, options, rows_expected, default_samples(table))?;
     let BuildOptions { sample_rows_max, bucket_count_max, top_n_max } = options;
     let rows_of = |id: &PhysicalTableId| statistics.partition_rows(table.id, *id);
     let names: Vec<_> =
@@ -208,12 +212,32 @@ pub(crate) async fn analyze_one(
     result
 }
 
+/// Wide rows get a smaller sample, so that it fits in memory.
+fn default_samples(table: &TableInfo) -> usize {
+    let bytes = budget().share(SAMPLE_MEMORY_DIVISOR, 0, u64::MAX);
+    samples_within(table.public_columns().map(|column| &column.field_type), bytes)
+}
+
+fn samples_within<'t>(columns: impl Iterator<Item = &'t FieldType>, bytes: u64) -> usize {
+    // A value has its own allocation, and a string is kept as up to 256 bytes of its sort key.
+    let value_bytes = |column: &FieldType| match u64::try_from(column.length) {
+        _ if !column.is_string() => 56,
+        Ok(length) => 40 + (2 * length).min(256),
+        Err(_) => 40 + 256,
+    };
+    let rows = bytes / columns.map(value_bytes).sum::<u64>().max(1);
+    usize::try_from(rows)
+        .unwrap_or(usize::MAX)
+        .clamp(DEFAULT_SAMPLES_MIN, BuildOptions::default().sample_rows_max)
+}
+
 fn build_options(
     warnings: &WarningList,
     given: &[(String, String)],
     rows: Option<u64>,
+    sample_rows_max: usize,
 ) -> Result<BuildOptions, SqlError> {
-    let mut options = BuildOptions::default();
+    let mut options = BuildOptions { sample_rows_max, ..BuildOptions::default() };
     for (name, value) in given {
         let within = |least: f64, most: f64| {
             let message = format!("Value of analyze option {name} should be between {least} and {most}");
@@ -381,10 +405,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn wide_rows_get_a_smaller_sample() {
+        let samples = |columns, bytes| samples_within(vec![FieldType::string(); columns].iter(), bytes);
+        assert_eq!([2, 100, 1000].map(|columns| samples(columns, 32 << 20)), [30_000, 1133, 1000]);
+        assert_eq!(samples(1000, u64::MAX), 30_000);
+    }
+
+    #[test]
     fn options_are_validated_and_limited() {
         let warnings = WarningList::default();
         let with = |name: &str, value: &str| {
-            build_options(&warnings, &[(name.into(), value.into())], Some(4_000_000))
+            build_options(&warnings, &[(name.into(), value.into())], Some(4_000_000), 30_000)
         };
         assert_eq!(with("BUCKETS", "100000").unwrap().bucket_count_max, CELLS_MAX);
         assert_eq!(with("SAMPLERATE", "0.5").unwrap().sample_rows_max, 2_000_000);

@@ -57,7 +57,7 @@ impl SchemaCache {
     }
 
     pub(crate) async fn load_with(txn: &mut Transaction, extend: Box<Extend>) -> Result<Self, DdlError> {
-        let schema = read_all(txn, &*extend).await?;
+        let schema = read_all(txn, &*extend, &[]).await?;
         let kept = VecDeque::from([Dated { read_at: txn.start_ts(), has_rows: false, schema }]);
         Ok(Self {
             kept: RwLock::new(kept),
@@ -90,7 +90,8 @@ impl SchemaCache {
         if let Some(schema) = self.past.lock().iter().find(loaded) {
             return Ok(Arc::clone(schema));
         }
-        let schema = read_all(txn, &*self.extend).await?;
+        let similar = Vec::from_iter([self.get()].into_iter().chain(self.past.lock().back().cloned()));
+        let schema = read_all(txn, &*self.extend, &similar).await?;
         push(&mut self.past.lock(), Arc::clone(&schema));
         Ok(schema)
     }
@@ -176,9 +177,11 @@ fn push<T>(kept: &mut VecDeque<T>, newest: T) {
     kept.push_back(newest);
 }
 
+/// The snapshot shares the memory of the tables that are equal in one of the `similar` ones.
 fn read_all<'a>(
     txn: &'a mut Transaction,
     extend: &'a Extend,
+    similar: &'a [Arc<InfoSchema>],
 ) -> BoxFuture<'a, Result<Arc<InfoSchema>, DdlError>> {
     Box::pin(async move {
         let mut builder = InfoSchemaBuilder::new();
@@ -201,7 +204,9 @@ fn read_all<'a>(
                 builder.set_program(id, (program.kind, program.name.clone()), Some(program));
             }
             for table in meta.tables(id).await? {
-                builder.put_table(id, table);
+                let equal =
+                    similar.iter().filter_map(|own| own.table_by_id(table.id)).find(|own| ***own == table);
+                builder.put_table(id, equal.cloned().unwrap_or_else(|| Arc::new(table)));
             }
         }
         Ok(Arc::new(builder.build(version)))

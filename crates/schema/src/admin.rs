@@ -39,12 +39,20 @@ pub fn run_admin<'a>(
                 Ok(None)
             }
             Admin::ShowDdlJobQueries(ids) => {
-                let jobs = cx.services.ddl.jobs(usize::MAX).await.map_err(from_ddl)?;
-                let rows = jobs
-                    .into_iter()
-                    .filter(|job| ids.contains(&(job.id as u64)))
-                    .map(|job| vec![text(job.query)])
-                    .collect();
+                let mut rows = Vec::new();
+                for id in
+                    std::collections::BTreeSet::from_iter(ids.iter().map(|id| *id as i64)).into_iter().rev()
+                {
+                    let job = cx.services.ddl.with_meta(move |meta| {
+                        Box::pin(async move {
+                            match meta.job(id).await? {
+                                None => meta.finished_job(id).await,
+                                running => Ok(running),
+                            }
+                        })
+                    });
+                    rows.extend(job.await.map_err(from_ddl)?.map(|job| vec![text(job.query)]));
+                }
                 Ok(Some(ResultTable::of_text(&["QUERY"], rows)))
             }
             Admin::CancelDdlJobs(ids) | Admin::PauseDdlJobs(ids) | Admin::ResumeDdlJobs(ids) => {

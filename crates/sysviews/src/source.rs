@@ -128,6 +128,8 @@ impl Source {
 
     /// Returns a table with its current columns, or error 1356 for an invalid view.
     pub(crate) fn current<'t>(&self, (database, table): Located<'t>) -> Result<Cow<'t, TableInfo>, SqlError> {
+        // A listing binds every view.
+        tidewater_types::checkpoint();
         with_current_columns(&self.schema, database.name.as_str(), table, &self.eval)
     }
 

@@ -7,8 +7,8 @@
 //!             └─ a generic plan, or the reason to plan with the values
 //! ```
 //!
-//! Entries are shared by the sessions of a node. A session keeps those that others must not use, such as the plans
-//! that it makes while it has temporary tables.
+//! Entries are shared by the sessions of a node. Those that others must not use, such as the plans of a session with
+//! temporary tables, are found only through that session. The node keeps them too, so that their size is bounded.
 //!
 //! Hot path: a hit takes one shared lock.
 
@@ -16,6 +16,7 @@ mod key;
 mod variant;
 
 use std::cell::LazyCell;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -62,19 +63,23 @@ struct Entry<A> {
 }
 
 /// The lock is never contended: it lets a session lend itself to the cache that it owns. It is not held while planning.
-pub(crate) struct PlanCache<A>(Mutex<State<A>>);
+pub(crate) struct PlanCache<A>(Mutex<State>, PhantomData<fn() -> A>);
 
-type PrivateEntries<A> = Cache<Key, Entry<A>, UnitWeighter, FixedState>;
+/// The numbers of a session's entries in [`SharedPlans::private`].
+type PrivateEntries = Cache<Key, u64, UnitWeighter, FixedState>;
 
-struct State<A> {
+struct State {
     /// With its capacity; created for the first plan.
-    entries: Option<(usize, PrivateEntries<A>)>,
+    entries: Option<(usize, PrivateEntries)>,
     origin: PlanOrigin,
 }
 
 /// The plans and the counts of all sessions of a node.
 pub(crate) struct SharedPlans<A> {
     entries: SizedCache<Key, Entry<A>>,
+    /// Entries that their sessions have forgotten stay until they are evicted.
+    private: SizedCache<u64, Entry<A>>,
+    next_private: AtomicU64,
     pub(crate) hits: AtomicU64,
     pub(crate) misses: AtomicU64,
 }
@@ -82,19 +87,29 @@ pub(crate) struct SharedPlans<A> {
 impl<A: Clone + Send + Sync + 'static> SharedPlans<A> {
     /// Adds the cache to the memory budget.
     pub(crate) fn registered(self) -> Self {
-        Self { entries: self.entries.registered("plan cache"), ..self }
+        Self {
+            entries: self.entries.registered("plan cache"),
+            private: self.private.registered("plan cache"),
+            ..self
+        }
     }
 }
 
 impl<A: Clone> Default for SharedPlans<A> {
     fn default() -> Self {
-        Self { entries: SizedCache::new(CAPACITY_BYTES), hits: 0.into(), misses: 0.into() }
+        Self {
+            entries: SizedCache::new(CAPACITY_BYTES),
+            private: SizedCache::new(CAPACITY_BYTES),
+            next_private: 0.into(),
+            hits: 0.into(),
+            misses: 0.into(),
+        }
     }
 }
 
 impl<A> Default for PlanCache<A> {
     fn default() -> Self {
-        Self(Mutex::new(State { entries: None, origin: PlanOrigin::default() }))
+        Self(Mutex::new(State { entries: None, origin: PlanOrigin::default() }), PhantomData)
     }
 }
 
@@ -139,9 +154,12 @@ impl<A: Clone> PlanCache<A> {
         let (session, schema, key) = (input.session, input.session.schema(), Probe::new(id, input));
         let versions = (schema.version(), session.statistics().version());
         let is_shared = is_shared(input, id, &schema);
-        let entry = match is_shared {
-            true => node.shared.entries.get(&key),
-            false => self.0.lock().entries.as_ref().and_then(|(_, entries)| entries.get(&key).cloned()),
+        let (entry, number) = match is_shared {
+            true => (node.shared.entries.get(&key), None),
+            false => {
+                let number = self.0.lock().entries.as_ref().and_then(|(_, own)| own.get(&key).copied());
+                (number.and_then(|number| node.shared.private.get(&number)), number)
+            }
         };
         let (variants, miss) = match &entry {
             None => (&[][..], "no plan was kept for these types of values and these settings"),
@@ -164,7 +182,12 @@ impl<A: Clone> PlanCache<A> {
             let entry = Entry { versions, variants: current().cloned().chain([Arc::new(new)]).collect() };
             match is_shared {
                 true => node.shared.entries.insert(key.into_key(), entry, bytes),
-                false => self.0.lock().insert(session.vars().hot.plan_cache_size, key.into_key(), entry),
+                false => {
+                    let number =
+                        number.unwrap_or_else(|| node.shared.next_private.fetch_add(1, Ordering::Relaxed));
+                    node.shared.private.insert(number, entry, bytes);
+                    self.0.lock().insert(session.vars().hot.plan_cache_size, key.into_key(), number);
+                }
             }
         };
         if let Some(copy) = of_class().find_map(|variant| variant.for_page(input, &schema)) {
@@ -191,13 +214,13 @@ impl<A: Clone> PlanCache<A> {
     }
 }
 
-impl<A> State<A> {
-    fn insert(&mut self, capacity: usize, key: Key, entry: Entry<A>) {
+impl State {
+    fn insert(&mut self, capacity: usize, key: Key, number: u64) {
         self.entries.take_if(|(before, _)| *before != capacity);
         let empty = || {
             Cache::with(capacity, capacity as u64, UnitWeighter, FixedState::default(), Default::default())
         };
-        self.entries.get_or_insert_with(|| (capacity, empty())).1.insert(key, entry);
+        self.entries.get_or_insert_with(|| (capacity, empty())).1.insert(key, number);
     }
 }
 

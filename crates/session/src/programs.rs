@@ -1,6 +1,6 @@
 //! Running stored programs.
 //!
-//! The parser compiles a body to instructions, once for all sessions that use it. `interpreter` runs them; ordinary statements among
+//! The parser compiles a body to instructions, which sessions share. `interpreter` runs them; ordinary statements among
 //! them take the session's usual way, with the program's variables as parameters, so their plans are cached.
 //!
 //! ```text

@@ -168,7 +168,7 @@ impl ReadLocks {
 
     fn find(root: &PhysicalPlan, isolation: Isolation, shares_others: bool) -> Self {
         let only_matches = isolation == Isolation::ReadCommitted;
-        // InnoDB's semi-consistent read: an UPDATE of one table skips a locked row unless its committed version matches.
+        // As in InnoDB, an UPDATE that scans its only table skips a locked row unless the committed version matches.
         let is_semi_consistent = matches!(root, PhysicalPlan::Update(_)) && !shares_others;
         let changed: Vec<&TableSource> = match root {
             PhysicalPlan::Update(node) => node.targets.iter().map(|own| &own.table.source).collect(),

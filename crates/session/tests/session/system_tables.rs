@@ -202,3 +202,24 @@ async fn top_sql_names_the_store_of_a_standalone_server() {
         WHERE own.digest_text LIKE 'insert%'";
     assert_eq!(values(&mut session, sql).await, "1 1");
 }
+
+#[tokio::test]
+async fn an_old_schema_shares_its_unchanged_tables_and_jobs_are_found_by_id() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    run(&mut session, "CREATE TABLE same (a INT); CREATE TABLE changed (a INT)").await.unwrap();
+    let before = database.services().current_ts().await.unwrap();
+    // More versions than a node keeps.
+    for number in 0..34 {
+        run(&mut session, &format!("ALTER TABLE changed COMMENT '{number}'")).await.unwrap();
+    }
+    let past = database.services().ddl.schema_at(tidewater_codec::StartTs(before)).await.unwrap();
+    let now = database.services().schema();
+    let is_shared = |name| Arc::ptr_eq(past.table("test", name).unwrap(), now.table("test", name).unwrap());
+    assert!(is_shared("same") && !is_shared("changed"));
+
+    let id = values(&mut session, "SELECT MAX(job_id) FROM information_schema.ddl_jobs").await;
+    let query = values(&mut session, &format!("ADMIN SHOW DDL JOB QUERIES {id}, 999999")).await;
+    assert_eq!(query, "ALTER TABLE changed COMMENT '33'");
+    database.close().await;
+}

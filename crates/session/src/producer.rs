@@ -132,3 +132,22 @@ async fn drive(mut operator: BoxedOperator, sender: mpsc::Sender<Message>) {
     // The end is said: without a word the task has failed, and the rows are not all there.
     let _ = sender.send(result.map(|()| None).map_err(from_exec)).await;
 }
+
+#[cfg(test)]
+mod tests {
+    use tidewater_executor::{ExecContext, SharedScan, SharedTable, Values};
+    use tidewater_types::{Datum, FieldType};
+
+    #[tokio::test]
+    async fn memory_is_back_before_the_client_hears_of_the_end() {
+        let (ctx, schema) = (ExecContext::default(), vec![FieldType::int()]);
+        let rows = Values::from_rows(&ctx, schema.clone(), vec![vec![Datum::Int(1)]]);
+        let scan = SharedScan::new(&ctx, SharedTable::new(&ctx, Box::new(rows)), vec![0], schema);
+        // The row fills the channel, so the end has to wait.
+        let (sender, _receiver) = tokio::sync::mpsc::channel(1);
+        let mut driven = Box::pin(super::drive(Box::new(scan), sender));
+        assert!(futures::poll!(&mut driven).is_pending());
+        assert!(ctx.memory.consumed_max() > 0);
+        assert_eq!(ctx.memory.consumed(), 0);
+    }
+}

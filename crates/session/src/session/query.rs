@@ -676,22 +676,3 @@ fn limit_number(expr: &ast::Expr, context: &Statement) -> Result<u64, SqlError> 
     };
     number.ok_or_else(|| sql_error(ErrorCode::WrongArguments, "Incorrect arguments to LIMIT"))
 }
-
-#[cfg(test)]
-mod tests {
-    use tidewater_executor::{ExecContext, SharedScan, SharedTable, Values};
-    use tidewater_types::{Datum, FieldType};
-
-    #[tokio::test]
-    async fn memory_is_back_before_the_client_hears_of_the_end() {
-        let (ctx, schema) = (ExecContext::default(), vec![FieldType::int()]);
-        let rows = Values::from_rows(&ctx, schema.clone(), vec![vec![Datum::Int(1)]]);
-        let scan = SharedScan::new(&ctx, SharedTable::new(&ctx, Box::new(rows)), vec![0], schema);
-        // The row fills the channel, so the end has to wait.
-        let (sender, _receiver) = tokio::sync::mpsc::channel(1);
-        let mut driven = Box::pin(super::drive(Box::new(scan), sender));
-        assert!(futures::poll!(&mut driven).is_pending());
-        assert!(ctx.memory.consumed_max() > 0);
-        assert_eq!(ctx.memory.consumed(), 0);
-    }
-}

@@ -180,7 +180,6 @@ impl Session {
         Ok(())
     }
 
-    /// Must precede [`Self::begin_command`] wherever the command can run a statement or release named locks.
     async fn end_abandoned_tasks(&mut self) {
         let process = &self.env.process;
         if !process.abandoned.is_empty() {
@@ -189,7 +188,8 @@ impl Session {
     }
 
     /// Begins a command of the client. A library's user may have dropped the future of the last one.
-    fn begin_command(&mut self) {
+    async fn begin_command(&mut self) {
+        self.end_abandoned_tasks().await;
         self.env.process.interrupt.flag().reset_statement();
         self.program_state().unwind();
         self.transaction.abandon_calls(&self.env);
@@ -356,7 +356,7 @@ impl Session {
 
     /// `COM_INIT_DB`.
     pub async fn use_database(&mut self, database: &str) -> Result<OkResult, SqlError> {
-        self.begin_command();
+        self.begin_command().await;
         self.with_current_names(|session| session.env.run_use(database)).await
     }
 
@@ -378,7 +378,7 @@ impl Session {
 
     /// `COM_RESET_CONNECTION`: as a fresh session of the same user.
     pub async fn reset(&mut self) -> Result<OkResult, SqlError> {
-        self.begin_command();
+        self.begin_command().await;
         let (options, database) = (self.env.options.clone(), self.env.current_db.clone());
         self.change_user(options).await?;
         // MySQL keeps the default database, and pools count on it.
@@ -390,8 +390,7 @@ impl Session {
 
     /// `COM_CHANGE_USER`, after authentication: as a fresh session of another user, under the same connection id.
     pub async fn change_user(&mut self, options: SessionOptions) -> Result<OkResult, SqlError> {
-        self.end_abandoned_tasks().await;
-        self.begin_command();
+        self.begin_command().await;
         self.transaction.rollback(&self.env).await;
         self.env.db.locks.named().release_all(self.env.process.id);
         let observers = Arc::make_mut(&mut self.env.observers);

@@ -25,7 +25,9 @@ pub fn reserve_command<'a>(
     cost: &'a CommandCost,
     spools: Vec<&'a mut Spool>,
 ) -> BoxFuture<'a, Result<Grant, SqlError>> {
-    session.begin_command();
-    let env = &session.env;
-    Box::pin(env.db.memory.queue.admit_command(env, cost, spools))
+    Box::pin(async move {
+        session.begin_command().await;
+        let env = &session.env;
+        env.db.memory.queue.admit_command(env, cost, spools).await
+    })
 }

@@ -70,9 +70,8 @@ fn has_lasting_effect(statement: &Statement, commits_alone: bool, keeps_ddl: boo
 impl Session {
     /// Runs the next statement of a batch; `None` when the batch is at its end. An error ends the batch.
     pub async fn next_result(&mut self, batch: &mut Batch) -> Option<Result<StatementResult, SqlError>> {
-        self.end_abandoned_tasks().await;
         // A KILL counts from here on: parsing a long text is a part of the statement.
-        self.begin_command();
+        self.begin_command().await;
         if batch.position >= batch.text.len() {
             return None;
         }
@@ -128,8 +127,7 @@ impl Session {
         id: u32,
         params: Vec<Parameter>,
     ) -> Result<StatementResult, SqlError> {
-        self.end_abandoned_tasks().await;
-        self.begin_command();
+        self.begin_command().await;
         let (prepared, mut arguments) = self.prepared.bind(id, params)?;
         arguments.values.iter_mut().for_each(|value| value.take_collation(prepared.literals.connection));
         let meter = self.env.reset_meter();

@@ -23,7 +23,7 @@ impl Session {
     /// Prepares one statement.
     pub async fn prepare(&mut self, sql: &str) -> Result<PreparedInfo, SqlError> {
         self.env.statement.warnings = WarningList::default();
-        self.begin_command();
+        self.begin_command().await;
         self.with_current_names(|session| session.prepare_text(sql)).await
     }
 

@@ -110,7 +110,11 @@ async fn a_wait_that_was_interrupted_does_not_take_the_lock() {
             let waited = run(&mut waiter, "SELECT /*+ MAX_EXECUTION_TIME(50) */ GET_LOCK('l', 60)").await;
             assert_eq!(waited.expect_err("the limit ends it").code, 3024);
         }
-        assert_eq!(value(&mut waiter, "GET_LOCK('l', 0)").await, "0");
+        // Any command lowers the kill flag, also one that runs no statement.
+        match is_dropped {
+            true => assert_eq!(value(&mut waiter, "GET_LOCK('l', 0)").await, "0"),
+            false => drop(waiter.use_database("test").await.expect("the database exists")),
+        }
         assert_eq!(value(&mut holder, "RELEASE_LOCK('l')").await, "1");
         // Longer than a waiter pauses.
         tokio::time::sleep(Duration::from_millis(200)).await;

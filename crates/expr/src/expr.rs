@@ -13,6 +13,7 @@ use crate::context::EvalContext;
 use crate::dependencies;
 use crate::error::ExprError;
 use crate::functions;
+use crate::functions::needed::{eval_needed, needed_rows};
 use crate::implicit_parameters::parameter_value;
 use crate::instants::{may_be_marked, takes_instants, to_local};
 use crate::pieces::{self, ColumnSize};
@@ -570,7 +571,9 @@ impl FunctionCall {
                 match &self.args[..] {
                     // Operators need no allocation.
                     [left, right] => {
-                        apply(&[self.eval_arg(left, ctx, chunk)?, self.eval_arg(right, ctx, chunk)?])
+                        let left = self.eval_arg(left, ctx, chunk)?;
+                        let right = self.eval_next_arg(right, std::slice::from_ref(&left), ctx, chunk)?;
+                        apply(&[left, right])
                     }
                     _ => apply(&self.eval_args(ctx, chunk)?),
                 }
@@ -585,7 +588,27 @@ impl FunctionCall {
     }
 
     fn eval_args(&self, ctx: &EvalContext, chunk: &Chunk) -> Result<Vec<Value>, ExprError> {
-        self.args.iter().map(|arg| self.eval_arg(arg, ctx, chunk)).collect()
+        let mut values = Vec::with_capacity(self.args.len());
+        for arg in &self.args {
+            values.push(self.eval_next_arg(arg, &values, ctx, chunk)?);
+        }
+        Ok(values)
+    }
+
+    #[inline]
+    fn eval_next_arg(
+        &self,
+        arg: &Expr,
+        earlier: &[Value],
+        ctx: &EvalContext,
+        chunk: &Chunk,
+    ) -> Result<Value, ExprError> {
+        if matches!(arg, Expr::Function(_))
+            && let Some(needed) = needed_rows(self, earlier, ctx, chunk.num_rows())
+        {
+            return eval_needed(arg, chunk, &needed, |rows| self.eval_arg(arg, ctx, rows));
+        }
+        self.eval_arg(arg, ctx, chunk)
     }
 
     #[inline]

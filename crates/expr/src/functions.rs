@@ -29,6 +29,7 @@ mod logic;
 mod masking;
 mod math;
 mod misc;
+pub(crate) mod needed;
 mod number_format;
 mod offset_literal;
 mod overlay;

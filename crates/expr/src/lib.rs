@@ -41,6 +41,7 @@ mod display;
 mod error;
 mod expr;
 mod extension;
+mod failing;
 mod fixed_real;
 mod fold;
 pub mod fulltext;
@@ -96,6 +97,7 @@ pub use window::{Frame, FrameBound, WindowCall};
 pub mod internal {
     pub use crate::context::SavedRand;
     pub use crate::dependencies::{Dependencies, Reads, record, unrecorded};
+    pub use crate::failing::{may_fail, rejects_some_values};
     pub use crate::fixed_real::align_in_condition;
     pub use crate::functions::{
         SavedLocks, check_copyable, ends_with_offset, in_shared_collation, locale_name, recursive_value,

@@ -5,9 +5,10 @@ use std::hash::{BuildHasher, Hash, Hasher};
 
 use foldhash::HashMap;
 use foldhash::fast::FixedState;
+use tidewater_expr::internal::rejects_some_values;
 use tidewater_expr::{EvalContext, Expr, build_function};
 use tidewater_plan::SortItem;
-use tidewater_types::{Datum, EvalType, FieldType, TypeFlags, deeper};
+use tidewater_types::{Datum, FieldType, deeper};
 
 use crate::PlanError;
 use crate::equality::is_same_constant;
@@ -193,48 +194,6 @@ pub(crate) fn is_safe_on_any_row(condition: &Expr) -> bool {
     let has_column = |expr: &Expr| expr.contains(&|part| matches!(part, Expr::Column(_)));
     !condition.contains(&|part| rejects_some_values(part) && has_column(part))
 }
-
-/// Whether the outermost function parses text, divides by a variable, or computes near the limits of its type.
-pub(crate) fn rejects_some_values(expr: &Expr) -> bool {
-    let is_text = |expr: &Expr| expr.field_type_ref().eval_type() == EvalType::String;
-    let is_json = |expr: &Expr| expr.field_type_ref().eval_type() == EvalType::Json;
-    match as_call(expr) {
-        Some(("cast" | "cast_compared", [from, ..])) => (is_text(from) || is_json(from)) && !is_text(expr),
-        Some(("minus", _)) => expr.field_type_ref().flags.contains(TypeFlags::UNSIGNED),
-        Some(("div" | "intdiv" | "mod", [_, divisor])) => {
-            divisor.contains(&|part| matches!(part, Expr::Column(_) | Expr::Correlated { .. }))
-        }
-        Some(("json_array" | "json_object" | "json_valid" | "json_quote" | "json_unquote", _)) => false,
-        Some(("json_contains" | "json_memberof" | "json_overlaps", args)) => args
-            .iter()
-            .take(2)
-            .any(|arg| is_text(arg) && !matches!(arg, Expr::Literal { .. } | Expr::Parameter { .. })),
-        Some((name, args)) if name.starts_with("json_") => args.first().is_some_and(is_text),
-        Some((name, _)) => PARTIAL_FUNCTIONS.contains(&name),
-        None => false,
-    }
-}
-
-/// Functions that fail or warn for much of what their argument types admit.
-const PARTIAL_FUNCTIONS: &[&str] = &[
-    "bin_to_uuid",
-    "conv",
-    "convert_json",
-    "exp",
-    "inet6_aton",
-    "inet6_ntoa",
-    "inet_aton",
-    "inet_ntoa",
-    "ln",
-    "log",
-    "log10",
-    "log2",
-    "pow",
-    "str_to_date",
-    "uncompress",
-    "unhex",
-    "uuid_to_bin",
-];
 
 /// The most calls that a rewrite may add by copying an expression. Nested copies would grow exponentially.
 pub(crate) const COPIED_CALLS_MAX: usize = 10_000;

@@ -1,9 +1,12 @@
 //! Rewriting of logical plans: THE ordered list of rules.
 //!
-//! Each rule keeps the result of the plan and may only make it cheaper to find. Rules that are worth running again
-//! after others stand in the list twice. Rules whose benefit depends on the data offer alternatives to the search.
+//! Each rule keeps the result of the plan. It makes the result cheaper to find, or avoids an error that MySQL's order
+//! of evaluation would not raise. Rules that are worth running again after others stand in the list twice. Rules whose
+//! benefit depends on the data offer alternatives to the search.
 
 mod decorrelate;
+mod defer_filters;
+mod defer_projections;
 mod derive_top_n;
 mod eliminate_aggregation;
 mod eliminate_max_min;
@@ -139,10 +142,12 @@ const RULES: &[Rule] = &[
     Rule::rewrite("outer_to_anti", GENERAL, outer_to_anti::apply),
     Rule::rewrite("eliminate_max_min", GENERAL, eliminate_max_min::apply),
     Rule::rewrite("prune_columns", ALWAYS, prune_columns::apply),
+    Rule::rewrite("defer_projections", ALWAYS, defer_projections::apply),
     Rule::rewrite("semi_to_inner", GENERAL, semi_to_inner::apply),
     Rule::rewrite("pull_up_aggregation", GENERAL, pull_up_aggregation::apply),
     Rule::rewrite("reorder_joins", GENERAL, reorder_joins::apply),
     Rule::rewrite("push_down_filter", COMPOUND, push_down_filter::apply),
+    Rule::rewrite("defer_filters", GENERAL, defer_filters::apply),
     Rule::rewrite("reduce_group_keys", GENERAL, reduce_group_keys::apply),
     Rule::rewrite("eliminate_sort", COMPOUND, eliminate_sort::apply),
     Rule::rewrite("derive_top_n", COMPOUND, derive_top_n::apply),

@@ -8,8 +8,10 @@ use tidewater_chunk::{Chunk, mask_of};
 use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, JsonRef};
 
 use super::compare::{Op, compare_type, compare_values, prepare, significant};
+use super::needed::eval_needed;
 use crate::error::ExprError;
 use crate::expr::Expr;
+use crate::failing::may_fail;
 use crate::instants::local_datum;
 use crate::kernels;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
@@ -269,7 +271,9 @@ fn in_list(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
     let mut yes = BooleanBuffer::new_unset(call.rows);
     let mut unknown = BooleanBuffer::new_unset(call.rows);
     for item in items {
-        let other = item.operand_value(call.eval, chunk)?.without_mask();
+        let eval = |rows: &Chunk| item.operand_value(call.eval, rows).map(Value::without_mask);
+        let other =
+            if may_fail(item, call.eval) { eval_needed(item, chunk, &!&yes, eval)? } else { eval(chunk)? };
         let (a, b) = (probe.field_type_ref(), item.field_type_ref());
         let equal = compare_values(&value, a, &other, b, collation, Op::Eq, call.rows);
         match equal.nulls().map(NullBuffer::inner) {

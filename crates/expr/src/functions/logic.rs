@@ -162,20 +162,21 @@ fn is_false(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> 
     Ok(Value::Boolean(BooleanArray::new(Truth::of(&argument(call, 0, &args[0])).no, None)))
 }
 
-fn valid(call: &CallContext<'_>, value: &Value) -> BooleanBuffer {
+/// The rows that are not NULL.
+pub(super) fn valid(value: &Value, rows: usize) -> BooleanBuffer {
     let nulls = match value {
         Value::Array(array) => array.nulls().cloned(),
         Value::Boolean(mask) => mask.nulls().cloned(),
-        Value::Constant(datum) if datum.is_null() => return BooleanBuffer::new_unset(call.rows),
+        Value::Constant(datum) if datum.is_null() => return BooleanBuffer::new_unset(rows),
         Value::Constant(_) => None,
     };
-    nulls.map_or_else(|| BooleanBuffer::new_set(call.rows), NullBuffer::into_inner)
+    nulls.map_or_else(|| BooleanBuffer::new_set(rows), NullBuffer::into_inner)
 }
 
 fn is_null(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
-    Ok(Value::Boolean(BooleanArray::new(!&valid(call, &args[0]), None)))
+    Ok(Value::Boolean(BooleanArray::new(!&valid(&args[0], call.rows), None)))
 }
 
 fn is_not_null(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
-    Ok(Value::Boolean(BooleanArray::new(valid(call, &args[0]), None)))
+    Ok(Value::Boolean(BooleanArray::new(valid(&args[0], call.rows), None)))
 }

@@ -7,12 +7,13 @@
 
 use std::collections::BTreeSet;
 
+use tidewater_expr::internal::rejects_some_values;
 use tidewater_expr::{ColumnRef, Expr, FunctionCall, TableFunction};
 use tidewater_types::{TypeCode, deeper};
 
 use super::Binder;
 use crate::PlanError;
-use crate::expr_tools::{column_ids, conjunction, covered_by, rejects_some_values, same};
+use crate::expr_tools::{column_ids, conjunction, covered_by, same};
 use crate::logical::{Join, Logical};
 use crate::rules::is_strict;
 

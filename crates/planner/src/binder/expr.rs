@@ -376,6 +376,9 @@ impl Binder<'_> {
                 use ast::BinaryOp::{Divide, IntDivide, Minus, Modulo, Multiply, Plus};
                 if matches!(op, Plus | Minus | Multiply | Divide | IntDivide | Modulo) {
                     self.type_parameters([(written.0, &mut left), (written.1, &mut right)]);
+                } else if matches!(operator_name(op), "bitand" | "bitor" | "bitxor") {
+                    self.type_bit_parameter(written.0, &mut left, &right);
+                    self.type_bit_parameter(written.1, &mut right, &left);
                 }
                 self.call(operator_name(op), vec![left, right])
             }

@@ -50,7 +50,7 @@ impl Binder<'_> {
             args[2] = Expr::literal(Datum::Null, self.returning_type(to)?);
         }
         match call.name.as_str() {
-            "coalesce" | "ifnull" | "field" | "greatest" | "least" => {
+            "coalesce" | "ifnull" | "nullif" | "field" | "greatest" | "least" => {
                 self.type_parameters(call.args.iter().zip(&mut args))
             }
             "if" => self.type_parameters(call.args.iter().zip(&mut args).skip(1)),

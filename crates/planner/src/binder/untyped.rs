@@ -1,11 +1,12 @@
-//! Strings that a client binds to `?` among exact numbers.
+//! Strings that a client binds to `?` among numbers or binary strings.
 //!
 //! Many drivers send decimals and long integers as strings. MySQL gives such a parameter the type of the other
 //! operands. As a string it would be computed as a double, and `price * ?` or `COALESCE(?, id)` would lose digits.
+//! `IF(c, ?, f)` would be a string, which has only six digits of a FLOAT.
 
 use tidewater_expr::{Expr, build_cast};
 use tidewater_parser::ast;
-use tidewater_types::{Datum, FieldType, TypeCode, TypeFlags};
+use tidewater_types::{Datum, EvalType, FieldType, TypeCode, TypeFlags};
 
 use super::Binder;
 
@@ -38,13 +39,14 @@ impl NumberForm {
 }
 
 impl Binder<'_> {
-    /// Converts the bound strings among some operands to numbers, if the other operands are exact numbers. A string
-    /// that is no number stays as it is.
+    /// Converts the bound strings among some operands to numbers, if the other operands are numbers. Among exact
+    /// numbers, a string that is no number stays as it is.
     pub(super) fn type_parameters<'e>(
         &mut self,
         operands: impl IntoIterator<Item = (&'e ast::Expr, &'e mut Expr)>,
     ) {
         let (mut untyped, mut has_number, mut has_unsigned) = (Vec::new(), false, false);
+        let mut has_real = false;
         for (written, operand) in operands {
             let own = operand.field_type_ref();
             match *written {
@@ -53,8 +55,12 @@ impl Binder<'_> {
                 _ if own.is_integer() || matches!(own.code, TypeCode::NewDecimal | TypeCode::Bit) => {
                     (has_number, has_unsigned) = (true, has_unsigned || own.is_unsigned());
                 }
+                _ if own.eval_type() == EvalType::Real => has_real = true,
                 _ => return,
             }
+        }
+        if has_real {
+            return untyped.into_iter().for_each(|(_, operand)| convert(operand, FieldType::double()));
         }
         for (index, operand) in untyped.into_iter().filter(|_| has_number) {
             let form = self.cx.eval.params.get(index).and_then(NumberForm::of);
@@ -70,7 +76,18 @@ impl Binder<'_> {
                 }
                 Some(NumberForm { scale, .. }) => FieldType::decimal(PRECISION_MAX, scale.unwrap_or(0)),
             };
-            *operand = build_cast(std::mem::replace(operand, Expr::null()), to);
+            convert(operand, to);
+        }
+    }
+
+    /// Makes a bound string the binary operand of a bit operation, if the other operand is a binary string.
+    pub(super) fn type_bit_parameter(&self, written: &ast::Expr, operand: &mut Expr, other: &Expr) {
+        let other_type = other.field_type_ref();
+        if matches!(*written, ast::Expr::Parameter(index) if self.is_untyped(index))
+            && other_type.is_binary_string()
+            && !other.is_constant()
+        {
+            convert(operand, FieldType::binary_string());
         }
     }
 
@@ -87,4 +104,8 @@ impl Binder<'_> {
     fn is_untyped(&self, index: usize) -> bool {
         self.cx.param_types.get(index).is_some_and(|own| own.flags.contains(TypeFlags::UNTYPED))
     }
+}
+
+fn convert(operand: &mut Expr, to: FieldType) {
+    *operand = build_cast(std::mem::replace(operand, Expr::null()), to);
 }

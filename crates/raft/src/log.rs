@@ -1,6 +1,7 @@
 //! The log of one group on the device that all groups share.
 
 pub(crate) mod stored;
+pub(crate) mod tail;
 
 use std::{
     collections::VecDeque,
@@ -16,6 +17,7 @@ use prost::Message;
 use tidewater_proto::raftpb;
 use tokio::sync::{Notify, futures::Notified, oneshot};
 
+use self::tail::{TAIL_BYTES_MAX, Tail, TailMemory};
 use crate::{
     device::{DeviceError, LogDevice, LogOp, Urgency},
     types::{Entry, LogId, Payload, Position, Types, Vote},
@@ -24,8 +26,6 @@ use crate::{
 
 /// Bytes of commands handed out at once.
 const READ_BYTES_MAX: usize = 2 << 20;
-/// Bytes of flushed entries kept in memory for followers that are nearly there.
-const TAIL_BYTES_MAX: usize = 256 << 10;
 
 /// Where a log was how long is noted about this often.
 const MARK_BYTES: u64 = 1 << 20;
@@ -83,9 +83,8 @@ struct State {
     committed: Option<LogId>,
     purged: Option<LogId>,
     last: Option<LogId>,
-    /// The newest entries; all that are not yet on the device are here.
-    tail: VecDeque<Entry>,
-    tail_bytes: usize,
+    tail: Tail,
+    applied: u64,
     /// Entries up to here are on the device.
     flushed: u64,
     length: Length,
@@ -127,14 +126,8 @@ pub(crate) fn size_of(entry: &Entry) -> usize {
 }
 
 impl State {
-    fn trim(&mut self) {
-        while self.tail_bytes > TAIL_BYTES_MAX
-            && let Some(front) = self.tail.front()
-            && front.log_id.index <= self.flushed
-        {
-            self.tail_bytes -= size_of(front);
-            self.tail.pop_front();
-        }
+    fn settle(&mut self) {
+        self.tail.settle(self.flushed.min(self.applied));
     }
 }
 
@@ -155,7 +148,11 @@ pub(crate) fn io_error(error: DeviceError) -> io::Error {
 }
 
 impl GroupLog {
-    pub(crate) fn open(device: Arc<dyn LogDevice>, group_id: u64) -> Result<Self, DeviceError> {
+    pub(crate) fn open(
+        device: Arc<dyn LogDevice>,
+        group_id: u64,
+        memory: &Arc<TailMemory>,
+    ) -> Result<Self, DeviceError> {
         let log_id = |kind, what| {
             let stored = device.get(&key(group_id, kind))?;
             let decoded = stored.map(|bytes| decode::<raftpb::LogId>(what, bytes)).transpose()?;
@@ -175,8 +172,8 @@ impl GroupLog {
             committed: committed.min(end),
             purged,
             last: end,
-            tail: VecDeque::new(),
-            tail_bytes: 0,
+            tail: Tail::new(Arc::clone(memory)),
+            applied: 0,
             flushed: end.map_or(0, |id| id.index),
             length: Length::default(),
         };
@@ -196,6 +193,19 @@ impl GroupLog {
     /// Entries up to here survive a power failure.
     pub(crate) fn flushed(&self) -> u64 {
         self.state.lock().flushed
+    }
+
+    /// Notes that the state machine no longer needs the entries up to here.
+    pub(crate) fn note_applied(&self, index: u64) {
+        let mut state = self.state.lock();
+        state.applied = index;
+        state.settle();
+    }
+
+    /// Frees the entries in memory, unless one was appended since the last call.
+    pub(crate) fn release_if_idle(&self) {
+        let state = &mut *self.state.lock();
+        state.tail.release_if_idle(state.flushed);
     }
 
     /// About how many bytes of entries are in the log, without those from before it was opened.
@@ -236,11 +246,9 @@ impl GroupLog {
         while next < end && bytes < bytes_max {
             let in_memory = {
                 let state = self.state.lock();
-                let in_memory = state.tail.front().map_or(u64::MAX, |entry| entry.log_id.index);
+                let in_memory = state.tail.first_index().unwrap_or(u64::MAX);
                 if in_memory <= next {
-                    let wanted =
-                        state.tail.range(state.tail.partition_point(|entry| entry.log_id.index < next)..);
-                    for entry in wanted.take_while(|entry| entry.log_id.index < end) {
+                    for entry in state.tail.starting_at(next).take_while(|entry| entry.log_id.index < end) {
                         if bytes >= bytes_max {
                             break;
                         }
@@ -374,12 +382,12 @@ impl RaftLogStorage<Types> for GroupLog {
                 let value = wire::entry(&entry).encode_to_vec();
                 ops.push(LogOp::Put(entry_key(self.group_id, entry.log_id.index), value));
                 last = Some(entry.log_id);
-                state.tail_bytes += size_of(&entry);
                 state.length.append(&entry);
-                state.tail.push_back(entry);
+                state.tail.push(entry);
             }
             state.last = last.or(state.last);
-            state.trim();
+            let flushed = state.flushed;
+            state.tail.evict(flushed, TAIL_BYTES_MAX);
         }
         metrics::counter!("tidewater_raft_entries_appended_total").increment(ops.len() as u64);
         let state = self.state.clone();
@@ -389,6 +397,7 @@ impl RaftLogStorage<Types> for GroupLog {
                 // Unless they were cut off meanwhile.
                 if state.last.is_some_and(|kept| kept.index >= last.index) {
                     state.flushed = state.flushed.max(last.index);
+                    state.settle();
                 }
             }
             callback.io_completed(result.map_err(io_error));
@@ -412,12 +421,7 @@ impl RaftLogStorage<Types> for GroupLog {
                 debug_assert!(state.committed <= last, "{reason}");
                 return Err(io::Error::other(reason));
             }
-            while let Some(back) = state.tail.back()
-                && back.log_id.index >= next
-            {
-                state.tail_bytes -= size_of(back);
-                state.tail.pop_back();
-            }
+            state.tail.truncate(next);
             state.last = last.or(state.purged);
             state.flushed = state.flushed.min(next.saturating_sub(1));
         }
@@ -435,12 +439,7 @@ impl RaftLogStorage<Types> for GroupLog {
                 self.group_id,
                 state.purged
             );
-            while let Some(front) = state.tail.front()
-                && front.log_id.index <= purged.index
-            {
-                state.tail_bytes -= size_of(front);
-                state.tail.pop_front();
-            }
+            state.tail.evict(purged.index, 0);
             state.purged = Some(purged);
             state.length.purge(purged.index);
             // A snapshot may have taken the place of entries that never came.

@@ -22,11 +22,13 @@ const SLEEPER_BYTES_MAX: u64 = 4 << 20;
 const KEPT_SHARE: u64 = 4;
 
 impl RaftNode {
-    /// Cuts logs that are long in bytes, until the node is dropped. To be spawned once.
+    /// Cuts logs that are long in bytes and frees the memory of idle ones, until the node is dropped. To be spawned
+    /// once.
     pub async fn watch_logs(node: Weak<Self>) {
         loop {
             tokio::time::sleep(LOOK).await;
             let Some(node) = node.upgrade() else { return };
+            node.groups.read().values().for_each(|group| group.log.release_if_idle());
             let bytes_max = |group: &Group| match group.is_asleep() {
                 true => SLEEPER_BYTES_MAX.min(node.config.log_bytes_max),
                 false => node.config.log_bytes_max,

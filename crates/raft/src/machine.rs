@@ -204,6 +204,9 @@ impl Adapter {
             return Err(io::Error::other("the state machine did not return a result for every entry"));
         }
         self.mark.note(last);
+        if let Some(last) = last {
+            self.log.note_applied(last.index);
+        }
         for (responder, answer) in responders.into_iter().zip(answers) {
             if let Some(responder) = responder {
                 responder.send(answer);

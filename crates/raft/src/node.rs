@@ -18,7 +18,7 @@ use crate::{
     device::{DeviceError, LogDevice, Urgency},
     election::Heard,
     group::{Group, Observer, Role, Timing, refusal, status_of},
-    log::{self, GroupLog},
+    log::{self, GroupLog, tail::TailMemory},
     machine::{Adapter, AppliedMark, StateMachine},
     membership::complete_change,
     network::{Sender, Transport},
@@ -103,6 +103,7 @@ pub struct RaftNode {
     traffic: Arc<Traffic>,
     pub(crate) heard: Arc<Heard>,
     pacing: Pacing,
+    tails: Arc<TailMemory>,
 }
 
 fn millis(span: Duration) -> u64 {
@@ -151,6 +152,7 @@ impl RaftNode {
             raft_config: Arc::new(raft_config),
             device,
             transport,
+            tails: TailMemory::new(budget().share(64, 4 << 20, 512 << 20) as usize),
             groups: RwLock::default(),
             traffic,
             heard: Arc::default(),
@@ -194,7 +196,7 @@ impl RaftNode {
     /// # Errors
     /// The log cannot be read.
     pub fn log_end(&self, group_id: u64) -> Result<Option<u64>, DeviceError> {
-        Ok(GroupLog::open(self.device.clone(), group_id)?.end())
+        Ok(GroupLog::open(self.device.clone(), group_id, &self.tails)?.end())
     }
 
     /// Whether nothing of any group is on the device.
@@ -239,7 +241,7 @@ impl RaftNode {
             if self.group(group_id).is_some() {
                 return Err(StartError::Running(group_id));
             }
-            let log = GroupLog::open(self.device.clone(), group_id)?;
+            let log = GroupLog::open(self.device.clone(), group_id, &self.tails)?;
             // Whom a member follows it has noted before it tells him.
             let has_promised = log.has_vote();
             let mark = Arc::new(AppliedMark::default());

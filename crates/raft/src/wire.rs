@@ -107,11 +107,21 @@ pub(crate) fn append(request: &AppendEntriesRequest<Types>) -> raftpb::AppendReq
     }
 }
 
+/// Copies a command that the log may keep in memory. As a slice, it would keep the whole receive buffer allocated.
+fn detached(mut message: raftpb::Entry) -> raftpb::Entry {
+    if let Some(raftpb::entry::Payload::Command(command)) = &mut message.payload
+        && command.len() <= crate::log::tail::TAIL_BYTES_MAX
+    {
+        *command = bytes::Bytes::copy_from_slice(command);
+    }
+    message
+}
+
 pub(crate) fn to_append(message: raftpb::AppendRequest) -> Result<AppendEntriesRequest<Types>, Malformed> {
     Ok(AppendEntriesRequest {
         vote: to_vote(message.vote.as_ref())?,
         prev_log_id: message.prev.as_ref().map(to_log_id),
-        entries: message.entries.into_iter().map(to_entry).collect::<Result<_, _>>()?,
+        entries: message.entries.into_iter().map(detached).map(to_entry).collect::<Result<_, _>>()?,
         leader_commit: message.leader_commit.as_ref().map(to_log_id),
     })
 }

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tidewater_codec::{Key, TimeStamp};
 use tidewater_meter::{Span, current_trace};
 use tidewater_proto::{PdError, PdService, StoreConnector, StoreService, errorpb, kvrpcpb, metapb, pdpb};
+use tidewater_resource::internal::memory::budget;
 use tidewater_types::internal::{Shortcut, Shortcuts};
 use tidewater_types::on_heap;
 use tokio::time::Instant;
@@ -36,6 +37,7 @@ use crate::resolver::Outcomes;
 use crate::store_kind::StoreKind;
 use crate::stores::{ConnectError, Stores};
 use crate::transaction::PendingHeartBeats;
+use crate::transaction::commit_queue::CommitQueue;
 use crate::wire_keys::Incoming;
 use crate::{Region, RegionCache, ReplicaRead, TxnConfig, TxnError};
 
@@ -53,6 +55,7 @@ pub(crate) struct Cluster {
     pub(crate) has_reported_missing_range_locks: AtomicBool,
     pub(crate) metrics: TxnMetrics,
     pub(crate) heart_beats: Arc<PendingHeartBeats>,
+    pub(crate) commit_queue: Arc<CommitQueue>,
     pub(crate) learners: Learners,
     pub(crate) key_form: KeyForm,
     pub(crate) branches: crate::branch::Records,
@@ -78,6 +81,7 @@ tidewater_types::internal::send_and_sync!(Cluster {
     has_reported_missing_range_locks,
     metrics,
     heart_beats,
+    commit_queue,
     learners,
     key_form,
     branches,
@@ -122,6 +126,7 @@ impl Cluster {
             kept: Arc::default(),
             learners: Learners::default(),
             heart_beats: Arc::default(),
+            commit_queue: CommitQueue::new(budget().share(32, 8 << 20, 1 << 30) as usize),
             metrics: TxnMetrics::new(),
             reports_full_disk: AtomicBool::new(false),
             has_reported_missing_range_locks: AtomicBool::new(false),

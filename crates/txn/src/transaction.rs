@@ -4,6 +4,7 @@ mod async_commit;
 mod attempt;
 mod batched_locks;
 mod commit;
+pub(crate) mod commit_queue;
 mod gate;
 mod heart_beat;
 mod held;

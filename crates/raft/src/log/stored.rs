@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{GroupLog, READ_BYTES_MAX};
+use super::{GroupLog, READ_BYTES_MAX, TailMemory};
 use crate::{Committed, DeviceError, LogDevice, LogOp, Position, machine::plain_entry};
 
 /// The log of a stopped member.
@@ -11,7 +11,7 @@ pub struct StoredLog(GroupLog);
 impl StoredLog {
     /// Opens the log of a group, which may be empty.
     pub fn open(device: Arc<dyn LogDevice>, group_id: u64) -> Result<Self, DeviceError> {
-        GroupLog::open(device, group_id).map(Self)
+        GroupLog::open(device, group_id, &TailMemory::new(0)).map(Self)
     }
 
     /// The last entry that was ever appended, even if it has been purged.

@@ -32,6 +32,7 @@ use tidewater_types::on_heap;
 use tokio::time::Instant;
 
 use super::async_commit::Prewritten;
+use super::commit_queue::Turn;
 use super::gate::{CommitAt, CommitGate};
 use super::heart_beat::HeartBeat;
 use super::lock::{LockPolicy, rollback_locks};
@@ -119,7 +120,12 @@ impl Transaction {
                 }
                 return confirmed.map(|()| CommitTs(self.start_ts.0));
             }
-            let kept = self.cluster.check_commit_records(self.start_ts, self.begun.elapsed()).await;
+            let (_turn, kept) = match self.wait_for_turn().await {
+                Ok(turn) => {
+                    (turn, self.cluster.check_commit_records(self.start_ts, self.begun.elapsed()).await)
+                }
+                Err(error) => (None, Err(error)),
+            };
             let locked = match self.kind {
                 _ if kept.is_err() => kept,
                 TxnKind::Optimistic if self.shared.is_empty() => Ok(()),
@@ -199,6 +205,17 @@ impl Transaction {
         let now = CommitTs(self.cluster.timestamp().await?);
         ranges::confirm(&self.cluster, self.start_ts, claims, now).await?;
         self.cluster.check_commit_records(self.start_ts, self.begun.elapsed()).await
+    }
+
+    /// Waits in the client's queue of commits, unless the transaction is small.
+    pub(super) async fn wait_for_turn(&self) -> Result<Option<Turn>, TxnError> {
+        let bytes = self.buffer.bytes().saturating_sub(self.own.as_ref().map_or(0, |own| own.bytes));
+        if self.cluster.commit_queue.is_small(bytes) {
+            return Ok(None);
+        }
+        on_heap(|| Arc::clone(&self.cluster.commit_queue).enter(bytes, self.interrupt.clone()))
+            .await
+            .map(Some)
     }
 
     fn enter_mode(&mut self, mode: CommitMode) {

@@ -70,6 +70,7 @@ impl Transaction {
             if let Some((conflict_ts, _)) = self.conflict {
                 self.advance_for_update_ts(conflict_ts);
             }
+            let _turn = self.wait_for_turn().await?;
             let (primary, small) = match self.is_large() {
                 true => (on_heap(|| self.lock_large_durably()).await?, None),
                 false => {

@@ -58,7 +58,7 @@ pub fn check_before_planning(session: &dyn SessionView, statement: &Statement) -
             Err(without_primary_key())
         }
         Statement::AlterTable(alter)
-            if session.vars().hot.require_primary_key && loses_primary_key(alter) =>
+            if session.vars().hot.require_primary_key && loses_primary_key(session, alter) =>
         {
             Err(without_primary_key())
         }
@@ -151,14 +151,18 @@ fn adds_primary_key(constraint: &TableConstraint) -> bool {
     matches!(constraint, TableConstraint::Index(index) if index.kind == IndexKind::Primary)
 }
 
-fn loses_primary_key(alter: &AlterTable) -> bool {
+fn loses_primary_key(session: &dyn SessionView, alter: &AlterTable) -> bool {
     let drops = alter.actions.iter().any(|action| match action {
         AlterAction::DropPrimaryKey => true,
-        AlterAction::DropIndex { name, .. } => name.as_str().eq_ignore_ascii_case("PRIMARY"),
+        AlterAction::DropIndex { name, .. } | AlterAction::DropConstraint(name) => {
+            name.as_str().eq_ignore_ascii_case("PRIMARY")
+        }
         _ => false,
-    });
+    }) || drops_key_columns(session, alter);
     let adds = alter.actions.iter().any(|action| match action {
-        AlterAction::AddColumn { column, .. } => is_primary_key(column),
+        AlterAction::AddColumn { column, .. }
+        | AlterAction::ModifyColumn { column, .. }
+        | AlterAction::ChangeColumn { column, .. } => is_primary_key(column),
         AlterAction::AddColumns { columns, constraints } => {
             columns.iter().any(is_primary_key) || constraints.iter().any(adds_primary_key)
         }
@@ -166,6 +170,20 @@ fn loses_primary_key(alter: &AlterTable) -> bool {
         _ => false,
     });
     drops && !adds
+}
+
+fn drops_key_columns(session: &dyn SessionView, alter: &AlterTable) -> bool {
+    let schema = session.schema();
+    let Ok((_, table)) = session.names().known_table(&schema, &alter.table) else { return false };
+    let is_dropped = |offset: usize| {
+        alter.actions.iter().any(|action| {
+            matches!(action, AlterAction::DropColumn { name, .. } if table.columns[offset].name.matches(name.as_str()))
+        })
+    };
+    match table.public_indices().find(|index| index.primary) {
+        Some(index) => index.columns.iter().all(|part| is_dropped(part.offset)),
+        None => table.handle_column().is_some_and(|column| is_dropped(column.offset)),
+    }
 }
 
 fn without_primary_key() -> SqlError {

@@ -116,3 +116,16 @@ fn secure_file_priv_confines_paths() {
     assert_eq!(statement_file(&allowed, &format!("{allowed}/../new")).unwrap_err().code, 1290);
     assert_eq!(statement_file("NULL", &format!("{allowed}/new")).unwrap_err().code, 1290);
 }
+
+#[test]
+fn no_backslash_escapes_removes_the_default_escape() {
+    let options = ParserOptions { sql_mode: tidewater_types::SqlMode::NO_BACKSLASH_ESCAPES };
+    for (clauses, expected) in [("", r"C:\new"), (r"FIELDS ESCAPED BY '\'", "C:\new")] {
+        let sql = format!("LOAD DATA INFILE 'f' INTO TABLE t {clauses} (@a)");
+        let Statement::LoadData(load) = parse_one(&sql, &options).unwrap().statement else { unreachable!() };
+        let mut reader = LineReader::new(&load, &TableInfo::new(TableId(1), "t"), "utf8mb4").unwrap();
+        reader.push(b"C:\\new\n", &Warnings::default()).unwrap();
+        reader.finish(&Warnings::default()).unwrap();
+        assert_eq!(reader.next_line().unwrap().0, [Datum::from(expected)]);
+    }
+}

@@ -167,6 +167,14 @@ impl Definition {
         reasons::REASONS.iter().find(|(names, _)| names.contains(&self.name)).map(|(_, reason)| *reason)
     }
 
+    /// The warning for setting a variable that has no effect.
+    #[doc(hidden)]
+    pub fn no_effect(&self) -> tidewater_types::Warning {
+        let reason = self.reason().map(|reason| format!(". {reason}")).unwrap_or_default();
+        let message = format!("setting {} has no effect in Tidewater{reason}", self.name);
+        tidewater_types::Warning { level: tidewater_types::WarningLevel::Warning, code: 8144, message }
+    }
+
     /// Whether SHOW VARIABLES lists it.
     pub fn is_listed(&self) -> bool {
         !HIDDEN.contains(&self.name)

@@ -202,7 +202,7 @@ impl TableLayout {
                 value.map_err(|source| TableError::Conversion { column: old.name.to_string(), source })?;
             return match value {
                 Datum::Null if column.field_type.is_not_null() => {
-                    replace_null(old, &column.field_type, context)
+                    replace_null(old, &column.field_type, context, &self.time_zone)
                 }
                 value => Ok(value),
             };
@@ -210,7 +210,7 @@ impl TableLayout {
         // What a TIMESTAMP means depends on where one stands: rows come in our zone, the change has its own.
         let value = moved(&row[*source], &old.field_type, &self.time_zone, &context.time_zone);
         if value.is_null() && column.field_type.is_not_null() {
-            return replace_null(old, &column.field_type, context);
+            return replace_null(old, &column.field_type, context, &self.time_zone);
         }
         let value = convert_column(&value, &old.field_type, &column.field_type, context)
             .map_err(|source| TableError::Conversion { column: old.name.to_string(), source })?;

@@ -9,7 +9,7 @@ use tidewater_parser::ast::{Hint, HintArg, QueryBody, Statement};
 use tidewater_parser::visit::{Visitor, walk};
 use tidewater_statement::WarningList;
 use tidewater_statement::error::tidb_error;
-use tidewater_sysvars::{self as sysvars, Scope, SessionVariables, VariableId};
+use tidewater_sysvars::{self as sysvars, Effect, Scope, SessionVariables, VariableId};
 use tidewater_types::{Datum, ErrorCode, SqlError, Warning, WarningLevel};
 
 /// MySQL's variables that a hint may set, sorted; of TiDB's it may set all that sessions have.
@@ -125,7 +125,13 @@ impl HintedVariables {
                 format!("Hint SET_VAR({name}={text}) is ignored as conflicting/duplicated"),
             ));
         }
-        self.set_for_statement(vars, warnings, id, with_suffix(text).as_deref().unwrap_or(text))
+        self.set_for_statement(vars, warnings, id, with_suffix(text).as_deref().unwrap_or(text))?;
+        if !matches!(definition.effect, Effect::Works | Effect::Moot)
+            && !vars.get(id).eq_ignore_ascii_case(definition.default)
+        {
+            warnings.push(definition.no_effect());
+        }
+        Ok(())
     }
 
     /// Checks a value, and sets a variable to it until the statement ends.

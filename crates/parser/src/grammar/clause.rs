@@ -1,5 +1,7 @@
 //! Clauses that several statements share.
 
+use tidewater_types::SqlMode;
+
 use tidewater_types::IntervalUnit;
 
 use crate::ast::{
@@ -115,6 +117,14 @@ impl Cursor<'_> {
 
     /// `FIELDS ..` or `COLUMNS ..`, if it stands here.
     pub fn fields_format(&mut self) -> Result<FieldsFormat> {
+        let mut format = self.written_fields_format()?;
+        if self.sql_mode.contains(SqlMode::NO_BACKSLASH_ESCAPES) {
+            format.escaped.get_or_insert_default();
+        }
+        Ok(format)
+    }
+
+    fn written_fields_format(&mut self) -> Result<FieldsFormat> {
         let mut format = FieldsFormat::default();
         if self.eat_one_of(&["FIELDS", "COLUMNS"]).is_none() {
             return Ok(format);

@@ -74,7 +74,7 @@ impl Session {
         self.transaction.choose_stale_read(&mut self.env).await?;
         let mut rows = loop {
             let rows = match statement {
-                ast::Statement::Query(query) if counts_found_rows(query) => {
+                ast::Statement::Query(query) if counts_found_rows(query, self.env.vars.hot.select_limit) => {
                     self.run_counted(query, &context).await
                 }
                 _ => self.begin_query(statement, sql, &context).await,
@@ -90,7 +90,7 @@ impl Session {
         };
         let ast::Statement::Query(query) = statement else { return Ok(StatementResult::Rows(rows)) };
         if let Some(offset) = query.limit.as_ref().and_then(|limit| limit.offset.as_ref())
-            && !counts_found_rows(query)
+            && !counts_found_rows(query, u64::MAX)
         {
             rows.count_skipped(limit_number(offset, &context).unwrap_or(0));
         }
@@ -161,7 +161,7 @@ impl Session {
 
     /// SQL_CALC_FOUND_ROWS: the query without its LIMIT, of whose rows the client gets those that LIMIT names.
     async fn run_counted(&mut self, query: &ast::Query, context: &Statement) -> Result<RecordSet, SqlError> {
-        // Such a statement always runs this way, so the plans under its key are those without LIMIT.
+        // Such a statement has no limit unless it runs this way, so the plans under its key are those without LIMIT.
         let mut unlimited = query.clone();
         let limit = unlimited.limit.take();
         if self.env.vars.hot.select_limit != u64::MAX {
@@ -176,6 +176,8 @@ impl Session {
         if let Some(limit) = limit {
             let skip = limit.offset.as_ref().map_or(Ok(0), |offset| limit_number(offset, context))?;
             rows.show(skip, limit_number(&limit.count, context)?);
+        } else {
+            rows.show(0, self.env.vars.hot.select_limit);
         }
         Ok(rows)
     }
@@ -643,8 +645,9 @@ fn asks_for_start(expr: &ast::Expr) -> bool {
 }
 
 /// Whether FOUND_ROWS() is to tell how many rows there were without LIMIT.
-fn counts_found_rows(query: &ast::Query) -> bool {
-    query.limit.is_some() && first_select(query).is_some_and(|select| select.modifiers.sql_calc_found_rows)
+fn counts_found_rows(query: &ast::Query, select_limit: u64) -> bool {
+    (query.limit.is_some() || select_limit != u64::MAX)
+        && first_select(query).is_some_and(|select| select.modifiers.sql_calc_found_rows)
 }
 
 /// The SELECT whose modifiers apply to a whole set operation.

@@ -180,12 +180,7 @@ async fn checked_system(
         _ => value,
     };
     if is_ignored(env, definition) && !value.eq_ignore_ascii_case(&env.db.services.variables.default_of(id)) {
-        let reason = definition.reason().map(|reason| format!(". {reason}")).unwrap_or_default();
-        warn(
-            env,
-            SETTING_HAS_NO_EFFECT,
-            format!("setting {} has no effect in Tidewater{reason}", definition.name),
-        );
+        env.statement.warnings.push(definition.no_effect());
     }
     if definition.name == "sql_mode" && value.contains("PAD_CHAR_TO_FULL_LENGTH") {
         warn(env, SETTING_HAS_NO_EFFECT, "PAD_CHAR_TO_FULL_LENGTH has no effect in Tidewater".to_owned());

@@ -2,7 +2,7 @@
 
 use tidewater_catalog::{ColumnChange, ColumnInfo, TableInfo};
 use tidewater_types::{
-    ConvertContext, ConvertError, Datum, EvalType, FieldType, TypeCode, Warning, convert_from,
+    ConvertContext, ConvertError, Datum, EvalType, FieldType, TimeZone, TypeCode, Warning, convert_from,
 };
 
 use super::{TableLayout, change_context, moved};
@@ -41,14 +41,21 @@ pub(super) fn convert_column(
     }
 }
 
-/// What NULL becomes in a column that is made NOT NULL. There is no empty geometry.
+/// What NULL becomes in a column that is made NOT NULL, in a row whose TIMESTAMPs are in `zone`. There is no empty
+/// geometry. As in MySQL, a TIMESTAMP gets the time of the change.
 pub(super) fn replace_null(
     column: &ColumnInfo,
     to: &FieldType,
     context: &ConvertContext,
+    zone: &TimeZone,
 ) -> Result<Datum, TableError> {
     if context.strict || to.code == TypeCode::Geometry {
         return Err(TableError::NullNotAllowed { column: column.name.to_string() });
+    }
+    if to.code == TypeCode::Timestamp {
+        let unit = 10_i64.pow(6 - u32::from(to.fsp()));
+        let now = TimeZone::utc().local_time(context.now_micros - context.now_micros.rem_euclid(unit));
+        return Ok(Datum::Time(zone.timestamp_to_local(now)));
     }
     context.warnings.push(ConvertError::Truncated.to_sql_error(&context.column, context.row).into());
     Ok(null_replacement(to))
@@ -105,7 +112,7 @@ impl RowConverter {
             });
             converted[column.offset] =
                 match value.map_err(|source| TableError::Conversion { column: name(), source })? {
-                    Datum::Null if to.is_not_null() => replace_null(column, to, context)?,
+                    Datum::Null if to.is_not_null() => replace_null(column, to, context, &new.time_zone)?,
                     value => value,
                 };
         }

@@ -1,5 +1,6 @@
 //! Listening: what is served, on which port, until when.
 
+mod answers;
 mod etcd;
 mod meta_storage;
 mod methods;

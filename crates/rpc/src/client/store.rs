@@ -376,7 +376,7 @@ async fn carry(
     shared: &Shared,
     pulse: &Pulse,
 ) -> Result<(), Status> {
-    let outgoing = batches(queue, COMMANDS_PER_MESSAGE_MAX).map(|ready| {
+    let outgoing = batches(queue, COMMANDS_PER_MESSAGE_MAX, |own| own.command.encoded_len()).map(|ready| {
         let mut message = BatchCommandsRequest::default();
         for Queued { id, command } in ready {
             message.request_ids.push(id);

@@ -3,26 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{FutureExt, Stream, StreamExt, stream::BoxStream};
+use futures::{FutureExt, StreamExt, stream::BoxStream};
 use tidewater_proto::raftpb::request::Body as RaftBody;
 use tidewater_proto::tikvpb::batch_commands_request::Request as BatchedRequest;
-use tidewater_proto::tikvpb::batch_commands_response::Response as BatchedResponse;
 use tidewater_proto::tikvpb::tikv_server::Tikv;
 use tidewater_proto::tikvpb::{BatchCommandsEmptyResponse, BatchCommandsRequest, BatchCommandsResponse};
 use tidewater_proto::{StoreRequest, StoreResponse, StoreService, TransportError, store_commands};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::answers::Answers;
 use super::services;
-use crate::batches::batches;
 use crate::metering::MeteredStore;
 
 /// Commands of one stream under way at the same time; what comes after waits in the transport.
 const COMMANDS_PER_STREAM_MAX: usize = 4096;
-/// Answers joined into one message.
-const ANSWERS_PER_MESSAGE_MAX: usize = 128;
 /// How long commands are taken after the server was told to stop.
 const STOP_LINGER: Duration = Duration::from_millis(300);
 
@@ -71,11 +68,11 @@ macro_rules! calls {
                 &self,
                 request: Request<Streaming<BatchCommandsRequest>>,
             ) -> Result<Response<Self::BatchCommandsStream>, Status> {
-                let (answers, queue) = mpsc::unbounded_channel();
+                let (answers, messages) = Answers::new();
                 let stop = request.extensions().get::<CancellationToken>().cloned().unwrap_or_default();
                 let commands = take_commands(self.store.clone(), request.into_inner(), answers);
                 tokio::spawn(until_stopped(stop, commands));
-                Ok(Response::new(join_answers(queue).boxed()))
+                Ok(Response::new(messages.map(Ok).boxed()))
             }
         }
     };
@@ -83,8 +80,6 @@ macro_rules! calls {
 }
 
 store_commands!(calls);
-
-type Answer = (u64, StoreResponse);
 
 /// Lets commands be taken until the server stops, and a little longer: whoever sends some is told who leads now. What
 /// has begun is answered in any case.
@@ -103,7 +98,7 @@ async fn until_stopped(stop: CancellationToken, commands: impl Future<Output = (
 async fn take_commands(
     store: Arc<dyn StoreService>,
     mut commands: Streaming<BatchCommandsRequest>,
-    answers: mpsc::UnboundedSender<Answer>,
+    answers: Answers,
 ) {
     let slots = Arc::new(Semaphore::new(COMMANDS_PER_STREAM_MAX));
     loop {
@@ -129,12 +124,12 @@ fn execute(
     store: &Arc<dyn StoreService>,
     id: u64,
     command: Option<StoreRequest>,
-    answers: &mpsc::UnboundedSender<Answer>,
+    answers: &Answers,
     slot: OwnedSemaphorePermit,
 ) {
     let Some(command) = command else {
         // A command this release does not know: its sender waits for an answer all the same.
-        let _ = answers.send((id, StoreResponse::Empty(BatchCommandsEmptyResponse::default())));
+        answers.send(id, StoreResponse::Empty(BatchCommandsEmptyResponse::default()));
         return;
     };
     // A read or an uncontended lock of one key is over before a task for it would be made. Appends must reach their
@@ -144,6 +139,7 @@ fn execute(
         StoreRequest::PessimisticLock(request) => request.mutations.len() == 1,
         other => matches!(other, StoreRequest::Get(_) | StoreRequest::RawGet(_)),
     };
+    let is_delayed = returns_rows(&command) && answers.is_congested();
     let store = store.clone();
     let mut execution = async move {
         let answer = store.call(command).await;
@@ -154,27 +150,22 @@ fn execute(
         })
     }
     .boxed();
+    if is_delayed {
+        tokio::spawn(answers.clone().send_delayed(id, execution));
+        return;
+    }
     if starts_here && let Some(answer) = (&mut execution).now_or_never() {
-        // Who left needs no answer.
-        let _ = answers.send((id, answer));
+        answers.send(id, answer);
         return;
     }
     let answers = answers.clone();
     tokio::spawn(async move {
-        let _ = answers.send((id, execution.await));
+        answers.send(id, execution.await);
     });
 }
 
-/// Whatever is answered by the time the transport is free goes out in one message.
-fn join_answers(
-    queue: mpsc::UnboundedReceiver<Answer>,
-) -> impl Stream<Item = Result<BatchCommandsResponse, Status>> + Send {
-    batches(queue, ANSWERS_PER_MESSAGE_MAX).map(|ready| {
-        let mut message = BatchCommandsResponse::default();
-        for (id, answer) in ready {
-            message.request_ids.push(id);
-            message.responses.push(BatchedResponse { cmd: Some(answer) });
-        }
-        Ok(message)
-    })
+fn returns_rows(command: &StoreRequest) -> bool {
+    matches!(command, StoreRequest::Get(_) | StoreRequest::BatchGet(_) | StoreRequest::Scan(_))
+        || matches!(command, StoreRequest::RawGet(_) | StoreRequest::RawBatchGet(_))
+        || matches!(command, StoreRequest::RawScan(_) | StoreRequest::RawBatchScan(_))
 }

@@ -12,7 +12,7 @@ use super::defer_projections::hand_on;
 use super::{RuleContext, apply_below};
 use crate::PlanError;
 use crate::estimate::Estimator;
-use crate::expr_tools::{as_call, never_fails, same};
+use crate::expr_tools::{as_call, is_safe_on_any_row, never_fails, same};
 use crate::logical::{DataSource, Join, Logical};
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
@@ -82,8 +82,11 @@ fn source_of(mut plan: &Logical) -> Option<&DataSource> {
     }
 }
 
+/// A virtual column was computed for each row when that was written.
 fn needs_no_guard(expr: &Expr) -> bool {
-    expr.is_harmless() || never_fails(expr)
+    expr.is_harmless()
+        || never_fails(expr)
+        || (expr.as_call("column_value").is_some() && is_safe_on_any_row(expr))
 }
 
 fn is_key(columns: &[Expr], plan: &Logical) -> bool {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use tidewater_expr::Expr;
+use tidewater_expr::{Expr, Kernel};
 use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
@@ -80,7 +80,9 @@ pub(crate) fn is_null_with(expr: &Expr, columns: &BTreeSet<u64>) -> bool {
     match expr {
         Expr::Column(column) => columns.contains(&column.unique_id),
         Expr::Literal { value, .. } => value.is_null(),
-        Expr::Function(call) if is_strict(call.function.name) => {
+        Expr::Function(call)
+            if matches!(call.function.kernel, Kernel::Strict(_)) || is_strict(call.function.name) =>
+        {
             deeper(|| call.args.iter().any(|arg| is_null_with(arg, columns)))
         }
         // IN is NULL when what is looked for is.

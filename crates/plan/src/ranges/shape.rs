@@ -53,6 +53,10 @@ pub fn shape(columns: &[RangeColumn], conditions: &[Expr]) -> Shape {
                     shape.exact[position] = is_exact_list(condition, column);
                     shape.bounds += 1;
                 }
+                _ if equal.is_none() && is_bounded_by_outer_row(condition, column) => {
+                    shape.used[position] = true;
+                    shape.bounds += 1;
+                }
                 _ => {}
             }
         }
@@ -86,6 +90,19 @@ fn is_list_or_pattern(condition: &Expr, column: &RangeColumn) -> bool {
         && is_column(operand, column)
         && comparable(call, column)
         && values.iter().all(Expr::is_constant)
+}
+
+/// `column <=> outer`, or alternatives that each bound the column, as in the pagination of `(a, b) > (x, y)`. With
+/// parameters, the planner derives these ranges from the first values instead.
+fn is_bounded_by_outer_row(condition: &Expr, column: &RangeColumn) -> bool {
+    let bounds = |part: &Expr| match part {
+        Expr::Function(call) if call.function.name == "nulleq" && comparable(call, column) => {
+            call.args.iter().any(|arg| is_column(arg, column)) && call.args.iter().any(Expr::is_constant)
+        }
+        _ => side(part, column).is_some(),
+    };
+    condition.is_correlated()
+        && condition.operands("or").into_iter().all(|one| one.operands("and").into_iter().any(bounds))
 }
 
 /// Whether the condition is an IN list of which each value will become one point.

@@ -5,7 +5,7 @@
 //! that the outer ones refer to.
 //!
 //! The ranges of an apply are derived as those of constants are, so it also serves keys that an index join cannot use:
-//! prefixes, values of another type, and ranges behind the joined columns.
+//! prefixes, `<=>`, values of another type, and ranges behind the joined columns.
 
 use std::collections::BTreeSet;
 
@@ -223,7 +223,17 @@ fn is_beyond_index_join(outer: &Logical, inner: &Logical, conditions: &[Expr]) -
             && (is_part(key, &|_, part| part.is_prefix())
                 || (is_other_decimal && source.is_indexed_by(key.unique_id)))
     };
+    let is_key = |key: &Expr, value: &Expr| {
+        matches!(key, Expr::Column(key) if source.is_indexed_by(key.unique_id))
+            && covered_by(value, &outer_ids)
+    };
+    let has_plain_key = || {
+        conditions
+            .iter()
+            .any(|own| matches!(as_call(own), Some(("eq", [a, b])) if is_key(a, b) || is_key(b, a)))
+    };
     let is_inexact = |condition: &Expr| match as_call(condition) {
+        Some(("nulleq", [one, other])) => (is_key(one, other) || is_key(other, one)) && !has_plain_key(),
         Some(("eq", [one, other])) => is_inexact_key(one, other) || is_inexact_key(other, one),
         _ => false,
     };

@@ -312,13 +312,22 @@ async fn next_rows(
 }
 
 fn layout(info: &Arc<TableInfo>) -> Result<TableLayout, DdlError> {
+    layout_with(info, &|_| {})
+}
+
+fn layout_with(
+    info: &Arc<TableInfo>,
+    adjust: &dyn Fn(&mut GeneratedColumns),
+) -> Result<TableLayout, DdlError> {
     let zone = TimeZone::utc();
     let layout = TableLayout::new(Arc::clone(info), zone.clone());
     let generated = tidewater_planner::generated_columns(info).map_err(|error| DdlError::Corrupt {
         what: format!("a generated column of '{}': {error}", info.name),
     })?;
     let exprs = generated.into_iter().filter_map(|column| Some((column.column, column.value?)));
-    let layout = layout.with_generated(Arc::new(GeneratedColumns::new(info, exprs, &zone)));
+    let mut generated = GeneratedColumns::new(info, exprs, &zone);
+    adjust(&mut generated);
+    let layout = layout.with_generated(Arc::new(generated));
     let own = match &info.partition {
         Some(partitions) => Partitioner::new(info, partition_values(info, partitions)?.into(), None, &zone),
         None => None,

@@ -427,6 +427,10 @@ impl ForeignKeys {
             new = old.clone();
             for (to, from) in columns.into_iter().zip(sources) {
                 let value = parent.after.as_ref().filter(|_| cascades).map_or(&Datum::Null, |row| &row[from]);
+                // The child keeps its own spelling of a part of the key that has not changed.
+                if cascades && parent.before.as_ref().is_some_and(|row| row[from] == *value) {
+                    continue;
+                }
                 let (from, number) = (&parent.table.columns[from].field_type, FieldType::uint());
                 // Keys match the members of an ENUM or SET by their numbers, whatever their names are.
                 let has_members = matches!(from.code, TypeCode::Enum | TypeCode::Set);

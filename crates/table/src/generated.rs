@@ -64,6 +64,14 @@ impl GeneratedColumns {
         }
     }
 
+    /// Sets the time that the columns at these offsets read. Otherwise it is the epoch, since only defaults may use it.
+    #[doc(hidden)]
+    pub fn set_time(&mut self, offsets: &[usize], now_micros: i64) {
+        for column in self.columns.iter_mut().filter(|column| offsets.contains(&column.offset)) {
+            (column.eval.now_micros, column.eval.clock) = (now_micros, EvalContext::new(now_micros).clock);
+        }
+    }
+
     /// Whether there are virtual columns.
     pub fn has_virtual(&self) -> bool {
         self.columns.iter().any(|column| column.is_virtual)

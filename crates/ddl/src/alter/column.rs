@@ -559,17 +559,18 @@ fn computed_default(
 ) -> Result<(Datum, tidewater_types::FieldType), DdlError> {
     let expr = parse_expression(text).ok_or_else(|| refuse(ErrorCode::InvalidDefault, &[&text]))?;
     if varies(&expr) {
-        let message = "Statement is unsafe because it uses a system function that may return a different value on the slave";
-        return Err(DdlError::Rejected(SqlError {
-            code: 1674,
-            ..SqlError::new(ErrorCode::UnknownError, message)
-        }));
+        return Err(unsafe_default());
     }
     evaluate(ctx, &expr)
 }
 
+pub(crate) fn unsafe_default() -> DdlError {
+    let message = "Statement is unsafe because it uses a system function that may return a different value on the slave";
+    DdlError::Rejected(SqlError { code: 1674, ..SqlError::new(ErrorCode::UnknownError, message) })
+}
+
 /// Whether an expression has another value for each row, or for each who asks.
-fn varies(expr: &Expr) -> bool {
+pub(crate) fn varies(expr: &Expr) -> bool {
     const FUNCTIONS: [&str; 16] = [
         "connection_id",
         "current_role",

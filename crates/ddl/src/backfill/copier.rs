@@ -7,9 +7,9 @@ use tidewater_table::internal::check_converted_values;
 use tidewater_table::{RowConverter, TableLayout};
 use tidewater_types::{Datum, ErrorCode, FieldType, Warning};
 
-use super::{check_indexed, layout, refused};
-use crate::alter::depends;
-use crate::define::{is_hidden_key, refuse};
+use super::{check_indexed, layout_with, refused};
+use crate::alter::{depends, unsafe_default, varies};
+use crate::define::{is_hidden_key, parse_expression, refuse};
 use crate::error::DdlError;
 use crate::reorg::{recomputes, replaces_values};
 
@@ -21,17 +21,21 @@ pub(super) struct Copier {
     checks: Vec<CiName>,
     /// The result of [`recomputed`].
     recomputed: Vec<usize>,
+    /// A default needs the session or random numbers, which a job does not have.
+    has_varying_default: bool,
 }
 
 impl Copier {
     /// Columns with the same id in both descriptions are the same.
     pub(super) fn new(old: &TableInfo, planned: &TableInfo, rules: &ColumnChange) -> Result<Self, DdlError> {
-        let mut computing = planned.clone();
+        let (mut computing, mut defaults, mut has_varying_default) = (planned.clone(), Vec::new(), false);
         for column in computing.columns.iter_mut().filter(|column| old.column_by_id(column.id).is_none()) {
             if let DefaultValue::Expression(text) = column.default()
                 && column.origin_default.is_none()
                 && column.origin_default_bytes.is_none()
             {
+                has_varying_default |= parse_expression(text).is_some_and(|expr| varies(&expr));
+                defaults.push(column.offset);
                 (column.generated_expr, column.generated_stored) = (text.to_owned(), true);
                 column.generated_zone = Some(rules.time_zone.clone());
             }
@@ -52,7 +56,8 @@ impl Copier {
         Ok(Self {
             recomputed: recomputed(old, &computing, rules),
             converter: RowConverter::new(old, &computing, rules),
-            computing: layout(&Arc::new(computing))?,
+            computing: layout_with(&Arc::new(computing), &|all| all.set_time(&defaults, rules.now_micros))?,
+            has_varying_default,
             checks: enforced().map(|check| check.name.clone()).collect(),
         })
     }
@@ -64,6 +69,9 @@ impl Copier {
         row: &[Datum],
         number: u64,
     ) -> Result<Vec<Datum>, DdlError> {
+        if self.has_varying_default {
+            return Err(unsafe_default());
+        }
         let converted = self.converter.convert(old, &self.computing, row, number);
         let mut row = converted.map_err(|error| refused(error, number))?;
         check_converted_values(&self.converter, &self.computing, &row, &self.recomputed)

@@ -196,6 +196,19 @@ async fn a_missing_row_or_another_definition_stops_the_channel() {
 }
 
 #[tokio::test]
+async fn a_row_without_a_key_is_told_apart_by_the_text_of_its_document() {
+    let mut replica = Replica::of(decode(MYSQL), UNINTERRUPTED).await;
+    replica.replicate_to(find(&replica.log, "a long text")).await;
+    let twin = "SET sql_mode = ''; ALTER TABLE d.typed ADD KEY (i); \
+                CREATE TABLE d.saved SELECT * FROM d.typed WHERE i < 0; \
+                UPDATE d.typed SET j = JSON_SET(j, '$.a[1]', 7e4) WHERE i < 0; \
+                INSERT INTO d.typed SELECT * FROM d.saved";
+    replica.run(twin).await;
+    assert_eq!(replica.replicate().await, "0");
+    assert_eq!(replica.run("SELECT j ->> '$.a[1]' FROM d.typed WHERE j LIKE '%short%'").await, "70000");
+}
+
+#[tokio::test]
 async fn filters_select_and_rename() {
     let mut replica = Replica::of(decode(MYSQL), UNINTERRUPTED).await;
     replica

@@ -202,10 +202,24 @@ impl RowSearch {
         if !columns.is_empty() {
             let values: Vec<Datum> =
                 columns.iter().filter_map(|offset| logged(image, *offset).cloned()).collect();
+            // Documents with 2 and 2.0 are equal, so one with the same text is preferred.
+            let has_same_text = |old: &OldRow| {
+                compared_columns(&layout.info, image).all(|at| match (logged(image, at), &old.row[at]) {
+                    (Some(Datum::Json(wanted)), Datum::Json(stored)) => {
+                        wanted.to_string() == stored.to_string()
+                    }
+                    _ => true,
+                })
+            };
+            let mut equal = None;
             for place in Finder::new(open, layout, &columns).places(&values, INDEX_CANDIDATES_MAX).await? {
-                if let Some(old) = self.row_at(open, layout, place).await?.filter(is_equal) {
-                    return Ok(Some(old));
+                match self.row_at(open, layout, place).await?.filter(is_equal) {
+                    Some(old) if has_same_text(&old) => return Ok(Some(old)),
+                    found => equal = equal.or(found),
                 }
+            }
+            if equal.is_some() {
+                return Ok(equal);
             }
         }
         scan_until(open, layout, &self.interrupt, &mut is_equal).await

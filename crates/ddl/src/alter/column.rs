@@ -564,8 +564,10 @@ fn computed_default(
     evaluate(ctx, &expr)
 }
 
+/// The error for a default that [`varies`], and that existing rows would need.
 pub(crate) fn unsafe_default() -> DdlError {
-    let message = "Statement is unsafe because it uses a system function that may return a different value on the slave";
+    let message = "Statement is unsafe because it uses a system function that may return a different value \
+                   on the slave";
     DdlError::Rejected(SqlError { code: 1674, ..SqlError::new(ErrorCode::UnknownError, message) })
 }
 

@@ -1,8 +1,6 @@
 //! Clauses that several statements share.
 
-use tidewater_types::SqlMode;
-
-use tidewater_types::IntervalUnit;
+use tidewater_types::{IntervalUnit, SqlMode};
 
 use crate::ast::{
     FieldsFormat, Hint, LinesFormat, LockStrength, LockWait, Locking, OrderItem, SelectInto, With,

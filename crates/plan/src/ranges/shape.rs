@@ -101,7 +101,9 @@ fn is_bounded_by_outer_row(condition: &Expr, column: &RangeColumn) -> bool {
         }
         _ => side(part, column).is_some(),
     };
-    condition.is_correlated()
+    // Merged ranges of a TIMESTAMP could omit one pass of a repeated hour.
+    column.field_type.code != tidewater_types::TypeCode::Timestamp
+        && condition.is_correlated()
         && condition.operands("or").into_iter().all(|one| one.operands("and").into_iter().any(bounds))
 }
 

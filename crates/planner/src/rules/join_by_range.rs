@@ -223,17 +223,17 @@ fn is_beyond_index_join(outer: &Logical, inner: &Logical, conditions: &[Expr]) -
             && (is_part(key, &|_, part| part.is_prefix())
                 || (is_other_decimal && source.is_indexed_by(key.unique_id)))
     };
-    let is_key = |key: &Expr, value: &Expr| {
+    // A join compares TIMESTAMPs as instants, but the filter of an apply as local times.
+    let finds = |key: &Expr, value: &Expr| {
         matches!(key, Expr::Column(key) if source.is_indexed_by(key.unique_id))
+            && key.field_type_ref().code != TypeCode::Timestamp
             && covered_by(value, &outer_ids)
     };
-    let has_plain_key = || {
-        conditions
-            .iter()
-            .any(|own| matches!(as_call(own), Some(("eq", [a, b])) if is_key(a, b) || is_key(b, a)))
+    let has_key_by = |operator: &str| {
+        let mut calls = conditions.iter().filter_map(|own| own.as_call(operator));
+        calls.any(|call| matches!(&call.args[..], [a, b] if finds(a, b) || finds(b, a)))
     };
     let is_inexact = |condition: &Expr| match as_call(condition) {
-        Some(("nulleq", [one, other])) => (is_key(one, other) || is_key(other, one)) && !has_plain_key(),
         Some(("eq", [one, other])) => is_inexact_key(one, other) || is_inexact_key(other, one),
         _ => false,
     };
@@ -252,5 +252,7 @@ fn is_beyond_index_join(outer: &Logical, inner: &Logical, conditions: &[Expr]) -
         conditions.iter().any(is_joined) && conditions.iter().chain(&source.conditions).any(bounds_later_part)
     };
     source.hints.joins.is_empty()
-        && (conditions.iter().any(is_inexact) || (source.locks_ranges && is_narrower()))
+        && (conditions.iter().any(is_inexact)
+            || (has_key_by("nulleq") && !has_key_by("eq"))
+            || (source.locks_ranges && is_narrower()))
 }

@@ -19,6 +19,8 @@
 //! HOT: a hit is one uncontended lock, one hash and one reference count; [`RowCache::begin`] is one lock and one hash
 //! per write.
 
+mod tables;
+
 use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -35,6 +37,7 @@ use tidewater_codec::{
 use tidewater_executor::internal::prefetch;
 use tidewater_resource::internal::memory::{Class, Consumer, budget};
 
+use self::tables::TableSet;
 use crate::{
     Cf, WriteBatch, WriteOp,
     apply::{ApplyObserver, RegionEvent},
@@ -124,6 +127,17 @@ struct Stripe {
     /// Counted under the mutex, which a lookup takes anyway, until they are published.
     lookups: u64,
     hits: u64,
+    tables: Box<TableSet>,
+}
+
+impl Stripe {
+    fn remove_range(&mut self, lower: &[u8], upper: &[u8]) {
+        if self.tables.may_overlap(lower, upper) {
+            self.entries.retain(|key, _| key[..] < *lower || key[..] >= *upper);
+            *self.tables = TableSet::default();
+            self.entries.iter().for_each(|(key, _)| self.tables.add(key));
+        }
+    }
 }
 
 #[derive(Clone, Copy, Default)]
@@ -161,7 +175,13 @@ impl RowCache {
                 hasher.clone(),
                 unsync::DefaultLifecycle::default(),
             );
-            Mutex::new(Stripe { entries, slots: Default::default(), lookups: 0, hits: 0 })
+            Mutex::new(Stripe {
+                entries,
+                slots: Default::default(),
+                lookups: 0,
+                hits: 0,
+                tables: Box::default(),
+            })
         };
         let cache = Self {
             stripes: (0..STRIPES).map(stripe).collect(),
@@ -270,6 +290,7 @@ impl RowCache {
         let key = EntryKey::from_slice(key.as_bytes());
         let (mut stripe, slot) = self.lock(self.slot_of(&key));
         if stripe.slots[slot].in_flight == 0 && stripe.slots[slot].epoch <= ticket.epoch {
+            stripe.tables.add(&key);
             stripe.entries.insert(key, Entry { newest, locked: false, pending: 0 });
         }
     }
@@ -410,7 +431,7 @@ impl Flight {
         let epoch = self.cache.epoch.fetch_add(1, Ordering::AcqRel) + 1;
         if let Some([lower, upper]) = self.range.as_deref() {
             for mut stripe in self.cache.stripes.iter().map(Mutex::lock) {
-                stripe.entries.retain(|key, _| key[..] < lower[..] || key[..] >= upper[..]);
+                stripe.remove_range(lower, upper);
                 stripe.slots.iter_mut().for_each(|slot| slot.finish_write(epoch));
             }
         }

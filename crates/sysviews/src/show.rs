@@ -46,7 +46,7 @@ pub fn show<'a>(
 ) -> BoxFuture<'a, Result<Table, SqlError>> {
     Box::pin(async move {
         let source = Source::new(node, cx, cx.schema());
-        let mut table = compute(cx, session, &source, &statement.kind).await?;
+        let mut table = compute(cx, session, &source, statement).await?;
         if let (ShowKind::Databases | ShowKind::Tables { .. }, Some(ShowFilter::Like(pattern))) =
             (&statement.kind, &statement.filter)
             && let Some((heading, _)) = table.columns.first_mut()
@@ -85,19 +85,24 @@ pub fn where_query(table: &Table, condition: &Expr) -> (Arc<InfoSchema>, ast::Qu
     (schema, query)
 }
 
-/// Computes the unfiltered answer.
+/// Computes an answer that the caller still has to filter.
 async fn compute(
     cx: &StatementContext,
     session: &dyn ShowSession,
     source: &Source,
-    kind: &ShowKind,
+    Show { kind, filter }: &Show,
 ) -> Result<Table, SqlError> {
     let recorder = || source.recorder().ok_or_else(|| unsupported("profiles in an internal session"));
     match kind {
         ShowKind::Databases => Ok(catalog::databases(source)),
         ShowKind::Tables { full, schema } => catalog::tables(cx, source, schema.as_deref(), *full),
         ShowKind::OpenTables { .. } => Ok(Table::empty(&["Database", "Table", "In_use", "Name_locked"])),
-        ShowKind::TableStatus { schema } => catalog::table_status(cx, source, schema.as_deref()).await,
+        ShowKind::TableStatus { schema } => {
+            // A dump asks for each table in turn, and a row is expensive.
+            let is_wanted =
+                |name: &str| !matches!(filter, Some(ShowFilter::Like(pattern)) if !like(name, pattern));
+            catalog::table_status(cx, source, schema.as_deref(), is_wanted).await
+        }
         ShowKind::Columns { full, table, .. } => columns::columns(cx, &session.schema(), table, *full),
         ShowKind::Indexes { table, .. } => columns::indexes(cx, source, &session.schema(), table),
         ShowKind::CreateTable(name) => catalog::create_table(cx, &session.schema(), name).await,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidewater_catalog::{
     CiName, PartitionMethod, PlacementPolicy, TableInfo, partition_description, quote_identifier,
 };
-use tidewater_codec::{DbId, TimeStamp};
+use tidewater_codec::TimeStamp;
 use tidewater_schema::internal::is_writable_view;
 use tidewater_statement::error::from_table;
 use tidewater_stats::StatsProvider;
@@ -36,13 +36,11 @@ pub(super) fn schemata(source: &Source) -> Vec<Row> {
 }
 
 pub(super) async fn tables(source: Source) -> Result<Vec<Row>, SqlError> {
-    table_rows(&source, None).await
+    table_rows(&source, visible_tables(&source).collect()).await
 }
 
 /// The rows of TABLES, for all databases or `only` one.
-pub(crate) async fn table_rows(source: &Source, only: Option<DbId>) -> Result<Vec<Row>, SqlError> {
-    let tables: Vec<_> =
-        visible_tables(source).filter(|(database, _)| only.is_none_or(|id| id == database.id)).collect();
+pub(crate) async fn table_rows(source: &Source, tables: Vec<Located<'_>>) -> Result<Vec<Row>, SqlError> {
     let numbered: Vec<_> = tables
         .iter()
         .filter(|(_, table)| !table.is_view())

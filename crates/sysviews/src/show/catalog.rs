@@ -58,9 +58,14 @@ pub(super) async fn table_status(
     cx: &StatementContext,
     source: &Source,
     schema: Option<&str>,
+    is_wanted: impl Fn(&str) -> bool,
 ) -> Result<Table, SqlError> {
-    let database = cx.known_database(&source.schema, schema)?;
-    let rows = crate::infoschema::table_rows(source, Some(database.id))
+    let home = cx.known_database(&source.schema, schema)?;
+    let tables = source.schema.tables(home.name.lower()).filter(|table| {
+        is_wanted(table.name.as_str()) && source.privileges.sees_table(home.name.lower(), table.name.lower())
+    });
+    let tables = tables.map(|table| (&home, table)).collect();
+    let rows = crate::infoschema::table_rows(source, tables)
         .await?
         .into_iter()
         .map(|row| {

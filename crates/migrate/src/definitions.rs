@@ -180,6 +180,8 @@ async fn reword(source: &mut Server, query: &str) -> Result<Option<Value>> {
             .filter(|text| Charset::from_name(text).is_none() && Collation::from_name(text).is_none())
             .collect();
         reworded.extend(constants);
+        // So must the columns, which it has replaced by their present values.
+        reworded.extend(tokens::names_and_comparisons(query));
     }
     Ok(Some(Value::of(text.trim_start_matches("/* select#1 */ ").to_owned(), reworded)))
 }

@@ -117,6 +117,52 @@ pub(crate) fn canonical(sql: &str, home: &str) -> String {
     out
 }
 
+/// Like [`canonical`], for text that servers keep as it was written. Its aliases and optimizer hints are significant.
+pub(crate) fn canonical_body(sql: &str) -> String {
+    let (mut out, tokens) = (canonical(sql, ""), split(sql.as_bytes()));
+    for pair in tokens.windows(2).filter(|pair| pair[0].is("AS") && pair[1].kind == Kind::Name) {
+        _ = write!(out, "as `{}` ", pair[1].text());
+    }
+    for (lexeme, span) in Lexer::new(sql.as_bytes(), SqlMode::empty(), false) {
+        let text = String::from_utf8_lossy(&sql.as_bytes()[span]);
+        if matches!(lexeme, Lexeme::Space) && text.contains("/*+") {
+            out.extend(text.split_whitespace());
+        }
+    }
+    out
+}
+
+/// Returns the columns and tables that a query names, without their qualifiers, and its operators `<` to `>=`. Servers
+/// move NOT into a comparison and expand aliases, so an operator equals its negation, and aliases are omitted.
+pub(crate) fn names_and_comparisons(sql: &str) -> BTreeSet<String> {
+    let tokens = split(sql.as_bytes());
+    let is_at =
+        |index: Option<usize>, word| index.and_then(|at| tokens.get(at)).is_some_and(|own| own.is(word));
+    let name = |token: &Token| token.text().to_lowercase();
+    let defined = tokens.windows(3).filter(|words| words[1].is("AS")).filter_map(|words| match &words[2] {
+        // A window or a common table expression.
+        next if next.is("(") => Some(name(&words[0])),
+        alias => Some(name(alias)).filter(|alias| *alias != name(&words[0])),
+    });
+    let defined: BTreeSet<String> = defined.collect();
+    let describe = |(at, token): (usize, &Token)| {
+        let (before, after) = (at.checked_sub(1), Some(at + 1));
+        match token.kind {
+            Kind::Name if !is_at(before, "AS") && !is_at(after, ".") => {
+                Some(name(token)).filter(|name| !defined.contains(name)).map(|name| format!("`{name}`"))
+            }
+            Kind::Symbol if token.is("<") || token.is(">") => {
+                // `<>`, `->` and shifts are written in other ways too.
+                let is_part = ["<", ">", "-", "="].iter().any(|own| is_at(before, own))
+                    || ["<", ">"].iter().any(|own| is_at(after, own));
+                (!is_part).then(|| if token.is("<") == is_at(after, "=") { ">" } else { "<" }.to_owned())
+            }
+            _ => None,
+        }
+    };
+    tokens.iter().enumerate().filter_map(describe).collect()
+}
+
 fn synonym(word: &str) -> &str {
     SYNONYMS.iter().find(|(name, _)| *name == word).map_or(word, |(_, usual)| usual)
 }
@@ -155,4 +201,26 @@ pub(crate) fn replace(sql: &[u8], mut edits: Vec<(Range<usize>, String)>) -> Str
     }
     out.extend(&sql[at..]);
     String::from_utf8_lossy(&out).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_body_keeps_its_aliases_and_hints() {
+        let body = canonical_body("SELECT /*+ SET_VAR(a=1) */ a AS `p` FROM t");
+        assert_eq!(body, canonical_body("select  /*+ SET_VAR(a=1)*/ A as `p` from t -- note"));
+        assert_ne!(body, canonical_body("SELECT /*+ SET_VAR(a=1) */ a AS `q` FROM t"));
+        assert_ne!(body, canonical_body("SELECT a AS `p` FROM t"));
+    }
+
+    #[test]
+    fn names_are_found_without_qualifiers_and_aliases() {
+        let found = |sql| Vec::from_iter(names_and_comparisons(sql));
+        let printed = "select `d`.`t`.`A` AS `x` from `d`.`t` where `b` >= 1 and `c` <> 2 order by `x`";
+        assert_eq!(found(printed), ["<", "`a`", "`b`", "`c`", "`t`"]);
+        assert_eq!(found("not `a` > 1"), found("`a` <= 1"));
+        assert_ne!(found("`a` > 1"), found("`a` >= 1"));
+    }
 }

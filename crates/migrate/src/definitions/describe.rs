@@ -168,7 +168,10 @@ fn program(program: &ProgramDefinition, home: &str, sql_mode: SqlMode) -> Part {
         ("timing", firing),
         (
             "body",
-            program.body.as_ref().map(|body| Value::sql(body.text.trim_end_matches([';', ' ', '\n']), "")),
+            program.body.as_ref().map(|body| {
+                let text = body.text.trim_end_matches([';', ' ', '\n']);
+                Value::of(text.to_owned(), crate::tokens::canonical_body(text))
+            }),
         ),
         ("sql_mode", Some(Value::exact(modes))),
         ("status", (program.kind == ProgramKind::Event).then(|| Value::exact("ENABLED"))),

@@ -260,8 +260,6 @@ impl Table<'_> {
         };
         let (text, is_bits) =
             (String::from_utf8_lossy(&bytes), matches!(expr, Expr::Literal(Literal::Bit(_))));
-        let real =
-            |digits: usize| text.parse::<f64>().map_or(text.to_string(), |real| format!("{real:.digits$e}"));
         let canonical = match type_name {
             T::Bit if is_bits => {
                 bytes.iter().fold(0u64, |bits, byte| bits << 8 | u64::from(*byte)).to_string()
@@ -275,13 +273,14 @@ impl Table<'_> {
             | T::BigInt
             | T::Decimal
             | T::Year => without_padding(&text),
-            // Servers print six digits.
-            T::Float => real(5),
-            T::Double => real(16),
+            T::Float => text.parse::<f64>().map_or(text.to_string(), |real| format!("{:e}", real as f32)),
+            T::Double => text.parse::<f64>().map_or(text.to_string(), |real| format!("{real:e}")),
             T::Date | T::Time | T::DateTime | T::Timestamp => {
+                let (sign, text) = text.strip_prefix('-').map_or(("", &*text), |rest| ("-", rest));
                 let fields =
                     text.split(['-', ':', ' ', 'T']).map(without_padding).collect::<Vec<_>>().join(" ");
-                fields.trim_end_matches(" 0").to_owned()
+                let fields = fields.trim_end_matches(" 0");
+                format!("{}{fields}", if fields == "0" { "" } else { sign })
             }
             T::Binary => format!("'{}'", bytes.escape_ascii().to_string().trim_end_matches("\\x00")),
             T::Char => format!("'{}'", bytes.escape_ascii().to_string().trim_end_matches(' ')),

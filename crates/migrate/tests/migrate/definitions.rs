@@ -115,3 +115,12 @@ fn every_change_to_a_program_is_named() {
         &[("DAY", "HOUR", "interval"), ("2037", "2036", "start"), ("DISABLE", "ENABLE", "status is ENABLED")],
     );
 }
+
+#[test]
+fn defaults_keep_their_last_digit_and_their_sign() {
+    check(
+        "CREATE TABLE t (f FLOAT DEFAULT '16777216', d TIME DEFAULT '-00:01:00', z TIME DEFAULT '-0:0:0')",
+        "CREATE TABLE t (f FLOAT DEFAULT 16777216.0, d TIME DEFAULT '-0:1:0', z TIME DEFAULT '00:00:00')",
+        &[("16777216.0", "16777210", "`f`"), ("-0:1:0", "0:0:1", "`d`"), ("-0:1:0", "0:1:0", "`d`")],
+    );
+}

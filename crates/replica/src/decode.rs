@@ -5,14 +5,14 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use tidewater_binlog_client::{Image, RowsEvent, TableMap};
-use tidewater_catalog::{ColumnInfo, ForeignKeyInfo, IndexInfo, InfoSchema, TableInfo};
+use tidewater_catalog::{ColumnInfo, IndexInfo, InfoSchema, TableInfo};
 use tidewater_rows::{ImageChange, RowImage};
 use tidewater_statement::error::{no_such_table, tidb_error};
 use tidewater_types::{Datum, FieldType, SqlError};
 
+use crate::cascades::check_cascades;
 use crate::failure::fatal;
-use crate::filter::Filter;
-use crate::progress::{FilteredChange, Unit};
+use crate::progress::Unit;
 use crate::run::Context;
 use crate::statement::check_spelling;
 
@@ -143,30 +143,6 @@ fn may_be_hashed(table: &TableInfo, index: &IndexInfo) -> bool {
     index.unique
         && !index.primary
         && (index.kind == HASH_INDEX || is_long || columns().any(|column| column.hidden))
-}
-
-/// Fails if the change may have reached a replicated table through a foreign key.
-pub(crate) fn check_cascades(
-    filter: &Filter,
-    schema: &InfoSchema,
-    change: &FilteredChange,
-) -> Result<(), SqlError> {
-    let FilteredChange { database, table, deletes } = change;
-    for (home, child, key) in schema.references_to(&database.as_str().into(), &table.as_str().into()) {
-        let action = if *deletes { key.on_delete } else { key.on_update };
-        if [ForeignKeyInfo::CASCADE, ForeignKeyInfo::SET_NULL].contains(&action)
-            && filter.is_same(key.ref_schema.as_str(), database)
-            && filter.is_same(key.ref_table.as_str(), table)
-            && filter.includes_table(home.as_str(), child.name.as_str())
-        {
-            return Err(fatal(format!(
-                "a change to {database}.{table}, which is filtered out, may have cascaded to {home}.{} through the \
-                 foreign key '{}'; replicate both tables or neither",
-                child.name, key.name
-            )));
-        }
-    }
-    Ok(())
 }
 
 impl Mapping {

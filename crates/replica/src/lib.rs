@@ -23,6 +23,7 @@
 #![recursion_limit = "256"]
 
 mod assembler;
+mod cascades;
 mod commands;
 mod config;
 mod decode;

@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::cascades::CheckedKeys;
 use crate::failure::Failure;
 use crate::memory::batch_cost;
 use crate::progress::Progress;
@@ -52,7 +53,7 @@ pub(crate) async fn replicate(cx: &Arc<Context>, progress: Progress) -> Result<(
 impl Pipeline<'_> {
     /// Returns on a stop, or when the queue is closed and all of it has committed.
     async fn run(&mut self, mut queue: mpsc::UnboundedReceiver<Queued>) -> Result<(), Failure> {
-        let stop = self.cx.control.stop.clone();
+        let (stop, mut keys) = (self.cx.control.stop.clone(), CheckedKeys::default());
         loop {
             let (has_idle, has_busy) = (!self.idle.is_empty(), !self.busy.is_empty());
             let first = tokio::select! {
@@ -64,6 +65,10 @@ impl Pipeline<'_> {
                 }
                 first = queue.recv(), if has_idle => first,
             };
+            // Not before a statement, which may be about to drop the key.
+            if first.as_ref().is_some_and(|(unit, _)| unit.statement.is_none()) {
+                keys.check(self.cx).await?;
+            }
             let statement = match first.map(|first| self.dispatch(first, &mut queue)) {
                 Some(None) => continue,
                 statement => statement.flatten(),
@@ -72,6 +77,7 @@ impl Pipeline<'_> {
             let (Some(()), Some((unit, _share))) = (drained, statement) else { return Ok(()) };
             let applying = statement::apply(self.cx, &mut self.idle[0], &mut self.progress, &unit);
             Box::pin(applying).await.map_err(|failure| failure.at(&unit.origin))?;
+            unit.statement.iter().for_each(|query| keys.forget(&query.sql));
         }
     }
 

@@ -11,7 +11,7 @@ use super::rewrite::Names;
 use super::subject::Subject;
 use super::tokens::{Kind, Tokens};
 use super::{not_row_based, settings, with_statement};
-use crate::decode::check_cascades;
+use crate::cascades::check_cascades;
 use crate::failure::{Failure, fatal};
 use crate::grant_tables;
 use crate::progress::FilteredChange;

@@ -65,6 +65,14 @@ async fn a_statement_that_may_reach_replicated_rows_stops_the_channel() {
         ),
         (Log::mysql().run("CREATE TEMPORARY TABLE t (a INT); TRUNCATE t"), "temporary table"),
         (Log::mysql().using("o").run("BEGIN").delete("p", 1, b"").run("COMMIT"), "may have cascaded to d.c"),
+        (
+            Log::mysql()
+                .answer("referential_constraints", &["changed"])
+                .run("BEGIN")
+                .insert("t", 1, b"")
+                .run("COMMIT"),
+            "is itself changed by a foreign key",
+        ),
     ] {
         let child = "SET foreign_key_checks = 0;
                      CREATE TABLE c (p INT, FOREIGN KEY (p) REFERENCES o.p (id) ON DELETE CASCADE)";

@@ -10,6 +10,8 @@ mod evolution;
 mod from_history;
 mod hints;
 
+pub(crate) use hints::without_hints;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

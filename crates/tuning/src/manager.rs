@@ -11,10 +11,11 @@ use tidewater_planner::internal::ViewPlan;
 use tidewater_planner::{self as planner, Plan, PlanError};
 use tidewater_statement::Planned;
 use tidewater_sysvars::SessionVariables;
-use tidewater_types::SqlMode;
 use tidewater_types::internal::{Shortcut, Shortcuts};
+use tidewater_types::{ErrorCode, SqlMode};
 use tokio::time::Instant;
 
+use crate::bindings::without_hints;
 use crate::materialized_views::ViewPlans;
 use crate::plan_cache::{PlanCache, SharedPlans};
 use crate::templates::{Recognized, Template, Templates};
@@ -143,9 +144,16 @@ impl<A: Clone> PlanManager<A> {
         statement: &Statement,
         key: Option<&StatementKey>,
     ) -> Result<ChosenPlan<A>, PlanError> {
-        match key {
+        match key.filter(|key| is_cached(input, key)) {
             Some(key) => self.cache.plan(&self.node, input, *key, statement),
-            None => self.node.plan_with_values(input, statement),
+            None => match self.node.plan_with_values(input, statement) {
+                // The application has not named the index, and must not fail because it was dropped.
+                Err(error) if self.is_bound && error.code() == ErrorCode::KeyDoesNotExist.number() => {
+                    input.eval.warn(ErrorCode::KeyDoesNotExist.number(), format!("Binding ignored: {error}"));
+                    self.node.plan_with_values(input, &without_hints(statement))
+                }
+                planned => planned,
+            },
         }
     }
 
@@ -158,7 +166,7 @@ impl<A: Clone> PlanManager<A> {
         key: Option<StatementKey>,
         on_tables: &Planned,
     ) -> Option<Arc<ViewPlan>> {
-        let key = key.filter(|_| self.node.shortcuts.has(Shortcut::PlanCache));
+        let key = key.filter(|key| self.node.shortcuts.has(Shortcut::PlanCache) && is_cached(input, key));
         self.node.on_views.choose(input, statement, key, on_tables)
     }
 
@@ -289,4 +297,9 @@ impl<A: Clone> NodePlans<A> {
         metrics::counter!("tidewater_plan_optimizations_total").absolute(self.optimizations.load(Relaxed));
         metrics::counter!("tidewater_plan_binding_hits_total").absolute(self.binding_hits.load(Relaxed));
     }
+}
+
+/// The statements of stored programs do not pass [`PlanManager::rewrite`], and obey the switch of prepared statements.
+fn is_cached(input: &PlanInput<'_>, key: &StatementKey) -> bool {
+    !matches!(key, StatementKey::Program(..)) || input.session.vars().hot.caches_prepared_plans
 }

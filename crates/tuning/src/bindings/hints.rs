@@ -44,6 +44,12 @@ pub(super) fn take_hints(statement: &mut Statement) -> Hints {
     taken
 }
 
+pub(crate) fn without_hints(statement: &Statement) -> Statement {
+    let mut bare = statement.clone();
+    take_hints(&mut bare);
+    bare
+}
+
 /// Gives a statement the hints of another one of the same form, in place of its own.
 pub(super) fn give_hints(statement: &mut Statement, hints: Hints) {
     struct Give {

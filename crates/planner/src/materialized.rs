@@ -183,6 +183,10 @@ impl Query {
         let mut plan = self.plan.clone();
         // These include tables that normalization has removed because of their current keys.
         let tables = sources(binder.cx.info_schema.materialized_view(id)?, binder.cx.info_schema)?;
+        // A new unique key can remove a self-join that multiplied the stored rows.
+        if tables.iter().map(|table| table.id).collect::<BTreeSet<_>>().len() < tables.len() {
+            return None;
+        }
         let Replaced::Groups(merge) = view.replace_in(binder, &mut plan)? else {
             let root = optimize(binder, plan, &self.columns, self.order.clone())?;
             return Some(ViewPlan {
@@ -256,7 +260,13 @@ impl View {
             let Some(item) = items.get(stored.ordinal) else { continue };
             let expr = &exprs[schema.iter().position(|own| own.unique_id == item.unique_id)?];
             let column = stored.column.clone();
-            if !is_same_form(expr.field_type_ref(), &column.field_type) {
+            let own = expr.field_type_ref();
+            // In JSON, a binary string shows its type.
+            if !is_same_form(own, &column.field_type)
+                || (own.is_binary_string()
+                    && own.code == TypeCode::String
+                    && column.field_type.code != own.code)
+            {
                 continue;
             }
             let is_item =

@@ -12,7 +12,7 @@ mod pages;
 
 use tidewater_codec::{ColumnId, TableId};
 use tidewater_expr::internal::{Reads, ends_with_offset};
-use tidewater_expr::{EvalContext, Expr};
+use tidewater_expr::{EvalContext, Expr, cast_to};
 use tidewater_parser::ast;
 use tidewater_plan::{InsertSource, PhysicalPlan, ScanColumn, WriteTable};
 use tidewater_stats::{StatsProvider, TableStats};
@@ -331,7 +331,7 @@ impl ValueDependence {
     }
 
     /// Beside a TIMESTAMP, a string with a UTC offset selects one pass of a repeated hour only if it is a literal.
-    fn guard_offsets(&mut self, args: &mut [Expr], cx: &PlanContext<'_>) {
+    pub(crate) fn guard_offsets(&mut self, args: &mut [Expr], cx: &PlanContext<'_>) {
         let is_timestamp = |arg: &Expr| arg.field_type_ref().code == TypeCode::Timestamp;
         if !args.iter().any(is_timestamp) || cx.eval.time_zone().has_one_offset() {
             return;
@@ -345,8 +345,28 @@ impl ValueDependence {
         }
     }
 
+    /// A bound value is cast to the date or time that it is compared with. If it is none, the cast gives NULL, whereas
+    /// such a literal is compared as a number or is an error.
+    pub(crate) fn guard_times(&mut self, name: &str, args: &mut [Expr], cx: &PlanContext<'_>) {
+        let mut types = args.iter().filter(|arg| !arg.is_constant() || arg.is_correlated());
+        let is_temporal = |own: &EvalType| matches!(own, EvalType::DateTime | EvalType::Duration);
+        let to = types.find_map(|arg| Some(arg.field_type_ref().eval_type()).filter(is_temporal));
+        let Some(to) = to.filter(|_| self.origin == ParameterOrigin::Bound) else { return };
+        for arg in args.iter_mut().filter(|arg| matches!(arg, Expr::Parameter { .. })) {
+            match arg.field_type_ref().eval_type() {
+                _ if arg.is_implicit_parameter() || arg.field_type_ref().code == TypeCode::Null => continue,
+                // As in MySQL, such a string finds no row.
+                EvalType::String if matches!(name, "eq" | "in") => continue,
+                EvalType::Int | EvalType::Decimal | EvalType::String => {}
+                _ => continue,
+            }
+            let cast = cast_to(arg.clone(), to, cx.eval);
+            if converts(&cast, cx.eval) { self.guard_cast(cast, true) } else { self.inline(arg, cx) }
+        }
+    }
+
     /// Replaces a parameter by its value, and restricts the plan to that.
-    fn inline(&mut self, arg: &mut Expr, cx: &PlanContext<'_>) {
+    pub(crate) fn inline(&mut self, arg: &mut Expr, cx: &PlanContext<'_>) {
         if let Expr::Parameter { index, .. } = *arg
             && let Some((value, field_type)) = cx.eval.params.get(index).zip(cx.param_types.get(index))
         {

@@ -132,10 +132,13 @@ pub(crate) async fn insert(
         }
         InsertSource::Query(child) => {
             let rows = queries_of_values(planned, child);
+            let forgiving = rows.is_none_or(|rows| rows.len() > 1);
+            target.is_multi_row = rows.is_some() && forgiving;
             target.expect(rows.map_or(Demand::Query, |rows| Demand::Rows(rows.len() as u64)));
             // A subquery of VALUES sees the rows before its own.
             for query in rows.filter(|_| reads_target(planned)).unwrap_or(std::slice::from_ref(child)) {
-                on_heap(|| target.insert_query(session, &node.columns, query, planned, context)).await?;
+                on_heap(|| target.insert_query(session, &node.columns, query, forgiving, planned, context))
+                    .await?;
             }
         }
     }
@@ -204,6 +207,7 @@ impl InsertTarget {
         session: &mut dyn WriteSession,
         columns: &[usize],
         query: &PhysicalPlan,
+        forgiving: bool,
         planned: &Planned,
         context: &WriteContext<'_>,
     ) -> Result<(), DmlError> {
@@ -214,7 +218,7 @@ impl InsertTarget {
             while !left.is_empty() {
                 session.check_writer()?;
                 let (made, making) = next_batch(
-                    left.by_ref().map(|index| self.row_of_query(columns, (&chunk, index), &types)),
+                    left.by_ref().map(|index| self.row_of_query(columns, (&chunk, index), &types, forgiving)),
                 );
                 self.insert_made(session, made, making).await?;
             }
@@ -227,13 +231,14 @@ impl InsertTarget {
         columns: &[usize],
         (chunk, index): (&Chunk, usize),
         types: &[FieldType],
+        forgiving: bool,
     ) -> Result<Vec<Datum>, DmlError> {
         let (mut row, mut given) = self.begin_row();
         for (position, (&offset, from)) in columns.iter().zip(types).enumerate() {
             self.maker.assign_owned(&mut row, offset, chunk.datum(index, position, from), from)?;
             given[offset] = true;
         }
-        let mut row = self.complete(row, &given, true)?;
+        let mut row = self.complete(row, &given, forgiving)?;
         if matches!(self.mode, OnDuplicate::Update { .. }) {
             // Assignments may read the query's columns, which follow the row's own.
             row.extend(chunk.row(index, types));

@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use tidewater_types::{ErrorCode, deeper};
 
 use crate::ast::{
-    BinaryOp, Expr, Handler, Ident, Instruction, Literal, ProgramBody, ProgramDefinition, ProgramKind,
-    ProgramVariable, Statement, Truth,
+    BinaryOp, Case, Expr, Handler, Ident, Instruction, Literal, ProgramBody, ProgramDefinition, ProgramKind,
+    ProgramVariable, Statement,
 };
 use crate::cursor::{Cursor, Result};
 use crate::error::ParseError;
@@ -233,7 +233,11 @@ impl Compiler<'_> {
             scope.declare(&name, Meaning::Variable(variable), ErrorCode::SpDupVar)?;
             variables.push(variable);
         }
-        self.emit(Instruction::Assign(variables, select_into(value)));
+        // Each variable gets a value of its own, as from `UUID()`.
+        let together = if matches!(value, Expr::Literal(_)) { variables.len() } else { 1 };
+        for variables in variables.chunks(together) {
+            self.emit(Instruction::Assign(variables.to_vec(), select_into(value.clone())));
+        }
         Ok(())
     }
 
@@ -387,11 +391,10 @@ impl Compiler<'_> {
     }
 
     fn jump_unless(&mut self, condition: Expr, target: usize) -> usize {
-        let condition = Statement::select(Expr::IsTruth {
-            expr: Box::new(condition),
-            truth: Truth::True,
-            negated: false,
-        });
+        // IS TRUE would also accept a JSON null or string.
+        let branches = vec![(condition, Expr::Literal(Literal::Int(1)))];
+        let condition =
+            Statement::select(Expr::Case(Box::new(Case { operand: None, branches, otherwise: None })));
         self.emit(Instruction::JumpUnless { condition, target, end: self.here() + 1 })
     }
 

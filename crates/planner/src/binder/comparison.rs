@@ -18,6 +18,7 @@ impl Binder<'_> {
     pub(super) fn compare(&mut self, name: &str, mut args: Vec<Expr>) -> Result<Expr, PlanError> {
         if let Some(template) = &mut self.template {
             template.compare(&mut args, self.cx);
+            template.guard_times(name, &mut args, self.cx);
         }
         if let [first, others @ ..] = &mut args[..] {
             if let [second] = others {
@@ -26,6 +27,16 @@ impl Binder<'_> {
             others.iter_mut().for_each(|other| self.adapt(other, first));
         }
         self.call_comparison(name, args)
+    }
+
+    /// A comparison within CASE or with the rows of a subquery. As in MySQL, a parameter does not take the type of a
+    /// column here.
+    pub(super) fn compare_implied(&mut self, name: &str, mut args: Vec<Expr>) -> Result<Expr, PlanError> {
+        if let Some(template) = self.template.as_mut().filter(|template| !template.replaces_literals()) {
+            template.guard_offsets(&mut args, self.cx);
+            template.guard_times(name, &mut args, self.cx);
+        }
+        self.call(name, args)
     }
 
     pub(super) fn call_comparison(&mut self, name: &str, args: Vec<Expr>) -> Result<Expr, PlanError> {

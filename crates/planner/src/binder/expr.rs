@@ -141,6 +141,8 @@ impl Binder<'_> {
                 }
                 if let Some(escape) = escape {
                     args.push(self.bind_expr(env, escape)?);
+                    // Only the value of a literal is checked.
+                    self.template.iter_mut().for_each(|template| template.inline(&mut args[2], self.cx));
                 } else if self.has_no_default_escape() {
                     args.push(self.bind_literal(&ast::Literal::String(ast::StringLiteral::new("")))?);
                 }
@@ -563,7 +565,7 @@ impl Binder<'_> {
                     let replaces_literals = self.template.as_ref().is_some_and(|own| own.replaces_literals());
                     match pair[1] {
                         Expr::Parameter { .. } if replaces_literals => self.compare(name, pair)?,
-                        _ => self.call(name, pair)?,
+                        _ => self.compare_implied(name, pair)?,
                     }
                 }
                 _ => when,

@@ -163,7 +163,7 @@ impl Binder<'_> {
         for (left, column) in left.into_iter().zip(&inner.columns) {
             let right = Expr::Column(column.column.clone());
             // The cast MySQL's comparison makes belongs to both sides of the key.
-            let equal = self.call("eq", vec![left, right])?;
+            let equal = self.compare_implied("eq", vec![left, right])?;
             let (l, r) = operands(&equal)?;
             let never_null = l.field_type().is_not_null() && r.field_type().is_not_null();
             // For a semi join "unknown" is as good as "no".
@@ -232,7 +232,8 @@ impl Binder<'_> {
         };
         // The extremes must follow the order of the comparison: '9' exceeds '10' only as a string.
         let name = super::expr::operator_name(op);
-        let (left, value) = operands(&self.call(name, vec![left, Expr::Column(column.column.clone())])?)?;
+        let (left, value) =
+            operands(&self.compare_implied(name, vec![left, Expr::Column(column.column.clone())])?)?;
         let is_null = self.call("isnull", vec![value.clone()])?;
         let mut aggregates = Vec::new();
         for (function, arg) in [

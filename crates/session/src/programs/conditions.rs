@@ -121,6 +121,8 @@ impl ProgramState<'_> {
         let (handler, raised) = conditions
             .iter()
             .rev()
+            // RESIGNAL keeps the error that it has turned into a warning.
+            .filter(|raised| raised.level != WarningLevel::Error)
             .find_map(|raised| Some((self.find_handler(raised, address)?, raised.clone())))?;
         self.begin_handler(Handling { handler, raised, conditions, resume })
     }
@@ -218,6 +220,13 @@ pub(crate) async fn run_signal(
         }
     }
     let state = session.program_state();
+    if let Some(Handling { conditions, raised, .. }) = state.handling().filter(|_| signal.again) {
+        // Without a new SQLSTATE, the handled condition is replaced.
+        let is_kept = |own: &&Raised| signal.state.is_some() || own.error != raised.error;
+        for Raised { error, level, .. } in conditions.iter().filter(is_kept) {
+            state.env.statement.warnings.push(Warning { level: *level, ..error.clone().into() });
+        }
+    }
     let Raised { error, level, .. } = state.programs.signaled.insert(raised).clone();
     if level == WarningLevel::Error {
         return Err(error);

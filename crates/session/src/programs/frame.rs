@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use tidewater_accounts::AccountName;
 use tidewater_catalog::{ProgramInfo, ProgramKind};
+use tidewater_parser::ast::ProgramVariable;
 use tidewater_rows::Host;
 use tidewater_rows::internal::ExclusiveTables;
-use tidewater_types::{Charset, Datum, ErrorCode, SqlError};
+use tidewater_types::{Charset, Datum, ErrorCode, SqlError, TimeZone, TypeCode};
 
 use super::conditions::Handling;
 use super::{Compiled, ProgramState};
@@ -22,6 +23,8 @@ pub(super) struct Frame {
     /// The handlers that run, the innermost last.
     pub(super) handling: Vec<Handling>,
     caller: Surroundings,
+    /// The zone of the values of its TIMESTAMP variables, if it has any.
+    time_zone: Option<TimeZone>,
 }
 
 struct Surroundings {
@@ -104,8 +107,29 @@ impl ProgramState<'_> {
             // A procedure opens its tables for each statement, unless a function or trigger has called it.
             exclusive_tables: host.map(|_| program.locked_tables.exclusive.clone()).unwrap_or_default(),
         });
-        self.programs.stack.push(Frame { program, variables, handling: Vec::new(), caller });
+        let has_timestamps = program.types.iter().any(|own| own.code == TypeCode::Timestamp);
+        let time_zone = has_timestamps.then(|| self.env.vars.hot.time_zone.clone());
+        self.programs.stack.push(Frame { program, variables, handling: Vec::new(), caller, time_zone });
         Ok(())
+    }
+
+    /// Keeps the instants of TIMESTAMP variables after a statement that may have changed `time_zone`.
+    pub(super) fn follow_time_zone(&mut self) {
+        let new = &self.env.vars.hot.time_zone;
+        for frame in &mut self.programs.stack {
+            let Some(old) = frame.time_zone.as_mut().filter(|old| *old != new) else { continue };
+            for (variable, kind) in frame.variables.iter_mut().zip(&frame.program.body.variables) {
+                // The columns of a trigger's row return to a statement that keeps its zone.
+                if matches!(kind, ProgramVariable::Declared(..))
+                    && variable.field_type.code == TypeCode::Timestamp
+                    && let Datum::Time(time) = &mut variable.value
+                    && let Ok(stored) = old.local_to_timestamp(*time)
+                {
+                    *time = new.timestamp_to_local(stored);
+                }
+            }
+            *old = new.clone();
+        }
     }
 
     /// Gives the variables as the program left them.

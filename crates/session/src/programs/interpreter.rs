@@ -134,6 +134,9 @@ impl<'p> Interpreter<'p> {
             let flow = self.step(session, address).await;
             let mut state = session.program_state();
             state.env.statement.hinted.restore(&mut state.env.vars);
+            if matches!(instruction, Instruction::Run(..)) {
+                state.follow_time_zone();
+            }
             let resume = statement_end(&program.body, address);
             let next = match flow {
                 Ok(Flow::Return(value)) => return Ok(value),

@@ -1,6 +1,7 @@
 //! Queries: plan, build operators, stream.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use tidewater_catalog::InfoSchema;
 use tidewater_chunk::Chunk;
@@ -518,6 +519,7 @@ impl Session {
             for expr in exprs {
                 self.evaluate(expr).await?;
             }
+            self.env.process.found_rows.store(1, Ordering::Relaxed);
             Ok(())
         };
         let result = result.await;
@@ -544,7 +546,9 @@ impl Session {
     ) -> Result<Parameter, SqlError> {
         let outer = self.env.statement.caller;
         self.env.statement.set_caller(Caller::Other);
+        let found_rows = self.env.process.found_rows.load(Ordering::Relaxed);
         let value = self.compute_value(statement, arguments).await;
+        self.env.process.found_rows.store(found_rows, Ordering::Relaxed);
         self.env.statement.caller = outer;
         value
     }

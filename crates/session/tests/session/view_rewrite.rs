@@ -260,3 +260,19 @@ async fn a_recommended_view_answers_its_query_by_cost() {
     assert_eq!(counter(session, "rewrites").await, 3);
     assert!(rows(session, "RECOMMEND MATERIALIZED VIEW").await.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_view_does_not_answer_for_a_join_or_a_type_that_it_has_changed() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    let setup = "CREATE TABLE t (id INT PRIMARY KEY, k INT NOT NULL, n INT, b BINARY(3));
+        INSERT INTO t VALUES (1, 1, 10, 'a'), (2, 1, 20, 'b');
+        CREATE MATERIALIZED VIEW m REFRESH FAST ON DEMAND AS
+            SELECT COUNT(*) c, SUM(a.n) s FROM t a LEFT JOIN t b ON b.k = a.k;
+        CREATE MATERIALIZED VIEW j AS SELECT id, COALESCE(b, b) x FROM t;
+        REFRESH MATERIALIZED VIEW m";
+    rows(&mut session, setup).await;
+    assert!(!is_answered(&mut session, "SELECT JSON_ARRAY(COALESCE(b, b)) FROM t").await);
+    rows(&mut session, "DELETE FROM t WHERE id = 2; ALTER TABLE t ADD UNIQUE (k)").await;
+    assert!(!is_answered(&mut session, "SELECT COUNT(*), SUM(n) FROM t").await);
+}

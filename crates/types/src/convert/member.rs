@@ -10,6 +10,10 @@ pub(super) fn to_enum(source: &Source<'_>, to: &FieldType) -> Stored {
         index if (1..=count).contains(&index) => Stored::exact(Datum::UInt(index)),
         _ => Stored::wrong(Datum::UInt(0), ConvertError::Truncated),
     };
+    // The value that marks an invalid member is copied without another complaint.
+    if *source.value == Datum::UInt(0) && source.field_type.is_some_and(|from| from.code == TypeCode::Enum) {
+        return Stored::exact(Datum::UInt(0));
+    }
     if let Some(index) = number_without_name(source) {
         return by_number(index);
     }

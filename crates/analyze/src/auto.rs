@@ -182,14 +182,22 @@ fn may_be_outgrown(stats: &Statistics, table: TableId) -> bool {
         && stats.modified_rows(table.into()) >= MODIFIED_ROWS_MIN
 }
 
-/// Whether an analyzed table of some size has an index that was not there then, or other partitions.
+/// Whether an analyzed table of some size has an index that was not there then, a column of another type, or other
+/// partitions.
 fn is_altered(stats: &Statistics, table: &TableInfo) -> bool {
     stats.row_count(table.id) >= Some(MODIFIED_ROWS_MIN) && {
         let stats = stats.table_stats(table.id);
         let is_new = |index: &tidewater_catalog::IndexInfo| !stats.indices.contains_key(&index.id);
         let partitions = || table.partitions().iter().map(|own| own.id).collect::<BTreeSet<_>>();
+        // A change of type replaces the column.
+        let is_retyped = || {
+            stats.columns.keys().any(|id| table.column_by_id(*id).is_none())
+                && table.public_columns().any(|column| Some(&column.id) > stats.columns.keys().next_back())
+        };
         stats.version < table.update_ts
-            && (table.ordered_indices().any(is_new) || partitions().iter().ne(stats.partition_rows.keys()))
+            && (table.ordered_indices().any(is_new)
+                || is_retyped()
+                || partitions().iter().ne(stats.partition_rows.keys()))
     }
 }
 

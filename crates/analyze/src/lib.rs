@@ -28,6 +28,7 @@ mod extended;
 mod jobs;
 mod locks;
 mod partition_records;
+mod schema_changes;
 mod statistics;
 
 pub use analyze::{AnalyzeHost, analysis_of, analyze_tables};
@@ -42,6 +43,7 @@ pub use statistics::Statistics;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::copy::copy_statistics;
+    pub use crate::schema_changes::follow_schema_change;
 }
 
 /// Runs the examples of the README as documentation tests.

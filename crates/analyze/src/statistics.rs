@@ -126,18 +126,20 @@ impl Statistics {
         self.earlier.lock().retain(|table, _| is_kept(table));
     }
 
-    /// If all exceed a quota, the largest statistics lose their values and keep their counts.
-    fn shrink_to(&self, quota: usize) {
+    /// If all exceed a quota, the largest statistics lose their values and keep their counts. Those of dropped tables
+    /// go first.
+    fn shrink_to(&self, quota: usize, is_dropped: impl Fn(TableId) -> bool) {
         if self.bytes.load(Ordering::Relaxed) <= quota {
             return;
         }
         let mut tables = self.tables.write();
-        let mut sizes: Vec<_> = tables.iter().map(|(table, stats)| (stats.memory_size(), *table)).collect();
+        let mut sizes: Vec<_> =
+            tables.iter().map(|(table, stats)| (is_dropped(*table), stats.memory_size(), *table)).collect();
         sizes.sort_unstable();
-        let mut total: usize = sizes.iter().map(|(size, _)| size).sum();
+        let mut total: usize = sizes.iter().map(|(_, size, _)| size).sum();
         // The margin spares the next tables another pass over all.
         while total > quota - quota / 8
-            && let Some((size, table)) = sizes.pop()
+            && let Some((_, size, table)) = sizes.pop()
             && let Some(stats) = tables.get_mut(&table)
         {
             Arc::make_mut(stats).drop_values();
@@ -209,6 +211,21 @@ impl Statistics {
         Ok(())
     }
 
+    /// Frees the statistics of dropped tables once garbage collection has deleted the stored ones.
+    #[doc(hidden)]
+    pub async fn release_dropped(&self, services: &Services) -> Result<(), SqlError> {
+        let schema = services.schema();
+        let mut dropped: BTreeSet<_> =
+            self.tables.read().keys().copied().filter(|table| schema.table_by_id(*table).is_none()).collect();
+        if !dropped.is_empty() {
+            for row in services.system_sql()?.query("SELECT table_id FROM mysql.table_stats").await? {
+                dropped.remove(&TableId(row[0].parse().unwrap_or_default()));
+            }
+            self.retain(|table| !dropped.contains(table));
+        }
+        Ok(())
+    }
+
     /// Plans by a table's statistics from now on, and by the stored ones of the partitions that they count.
     pub(crate) async fn take_stats(
         &self,
@@ -267,7 +284,8 @@ impl Statistics {
             services.global_variable("tidb_stats_cache_mem_quota").and_then(|quota| quota.parse().ok());
         let quota =
             quota.filter(|quota| *quota > 0).unwrap_or_else(|| budget().share(MEMORY_DIVISOR, 0, u64::MAX));
-        self.shrink_to(usize::try_from(quota).unwrap_or(usize::MAX));
+        let schema = services.schema();
+        self.shrink_to(usize::try_from(quota).unwrap_or(usize::MAX), |id| schema.table_by_id(id).is_none());
     }
 
     /// Adds to the store's counts of changed rows, or takes from them, and learns those of all nodes.
@@ -326,7 +344,7 @@ mod tests {
         statistics.retain(|table| *table != TableId(3));
         assert_eq!(statistics.bytes.load(Ordering::Relaxed), 2 * size);
         let version = statistics.version();
-        statistics.shrink_to(2 * size);
+        statistics.shrink_to(2 * size, |_| false);
         assert_eq!(statistics.version(), version, "statistics that fit invalidate no plan");
     }
 

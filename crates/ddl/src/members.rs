@@ -491,6 +491,8 @@ impl Ddl {
             members.was_absent.store(false, Ordering::Relaxed);
             let until = begun + LEASE - LEASE_MARGIN;
             if !self.is_in_touch(txn.start_ts()) {
+                // A change that committed during this renewal has not waited for the node either.
+                members.tell(self.with_meta(|meta| Box::pin(meta.news())).await?.1);
                 self.recover_lease().await?;
             }
             members.lease.send_replace(Lease { until, until_ts: renewed.expires_ts });

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tidewater_codec::{Key, meta_key};
 
 use crate::error::DdlError;
+use crate::lease_recovery::evict_if_gone;
 use crate::meta::Notices;
 use crate::signals::Topic;
 use crate::worker::Ddl;
@@ -54,19 +55,23 @@ impl Ddl {
         Ok(())
     }
 
+    /// A node that is behind and out of lease is evicted, so that it learns what it has missed before it continues.
     async fn is_any_node_behind(&self, committed: Notices) -> Result<bool, DdlError> {
-        for (id, record) in self.live_nodes().await?.into_iter().filter(|(id, _)| *id != self.node()) {
-            let number = record.number;
-            let found = self
-                .with_meta(move |meta| Box::pin(async move { meta.get_json(&key(number)).await }))
-                .await?;
-            if let Some(Acknowledgement { node, loaded }) = found
-                && node == id
-                && (loaded.accounts < committed.accounts || loaded.variables < committed.variables)
-            {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let own = self.node();
+        self.with_meta(move |meta| {
+            Box::pin(async move {
+                for (id, record) in meta.nodes().await?.into_iter().filter(|(id, _)| *id != own) {
+                    if let Some(Acknowledgement { node, loaded }) = meta.get_json(&key(record.number)).await?
+                        && node == id
+                        && (loaded.accounts < committed.accounts || loaded.variables < committed.variables)
+                        && !evict_if_gone(meta, id).await?
+                    {
+                        return Ok(true);
+                    }
+                }
+                Ok(false)
+            })
+        })
+        .await
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tidewater_catalog::Job;
+use tidewater_catalog::{Job, JobKind, JobState};
 use tidewater_txn::TxnError;
 use tidewater_txn::internal::Feature;
 use tidewater_types::ErrorCode;
@@ -26,6 +26,7 @@ const TRIES_AT_ONCE: u32 = 4;
 /// Ids that a node takes at a time. All transactions that take ids conflict with each other, so that clients which
 /// change the schema at the same time would otherwise wait for each other, again and again.
 const IDS_AT_ONCE: i64 = 32;
+const JOB_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The ids of the jobs that a node has queued or found, and not finished. The queue is read from the first of them on:
 /// in front of it lie the deleted entries of all jobs since the last garbage collection.
@@ -286,7 +287,7 @@ impl Ddl {
                 jobs.reverse();
                 for job in &mut jobs {
                     if meta.is_paused(job.id).await? {
-                        job.state = tidewater_catalog::JobState::Paused;
+                        job.state = JobState::Paused;
                     }
                 }
                 jobs.extend(meta.history(history).await?);
@@ -295,6 +296,31 @@ impl Ddl {
         })
         .await
     }
+}
+
+/// Returns the ids of the chosen jobs that are waiting or running. A job outlives the session that has submitted it,
+/// and with it that session's locks, if its node is stopped or disconnected.
+///
+/// Jobs that only remove what no statement can see are omitted: KILL leaves them waiting for old transactions.
+pub async fn unfinished_jobs(ddl: &Ddl, is_chosen: impl Fn(&Job) -> bool) -> Result<Vec<i64>, DdlError> {
+    let is_cleaning_up = |job: &Job| {
+        let drops = matches!(job.kind, JobKind::DropColumn { .. } | JobKind::DropIndex { .. });
+        job.state == JobState::Rollingback || (drops && job.schema_version != 0)
+    };
+    let jobs = ddl.queued_jobs().await?;
+    Ok(jobs.iter().filter(|job| is_chosen(job) && !is_cleaning_up(job)).map(|job| job.id).collect())
+}
+
+/// Waits until these jobs have ended, and every node has loaded their changes.
+pub async fn until_jobs_end(ddl: &Ddl, ids: &[i64]) -> Result<(), DdlError> {
+    if ids.is_empty() {
+        return Ok(());
+    }
+    while !unfinished_jobs(ddl, |job| ids.contains(&job.id)).await?.is_empty() {
+        tokio::time::sleep(JOB_POLL_INTERVAL).await;
+    }
+    ddl.catch_up().await?;
+    ddl.wait_for_peers().await
 }
 
 /// A session that waits for the end of a job. It may go away before.

@@ -28,6 +28,7 @@ mod tests;
 /// Items for other Tidewater crates. They are not part of the API promise.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::plan_tables::changed_tables;
     pub use crate::table_locks::no_table;
     pub use crate::table_locks::report::{TableAccess, TableWait};
     pub use crate::waits::NodeWaits;

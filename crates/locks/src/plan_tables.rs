@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use tidewater_catalog::{ForeignKeyInfo, InfoSchema, TableInfo};
+use tidewater_catalog::{ForeignKeyInfo, InfoSchema, Job, JobKind, TableInfo};
 use tidewater_ddl::LockMode;
 use tidewater_planner::{PhysicalPlan, Plan, TableAccess};
 use tidewater_statement::Planned;
@@ -136,6 +136,23 @@ pub(crate) fn strongest(uses: impl Iterator<Item = (TableName, Mode)>) -> Tables
     let mut tables = Tables::new();
     for (name, mode) in uses {
         tables.entry(name).and_modify(|known| *known = mode.max(*known)).or_insert(mode);
+    }
+    tables
+}
+
+/// Returns the tables on which a schema change conflicts with the LOCK TABLES of other sessions.
+pub fn changed_tables(schema: &InfoSchema, job: &Job) -> Tables {
+    let mut tables = Tables::new();
+    if !job.table_name.is_empty() {
+        tables.insert((job.schema_name.as_str().into(), job.table_name.as_str().into()), Mode::Write);
+    }
+    let others = match &job.kind {
+        JobKind::ExchangePartition { table_id, .. } => vec![*table_id],
+        JobKind::RenameTables { renames } => renames.iter().map(|rename| rename.table_id).collect(),
+        _ => Vec::new(),
+    };
+    for (database, table) in others.into_iter().filter_map(|id| schema.located_table(id)) {
+        tables.insert((database.as_str().into(), table.name.as_str().into()), Mode::Write);
     }
     tables
 }

@@ -88,7 +88,7 @@ impl SessionLocks {
     /// Locks all tables for reading. The session must have no open transaction and no locked tables.
     pub async fn lock_all(&mut self, waiter: &LockWaiter) -> Result<(), SqlError> {
         if self.read_lock.is_none() {
-            self.read_lock = Some(waiter.lock(&Tables::from([(all_tables(), Mode::Read)])).await?);
+            self.read_lock = Some(waiter.lock_after_jobs(&Tables::from([(all_tables(), Mode::Read)])).await?);
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidewater_catalog::{Job, TableInfo};
 use tidewater_codec::TableId;
-use tidewater_ddl::internal::{DefinitionLock, SchemaTransaction};
+use tidewater_ddl::internal::{DefinitionLock, SchemaTransaction, unfinished_jobs, until_jobs_end};
 use tidewater_ddl::{HeldLock, JobOptions, LockMode};
 use tidewater_statement::Interrupt;
 use tidewater_statement::error::{SCHEMA_CHANGED, from_ddl, from_exec};
@@ -18,10 +18,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use crate::node::NodeLocks;
-use crate::plan_tables::TableUse;
+use crate::plan_tables::{TableUse, changed_tables};
 use crate::session::Blocked;
 use crate::table_locks::report::TableWait;
-use crate::table_locks::{Claim, GivesWay, Mode, Tables};
+use crate::table_locks::{Claim, GivesWay, Mode, Tables, all_tables};
 
 const WAIT_UNDER_TABLE_LOCKS_MAX: Duration = Duration::from_secs(50);
 
@@ -73,12 +73,33 @@ impl LockWaiter {
         Ok(Box::new(held))
     }
 
-    /// Like [`Self::lock`], but also waits for the statements that have locked the definitions of the tables to be
-    /// written. Such a statement may need the table later, and this session may want to alter it.
+    /// Like [`Self::lock`], but also waits for the schema changes whose sessions no longer claim the tables.
+    pub(crate) async fn lock_after_jobs(&self, tables: &Tables) -> Result<Box<dyn Send + Sync>, SqlError> {
+        let ddl = &self.node.ddl;
+        let conflicts = |job: &Job| {
+            tables.contains_key(&all_tables())
+                || changed_tables(&ddl.schema(), job).keys().any(|name| tables.contains_key(name))
+        };
+        loop {
+            let held = self.lock(tables).await?;
+            let jobs = unfinished_jobs(ddl, conflicts).await.map_err(from_ddl)?;
+            if jobs.is_empty() {
+                return Ok(held);
+            }
+            // A job may be waiting for a transaction that the lock would block.
+            drop(held);
+            let shown = ShownWait(self.clone());
+            shown.show_table_locks(tables, None);
+            self.limited(until_jobs_end(ddl, &jobs)).await?.map_err(from_ddl)?;
+        }
+    }
+
+    /// Like [`Self::lock_after_jobs`], but also waits for the statements that have locked the definitions of the
+    /// tables to be written. Such a statement may need the table later, and this session may want to alter it.
     pub(crate) async fn lock_after_ddl(&self, tables: &Tables) -> Result<Box<dyn Send + Sync>, SqlError> {
         let ddl = &self.node.ddl;
         loop {
-            let held = self.lock(tables).await?;
+            let held = self.lock_after_jobs(tables).await?;
             let (schema, mut ids) = (ddl.schema(), BTreeSet::new());
             for ((database, name), _) in tables.iter().filter(|(_, mode)| **mode == Mode::Write) {
                 ids.extend(schema.table(database, name).map(|table| table.id));

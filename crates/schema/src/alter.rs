@@ -265,6 +265,8 @@ async fn run_steps(
                 }
                 let must_complete = is_rebuilt && last_validation.is_none_or(|last| last < position);
                 is_rebuilt |= matches!(kind, JobKind::RebuildTable { .. });
+                let has_empty_partitions =
+                    matches!(kind, JobKind::AddPartitions { .. } | JobKind::TruncatePartitions { .. });
                 let done = match must_complete {
                     true => run_to_completion(cx, host, kind, database, table, sql).await,
                     false => run_planned_job(cx, host, kind, database, Some(table), planned, sql).await,
@@ -274,6 +276,9 @@ async fn run_steps(
                         run_undo(cx, host, undo, database, table, sql).await?;
                     }
                     return Err(error);
+                }
+                if has_empty_partitions && is_online {
+                    Box::pin(crate::presplit::split_new_partitions(cx, table)).await;
                 }
                 if let Some(column) = numbered {
                     number_behind_rows(cx, host, database, table, &column, sql).await?;

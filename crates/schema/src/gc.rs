@@ -1,7 +1,6 @@
 //! The garbage collection worker: old versions below the safe point, and the data of dropped tables. And what keeps it
 //! from taking what the sessions of this node read: every node claims that, whoever collects.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -125,7 +124,7 @@ async fn round(services: &Services, collection: Collection) -> Result<Vec<Delete
     let mut pins = current_pins(&services.ddl).await.map_err(from_ddl)?;
     // What was dropped as of the safe point: nobody reads as of then any more.
     let mut waiting = services.ddl.dropped_at(safe_point).await.map_err(from_ddl)?;
-    let (mut destroyed, mut released) = (Vec::new(), BTreeSet::new());
+    let mut destroyed = Vec::new();
     // Destroying the table of a branch releases its pin, which may have kept another range.
     loop {
         let pin_count = pins.len();
@@ -139,14 +138,13 @@ async fn round(services: &Services, collection: Collection) -> Result<Vec<Delete
             let whole = table.filter(|table| physical_key::table_range(*table) == doomed);
             let own = pins.iter().position(|pin| Some(pin.holder) == whole).map(|at| pins.swap_remove(at));
             destroy(services, key, doomed, own.as_ref().map(|pin| pin.holder)).await?;
-            released.extend(own.and_then(|pin| pin.table));
             destroyed.push(range);
         }
         if pins.len() == pin_count {
             break;
         }
     }
-    forget_statistics(services, released).await?;
+    forget_statistics(services, safe_point).await?;
     Ok(destroyed)
 }
 
@@ -173,17 +171,27 @@ async fn destroy(
     Ok(())
 }
 
-/// Each clone copies statistics, which would otherwise pile up where branches are short-lived.
-async fn forget_statistics(services: &Services, tables: BTreeSet<TableId>) -> Result<(), SqlError> {
-    let schema = services.schema();
-    let gone: Vec<String> =
-        tables.iter().filter(|id| schema.table_by_id(**id).is_none()).map(TableId::to_string).collect();
+/// Deletes the statistics of the tables that were dropped or truncated before the safe point. FLASHBACK can restore
+/// the others.
+async fn forget_statistics(services: &Services, safe_point: StartTs) -> Result<(), SqlError> {
+    let mut session = services.system_sql()?;
+    let sql = format!("SELECT table_id FROM mysql.table_stats WHERE version < {}", safe_point.into_inner());
+    let mut gone: Vec<_> =
+        session.query(&sql).await?.iter().filter_map(|row| row[0].parse().ok().map(TableId)).collect();
+    let now = services.schema();
+    gone.retain(|id| now.table_by_id(*id).is_none());
     if gone.is_empty() {
         return Ok(());
     }
-    let mut session = services.system_sql()?;
+    let then = services.ddl.schema_at(safe_point).await.map_err(from_ddl)?;
+    let gone: Vec<String> =
+        gone.iter().filter(|id| then.table_by_id(**id).is_none()).map(TableId::to_string).collect();
+    if gone.is_empty() {
+        return Ok(());
+    }
     for ids in gone.chunks(STATISTICS_BATCH) {
-        for table in ["table_stats", "partition_stats", "stats_groups"] {
+        // `table_stats` comes last, so that the next round completes an interrupted one.
+        for table in ["partition_stats", "stats_groups", "stats_table_locked", "table_stats"] {
             let sql = format!("DELETE FROM mysql.{table} WHERE table_id IN ({})", ids.join(", "));
             session.execute(&sql, &[]).await?;
         }

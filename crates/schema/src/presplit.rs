@@ -1,7 +1,9 @@
 //! The initial regions of a new table.
 
+use std::collections::BTreeSet;
+
 use tidewater_catalog::TableInfo;
-use tidewater_codec::{Handle, IndexId, Key, TableId, physical_key};
+use tidewater_codec::{Handle, IndexId, Key, PhysicalTableId, TableId, physical_key};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::from_txn;
 use tidewater_sysvars::ScatterNew;
@@ -28,18 +30,12 @@ pub(crate) async fn split_new_table(
     // Another statement may have dropped it already.
     let Some(info) = schema.table_by_id(table) else { return Ok(()) };
     let mut keys: Vec<Key> = info.physical_tables().map(physical_key::table_prefix).collect();
-    keys.extend(shard_borders(info));
+    keys.extend(shard_borders(info, info.physical_tables()));
     let is_spread = info.pre_split_regions > 0 || !matches!(cx.vars.hot.scatter_new, ScatterNew::No);
     match host.table_regions() {
         TableRegions::Shared if !is_spread => return Ok(()),
         TableRegions::Shared | TableRegions::Separate => {
-            match cx.services.client.split_regions(keys).await {
-                Ok(new) => scatter_new_table(cx, table, &new).await,
-                // The table is there in any case, only less well spread.
-                Err(error) => {
-                    tracing::warn!(%error, table = table.0, "failed to split a region for a new table");
-                }
-            }
+            split_at(cx, table, keys).await;
             return Ok(());
         }
         TableRegions::Tiny => {}
@@ -58,6 +54,28 @@ pub(crate) async fn split_new_table(
     Ok(())
 }
 
+/// Applies PRE_SPLIT_REGIONS to the partitions that ALTER TABLE has added or truncated.
+pub(crate) async fn split_new_partitions(cx: &StatementContext, old: &TableInfo) {
+    let schema = cx.services.schema();
+    let Some(info) = schema.table_by_id(old.id).filter(|info| info.pre_split_regions > 0) else { return };
+    let known: BTreeSet<_> = old.physical_tables().collect();
+    let places: Vec<_> = info.physical_tables().filter(|place| !known.contains(place)).collect();
+    if places.is_empty() {
+        return;
+    }
+    let mut keys: Vec<Key> = places.iter().copied().map(physical_key::table_prefix).collect();
+    keys.extend(shard_borders(info, places));
+    split_at(cx, old.id, keys).await;
+}
+
+async fn split_at(cx: &StatementContext, table: TableId, keys: Vec<Key>) {
+    match cx.services.client.split_regions(keys).await {
+        Ok(new) => scatter_new_table(cx, table, &new).await,
+        // The table is there in any case, only less well spread.
+        Err(error) => tracing::warn!(%error, table = table.0, "failed to split a region for a new table"),
+    }
+}
+
 async fn scatter_new_table(cx: &StatementContext, table: TableId, regions: &[u64]) {
     let group = match cx.vars.hot.scatter_new {
         ScatterNew::No => return,
@@ -68,7 +86,7 @@ async fn scatter_new_table(cx: &StatementContext, table: TableId, regions: &[u64
 }
 
 /// PRE_SPLIT_REGIONS: the keys between the shards of a table's rows.
-fn shard_borders(table: &TableInfo) -> Vec<Key> {
+fn shard_borders(table: &TableInfo, places: impl IntoIterator<Item = PhysicalTableId>) -> Vec<Key> {
     let Some(sharding) = table.auto_random().or(table.row_id_sharding()) else { return Vec::new() };
     let handle = |number: u64| {
         let Some(column) = table.auto_increment_column().filter(|_| table.is_common_handle) else {
@@ -82,8 +100,8 @@ fn shard_borders(table: &TableInfo) -> Vec<Key> {
         Some(Handle::Common(key.into()))
     };
     let handles: Vec<_> = sharding.borders(table.pre_split_regions).filter_map(handle).collect();
-    table
-        .physical_tables()
+    places
+        .into_iter()
         .flat_map(|place| handles.iter().map(move |handle| physical_key::row_key(place, handle)))
         .take(BORDERS_MAX)
         .collect()
@@ -98,7 +116,7 @@ mod tests {
     fn sharded_tables_are_split_evenly() {
         let table = build("CREATE TABLE t (a INT) SHARD_ROW_ID_BITS = 4 PRE_SPLIT_REGIONS = 2");
         let key = |quarter: i64| physical_key::row_key(table.id.unpartitioned(), &Handle::Int(quarter << 61));
-        assert_eq!(shard_borders(&table), [1, 2, 3].map(key));
-        assert_eq!(shard_borders(&build("CREATE TABLE t (a INT)")), []);
+        assert_eq!(shard_borders(&table, table.physical_tables()), [1, 2, 3].map(key));
+        assert_eq!(shard_borders(&build("CREATE TABLE t (a INT)"), table.physical_tables()), []);
     }
 }

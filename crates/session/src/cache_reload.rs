@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tidewater_ddl::Notices;
 use tidewater_statement::{Interrupt, WarningList};
+use tidewater_types::internal::outage::is_outage;
 use tidewater_types::{ErrorCode, SqlError, Warning};
 use tokio::time::timeout;
 
@@ -49,16 +50,16 @@ pub(crate) async fn settings(database: &Arc<Database>, loaded: &mut Option<Notic
     let Some(current) = current_notices(database) else { return Ok(()) };
     let variables = loaded.is_none_or(|loaded| loaded.variables != current.variables);
     let accounts = loaded.is_none_or(|loaded| loaded.accounts != current.accounts);
+    let writes = database.services.variables.writes();
+    let loading = load(database, *loaded, current).await;
     if variables {
-        let writes = database.services.variables.writes();
-        database.load_global_variables().await?;
         // Not for `read_only` that was already set, under which administrators may keep writing.
         if database.services.variables.writes().is_some_and(|now| Some(now) != writes) {
             Box::pin(wait_for_writers(database, current)).await?;
         }
     }
+    loading?;
     if accounts {
-        crate::privileges::catch_up(database, current.accounts).await?;
         database.plans.bindings().reload(&database.services).await?;
     }
     if variables || accounts {
@@ -68,6 +69,26 @@ pub(crate) async fn settings(database: &Arc<Database>, loaded: &mut Option<Notic
     Ok(())
 }
 
+/// Loads the accounts and global variables that have changed, and releases the statements that wait for them.
+async fn load(database: &Arc<Database>, loaded: Option<Notices>, current: Notices) -> Result<(), SqlError> {
+    let accounts = match loaded.is_none_or(|loaded| loaded.accounts != current.accounts) {
+        true => crate::privileges::catch_up(database, current.accounts).await,
+        false => Ok(()),
+    };
+    // Only a statement can repair a damaged grant table, so the old accounts stay in use.
+    let is_final = !accounts.as_ref().is_err_and(|error| is_outage(error.code));
+    let release = || {
+        if is_final {
+            database.missed_settings.record_loaded(current);
+        }
+    };
+    match loaded.is_none_or(|loaded| loaded.variables != current.variables) {
+        true => database.load_global_variables_and(release).await?,
+        false => release(),
+    }
+    accounts
+}
+
 /// Delays the acknowledgement of `read_only` until this node's earlier commits have ended, or the statement has warned
 /// that they have not. Later settings take effect meanwhile.
 async fn wait_for_writers(database: &Arc<Database>, mut loaded: Notices) -> Result<(), SqlError> {
@@ -75,12 +96,7 @@ async fn wait_for_writers(database: &Arc<Database>, mut loaded: Notices) -> Resu
     while database.services.variables.writes().is_some() && timeout(RETRY_PAUSE, &mut permits).await.is_err()
     {
         let Some(current) = current_notices(database) else { break };
-        if current.variables != loaded.variables {
-            database.load_global_variables().await?;
-        }
-        if current.accounts != loaded.accounts {
-            crate::privileges::catch_up(database, current.accounts).await?;
-        }
+        load(database, Some(loaded), current).await?;
         loaded = current;
     }
     Ok(())
@@ -103,6 +119,6 @@ pub(crate) async fn statistics_and_requests(
     Ok(())
 }
 
-fn current_notices(database: &Database) -> Option<Notices> {
+pub(crate) fn current_notices(database: &Database) -> Option<Notices> {
     database.ddl().notices().map(|notices| *notices.borrow())
 }

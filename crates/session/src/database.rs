@@ -34,6 +34,7 @@ use crate::error::from_ddl;
 use crate::extensions::{Authenticator, ConnectionEvents, Extensions, Transport};
 use crate::jobs::{self, Jobs};
 use crate::memory::SessionMemory;
+use crate::missed_settings::MissedSettings;
 use crate::planned::result_fields;
 use crate::privileges::AccountCache;
 use crate::processes::ProcessList;
@@ -108,6 +109,7 @@ pub struct Database {
     pub(crate) update_times: crate::update_times::UpdateTimes,
     pub(crate) program_bodies: crate::programs::Bodies,
     pub(crate) account_cache: AccountCache,
+    pub(crate) missed_settings: MissedSettings,
     pub(crate) stats: Arc<Statistics>,
     binlog: Arc<Binlog>,
     seeds: AtomicU64,
@@ -144,6 +146,7 @@ tidewater_types::internal::send_and_sync!(Database {
     update_times,
     program_bodies,
     account_cache,
+    missed_settings,
     stats,
     binlog,
     seeds,
@@ -228,6 +231,7 @@ impl Database {
                 update_times: Default::default(),
                 program_bodies: Default::default(),
                 account_cache: AccountCache::default(),
+                missed_settings: MissedSettings::default(),
                 stats,
                 seeds: AtomicU64::new(options.seed),
                 default_version: OnceLock::new(),
@@ -539,6 +543,14 @@ impl Database {
 
     /// Reads the global variables that were set, and reloads the services.
     pub(crate) async fn load_global_variables(self: &Arc<Self>) -> Result<(), SqlError> {
+        self.load_global_variables_and(|| {}).await
+    }
+
+    /// Calls `on_read` before it reloads the services, which may fail or wait for statements.
+    pub(crate) async fn load_global_variables_and(
+        self: &Arc<Self>,
+        on_read: impl FnOnce(),
+    ) -> Result<(), SqlError> {
         let _loading = self.loading_variables.lock().await;
         let stored = self
             .services
@@ -558,6 +570,7 @@ impl Database {
                 self.services.variables.set(id, value);
             }
         }
+        on_read();
         let mut result = Ok(());
         if self.has_started_services.load(Ordering::Acquire) && !self.is_closed.load(Ordering::Relaxed) {
             for service in &self.extensions.services {

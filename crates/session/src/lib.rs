@@ -44,6 +44,7 @@ mod load_data;
 mod lost_locks;
 mod memory;
 mod metadata_locks;
+mod missed_settings;
 mod monitor;
 mod outfile;
 pub mod password;

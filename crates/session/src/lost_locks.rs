@@ -14,6 +14,7 @@ use crate::error::{from_ddl, from_exec};
 
 impl LeaseRecovery for Database {
     fn recover(&self) -> BoxFuture<'_, Result<(), DdlError>> {
+        self.missed_settings.require(crate::cache_reload::current_notices(self).unwrap_or_default());
         let close = |connections: Vec<u64>| {
             for process in connections.into_iter().filter_map(|id| self.processes.get(id)) {
                 tracing::warn!(

@@ -15,7 +15,7 @@ use tidewater_locks::{
     StatementWait, TableUse, has_newer_tables, require_readable, snapshot_versions, tables_of,
 };
 use tidewater_parser::ast::{self, ShowKind};
-use tidewater_planner::PhysicalPlan;
+use tidewater_planner::{AccessedTable, PhysicalPlan};
 use tidewater_rows::DmlError;
 use tidewater_txn::TxnError;
 use tidewater_types::{ErrorCode, SqlError, on_heap};
@@ -24,6 +24,7 @@ use crate::context::Statement;
 use crate::dml::DmlSession;
 use crate::environment::Environment;
 use crate::error::SCHEMA_CHANGED;
+use crate::missed_settings::{is_current, until_current};
 use crate::planned::Planned;
 use crate::table_locks::lock_waiter;
 use crate::transaction::TransactionState;
@@ -81,9 +82,13 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
             warnings = context.eval.warnings.count();
             continue;
         }
-        if planned.as_ref().is_err_and(|error| may_be_outdated(env, error))
-            && !std::mem::replace(&mut has_confirmed_lease, true)
-        {
+        let needs_lease = match &planned {
+            Ok(planned) => {
+                !is_current(env) && plan_uses_definitions(planned) && transaction.past_schema(env).is_none()
+            }
+            Err(error) => may_be_outdated(env, error),
+        };
+        if needs_lease && !std::mem::replace(&mut has_confirmed_lease, true) {
             on_heap(|| confirm_lease(env, transaction)).await?;
             context.eval.warnings.rewind(warnings);
             continue;
@@ -239,13 +244,25 @@ pub(crate) fn may_be_outdated(env: &Environment, error: &SqlError) -> bool {
         && env.db.ddl().is_one_of_several()
 }
 
+/// Whether a plan depends on this node's copy of the schema or the accounts. The rows of a table are checked against
+/// the schema when they are read, but views, routines and privileges are not.
+fn plan_uses_definitions(planned: &Planned) -> bool {
+    let is_stored = |used: &AccessedTable| {
+        planned.schema.table(&used.database, &used.table).is_some_and(|table| !table.is_virtual())
+    };
+    planned.plan.traits.calls_functions || planned.plan.tables.iter().any(is_stored)
+}
+
 /// Whether a statement without a plan depends on this node's copy of the schema or the accounts, which is current only
 /// with a lease. Statements that show the node's own state must work without one.
 pub(crate) fn uses_definitions(statement: &ast::Statement) -> bool {
     use ShowKind as K;
     let show = match statement {
         ast::Statement::Show(show) => show,
-        ast::Statement::DescribeTable(_) | ast::Statement::MaintainTable(_) => return true,
+        ast::Statement::DescribeTable(_)
+        | ast::Statement::MaintainTable(_)
+        | ast::Statement::Call(_)
+        | ast::Statement::LoadData(_) => return true,
         ast::Statement::Begin(_) | ast::Statement::Flush(_) => return false,
         _ => return statement.commits_implicitly(),
     };
@@ -274,7 +291,9 @@ pub(crate) fn uses_definitions(statement: &ast::Statement) -> bool {
     )
 }
 
-/// Waits until this node has loaded every schema change that was acknowledged before the call.
+/// Waits until this node has loaded every change of the schema, accounts and global variables that was acknowledged
+/// before the call.
 pub(crate) async fn confirm_lease(env: &Environment, transaction: &TransactionState) -> Result<(), SqlError> {
-    transaction.await_schema(env, StartTs(env.db.services.current_ts().await?)).await
+    transaction.await_schema(env, StartTs(env.db.services.current_ts().await?)).await?;
+    until_current(env).await
 }

@@ -8,11 +8,13 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering, fence};
 use std::time::Duration;
 
 use tidewater_checks::internal::check_writer;
+use tidewater_ddl::internal::{unfinished_jobs, until_jobs_end};
 use tidewater_types::{ErrorCode, SqlError, on_heap};
 
 use crate::database::Database;
 use crate::environment::Environment;
-use crate::error::from_exec;
+use crate::error::{from_ddl, from_exec};
+use crate::missed_settings::{is_current, until_current};
 use crate::processes::Process;
 use crate::table_locks::lock_wait_timeout;
 use crate::transaction::{OpenTransaction, TransactionState};
@@ -27,6 +29,16 @@ pub(crate) struct Permits {
     held: AtomicU32,
     /// How often `held` has returned to zero.
     releases: AtomicU64,
+    /// The changes of global variables that the node had loaded when the first of them was taken.
+    variables: AtomicU64,
+}
+
+impl Permits {
+    /// Whether `read_only` may have been set without waiting for these permits.
+    pub(crate) fn are_outdated(&self, database: &Database) -> bool {
+        self.held.load(Ordering::Relaxed) > 0
+            && database.missed_settings.has_variables_after(self.variables.load(Ordering::Relaxed))
+    }
 }
 
 /// Allows a session to make changes durable until it is dropped.
@@ -34,10 +46,17 @@ pub(crate) struct WritePermit(Arc<Process>);
 
 impl WritePermit {
     /// Fails if the server is read-only for the session, unless this is part of a change that has a permit.
-    pub(crate) fn take(env: &Environment) -> Result<Self, SqlError> {
+    pub(crate) async fn take(env: &Environment) -> Result<Self, SqlError> {
+        if !env.internal && !is_current(env) {
+            on_heap(|| until_current(env)).await?;
+        }
         // The variable is read afterward, so either this sees it or its setter sees the permit.
         let is_first = env.process.permits.held.fetch_add(1, Ordering::SeqCst) == 0;
         let permit = Self(Arc::clone(&env.process));
+        if is_first {
+            let variables = if env.internal { u64::MAX } else { env.db.missed_settings.loaded_variables() };
+            env.process.permits.variables.store(variables, Ordering::Relaxed);
+        }
         match env.db.services.variables.writes() {
             Some(writes) if is_first && !env.internal => check_writer(writes, &env.names()).map(|()| permit),
             _ => Ok(permit),
@@ -49,7 +68,10 @@ impl WritePermit {
         env: &Environment,
         open: &mut OpenTransaction,
     ) -> Result<Option<Self>, SqlError> {
-        match Self::take(env) {
+        if !is_current(env) && !open.has_shared_changes() {
+            return Ok(None);
+        }
+        match Self::take(env).await {
             Ok(permit) => Ok(Some(permit)),
             Err(_) if !open.has_shared_changes() => Ok(None),
             Err(error) => {
@@ -82,7 +104,8 @@ pub(crate) async fn wait_for_permits(database: &Database) {
     }
 }
 
-/// The same for a statement, subject to `lock_wait_timeout` and to KILL.
+/// The same for a statement, subject to `lock_wait_timeout` and to KILL. It also waits for the schema changes that
+/// have outlived their sessions.
 pub(crate) async fn wait_for_writers(
     env: &Environment,
     transaction: &TransactionState,
@@ -91,8 +114,11 @@ pub(crate) async fn wait_for_writers(
     if transaction.current.is_some() || !transaction.table_locks.is_empty() {
         limit = limit.min(WAIT_UNDER_LOCKS_MAX);
     }
-    let wait = tokio::time::timeout(limit, wait_for_permits(&env.db));
+    let wait = tokio::time::timeout(limit, async {
+        wait_for_permits(&env.db).await;
+        until_jobs_end(env.db.ddl(), &unfinished_jobs(env.db.ddl(), |_| true).await?).await
+    });
     let waited = env.process.interrupt.interruptible(wait).await.map_err(from_exec)?;
     let message = "Lock wait timeout exceeded; the variable is set, but an earlier change is still running";
-    waited.map_err(|_| SqlError::new(ErrorCode::LockWaitTimeout, message))
+    waited.map_err(|_| SqlError::new(ErrorCode::LockWaitTimeout, message))?.map_err(from_ddl)
 }

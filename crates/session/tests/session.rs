@@ -78,6 +78,8 @@ mod materialized_views;
 mod merged_digits;
 #[path = "session/metadata_locks.rs"]
 mod metadata_locks;
+#[path = "session/missed_changes.rs"]
+mod missed_changes;
 #[path = "session/named_locks.rs"]
 mod named_locks;
 #[path = "session/nodes.rs"]

@@ -191,6 +191,7 @@ pub(crate) fn start(database: &Arc<Database>) {
                     Box::pin(tidewater_schema::internal::start_collection(&db.services)),
                 )
                 .map_ok(|ranges| ranges.into_iter().for_each(|range| db.views.record_deleted_range(range)))
+                .and_then(|()| db.stats.release_dropped(&db.services))
                 .boxed()
             },
         }

@@ -25,7 +25,7 @@ use crate::programs::ProgramSession;
 use crate::query_end::QueryEnd;
 use crate::result::{OkResult, RecordSet, StatementResult};
 use crate::statements::{accounts, set, transactions};
-use crate::{dml, load_data, lost_locks, programs, table_locks};
+use crate::{dml, load_data, lost_locks, missed_settings, programs, table_locks};
 
 impl Session {
     pub(super) async fn dispatch(
@@ -34,7 +34,7 @@ impl Session {
         sql: &Arc<str>,
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
-        if !self.env.db.ddl().has_lease() {
+        if !missed_settings::is_current(&self.env) {
             Box::pin(lost_locks::confirm(&self.env, &self.transaction.table_locks)).await?;
             if uses_definitions(statement) {
                 Box::pin(confirm_lease(&self.env, &self.transaction)).await?;

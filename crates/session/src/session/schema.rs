@@ -3,17 +3,18 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use tidewater_catalog::{Definer, InfoSchema, Job, JobKind, ProgramInfo, TableInfo};
+use tidewater_analyze::internal::follow_schema_change;
+use tidewater_catalog::{Definer, InfoSchema, Job, ProgramInfo, TableInfo};
 use tidewater_codec::{DbId, StartTs};
 use tidewater_ddl::JobOptions;
 use tidewater_ddl::internal::{DefinitionLock, SchemaTransaction};
-use tidewater_locks::internal::no_table;
+use tidewater_locks::internal::{changed_tables, no_table};
 use tidewater_locks::{Admission, Claim, LockWaiter, Mode, SessionLocks, Tables, tables_of};
 use tidewater_parser::ast::{Expr, Statement};
 use tidewater_schema::{Fill, Outcome, SchemaHost, TableLock, TableRegions, TemporaryChange};
 use tidewater_statement::error::{SCHEMA_CHANGED, from_ddl, from_exec, from_plan, tidb_error};
 use tidewater_statement::{Planned, StatementContext};
-use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, SqlMode, on_heap};
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, SqlMode, Warning, on_heap};
 
 use super::definition_locks::{self, table_ids};
 use crate::context::Arguments;
@@ -37,21 +38,6 @@ pub(crate) struct Host<'a> {
     definitions: Option<DefinitionLock>,
     /// Taken for the first job, so that `read_only` does not stop a statement halfway.
     permit: Option<WritePermit>,
-}
-
-/// The tables on which a job must wait for the LOCK TABLES of other sessions.
-fn changed_tables(schema: &InfoSchema, job: &Job) -> Tables {
-    let mut tables = Tables::new();
-    if !job.table_name.is_empty() {
-        tables.insert((job.schema_name.as_str().into(), job.table_name.as_str().into()), Mode::Write);
-    }
-    let others = match &job.kind {
-        JobKind::ExchangePartition { table_id, .. } => vec![*table_id],
-        JobKind::RenameTables { renames } => renames.iter().map(|rename| rename.table_id).collect(),
-        _ => Vec::new(),
-    };
-    add_tables(&mut tables, schema, others.into_iter(), Mode::Write);
-    tables
 }
 
 impl Database {
@@ -222,7 +208,7 @@ impl SchemaHost for Host<'_> {
             self.claim = claim.map(|claim| (tables, claim));
         }
         if self.permit.is_none() && !options.is_undo {
-            self.permit = Some(WritePermit::take(&session.env)?);
+            self.permit = Some(WritePermit::take(&session.env).await?);
         }
         let _claim = if self.keeps_claim { None } else { self.claim.take() };
         session.env.process.release_query_locks();
@@ -234,8 +220,15 @@ impl SchemaHost for Host<'_> {
         }
         let mut options = options;
         options.precondition = session.env.checkpoint.as_ref().map(|at| (at.key.clone(), at.before.clone()));
+        let before = session.env.db.schema();
         let job = lock_waiter(&session.env).run_job(job, options).await?;
         session.env.statement.execution.has_committed_job = true;
+        let db = &session.env.db;
+        // The change is committed, so this cannot fail the statement.
+        if let Err(error) = follow_schema_change(&db.services, &db.stats, &before, &job).await {
+            let message = format!("The declarations of extended statistics were not kept: {}", error.message);
+            session.env.statement.warnings.push(Warning::new(ErrorCode::UnknownError, message));
+        }
         Ok(job)
     }
 

@@ -114,6 +114,9 @@ impl CommitGate for SchemaGate {
         if self.process.is_connection_killed() {
             return Err(Refusal::Interrupted);
         }
+        if self.process.permits.are_outdated(&self.db) {
+            return Err(Refusal::Changed("global variables changed while the node had no lease".to_owned()));
+        }
         // In this order, because a node loads a transaction's schema changes before it forgets their locks.
         if locks.is_excluded_from(self.touched.iter().map(|table| table.id))
             || !are_unchanged(self.touched.iter(), &locks.schema(self.db.schema()))

@@ -149,12 +149,12 @@ impl TransactionState {
                 self.branch(xid)?;
                 // The branch stays idle, so that it can still be committed in one phase.
                 Feature::PreparedTransactions.require(env.db.client())?;
-                let permit = WritePermit::take(env);
+                let permit = WritePermit::take(env).await;
                 let _branch = self.detach(env, permit.as_ref().map(drop).map_err(SqlError::clone)).await?;
                 on_heap(|| self.prepare(env, xid)).await?;
             }
             (XaCommand::CommitOnePhase(xid), Some(State::Idle)) if is_own(xid) => {
-                self.detach(env, WritePermit::take(env).map(drop)).await?;
+                self.detach(env, WritePermit::take(env).await.map(drop)).await?;
                 on_heap(|| self.commit_explicitly(env)).await?;
             }
             (XaCommand::Commit(xid) | XaCommand::CommitOnePhase(xid), Some(State::RollbackOnly))
@@ -304,7 +304,7 @@ impl TransactionState {
             tables = no_table();
         }
         let _claim = self.enter_tables(env, &tables).await?;
-        let _permit = (!tables.is_empty()).then(|| WritePermit::take(env)).transpose()?;
+        let _permit = if tables.is_empty() { None } else { Some(WritePermit::take(env).await?) };
         finish(env, &prepared, Decision::Commit).await?;
         env.process.count(Counter::HandlerCommit);
         env.db.update_times.record(note.tables.into_iter(), env.db.options.clock.now_micros());

@@ -61,8 +61,8 @@ fn garbage_collection_passes_a_branch_and_removes_its_base_after_it() {
         assert_eq!(count_keys(&cluster, base, before).await, 0);
         assert_eq!(count_keys(&cluster, Pin::range(), None).await, 0);
         assert_eq!(values(&mut session, "SELECT * FROM c.t ORDER BY id").await, "1 10 2 21 3 30");
-        // Those of `b` are gone.
-        assert_eq!(values(&mut session, "SELECT COUNT(*) FROM mysql.table_stats").await, "2");
+        // Those of `a` and `b` are gone.
+        assert_eq!(values(&mut session, "SELECT COUNT(*) FROM mysql.table_stats").await, "1");
         node.database.close().await;
     });
 }

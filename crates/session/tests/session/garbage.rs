@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::harness::{Answer, run};
-use crate::nodes::{Cluster, Sql, calm, must, simulate};
+use crate::nodes::{Cluster, Sql, calm, must, simulate, values};
 
 /// Rounds of garbage collection begin and end in this time.
 const SOME_ROUNDS: Duration = Duration::from_secs(400);
@@ -122,5 +122,30 @@ fn a_transaction_that_garbage_collection_has_passed_cannot_commit() {
         assert_eq!(run(&mut old, "COMMIT").await.map_err(|error| error.code), Err(9006));
         assert_eq!(must(&mut other, "SELECT v FROM t").await, Answer::Rows(Vec::new()));
         nodes[0].database.close().await;
+    });
+}
+
+#[test]
+fn the_statistics_of_a_dropped_table_last_as_long_as_its_rows() {
+    simulate(1, async {
+        let (_cluster, nodes) = open(1).await;
+        let mut session = nodes[0].session();
+        for name in ["kept", "dropped", "truncated", "restored"] {
+            let create = format!("CREATE TABLE {name} (a INT) PARTITION BY HASH (a) PARTITIONS 2");
+            must(&mut session, &format!("{create}; INSERT INTO {name} VALUES (1); ANALYZE TABLE {name}"))
+                .await;
+        }
+        must(&mut session, "DROP TABLE dropped; TRUNCATE truncated").await;
+        sleep(SOME_ROUNDS).await;
+        must(&mut session, "DROP TABLE restored").await;
+        sleep(Duration::from_secs(90)).await;
+        must(&mut session, "FLASHBACK TABLE restored").await;
+        sleep(SOME_ROUNDS).await;
+        let stored = "SELECT COUNT(DISTINCT table_id) FROM mysql.partition_stats UNION ALL
+            SELECT COUNT(*) FROM mysql.table_stats";
+        assert_eq!(values(&mut session, stored).await, "2 2");
+        let analyzed = "SELECT table_name FROM information_schema.tables WHERE table_rows = 1
+            AND table_schema = 'test' ORDER BY 1";
+        assert_eq!(values(&mut session, analyzed).await, "kept restored");
     });
 }

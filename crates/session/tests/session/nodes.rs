@@ -237,7 +237,7 @@ async fn change(session: &mut Session, sql: &str, done: u16) {
     }
 }
 
-async fn fill(session: &mut Session, rows: u32) {
+pub(crate) async fn fill(session: &mut Session, rows: u32) {
     must(session, "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT)").await;
     for first in (0..rows).step_by(1000) {
         let rows: Vec<_> = (first..rows.min(first + 1000)).map(|id| format!("({id}, {id}, {id})")).collect();
@@ -483,7 +483,7 @@ fn who_waits_for_the_lease_can_be_killed() {
 }
 
 /// Waits until a backfill has done some rows and has some to do.
-async fn wait_for_backfill(session: &mut Session) {
+pub(crate) async fn wait_for_backfill(session: &mut Session) {
     loop {
         let Answer::Rows(jobs) = must(session, "ADMIN SHOW DDL JOBS 1").await else { panic!("rows") };
         if jobs.iter().any(|job| job.iter().any(|field| field == "2048")) {

@@ -335,3 +335,33 @@ async fn absent_values_of_a_not_in_list_exclude_no_rows() {
     let mut session = orders().await;
     assert_eq!(estimate(&mut session, "t WHERE open NOT IN (1, 7, 8)").await, 6020.0);
 }
+
+#[test]
+fn statistics_follow_exchanged_rows_and_converted_columns() {
+    simulate(1, async {
+        let mut cluster = Cluster::new(1, calm()).await;
+        cluster.compute = Some(tokio::runtime::Handle::current());
+        let node = cluster.sql(1).await;
+        let mut session = fill(node.session()).await;
+        let setup = "CREATE TABLE u LIKE t; ALTER TABLE u REMOVE PARTITIONING; ANALYZE TABLE u;
+            SET GLOBAL tidb_enable_auto_analyze = ON; ALTER TABLE t EXCHANGE PARTITION p0 WITH TABLE u";
+        must(&mut session, setup).await;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(estimate(&mut session, "u").await, 2000.0);
+        must(&mut session, "ALTER TABLE u MODIFY zip DOUBLE").await;
+        sleep(Duration::from_secs(30)).await;
+        assert!(estimate(&mut session, "u WHERE zip > 5").await > 1900.0);
+        node.database.close().await;
+    });
+}
+
+#[tokio::test]
+async fn a_declared_group_outlasts_truncate_and_a_change_of_type() {
+    let mut session = orders().await;
+    let changes = "SET tidb_enable_extended_stats = ON;
+        ALTER TABLE t ADD STATS_EXTENDED place CARDINALITY (street, zip);
+        CREATE TABLE saved SELECT * FROM t; TRUNCATE t; ALTER TABLE t MODIFY zip DOUBLE;
+        INSERT INTO t SELECT * FROM saved; ANALYZE TABLE t";
+    must(&mut session, changes).await;
+    assert_eq!(estimate(&mut session, "t WHERE street = 1 AND zip = 37").await, 8.0);
+}

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use tidewater_codec::{Handle, IndexId, PhysicalTableId, physical_key};
 use tokio::time::sleep;
 
-use crate::harness::{Regions, code, open, root};
+use crate::harness::{Answer, Regions, code, open, root};
 use crate::nodes::{Cluster, Sql, calm, must, simulate, values};
 
 async fn two_nodes(setup: &str) -> [Sql; 2] {
@@ -163,4 +163,15 @@ async fn definitions_are_shown_with_the_quotes_of_the_sql_mode() {
     must(&mut session, "SET sql_mode = 'ANSI_QUOTES'; CREATE TABLE t (a INT)").await;
     let shown = values(&mut session, "SHOW CREATE TABLE t").await;
     assert!(shown.contains("CREATE TABLE \"t\" (\n  \"a\" int"), "{shown}");
+}
+
+#[tokio::test]
+async fn new_partitions_are_split_like_a_new_table() {
+    let mut session = root(&open(Regions::One).await);
+    let changes = "CREATE TABLE t (a INT) SHARD_ROW_ID_BITS = 4 PRE_SPLIT_REGIONS = 2
+            PARTITION BY LIST (a) (PARTITION p0 VALUES IN (0));
+        ALTER TABLE t ADD PARTITION (PARTITION p1 VALUES IN (1)); ALTER TABLE t TRUNCATE PARTITION p0";
+    must(&mut session, changes).await;
+    let Answer::Rows(regions) = must(&mut session, "SHOW TABLE t REGIONS").await else { panic!("no rows") };
+    assert_eq!(regions.len(), 8);
 }

@@ -39,6 +39,7 @@ pub fn transaction_costs() -> Result<String, MeasureError> {
         cluster.remove_schedulers().await?;
         let (home, _) = cluster.links.wait_for_pd_leader().await;
         let replicas = [0, 1, 2].map(|offset| (home + offset) % NODES);
+        cluster.links.lose_ties(replicas[2]);
         let session = &mut cluster.connect(home).await?;
         execute(session, home, &[create_sysbench_table(TABLE), create_order_tables()].concat()).await?;
         let first = table_id(session, TABLE).await?;

@@ -25,6 +25,8 @@ use crate::pd::with_pd_methods;
 
 pub(super) const PD_MEMBERS: usize = 3;
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// More than the tasks through which an acknowledgment passes before its leader counts it.
+const TIE_YIELDS: usize = 64;
 
 /// The times of a message in one direction, and of a sync.
 #[derive(Debug, Clone, Copy, Default)]
@@ -71,6 +73,7 @@ struct State {
     latency: Latency,
     counts: Counts,
     watched: BTreeSet<u64>,
+    loses_ties: Option<usize>,
     /// The last index sent to any follower, by region.
     appended: BTreeMap<u64, u64>,
     /// The commit index sent to each peer.
@@ -110,6 +113,12 @@ impl Links {
 
     pub(super) fn watch(&self, regions: BTreeSet<u64>) {
         self.state.lock().watched = regions;
+    }
+
+    /// Delivers the Raft responses of a node after all others of the same instant. Each region would otherwise choose
+    /// its spare follower by chance, and regions share syncs only if they choose the same one.
+    pub(super) fn lose_ties(&self, node: usize) {
+        self.state.lock().loses_ties = Some(node);
     }
 
     pub(super) fn count(&self, change: impl FnOnce(&mut Counts)) {
@@ -228,8 +237,15 @@ impl StoreService for Connection {
                 links.latency().store
             }
         };
+        let is_late =
+            matches!(request, StoreRequest::Raft(_)) && links.state.lock().loses_ties == Some(self.to);
         let serve = async { links.stores[self.to].get().ok_or(TransportError::Closed)?.call(request).await };
-        links.exchange((Account::Server(self.from), Account::Server(self.to)), latency, serve).await
+        let response =
+            links.exchange((Account::Server(self.from), Account::Server(self.to)), latency, serve).await;
+        for _ in 0..if is_late { TIE_YIELDS } else { 0 } {
+            tokio::task::yield_now().await;
+        }
+        response
     }
 }
 

@@ -45,6 +45,7 @@ pub struct LocalStore {
     pub(crate) shortcuts: Shortcuts,
     pub(crate) has_sql_node: bool,
     pub(crate) clients: Option<ClientLoad>,
+    pub(crate) process_stop: CancellationToken,
 }
 
 type ClientLoad = Arc<dyn Fn(&mut LoadReport) + Send + Sync>;
@@ -52,13 +53,19 @@ type ClientLoad = Arc<dyn Fn(&mut LoadReport) + Send + Sync>;
 impl LocalStore {
     /// A store beside a SQL node. It registers in `colocated` while it serves, and looks there for the PD leader.
     pub fn new(colocated: Colocated, shortcuts: Shortcuts) -> Self {
-        Self { opened: Arc::default(), colocated, shortcuts, has_sql_node: true, clients: None }
+        Self { colocated, shortcuts, has_sql_node: true, ..Self::default() }
     }
 
     /// Lets the SQL node add its requests to each load report.
     #[must_use]
     pub fn with_clients(self, clients: impl Fn(&mut LoadReport) + Send + Sync + 'static) -> Self {
         Self { clients: Some(Arc::new(clients)), ..self }
+    }
+
+    /// Lets the store report the shutdown of its process while the SQL node is still draining.
+    #[must_use]
+    pub fn with_process_stop(self, process_stop: CancellationToken) -> Self {
+        Self { process_stop, ..self }
     }
 
     /// Returns the store's own fault, if it has one. Those of other processes do not count: they would make a load

@@ -24,7 +24,8 @@ use tidewater_daemon::internal::{
 };
 use tidewater_daemon::{CommonOptions, Size, TelemetryOptions, announce, reachable, set};
 use tidewater_kv::internal::{
-    CacheSizes, CpuGauge, add_load_source, open_engine, open_node, release_ballast_if_needed,
+    CacheSizes, CpuGauge, add_load_source, add_survey_source, open_engine, open_node,
+    release_ballast_if_needed,
 };
 use tidewater_kv::{EngineError, Node, NodeError, RocksEngine, VerifiedEngine};
 use tidewater_mpp::{MppConfig, MppStore};
@@ -160,7 +161,7 @@ pub fn serve(
 fn serve_with(
     settings: Settings,
     ports: Option<StorePorts>,
-    LocalStore { opened, colocated, shortcuts, has_sql_node, clients }: LocalStore,
+    LocalStore { opened, colocated, shortcuts, has_sql_node, clients, process_stop }: LocalStore,
     mpp_memory: Option<Size>,
     compute: Handle,
     stop: CancellationToken,
@@ -253,6 +254,11 @@ fn serve_with(
             if let Some(clients) = &clients {
                 clients(report);
             }
+        });
+        let (neighbors, stops) = (colocated.clone(), [stop.clone(), process_stop]);
+        add_survey_source(&node, move |report| {
+            report.member_id = neighbors.member_id().unwrap_or(0);
+            report.is_stopping = stops.iter().any(CancellationToken::is_cancelled);
         });
         let _ = opened.set(Arc::downgrade(&node));
         let status = status.beside(pages::pages(Arc::downgrade(&node))).beside(profile_routes());

@@ -117,7 +117,7 @@ pub async fn serve(
     let process = Process::new(options.shortcuts());
     let mut startup = process.sql(&store);
     startup.founding = Founding::pending(data, root_password)?;
-    let local_store = process.store();
+    let local_store = process.store(&stop);
     let checked_store = local_store.clone();
     startup.health_checks.push(Arc::new(move || checked_store.clone().check_health().boxed()));
 

@@ -8,6 +8,7 @@ use tidewater_store_server::Settings as StoreSettings;
 use tidewater_store_server::internal::LocalStore;
 use tidewater_txn::internal::RequestCounts;
 use tidewater_types::internal::{Shortcut, Shortcuts};
+use tokio_util::sync::CancellationToken;
 
 /// Connects the SQL node, the store and the PD member of a process, so that they call each other directly.
 pub struct Process {
@@ -26,10 +27,11 @@ impl Process {
         if self.shortcuts.has(Shortcut::LocalCalls) { self.colocated.clone() } else { Colocated::default() }
     }
 
-    pub fn store(&self) -> LocalStore {
+    pub fn store(&self, stop: &CancellationToken) -> LocalStore {
         let requests = self.requests.clone();
         LocalStore::new(self.colocated(), self.shortcuts)
             .with_clients(move |report| requests.drain_into(report))
+            .with_process_stop(stop.clone())
     }
 
     /// The start of a SQL node beside a store with these settings.

@@ -1,7 +1,7 @@
 //! The duties of the node whose member leads PD: restoring the registry, and advancing rotations, removals and changes
 //! of members. It keeps only timers in memory, so the next leader continues where it stopped.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use tidewater_trust::internal::NodeId;
@@ -31,7 +31,7 @@ impl Leader {
         let stored = records::load(link).await?;
         let (roster, live, stores) = (link.roster().await?, link.live_nodes().await?, link.stores().await?);
         let mut registry = stored.registry.clone();
-        finish_removals(&mut registry, &roster, &live, &stores);
+        finish_removals(&mut registry, &roster, &stores);
         registry.trust.advance(&registry.nodes);
 
         let now = Duration::from_micros(clock.steady_micros().unsigned_abs());
@@ -75,16 +75,16 @@ impl Leader {
     }
 }
 
-/// Denies each leaving node that has neither a member nor a store. A stopped node whose stores are gone for good, as
-/// after a forced recovery, leaves without being asked to.
-fn finish_removals(registry: &mut Registry, roster: &[Seat], live: &BTreeSet<NodeId>, stores: &[Store]) {
+/// Denies each leaving node that has neither a member nor a store. A node whose stores are gone for good, as after
+/// `store offline` or a forced recovery, leaves without being asked to: it could not restart, so its vote must move.
+fn finish_removals(registry: &mut Registry, roster: &[Seat], stores: &[Store]) {
     let mut finished = Vec::new();
     for node in &mut registry.nodes {
         let own: Vec<_> = stores.iter().filter(|store| store.node == Some(node.id)).collect();
         if own.iter().any(|store| store.can_return()) {
             continue;
         }
-        node.is_leaving |= !own.is_empty() && !live.contains(&node.id);
+        node.is_leaving |= !own.is_empty();
         let has_seat =
             registry.invited == Some(node.id) || roster.iter().any(|seat| seat.name == node.member);
         if node.is_leaving && !has_seat {

@@ -370,6 +370,22 @@ fn a_member_that_lost_its_data_is_replaced() {
 }
 
 #[test]
+fn a_running_node_whose_store_was_drained_gives_up_its_vote() {
+    let mut run = Run::new(0, None);
+    run.world.lock().has_faults = false;
+    for _ in 0..30 {
+        run.command(|host| Box::pin(issue_token(host)));
+        (0..3).for_each(|machine| run.start(machine));
+        (0..100).for_each(|_| run.step());
+    }
+    run.settle();
+    run.world.lock().machines[1].store.as_mut().unwrap().state = StoreState::Tombstone;
+    (0..10_000).for_each(|_| run.step());
+    let world = run.world.lock();
+    assert!(world.is_denied(&world.machines[1]) && world.roster.iter().all(|seat| seat.machine != 1));
+}
+
+#[test]
 fn a_removal_during_a_rotation_causes_another() {
     let mut run = Run::new(0, None);
     run.world.lock().has_faults = false;

@@ -73,7 +73,7 @@ impl Facts {
                 return Err(ClusterError::Rejected(format!(
                     "cannot remove the running node {id}: its regions need {wanted} replicas, but only {left} \
                      running stores would remain; add a node first (a stopped node counts as running for about \
-                     10 seconds)"
+                     10 seconds), or use --cancel if the removal has begun"
                 )));
             }
             if self.stranded > 0 {
@@ -110,6 +110,10 @@ impl Facts {
         let regions = self.regions.len();
         Ok(match self.store_of(id) {
             Some(store) if store.can_return() && self.live.contains(&id) => {
+                // The node may have been down when its removal began.
+                if store.state == StoreState::Up {
+                    self.check(registry, id)?;
+                }
                 RemovalStep::MoveReplicas(regions)
             }
             Some(store) if store.can_return() => {

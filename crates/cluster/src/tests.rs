@@ -177,6 +177,7 @@ fn a_removal_needs_room_for_the_replicas_or_a_majority_without_them() {
     let check = |count, dead: &[u64]| facts(count, dead).check(&registry(count), NodeId(3)).is_ok();
     assert!(check(4, &[]) && !check(3, &[]) && !check(4, &[4]), "a running node");
     assert!(check(3, &[3]) && !check(3, &[2, 3]) && !check(5, &[2, 3]), "a dead node");
+    assert!(facts(3, &[]).step(&registry(3), NodeId(3)).is_err(), "a dead node that has returned");
     let mut other_is_leaving = registry(4);
     other_is_leaving.nodes[0].is_leaving = true;
     assert!(facts(4, &[]).check(&other_is_leaving, NodeId(3)).is_err());

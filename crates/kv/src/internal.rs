@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use tidewater_proto::internal::LoadReport;
+use tidewater_proto::internal::{LoadReport, StoreReport};
 use tidewater_proto::{PdService, StoreConnector};
 use tidewater_types::internal::Shortcuts;
 
@@ -49,6 +49,11 @@ pub fn ignore_pins(node: &Node) {
 /// Lets another part of the process add to each load report that the store sends to PD.
 pub fn add_load_source(node: &Node, source: impl FnMut(&mut LoadReport) + Send + 'static) {
     node.load_sources().add(Box::new(source));
+}
+
+/// Lets another part of the process add to the store's responses to PD's surveys.
+pub fn add_survey_source(node: &Node, source: impl Fn(&mut StoreReport) + Send + 'static) {
+    node.load_sources().add_to_surveys(Box::new(source));
 }
 
 /// Like [`VerifiedEngine::open`](crate::VerifiedEngine::open), with a choice of shortcuts.

@@ -480,6 +480,10 @@ impl Replicas {
         self.regions.all().iter().for_each(|region| self.stop_serving(region.id()));
     }
 
+    pub(crate) fn raft_node(&self) -> &RaftNode {
+        &self.raft
+    }
+
     /// A message between members.
     pub(crate) async fn raft(&self, request: raftpb::Request) -> raftpb::Response {
         // First, because the sender takes this refusal as the sign that the address has changed hands.

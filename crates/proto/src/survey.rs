@@ -61,6 +61,12 @@ pub struct StoreReport {
     /// The regions that the store serves.
     #[prost(message, repeated, tag = "7")]
     pub leaders: Vec<LeaderReport>,
+    /// The PD member in the same process, or 0.
+    #[prost(uint64, tag = "8")]
+    pub member_id: u64,
+    /// Whether the process has begun to shut down.
+    #[prost(bool, tag = "9")]
+    pub is_stopping: bool,
 }
 
 /// A leader's view of its region.

@@ -54,12 +54,9 @@ impl RaftNode {
             let Some(node) = node.upgrade() else { return };
             let leaders = node.leaders_of_sleepers();
             missed.retain(|store_id, _| leaders.contains(store_id));
-            let looks = leaders.iter().map(|store_id| {
-                // To no group: any answer is a sign of life.
-                let request =
-                    raftpb::Request { from_store: node.store_id, to_store: *store_id, ..Default::default() };
-                tokio::time::timeout(interval, node.transport.send(request))
-            });
+            let looks = leaders
+                .iter()
+                .map(|store_id| tokio::time::timeout(interval, node.transport.send(node.ping(*store_id))));
             for (store_id, answer) in leaders.iter().zip(join_all(looks).await) {
                 match answer {
                     Ok(Ok(_)) => drop(missed.remove(store_id)),
@@ -79,6 +76,22 @@ impl RaftNode {
                 }
             }
         }
+    }
+
+    /// Returns the stores that do not respond to a probe in time.
+    #[doc(hidden)]
+    pub async fn unreachable_among(&self, mut stores: BTreeSet<u64>, timeout: Duration) -> BTreeSet<u64> {
+        stores.remove(&self.store_id);
+        let probes = stores.into_iter().map(|store_id| async move {
+            let response = tokio::time::timeout(timeout, self.transport.send(self.ping(store_id))).await;
+            (!matches!(response, Ok(Ok(_)))).then_some(store_id)
+        });
+        join_all(probes).await.into_iter().flatten().collect()
+    }
+
+    /// A request to no group: any answer is a sign of life.
+    fn ping(&self, to_store: u64) -> raftpb::Request {
+        raftpb::Request { from_store: self.store_id, to_store, ..Default::default() }
     }
 
     fn leaders_of_sleepers(&self) -> BTreeSet<u64> {

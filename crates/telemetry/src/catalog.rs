@@ -96,7 +96,7 @@ pub static METRICS: &[Metric] = &[
         "Moves that `gather-leader-scheduler` started: `clients`, `replica`, `busy`, or `timestamps` for PD's leader."),
     gauge("tidewater_pd_gathered_regions", &[], "Regions whose leaders `gather-leader-scheduler` places."),
     gauge("tidewater_pd_gc_safe_point_timestamp_seconds", &[], "The cluster's GC safe point."),
-    gauge("tidewater_pd_has_leader", &[], "1 while this PD member is the leader or can reach it."),
+    gauge("tidewater_pd_has_leader", &[], "1 while this PD member is the leader or can reach it; NaN after its removal."),
     gauge("tidewater_pd_heartbeat_timestamp_seconds", &[],
         "Time of the last store heartbeat; recent only on the leader."),
     counter("tidewater_pd_operators_total", &["kind", "result"], "Finished scheduling operators."),

@@ -38,7 +38,8 @@ impl Scrape {
 
     fn add_line(&mut self, line: &str) -> Option<()> {
         let (series, value) = line.rsplit_once(' ')?;
-        let value = value.parse().ok()?;
+        // NaN marks a gauge that has been withdrawn.
+        let value = value.parse().ok().filter(|value: &f64| !value.is_nan())?;
         let (name, labels) =
             series.strip_suffix('}').and_then(|rest| rest.split_once('{')).unwrap_or((series, ""));
         let (metric, part) = match Metric::find(name) {

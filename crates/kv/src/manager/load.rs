@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tidewater_proto::internal::LoadReport;
+use tidewater_proto::internal::{LoadReport, StoreReport};
 use tokio::time::sleep;
 
 use super::RegionManager;
@@ -16,17 +16,27 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const UNUSED_INTERVAL: Duration = Duration::from_secs(10);
 
 type Source = Box<dyn FnMut(&mut LoadReport) + Send>;
+type SurveySource = Box<dyn Fn(&mut StoreReport) + Send>;
 
-/// What a load report contains besides the reads of the store's regions.
+/// What the rest of the process adds to the store's reports.
 #[derive(Default)]
 pub(crate) struct LoadSources {
     sources: Mutex<Vec<Source>>,
+    survey_sources: Mutex<Vec<SurveySource>>,
     is_stopping: AtomicBool,
 }
 
 impl LoadSources {
     pub(crate) fn add(&self, source: Source) {
         self.sources.lock().push(source);
+    }
+
+    pub(crate) fn add_to_surveys(&self, source: SurveySource) {
+        self.survey_sources.lock().push(source);
+    }
+
+    pub(crate) fn complete(&self, report: &mut StoreReport) {
+        self.survey_sources.lock().iter().for_each(|source| source(report));
     }
 
     /// Keeps PD from gathering leaders on this store from now on.

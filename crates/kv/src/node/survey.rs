@@ -1,5 +1,6 @@
 //! Answers PD's surveys, from which it computes the status of the cluster.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use tidewater_proto::PdService;
@@ -39,7 +40,8 @@ pub(super) async fn answer(node: Weak<Node>, pd: Arc<dyn PdService>, health: Arc
 
 impl Node {
     async fn survey_report(&self) -> StoreReport {
-        let checked = timeout(CHECK_TIMEOUT, self.check_own_health()).await;
+        let (checked, unreachable) =
+            tokio::join!(timeout(CHECK_TIMEOUT, self.check_own_health()), self.unreachable_stores());
         let problem = checked.unwrap_or_else(|_| Err("the storage engine does not respond".to_owned())).err();
         let regions = self.regions.all();
         let (connected_peers, damaged_peers) = match &self.replicas {
@@ -54,19 +56,37 @@ impl Node {
             }
         };
         let space = self.health.space();
-        StoreReport {
+        let mut report = StoreReport {
             problem: problem.unwrap_or_default(),
             is_full: self.health.is_full(),
             capacity_bytes: space.map_or(0, |space| space.total),
             available_bytes: space.map_or(0, |space| space.available),
             connected_peers,
             damaged_peers,
-            leaders: regions.iter().filter_map(|region| leader_report(region)).collect(),
+            leaders: regions.iter().filter_map(|region| leader_report(region, &unreachable)).collect(),
+            ..StoreReport::default()
+        };
+        self.load_sources().complete(&mut report);
+        if report.is_stopping && report.problem.is_empty() {
+            report.problem = "the process is shutting down".to_owned();
         }
+        report
+    }
+
+    /// Probes the stores of the regions that hibernate under this leader, which sends them no heartbeats.
+    async fn unreachable_stores(&self) -> BTreeSet<u64> {
+        let Some(replicas) = &self.replicas else { return BTreeSet::new() };
+        let mut stores = BTreeSet::new();
+        for region in self.regions.all() {
+            if region.lead.as_ref().is_some_and(|lead| lead.group.is_asleep()) {
+                stores.extend(region.meta.peers.iter().map(|peer| peer.store_id));
+            }
+        }
+        replicas.raft_node().unreachable_among(stores, CHECK_TIMEOUT).await
     }
 }
 
-fn leader_report(region: &Region) -> Option<LeaderReport> {
+fn leader_report(region: &Region, unreachable: &BTreeSet<u64>) -> Option<LeaderReport> {
     let mut report = LeaderReport {
         region_id: region.id(),
         conf_ver: region.meta.region_epoch.map_or(0, |epoch| epoch.conf_ver),
@@ -78,7 +98,11 @@ fn leader_report(region: &Region) -> Option<LeaderReport> {
         return None;
     }
     report.term = lead.term;
-    let others = region.meta.peers.iter().map(|peer| peer.id).filter(|id| *id != region.peer.id);
+    // One missed probe does not prove that a store is down, but it is no longer known to be up to date.
+    let is_reachable = |store_id| !lead.group.is_asleep() || !unreachable.contains(&store_id);
+    let others =
+        region.meta.peers.iter().filter(|peer| peer.id != region.peer.id && is_reachable(peer.store_id));
+    let others = others.map(|peer| peer.id);
     report.current_peers.extend(others.filter(|id| lead.group.is_caught_up(*id, LAG_MAX)));
     report.silent_peers = lead.group.silent_members(SILENCE_MAX).into_iter().map(|(id, _)| id).collect();
     Some(report)

@@ -210,7 +210,7 @@ pub(super) fn sole_member() -> MemberFacts {
         leader: true,
         ..MemberStatus::default()
     };
-    MemberFacts { status, role: metapb::PeerRole::Voter, condition: Condition::Current }
+    MemberFacts { id: 0, status, role: metapb::PeerRole::Voter, condition: Condition::Current }
 }
 
 /// Release 0.1.1 reports no range of versions.

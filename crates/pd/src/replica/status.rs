@@ -19,10 +19,21 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A member that lacks more log entries has not caught up.
 const LAG_MAX: u64 = 16;
 
+/// Withdraws the gauges of a member that has ended, because its node may keep running without it.
+struct Retract;
+
+impl Drop for Retract {
+    fn drop(&mut self) {
+        metrics::gauge!("tidewater_pd_has_leader").set(f64::NAN);
+        metrics::gauge!("tidewater_pd_status_timestamp_seconds").set(0);
+    }
+}
+
 impl Member {
     /// Surveys the cluster regularly while this member leads, for the metrics and the health checks of the stores.
     #[doc(hidden)]
     pub async fn watch_status(&self) -> Infallible {
+        let _retract = Retract;
         loop {
             metrics::gauge!("tidewater_pd_has_leader").set(u8::from(self.check_health().is_ok()));
             let mut is_published = false;
@@ -86,7 +97,7 @@ impl Member {
                 leader,
                 ..MemberStatus::default()
             };
-            MemberFacts { status, role, condition }
+            MemberFacts { id, status, role, condition }
         };
         members.into_iter().map(describe).collect()
     }

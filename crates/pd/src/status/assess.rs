@@ -28,6 +28,8 @@ pub(crate) struct StoreFacts {
 }
 
 pub(crate) struct MemberFacts {
+    /// 0 if PD is not replicated.
+    pub(crate) id: u64,
     /// All fields but `can_stop`.
     pub(crate) status: MemberStatus,
     pub(crate) role: PeerRole,
@@ -55,7 +57,7 @@ pub(crate) enum Condition {
 }
 
 /// Stores by ID, and members by their position in [`Facts::members`].
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Selection {
     pub(crate) stores: BTreeSet<u64>,
     pub(crate) members: BTreeSet<u64>,
@@ -81,6 +83,8 @@ struct Groups {
     by_store: BTreeMap<u64, Vec<usize>>,
     covers_all_keys: bool,
     pd: Vec<Peer>,
+    /// Pairs of a store and a member that share a process, as values of a [`Selection`].
+    colocated: Vec<(u64, u64)>,
 }
 
 pub(crate) fn assess(facts: &Facts, stopping: Option<&Selection>) -> ClusterStatus {
@@ -176,12 +180,37 @@ impl Groups {
         let unbounded: &[u8] = &[];
         let covers_all_keys =
             !regions.is_empty() && starts.chain([unbounded]).eq([unbounded].into_iter().chain(ends));
-        let members = (0..).zip(&facts.members);
-        let pd = members.map(|(node, member)| Peer { node, role: member.role, condition: member.condition });
-        Self { regions, by_store, covers_all_keys, pd: pd.collect() }
+        let (mut pd, mut colocated) = (Vec::new(), Vec::new());
+        for (node, member) in (0..).zip(&facts.members) {
+            let mut condition = member.condition;
+            for StoreFacts { status, report } in facts.stores.iter().filter(|_| member.id != 0) {
+                let Some(report) = report.as_ref().filter(|report| report.member_id == member.id) else {
+                    continue;
+                };
+                colocated.push((status.id, node));
+                if report.is_stopping {
+                    condition = condition.min(Condition::Impaired);
+                }
+            }
+            pd.push(Peer { node, role: member.role, condition });
+        }
+        Self { regions, by_store, covers_all_keys, pd, colocated }
     }
 
-    fn verdict(&self, facts: &Facts, stopping: &Selection) -> StopVerdict {
+    /// Adds what stops together with the selection.
+    fn whole_processes(&self, selection: &Selection) -> Selection {
+        let mut whole = selection.clone();
+        for (store, member) in &self.colocated {
+            if selection.stores.contains(store) || selection.members.contains(member) {
+                whole.stores.insert(*store);
+                whole.members.insert(*member);
+            }
+        }
+        whole
+    }
+
+    fn verdict(&self, facts: &Facts, selection: &Selection) -> StopVerdict {
+        let stopping = self.whole_processes(selection);
         let mut objections = Vec::new();
         let affected = stopping.stores.iter().filter_map(|id| self.by_store.get(id)).flatten();
         let (mut endangered, mut obstacles) = (RegionSet::default(), BTreeMap::new());
@@ -368,7 +397,7 @@ fn problems(facts: &Facts, groups: &Groups, regions: &RegionSummary) -> Vec<Stri
             None => problems.push(format!("{name} has not reported to the new PD leader yet")),
         }
     }
-    for MemberFacts { status, role, condition } in &facts.members {
+    for MemberFacts { status, role, condition, .. } in &facts.members {
         if *condition != Condition::Current {
             problems.push(format!("PD member {} {}", status.name, condition.words()));
         } else if *role == PeerRole::Learner {

@@ -154,7 +154,8 @@ impl World {
         });
         let members = self.members.iter().enumerate().map(|(index, &(role, condition))| {
             let (name, url) = (format!("pd-{index}"), format!("https://10.0.0.{index}:2379"));
-            MemberFacts { status: MemberStatus { name, url, ..MemberStatus::default() }, role, condition }
+            let status = MemberStatus { name, url, ..MemberStatus::default() };
+            MemberFacts { id: 100 + index as u64, status, role, condition }
         });
         Facts {
             cluster_version: String::new(),
@@ -276,6 +277,24 @@ fn a_gap_in_the_key_space_is_neither_healthy_nor_safe() {
         assert_eq!(status.problems, ["PD does not know the region of every key yet"]);
         assert!(status.stores.iter().all(|store| !store.can_stop.safe));
     }
+}
+
+#[test]
+fn a_store_and_a_member_in_one_process_stop_together() {
+    let with_report = |change: fn(&mut StoreReport)| {
+        let mut facts = healthy_world().facts();
+        change(Arc::make_mut(facts.stores[0].report.as_mut().unwrap()));
+        facts
+    };
+    let mut facts = with_report(|report| report.member_id = 100);
+    assert!(assess(&facts, None).stores[0].can_stop.safe);
+    facts.members[1].condition = Condition::Down;
+    let stores = assess(&facts, None).stores;
+    assert!(stores[0].can_stop.reason.starts_with("PD would have no majority") && stores[1].can_stop.safe);
+
+    let facts = with_report(|report| (report.member_id, report.is_stopping) = (100, true));
+    let members = assess(&facts, None).members;
+    assert_eq!(Vec::from_iter(members.iter().map(|member| member.can_stop.safe)), [true, false, false]);
 }
 
 #[test]

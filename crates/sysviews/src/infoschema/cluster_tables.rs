@@ -15,7 +15,17 @@ use crate::{cluster, peers};
 
 pub(super) async fn region_peers(source: Source) -> Result<Vec<Row>, SqlError> {
     let regions = cluster::regions(&source.node.services, &(Key::default()..Key::default())).await?;
-    Ok(regions.iter().flat_map(peer_rows).collect())
+    // The last heartbeat of a region says nothing about a store that has failed since, or while it hibernated.
+    let mut silent = BTreeMap::new();
+    for found in cluster::stores(&source.node.services).await? {
+        let Some(store) = &found.store else { continue };
+        let counts = found.statistics.unwrap_or_else(|| statistics_by_heartbeat(&source, store));
+        if !counts.is_alive {
+            let seconds = source.now_micros.saturating_sub(counts.heard_micros).max(0) / 1_000_000;
+            silent.insert(store.id, (counts.heard_micros > 0).then_some(seconds.unsigned_abs()));
+        }
+    }
+    Ok(regions.iter().flat_map(|region| peer_rows(region, &silent)).collect())
 }
 
 /// A row for each table and index with keys in a region; one without if there is none.
@@ -89,10 +99,13 @@ pub(super) async fn cluster_processes(source: Source) -> Result<Vec<Row>, SqlErr
     Ok(rows)
 }
 
-fn peer_rows(region: &pdpb::Region) -> Vec<Row> {
+/// `silent` has the stores that PD does not hear, with the seconds since their last heartbeat if it knows them.
+fn peer_rows(region: &pdpb::Region, silent: &BTreeMap<u64, Option<u64>>) -> Vec<Row> {
     let Some(meta) = &region.region else { return Vec::new() };
     let row = |peer: &metapb::Peer| {
         let down = region.down_peers.iter().find(|down| down.peer.is_some_and(|down| down.id == peer.id));
+        let silence = silent.get(&peer.store_id).copied();
+        let down = down.map(|down| Some(down.down_seconds)).or(silence);
         let is_pending = region.pending_peers.iter().any(|pending| pending.id == peer.id);
         let status = match (down, is_pending) {
             (Some(_), _) => "DOWN",
@@ -100,7 +113,7 @@ fn peer_rows(region: &pdpb::Region) -> Vec<Row> {
             (None, false) => "NORMAL",
         };
         let is_learner = peer.role() == metapb::PeerRole::Learner;
-        let is_leader = region.leader.is_some_and(|leader| leader.id == peer.id);
+        let is_leader = silence.is_none() && region.leader.is_some_and(|leader| leader.id == peer.id);
         vec![
             uint(meta.id),
             uint(peer.id),
@@ -108,7 +121,7 @@ fn peer_rows(region: &pdpb::Region) -> Vec<Row> {
             Datum::Int(is_learner.into()),
             Datum::Int(is_leader.into()),
             text(status),
-            down.map_or(Datum::Null, |down| uint(down.down_seconds)),
+            down.flatten().map_or(Datum::Null, uint),
         ]
     };
     meta.peers.iter().map(row).collect()

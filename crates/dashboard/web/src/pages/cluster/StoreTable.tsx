@@ -56,6 +56,7 @@ function DrainButton({ store: { id, state } }: { store: Store }) {
   }
   const consequence =
     "Its replicas move to other stores. Once it is empty, the store is removed for good and cannot rejoin. " +
+    "If it is part of a node, that node leaves the cluster too. " +
     "Draining finishes only if enough other stores are up to hold all replicas.";
   return (
     <ActionButton

@@ -39,7 +39,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
             inventory.into_iter().for_each(|inventory| state.adopt(&migration.plan, &inventory));
         }
         if !options.restart {
-            require_no_rows(&mut migration.target, &state).await?;
+            require_no_rows(&mut migration.target, &state, &BTreeSet::new()).await?;
         }
         migration.discard(state).await?;
     }
@@ -257,6 +257,8 @@ impl Migration {
             } else {
                 "definitions or accounts have changed"
             };
+            let own = inventory.tables.iter().map(|table| &table.name).chain(&copied);
+            require_no_rows(&mut self.target, &state, &own.map(|name| name.to_lowercase()).collect()).await?;
             println!("Starting over, because {reason}");
             return self.discard(state).await.map(|()| None);
         }
@@ -317,13 +319,17 @@ async fn empty_databases(target: &mut Server, wanted: &[String]) -> Result<Vec<S
     Ok(definitions)
 }
 
-/// Someone may have put data into what an interrupted check has left behind.
-async fn require_no_rows(target: &mut Server, state: &State) -> Result<()> {
+/// Someone may have put data into what an interrupted run has left behind. The `own` tables, whose names are in lower
+/// case, hold rows of the source.
+async fn require_no_rows(target: &mut Server, state: &State, own: &BTreeSet<String>) -> Result<()> {
     for database in &state.databases {
         for Object { kind, name, .. } in inventory::objects(target, &Scope::default(), database).await? {
-            if kind == "TABLE" && target.row::<1>(&format!("SELECT 1 FROM {name} LIMIT 1")).await? == ["1"] {
+            if kind == "TABLE"
+                && !own.contains(&name.to_lowercase())
+                && target.row::<1>(&format!("SELECT 1 FROM {name} LIMIT 1")).await? == ["1"]
+            {
                 return refuse(format!(
-                    "{name} is left from an interrupted migration and has rows; --restart drops it"
+                    "{name} has rows and is in a database of an interrupted migration; move it, or use --restart to drop it"
                 ));
             }
         }

@@ -22,7 +22,8 @@ pub fn has_newer_tables(tables: &[TableUse<'_>], then: &InfoSchema) -> bool {
 /// Fails with error 1412 unless these table versions can read a snapshot from the time of the schema `then`.
 pub fn require_readable(tables: &[TableUse<'_>], then: &InfoSchema) -> Result<(), SqlError> {
     for (table, _) in tables.iter().filter(|(table, _)| is_newer(table, then)) {
-        let readable = then.table_by_id(table.id).and_then(|old| for_older_snapshot(old, table));
+        let old = then.table_by_id(table.id).filter(|old| !has_new_foreign_key(old, table));
+        let readable = old.and_then(|old| for_older_snapshot(old, table));
         if !readable.is_some_and(|readable| Arc::ptr_eq(&readable, table)) {
             return Err(definition_changed());
         }
@@ -56,6 +57,11 @@ fn is_newer(table: &TableInfo, than: &InfoSchema) -> bool {
     table.is_base_table()
         && !table.id.is_temporary()
         && table.update_ts > than.table_by_id(table.id).map_or(0, |old| old.update_ts)
+}
+
+/// A child that was written before its key existed has not locked its parent, and the snapshot may lack it.
+fn has_new_foreign_key(old: &TableInfo, new: &TableInfo) -> bool {
+    new.foreign_keys.iter().any(|key| old.foreign_keys.iter().all(|earlier| earlier.id != key.id))
 }
 
 fn has_same_names(old: &TableInfo, new: &TableInfo) -> bool {

@@ -114,7 +114,7 @@ pub async fn write(
             }
             Err(error) => {
                 let has_duplicate = duplicate.is_some();
-                let has_waited = match duplicate.filter(|_| keeps_locks && open.is_pessimistic()) {
+                let has_waited = match duplicate.filter(|_| keeps_locks && open.locks_rejections()) {
                     Some(key) => on_heap(|| lock_duplicate(open, key)).await?,
                     None => false,
                 };

@@ -312,6 +312,11 @@ impl WriteTransaction {
         self.txn.is_pessimistic()
     }
 
+    /// Whether the row that has made a statement reject another one stays locked. It counts as read.
+    pub(crate) fn locks_rejections(&self) -> bool {
+        self.is_pessimistic() || self.isolation == Isolation::Serializable
+    }
+
     /// Whether a statement locks the keys that it looks up. An optimistic transaction of one statement does not.
     pub(crate) fn locks_point_reads(&self, context: &WriteContext<'_>) -> bool {
         self.is_pessimistic() || !context.is_autocommit()

@@ -247,7 +247,7 @@ impl RowWriter {
         open.keep_if_ok(stage, &enforced);
         let Err(error) = enforced else { return Ok(true) };
         keys.lock_gaps(open).await?;
-        if let Some(key) = keys.cause.take().filter(|_| open.is_pessimistic()) {
+        if let Some(key) = keys.cause.take().filter(|_| open.locks_rejections()) {
             // If a transaction is inserting the parent or deleting the child, its commit restarts the statement.
             let options = LockOptions { only_if_exists: true, ..LockOptions::default() };
             open.lock_keys_shared(vec![key], options).await?;

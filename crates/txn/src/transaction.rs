@@ -5,6 +5,7 @@ mod attempt;
 mod batched_locks;
 mod commit;
 pub(crate) mod commit_queue;
+mod deleted_inserts;
 mod gate;
 mod heart_beat;
 mod held;

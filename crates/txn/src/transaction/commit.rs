@@ -126,12 +126,10 @@ impl Transaction {
                 }
                 Err(error) => (None, Err(error)),
             };
-            let locked = match self.kind {
-                _ if kept.is_err() => kept,
-                TxnKind::Optimistic if self.shared.is_empty() => Ok(()),
-                TxnKind::Optimistic => on_heap(|| self.lock_deferred()).await,
-                TxnKind::Pessimistic => self.lock_inserts_taken_back().await,
-            };
+            let mut locked = if kept.is_ok() { self.lock_inserts_taken_back().await } else { kept };
+            if locked.is_ok() && self.kind == TxnKind::Optimistic && !self.shared.is_empty() {
+                locked = on_heap(|| self.lock_deferred()).await;
+            }
             if let Err(error) = locked {
                 if let Err(kept) = self.rollback().await {
                     tracing::warn!(

@@ -366,49 +366,6 @@ impl Transaction {
         }
     }
 
-    /// Locks what was inserted and deleted again and was never locked: nothing is written there, but the insert was
-    /// right only if the key did not exist. Stores take such a check as part of an optimistic commit only.
-    pub(super) async fn lock_inserts_taken_back(&mut self) -> Result<(), TxnError> {
-        if self.has_inserted && self.has_deleted {
-            on_heap(|| self.lock_deleted_inserts()).await?;
-        }
-        if self.ranges.is_covering() {
-            // A range is granted over newer commits that only locked a key. A prewrite must not take them for writes.
-            on_heap(|| self.refresh_for_update_ts()).await?;
-        }
-        Ok(())
-    }
-
-    async fn lock_deleted_inserts(&mut self) -> Result<(), TxnError> {
-        let is_taken_back =
-            |write: &Write| write.value.is_none() && write.presumption == Presumption::NotExists;
-        if self.buffer.has_spilled() {
-            let mut keys = self.writes_to_commit().filter_map(|write| {
-                write.map(|(key, write)| is_taken_back(&write).then(|| Key::new(&key[..]))).transpose()
-            });
-            loop {
-                let batch = keys.by_ref().take(ROUND_KEYS_MAX).collect::<Result<Vec<_>, _>>()?;
-                if batch.is_empty() {
-                    break;
-                }
-                self.lock_unheld(batch).await?;
-            }
-        } else {
-            let writes = self.writes_for_all().filter(|(_, write)| is_taken_back(write));
-            let keys = writes.map(|(key, _)| Key::new(&key[..])).collect();
-            self.lock_unheld(keys).await?;
-        }
-        Ok(())
-    }
-
-    async fn lock_unheld(&mut self, mut keys: Vec<Key>) -> Result<(), TxnError> {
-        keys.retain(|key| !self.holds_lock(key));
-        match keys.is_empty() {
-            true => Ok(()),
-            false => Box::pin(self.lock_latest(&keys, &LockOptions::default())).await.map(drop),
-        }
-    }
-
     /// Takes the shared locks that an optimistic transaction has deferred to its commit.
     pub(super) async fn lock_deferred(&mut self) -> Result<(), TxnError> {
         let mut deferred = self.shared.take_deferred();

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use tidewater_types::{FieldType, Interval, TimeZone};
+use tidewater_types::{FieldType, Interval, LocalTimeError, TimeZone};
 
 use crate::{CiName, Definer, quote_identifier, stored};
 
@@ -200,7 +200,10 @@ impl Schedule {
                 days: micros / DAY * n,
                 micros: 0,
             })?;
-            zone.utc_micros(local).ok()
+            match zone.utc_micros(local) {
+                Err(LocalTimeError::Gap { jump_micros }) => Some(jump_micros),
+                time => time.ok(),
+            }
         };
         let at_most = (now - self.starts) / (months * 28 * DAY + micros).max(1) + 1;
         (0..=at_most).rev().filter_map(nth).find(|time| *time <= now)
@@ -224,5 +227,16 @@ mod tests {
         };
         let due = [29, 30, 88, 89, 500].map(|now| schedule.last_due(day(now)));
         assert_eq!(due, [None, Some(day(30)), Some(day(58)), Some(day(89)), Some(day(89))]);
+    }
+
+    #[test]
+    fn a_time_that_the_clocks_skip_is_due_when_they_jump() {
+        // 2024-03-10 07:00 UTC, when New York went from 02:00 to 03:00.
+        let (jump, hour) = (1_710_054_000_000_000, 3_600_000_000);
+        let every = Some(Period { value: "1".into(), unit: "DAY".into(), months: 0, micros: 24 * hour });
+        let starts = jump - 24 * hour + hour / 2;
+        let schedule =
+            Schedule { time_zone: "America/New_York".into(), starts, every, ..Schedule::default() };
+        assert_eq!([jump - 1, jump].map(|now| schedule.last_due(now)), [Some(starts), Some(jump)]);
     }
 }

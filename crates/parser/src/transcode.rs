@@ -48,12 +48,14 @@ struct Transcoder<'a> {
     word: &'a [u8],
     /// Whether the statement writes rows.
     writes: bool,
+    /// Whether it defines a table, whose stored expressions do not record the client's character set.
+    defines: bool,
 }
 
 impl<'a> Transcoder<'a> {
     fn new(sent: &'a [u8], charset: Charset, sql_mode: SqlMode) -> Self {
         let text = Vec::with_capacity(sent.len());
-        Self { sent, charset, sql_mode, position: 0, text, word: b"", writes: false }
+        Self { sent, charset, sql_mode, position: 0, text, word: b"", writes: false, defines: false }
     }
 
     fn read_until(&mut self, text_length: usize) {
@@ -77,6 +79,7 @@ impl<'a> Transcoder<'a> {
             _ => Some(1),
         };
         self.writes &= rest[0] != b';';
+        self.defines &= rest[0] != b';';
         self.word = b"";
         self.take(length.unwrap_or(rest.len()));
     }
@@ -98,6 +101,12 @@ impl<'a> Transcoder<'a> {
         }
         self.word = &rest[..length];
         self.writes |= self.word_is(&["insert", "replace", "update"]) && self.begins_statement();
+        if self.word_is(&["create", "alter"]) && self.begins_statement() {
+            let next = rest[length..].trim_ascii_start().split(|byte| !is_word_part(*byte)).next();
+            self.defines = ["table", "temporary", "index", "unique"]
+                .iter()
+                .any(|word| next.is_some_and(|next| next.eq_ignore_ascii_case(word.as_bytes())));
+        }
         self.take(length);
     }
 
@@ -135,7 +144,12 @@ impl<'a> Transcoder<'a> {
         };
         let source = &rest[..length];
         let escapes_no_ascii = || source.windows(2).any(|pair| pair[0] == b'\\' && !pair[1].is_ascii());
+        // Adjacent strings are one literal, which a hexadecimal one cannot be part of.
+        let is_alone = || !matches!(rest[length..].trim_ascii_start(), [b'\'' | b'"', ..]);
         match self.charset.decode_reversibly(source) {
+            _ if self.defines && !source.is_ascii() && self.has_introducer() && is_alone() => {
+                self.write_hex("", &self.value_of(source));
+            }
             Some(text) if !escapes_no_ascii() => self.text.extend_from_slice(&text),
             _ => self.write_value(&self.value_of(source)),
         }
@@ -173,15 +187,23 @@ impl<'a> Transcoder<'a> {
         if names_no_value || self.charset.decode_reversibly(value).is_some() {
             return self.write_text(value);
         }
-        let name = self.word.strip_prefix(b"_").and_then(|name| std::str::from_utf8(name).ok());
         let introducer = match self.charset.decode(value) {
-            _ if name.and_then(Charset::from_name).is_some() => None,
+            _ if self.has_introducer() => None,
             Err(_) => Some(Charset::Binary),
             // Text with a second code of a character. Only a binary column keeps that code.
             Ok(_) if self.writes => Some(self.charset),
             Ok(_) => return self.write_text(value),
         };
         let introducer = introducer.map(|charset| format!(" _{}", charset.name())).unwrap_or_default();
+        self.write_hex(&introducer, value);
+    }
+
+    fn has_introducer(&self) -> bool {
+        let name = self.word.strip_prefix(b"_").and_then(|name| std::str::from_utf8(name).ok());
+        name.and_then(Charset::from_name).is_some()
+    }
+
+    fn write_hex(&mut self, introducer: &str, value: &[u8]) {
         self.text.extend_from_slice(format!("{introducer} x'{}' ", hex::encode(value)).as_bytes());
     }
 
@@ -219,6 +241,12 @@ mod tests {
             (C::Gbk, b"DO 1 /* ' */, '\xff' -- '\n", "DO 1 /* ' */,  _binary x'ff'  -- '\n"),
             (C::Gbk, b"DO 'a\\\xd2\xbb\\%'", "DO 'a一\\\\%'"),
             (C::Cp1251, b"DO '\x98'", "DO  _binary x'98' "),
+            (
+                C::Latin1,
+                b"ALTER TABLE t ADD CHECK (_utf8'\xc3\xa9')",
+                "ALTER TABLE t ADD CHECK (_utf8 x'c3a9' )",
+            ),
+            (C::Latin1, b"CREATE TABLE t;DO _latin1'\xe9'", "CREATE TABLE t;DO _latin1'é'"),
             (C::Cp932, b"DO '\x87\x90'", "DO '≒'"),
             (C::Cp932, b"DO _binary '\x87\x90'", "DO _binary  x'8790' "),
             (C::Cp932, b"UPDATE t SET a='\x87\x90';DO '\x87\x90'", "UPDATE t SET a= _cp932 x'8790' ;DO '≒'"),

@@ -60,6 +60,13 @@ pub(crate) async fn alter_table(
         if let ast::AlterAction::ExchangePartition { table: other, .. } = action {
             related.extend(exchanged_table(cx, host, &schema, other).ok().map(|(_, other)| other));
         }
+        // An undo restores the key by the names that its parent has now.
+        if let ast::AlterAction::DropForeignKey { name, .. } | ast::AlterAction::DropConstraint(name) = action
+            && alter.actions.len() > 1
+            && let Some(key) = table.foreign_keys.iter().find(|key| key.name.matches(name))
+        {
+            related.extend(schema.table(key.ref_schema.lower(), key.ref_table.lower()).cloned());
+        }
     }
     related.retain(|other| other.id != table.id);
     host.lock_definitions(std::slice::from_ref(&table), &related).await?;

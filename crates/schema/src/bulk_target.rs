@@ -15,7 +15,7 @@ use crate::check::verify_foreign_key_in;
 use crate::create::define_table;
 use crate::host::{SchemaHost, TableLock};
 use crate::incompatible::warn_of_new_table;
-use crate::jobs::{new_table_id, number_table, run_job_with, run_undo};
+use crate::jobs::{check_undo_is_safe, new_table_id, number_table, run_job_with, run_undo};
 use crate::lookup::{base_table, check_not_system, check_right, writable_database};
 use crate::presplit::split_new_table;
 use crate::temporary::unsupported_on_temporary;
@@ -225,6 +225,7 @@ impl BulkTarget {
             };
         if verified.is_err() {
             let kind = JobKind::TruncateTable { new_id: new_table_id(cx, Temporary::No).await? };
+            check_undo_is_safe(host, &self.table).await?;
             run_undo(cx, host, kind, &self.database, &self.table, &sql).await?;
         }
         verified

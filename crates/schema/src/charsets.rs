@@ -1,12 +1,13 @@
-//! Session defaults in schema statements: a character set without COLLATE gets its default collation, and a full-text
-//! index follows `innodb_ft_enable_stopword`. A collation that is replaced by another causes a warning.
+//! Session defaults in schema statements: a character set without COLLATE gets its default collation, a default
+//! value gets the connection's character set, and a full-text index follows `innodb_ft_enable_stopword`. A collation
+//! that is replaced by another causes a warning.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use tidewater_parser::ast::{
-    AlterAction, AlterTable, ColumnDef, CreateTable, DataType, DatabaseOption, IndexKind, TableConstraint,
-    TableOption,
+    AlterAction, AlterTable, BytesLiteral, ColumnDef, ColumnOption, CreateTable, DataType, DatabaseOption,
+    Expr, IndexKind, Literal, TableConstraint, TableOption,
 };
 use tidewater_statement::{StatementContext, WarningList};
 use tidewater_types::{Charset, Collation, ErrorCode, Warning};
@@ -15,6 +16,8 @@ use tidewater_types::{Charset, Collation, ErrorCode, Warning};
 struct Naming {
     utf8mb4: Collation,
     stopwords: bool,
+    client: Charset,
+    connection: Charset,
 }
 
 /// Warns once of each of these collations that is replaced by another.
@@ -29,7 +32,12 @@ pub fn note_replaced_collations<'n>(warnings: &WarningList, names: impl IntoIter
 fn naming(cx: &StatementContext) -> Option<Naming> {
     let utf8mb4 = cx.vars.default_collation(Charset::Utf8mb4);
     let stopwords = cx.vars.by_name("innodb_ft_enable_stopword") != "OFF";
-    (utf8mb4 != Charset::Utf8mb4.default_collation() || !stopwords).then_some(Naming { utf8mb4, stopwords })
+    let (client, connection) = (cx.eval.client_charset(), cx.eval.collation().charset());
+    (utf8mb4 != Charset::Utf8mb4.default_collation()
+        || !stopwords
+        || !client.is_utf8()
+        || !connection.is_utf8())
+    .then_some(Naming { utf8mb4, stopwords, client, connection })
 }
 
 /// CREATE TABLE with its collations named.
@@ -111,6 +119,7 @@ impl Naming {
                 *collation = self.collation(charset.as_deref())
             }
             AlterAction::Options(options) => self.table_options(options),
+            AlterAction::SetDefault { value, .. } => self.default_value(value),
             _ => {}
         }
     }
@@ -119,6 +128,22 @@ impl Naming {
         let DataType { charset, collation, binary, .. } = &mut column.data_type;
         if collation.is_none() && !*binary {
             *collation = self.collation(charset.as_deref());
+        }
+        for option in &mut column.options {
+            if let ColumnOption::Default { value, .. } = option {
+                self.default_value(value);
+            }
+        }
+    }
+
+    /// The text of the statement is UTF-8, but binary columns and introducers take the bytes that the client sent.
+    fn default_value(&self, value: &mut Expr) {
+        let Expr::Literal(Literal::String(string)) = value else { return };
+        let sent_as = if string.charset.is_some() { self.client } else { self.connection };
+        let bytes = sent_as.encode(&string.value);
+        if *bytes != string.value && sent_as.decode(&bytes).is_ok_and(|text| *text == string.value) {
+            let charset = Some(string.charset.take().unwrap_or_else(|| sent_as.name().to_owned()));
+            *value = Expr::Literal(Literal::Hex(BytesLiteral { charset, value: bytes.into_owned() }));
         }
     }
 
@@ -167,7 +192,12 @@ mod tests {
         let mut create = parse_create(
             "CREATE TABLE t (a TEXT CHARSET utf8mb4, b TEXT CHARSET utf8mb4 COLLATE utf8mb4_bin, c TEXT)",
         );
-        let naming = Naming { utf8mb4: Collation::Utf8mb4GeneralCi, stopwords: true };
+        let naming = Naming {
+            utf8mb4: Collation::Utf8mb4GeneralCi,
+            stopwords: true,
+            client: Charset::Utf8mb4,
+            connection: Charset::Utf8mb4,
+        };
         create.columns.iter_mut().for_each(|column| naming.column(column));
         assert_eq!(named(&create.columns, &[]), ["utf8mb4_general_ci", "utf8mb4_bin"]);
     }

@@ -16,6 +16,14 @@ use tidewater_types::{Datum, FieldType, SqlError};
 const CHECKSUM_REQUEST: i64 = 105;
 const CONCURRENT_REGIONS: usize = 4;
 
+/// Returns the snapshot that `tidb_snapshot` names, or else the present.
+pub(crate) async fn snapshot(cx: &StatementContext) -> Result<Snapshot, SqlError> {
+    match &cx.past {
+        Some((snapshot, _)) => Ok(snapshot.clone()),
+        None => Ok(cx.services.client.snapshot(StartTs(cx.services.current_ts().await?))),
+    }
+}
+
 /// Returns the checksums of tables in one snapshot.
 pub fn checksum_tables<'a>(
     cx: &'a StatementContext,
@@ -23,9 +31,8 @@ pub fn checksum_tables<'a>(
 ) -> BoxFuture<'a, Result<ResultTable, SqlError>> {
     Box::pin(async move {
         cx.require_admin("SUPER or BACKUP_ADMIN")?;
-        let (client, now) = (&cx.services.client, StartTs(cx.services.current_ts().await?));
-        let (snapshot, schema) =
-            (client.snapshot(now), cx.services.ddl.schema_at(now).await.map_err(from_ddl)?);
+        let (client, snapshot) = (&cx.services.client, snapshot(cx).await?);
+        let schema = cx.services.ddl.schema_at(snapshot.ts()).await.map_err(from_ddl)?;
         let mut rows = Vec::new();
         for name in names {
             let (database, table) = cx.known_table(&schema, name)?;

@@ -16,8 +16,8 @@ use crate::charsets::with_collations_named;
 use crate::check::verify_foreign_key;
 use crate::define::Outcome;
 use crate::hidden_constraints::publish_foreign_keys;
-use crate::host::{Fill, SchemaHost, TemporaryChange};
-use crate::jobs::{number_table, run_job, run_job_with, run_undo};
+use crate::host::{Fill, SchemaHost, TableLock, TemporaryChange};
+use crate::jobs::{check_undo_is_safe, number_table, run_job, run_job_with, run_undo};
 use crate::lookup::{check_right, define_context, parent_tables, writable_database};
 use crate::policy::check_policies;
 use crate::presplit::split_new_table;
@@ -221,10 +221,20 @@ pub(crate) async fn publish_staged_table(
     created.foreign_keys.iter_mut().for_each(|key| key.state = SchemaState::WriteOnly);
     let _lock = DefinitionLock::try_acquire(&cx.services.ddl, table.id).await.map_err(from_ddl)?;
     let kind = JobKind::CreateTable { table: created };
-    run_job_with(cx, host, kind, database, Some(table), options, sql).await?;
-    let result = validate_foreign_keys(cx, host, table, sql).await;
-    if result.is_err() {
-        run_undo(cx, host, JobKind::DropTable, database, table, sql).await?;
+    // A failure drops the table, so no other session may write to it meanwhile.
+    let lock = host.lock_table(database.name.lower(), table.name.lower()).await?;
+    let result = async {
+        run_job_with(cx, host, kind, database, Some(table), options, sql).await?;
+        let result = validate_foreign_keys(cx, host, table, sql).await;
+        if result.is_err() {
+            check_undo_is_safe(host, table).await?;
+            run_undo(cx, host, JobKind::DropTable, database, table, sql).await?;
+        }
+        result
+    };
+    let result = result.await;
+    if lock == TableLock::Acquired {
+        host.unlock_table();
     }
     result
 }

@@ -61,10 +61,10 @@ pub fn flashback<'a>(
             run_job(cx, host, JobKind::CreateDatabase { database: target.clone() }, &target, None, sql)
                 .await?;
         }
-        for program in dropped.programs.iter().filter(|_| is_database) {
-            let new = Some(Box::new(ProgramInfo { id: new_id(cx).await?, ..program.clone() }));
-            run_job(cx, host, JobKind::ChangeProgram { old: None, new, position: 0 }, &target, None, sql)
-                .await?;
+        let programs = dropped.programs.iter().filter(|_| is_database);
+        let (events, routines): (Vec<_>, Vec<_>) = programs.partition(|program| program.schedule.is_some());
+        for routine in routines {
+            recreate_program(cx, host, &target, routine.clone(), sql).await?;
         }
         // A replica can create a view only after its tables.
         tables.sort_by_key(|(table, _)| (table.is_view(), table.id));
@@ -78,6 +78,11 @@ pub fn flashback<'a>(
                 copy_replica(cx, &target, table.id, replica).await?;
             }
         }
+        for event in events {
+            // Its last run is no longer recorded, and would be repeated unless it precedes the definition.
+            let altered = cx.services.clock.now_micros();
+            recreate_program(cx, host, &target, ProgramInfo { altered, ..event.clone() }, sql).await?;
+        }
         for (table, _) in tables.iter().filter(|_| cx.vars.hot.foreign_key_checks) {
             for key in table.foreign_keys.iter().filter(|key| !is_database || key.ref_schema != target.name) {
                 // Parents may have been deleted meanwhile. That is no reason to withhold the rows.
@@ -88,6 +93,17 @@ pub fn flashback<'a>(
         }
         Ok(())
     })
+}
+
+async fn recreate_program(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    database: &DbInfo,
+    program: ProgramInfo,
+    sql: &str,
+) -> Result<(), SqlError> {
+    let new = Some(Box::new(ProgramInfo { id: new_id(cx).await?, ..program }));
+    run_job(cx, host, JobKind::ChangeProgram { old: None, new, position: 0 }, database, None, sql).await
 }
 
 /// Returns the objects that the command names as their latest removal left them, and the jobs after it.

@@ -69,6 +69,12 @@ pub trait SchemaHost: Send + Sync {
     /// Releases the lock after [`TableLock::Acquired`].
     fn unlock_table(&mut self);
 
+    /// Whether the lock of [`Self::lock_table`] has held throughout. A node that misses its lease can lose it.
+    #[doc(hidden)]
+    async fn has_kept_table_lock(&self) -> bool {
+        true
+    }
+
     /// Plans a query with the statement's parameters, and checks its privileges.
     fn plan(&mut self, query: &Statement, mode: SqlMode) -> Result<Planned, SqlError>;
 

@@ -6,6 +6,7 @@ use tidewater_ddl::JobOptions;
 use tidewater_parser::ast::Temporary;
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::from_ddl;
+use tidewater_types::internal::outage::UNDETERMINED;
 use tidewater_types::{ErrorCode, SqlError, Warning, WarningLevel};
 
 use crate::host::SchemaHost;
@@ -33,6 +34,19 @@ pub(crate) async fn run_undo(
     let mut options = JobOptions::default();
     options.is_undo = true;
     run_job_with(cx, host, kind, database, Some(table), options, sql).await
+}
+
+/// Fails unless the table lock has kept other sessions from writing rows that the undo of a new table would remove.
+pub(crate) async fn check_undo_is_safe(host: &dyn SchemaHost, table: &TableInfo) -> Result<(), SqlError> {
+    if host.has_kept_table_lock().await {
+        return Ok(());
+    }
+    let message = format!(
+        "execution result undetermined: this node missed its lease; table '{}' keeps its new rows, but their foreign \
+         keys may not have been validated",
+        table.name
+    );
+    Err(tidewater_statement::error::tidb_error(UNDETERMINED, message))
 }
 
 /// Runs a job that completes a change which cannot be undone, even after KILL. Like an undo, it continues in the

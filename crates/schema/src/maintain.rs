@@ -64,7 +64,7 @@ pub fn maintain_tables_in<'a>(
     own: Option<&'a Transaction>,
 ) -> BoxFuture<'a, Result<ResultTable, SqlError>> {
     Box::pin(async move {
-        let schema = cx.services.schema();
+        let schema = cx.past.as_ref().map_or_else(|| cx.services.schema(), |(_, schema)| Arc::clone(schema));
         let mut rows = Vec::new();
         for name in &maintain.tables {
             let full_name = format!("{}.{}", cx.database_name(name.schema.as_deref())?, name.name.as_str());
@@ -167,8 +167,7 @@ async fn checksum(
     table: &Arc<TableInfo>,
     own: Option<&Transaction>,
 ) -> Result<u64, SqlError> {
-    let ts = cx.services.current_ts().await?;
-    let snapshot = cx.services.client.snapshot(tidewater_codec::StartTs(ts));
+    let snapshot = crate::checksum::snapshot(cx).await?;
     let layout = table_layout(table, &TimeZone::utc());
     let (mut sum, mut encoded) = (0_u32, Vec::new());
     for physical in table.physical_tables() {

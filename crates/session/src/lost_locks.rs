@@ -37,3 +37,15 @@ pub(crate) async fn confirm(env: &Environment, locks: &SessionLocks) -> Result<(
     process.interrupt.interruptible(db.ddl().await_lease()).await.map_err(from_exec)?.map_err(from_ddl)?;
     process.interrupt.check().map_err(from_exec)
 }
+
+/// Whether the store still has a table lock of the session, which must have taken one. It ignores KILL, so that an undo
+/// can ask.
+pub(crate) async fn has_table_lock(env: &Environment) -> bool {
+    let ddl = env.db.ddl();
+    let is_stored = async {
+        ddl.await_lease().await?;
+        let mut locks = ddl.table_locks().await?.into_iter();
+        Ok::<_, DdlError>(locks.any(|(_, lock)| lock.is_of(ddl.node()) && lock.connection == env.process.id))
+    };
+    !ddl.is_one_of_several() || is_stored.await.unwrap_or(false)
+}

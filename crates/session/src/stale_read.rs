@@ -9,8 +9,9 @@ use std::sync::Arc;
 use tidewater_catalog::InfoSchema;
 use tidewater_codec::{StartTs, TimeStamp};
 use tidewater_parser::ast;
+use tidewater_statement::StatementContext;
 use tidewater_txn::{ReplicaRead, Snapshot};
-use tidewater_types::{Datum, ErrorCode, SqlError, Time};
+use tidewater_types::{Datum, ErrorCode, SqlError, Time, on_heap};
 
 use crate::database::Database;
 use crate::environment::Environment;
@@ -22,13 +23,22 @@ use crate::transaction::TransactionState;
 pub(crate) struct StaleRead {
     snapshot: Snapshot,
     schema: Arc<InfoSchema>,
+    origin: Origin,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// The session or a caller names the time.
+    Named,
     /// The statement itself names the time.
-    is_as_of: bool,
+    AsOf,
+    /// `tidb_read_staleness` permits it, and the present would be correct too.
+    Staleness,
 }
 
 impl StaleRead {
     pub(crate) fn at(snapshot: Snapshot, schema: Arc<InfoSchema>) -> Self {
-        Self { snapshot, schema, is_as_of: false }
+        Self { snapshot, schema, origin: Origin::Named }
     }
 
     /// The same time, for the statements of a stored function.
@@ -41,7 +51,12 @@ impl StaleRead {
     }
 
     pub(crate) fn is_as_of(&self) -> bool {
-        self.is_as_of
+        self.origin == Origin::AsOf
+    }
+
+    /// Whether the statement must read the present instead if it locks rows or calls a function, which may write.
+    pub(crate) fn is_optional(&self) -> bool {
+        self.origin == Origin::Staleness
     }
 
     pub(crate) fn snapshot(&self) -> &Snapshot {
@@ -57,20 +72,42 @@ impl TransactionState {
             return Ok(());
         }
         let staleness = env.vars.hot.read_staleness_secs;
-        let snapshot = match &self.named_snapshot {
-            Some(named) => named.clone(),
-            // What a trigger or function reads for a write must be current.
-            None if env.statement.is_within_writer() => return Ok(()),
-            None if staleness > 0 && !self.explicit && env.vars.hot.autocommit => {
+        let (snapshot, origin) = match &self.named_snapshot {
+            Some(named) => (named.clone(), Origin::Named),
+            // What a trigger, a function or the holder of a table lock reads may be the input of a write.
+            None if staleness > 0
+                && !self.explicit
+                && env.vars.hot.autocommit
+                && env.statement.host.is_none()
+                && self.table_locks.is_empty() =>
+            {
                 let snapshot = env.db.past_snapshot(self.ago(env, staleness).await?).await?;
                 // Any replica may answer that knows what was then.
-                snapshot.with_replica_read(ReplicaRead::Mixed).with_stale_read()
+                (snapshot.with_replica_read(ReplicaRead::Mixed).with_stale_read(), Origin::Staleness)
             }
             None => return Ok(()),
         };
         let schema = env.db.ddl().schema_at(snapshot.ts()).await.map_err(from_ddl)?;
-        env.statement.stale_read = Some(StaleRead { snapshot, schema, is_as_of: false });
+        env.statement.stale_read = Some(StaleRead { snapshot, schema, origin });
         Ok(())
+    }
+
+    /// Returns the context of a statement without a plan. Definitions and checksums are those of `tidb_snapshot`.
+    pub(crate) async fn context_of(
+        &mut self,
+        env: &mut Environment,
+        statement: &ast::Statement,
+    ) -> Result<StatementContext, SqlError> {
+        let mut cx = env.context(self);
+        if self.named_snapshot.is_some() && describes_tables(statement) {
+            on_heap(|| self.choose_stale_read(env)).await?;
+            cx.past = env
+                .statement
+                .stale_read
+                .as_ref()
+                .map(|past| (past.snapshot.clone(), Arc::clone(&past.schema)));
+        }
+        Ok(cx)
     }
 
     /// Error 1105 while `tidb_snapshot` is set: the past cannot be written to.
@@ -136,6 +173,35 @@ impl TransactionState {
     }
 }
 
+fn describes_tables(statement: &ast::Statement) -> bool {
+    use ast::ShowKind as Kind;
+    match statement {
+        ast::Statement::Show(show) => matches!(
+            show.kind,
+            Kind::Databases
+                | Kind::Tables { .. }
+                | Kind::TableStatus { .. }
+                | Kind::Columns { .. }
+                | Kind::Indexes { .. }
+                | Kind::Triggers { .. }
+                | Kind::Events { .. }
+                | Kind::ProcedureStatus
+                | Kind::FunctionStatus
+                | Kind::CreateDatabase { .. }
+                | Kind::CreateTable(_)
+                | Kind::CreateView(_)
+                | Kind::CreateSequence(_)
+                | Kind::CreateProcedure(_)
+                | Kind::CreateFunction(_)
+                | Kind::CreateTrigger(_)
+                | Kind::CreateEvent(_)
+        ),
+        ast::Statement::MaintainTable(maintain) => maintain.verb == ast::MaintainVerb::Checksum,
+        ast::Statement::DescribeTable(_) | ast::Statement::Admin(ast::Admin::ChecksumTable(_)) => true,
+        _ => false,
+    }
+}
+
 /// The text of a value that may name a snapshot. A time keeps its fraction of a second.
 pub(crate) fn exact_text(value: &Datum) -> String {
     match value {
@@ -182,7 +248,7 @@ pub(crate) async fn choose_as_of(
     let (env, transaction) = session.state();
     let snapshot = transaction.stale_snapshot(env, ts).await?;
     let schema = env.db.ddl().schema_at(ts).await.map_err(from_ddl)?;
-    env.statement.stale_read = Some(StaleRead { snapshot, schema, is_as_of: true });
+    env.statement.stale_read = Some(StaleRead { snapshot, schema, origin: Origin::AsOf });
     Ok(true)
 }
 

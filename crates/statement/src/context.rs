@@ -8,6 +8,7 @@ use tidewater_catalog::InfoSchema;
 use tidewater_ddl::internal::PrivateSchema;
 use tidewater_expr::EvalContext;
 use tidewater_sysvars::SessionVariables;
+use tidewater_txn::Snapshot;
 use tidewater_types::ConvertContext;
 
 use crate::{Interrupt, Names, Services, WarningList};
@@ -36,6 +37,9 @@ pub struct StatementContext {
     /// The uncommitted schema changes of the session's transaction, once it has begun any.
     #[doc(hidden)]
     pub private_schema: Option<Arc<PrivateSchema>>,
+    /// The time that `tidb_snapshot` names and its schema, if the statement only describes tables.
+    #[doc(hidden)]
+    pub past: Option<(Snapshot, Arc<InfoSchema>)>,
 }
 
 impl StatementContext {
@@ -48,15 +52,27 @@ impl StatementContext {
         eval: EvalContext,
         interrupt: Interrupt,
     ) -> Self {
-        Self { services, names, vars, warnings, eval, interrupt, internal: false, private_schema: None }
+        Self {
+            services,
+            names,
+            vars,
+            warnings,
+            eval,
+            interrupt,
+            internal: false,
+            private_schema: None,
+            past: None,
+        }
     }
 
     /// Returns the newest schema with the changes of the session's transaction, but without its temporary tables.
+    /// That of [`Self::past`] takes precedence.
     #[doc(hidden)]
     pub fn schema(&self) -> Arc<InfoSchema> {
-        match &self.private_schema {
-            Some(private) => private.over(self.services.schema()),
-            None => self.services.schema(),
+        match (&self.past, &self.private_schema) {
+            (Some((_, schema)), _) => Arc::clone(schema),
+            (None, Some(private)) => private.over(self.services.schema()),
+            (None, None) => self.services.schema(),
         }
     }
 

@@ -230,7 +230,12 @@ fn bounded_number(
     if matches!(value, Datum::Bytes(_)) && !takes_text(definition) {
         return Err(wrong_type(definition));
     }
-    let number: f64 = text.trim().parse().map_err(|_| wrong_type(definition))?;
+    let number: f64 = text
+        .trim()
+        .parse()
+        .ok()
+        .filter(|number: &f64| !number.is_nan())
+        .ok_or_else(|| wrong_type(definition))?;
     let bounded = number.clamp(min, max);
     Ok(Checked { value: print(bounded), truncated: truncated(definition, text, bounded != number) })
 }
@@ -253,11 +258,12 @@ pub(crate) fn parse_duration(text: &str) -> Option<u64> {
     let mut total: u64 = 0;
     let mut rest = text;
     while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit())?;
-        let number: u64 = rest[..digits].parse().ok()?;
+        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
+        let (whole, fraction) = rest[..digits].split_once('.').unwrap_or((&rest[..digits], "0"));
+        let (whole, fraction): (u64, f64) = (whole.parse().ok()?, format!("0.{fraction}").parse().ok()?);
         rest = &rest[digits..];
         let unit_len = rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len());
-        let nanos = match &rest[..unit_len] {
+        let nanos: u64 = match &rest[..unit_len] {
             "h" => 3_600_000_000_000,
             "m" => 60_000_000_000,
             "s" => 1_000_000_000,
@@ -267,7 +273,9 @@ pub(crate) fn parse_duration(text: &str) -> Option<u64> {
             _ => return None,
         };
         rest = &rest[unit_len..];
-        total = total.checked_add(number.checked_mul(nanos)?)?;
+        total = total
+            .checked_add(whole.checked_mul(nanos)?)?
+            .checked_add((fraction * nanos as f64).round() as u64)?;
     }
     (!text.is_empty()).then_some(total)
 }
@@ -309,6 +317,15 @@ mod tests {
 
     fn set(name: &str, value: Datum, text: &str) -> Result<Checked, SqlError> {
         check(find(name).expect("a known variable").definition(), &value, text)
+    }
+
+    #[test]
+    fn a_printed_duration_is_read_back() {
+        for nanos in (0..39).map(|power| 3_u64.pow(power)).chain([86_400_500_000_000]) {
+            assert_eq!(parse_duration(&duration_text(nanos)), Some(nanos));
+        }
+        assert_eq!(parse_duration("1.5h"), parse_duration("90m"));
+        assert_eq!(parse_duration("1.2.3s"), None);
     }
 
     #[test]

@@ -377,7 +377,9 @@ impl Hot {
             }
             "sql_notes" => self.notes = on,
             "default_week_format" => self.default_week_format = text.parse().unwrap_or(0),
-            "tidb_retry_limit" => self.retry_limit = text.parse().unwrap_or(10),
+            "tidb_retry_limit" => {
+                self.retry_limit = text.parse().unwrap_or(if text.starts_with('-') { 0 } else { u32::MAX })
+            }
             "tidb_opt_force_inline_cte" => self.planner.inline_common_tables = on,
             "tidb_opt_insubq_to_join_and_agg" => self.planner.subqueries_lead = on,
             "tidb_opt_agg_push_down" => self.planner.groups_before_joins = on,

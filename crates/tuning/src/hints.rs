@@ -60,6 +60,9 @@ const HINTABLE: &[&str] = &[
     "windowing_use_high_precision",
 ];
 
+/// Variables that act when SET assigns them or after a statement has ended, so that a hint could not apply them.
+const UNHINTABLE: &[&str] = &["tidb_idle_transaction_timeout", "tidb_redact_log", "tidb_snapshot"];
+
 /// The previous values of the variables that hints have set.
 #[derive(Debug, Default)]
 pub struct HintedVariables(Vec<(VariableId, Arc<str>)>);
@@ -69,6 +72,12 @@ impl HintedVariables {
     #[doc(hidden)]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Whether a hint has set a variable.
+    #[doc(hidden)]
+    pub fn contains(&self, name: &str) -> bool {
+        self.0.iter().any(|(id, _)| id.definition().name == name)
     }
 
     /// Restores the previous values.
@@ -116,7 +125,10 @@ impl HintedVariables {
             || ["tidb_", "tidewater_opt_", "tikv_", "tiflash_", "mpp_"]
                 .iter()
                 .any(|prefix| definition.name.starts_with(prefix));
-        if !is_hintable || !matches!(definition.scope, Scope::Both | Scope::Session) {
+        if !is_hintable
+            || UNHINTABLE.contains(&definition.name)
+            || !matches!(definition.scope, Scope::Both | Scope::Session)
+        {
             return Err(tidb_error(3637, format!("Variable '{name}' cannot be set using SET_VAR hint.")));
         }
         if self.0.iter().any(|(earlier, _)| *earlier == id) {
@@ -248,7 +260,7 @@ mod tests {
     #[test]
     fn the_list_is_sorted_and_of_known_variables() {
         assert!(HINTABLE.is_sorted());
-        for name in HINTABLE {
+        for name in HINTABLE.iter().chain(UNHINTABLE) {
             assert!(sysvars::find(name).is_some(), "{name}");
         }
     }

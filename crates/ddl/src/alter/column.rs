@@ -343,8 +343,12 @@ impl Planner<'_> {
     /// Refuses to take a column away from those that are computed from it.
     fn check_dependent(&mut self, name: &CiName) -> Result<(), DdlError> {
         let actions = self.actions;
-        let is_redefined =
-            |column: &ColumnInfo| super::definitions(actions).any(|new| column.name.matches(&new.name));
+        // A new column can take the name of one that is only renamed.
+        let is_redefined = |column: &ColumnInfo| {
+            let renames = |action: &ast::AlterAction| matches!(action, ast::AlterAction::RenameColumn { from, .. } if column.name.matches(from));
+            super::definitions(actions).any(|new| column.name.matches(&new.name))
+                && !actions.iter().any(renames)
+        };
         // The new definition is checked at the end. No client may see the table between the two changes.
         if self
             .table

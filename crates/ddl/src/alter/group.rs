@@ -1,7 +1,8 @@
 //! The planned changes of one statement become as few jobs as possible, in an order that lets a failure take all of
 //! them back.
 
-use tidewater_catalog::{JobKind, SubJob, TableInfo, TableSetting};
+use tidewater_catalog::{JobKind, SubJob, TableInfo, TableSetting, TtlInfo};
+use tidewater_codec::ColumnId;
 
 use super::{AlterStep, Planned};
 use crate::reorg::{replaces_values, rewrites};
@@ -49,9 +50,16 @@ fn job_of(mut changes: Vec<SubJob>) -> Option<JobKind> {
 /// finds the table by its database.
 pub(super) fn removals_last(table: &TableInfo, steps: Vec<Planned>) -> Vec<Planned> {
     let mut order: Vec<(u8, Planned)> = Vec::with_capacity(steps.len());
+    let renamed_ttls = renamed_ttls(table, &steps);
     for step in steps.into_iter().rev() {
         let rank = match (&step, step.change()) {
             (_, Some(JobKind::RenameTables { .. })) => 3,
+            // In the job of the rename, so that a crash cannot leave the old name.
+            (_, Some(JobKind::ChangeSetting { setting: TableSetting::Ttl(Some(ttl)) }))
+                if renamed_ttls.contains(ttl) =>
+            {
+                0
+            }
             (_, Some(kind)) if is_postponed(kind) => {
                 let mut later =
                     order.iter().filter(|(rank, _)| *rank == 0).filter_map(|(_, step)| step.change());
@@ -65,6 +73,32 @@ pub(super) fn removals_last(table: &TableInfo, steps: Vec<Planned>) -> Vec<Plann
     order.reverse();
     order.sort_by_key(|(rank, _)| *rank);
     order.into_iter().map(|(_, step)| step).collect()
+}
+
+/// Returns the table's TTL under each name that the steps give its column.
+fn renamed_ttls(table: &TableInfo, steps: &[Planned]) -> Vec<TtlInfo> {
+    let Some((ttl, id)) = ttl_column(table) else { return Vec::new() };
+    let renamed = |step: &Planned| match step.change()? {
+        JobKind::ModifyColumn { column, .. } if column.id == id => {
+            Some(TtlInfo { column: column.name.clone(), ..ttl.clone() })
+        }
+        _ => None,
+    };
+    steps.iter().filter_map(renamed).collect()
+}
+
+pub(super) fn ttl_column(table: &TableInfo) -> Option<(&TtlInfo, ColumnId)> {
+    let ttl = table.ttl.as_ref()?;
+    Some((ttl, table.column(ttl.column.lower())?.id))
+}
+
+/// Whether the name in the old or new TTL passes from one column to another. Between two steps, rows could then expire
+/// by the wrong column.
+pub(super) fn moves_ttl_name(old: &TableInfo, new: &TableInfo) -> bool {
+    [(old, new), (new, old)].into_iter().any(|(table, other)| {
+        ttl_column(table)
+            .is_some_and(|(ttl, id)| other.column(ttl.column.lower()).is_some_and(|column| column.id != id))
+    })
 }
 
 /// The changes that [`removals_last`] moves.
@@ -88,7 +122,7 @@ pub(super) fn may_fail_too_late(table: &TableInfo, steps: &[Planned]) -> bool {
 }
 
 /// Whether a column gets the name of another one. After an undo, what clients wrote under that name would be misplaced.
-fn reuses_name(table: &TableInfo, kind: &JobKind) -> bool {
+pub(super) fn reuses_name(table: &TableInfo, kind: &JobKind) -> bool {
     let (JobKind::AddColumn { column, .. } | JobKind::ModifyColumn { column, .. }) = kind else {
         return false;
     };

@@ -1,11 +1,12 @@
 //! Changes of a clustered primary key, and others that cannot be made in place. All changes of columns and indexes of
 //! such a statement become one job that copies the table.
 
-use tidewater_catalog::{DbInfo, JobKind, TableInfo};
+use tidewater_catalog::{DbInfo, JobKind, TableInfo, TtlInfo};
 use tidewater_codec::IndexId;
 use tidewater_parser::ast::AlterAction;
 use tidewater_types::ErrorCode;
 
+use super::group::ttl_column;
 use super::{AlterContext, AlterStep, Planned, Planner};
 use crate::define::{check_auto_increment, cluster, order_unique_keys, refuse};
 use crate::error::DdlError;
@@ -37,6 +38,11 @@ impl Planner<'_> {
         }
         let mut table = self.rebuilt(old)?;
         table.indices.iter_mut().for_each(|index| index.backfill_state = Some(0));
+        // A new TTL deletes rows, so its own step sets it after everything that may fail.
+        table.ttl = ttl_column(old).filter(|_| table.ttl.is_some()).and_then(|(ttl, id)| {
+            let column = table.column_by_id(id).filter(|column| column.field_type.is_time())?;
+            Some(TtlInfo { column: column.name.clone(), ..ttl.clone() })
+        });
         let mut changes = Vec::new();
         self.steps.retain(|step| match step {
             Planned::Change(change) if is_part_of_rebuild(&change.kind) => {

@@ -4,11 +4,11 @@
 
 use tidewater_catalog::{CiName, ColumnInfo, ColumnPosition, JobKind, TableInfo};
 
-use super::group::{is_postponed, may_fail, needs_first};
+use super::group::{is_postponed, may_fail, needs_first, reuses_name};
 use super::new_keys::adds_key;
 use super::{AlterStep, Planned, depends};
 use crate::foreign_keys::key_before_changes;
-use crate::reorg::rewrites;
+use crate::reorg::{changes_values, rewrites};
 
 /// Moves such changes behind the steps that do not depend on them, but not behind the removals at the end. The steps
 /// turn `old` into `new`.
@@ -46,7 +46,8 @@ pub(super) fn replace_keys_late(old: &TableInfo, new: &TableInfo, steps: &mut [P
     }
 }
 
-/// Whether such a change still precedes a step that may fail, and a copy would avoid that.
+/// Whether such a change, or one whose undo would alter what clients have written, still precedes a step that may fail,
+/// and a copy would avoid that.
 pub(super) fn needs_copy(table: &TableInfo, steps: &[Planned]) -> bool {
     let changes: Vec<&JobKind> = steps.iter().filter_map(Planned::change).collect();
     let drops_key = changes.iter().any(|kind| matches!(kind, JobKind::DropForeignKey { .. }));
@@ -58,9 +59,29 @@ pub(super) fn needs_copy(table: &TableInfo, steps: &[Planned]) -> bool {
         }
         _ => false,
     };
-    let first = steps.iter().position(|step| step.change().is_some_and(|kind| admits_more_rows(table, kind)));
-    first.is_some_and(|first| steps[first + 1..].iter().any(|step| may_fail(table, step)))
+    let after_first = |test: fn(&TableInfo, &JobKind) -> bool| {
+        steps.iter().skip_while(move |step| !step.change().is_some_and(|kind| test(table, kind))).skip(1)
+    };
+    let validates_key = |step: &Planned| matches!(step, Planned::Other(AlterStep::VerifyForeignKey { .. }));
+    (after_first(admits_more_rows).any(|step| may_fail(table, step))
+        || after_first(undo_alters_values).any(|step| may_fail(table, step) || validates_key(step)))
         && !steps.iter().any(must_stay_reversible)
+}
+
+/// Whether values that were written by name or position would be in another column after the undo, or be rounded.
+fn undo_alters_values(table: &TableInfo, kind: &JobKind) -> bool {
+    let JobKind::ModifyColumn { column, position, .. } = kind else { return reuses_name(table, kind) };
+    let Some(old) = table.column_by_id(column.id) else { return false };
+    let previous = table.public_columns().take_while(|other| other.id != old.id).last();
+    let moves = match position {
+        ColumnPosition::Unchanged => false,
+        ColumnPosition::First => previous.is_some(),
+        ColumnPosition::After(name) => previous.is_none_or(|previous| previous.name != *name),
+    };
+    let (from, to) = (&old.field_type, &column.field_type);
+    let is_widened = !changes_values(from, to) && changes_values(to, from);
+    let rounds = is_widened && !from.is_string() && !from.is_integer();
+    moves || rounds || reuses_name(table, kind)
 }
 
 fn admits_more_rows(table: &TableInfo, kind: &JobKind) -> bool {

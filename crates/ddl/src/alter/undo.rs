@@ -1,6 +1,7 @@
 //! What leads back from a change of a table.
 
 use tidewater_catalog::{ColumnInfo, ColumnPosition, JobKind};
+use tidewater_types::SqlMode;
 
 use super::Planner;
 
@@ -23,9 +24,12 @@ impl Planner<'_> {
                     ColumnPosition::Unchanged => ColumnPosition::Unchanged,
                     ColumnPosition::First | ColumnPosition::After(_) => self.place_of(old),
                 };
+                // A value that was written meanwhile must fail the undo instead of being cut.
+                let mut change = column.change.clone();
+                change.iter_mut().for_each(|change| change.sql_mode |= SqlMode::STRICT_ALL_TABLES);
                 Some(JobKind::ModifyColumn {
                     old_name: column.name.clone(),
-                    column: Box::new(ColumnInfo { change: column.change.clone(), ..old.clone() }),
+                    column: Box::new(ColumnInfo { change, ..old.clone() }),
                     position,
                     changing_column: None,
                 })

@@ -7,7 +7,10 @@ use tidewater_parser::ast::{
 };
 use tidewater_table::datum_text;
 use tidewater_types::internal::portable_name;
-use tidewater_types::{Collation, ConvertContext, Datum, ErrorCode, SqlMode, TypeCode, TypeFlags, convert};
+use tidewater_types::{
+    Charset, Collation, ConvertContext, Datum, ErrorCode, FieldType, SqlMode, TypeCode, TypeFlags,
+    convert_from,
+};
 
 use crate::error::{DdlError, reject};
 
@@ -190,20 +193,23 @@ pub fn set_default(
             column.field_type.code,
             TypeCode::Float | TypeCode::Double | TypeCode::NewDecimal | TypeCode::Year
         );
-    if let (Expr::Literal(Literal::Hex(hex)), true) = (value, is_number) {
+    let mut source = None;
+    if let Some((charset, bytes)) = introduced(value) {
+        datum = Datum::Bytes(charset.decode(bytes).map_err(|_| invalid())?.into_owned());
+        source = Some(FieldType::string().with_collation(charset.default_collation()));
+    } else if let (Expr::Literal(Literal::Hex(hex)), true) = (value, is_number) {
         // A number to columns of numbers.
         datum = hex.value.iter().fold(Datum::UInt(0), |number, byte| match number {
             Datum::UInt(number) => Datum::UInt(number << 8 | u64::from(*byte)),
             other => other,
         });
-    }
-    if let (Expr::Literal(Literal::Hex(bytes) | Literal::Bit(bytes)), true) =
+    } else if let (Expr::Literal(Literal::Hex(bytes) | Literal::Bit(bytes)), true) =
         (value, column.field_type.has_charset())
     {
         // These are bytes of the column's charset.
-        datum = tidewater_types::convert_from(
+        datum = convert_from(
             &Datum::Bytes(bytes.value.clone()),
-            Some(&tidewater_types::FieldType::binary_string()),
+            Some(&FieldType::binary_string()),
             &column.field_type,
             &ctx.convert,
         )
@@ -225,8 +231,8 @@ pub fn set_default(
             ));
         }
     }
-    let mut stored =
-        convert(&datum, &column.field_type, &default_rules(ctx, column)).map_err(|_| invalid())?;
+    let mut stored = convert_from(&datum, source.as_ref(), &column.field_type, &default_rules(ctx, column))
+        .map_err(|_| invalid())?;
     if let (Datum::Time(local), TypeCode::Timestamp) = (&stored, column.field_type.code) {
         let in_utc = ctx.convert.time_zone.local_to_timestamp(*local).map_err(|_| invalid())?;
         stored = Datum::Time(in_utc);
@@ -252,6 +258,16 @@ pub(crate) fn store_literal(column: &mut ColumnInfo, stored: &Datum) {
         }
         stored => column.default_value = Some(datum_text(stored, &column.field_type)),
     }
+}
+
+/// Returns the character set and the bytes of a literal that has an introducer.
+fn introduced(value: &Expr) -> Option<(Charset, &[u8])> {
+    let (name, bytes) = match value {
+        Expr::Literal(Literal::String(string)) => (&string.charset, &string.value),
+        Expr::Literal(Literal::Hex(bytes) | Literal::Bit(bytes)) => (&bytes.charset, &bytes.value),
+        _ => return None,
+    };
+    Some((Charset::from_name(name.as_deref()?)?, bytes))
 }
 
 /// The value of a literal, with a sign if it has one.

@@ -138,6 +138,9 @@ impl Binder<'_> {
     fn try_hint(&mut self, hint: &Hint, from: &mut From) -> Result<(), String> {
         let From { plan, scope } = from;
         match (hint.name.as_str(), &names(hint)?[..]) {
+            ("set_var" | "max_execution_time" | "memory_quota", _) if !is_valid_setting(hint) => {
+                return Err("its arguments are invalid".to_owned());
+            }
             // The session follows these.
             (
                 "set_var"
@@ -280,6 +283,16 @@ fn names(hint: &Hint) -> Result<Vec<String>, String> {
     Ok(hint.args.iter().filter_map(table_name).collect())
 }
 
+/// Whether the session can read the arguments of a hint that sets a variable.
+fn is_valid_setting(hint: &Hint) -> bool {
+    match (hint.name.as_str(), &hint.args[..]) {
+        ("set_var", args @ [_, ..]) => args.iter().all(|arg| matches!(arg, HintArg::Assignment { .. })),
+        ("max_execution_time", [HintArg::Number { unit: None, .. }])
+        | ("memory_quota", [HintArg::Number { unit: Some(_), .. }]) => true,
+        _ => false,
+    }
+}
+
 fn check_indexes(DataSource { table, .. }: &DataSource, indexes: &[String]) -> Result<(), String> {
     let exists = |name: &&String| {
         (*name == "primary" && table.info.pk_is_handle)
@@ -293,7 +306,14 @@ fn check_indexes(DataSource { table, .. }: &DataSource, indexes: &[String]) -> R
 
 fn choose_indexes(source: &mut DataSource, kind: &str, indexes: &[String]) -> Result<(), String> {
     check_indexes(source, indexes)?;
-    let hints = &mut source.hints;
+    // In MySQL's hints, no name stands for all indexes. In TiDB's, it stands for none.
+    let mut all = Vec::new();
+    if indexes.is_empty() && matches!(kind, "index" | "no_index") {
+        let table = &source.table.info;
+        all.extend(table.public_indices().map(|index| index.name.lower().to_owned()));
+        all.extend(table.pk_is_handle.then(|| "primary".to_owned()));
+    }
+    let (hints, indexes) = (&mut source.hints, if all.is_empty() { indexes } else { &all });
     if matches!(kind, "ignore_index" | "no_index") {
         hints.ignore.extend_from_slice(indexes);
     } else {

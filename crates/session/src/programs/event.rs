@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tidewater_catalog::{DbInfo, ProgramInfo, Schedule};
+use tidewater_codec::DbId;
 use tidewater_executor::TimeSliced;
 use tidewater_sysvars::Writes;
 use tidewater_types::SqlError;
@@ -26,6 +27,8 @@ const SECOND: i64 = 1_000_000;
 
 /// The last thing that was done for an event.
 struct Run {
+    /// [`ProgramInfo::id`], which every ALTER replaces.
+    version: i64,
     /// Its last time then, and whether it had no more.
     moment: (i64, bool),
     task: JoinHandle<()>,
@@ -34,16 +37,19 @@ struct Run {
 }
 
 impl Run {
-    fn covers(&self, moment: (i64, bool)) -> bool {
-        !self.task.is_finished() || (self.moment == moment && !self.must_repeat.load(Ordering::Relaxed))
+    fn covers(&self, version: i64, moment: (i64, bool)) -> bool {
+        !self.task.is_finished()
+            || ((self.version, self.moment) == (version, moment) && !self.must_repeat.load(Ordering::Relaxed))
     }
 }
+
+/// By database, name and time of creation.
+type Runs = BTreeMap<(DbId, String, i64), Run>;
 
 /// Starts the events that are due, each on a task of its own.
 #[derive(Default)]
 pub(crate) struct EventScheduler {
-    /// By [`ProgramInfo::id`].
-    runs: BTreeMap<i64, Run>,
+    runs: Runs,
 }
 
 impl EventScheduler {
@@ -61,7 +67,7 @@ impl EventScheduler {
     }
 }
 
-fn start_due(database: &Arc<Database>, mut before: BTreeMap<i64, Run>) -> BTreeMap<i64, Run> {
+fn start_due(database: &Arc<Database>, mut before: Runs) -> Runs {
     let (schema, now, mut runs) = (database.schema(), database.options.clock.now_micros(), BTreeMap::new());
     for home in schema.databases() {
         for event in schema.programs(home.name.lower()) {
@@ -71,8 +77,9 @@ fn start_due(database: &Arc<Database>, mut before: BTreeMap<i64, Run>) -> BTreeM
             let Some(moment) = schedule.last_due(now).map(|due| (due, schedule.is_over(now))) else {
                 continue;
             };
-            let last = before.remove(&event.id).filter(|last| last.covers(moment));
-            runs.insert(event.id, last.unwrap_or_else(|| {
+            let (key, version) = ((home.id, event.name.lower().to_owned(), event.created), event.id);
+            let last = before.remove(&key).filter(|last| last.covers(version, moment));
+            runs.insert(key, last.unwrap_or_else(|| {
                 let (database, home, event) = (Arc::clone(database), Arc::clone(home), Arc::clone(event));
                 let must_repeat = Arc::<AtomicBool>::default();
                 let repeat = Arc::clone(&must_repeat);
@@ -83,10 +90,12 @@ fn start_due(database: &Arc<Database>, mut before: BTreeMap<i64, Run>) -> BTreeM
                         repeat.store(is_outage(error.code) || is_read_only, Ordering::Relaxed);
                     }
                 })));
-                Run { moment, task, must_repeat }
+                Run { version, moment, task, must_repeat }
             }));
         }
     }
+    // A disabled event may be enabled again before its run ends.
+    runs.extend(before.into_iter().filter(|(_, run)| !run.task.is_finished()));
     runs
 }
 
@@ -106,7 +115,9 @@ async fn run(
         let (home, event) = (home.id, Arc::clone(event));
         Box::pin(async move { meta.claim_run_of(home, &event, due).await })
     });
-    let is_due = due + SECOND > event.altered && claim.await.map_err(from_ddl)?;
+    // An ALTER cancels the missed runs of a recurring event only.
+    let is_current = schedule.every.is_none() || due + SECOND > event.altered;
+    let is_due = is_current && claim.await.map_err(from_ddl)?;
     let outcome = if is_due { run_event(&mut session, home, event).await } else { Ok(()) };
     let state = session.program_state();
     state.transaction.rollback(state.env).await;

@@ -123,7 +123,7 @@ impl Session {
         sql: &str,
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
-        let cx = &self.env.context(&self.transaction);
+        let cx = &self.transaction.context_of(&mut self.env, statement).await?;
         // A stored or temporary table can have the name of a log table.
         if let Statement::TruncateTable(table) = statement
             && let database = cx.database_name(table.schema.as_deref())?
@@ -187,7 +187,8 @@ impl Session {
                 if self.transaction.schema_changes().is_some() {
                     return Err(unsupported("CHECKSUM TABLE in a transaction that has run DDL"));
                 }
-                let own = self.transaction.current.as_ref().map(|open| &open.txn);
+                let own =
+                    self.transaction.current.as_ref().filter(|_| cx.past.is_none()).map(|open| &open.txn);
                 tidewater_schema::internal::maintain_tables_in(cx, maintain, own).await.map(Some)
             }
             Statement::SplitTable(split) => {
@@ -242,7 +243,8 @@ impl Session {
             self.transaction.next = Default::default();
         }
         self.env.statement.arguments = arguments.values;
-        let cx = self.env.context(&self.transaction);
+        let statement = if let Command::Statement(statement) = command { statement } else { &equivalent };
+        let cx = self.transaction.context_of(&mut self.env, statement).await?;
         let mut table = handler.run(&self.env.db, &cx, command).await?;
         if let (Command::Statement(Statement::Show(show)), Some(table)) = (command, &mut table) {
             match &show.filter {
@@ -401,6 +403,9 @@ impl Session {
                 self.handlers.open(&self.env.names(), &schema, name, alias.as_ref())?
             }
             HandlerStatement::Close(name) => self.handlers.close(name)?,
+            HandlerStatement::Read(_) if self.transaction.named_snapshot.is_some() => {
+                return Err(unsupported("HANDLER READ while tidb_snapshot is set"));
+            }
             HandlerStatement::Read(read) => {
                 let reading = self.handlers.begin_read(self, read)?;
                 let (query, values) = reading.query(self).await?;

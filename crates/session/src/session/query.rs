@@ -136,6 +136,10 @@ impl Session {
                 Ok(planned) => planned,
                 Err(error) => return Err(on_heap(|| self.transaction.fail_statement(&self.env, error)).await),
             };
+            let needs_present = planned.plan.traits.takes_locks || planned.plan.traits.calls_functions;
+            if needs_present && self.env.statement.stale_read.take_if(|past| past.is_optional()).is_some() {
+                continue;
+            }
             let was_open = self.transaction.current.is_some();
             let process = Arc::clone(&self.env.process);
             let running = on_heap(|| self.run_planned(&planned, context));

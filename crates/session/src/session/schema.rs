@@ -302,6 +302,10 @@ impl SchemaHost for Host<'_> {
         Ok(TableLock::Acquired)
     }
 
+    async fn has_kept_table_lock(&self) -> bool {
+        on_heap(|| crate::lost_locks::has_table_lock(&self.session.env)).await
+    }
+
     fn unlock_table(&mut self) {
         if std::mem::take(&mut self.owns_table_lock) {
             self.session.transaction.table_locks.unlock_tables();

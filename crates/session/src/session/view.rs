@@ -95,7 +95,8 @@ impl PlanView for Session {
         let mut vars = PlannerVars {
             // A SQL node of a cluster knows neither the caches of the stores nor the writes of other nodes.
             cost_factors: factors.with_column_cache(cache_bytes.copied().unwrap_or(0)),
-            ignore_locks: !self.transaction.locks_reads(&self.env) && self.env.statement.stale_read.is_some(),
+            ignore_locks: !self.transaction.locks_reads(&self.env)
+                && self.env.statement.stale_read.as_ref().is_some_and(|past| !past.is_optional()),
             share_reads: self.transaction.shares_reads(&self.env),
             reads_past: self.env.statement.stale_read.as_ref().is_some_and(StaleRead::is_as_of),
             select_limit: if self.programs.is_running() { u64::MAX } else { self.env.vars.hot.select_limit },
@@ -134,7 +135,10 @@ impl PlanView for Session {
 
 impl ShowSession for Session {
     fn schema(&self) -> Arc<InfoSchema> {
-        self.transaction.newest_schema(&self.env)
+        match self.env.statement.stale_read {
+            Some(_) => self.transaction.schema(&self.env),
+            None => self.transaction.newest_schema(&self.env),
+        }
     }
 
     fn bindings(&self, scope: Option<ast::VariableScope>) -> ResultTable {

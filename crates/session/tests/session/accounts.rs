@@ -61,6 +61,7 @@ async fn statements_need_their_privileges() {
         (&format!("KILL {}", other.id()), 1095, "CONNECTION_ADMIN ON *.*"),
         ("FLUSH USER_RESOURCES", 1227, "FLUSH_USER_RESOURCES ON *.*"),
         ("SET sql_require_primary_key = OFF", 1227, "SESSION_VARIABLES_ADMIN ON *.*"),
+        ("SELECT /*+ SET_VAR(sql_require_primary_key = OFF) */ 1", 1227, "SESSION_VARIABLES_ADMIN ON *.*"),
         ("CREATE DEFINER = v PROCEDURE p() DO 1", 1227, "SET_ANY_DEFINER ON *.*"),
     ] {
         assert_eq!(code(&mut user, sql).await, refusal, "{sql}");

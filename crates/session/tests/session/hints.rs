@@ -83,3 +83,12 @@ async fn numbered_plans_differ_and_give_the_same_rows() {
         assert!(plans.iter().any(|plan| plan.contains(part)), "{part}: {plans:#?}");
     }
 }
+
+#[tokio::test]
+async fn mysqls_index_hints_without_names_mean_all_indexes() {
+    let mut session = with_views().await;
+    for (hint, uses_index) in [("INDEX(t)", true), ("NO_INDEX(t)", false), ("USE_INDEX(t)", false)] {
+        let plan = values(&mut session, &format!("EXPLAIN SELECT /*+ {hint} */ a FROM t WHERE a = 2")).await;
+        assert_eq!(plan.contains("index:ka"), uses_index, "{hint}: {plan}");
+    }
+}

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::harness::{Regions, code, open, root};
 use crate::metadata_locks::{blocked, ok, on_each_topology};
-use crate::nodes::{Cluster, calm, simulate, values};
+use crate::nodes::{Cluster, calm, fill, simulate, values};
 
 #[test]
 fn lock_tables_is_not_granted_between_the_jobs_of_a_statement() {
@@ -312,6 +312,92 @@ fn a_delayed_ttl_batch_is_not_deleted_under_an_outdated_rule() {
             ok(&mut session, "UNLOCK TABLES").await;
             sleep(Duration::from_secs(3)).await;
             assert_eq!(values(&mut session, "SELECT COUNT(*) FROM t").await, left, "{change}");
+        });
+    }
+}
+
+#[test]
+fn rows_never_expire_by_a_column_that_takes_the_name_of_the_ttl_column() {
+    for (change, name) in [
+        ("RENAME COLUMN ends TO began, RENAME COLUMN began TO ends", "began"),
+        ("CHANGE ends later DATETIME, ADD ends DATETIME DEFAULT '2001-01-01'", "later"),
+        ("RENAME COLUMN ends TO later", "later"),
+    ] {
+        simulate(1, async {
+            let node = Cluster::new(1, calm()).await.sql(0).await;
+            let setup = "CREATE TABLE p (k INT PRIMARY KEY); INSERT INTO p VALUES (1);
+                CREATE TABLE t (k INT PRIMARY KEY, ends DATETIME, began DATETIME) TTL = ends + INTERVAL 1 DAY;
+                INSERT INTO t VALUES (1, '2999-01-01', '2001-01-01')";
+            ok(&mut node.session(), setup).await;
+            let alter = node.spawn(format!("ALTER TABLE t {change}, ADD FOREIGN KEY (k) REFERENCES p (k)"));
+            let table = || node.database.info_schema().table("test", "t").unwrap().clone();
+            while !alter.is_finished() {
+                let table = table();
+                let column = table.public_column(table.ttl.as_ref().unwrap().column.lower());
+                // The name may be missing within a job, which survives a crash, but not during the validation.
+                assert!(
+                    column.map_or(table.foreign_keys.is_empty(), |column| column.offset == 1),
+                    "{change}"
+                );
+                sleep(Duration::from_millis(1)).await;
+            }
+            alter.await.unwrap().unwrap();
+            assert_eq!(table().ttl.as_ref().unwrap().column.as_str(), name);
+        });
+    }
+}
+
+#[test]
+fn a_failed_create_table_select_drops_no_row_that_another_session_has_committed() {
+    for is_disconnected in [false, true] {
+        simulate(1, async {
+            let cluster = Cluster::new(1, calm()).await;
+            let (live, creator) = (cluster.sql(0).await, cluster.sql(1).await);
+            let mut writer = live.session();
+            fill(&mut writer, 2_000).await;
+            let create =
+                creator.spawn("CREATE TABLE u (a INT, FOREIGN KEY (a) REFERENCES t (id)) SELECT a FROM t");
+            while live.database.info_schema().table("test", "u").is_none() {
+                sleep(Duration::from_millis(1)).await;
+            }
+            creator.plug(!is_disconnected);
+            let insert = live.spawn("INSERT INTO u VALUES (NULL)");
+            if is_disconnected {
+                sleep(Duration::from_secs(20)).await;
+            }
+            creator.database.processes().list().iter().for_each(|process| process.kill_query());
+            creator.plug(true);
+            let (_, inserted) = (create.await.unwrap(), insert.await.unwrap());
+            sleep(Duration::from_secs(10)).await;
+            match inserted {
+                Ok(_) => assert_eq!(values(&mut writer, "SELECT COUNT(*) FROM u").await, "2001"),
+                Err(error) => assert_eq!((error.code, is_disconnected), (1146, false)),
+            }
+        });
+    }
+}
+
+/// A change that precedes a long step would be visible to writers, and could still be undone.
+#[test]
+fn an_undo_neither_moves_nor_rounds_what_was_written_meanwhile() {
+    let key = "ADD FOREIGN KEY (k) REFERENCES p (k)";
+    for change in [
+        format!("RENAME COLUMN a TO b, RENAME COLUMN b TO a, {key}"),
+        format!("RENAME COLUMN a TO c, ADD a INT, {key}"),
+        format!("MODIFY d DATETIME(6) NOT NULL, {key}"),
+        "MODIFY a INT AFTER b, ADD UNIQUE (a)".to_owned(),
+    ] {
+        simulate(1, async {
+            let node = Cluster::new(1, calm()).await.sql(0).await;
+            let mut session = node.session();
+            let setup = "CREATE TABLE p (k INT PRIMARY KEY); CREATE TABLE t (k INT, a INT, b INT, d DATETIME, KEY (k))";
+            ok(&mut session, setup).await;
+            let id = || {
+                node.database.info_schema().table("test", "t").unwrap().physical_tables().collect::<Vec<_>>()
+            };
+            let before = id();
+            ok(&mut session, &format!("ALTER TABLE t {change}")).await;
+            assert_ne!(id(), before, "the table is copied: {change}");
         });
     }
 }

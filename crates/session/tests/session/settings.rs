@@ -9,7 +9,7 @@ use tidewater_session::{Session, StateChange, StoreProtocol};
 use tokio::time::Instant;
 
 use crate::harness::{Regions, code, open, open_behind, root};
-use crate::nodes::{must, values};
+use crate::nodes::{Cluster, calm, must, simulate, values};
 
 const FILL: &str = "
     CREATE TABLE t (id INT PRIMARY KEY, k INT, v INT, UNIQUE (k));
@@ -203,4 +203,27 @@ async fn state_changes_are_tracked() {
         });
         assert_eq!(Vec::from_iter(changes).join("|"), expected.trim(), "{sql}");
     }
+}
+
+#[test]
+fn staleness_does_not_apply_to_a_query_that_locks_or_may_write() {
+    simulate(1, async {
+        let node = Cluster::new(1, calm()).await.sql(0).await;
+        let mut session = node.session();
+        let setup = "CREATE TABLE t (n INT); INSERT INTO t VALUES (0); CREATE FUNCTION next_n() RETURNS INT
+            BEGIN DECLARE v INT; SELECT n INTO v FROM t; UPDATE t SET n = v + 1; RETURN v + 1; END";
+        must(&mut session, setup).await;
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        let calls = "SET tidb_read_staleness = -30; DO next_n(); SELECT next_n() INTO @n; SET @n = next_n()";
+        must(&mut session, calls).await;
+        for (query, expected) in [
+            ("SELECT n FROM t", "0"),
+            ("SELECT next_n()", "4"),
+            ("SELECT n FROM t FOR UPDATE", "4"),
+            ("SELECT n FROM t FOR SHARE", "4"),
+            ("LOCK TABLES t READ; SELECT n FROM t", "4"),
+        ] {
+            assert_eq!(values(&mut session, query).await, expected, "{query}");
+        }
+    });
 }

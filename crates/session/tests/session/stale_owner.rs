@@ -175,3 +175,28 @@ async fn a_counter_is_not_lowered_below_values_that_were_taken_meanwhile() {
     counter.restart_unless_advanced(7, reserved).await.unwrap();
     assert_eq!(counter.reserved().await.unwrap(), 7);
 }
+
+#[test]
+fn a_changed_or_recovered_event_neither_loses_nor_repeats_a_run() {
+    let daily = "EVERY 1 DAY DO INSERT INTO test.runs VALUES (1)";
+    let pending = "AT NOW() + INTERVAL 1 SECOND DISABLE DO INSERT INTO test.runs VALUES (1)";
+    let slow = "EVERY 1 SECOND DO BEGIN INSERT INTO test.runs VALUES (1); DELETE FROM test.gate; END";
+    for (schedule, change) in [
+        (daily, "DROP DATABASE d; FLASHBACK DATABASE d"),
+        (pending, "ALTER EVENT d.e ENABLE"),
+        (slow, "ALTER EVENT d.e COMMENT 'changed'"),
+    ] {
+        simulate(1, async {
+            let node = Cluster::new(1, calm()).await.sql(0).await;
+            let mut session = node.session();
+            let setup = "SET GLOBAL event_scheduler = ON; CREATE TABLE runs (a INT); CREATE DATABASE d";
+            let mut holder = node.session();
+            must(&mut holder, "CREATE TABLE gate (a INT); LOCK TABLES gate READ").await;
+            must(&mut session, &format!("{setup}; CREATE EVENT d.e ON SCHEDULE {schedule}")).await;
+            sleep(Duration::from_secs(5)).await;
+            must(&mut session, change).await;
+            sleep(Duration::from_secs(5)).await;
+            assert_eq!(values(&mut session, "SELECT COUNT(*) FROM runs").await, "1", "{change}");
+        });
+    }
+}

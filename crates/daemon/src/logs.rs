@@ -49,8 +49,9 @@ fn filter_for(level: &str) -> anyhow::Result<EnvFilter> {
     // It warns of every message to a member that is away, many times a second; what comes of it is logged by its users.
     // Its API layer logs at ERROR what it also returns, such as a membership change that met a leader transfer and is
     // retried. Fatal errors are logged by its core.
-    // The WKT parser warns of a user's invalid text, which is already an error of the statement.
-    EnvFilter::try_new(format!("openraft=error,openraft::raft::=off,wkt=off,{level}"))
+    // The WKT parser warns of a user's invalid text, which is already an error of the statement. The geometry
+    // library warns once per row of an invalid polygon.
+    EnvFilter::try_new(format!("openraft=error,openraft::raft::=off,wkt=off,geo=off,{level}"))
         .with_context(|| format!("invalid log level {level:?}"))
 }
 

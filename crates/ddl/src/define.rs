@@ -33,7 +33,8 @@ pub use default_expression::default_inputs;
 pub use default_text::column_expression_text;
 pub(crate) use default_text::parse_expression;
 pub(crate) use expression_index::{
-    current_index_name, drop_hidden_keys, is_hidden_key, rename_hidden_keys, retype_hidden_keys,
+    current_index_name, drop_hidden_keys, is_hidden_key, outgrows_hidden_keys, rename_hidden_keys,
+    retype_hidden_keys,
 };
 pub use generated::check_generated;
 pub(crate) use generated::dependencies;

@@ -108,7 +108,7 @@ impl DdlError {
 }
 
 /// Ends the message of a job whose rollback has failed. A state of its own could not be read by earlier releases.
-const NOT_ROLLED_BACK: &str = "; the statement could not be rolled back, and some of its changes remain";
+pub const NOT_ROLLED_BACK: &str = "; the statement could not be rolled back, and some of its changes remain";
 
 pub(crate) fn is_not_rolled_back(error: &JobError) -> bool {
     error.message.ends_with(NOT_ROLLED_BACK)

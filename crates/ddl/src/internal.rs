@@ -8,6 +8,7 @@ pub use crate::branches::{
 };
 pub use crate::define::{catalog_text, column_expression_text, default_inputs, row_bytes};
 pub use crate::definition_locks::DefinitionLock;
+pub use crate::error::NOT_ROLLED_BACK;
 pub use crate::error::job_state_name;
 pub use crate::members::versions::node_versions;
 pub use crate::meta::automatic_replicas::{Automatic, AutomaticReplicas, Revision, choose_columnar_replicas};

@@ -1,6 +1,9 @@
 //! When a change of a column's type is only words, and when every row must be rewritten.
 
+use std::sync::Arc;
+
 use tidewater_catalog::{ColumnChange, ColumnInfo, IndexInfo, TableInfo};
+use tidewater_expr::internal::Dependencies;
 use tidewater_types::{FieldType, TypeCode};
 
 pub(crate) use tidewater_table::CHANGING_PREFIX;
@@ -34,6 +37,18 @@ pub(crate) fn recomputes(old: &ColumnInfo, new: &ColumnInfo) -> bool {
         && from.elements == to.elements
         && (from.is_integer() || (from.length, from.decimals.max(0)) == (to.length, to.decimals.max(0)));
     old.generated_expr != new.generated_expr || (new.is_generated() && !has_same_range)
+}
+
+/// The offsets of the generated columns whose values may depend on the time zone in which they are computed.
+pub(crate) fn zoned_columns(table: &TableInfo) -> Vec<usize> {
+    let generated = tidewater_planner::generated_columns(&Arc::new(table.clone())).unwrap_or_default();
+    let zoned = generated.iter().filter(|column| {
+        column.value.as_ref().is_some_and(|value| {
+            let codes = [value.field_type_ref().code, table.columns[column.column].field_type.code];
+            codes.contains(&TypeCode::Timestamp) || Dependencies::of(value).contains(Dependencies::TIME_ZONE)
+        })
+    });
+    zoned.map(|column| column.column).collect()
 }
 
 /// Whether stored values of the old type must be rewritten (or checked) to be values of the new one.

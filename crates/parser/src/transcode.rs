@@ -144,8 +144,13 @@ impl<'a> Transcoder<'a> {
         };
         let source = &rest[..length];
         let escapes_no_ascii = || source.windows(2).any(|pair| pair[0] == b'\\' && !pair[1].is_ascii());
-        // Adjacent strings are one literal, which a hexadecimal one cannot be part of.
-        let is_alone = || !matches!(rest[length..].trim_ascii_start(), [b'\'' | b'"', ..]);
+        // Adjacent strings are one literal, which a hexadecimal one cannot be part of. A comment may hide one.
+        let is_alone = || {
+            !matches!(
+                rest[length..].trim_ascii_start(),
+                [b'\'' | b'"' | b'#', ..] | [b'/', b'*', ..] | [b'-', b'-', ..]
+            )
+        };
         match self.charset.decode_reversibly(source) {
             _ if self.defines && !source.is_ascii() && self.has_introducer() && is_alone() => {
                 self.write_hex("", &self.value_of(source));

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{DbInfo, InfoSchema, JobKind, TableInfo};
 use tidewater_codec::DbId;
-use tidewater_ddl::internal::{has_base, hide_new_keys, plan_alter_in_transaction, refuse_on_branch};
+use tidewater_ddl::internal::{
+    NOT_ROLLED_BACK, has_base, hide_new_keys, plan_alter_in_transaction, refuse_on_branch,
+};
 use tidewater_ddl::{AlterContext, AlterStep, foreign_keys, plan_alter};
 use tidewater_parser::ast::{self, ObjectName};
 use tidewater_statement::StatementContext;
@@ -249,6 +251,12 @@ async fn run_steps(
     });
     // No other session sees the changes of a transaction before they are validated.
     let is_online = cx.private_schema.is_none();
+    let explain = |mut error: SqlError, is_rebuilt: bool| {
+        if is_rebuilt && is_online && !error.message.ends_with(NOT_ROLLED_BACK) {
+            error.message += NOT_ROLLED_BACK;
+        }
+        error
+    };
     let mut hidden_keys = Vec::new();
     if is_online && cx.vars.hot.foreign_key_checks {
         hidden_keys.extend(foreign_keys::added_by(&steps).iter().map(|key| key.id));
@@ -271,7 +279,7 @@ async fn run_steps(
                     }
                 }
                 let must_complete = is_rebuilt && last_validation.is_none_or(|last| last < position);
-                is_rebuilt |= matches!(kind, JobKind::RebuildTable { .. });
+                let rebuilds = matches!(kind, JobKind::RebuildTable { .. });
                 let has_empty_partitions =
                     matches!(kind, JobKind::AddPartitions { .. } | JobKind::TruncatePartitions { .. });
                 let done = match must_complete {
@@ -282,8 +290,9 @@ async fn run_steps(
                     if let Some(undo) = way_back {
                         run_undo(cx, host, undo, database, table, sql).await?;
                     }
-                    return Err(error);
+                    return Err(explain(error, is_rebuilt));
                 }
+                is_rebuilt |= rebuilds;
                 if has_empty_partitions && is_online {
                     Box::pin(crate::presplit::split_new_partitions(cx, table)).await;
                 }
@@ -297,7 +306,7 @@ async fn run_steps(
             AlterStep::VerifyCheck { check, undo } => {
                 if let Err(error) = verify_check(cx, host, table.id, &check).await {
                     run_undo(cx, host, undo, database, table, sql).await?;
-                    return Err(error);
+                    return Err(explain(error, is_rebuilt));
                 }
                 way_back = Some(undo);
             }
@@ -312,7 +321,7 @@ async fn run_steps(
                 }
                 if let Err(error) = result {
                     run_undo(cx, host, undo, database, table, sql).await?;
-                    return Err(error);
+                    return Err(explain(error, is_rebuilt));
                 }
                 way_back = Some(undo);
             }

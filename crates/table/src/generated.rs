@@ -14,6 +14,11 @@ use tidewater_types::{
     convert_from,
 };
 
+/// Begins the names of the hidden columns of expression indexes.
+pub const KEY_PREFIX: &str = "_V$_";
+/// MySQL's `ER_WARN_DATA_OUT_OF_RANGE_FUNCTIONAL_INDEX`.
+const KEY_OUT_OF_RANGE: u16 = 3752;
+
 /// The generated columns of a table, ready to be computed.
 #[derive(Clone)]
 pub struct GeneratedColumns {
@@ -30,6 +35,9 @@ struct Generated {
     is_virtual: bool,
     /// Its type is that of the array's elements, which only index entries hold.
     is_array: bool,
+    /// It belongs to an expression index, and is no string. Its expression has had another type since an earlier
+    /// release widened an input.
+    is_outgrown: bool,
     eval: EvalContext,
 }
 
@@ -49,9 +57,16 @@ impl GeneratedColumns {
                 ignore_errors: true,
                 ..EvalContext::default()
             };
+            let (from, to) = (expr.field_type_ref(), &column.field_type);
+            let is_outgrown = column.hidden
+                && column.name.as_str().starts_with(KEY_PREFIX)
+                && !column.is_array
+                && !to.is_string()
+                && (from.code, from.length, &from.elements) != (to.code, to.length, &to.elements);
             Some(Generated {
                 offset,
                 expr,
+                is_outgrown,
                 is_virtual: column.is_virtual_generated(),
                 is_array: column.is_array,
                 eval,
@@ -143,7 +158,7 @@ impl GeneratedColumns {
             let may_be_cut = info.hidden
                 && !column.is_array
                 && matches!(&row[column.offset], Datum::Bytes(text) if text.len() as i64 >= to.length.into());
-            if !((row[column.offset].is_null() || may_be_cut) && is_chosen(info)) {
+            if !((row[column.offset].is_null() || may_be_cut || column.is_outgrown) && is_chosen(info)) {
                 continue;
             }
             let mut indexes = table.indices.iter();
@@ -160,6 +175,18 @@ impl GeneratedColumns {
                 && matches!(convert_from(&value, None, to, &strict()), Err(ConvertError::DataTooLong))
             {
                 return Err(SqlError::with(ErrorCode::FunctionalIndexDataIsTooLong, &[&index.name]));
+            }
+            if column.is_outgrown
+                && convert_from(&value, Some(column.expr.field_type_ref()), to, &strict()).is_err()
+            {
+                let message = format!(
+                    "Value is out of range for functional index '{}'; drop the index and add it again",
+                    index.name
+                );
+                return Err(SqlError {
+                    code: KEY_OUT_OF_RANGE,
+                    ..SqlError::new(ErrorCode::UnknownError, message)
+                });
             }
         }
         Ok(())
@@ -195,5 +222,29 @@ impl GeneratedColumns {
 
     fn moved(&self, value: &Datum, field_type: &FieldType, from: &TimeZone, to: &TimeZone) -> Datum {
         if from == to { value.clone() } else { crate::layout::moved(value, field_type, from, to) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidewater_codec::TableId;
+
+    use super::*;
+
+    #[test]
+    fn an_index_that_an_earlier_release_left_too_narrow_refuses_what_it_would_clamp() {
+        let (mut table, name) = (TableInfo::new(TableId(1), "t"), format!("{KEY_PREFIX}k_0"));
+        table.add_column("a", FieldType::int());
+        let key = table.add_column(name.as_str(), FieldType::new(TypeCode::Long));
+        (key.hidden, key.generated_expr) = (true, "+a".to_owned());
+        table.add_index("k", &[&name]);
+        let expr = Expr::column(0, FieldType::int(), "a");
+        let generated = GeneratedColumns::new(&table, [(1, expr)], &TimeZone::utc());
+        let write = |value| {
+            let mut row = [Datum::Int(value), Datum::Null];
+            generated.fill_virtual(&mut row);
+            generated.check_indexed(&table, &row, &|_| true).map_err(|error| error.code)
+        };
+        assert_eq!((write((1 << 31) - 1), write(1 << 31)), (Ok(()), Err(KEY_OUT_OF_RANGE)));
     }
 }

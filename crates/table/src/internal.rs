@@ -7,6 +7,7 @@ use tidewater_catalog::{ColumnInfo, TableInfo};
 use tidewater_types::{Datum, SqlError};
 
 pub use crate::defaults::null_replacement;
+pub use crate::generated::KEY_PREFIX;
 pub use crate::layout::entry_value::is_same_entry_value;
 use crate::{GeneratedColumns, RowConverter, TableLayout};
 

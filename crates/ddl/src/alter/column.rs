@@ -13,11 +13,11 @@ use tidewater_types::{
 use super::{Planned, Planner, unknown_column};
 use crate::define::{
     ColumnParts, DefineContext, build_column, check_auto_random_change, check_indexed_type,
-    check_key_lengths, check_place, column_key, dependencies, evaluate, is_hidden_key, parse_expression,
-    refuse, store_literal,
+    check_key_lengths, check_place, column_key, dependencies, evaluate, is_hidden_key, outgrows_hidden_keys,
+    parse_expression, refuse, store_literal,
 };
 use crate::error::{DdlError, reject};
-use crate::reorg::{is_kept, needs_reorganization, recomputes, replaces_values};
+use crate::reorg::{is_kept, needs_reorganization, recomputes, replaces_values, zoned_columns};
 
 impl Planner<'_> {
     pub(super) fn add_column(
@@ -239,6 +239,10 @@ impl Planner<'_> {
             column.field_type.collation = old.field_type.collation;
         }
         column.id = old.id;
+        if !recomputes(&old, &column) {
+            // The columns and indexes that are computed from it stay as they are.
+            column.generated_zone.clone_from(&old.generated_zone);
+        }
         column.origin_default.clone_from(&old.origin_default);
         column.origin_default_bytes.clone_from(&old.origin_default_bytes);
         let is_virtual = |column: &ColumnInfo| column.is_generated() && !column.generated_stored;
@@ -393,7 +397,14 @@ impl Planner<'_> {
             || from.decimals.max(0) != to.decimals.max(0)
             || (from.code != to.code && self.table.columns.iter().any(computes_json))
             || ((from.flags | to.flags).contains(TypeFlags::ZEROFILL) && from != to);
-        if (needs_reorganization(from, to) && self.is_in_handle(old))
+        // Only a copy keeps the values that writers have computed in their own time zones.
+        let loses_zones = old.generated_stored
+            && !has_other_values
+            && needs_reorganization(from, to)
+            && zoned_columns(&self.table).iter().any(|&at| self.table.columns[at].id == old.id);
+        if loses_zones
+            || outgrows_hidden_keys(&self.table, column)
+            || (needs_reorganization(from, to) && self.is_in_handle(old))
             || (has_other_values && self.is_in_handle(old))
             || (reads_otherwise && (self.is_relied_on(&old.name) || self.assigns_rows(&old.name)))
         {

@@ -14,11 +14,12 @@ use tidewater_codec::PhysicalTableId;
 use tidewater_parser::ast::{AlterAction, Ident, ObjectName, PartitionBy, PartitionDef};
 use tidewater_types::{ErrorCode, TypeFlags};
 
-use super::Planner;
+use super::{Planner, depends};
 use crate::define::{
     Bounds, add_definitions, add_numbered, build_partitions, check_definitions, partition_columns, refuse,
 };
 use crate::error::{DdlError, reject};
+use crate::reorg::zoned_columns;
 
 /// Whether an action is of this module.
 pub(super) fn is_on_partitions(action: &AlterAction) -> bool {
@@ -416,14 +417,41 @@ fn check_alike(table: &TableInfo, other: &TableInfo) -> Result<(), DdlError> {
             return Err(refuse(ErrorCode::PartitionExchangeDifferentOption, &[&attribute]));
         }
     }
+    check_zones(table, other)
+}
+
+/// Index entries are computed in the time zone in which their virtual columns were defined. The columns are alike.
+fn check_zones(table: &TableInfo, other: &TableInfo) -> Result<(), DdlError> {
+    for offset in zoned_columns(table) {
+        let column = &table.columns[offset];
+        let (own, others) = (column.generated_time_zone(), other.columns[offset].generated_time_zone());
+        let are_fixed = own.has_one_offset() && others.has_one_offset();
+        if !column.is_virtual_generated()
+            || own == others
+            || (are_fixed && own.offset_seconds(0) == others.offset_seconds(0))
+        {
+            continue;
+        }
+        let mut inputs = vec![&column.name];
+        for later in &table.columns[offset..] {
+            if later.is_virtual_generated() && inputs.iter().any(|name| depends(later, name)) {
+                inputs.push(&later.name);
+            }
+        }
+        let is_affected = |index: &&IndexInfo| index.columns.iter().any(|part| inputs.contains(&&part.name));
+        if let Some(index) = table.indices.iter().find(is_affected) {
+            let attribute = format!("time zone of index: {}", index.name);
+            return Err(refuse(ErrorCode::PartitionExchangeDifferentOption, &[&attribute]));
+        }
+    }
     Ok(())
 }
 
 fn of_column(column: &ColumnInfo) -> impl PartialEq + use<> {
     let mut field_type = column.field_type.clone();
     field_type.flags.remove(TypeFlags::NO_DEFAULT_VALUE);
-    if field_type.is_integer() {
-        // How wide it is shown.
+    if field_type.is_integer() && !field_type.flags.contains(TypeFlags::ZEROFILL) {
+        // How wide it is shown. Expressions see the padding of ZEROFILL.
         field_type.length = -1;
     }
     let generated = (column.generated_expr.clone(), column.generated_stored);
@@ -441,5 +469,7 @@ fn of_index(index: &IndexInfo) -> impl PartialEq + use<> {
         index.spatial,
         index.vector_metric(),
         index.entry_text(),
+        // The condition itself is a hidden column.
+        index.condition.is_some(),
     )
 }

@@ -1,6 +1,6 @@
 //! Changes that admit more rows: a dropped constraint or unique key, and a wider or nullable column. Once a client has
 //! written such a row, the change cannot be undone. It therefore waits for the steps that may fail; if they depend on
-//! it, the table is copied.
+//! it, the table is copied. The same holds for a change whose undo would misplace or round the written values.
 
 use tidewater_catalog::{CiName, ColumnInfo, ColumnPosition, JobKind, TableInfo};
 
@@ -18,7 +18,7 @@ pub(super) fn postpone(old: &TableInfo, new: &TableInfo, mut steps: Vec<Planned>
     let (mut staying, mut postponed) = (Vec::new(), Vec::new());
     while let Some(step) = steps.pop() {
         let waits = step.change().is_some_and(|kind| {
-            admits_more_rows(old, kind)
+            (admits_more_rows(old, kind) || moves_column(old, kind))
                 && !may_fail(old, &step)
                 && !steps.iter().filter_map(Planned::change).any(|earlier| modify_one_column(earlier, kind))
                 && !staying.iter().filter_map(Planned::change).any(|later| relies_on(old, new, later, kind))
@@ -63,25 +63,33 @@ pub(super) fn needs_copy(table: &TableInfo, steps: &[Planned]) -> bool {
         steps.iter().skip_while(move |step| !step.change().is_some_and(|kind| test(table, kind))).skip(1)
     };
     let validates_key = |step: &Planned| matches!(step, Planned::Other(AlterStep::VerifyForeignKey { .. }));
+    let converts =
+        |step: &Planned| matches!(step.change(), Some(JobKind::ModifyColumn { .. })) && may_fail(table, step);
     (after_first(admits_more_rows).any(|step| may_fail(table, step))
-        || after_first(undo_alters_values).any(|step| may_fail(table, step) || validates_key(step)))
+        || after_first(undo_alters_values).any(validates_key)
+        || after_first(moves_column).any(converts))
         && !steps.iter().any(must_stay_reversible)
 }
 
-/// Whether values that were written by name or position would be in another column after the undo, or be rounded.
+/// Whether values that were written meanwhile would be in another column after the undo, or be rounded.
 fn undo_alters_values(table: &TableInfo, kind: &JobKind) -> bool {
-    let JobKind::ModifyColumn { column, position, .. } = kind else { return reuses_name(table, kind) };
+    let JobKind::ModifyColumn { column, .. } = kind else { return reuses_name(table, kind) };
     let Some(old) = table.column_by_id(column.id) else { return false };
-    let previous = table.public_columns().take_while(|other| other.id != old.id).last();
-    let moves = match position {
-        ColumnPosition::Unchanged => false,
-        ColumnPosition::First => previous.is_some(),
-        ColumnPosition::After(name) => previous.is_none_or(|previous| previous.name != *name),
-    };
     let (from, to) = (&old.field_type, &column.field_type);
     let is_widened = !changes_values(from, to) && changes_values(to, from);
-    let rounds = is_widened && !from.is_string() && !from.is_integer();
-    moves || rounds || reuses_name(table, kind)
+    (is_widened && !from.is_string() && !from.is_integer()) || reuses_name(table, kind)
+}
+
+/// Whether an INSERT without a column list assigns its values to other columns afterward.
+fn moves_column(table: &TableInfo, kind: &JobKind) -> bool {
+    let JobKind::ModifyColumn { column, position, .. } = kind else { return false };
+    let previous = table.public_columns().take_while(|other| other.id != column.id).last();
+    table.column_by_id(column.id).is_some()
+        && match position {
+            ColumnPosition::Unchanged => false,
+            ColumnPosition::First => previous.is_some(),
+            ColumnPosition::After(name) => previous.is_none_or(|previous| previous.name != *name),
+        }
 }
 
 fn admits_more_rows(table: &TableInfo, kind: &JobKind) -> bool {
@@ -178,14 +186,15 @@ fn relies_on_column(
             index.condition.is_some()
                 || part.is_some_and(|part| is_renamed || part.is_prefix() || !index.is_ordered())
         }
-        _ if is_renamed || *position != ColumnPosition::Unchanged => true,
+        _ if is_renamed => true,
+        JobKind::AddForeignKey { foreign_key: key } => {
+            key.columns.contains(name) || (key.ref_table == table.name && key.ref_columns.contains(name))
+        }
+        JobKind::PutCheck { check } => check.columns.contains(name),
+        _ if *position != ColumnPosition::Unchanged => true,
         // A TEXT or BLOB column leaves more of the maximum row size to others.
         JobKind::AddColumn { .. } | JobKind::ModifyColumn { .. } => {
             column.field_type.is_blob() && !before.field_type.is_blob()
-        }
-        JobKind::PutCheck { check } => check.columns.contains(name),
-        JobKind::AddForeignKey { foreign_key: key } => {
-            key.columns.contains(name) || (key.ref_table == table.name && key.ref_columns.contains(name))
         }
         _ => false,
     }

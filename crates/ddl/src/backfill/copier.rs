@@ -5,13 +5,13 @@ use std::sync::Arc;
 use tidewater_catalog::{CheckInfo, CiName, ColumnChange, ColumnInfo, DefaultValue, TableInfo};
 use tidewater_table::internal::check_converted_values;
 use tidewater_table::{RowConverter, TableLayout};
-use tidewater_types::{Datum, ErrorCode, FieldType, Warning};
+use tidewater_types::{Datum, ErrorCode, FieldType, TypeFlags, Warning};
 
 use super::{check_indexed, layout_with, refused};
 use crate::alter::{depends, unsafe_default, varies};
 use crate::define::{is_hidden_key, parse_expression, refuse};
 use crate::error::DdlError;
-use crate::reorg::{recomputes, replaces_values};
+use crate::reorg::{changes_values, recomputes, replaces_values, zoned_columns};
 
 /// Converts rows, and refuses those that break a CHECK constraint. It computes what it needs as generated columns: the
 /// defaults that new columns take from the row, and behind all columns one for each constraint.
@@ -55,7 +55,7 @@ impl Copier {
         }
         Ok(Self {
             recomputed: recomputed(old, &computing, rules),
-            converter: RowConverter::new(old, &computing, rules),
+            converter: RowConverter::new(old, &computing, rules).keeping(kept(old, planned, rules)),
             computing: layout_with(&Arc::new(computing), &|all| all.set_time(&defaults, rules.now_micros))?,
             has_varying_default,
             checks: enforced().map(|check| check.name.clone()).collect(),
@@ -92,11 +92,37 @@ impl Copier {
 /// The offsets of the generated columns whose expression or input is new. The others stay as the `sql_mode` of their
 /// writers has admitted them, and that of an expression index is always empty.
 fn recomputed(old: &TableInfo, new: &TableInfo, rules: &ColumnChange) -> Vec<usize> {
-    let is_new = |column: &&ColumnInfo| {
-        old.column_by_id(column.id).is_none_or(|before| {
-            recomputes(before, column) || replaces_values(&before.field_type, &column.field_type, Some(rules))
-        })
-    };
+    let changed = affected(old, new, &|before, column| {
+        recomputes(before, column) || replaces_values(&before.field_type, &column.field_type, Some(rules))
+    });
+    let visible = changed.iter().filter(|column| column.is_generated() && !is_hidden_key(column));
+    visible.map(|column| column.offset).collect()
+}
+
+/// The offsets of the stored columns that each writer has computed in its own time zone, and whose inputs are the same.
+fn kept(old: &TableInfo, new: &TableInfo, rules: &ColumnChange) -> Vec<usize> {
+    let padding = |own: &FieldType| own.flags.contains(TypeFlags::ZEROFILL).then_some(own.length);
+    let changed = affected(old, new, &|before, column| {
+        let (from, to) = (&before.field_type, &column.field_type);
+        before.name != column.name
+            || recomputes(before, column)
+            || replaces_values(from, to, Some(rules))
+            || changes_values(to, from)
+            || padding(from) != padding(to)
+    });
+    let mut kept = zoned_columns(new);
+    kept.retain(|&at| new.columns[at].generated_stored && changed.iter().all(|column| column.offset != at));
+    kept
+}
+
+/// The columns that are new or `differ` from their old description, and those computed from them.
+fn affected<'a>(
+    old: &TableInfo,
+    new: &'a TableInfo,
+    differ: &dyn Fn(&ColumnInfo, &ColumnInfo) -> bool,
+) -> Vec<&'a ColumnInfo> {
+    let is_new =
+        |column: &&ColumnInfo| old.column_by_id(column.id).is_none_or(|before| differ(before, column));
     let mut changed: Vec<&ColumnInfo> = new.columns.iter().filter(is_new).collect();
     // Generated columns read only those generated ones that precede them.
     for column in new.columns.iter().filter(|column| !is_new(column)) {
@@ -104,6 +130,5 @@ fn recomputed(old: &TableInfo, new: &TableInfo, rules: &ColumnChange) -> Vec<usi
             changed.push(column);
         }
     }
-    changed.retain(|column| column.is_generated() && !is_hidden_key(column));
-    changed.iter().map(|column| column.offset).collect()
+    changed
 }

@@ -12,13 +12,14 @@ use super::default_text::default_text;
 use super::generated::dependencies;
 use crate::codes;
 use crate::error::{DdlError, raise, reject};
+use crate::reorg::changes_values;
 
 /// The name of an unnamed index that has an expression in any of its parts, as in MySQL.
 pub(super) const UNNAMED: &str = "functional_index";
 /// The name that TiDB and earlier releases give such an index, if the expression is its first part.
 const FORMERLY_UNNAMED: &str = "expression_index";
 /// How the names of such columns begin, before that of the index.
-pub(crate) const HIDDEN_PREFIX: &str = "_V$_";
+pub(crate) const HIDDEN_PREFIX: &str = tidewater_table::internal::KEY_PREFIX;
 /// Characters of a key part whose longest text is not known.
 const UNKNOWN_LENGTH: i32 = 768;
 
@@ -155,6 +156,25 @@ pub(crate) fn retype_hidden_keys(table: &mut TableInfo) {
             }
         }
     }
+}
+
+/// Whether, with this description of a column, an expression can give values that its index cannot hold. Longer strings
+/// do not count: as in MySQL, their writers fail.
+pub(crate) fn outgrows_hidden_keys(table: &TableInfo, column: &ColumnInfo) -> bool {
+    if !table.columns.iter().any(is_hidden_key) {
+        return false;
+    }
+    let mut retyped = table.clone();
+    retype_hidden_keys(&mut retyped);
+    let mut changed = retyped.clone();
+    for own in changed.columns.iter_mut().filter(|own| own.id == column.id) {
+        own.field_type = column.field_type.clone();
+    }
+    retype_hidden_keys(&mut changed);
+    retyped.columns.iter().zip(&changed.columns).filter(|(own, _)| is_hidden_key(own)).any(|(old, new)| {
+        let (old, new) = (&old.field_type, &new.field_type);
+        !(old.is_string() && new.is_string()) && changes_values(new, old)
+    })
 }
 
 /// The type that the expression of a column has.

@@ -138,7 +138,9 @@ impl Binder<'_> {
     fn try_hint(&mut self, hint: &Hint, from: &mut From) -> Result<(), String> {
         let From { plan, scope } = from;
         match (hint.name.as_str(), &names(hint)?[..]) {
-            ("set_var" | "max_execution_time" | "memory_quota", _) if !is_valid_setting(hint) => {
+            ("set_var" | "max_execution_time" | "memory_quota", _)
+                if self.views.is_empty() && !is_valid_setting(hint) =>
+            {
                 return Err("its arguments are invalid".to_owned());
             }
             // The session follows these.

@@ -285,7 +285,7 @@ impl Session {
         let rewritten = is_top_level.then(rewrite).flatten();
         let statement = rewritten.as_ref().unwrap_or(statement);
         env.statement.hinted.follow_text(&mut env.vars, &env.statement.warnings, statement, sql);
-        if env.statement.hinted.contains("sql_require_primary_key") {
+        if env.statement.hinted.contains("sql_require_primary_key") && rewritten.is_none() {
             env.names().require_admin("SUPER or SYSTEM_VARIABLES_ADMIN or SESSION_VARIABLES_ADMIN")?;
         }
         if resource_groups::applies(env, statement) {

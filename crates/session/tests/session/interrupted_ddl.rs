@@ -385,7 +385,7 @@ fn an_undo_neither_moves_nor_rounds_what_was_written_meanwhile() {
         format!("RENAME COLUMN a TO b, RENAME COLUMN b TO a, {key}"),
         format!("RENAME COLUMN a TO c, ADD a INT, {key}"),
         format!("MODIFY d DATETIME(6) NOT NULL, {key}"),
-        "MODIFY a INT AFTER b, ADD UNIQUE (a)".to_owned(),
+        "MODIFY a INT AFTER b, MODIFY k INT NOT NULL, MODIFY d DATETIME FIRST".to_owned(),
     ] {
         simulate(1, async {
             let node = Cluster::new(1, calm()).await.sql(0).await;
@@ -398,6 +398,25 @@ fn an_undo_neither_moves_nor_rounds_what_was_written_meanwhile() {
             let before = id();
             ok(&mut session, &format!("ALTER TABLE t {change}")).await;
             assert_ne!(id(), before, "the table is copied: {change}");
+        });
+    }
+}
+
+#[test]
+fn a_column_moves_only_after_the_steps_that_may_fail() {
+    for change in ["ADD UNIQUE (k)", "ADD CHECK (k > 1)", "ADD FOREIGN KEY (k) REFERENCES p (k)"] {
+        simulate(1, async {
+            let node = Cluster::new(1, calm()).await.sql(0).await;
+            let setup = "CREATE TABLE p (k INT PRIMARY KEY); CREATE TABLE t (a INT, b INT, k INT);
+                INSERT INTO t (k) VALUES (1), (1)";
+            ok(&mut node.session(), setup).await;
+            let alter = node.spawn(format!("ALTER TABLE t MODIFY a INT AFTER b, {change}"));
+            while !alter.is_finished() {
+                let schema = node.database.info_schema();
+                assert_eq!(schema.table("test", "t").unwrap().columns[0].name.as_str(), "a", "{change}");
+                sleep(Duration::from_millis(1)).await;
+            }
+            assert!(alter.await.unwrap().is_err(), "{change}");
         });
     }
 }

@@ -65,6 +65,8 @@ pub(super) fn replace_null(
 pub struct RowConverter {
     /// For each new column its offset in the old rows.
     sources: Vec<Option<usize>>,
+    /// The offsets of the stored generated columns that are copied instead of computed.
+    kept: Vec<usize>,
     context: ConvertContext,
 }
 
@@ -74,8 +76,16 @@ impl RowConverter {
         let sources = new.columns.iter().map(|column| Some(old.column_by_id(column.id)?.offset)).collect();
         Self {
             sources,
+            kept: Vec::new(),
             context: ConvertContext { strict: rules.sql_mode.is_strict(), ..change_context(rules) },
         }
+    }
+
+    /// Copies the values of the stored generated columns at these new offsets instead of computing them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keeping(self, kept: Vec<usize>) -> Self {
+        Self { kept, ..self }
     }
 
     /// `number` counts the rows from 1; a new AUTO_INCREMENT column gets it.
@@ -95,8 +105,10 @@ impl RowConverter {
             let source = self.sources[column.offset]
                 .map(|offset| (&row[offset], &old.info.columns[offset].field_type));
             context.column = column.name.as_str().into();
-            let generated =
-                new.generated().and_then(|generated| generated.value(column.offset, &converted, context));
+            let generated = new
+                .generated()
+                .filter(|_| !self.kept.contains(&column.offset))
+                .and_then(|generated| generated.value(column.offset, &converted, context));
             let value = generated.unwrap_or_else(|| match source {
                 Some((value, from)) if from == to || value.is_null() => Ok(value.clone()),
                 // No hour of a change of clocks is lost by a way through local time.

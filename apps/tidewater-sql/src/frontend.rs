@@ -25,6 +25,9 @@ use crate::globals::{self, Assignment};
 use crate::settings_file::KEYSPACE_NAME;
 use crate::{Settings, own_address};
 
+/// Less than the time limit of a health check, so that the response gives the reason.
+const LEASE_PATIENCE: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// Options of every process that serves MySQL clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct FrontendOptions {
@@ -232,6 +235,10 @@ impl Frontend {
         let drain = Drain::new(options.drain, stop);
         let pages = drain.report_in(pages);
         let pages = pages.with_health_check(txn.clone(), |txn| async move { txn.check_health().await });
+        let pages = pages.with_health_check(database.clone(), |database| async move {
+            let has_lease = tokio::time::timeout(LEASE_PATIENCE, database.await_lease()).await == Ok(true);
+            has_lease.then_some(()).ok_or_else(|| "the SQL node cannot renew its lease".to_owned())
+        });
         let mut status = StatusServer::on(ports.status, Security::default(), pages);
         let mut scheme = "http";
         if let Some(certificate) = settings.security.https()? {

@@ -70,6 +70,13 @@ pub async fn serve(
     let (addresses, ports) = Addresses::reserve(&options, token.as_deref()).await?;
     create_private_directory(data)?;
     let _lock = existing_lock.map_or_else(|| DirectoryLock::acquire(data), Ok)?;
+    // The store writes `pd-members` once it has opened. A second store would leave the node's first one behind.
+    anyhow::ensure!(
+        !(is_enrolled(data) && data.join("pd-members").exists()) || data.join("kv").exists(),
+        "the store of this node is missing from {}: run `tidewater cluster remove` on another node, and join \
+         with an empty directory",
+        data.display()
+    );
     tidewater_telemetry::watch_disk(data);
 
     let files = std::path::absolute(data.join(FILES_DIRECTORY))?;

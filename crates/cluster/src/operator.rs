@@ -150,11 +150,15 @@ impl Operator {
     pub fn continue_removal(&self, id: NodeId) -> BoxFuture<'_, Result<RemovalStep>> {
         Box::pin(async move {
             let mut facts = self.facts(id).await?;
-            let destroyed = facts.store_of(id).filter(|store| store.state == StoreState::Destroyed);
-            facts.stranded = self.stranded_replicas(destroyed).await?;
+            let needs_rules = |store: &&Store| match store.state {
+                StoreState::Up => facts.live.contains(&id),
+                state => state == StoreState::Destroyed,
+            };
+            facts.stranded = self.stranded_replicas(facts.store_of(id).filter(needs_rules)).await?;
             let step = facts.step(&self.registry_unless_canceled(id).await?, id)?;
             // Only after the member has moved, because the node stops when its store is empty.
-            if let (RemovalStep::MoveReplicas(_), Some(store)) = (&step, facts.store_of(id))
+            if let (RemovalStep::MoveReplicas(_) | RemovalStep::AwaitSpace(_), Some(store)) =
+                (&step, facts.store_of(id))
                 && store.state == StoreState::Up
             {
                 self.set_state(store, metapb::StoreState::Offline).await?;
@@ -223,11 +227,15 @@ impl Operator {
     async fn facts(&self, id: NodeId) -> Result<Facts> {
         let link = &*self.link;
         let (pd, stores) = (link.pd().await?, link.stores().await?);
-        let mut heard = BTreeSet::new();
-        for store in stores.iter().filter(|store| store.node.is_none() && store.can_return()) {
+        let (mut heard, mut full) = (BTreeSet::new(), BTreeSet::new());
+        for store in stores.iter().filter(|store| store.can_return()) {
             let request = pdpb::GetStoreRequest { store_id: store.id, ..Default::default() };
-            if link.call(pd.get_store(request)).await?.statistics.is_some_and(|it| it.is_alive) {
+            let found = link.call(pd.get_store(request)).await?;
+            if store.node.is_none() && found.statistics.is_some_and(|it| it.is_alive) {
                 heard.insert(store.id);
+            }
+            if found.stats.is_some_and(|stats| stats.is_busy) {
+                full.insert(store.id);
             }
         }
         let config = link.call(pd.get_cluster_config(pdpb::GetClusterConfigRequest::default())).await?;
@@ -250,6 +258,7 @@ impl Operator {
             replicas_wanted: replicas_wanted(replicas_default, &regions),
             stores,
             heard,
+            full,
             stranded: 0,
         })
     }

@@ -50,6 +50,7 @@ fn facts(count: u64, dead: &[u64]) -> Facts {
         live: (1..=count).filter(|id| !dead.contains(id)).map(NodeId).collect(),
         stores: (1..=count).map(store).collect(),
         heard: BTreeSet::new(),
+        full: BTreeSet::new(),
         replicas_wanted: 3,
         regions: BTreeMap::from([(10, vec![1, 2, 3])]),
         stranded: 0,
@@ -181,6 +182,15 @@ fn a_removal_needs_room_for_the_replicas_or_a_majority_without_them() {
     let mut other_is_leaving = registry(4);
     other_is_leaving.nodes[0].is_leaving = true;
     assert!(facts(4, &[]).check(&other_is_leaving, NodeId(3)).is_err());
+}
+
+#[test]
+fn a_removal_names_the_full_stores_that_it_waits_for() {
+    let step = |full: &[u64]| {
+        Facts { full: full.iter().copied().collect(), ..facts(5, &[]) }.step(&registry(5), NodeId(3)).unwrap()
+    };
+    assert_eq!(step(&[1, 4]), RemovalStep::MoveReplicas(1));
+    assert_eq!(step(&[4, 5]), RemovalStep::AwaitSpace(vec![4, 5]));
 }
 
 #[test]

@@ -67,7 +67,7 @@ pub(crate) use operators::Operators;
 pub(crate) use rules::{LOCATION_LABELS_MAX, RULES_MAX, Rules};
 pub(crate) use scatter::REASON as SCATTER;
 pub(crate) use schedulers::Rest;
-pub(crate) use stranded::is_stranded;
+pub(crate) use stranded::{is_stranded, violates_rules};
 
 pub use operator::{OperatorKind, OperatorResult, SplitPolicy, Step};
 pub use rules::{LabelConstraint, LabelOp, PlacementRule, ReplicaRole};

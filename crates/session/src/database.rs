@@ -393,6 +393,12 @@ impl Database {
         self.schema()
     }
 
+    /// Waits for the lease without which this node runs no statement. Returns false if it is not renewed in time.
+    #[doc(hidden)]
+    pub async fn await_lease(&self) -> bool {
+        self.ddl().await_lease().await.is_ok()
+    }
+
     /// Returns the slow log, statement summaries and status counters of this node.
     pub fn recorders(&self) -> &Arc<Recorders> {
         &self.recorders

@@ -12,7 +12,7 @@ use tidewater_proto::{PdError, metapb};
 use super::PlacementDriver;
 use super::checks::{invalid, is_gone, is_tombstone};
 use crate::cluster::StoreRecord;
-use crate::schedule::{Context, ReplicaRole, is_stranded};
+use crate::schedule::{Context, ReplicaRole, is_stranded, violates_rules};
 use crate::status::{
     self, ClusterStatus, Condition, Facts, Liveness, MemberFacts, MemberStatus, RegionFacts, StoreFacts,
     StoreStatus,
@@ -97,8 +97,11 @@ impl PlacementDriver {
             let count = |role: ReplicaRole| {
                 rules.iter().filter(|rule| rule.role == role).map(|rule| rule.count).sum()
             };
+            let holders =
+                record.region.peers.iter().filter_map(|peer| Some(&ctx.store(peer.store_id)?.store));
             RegionFacts {
                 record: record.clone(),
+                violates_rules: violates_rules(&rules, &record.region, &Vec::from_iter(holders)),
                 voters_required: count(ReplicaRole::Voter),
                 learners_required: count(ReplicaRole::Learner),
             }

@@ -378,6 +378,11 @@ impl PlacementDriver {
                 return Err(PdError::StoreTombstone { store_id });
             }
             let labels = merge_labels(&known.store.labels, &changed);
+            if node_id_in(&labels) != node_id_in(&known.store.labels) {
+                return Err(invalid(
+                    "the label \"node\" ties a store to its node and cannot be changed".to_owned(),
+                ));
+            }
             Ok((vec![Update::Store(metapb::Store { labels, ..known.store.clone() })], ()))
         })
         .await?;
@@ -436,6 +441,13 @@ fn address_taken(holder: &metapb::Store) -> PdError {
         "store {id} already has the address {address}: choose another one, or, if the data of store {id} is \
          lost, run `tidewater ctl store {id} destroyed` and start again"
     ))
+}
+
+/// Returns the ID of the node that a store is part of. Without it, removing the node would not move the store's replicas.
+/// Other stores may use the label for other values.
+fn node_id_in(labels: &[metapb::StoreLabel]) -> Option<&str> {
+    let value = &labels.iter().find(|label| label.key == "node")?.value;
+    (value.len() == 16 && value.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(value)
 }
 
 /// Labels with those of the same keys replaced, in the order of the keys. One without a value is taken away.

@@ -1,4 +1,4 @@
-//! Whether the placement rules let a replica leave its store.
+//! Whether the placement rules are met, and whether they let a replica leave its store.
 //!
 //! A replica is only ever replaced, so it stays if the other stores can fill fewer places of the rules than are filled
 //! now. A store can fill one place of a region, which makes this a bipartite matching.
@@ -17,12 +17,24 @@ pub(crate) fn is_stranded(
     leaving: &metapb::Store,
     staying: &[&metapb::Store],
 ) -> bool {
-    let has_peer = |rule: &Wanted<'_>, store: &metapb::Store| {
-        let wants_learner = rule.role == ReplicaRole::Learner;
-        region.peers.iter().any(|peer| peer.store_id == store.id && is_learner(peer) == wants_learner)
-    };
     let all: Vec<&metapb::Store> = staying.iter().copied().chain([leaving]).collect();
-    places_filled(rules, staying, |_, _| true) < places_filled(rules, &all, has_peer)
+    places_filled(rules, staying, |_, _| true)
+        < places_filled(rules, &all, |rule, store| has_peer(region, rule, store))
+}
+
+/// Whether the replicas of a region, which are on `stores`, fill fewer places than the rules have.
+pub(crate) fn violates_rules(
+    rules: &[Wanted<'_>],
+    region: &metapb::Region,
+    stores: &[&metapb::Store],
+) -> bool {
+    let wanted: usize = rules.iter().map(|rule| rule.count).sum();
+    places_filled(rules, stores, |rule, store| has_peer(region, rule, store)) < wanted
+}
+
+fn has_peer(region: &metapb::Region, rule: &Wanted<'_>, store: &metapb::Store) -> bool {
+    let wants_learner = rule.role == ReplicaRole::Learner;
+    region.peers.iter().any(|peer| peer.store_id == store.id && is_learner(peer) == wants_learner)
 }
 
 /// Returns how many of the peers that the rules ask for the eligible stores can hold.
@@ -96,8 +108,8 @@ mod tests {
         }
     }
 
-    /// Each letter is the zone of a store. The first three have the region, and the first leaves.
-    fn strands(rules: &[PlacementRule], zones: &str) -> bool {
+    /// Each letter is the zone of a store. The first three have the region.
+    fn placed(rules: &[PlacementRule], zones: &str) -> (Rules, metapb::Region, Vec<metapb::Store>) {
         let store = |(id, zone): (u64, char)| metapb::Store {
             id,
             labels: vec![metapb::StoreLabel { key: "zone".to_owned(), value: zone.to_string() }],
@@ -107,7 +119,25 @@ mod tests {
         let peers = (1..=3).map(|store_id| metapb::Peer { store_id, ..Default::default() }).collect();
         let (region, mut table) = (metapb::Region { peers, ..Default::default() }, Rules::default());
         rules.iter().for_each(|rule| table.insert(rule.clone()));
+        (table, region, stores)
+    }
+
+    /// The first store leaves.
+    fn strands(rules: &[PlacementRule], zones: &str) -> bool {
+        let (table, region, stores) = placed(rules, zones);
         is_stranded(&table.wanted(b"", 3), &region, &stores[0], &Vec::from_iter(&stores[1..]))
+    }
+
+    #[test]
+    fn enough_replicas_in_the_wrong_zones_violate_the_rules() {
+        let violates = |rules: &[PlacementRule], zones| {
+            let (table, region, stores) = placed(rules, zones);
+            violates_rules(&table.wanted(b"", 3), &region, &Vec::from_iter(&stores))
+        };
+        let one_in_a = [rule(1, Some("a")), rule(2, None)];
+        assert!(violates(&one_in_a, "bbb") && !violates(&one_in_a, "bab") && !violates(&[], "bbb"));
+        let apart = [PlacementRule { isolation_level: Some("zone".to_owned()), ..rule(3, None) }];
+        assert!(violates(&apart, "abb") && !violates(&apart, "abc"));
     }
 
     #[test]

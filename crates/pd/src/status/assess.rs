@@ -40,6 +40,8 @@ pub(crate) struct RegionFacts {
     pub(crate) record: Arc<RegionRecord>,
     pub(crate) voters_required: usize,
     pub(crate) learners_required: usize,
+    /// Also if it merely lacks replicas.
+    pub(crate) violates_rules: bool,
 }
 
 /// The state of one member of a Raft group, from the worst to the best.
@@ -92,7 +94,7 @@ pub(crate) fn assess(facts: &Facts, stopping: Option<&Selection>) -> ClusterStat
     let mut stores: BTreeMap<u64, StoreStatus> =
         facts.stores.iter().map(|store| (store.status.id, store_status(facts, &groups, store))).collect();
     let mut regions = RegionSummary { total: facts.regions.len() as u64, ..RegionSummary::default() };
-    let mut lacking_learners = RegionSet::default();
+    let (mut lacking_learners, mut misplaced) = (RegionSet::default(), RegionSet::default());
     for (region, required) in groups.regions.iter().zip(&facts.regions) {
         let caught_up = |is_voter: bool| {
             let peers = region.peers.iter().filter(|peer| peer.votes() == is_voter);
@@ -109,6 +111,8 @@ pub(crate) fn assess(facts: &Facts, stopping: Option<&Selection>) -> ClusterStat
             regions.under_replicated.add(region.id);
         } else if caught_up(false) < required.learners_required {
             lacking_learners.add(region.id);
+        } else if required.violates_rules {
+            misplaced.add(region.id);
         }
         for peer in &region.peers {
             if let Some(store) = stores.get_mut(&peer.node) {
@@ -126,7 +130,7 @@ pub(crate) fn assess(facts: &Facts, stopping: Option<&Selection>) -> ClusterStat
     ClusterStatus {
         healthy: problems.is_empty(),
         problems,
-        warnings: warnings(facts, &lacking_learners),
+        warnings: warnings(facts, &lacking_learners, &misplaced),
         cluster_version: facts.cluster_version.clone(),
         regions,
         stores: stores.into_values().collect(),
@@ -412,7 +416,7 @@ fn problems(facts: &Facts, groups: &Groups, regions: &RegionSummary) -> Vec<Stri
     problems
 }
 
-fn warnings(facts: &Facts, lacking_learners: &RegionSet) -> Vec<String> {
+fn warnings(facts: &Facts, lacking_learners: &RegionSet, misplaced: &RegionSet) -> Vec<String> {
     let mut warnings = Vec::new();
     if facts.members.len() < 3 && facts.stores.len() > 1 {
         warnings.push("PD has fewer than three members, so it does not survive the loss of one".to_owned());
@@ -431,6 +435,9 @@ fn warnings(facts: &Facts, lacking_learners: &RegionSet) -> Vec<String> {
     }
     if lacking_learners.count > 0 {
         warnings.push(format!("learners are missing or behind: {}", lacking_learners.words()));
+    }
+    if misplaced.count > 0 {
+        warnings.push(format!("the placement rules are not met: {}", misplaced.words()));
     }
     warnings
 }

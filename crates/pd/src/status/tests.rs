@@ -150,7 +150,12 @@ impl World {
                 peers: peers.collect(),
             };
             let record = Arc::new(RegionRecord { region: meta, leader: None });
-            RegionFacts { record, voters_required: region.required, learners_required: 0 }
+            RegionFacts {
+                record,
+                voters_required: region.required,
+                learners_required: 0,
+                violates_rules: false,
+            }
         });
         let members = self.members.iter().enumerate().map(|(index, &(role, condition))| {
             let (name, url) = (format!("pd-{index}"), format!("https://10.0.0.{index}:2379"));

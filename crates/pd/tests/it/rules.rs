@@ -114,6 +114,14 @@ fn label_rack(fake: &Fake, store_id: u64, rack: &str) {
 }
 
 #[test]
+fn a_label_cannot_attach_a_store_to_a_node() {
+    let fake = racked(&[("a", "1")], 1);
+    let label = |value: &str| now(fake.pd.set_store_labels(1, vec![("node".to_owned(), value.to_owned())]));
+    label("db1").unwrap();
+    assert!(label("00000000000000a1").unwrap_err().to_string().contains("ties a store to its node"));
+}
+
+#[test]
 fn the_peers_of_a_rule_are_apart_by_its_own_labels() {
     let places = [("a", "1"), ("b", "1"), ("c", "1"), ("a", "2"), ("a", "3"), ("a", "3")];
     let mut fake = racked(&places, 12);

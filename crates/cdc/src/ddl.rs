@@ -191,12 +191,15 @@ impl Difference<'_> {
         for physical in partitions.removed {
             self.copy((database, before), physical, Phase::Delete);
         }
-        let [first, main, last, visibility] =
-            alteration.clauses(database.as_str()).map(|clauses| clauses.join(", "));
+        let children = self.old.references_to(database, &before.name);
+        let referenced: Vec<_> = children.iter().flat_map(|(.., key)| &key.ref_columns).collect();
+        let [first, renames, main, last, visibility] =
+            alteration.clauses(database.as_str(), &referenced).map(|clauses| clauses.join(", "));
         let main = format!("{main} {}", partitions.scheme);
         for clauses in partitions.operations.iter().chain(&[
             checks::rename_for_mariadb(&old, &new),
             first,
+            renames,
             main,
             last,
             visibility,

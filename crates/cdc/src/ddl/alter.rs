@@ -1,6 +1,8 @@
 //! The ALTER TABLE clauses between two versions of a table.
 
-use tidewater_catalog::{ColumnInfo, DefaultValue, ForeignKeyInfo, IndexInfo, Job, JobKind, TableInfo};
+use tidewater_catalog::{
+    CiName, ColumnInfo, DefaultValue, ForeignKeyInfo, IndexInfo, Job, JobKind, TableInfo,
+};
 use tidewater_codec::IndexId;
 use tidewater_types::{FieldType, TypeCode};
 
@@ -61,11 +63,13 @@ impl<'t> Alteration<'t> {
             })
     }
 
-    /// Returns the clauses of up to four consecutive statements.
-    pub(super) fn clauses(&self, database: &str) -> [Vec<String>; 4] {
+    /// Returns the clauses of up to five consecutive statements. Other tables have foreign keys to the `referenced`
+    /// columns.
+    pub(super) fn clauses(&self, database: &str, referenced: &[&CiName]) -> [Vec<String>; 5] {
         let (Self { old, new, .. }, [mut first, mut main, mut last]) = (self, [const { Vec::new() }; 3]);
-        self.column_clauses(&mut main, &mut last);
-        self.index_clauses(&mut main);
+        let renamed = self.renamed_key_columns(referenced);
+        self.column_clauses(&renamed, &mut main, &mut last);
+        self.index_clauses(&mut main, &mut last);
         let lacks_key = |table: &TableInfo, key: &ForeignKeyInfo| {
             table.foreign_keys.iter().all(|other| other.id != key.id || is_respelled(other, key))
         };
@@ -75,7 +79,7 @@ impl<'t> Alteration<'t> {
         for key in new.foreign_keys.iter().filter(|key| lacks_key(old, key)) {
             last.push(format!("ADD {}", key.clause(database)));
         }
-        let (dropped, added) = checks::compare(old, new);
+        let (dropped, added) = checks::compare(old, new, &|name| self.is_rebound(name));
         first.extend(dropped);
         last.extend(added);
         main.extend(
@@ -87,7 +91,38 @@ impl<'t> Alteration<'t> {
             (old.auto_inc_id != new.auto_inc_id)
                 .then(|| format!("AUTO_INCREMENT={}", new.auto_inc_id.cast_unsigned())),
         );
-        [first, main, last, self.visibility_clauses()]
+        let renames =
+            renamed.iter().map(|(from, to)| format!("RENAME COLUMN {} TO {}", quoted(from), quoted(to)));
+        [first, renames.collect(), main, last, self.visibility_clauses()]
+    }
+
+    /// The old and new names of the columns of foreign keys that can be renamed ahead of the other changes. MySQL
+    /// refuses such a rename in a statement that copies the table.
+    fn renamed_key_columns(&self, referenced: &[&CiName]) -> Vec<(&'t CiName, &'t CiName)> {
+        let old = self.old;
+        let names = self.columns.iter().filter_map(|&(source, column)| Some((&source?.name, &column.name)));
+        let is_in_key = |name: &CiName| {
+            referenced.contains(&name) || old.foreign_keys.iter().any(|key| key.columns.contains(name))
+        };
+        let is_read = |name: &CiName| {
+            old.columns
+                .iter()
+                .flat_map(|column| &column.dependencies)
+                .any(|inputs| inputs.contains_key(name.lower()))
+        };
+        names
+            .filter(|(from, to)| old.column(to.lower()).is_none() && is_in_key(from) && !is_read(from))
+            .collect()
+    }
+
+    /// Whether a name in an expression no longer stands for the same column, although the text may be unchanged.
+    fn is_rebound(&self, name: &str) -> bool {
+        let old = self.old.public_column(name);
+        old.is_some_and(|old| self.successor(old).is_none_or(|new| new.name != old.name))
+    }
+
+    fn reads_rebound(&self, column: &ColumnInfo) -> bool {
+        column.dependencies.iter().flatten().any(|(name, _)| self.is_rebound(name))
     }
 
     /// MySQL ignores a change of visibility when one statement drops and adds an otherwise equal index.
@@ -113,7 +148,7 @@ impl<'t> Alteration<'t> {
         }
     }
 
-    fn column_clauses(&self, main: &mut Vec<String>, last: &mut Vec<String>) {
+    fn column_clauses(&self, renamed: &[(&CiName, &CiName)], main: &mut Vec<String>, last: &mut Vec<String>) {
         let (mut unplaced, dropped): (Vec<_>, Vec<_>) =
             self.old.public_columns().partition(|column| self.successor(column).is_some());
         main.extend(dropped.iter().map(|column| format!("DROP COLUMN {}", quoted(&column.name))));
@@ -123,10 +158,13 @@ impl<'t> Alteration<'t> {
             if let Some(source) = source {
                 let stays = unplaced.first().is_some_and(|next| next.id == source.id);
                 unplaced.retain(|other| other.id != source.id);
-                if !stays || source.clause() != definition {
+                let is_renamed = renamed.iter().any(|(from, _)| **from == source.name);
+                let name = if is_renamed { &column.name } else { &source.name };
+                let before = ColumnInfo { name: name.clone(), ..source.clone() };
+                if !stays || before.clause() != definition || self.reads_rebound(source) {
                     main.push(format!(
                         "CHANGE COLUMN {} {definition}{}",
-                        quoted(&source.name),
+                        quoted(name),
                         if stays { "" } else { &place }
                     ));
                 }
@@ -140,20 +178,16 @@ impl<'t> Alteration<'t> {
         }
     }
 
-    fn index_clauses(&self, main: &mut Vec<String>) {
-        let mut added = indexes(self.new);
+    fn index_clauses(&self, main: &mut Vec<String>, last: &mut Vec<String>) {
+        let (mut added, mut renames) = (indexes(self.new), Vec::new());
         for mut index in indexes(self.old) {
             let mut keeps_columns = true;
             for part in &mut index.columns {
-                match self
-                    .old
-                    .column(part.name.lower())
-                    .filter(|column| !column.hidden)
-                    .map(|column| self.successor(column))
-                {
-                    Some(Some(column)) => part.name = column.name.clone(),
-                    Some(None) => keeps_columns = false,
-                    None => {}
+                let Some(old) = self.old.column(part.name.lower()) else { continue };
+                match self.successor(old) {
+                    _ if old.hidden => keeps_columns &= !self.reads_rebound(old),
+                    Some(column) => part.name = column.name.clone(),
+                    None => keeps_columns = false,
                 }
             }
             let is_same = |other: &IndexInfo| {
@@ -164,13 +198,16 @@ impl<'t> Alteration<'t> {
             };
             match added.iter().position(is_same).filter(|_| keeps_columns).map(|same| added.remove(same)) {
                 Some(same) if same.name == index.name => {}
-                Some(same) => {
-                    main.push(format!("RENAME INDEX {} TO {}", quoted(&index.name), quoted(&same.name)))
-                }
+                Some(same) => renames.push((index.name, same.name)),
                 None if index.primary => main.push("DROP PRIMARY KEY".to_owned()),
                 None => main.push(format!("DROP INDEX {}", quoted(&index.name))),
             }
         }
+        // InnoDB in MySQL 8.4.2 can corrupt a table if one statement renames an index and adds or drops columns.
+        let frees_name = renames.iter().any(|(from, _)| added.iter().any(|index| index.name == *from));
+        let clauses =
+            renames.iter().map(|(from, to)| format!("RENAME INDEX {} TO {}", quoted(from), quoted(to)));
+        if frees_name { &mut *main } else { last }.extend(clauses);
         main.extend(added.iter().map(|index| format!("ADD {}", index_clause(self.new, index))));
     }
 

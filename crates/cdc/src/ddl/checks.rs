@@ -13,11 +13,20 @@ pub(super) fn make_portable(check: &mut CheckInfo) {
     }
 }
 
-/// Returns the clauses that drop constraints, and those that add them.
-pub(super) fn compare(old: &TableInfo, new: &TableInfo) -> (Vec<String>, Vec<String>) {
+/// Returns the clauses that drop constraints, and those that add them. One is replaced if a name in it `is_rebound`.
+pub(super) fn compare(
+    old: &TableInfo,
+    new: &TableInfo,
+    is_rebound: &dyn Fn(&str) -> bool,
+) -> (Vec<String>, Vec<String>) {
     let before: Vec<_> = old.checks.iter().map(|check| renamed(check, old, new)).collect();
-    let dropped = before.iter().filter(|check| !new.checks.contains(check));
-    let added = new.checks.iter().filter(|check| !before.contains(check));
+    let stays = |check: &CheckInfo| {
+        before.contains(check)
+            && new.checks.contains(check)
+            && !check.columns.iter().any(|name| is_rebound(name.lower()))
+    };
+    let dropped = before.iter().filter(|check| !stays(check));
+    let added = new.checks.iter().filter(|check| !stays(check));
     (
         dropped.map(|check| format!("DROP CONSTRAINT /*M! IF EXISTS */ {}", quoted(&check.name))).collect(),
         added.map(add_clause).collect(),

@@ -32,7 +32,8 @@ use crate::codes;
 use crate::define::{
     DefineContext, SHARD_BITS_MAX, build_ttl, charsets, check_auto_random, check_changed_table,
     check_generated, check_identifier, check_options, check_same_charset, check_ttl, collation_of_options,
-    dependencies, foreign_key_info, is_hidden_key, refuse, resolve_charset, set_default, table_comment,
+    dependencies, duplicate_element, foreign_key_info, is_hidden_key, refuse, resolve_charset, set_default,
+    table_comment,
 };
 use crate::error::{DdlError, cant_drop, raise, reject};
 use crate::foreign_keys::{has_index, implicit_index, inherited_index, redundant_indexes};
@@ -165,6 +166,7 @@ fn plan_steps(
         planner.plan_rebuild(table)?;
     }
     algorithm::check(actions, table, &planner.table, &planner.steps)?;
+    undo::place_undos(table, &mut planner.steps);
     Ok(group::into_jobs(table, planner.steps))
 }
 
@@ -543,11 +545,19 @@ impl<'a> Planner<'a> {
     /// rely. For the others it is only a word.
     fn convert_charset(&mut self, collation: Collation) -> Result<(), DdlError> {
         for column in self.table.public_columns().cloned().collect::<Vec<_>>() {
+            if !is_converted(&column.field_type) {
+                continue;
+            }
             if let DefaultValue::Literal(text) = column.default()
-                && column.field_type.is_text()
                 && collation.charset().accepts(text).is_err()
             {
                 return Err(refuse(ErrorCode::InvalidDefault, &[&column.name]));
+            }
+            let duplicate = |field_type: &FieldType| duplicate_element(column.name.as_str(), field_type);
+            if duplicate(&column.field_type).is_none()
+                && let Some(error) = duplicate(&column.field_type.clone().with_collation(collation))
+            {
+                return Err(DdlError::Rejected(error));
             }
             if let Some(code) = wider_text(&column.field_type, collation.charset()) {
                 let length = FieldType::new(code).length;
@@ -558,12 +568,15 @@ impl<'a> Planner<'a> {
             self.table.indices.iter().any(|index| index.columns.iter().any(|part| part.name == column.name))
         };
         let converted = |column: &&ColumnInfo| {
-            column.field_type.is_text()
-                && column.field_type.collation.current() != collation
-                && (is_indexed(column)
-                    || self.assigns_rows(&column.name)
-                    || self.is_relied_on(&column.name)
-                    || !keeps_values(&column.field_type, collation.charset()))
+            let own = &column.field_type;
+            // An ENUM or SET is stored as a number, which changes only if it is computed.
+            let changes = || match own.is_text() {
+                true => is_indexed(column) || !keeps_values(own, collation.charset()),
+                false => column.is_generated() && crate::reorg::is_kept(&self.table, column),
+            };
+            is_converted(own)
+                && own.collation.current() != collation
+                && (changes() || self.assigns_rows(&column.name) || self.is_relied_on(&column.name))
         };
         let rewritten: Vec<ColumnInfo> = self.table.public_columns().filter(converted).cloned().collect();
         for column in rewritten {
@@ -577,7 +590,7 @@ impl<'a> Planner<'a> {
         });
         let columns = self.table.columns.iter_mut().filter(|column| !is_hidden_key(column));
         for own in columns.map(|column| &mut column.field_type) {
-            if own.has_charset() && !own.is_binary_string() && own.collation.current() != collation {
+            if is_converted(own) && own.collation.current() != collation {
                 *own = own.clone().with_collation(collation);
             }
         }
@@ -693,6 +706,11 @@ fn keeps_values(column: &FieldType, new: Charset) -> bool {
         // Characters beyond the first plane have four bytes in every set.
         _ => new.is_unicode() && (new.max_bytes() == 4 || old.max_bytes() < 4),
     }
+}
+
+/// Whether CONVERT TO CHARACTER SET applies to a column.
+fn is_converted(column: &FieldType) -> bool {
+    column.has_charset() && !column.is_binary_string()
 }
 
 fn unknown_column(name: &str, table: &TableInfo) -> DdlError {

@@ -311,7 +311,8 @@ async fn next_rows(
     Ok((rows, true))
 }
 
-fn layout(info: &Arc<TableInfo>) -> Result<TableLayout, DdlError> {
+/// Returns a layout in UTC that also assigns rows to partitions.
+pub fn layout(info: &Arc<TableInfo>) -> Result<TableLayout, DdlError> {
     layout_with(info, &|_| {})
 }
 

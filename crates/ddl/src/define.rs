@@ -27,11 +27,13 @@ pub use check_text::catalog_text;
 pub(crate) use column::primary_cant_be_null;
 pub use column::{ColumnParts, build_column, set_default};
 pub(crate) use column::{check_identifier, check_place, store_literal};
+pub(crate) use data_type::duplicate_element;
 pub use data_type::{auto_increment_max, build_field_type};
 #[doc(hidden)]
 pub use default_expression::default_inputs;
 pub use default_text::column_expression_text;
 pub(crate) use default_text::parse_expression;
+pub use expression_index::drop_unused_keys;
 pub(crate) use expression_index::{
     current_index_name, drop_hidden_keys, is_hidden_key, outgrows_hidden_keys, rename_hidden_keys,
     retype_hidden_keys,

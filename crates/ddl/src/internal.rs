@@ -3,10 +3,11 @@
 pub use crate::alter::plan_alter_in_transaction;
 pub use crate::alter::plan_detach;
 pub use crate::alter::{discard_key, hide_new_keys, omit_hidden_keys, publish_keys};
+pub use crate::backfill::layout as placing_layout;
 pub use crate::branches::{
     BranchChange, ClonedTable, DatabaseClone, Source, change_branch, current_pins, has_base, refuse_on_branch,
 };
-pub use crate::define::{catalog_text, column_expression_text, default_inputs, row_bytes};
+pub use crate::define::{catalog_text, column_expression_text, default_inputs, drop_unused_keys, row_bytes};
 pub use crate::definition_locks::DefinitionLock;
 pub use crate::error::NOT_ROLLED_BACK;
 pub use crate::error::job_state_name;

@@ -51,6 +51,18 @@ pub(crate) fn zoned_columns(table: &TableInfo) -> Vec<usize> {
     zoned.map(|column| column.column).collect()
 }
 
+/// [`zoned_columns`] and the columns that read a virtual one of them.
+pub(crate) fn zoned_values(table: &TableInfo) -> Vec<usize> {
+    let mut zoned = zoned_columns(table);
+    for column in &table.columns {
+        let mut inputs = zoned.iter().map(|&at| &table.columns[at]);
+        if inputs.any(|input| input.is_virtual_generated() && crate::alter::depends(column, &input.name)) {
+            zoned.push(column.offset);
+        }
+    }
+    zoned
+}
+
 /// Whether stored values of the old type must be rewritten (or checked) to be values of the new one.
 pub fn needs_reorganization(old: &FieldType, new: &FieldType) -> bool {
     if new.is_not_null() && !old.is_not_null() {

@@ -3,7 +3,8 @@
 use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{
-    CheckInfo, CiName, DbInfo, InfoSchema, Job, JobKind, ProgramInfo, TableInfo, quote_identifier,
+    CheckInfo, CiName, DbInfo, ForeignKeyInfo, InfoSchema, Job, JobKind, ProgramInfo, TableInfo,
+    quote_identifier,
 };
 use tidewater_codec::DbId;
 use tidewater_ddl::internal::omit_hidden_keys;
@@ -50,13 +51,19 @@ pub fn flashback<'a>(
         let mut tables = std::mem::take(&mut dropped.tables);
         let target = target_database(cx, &dropped.database, command).await?;
         let new_name = if let Flashback::Table(_, name) = command { name.as_ref() } else { None };
+        let is_database = matches!(command, Flashback::Database(..));
         for (table, _) in &mut tables {
             check_right(cx, &dropped.database, table.name.as_str(), Rights::SELECT, "SELECT")?;
             omit_hidden_keys(table);
+            let own_name = table.name.clone();
+            table.foreign_keys.retain_mut(|key| {
+                let returns_too =
+                    key.ref_schema == dropped.database.name && (is_database || key.ref_table == own_name);
+                returns_too || follow_parent(cx, later, key)
+            });
             adapt_table(cx, table, &dropped.database, &target, new_name)?;
         }
 
-        let is_database = matches!(command, Flashback::Database(..));
         if is_database {
             run_job(cx, host, JobKind::CreateDatabase { database: target.clone() }, &target, None, sql)
                 .await?;
@@ -169,6 +176,51 @@ pub fn adapt_database(cx: &StatementContext, old: &DbInfo, name: &str) -> Result
     }
     check_policies(cx, old.placement_policy.iter())?;
     Ok(DbInfo { name: name.into(), ..old.clone() })
+}
+
+/// Gives a foreign key the names that its parent has got from the `later` jobs, which are listed newest first. Returns
+/// false, with a warning, if a parent column is gone.
+fn follow_parent(cx: &StatementContext, later: &[Job], key: &mut ForeignKeyInfo) -> bool {
+    let (schema, mut followed) = (cx.services.schema(), key.clone());
+    if !later.iter().rev().all(|job| follow_change(&schema, job, &job.kind, &mut followed)) {
+        warn(cx, format!("Foreign key '{}' was not recovered: a parent column was dropped", key.name));
+        return false;
+    }
+    // If the parent was renamed and dropped, another table may have replaced it.
+    if schema.table(followed.ref_schema.lower(), followed.ref_table.lower()).is_some() {
+        *key = followed;
+    }
+    true
+}
+
+fn follow_change(schema: &InfoSchema, job: &Job, kind: &JobKind, key: &mut ForeignKeyInfo) -> bool {
+    let is_parent = key.ref_schema.matches(&job.schema_name) && key.ref_table.matches(&job.table_name);
+    match kind {
+        JobKind::MultiSchemaChange { changes } => {
+            return changes.iter().all(|change| follow_change(schema, job, &change.kind, key));
+        }
+        JobKind::RebuildTable { changes, .. } => {
+            return changes.iter().all(|kind| follow_change(schema, job, kind, key));
+        }
+        JobKind::DropColumn { name } if is_parent => return !key.ref_columns.contains(name),
+        JobKind::ModifyColumn { old_name, column, .. } if is_parent => {
+            for name in key.ref_columns.iter_mut().filter(|name| **name == *old_name) {
+                *name = column.name.clone();
+            }
+        }
+        JobKind::RenameTables { renames } => {
+            for rename in renames {
+                let homes = [rename.old_schema_id, rename.new_schema_id].map(|id| schema.database_by_id(id));
+                if let [Some(from), Some(to)] = homes
+                    && (&from.name, &rename.old_name) == (&key.ref_schema, &key.ref_table)
+                {
+                    (key.ref_schema, key.ref_table) = (to.name.clone(), rename.new_name.clone());
+                }
+            }
+        }
+        _ => {}
+    }
+    true
 }
 
 /// Fits an old definition into the present schema.

@@ -7,10 +7,13 @@ use tidewater_accounts::Rights;
 use tidewater_catalog::{IndexInfo, TableInfo};
 use tidewater_codec::datum::encode_value_datum;
 use tidewater_codec::{Handle, IndexId, Key, PhysicalTableId, RowPlace, physical_key};
+use tidewater_ddl::internal::placing_layout;
 use tidewater_ddl::table_layout;
 use tidewater_parser::ast::{self, MaintainTable, MaintainVerb};
 use tidewater_planner::internal::view_output;
-use tidewater_statement::error::{from_exec, from_expr, from_plan, from_table, from_txn, sql_error};
+use tidewater_statement::error::{
+    from_ddl, from_exec, from_expr, from_plan, from_table, from_txn, sql_error,
+};
 use tidewater_statement::{ResultTable, StatementContext, text, text_type};
 use tidewater_table::TableLayout;
 use tidewater_table::internal::is_same_entry_value;
@@ -107,7 +110,11 @@ pub fn maintain_tables_in<'a>(
                     push("Error", &error.message);
                     push("status", "Operation failed");
                 }
-                Ok((_, table)) if maintain.verb == MaintainVerb::Check && table.is_base_table() => {
+                // REPAIR moves no rows, so it may report success only if none is misplaced.
+                Ok((_, table))
+                    if (maintain.verb == MaintainVerb::Check && table.is_base_table())
+                        || (maintain.verb == MaintainVerb::Repair && table.partition.is_some()) =>
+                {
                     match check_indexes(cx, &table, None).await {
                         Ok(()) => push("status", "OK"),
                         Err(error) => {
@@ -195,7 +202,7 @@ async fn checksum(
     Ok(sum.into())
 }
 
-/// Compares one index or all with the rows, both ways, in one snapshot.
+/// Compares one index or all with the rows, both ways, in one snapshot. With all, it also checks the rows' partitions.
 pub(crate) async fn check_indexes(
     cx: &StatementContext,
     table: &Arc<TableInfo>,
@@ -203,12 +210,19 @@ pub(crate) async fn check_indexes(
 ) -> Result<(), SqlError> {
     let ts = cx.services.current_ts().await?;
     let snapshot = cx.services.client.snapshot(tidewater_codec::StartTs(ts));
-    let layout = table_layout(table, &TimeZone::utc());
+    let checks_places = table.partition.is_some() && only.is_none();
+    let layout = match checks_places {
+        true => placing_layout(table).map_err(from_ddl)?,
+        false => table_layout(table, &TimeZone::utc()),
+    };
     let is_checked = |index: &&IndexInfo| layout.has_entries(index) && only.is_none_or(|id| id == index.id);
     let (indexes, mut expected) =
         (Vec::from_iter(table.public_indices().filter(is_checked)), EntryCounts::new());
+    let mut misplaced = None;
     for physical in table.physical_tables() {
-        check_physical(cx, &snapshot, &layout, &indexes, physical, &mut expected).await?;
+        let found =
+            check_physical(cx, &snapshot, &layout, &indexes, physical, checks_places, &mut expected).await?;
+        misplaced = misplaced.or(found.map(|handle| (physical, handle)));
     }
     for ((place, index), rows) in expected {
         let (mut scan, mut entries) = (snapshot.scan(physical_key::index_range(place, index)), 0);
@@ -223,21 +237,30 @@ pub(crate) async fn check_indexes(
             ));
         }
     }
-    Ok(())
+    // Last, so that this error implies consistent indexes.
+    let Some((physical, handle)) = misplaced else { return Ok(()) };
+    let partition =
+        table.partitions().iter().find(|own| own.id == physical).map_or("", |own| own.name.as_str());
+    Err(SqlError::with(
+        ErrorCode::RowInWrongPartition,
+        &[&format!("{partition} of {}, handle {handle}", table.name)],
+    ))
 }
 
 type EntryCounts = std::collections::BTreeMap<(PhysicalTableId, IndexId), u64>;
 
-/// Looks up the entries of each row of a table, or of one of its partitions, and counts them.
+/// Looks up the entries of each row of a table, or of one of its partitions, and counts them. Returns a row that
+/// belongs to another partition.
 async fn check_physical(
     cx: &StatementContext,
     snapshot: &Snapshot,
     layout: &TableLayout,
     indexes: &[&IndexInfo],
     physical: PhysicalTableId,
+    checks_places: bool,
     expected: &mut EntryCounts,
-) -> Result<(), SqlError> {
-    let table = &*layout.info;
+) -> Result<Option<Handle>, SqlError> {
+    let (table, mut misplaced) = (&*layout.info, None);
     let mut scan = snapshot.scan(physical_key::row_range(physical));
     let mut batch: Vec<(Key, Vec<u8>, &IndexInfo, Handle)> = Vec::new();
     loop {
@@ -249,6 +272,9 @@ async fn check_physical(
                 .map_err(|error| inconsistent(table, &error.to_string()))?;
             let row = layout.decode_row(&handle, &value).map_err(from_table)?;
             let (row, _) = layout.complete_stored(&row);
+            if checks_places && layout.physical_table(&row).ok() != Some(physical) {
+                misplaced.get_or_insert_with(|| handle.clone());
+            }
             let place = RowPlace { table: physical, handle };
             for &index in indexes {
                 for entry in layout.entries_at(index, &row, &place).map_err(from_table)? {
@@ -275,7 +301,7 @@ async fn check_physical(
     for &index in indexes {
         expected.entry((table.place_of_entries(index, physical), index.id)).or_default();
     }
-    Ok(())
+    Ok(misplaced)
 }
 
 pub(crate) fn inconsistent(table: &TableInfo, what: &str) -> SqlError {

@@ -7,7 +7,7 @@ use tidewater_catalog::TableInfo;
 use tidewater_codec::physical_key::{decode_index_key, table_of, table_prefix, table_range};
 use tidewater_codec::{IndexId, Key, PhysicalTableId, TableId, index_value};
 use tidewater_ddl::Ddl;
-use tidewater_ddl::internal::omit_hidden_keys;
+use tidewater_ddl::internal::{drop_unused_keys, omit_hidden_keys};
 use tidewater_txn::internal::branch::is_record;
 
 use crate::error::{Result, invalid};
@@ -101,5 +101,6 @@ fn without_unfinished_changes(old: &TableInfo) -> Result<TableInfo> {
             table.name
         )));
     }
+    drop_unused_keys(&mut table);
     Ok(table)
 }

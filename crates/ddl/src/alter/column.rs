@@ -17,7 +17,7 @@ use crate::define::{
     parse_expression, refuse, store_literal,
 };
 use crate::error::{DdlError, reject};
-use crate::reorg::{is_kept, needs_reorganization, recomputes, replaces_values, zoned_columns};
+use crate::reorg::{is_kept, needs_reorganization, recomputes, replaces_values, zoned_values};
 
 impl Planner<'_> {
     pub(super) fn add_column(
@@ -401,7 +401,7 @@ impl Planner<'_> {
         let loses_zones = old.generated_stored
             && !has_other_values
             && needs_reorganization(from, to)
-            && zoned_columns(&self.table).iter().any(|&at| self.table.columns[at].id == old.id);
+            && zoned_values(&self.table).iter().any(|&at| self.table.columns[at].id == old.id);
         if loses_zones
             || outgrows_hidden_keys(&self.table, column)
             || (needs_reorganization(from, to) && self.is_in_handle(old))
@@ -433,7 +433,15 @@ impl Planner<'_> {
     /// Gives a column another type, and leaves all else.
     pub(super) fn retype_column(&mut self, old: &ColumnInfo, field_type: FieldType) -> Result<(), DdlError> {
         let change = Some(Box::new(self.column_change()));
-        let column = ColumnInfo { field_type, change, ..old.clone() };
+        let mut column = ColumnInfo { field_type, change, ..old.clone() };
+        // A default is recorded in UTF-8, and a binary string keeps the bytes of the old character set.
+        if old.field_type.is_text()
+            && !old.field_type.charset().is_utf8()
+            && column.field_type.is_binary_string()
+            && let Some(text) = column.default_value.take_if(|text| !old.default_is_expr && !text.is_empty())
+        {
+            column.default_bytes = Some(old.field_type.charset().encode(text.as_bytes()).into_owned());
+        }
         self.check_retype(old, &column);
         self.replace_column(old.name.as_str(), column)
     }

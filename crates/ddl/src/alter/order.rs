@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use tidewater_catalog::{CiName, IndexInfo, TableInfo};
 use tidewater_parser::ast::{
-    AlterAction, IndexDef, IndexKind, IndexOptions, IndexPart, IndexPartKey, TableConstraint,
+    AlterAction, Ident, IndexDef, IndexKind, IndexOptions, IndexPart, IndexPartKey, TableConstraint,
 };
 
 use super::{no_such_key, unknown_column};
@@ -25,7 +25,11 @@ pub(super) fn drops_first(table: &TableInfo, actions: &[AlterAction]) -> Vec<Alt
             *name = current;
         }
     }
-    actions.extend(recreated_indexes(table, &actions));
+    for (old_name, mut definition) in recreated_indexes(table, &actions) {
+        actions.retain(|action| !absorb(&mut definition, &old_name, action));
+        actions.push(AlterAction::DropIndex { if_exists: false, name: old_name.as_str().into() });
+        actions.push(AlterAction::AddConstraint(TableConstraint::Index(definition)));
+    }
     actions.sort_by_key(|action| match action {
         AlterAction::DropForeignKey { .. }
         | AlterAction::DropCheck(_)
@@ -43,8 +47,8 @@ pub(super) fn drops_first(table: &TableInfo, actions: &[AlterAction]) -> Vec<Alt
     actions
 }
 
-/// A column that is dropped and added again stays in its indexes. Returns the clauses that recreate them.
-fn recreated_indexes(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterAction> {
+/// A column that is dropped and added again stays in its indexes. Returns their names and new definitions.
+fn recreated_indexes(table: &TableInfo, actions: &[AlterAction]) -> Vec<(CiName, IndexDef)> {
     let is_dropped = |column: &CiName| {
         actions
             .iter()
@@ -55,50 +59,72 @@ fn recreated_indexes(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterAct
             |action| matches!(action, AlterAction::AddColumn { column, .. } if name.matches(&column.name)),
         )
     };
-    let is_changed = |index: &IndexInfo| {
+    let is_removed = |index: &IndexInfo| {
         actions.iter().any(|action| match action {
             AlterAction::DropPrimaryKey => index.primary,
-            AlterAction::DropIndex { name, .. }
-            | AlterAction::DropConstraint(name)
-            | AlterAction::AlterIndex { name, .. }
-            | AlterAction::RenameIndex { from: name, .. } => index.name.matches(name),
-            AlterAction::ChangeColumn { old_name: name, .. }
-            | AlterAction::RenameColumn { from: name, .. } => {
-                index.columns.iter().any(|part| part.name.matches(name))
+            AlterAction::DropIndex { name, .. } | AlterAction::DropConstraint(name) => {
+                index.name.matches(name)
             }
             _ => false,
         })
+    };
+    let new_name = |name: &CiName| {
+        let renamed = actions.iter().find_map(|action| match action {
+            AlterAction::RenameColumn { from, to } if name.matches(from) => Some(to.clone()),
+            AlterAction::ChangeColumn { old_name, column, .. } if name.matches(old_name) => {
+                Some(column.name.clone())
+            }
+            _ => None,
+        });
+        renamed.or_else(|| (!is_dropped(name) || is_added(name)).then(|| name.as_str().into()))
     };
     let handle = table.handle_column().map(|column| {
         IndexInfo::new(tidewater_codec::IndexId(0), "PRIMARY", [(column.name.as_str(), column.offset)])
             .primary()
     });
-    let mut clauses = Vec::new();
+    let mut recreated = Vec::new();
     for index in handle.iter().chain(&table.indices) {
         let is_affected = index.columns.iter().any(|part| is_dropped(&part.name) && is_added(&part.name));
         if !is_affected
-            || is_changed(index)
+            || is_removed(index)
             || index.vector_metric().is_some()
             || index.columns.iter().any(|part| table.columns[part.offset].hidden)
         {
             continue;
         }
-        let definition = definition_of(table, index, |name| !is_dropped(name) || is_added(name));
-        clauses.push(AlterAction::DropIndex { if_exists: false, name: index.name.as_str().into() });
-        clauses.push(AlterAction::AddConstraint(TableConstraint::Index(definition)));
+        recreated.push((index.name.clone(), definition_of(table, index, new_name)));
     }
-    clauses
+    recreated
 }
 
-fn definition_of(table: &TableInfo, index: &IndexInfo, remains: impl Fn(&CiName) -> bool) -> IndexDef {
-    let parts = index.columns.iter().enumerate().filter(|(_, part)| remains(&part.name)).map(|(at, part)| {
-        IndexPart {
+/// Applies a clause that renames or hides a recreated index to its definition. Returns whether it is such a clause.
+fn absorb(definition: &mut IndexDef, old_name: &CiName, action: &AlterAction) -> bool {
+    match action {
+        // The planner refuses both for a primary key.
+        _ if definition.kind == IndexKind::Primary => return false,
+        AlterAction::RenameIndex { from, to } if old_name.matches(from) => definition.name = Some(to.clone()),
+        AlterAction::AlterIndex { name, visible } if old_name.matches(name) => {
+            definition.options.visible = Some(*visible)
+        }
+        _ => return false,
+    }
+    true
+}
+
+/// `new_name` returns `None` for a column that leaves the index.
+fn definition_of(
+    table: &TableInfo,
+    index: &IndexInfo,
+    new_name: impl Fn(&CiName) -> Option<Ident>,
+) -> IndexDef {
+    let parts = index.columns.iter().enumerate().filter_map(|(at, part)| {
+        Some(IndexPart {
             key: IndexPartKey::Column {
-                name: part.name.as_str().into(),
+                name: new_name(&part.name)?,
                 length: u32::try_from(part.length).ok(),
             },
             descending: index.descending.contains(&at),
-        }
+        })
     });
     let kind = match index {
         IndexInfo { primary: true, .. } => IndexKind::Primary,

@@ -267,9 +267,15 @@ impl Planner<'_> {
         if is_range && last + 1 < old.len() && bound(new.last()) != bound(old.get(last)) {
             return Err(refuse(ErrorCode::RangeNotIncreasingError, &[]));
         }
+        let listed_before: BTreeSet<_> = replaced.iter().flat_map(|&at| &old[at].in_values).collect();
+        let lists_others = listed_before != new.iter().flat_map(|own| &own.in_values).collect();
         let mut definitions: Vec<PartitionDefinition> = Vec::with_capacity(old.len() + new.len());
         let mut new = Some(new);
-        for (position, definition) in old.into_iter().enumerate() {
+        for (position, mut definition) in old.into_iter().enumerate() {
+            // The DEFAULT partition loses the rows whose values are now listed, and gains those no longer listed.
+            if lists_others && definition.is_default() {
+                definition.id = PhysicalTableId(0);
+            }
             if position == first {
                 definitions.extend(new.take().unwrap_or_default());
             }

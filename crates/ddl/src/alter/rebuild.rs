@@ -66,7 +66,7 @@ impl Planner<'_> {
     /// The table as it is planned, described as a new one.
     fn rebuilt(&self, old: &TableInfo) -> Result<TableInfo, DdlError> {
         let mut table = self.table.clone();
-        table.renumber();
+        crate::define::drop_unused_keys(&mut table);
         crate::define::retype_hidden_keys(&mut table);
         table.refresh_key_flags();
         table.row_ids_repeat = false;

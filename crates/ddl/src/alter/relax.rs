@@ -63,11 +63,9 @@ pub(super) fn needs_copy(table: &TableInfo, steps: &[Planned]) -> bool {
         steps.iter().skip_while(move |step| !step.change().is_some_and(|kind| test(table, kind))).skip(1)
     };
     let validates_key = |step: &Planned| matches!(step, Planned::Other(AlterStep::VerifyForeignKey { .. }));
-    let converts =
-        |step: &Planned| matches!(step.change(), Some(JobKind::ModifyColumn { .. })) && may_fail(table, step);
     (after_first(admits_more_rows).any(|step| may_fail(table, step))
         || after_first(undo_alters_values).any(validates_key)
-        || after_first(moves_column).any(converts))
+        || after_first(moves_column).any(|step| may_fail(table, step) || validates_key(step)))
         && !steps.iter().any(must_stay_reversible)
 }
 
@@ -184,7 +182,9 @@ fn relies_on_column(
         JobKind::AddIndex { index } => {
             let part = index.columns.iter().find(|part| part.name == *name);
             index.condition.is_some()
-                || part.is_some_and(|part| is_renamed || part.is_prefix() || !index.is_ordered())
+                || part.is_some_and(|part| {
+                    is_renamed || part.is_prefix() || !index.is_ordered() || before.field_type.is_blob()
+                })
         }
         _ if is_renamed => true,
         JobKind::AddForeignKey { foreign_key: key } => {

@@ -2,7 +2,7 @@
 //! Here changes follow each other: what has a wanted name steps aside to a passing one first.
 
 use tidewater_catalog::TableInfo;
-use tidewater_parser::ast::{AlterAction, Ident};
+use tidewater_parser::ast::{AlterAction, ColumnPosition, Ident};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Named {
@@ -33,8 +33,34 @@ pub(super) fn with_room_for_names(table: &TableInfo, actions: &[AlterAction]) ->
             });
         }
     }
+    follow_later_renames(&mut actions);
     aside.extend(actions);
     aside
+}
+
+/// `AFTER` refers to the new names, but the column that a later clause renames still has its old one.
+fn follow_later_renames(actions: &mut [AlterAction]) {
+    for at in 0..actions.len() {
+        let (earlier, later) = actions.split_at_mut(at + 1);
+        let (AlterAction::AddColumn { position: Some(ColumnPosition::After(name)), .. }
+        | AlterAction::ModifyColumn { position: Some(ColumnPosition::After(name)), .. }
+        | AlterAction::ChangeColumn { position: Some(ColumnPosition::After(name)), .. }) = &mut earlier[at]
+        else {
+            continue;
+        };
+        let current = later.iter().find_map(|action| match action {
+            AlterAction::RenameColumn { from, to } if to.lower() == name.lower() => Some(from),
+            AlterAction::ChangeColumn { old_name, column, if_exists: false, .. }
+                if column.name.lower() == name.lower() =>
+            {
+                Some(old_name)
+            }
+            _ => None,
+        });
+        if let Some(current) = current {
+            *name = current.clone();
+        }
+    }
 }
 
 fn taken_name(action: &AlterAction) -> Option<(Named, &Ident)> {

@@ -1,9 +1,9 @@
 //! What leads back from a change of a table.
 
-use tidewater_catalog::{ColumnInfo, ColumnPosition, JobKind};
+use tidewater_catalog::{CiName, ColumnInfo, ColumnPosition, JobKind, SubJob, TableInfo};
 use tidewater_types::SqlMode;
 
-use super::Planner;
+use super::{Planned, Planner};
 
 impl Planner<'_> {
     /// What takes a change of the table back, which is yet to be made. `None` if what it removes is gone for good, or
@@ -18,19 +18,16 @@ impl Planner<'_> {
                 let index = self.to_add_again(self.table.index(name.lower())?.clone());
                 Some(JobKind::AddIndex { index: Box::new(index) })
             }
-            JobKind::ModifyColumn { old_name, column, position, .. } => {
+            JobKind::ModifyColumn { old_name, column, .. } => {
                 let old = self.table.column(old_name.lower())?;
-                let position = match position {
-                    ColumnPosition::Unchanged => ColumnPosition::Unchanged,
-                    ColumnPosition::First | ColumnPosition::After(_) => self.place_of(old),
-                };
                 // A value that was written meanwhile must fail the undo instead of being cut.
                 let mut change = column.change.clone();
                 change.iter_mut().for_each(|change| change.sql_mode |= SqlMode::STRICT_ALL_TABLES);
                 Some(JobKind::ModifyColumn {
                     old_name: column.name.clone(),
                     column: Box::new(ColumnInfo { change, ..old.clone() }),
-                    position,
+                    // Set by `place_undos`, once the order of the steps is known.
+                    position: ColumnPosition::Unchanged,
                     changing_column: None,
                 })
             }
@@ -93,9 +90,38 @@ impl Planner<'_> {
             | JobKind::MultiSchemaChange { .. } => None,
         }
     }
+}
 
-    fn place_of(&self, column: &ColumnInfo) -> ColumnPosition {
-        let before = self.table.public_columns().take_while(|other| other.id != column.id).last();
-        before.map_or(ColumnPosition::First, |before| ColumnPosition::After(before.name.clone()))
+/// Makes the undo of each move return the column to where the preceding steps have left it.
+pub(super) fn place_undos(table: &TableInfo, steps: &mut [Planned]) {
+    let mut names: Vec<CiName> = table.public_columns().map(|column| column.name.clone()).collect();
+    for step in steps {
+        let Planned::Change(SubJob { kind, undo, .. }) = step else { continue };
+        let (name, position, at) = match &*kind {
+            JobKind::DropColumn { name } => {
+                names.retain(|own| own != name);
+                continue;
+            }
+            JobKind::AddColumn { column, position } => (&column.name, position, names.len()),
+            JobKind::ModifyColumn { old_name, column, position, .. } => {
+                let Some(at) = names.iter().position(|own| own == old_name) else { continue };
+                names.remove(at);
+                if *position != ColumnPosition::Unchanged
+                    && let Some(JobKind::ModifyColumn { position: back, .. }) = undo.as_deref_mut()
+                {
+                    *back = names[..at].last().cloned().map_or(ColumnPosition::First, ColumnPosition::After);
+                }
+                (&column.name, position, at)
+            }
+            _ => continue,
+        };
+        let to = match position {
+            ColumnPosition::Unchanged => at,
+            ColumnPosition::First => 0,
+            ColumnPosition::After(other) => {
+                names.iter().position(|own| own == other).map_or(at, |found| found + 1)
+            }
+        };
+        names.insert(to, name.clone());
     }
 }

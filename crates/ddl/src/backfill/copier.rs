@@ -11,7 +11,7 @@ use super::{check_indexed, layout_with, refused};
 use crate::alter::{depends, unsafe_default, varies};
 use crate::define::{is_hidden_key, parse_expression, refuse};
 use crate::error::DdlError;
-use crate::reorg::{changes_values, recomputes, replaces_values, zoned_columns};
+use crate::reorg::{changes_values, recomputes, replaces_values, zoned_values};
 
 /// Converts rows, and refuses those that break a CHECK constraint. It computes what it needs as generated columns: the
 /// defaults that new columns take from the row, and behind all columns one for each constraint.
@@ -43,7 +43,9 @@ impl Copier {
         let is_same = |name: &CiName| {
             planned.column(name.lower()).is_some_and(|column| {
                 let before = old.column_by_id(column.id);
-                !column.is_generated() && before.is_some_and(|before| before.field_type == column.field_type)
+                !column.is_generated()
+                    && before
+                        .is_some_and(|before| before.name == *name && before.field_type == column.field_type)
             })
         };
         // Writers have seen to the others, each in its own time zone.
@@ -104,13 +106,15 @@ fn kept(old: &TableInfo, new: &TableInfo, rules: &ColumnChange) -> Vec<usize> {
     let padding = |own: &FieldType| own.flags.contains(TypeFlags::ZEROFILL).then_some(own.length);
     let changed = affected(old, new, &|before, column| {
         let (from, to) = (&before.field_type, &column.field_type);
-        before.name != column.name
+        let is_rebound =
+            |input: &ColumnInfo| old.column(input.name.lower()).is_none_or(|was| was.id != input.id);
+        new.columns.iter().any(|input| depends(column, &input.name) && is_rebound(input))
             || recomputes(before, column)
             || replaces_values(from, to, Some(rules))
             || changes_values(to, from)
             || padding(from) != padding(to)
     });
-    let mut kept = zoned_columns(new);
+    let mut kept = zoned_values(new);
     kept.retain(|&at| new.columns[at].generated_stored && changed.iter().all(|column| column.offset != at));
     kept
 }

@@ -64,7 +64,7 @@ pub(super) fn column_type(
     Ok(field_type)
 }
 
-fn duplicate_element(name: &str, field_type: &FieldType) -> Option<SqlError> {
+pub(crate) fn duplicate_element(name: &str, field_type: &FieldType) -> Option<SqlError> {
     let kind = match field_type.code {
         TypeCode::Enum => "ENUM",
         TypeCode::Set => "SET",

@@ -275,6 +275,15 @@ pub(crate) fn drop_hidden_keys(table: &mut TableInfo, index: &CiName) {
     table.renumber();
 }
 
+/// Removes the columns of expression indexes that are not in the table. They are public while their index is being added
+/// or dropped, so a copy of the definition would keep them.
+pub fn drop_unused_keys(table: &mut TableInfo) {
+    let is_used =
+        |name: &CiName| table.indices.iter().flat_map(|index| &index.columns).any(|part| part.name == *name);
+    table.columns.retain(|column| !is_hidden_key(column) || is_used(&column.name));
+    table.renumber();
+}
+
 /// Calls the columns of an index by its new name.
 pub(crate) fn rename_hidden_keys(table: &mut TableInfo, from: &CiName, to: &CiName) {
     let (old, new) = (format!("{HIDDEN_PREFIX}{from}_"), format!("{HIDDEN_PREFIX}{to}_"));

@@ -194,19 +194,25 @@ fn fulltext_columns(table: &TableInfo, parts: &[IndexPart]) -> Result<Vec<IndexC
         let IndexPartKey::Column { name, .. } = &part.key else { continue };
         let column =
             table.column(name).ok_or_else(|| refuse(ErrorCode::KeyColumnDoesNotExist, &[&name.0]))?;
-        let own = column.field_type.collation.current();
-        if !column.field_type.is_text()
-            || column.field_type.charset().is_wide()
-            || *collation.get_or_insert(own) != own
-        {
-            return Err(refuse(ErrorCode::BadFtColumn, &[&column.name]));
-        }
+        check_searched_column(column, &mut collation)?;
         if columns.iter().any(|other| other.name == column.name) {
             return Err(refuse(ErrorCode::DupFieldname, &[&column.name]));
         }
         columns.push(IndexColumn { name: column.name.clone(), offset: column.offset, length: FULL_LENGTH });
     }
     Ok(columns)
+}
+
+/// Checks a column of a full-text index. `collation` is that of the preceding ones.
+pub(super) fn check_searched_column(
+    column: &ColumnInfo,
+    collation: &mut Option<tidewater_types::Collation>,
+) -> Result<(), DdlError> {
+    let own = column.field_type.collation.current();
+    if !column.field_type.is_text() || own.charset().is_wide() || *collation.get_or_insert(own) != own {
+        return Err(refuse(ErrorCode::BadFtColumn, &[&column.name]));
+    }
+    Ok(())
 }
 
 /// Whether a column's new type can be in the indexes on it.

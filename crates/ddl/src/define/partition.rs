@@ -275,6 +275,14 @@ fn method_of(
     }
 }
 
+/// `PARTITION BY KEY ()` cannot be created again, from a dump or on a replica, once the table has no such key.
+pub(super) fn check_implied_key(table: &TableInfo) -> Result<(), DdlError> {
+    if table.partition.as_ref().is_some_and(|info| info.is_empty_columns) && primary_key(table).is_none() {
+        return Err(refuse(ErrorCode::FieldNotFoundPartError, &[]));
+    }
+    Ok(())
+}
+
 /// The columns of the primary key, or of the first unique key that takes no NULL.
 fn primary_key(table: &TableInfo) -> Option<Vec<CiName>> {
     let primary = table.primary_key_columns();

@@ -171,7 +171,12 @@ pub fn build_table_like(like: &TableInfo, name: &str) -> TableInfo {
     for index in &mut table.indices {
         index.table = table.name.clone();
     }
-    table.renumber();
+    super::drop_unused_keys(&mut table);
+    // A partition that is still being added takes no rows.
+    if let Some(info) = &mut table.partition {
+        let open = info.definitions.iter().filter(|own| !own.is_closed).cloned().collect();
+        info.set_definitions(open);
+    }
     table
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidewater_catalog::{ColumnInfo, FULL_LENGTH, IndexColumn, TableInfo};
 use tidewater_types::{ErrorCode, FieldType, TypeCode};
 
-use super::index::part_bytes;
+use super::index::{check_searched_column, part_bytes};
 use super::{check_auto_increment, default_expression, refuse};
 use crate::error::DdlError;
 
@@ -20,6 +20,8 @@ const RULES: &[Rule] = &[
     check_implicit_primary_key,
     default_expression::check_references,
     check_expressions,
+    check_fulltext,
+    super::partition::check_implied_key,
     crate::foreign_keys::check_own_columns,
 ];
 
@@ -56,6 +58,16 @@ fn check_implicit_primary_key(table: &TableInfo) -> Result<(), DdlError> {
     let first = table.public_indices().find(|index| index.unique && index.columns.iter().all(is_not_null));
     if !table.pk_is_handle && table.primary_index().is_none() && first.is_some_and(|index| index.invisible) {
         return Err(refuse(ErrorCode::PkIndexCantBeInvisible, &[]));
+    }
+    Ok(())
+}
+
+fn check_fulltext(table: &TableInfo) -> Result<(), DdlError> {
+    for index in table.indices.iter().filter(|index| index.fulltext.is_some()) {
+        let mut collation = None;
+        for column in index.columns.iter().filter_map(|part| table.column(part.name.lower())) {
+            check_searched_column(column, &mut collation)?;
+        }
     }
     Ok(())
 }

@@ -386,6 +386,7 @@ fn an_undo_neither_moves_nor_rounds_what_was_written_meanwhile() {
         format!("RENAME COLUMN a TO c, ADD a INT, {key}"),
         format!("MODIFY d DATETIME(6) NOT NULL, {key}"),
         "MODIFY a INT AFTER b, MODIFY k INT NOT NULL, MODIFY d DATETIME FIRST".to_owned(),
+        "MODIFY b INT NOT NULL FIRST, ADD UNIQUE (a)".to_owned(),
     ] {
         simulate(1, async {
             let node = Cluster::new(1, calm()).await.sql(0).await;
@@ -417,6 +418,29 @@ fn a_column_moves_only_after_the_steps_that_may_fail() {
                 sleep(Duration::from_millis(1)).await;
             }
             assert!(alter.await.unwrap().is_err(), "{change}");
+        });
+    }
+}
+
+#[test]
+fn a_copied_definition_has_no_part_of_a_running_change() {
+    for change in ["ADD KEY e ((a + 1))", "ADD PARTITION (PARTITION p1 VALUES LESS THAN (9))"] {
+        simulate(1, async {
+            let node = Cluster::new(1, calm()).await.sql(0).await;
+            let setup = "CREATE TABLE t (a INT) PARTITION BY RANGE (a) (PARTITION p0 VALUES LESS THAN (5))";
+            ok(&mut node.session(), setup).await;
+            let alter = node.spawn(format!("ALTER TABLE t {change}"));
+            let mut versions = 0;
+            while !alter.is_finished() {
+                let schema = node.database.info_schema();
+                let table = schema.table("test", "t").unwrap();
+                versions += usize::from(table.columns.len() + table.partitions().len() > 2);
+                let copy = tidewater_ddl::define::build_table_like(table, "copy");
+                assert_eq!(copy.columns.len(), 1 + copy.indices.len(), "{change}");
+                assert!(copy.partitions().iter().all(|partition| !partition.is_closed), "{change}");
+                sleep(Duration::from_millis(1)).await;
+            }
+            assert!(versions > 0, "the change was seen: {change}");
         });
     }
 }

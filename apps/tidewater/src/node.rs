@@ -70,13 +70,7 @@ pub async fn serve(
     let (addresses, ports) = Addresses::reserve(&options, token.as_deref()).await?;
     create_private_directory(data)?;
     let _lock = existing_lock.map_or_else(|| DirectoryLock::acquire(data), Ok)?;
-    // The store writes `pd-members` once it has opened. A second store would leave the node's first one behind.
-    anyhow::ensure!(
-        !(is_enrolled(data) && data.join("pd-members").exists()) || data.join("kv").exists(),
-        "the store of this node is missing from {}: run `tidewater cluster remove` on another node, and join \
-         with an empty directory",
-        data.display()
-    );
+    check_store_exists(data)?;
     tidewater_telemetry::watch_disk(data);
 
     let files = std::path::absolute(data.join(FILES_DIRECTORY))?;
@@ -164,6 +158,22 @@ fn pd_settings(data: &Path, addresses: &Addresses) -> PdSettings {
     };
     pd.replication.location_labels = vec![ZONE.to_owned()];
     pd
+}
+
+/// A node must not create a second store: it leaves the cluster when its first one is written off.
+fn check_store_exists(data: &Path) -> anyhow::Result<()> {
+    let is_missing = match data.join("kv").read_dir() {
+        Ok(mut entries) => entries.next().is_none(),
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
+    };
+    // The store writes `pd-members` once it has opened.
+    anyhow::ensure!(
+        !(is_missing && is_enrolled(data) && data.join("pd-members").exists()),
+        "the store of this node is missing from {}: restore it, or run `tidewater cluster remove` on another \
+         node and join with an empty directory",
+        data.display()
+    );
+    Ok(())
 }
 
 /// Checks a directory that is not yet a node's, and records what a new cluster must still tell its operator.

@@ -157,8 +157,7 @@ impl Operator {
             facts.stranded = self.stranded_replicas(facts.store_of(id).filter(needs_rules)).await?;
             let step = facts.step(&self.registry_unless_canceled(id).await?, id)?;
             // Only after the member has moved, because the node stops when its store is empty.
-            if let (RemovalStep::MoveReplicas(_) | RemovalStep::AwaitSpace(_), Some(store)) =
-                (&step, facts.store_of(id))
+            if let (RemovalStep::MoveReplicas(..), Some(store)) = (&step, facts.store_of(id))
                 && store.state == StoreState::Up
             {
                 self.set_state(store, metapb::StoreState::Offline).await?;

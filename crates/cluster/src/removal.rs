@@ -16,10 +16,8 @@ use crate::registry::Registry;
 pub enum RemovalStep {
     /// The PD leader is moving the node's member.
     MoveMember,
-    /// The store has this many replicas left.
-    MoveReplicas(usize),
-    /// Some replicas can move only to these stores, which have too little free space.
-    AwaitSpace(Vec<u64>),
+    /// The store has this many replicas left. The listed stores take none, because they have too little free space.
+    MoveReplicas(usize, Vec<u64>),
     /// The node is dead, and the caller must ask PD to mark this store as destroyed. PD refuses that until the store
     /// has been silent for some time.
     WriteOff(u64),
@@ -59,38 +57,20 @@ impl Facts {
         store.can_return() && store.node.map_or(self.heard.contains(&store.id), |id| self.live.contains(&id))
     }
 
-    /// The running stores that can hold voters once the node has left.
-    fn stores_left(&self, registry: &Registry, id: NodeId) -> Vec<u64> {
+    /// The number of stores that can take replicas once the node has left.
+    fn stores_left(&self, registry: &Registry, id: NodeId) -> usize {
         let leaves = |node: NodeId| node == id || registry.node(node).is_some_and(|node| node.is_leaving);
         let stays = |store: &&Store| {
             store.state == StoreState::Up && !store.is_columnar && !store.node.is_some_and(leaves)
         };
-        self.stores
-            .iter()
-            .filter(stays)
-            .filter(|store| self.is_running(store))
-            .map(|store| store.id)
-            .collect()
-    }
-
-    /// The stores that some voter of the node must move to, if all of these are full.
-    fn full_targets(&self, registry: &Registry, id: NodeId) -> Vec<u64> {
-        let (left, own) = (self.stores_left(registry, id), self.store_of(id).map(|store| store.id));
-        let mut blocking = BTreeSet::new();
-        for voters in self.regions.values().filter(|voters| own.is_some_and(|own| voters.contains(&own))) {
-            let targets = || left.iter().copied().filter(|store| !voters.contains(store));
-            if targets().all(|store| self.full.contains(&store)) {
-                blocking.extend(targets());
-            }
-        }
-        blocking.into_iter().collect()
+        self.stores.iter().filter(stays).filter(|store| self.is_running(store)).count()
     }
 
     /// Refuses a removal that could not finish, or would lose data.
     pub(crate) fn check(&self, registry: &Registry, id: NodeId) -> Result<()> {
         let Some(store) = self.store_of(id).filter(|store| store.can_return()) else { return Ok(()) };
         if self.live.contains(&id) {
-            let (left, wanted) = (self.stores_left(registry, id).len(), self.replicas_wanted);
+            let (left, wanted) = (self.stores_left(registry, id), self.replicas_wanted);
             if left < wanted && !store.is_columnar && !self.regions.is_empty() {
                 return Err(ClusterError::Rejected(format!(
                     "cannot remove the running node {id}: its regions need {wanted} replicas, but only {left} \
@@ -130,17 +110,15 @@ impl Facts {
             return Ok(RemovalStep::MoveMember);
         }
         let regions = self.regions.len();
-        let moving = || match self.full_targets(registry, id) {
-            full if full.is_empty() => RemovalStep::MoveReplicas(regions),
-            full => RemovalStep::AwaitSpace(full),
-        };
+        let is_own = |store: &u64| self.store_of(id).is_some_and(|own| own.id == *store);
+        let full = self.full.iter().copied().filter(|store| !is_own(store)).collect();
         Ok(match self.store_of(id) {
             Some(store) if store.can_return() && self.live.contains(&id) => {
                 // The node may have been down when its removal began.
                 if store.state == StoreState::Up {
                     self.check(registry, id)?;
                 }
-                moving()
+                RemovalStep::MoveReplicas(regions, full)
             }
             Some(store) if store.can_return() => {
                 // The node may have died since its removal began, and this step cannot be undone.
@@ -148,11 +126,8 @@ impl Facts {
                 RemovalStep::WriteOff(store.id)
             }
             _ if node.is_some() => RemovalStep::Deny,
-            Some(_)
-                if regions > self.stranded
-                    && self.stores_left(registry, id).len() >= self.replicas_wanted =>
-            {
-                moving()
+            Some(_) if regions > self.stranded && self.stores_left(registry, id) >= self.replicas_wanted => {
+                RemovalStep::MoveReplicas(regions, full)
             }
             _ => RemovalStep::Done { regions_short: regions },
         })

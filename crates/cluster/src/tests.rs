@@ -185,12 +185,9 @@ fn a_removal_needs_room_for_the_replicas_or_a_majority_without_them() {
 }
 
 #[test]
-fn a_removal_names_the_full_stores_that_it_waits_for() {
-    let step = |full: &[u64]| {
-        Facts { full: full.iter().copied().collect(), ..facts(5, &[]) }.step(&registry(5), NodeId(3)).unwrap()
-    };
-    assert_eq!(step(&[1, 4]), RemovalStep::MoveReplicas(1));
-    assert_eq!(step(&[4, 5]), RemovalStep::AwaitSpace(vec![4, 5]));
+fn a_removal_names_the_full_stores_that_it_may_wait_for() {
+    let facts = Facts { full: BTreeSet::from([3, 4]), ..facts(5, &[]) };
+    assert_eq!(facts.step(&registry(5), NodeId(3)).unwrap(), RemovalStep::MoveReplicas(1, vec![4]));
 }
 
 #[test]
@@ -233,7 +230,9 @@ fn a_settled_region_can_need_more_replicas_than_the_default() {
 fn a_dead_node_is_denied_before_its_replicas_are_replaced() {
     let id = NodeId(3);
     assert!(facts(4, &[2, 3]).step(&registry(4), id).is_err(), "another node has died since the check");
-    for (count, last) in [(3, RemovalStep::Done { regions_short: 1 }), (4, RemovalStep::MoveReplicas(1))] {
+    for (count, last) in
+        [(3, RemovalStep::Done { regions_short: 1 }), (4, RemovalStep::MoveReplicas(1, Vec::new()))]
+    {
         let (mut registry, mut facts) = (registry(count), facts(count, &[3]));
         assert_eq!(facts.step(&registry, id).unwrap(), RemovalStep::WriteOff(3));
         facts.stores[2].state = StoreState::Destroyed;

@@ -158,7 +158,9 @@ fn plan_steps(
     if mode == Mode::Online && !(planner.rebuilds || table.id.is_temporary()) {
         planner.steps = relax::postpone(table, &planner.table, std::mem::take(&mut planner.steps));
         relax::replace_keys_late(table, &planner.table, &mut planner.steps);
-        if relax::needs_copy(table, &planner.steps) || group::moves_ttl_name(table, &planner.table) {
+        if relax::needs_copy(table, &planner.table, &planner.steps)
+            || group::moves_ttl_name(table, &planner.table)
+        {
             planner.rebuild_with_same_result();
         }
     }

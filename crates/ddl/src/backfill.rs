@@ -401,17 +401,18 @@ impl Batch<'_> {
 
     async fn copy(&mut self) -> Result<(), DdlError> {
         let mut copies = Vec::with_capacity(self.rows.len());
+        let snapshot = self.txn.snapshot_at(StartTs(self.txn.for_update_ts()), Isolation::Snapshot);
         for (key, value) in &self.rows {
             let place = place_of(key)?;
             let row = self.layout.decode_row(&place.handle, value)?;
             if let Some(copy) = self.layout.copy_of(&row, &place)? {
+                check_no_twin(self.layout, &snapshot, &row, &place).await?;
                 copies.push((self.layout.key_at(&copy), row, place));
             }
         }
         // Writers replace or remove a copy with its row, so one that exists is current. Skipping it avoids conflicts on
         // frequently updated rows.
         let keys: Vec<&Key> = copies.iter().map(|(key, ..)| key).collect();
-        let snapshot = self.txn.snapshot_at(StartTs(self.txn.for_update_ts()), Isolation::Snapshot);
         let present = snapshot.batch_get(keys).await?;
         for (_, row, place) in copies.iter().filter(|(key, ..)| !present.contains_key(key)) {
             mutation::put_copy(self.txn, self.layout, row, place)?;
@@ -445,6 +446,29 @@ impl Batch<'_> {
             self.fill_index(id).await?;
         }
         Ok(())
+    }
+}
+
+/// A misplaced row may share a unique key with a row in the partition that it belongs to. Their copies would collide.
+async fn check_no_twin(
+    layout: &TableLayout,
+    snapshot: &tidewater_txn::Snapshot,
+    row: &[Datum],
+    place: &RowPlace,
+) -> Result<(), DdlError> {
+    let Some(table) = layout.physical_table(row).ok().filter(|home| *home != place.table) else {
+        return Ok(());
+    };
+    let twin = RowPlace { table, handle: place.handle.clone() };
+    let mut keys = Vec::from_iter(layout.info.is_clustered().then(|| (None, layout.key_at(&twin))));
+    for index in layout.info.indices.iter().filter(|index| index.unique && layout.has_entries(index)) {
+        let entries = layout.entries_at(index, row, &twin)?.into_iter();
+        keys.extend(entries.filter(|entry| entry.distinct).map(|entry| (Some(index), entry.key)));
+    }
+    let present = snapshot.batch_get(keys.iter().map(|(_, key)| key)).await?;
+    match keys.iter().find(|(_, key)| present.contains_key(key)) {
+        Some((index, _)) => Err(layout.duplicate(*index, row).into()),
+        None => Ok(()),
     }
 }
 

@@ -33,6 +33,7 @@ pub use data_type::{auto_increment_max, build_field_type};
 pub use default_expression::default_inputs;
 pub use default_text::column_expression_text;
 pub(crate) use default_text::parse_expression;
+#[doc(hidden)]
 pub use expression_index::drop_unused_keys;
 pub(crate) use expression_index::{
     current_index_name, drop_hidden_keys, is_hidden_key, outgrows_hidden_keys, rename_hidden_keys,

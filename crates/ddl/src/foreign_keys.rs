@@ -7,7 +7,7 @@ use tidewater_catalog::{
     CiName, ColumnInfo, DbInfo, ForeignKeyInfo, IndexInfo, InfoSchema, JobKind, TableInfo,
 };
 use tidewater_parser::ast::{ForeignKey, IndexDef, IndexKind, IndexOptions};
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{ErrorCode, SqlError, TypeCode};
 
 use crate::alter::{AlterStep, depends, kinds};
 use crate::codes;
@@ -438,7 +438,12 @@ fn check_modify(
     let Some(old) = table.column(old_name.lower()) else { return Ok(()) };
     // A column that becomes AUTO_INCREMENT gets new values in place of NULL and 0.
     let is_numbered = column.is_auto_increment() && !old.is_auto_increment();
+    // The same members in another collation have the same numbers.
+    let (from, to) = (&old.field_type, &column.field_type);
+    let is_relabeled =
+        matches!(to.code, TypeCode::Enum | TypeCode::Set) && from.clone().with_collation(to.collation) == *to;
     let may_break_key = checks == Checks::On
+        && !is_relabeled
         && (is_numbered
             || crate::reorg::replaces_values(&old.field_type, &column.field_type, column.change.as_deref()));
     for key in &table.foreign_keys {

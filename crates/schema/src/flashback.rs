@@ -59,7 +59,7 @@ pub fn flashback<'a>(
             table.foreign_keys.retain_mut(|key| {
                 let returns_too =
                     key.ref_schema == dropped.database.name && (is_database || key.ref_table == own_name);
-                returns_too || follow_parent(cx, later, key)
+                returns_too || follow_parent(cx, later, &own_name, key)
             });
             adapt_table(cx, table, &dropped.database, &target, new_name)?;
         }
@@ -180,14 +180,18 @@ pub fn adapt_database(cx: &StatementContext, old: &DbInfo, name: &str) -> Result
 
 /// Gives a foreign key the names that its parent has got from the `later` jobs, which are listed newest first. Returns
 /// false, with a warning, if a parent column is gone.
-fn follow_parent(cx: &StatementContext, later: &[Job], key: &mut ForeignKeyInfo) -> bool {
+fn follow_parent(cx: &StatementContext, later: &[Job], child: &CiName, key: &mut ForeignKeyInfo) -> bool {
     let (schema, mut followed) = (cx.services.schema(), key.clone());
     if !later.iter().rev().all(|job| follow_change(&schema, job, &job.kind, &mut followed)) {
         warn(cx, format!("Foreign key '{}' was not recovered: a parent column was dropped", key.name));
         return false;
     }
-    // If the parent was renamed and dropped, another table may have replaced it.
-    if schema.table(followed.ref_schema.lower(), followed.ref_table.lower()).is_some() {
+    // If the parent was renamed and dropped, another table may have replaced it. Under the child's old name, it would
+    // be taken for the child itself.
+    let (home, parent) = (&followed.ref_schema, &followed.ref_table);
+    if (home, parent) == (&key.ref_schema, &key.ref_table)
+        || (schema.table(home.lower(), parent.lower()).is_some() && parent != child)
+    {
         *key = followed;
     }
     true

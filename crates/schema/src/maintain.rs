@@ -15,8 +15,8 @@ use tidewater_statement::error::{
     from_ddl, from_exec, from_expr, from_plan, from_table, from_txn, sql_error,
 };
 use tidewater_statement::{ResultTable, StatementContext, text, text_type};
-use tidewater_table::TableLayout;
 use tidewater_table::internal::is_same_entry_value;
+use tidewater_table::{TableError, TableLayout};
 use tidewater_txn::{Snapshot, Transaction};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TimeZone};
 use xxhash_rust::xxh3::xxh3_64;
@@ -272,7 +272,12 @@ async fn check_physical(
                 .map_err(|error| inconsistent(table, &error.to_string()))?;
             let row = layout.decode_row(&handle, &value).map_err(from_table)?;
             let (row, _) = layout.complete_stored(&row);
-            if checks_places && layout.physical_table(&row).ok() != Some(physical) {
+            // The writer's `sql_mode` may have admitted a value for which the expression fails here.
+            let is_misplaced = || match layout.physical_table(&row) {
+                Ok(home) => home != physical,
+                Err(error) => matches!(error, TableError::NoPartition { .. }),
+            };
+            if checks_places && is_misplaced() {
                 misplaced.get_or_insert_with(|| handle.clone());
             }
             let place = RowPlace { table: physical, handle };

@@ -31,10 +31,14 @@ pub(super) async fn remove(operator: &Operator, directory: &NodeDirectory, id: N
             RemovalStep::MoveMember => {
                 "Moving the node's PD member; the other members must be running.".to_owned()
             }
-            RemovalStep::MoveReplicas(left) => format!("Moving replicas: {left} left."),
-            RemovalStep::AwaitSpace(stores) => format!(
-                "Waiting for free space on the stores {stores:?}; free some, add a node, or use --cancel."
-            ),
+            RemovalStep::MoveReplicas(left, full) if full.is_empty() => {
+                format!("Moving replicas: {left} left.")
+            }
+            RemovalStep::MoveReplicas(left, full) => {
+                format!(
+                    "Moving replicas: {left} left. The stores {full:?} have too little free space to take any."
+                )
+            }
             RemovalStep::WriteOff(store) => {
                 if let Err(error) =
                     client.ask(Method::DELETE, &format!("store/{store}?force=true"), None).await

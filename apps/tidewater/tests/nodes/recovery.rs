@@ -40,4 +40,11 @@ async fn the_last_node_continues_after_one_command_and_others_join_it() {
     newcomer.spawn_on_new_ports(&["--join", token.split_whitespace().next().unwrap()]);
     newcomer.started().unwrap();
     assert_eq!(newcomer.insert(password, 3).await, [1, 2, 3]);
+
+    newcomer.kill();
+    std::fs::remove_dir_all(newcomer.data.join("kv")).unwrap();
+    std::fs::create_dir(newcomer.data.join("kv")).unwrap();
+    newcomer.spawn(&[]);
+    let error = newcomer.started().unwrap_err();
+    assert!(error.contains("the store of this node is missing"), "{error}");
 }

@@ -4,6 +4,7 @@ use tidewater_catalog::{
     CiName, ColumnInfo, DefaultValue, ForeignKeyInfo, IndexInfo, Job, JobKind, TableInfo,
 };
 use tidewater_codec::IndexId;
+use tidewater_ddl::internal::default_inputs;
 use tidewater_types::{FieldType, TypeCode};
 
 use super::{checks, default_charset, quoted};
@@ -104,11 +105,13 @@ impl<'t> Alteration<'t> {
         let is_in_key = |name: &CiName| {
             referenced.contains(&name) || old.foreign_keys.iter().any(|key| key.columns.contains(name))
         };
+        // A column that is being converted also lists its source as a dependency.
         let is_read = |name: &CiName| {
-            old.columns
-                .iter()
-                .flat_map(|column| &column.dependencies)
-                .any(|inputs| inputs.contains_key(name.lower()))
+            old.columns.iter().any(|column| {
+                let mut inputs = column.dependencies.iter().filter(|_| column.is_generated());
+                inputs.any(|inputs| inputs.contains_key(name.lower()))
+                    || default_inputs(column).iter().any(|input| name.matches(input))
+            })
         };
         names
             .filter(|(from, to)| old.column(to.lower()).is_none() && is_in_key(from) && !is_read(from))

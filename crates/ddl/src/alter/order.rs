@@ -4,13 +4,14 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use tidewater_catalog::{CiName, IndexInfo, TableInfo};
+use tidewater_catalog::{CiName, IndexColumn, IndexInfo, TableInfo};
 use tidewater_parser::ast::{
     AlterAction, Ident, IndexDef, IndexKind, IndexOptions, IndexPart, IndexPartKey, TableConstraint,
 };
+use tidewater_types::Collation;
 
 use super::{no_such_key, unknown_column};
-use crate::define::current_index_name;
+use crate::define::{build_field_type, current_index_name};
 use crate::error::{DdlError, cant_drop};
 
 /// Moves the DROP clauses to the front, each object before those that it depends on.
@@ -68,15 +69,8 @@ fn recreated_indexes(table: &TableInfo, actions: &[AlterAction]) -> Vec<(CiName,
             _ => false,
         })
     };
-    let new_name = |name: &CiName| {
-        let renamed = actions.iter().find_map(|action| match action {
-            AlterAction::RenameColumn { from, to } if name.matches(from) => Some(to.clone()),
-            AlterAction::ChangeColumn { old_name, column, .. } if name.matches(old_name) => {
-                Some(column.name.clone())
-            }
-            _ => None,
-        });
-        renamed.or_else(|| (!is_dropped(name) || is_added(name)).then(|| name.as_str().into()))
+    let new_part = |part: &IndexColumn| {
+        (!is_dropped(&part.name) || is_added(&part.name)).then(|| changed_part(part, actions))
     };
     let handle = table.handle_column().map(|column| {
         IndexInfo::new(tidewater_codec::IndexId(0), "PRIMARY", [(column.name.as_str(), column.offset)])
@@ -92,7 +86,7 @@ fn recreated_indexes(table: &TableInfo, actions: &[AlterAction]) -> Vec<(CiName,
         {
             continue;
         }
-        recreated.push((index.name.clone(), definition_of(table, index, new_name)));
+        recreated.push((index.name.clone(), definition_of(table, index, new_part)));
     }
     recreated
 }
@@ -111,20 +105,35 @@ fn absorb(definition: &mut IndexDef, old_name: &CiName, action: &AlterAction) ->
     true
 }
 
-/// `new_name` returns `None` for a column that leaves the index.
+/// Returns a part of an index under the new name of its column. It loses a prefix that the new type cannot have.
+fn changed_part(part: &IndexColumn, actions: &[AlterAction]) -> IndexPartKey {
+    let (mut name, mut length) = (Ident::from(part.name.as_str()), u32::try_from(part.length).ok());
+    for action in actions {
+        let column = match action {
+            AlterAction::RenameColumn { from, to } if part.name.matches(from) => {
+                name = to.clone();
+                continue;
+            }
+            AlterAction::ChangeColumn { old_name, column, .. } if part.name.matches(old_name) => column,
+            AlterAction::ModifyColumn { column, .. } if part.name.matches(&column.name) => column,
+            _ => continue,
+        };
+        name = column.name.clone();
+        if let Ok(new) = build_field_type(&name, &column.data_type, Collation::Utf8mb4Bin) {
+            length = length.filter(|_| new.is_blob() || (new.is_string() && new.length > part.length));
+        }
+    }
+    IndexPartKey::Column { name, length }
+}
+
+/// `new_part` returns `None` for a column that leaves the index.
 fn definition_of(
     table: &TableInfo,
     index: &IndexInfo,
-    new_name: impl Fn(&CiName) -> Option<Ident>,
+    new_part: impl Fn(&IndexColumn) -> Option<IndexPartKey>,
 ) -> IndexDef {
     let parts = index.columns.iter().enumerate().filter_map(|(at, part)| {
-        Some(IndexPart {
-            key: IndexPartKey::Column {
-                name: new_name(&part.name)?,
-                length: u32::try_from(part.length).ok(),
-            },
-            descending: index.descending.contains(&at),
-        })
+        Some(IndexPart { key: new_part(part)?, descending: index.descending.contains(&at) })
     });
     let kind = match index {
         IndexInfo { primary: true, .. } => IndexKind::Primary,

@@ -47,8 +47,8 @@ pub(super) fn replace_keys_late(old: &TableInfo, new: &TableInfo, steps: &mut [P
 }
 
 /// Whether such a change, or one whose undo would alter what clients have written, still precedes a step that may fail,
-/// and a copy would avoid that.
-pub(super) fn needs_copy(table: &TableInfo, steps: &[Planned]) -> bool {
+/// and a copy would avoid that. The steps turn `table` into `new`.
+pub(super) fn needs_copy(table: &TableInfo, new: &TableInfo, steps: &[Planned]) -> bool {
     let changes: Vec<&JobKind> = steps.iter().filter_map(Planned::change).collect();
     let drops_key = changes.iter().any(|kind| matches!(kind, JobKind::DropForeignKey { .. }));
     // A foreign key is added after the copy, which cannot be undone. A failure must not be left to that step, nor leave
@@ -63,9 +63,11 @@ pub(super) fn needs_copy(table: &TableInfo, steps: &[Planned]) -> bool {
         steps.iter().skip_while(move |step| !step.change().is_some_and(|kind| test(table, kind))).skip(1)
     };
     let validates_key = |step: &Planned| matches!(step, Planned::Other(AlterStep::VerifyForeignKey { .. }));
+    // A position after a renamed column looks like a move.
+    let reorders = table.public_columns().zip(new.public_columns()).any(|(old, new)| old.id != new.id);
     (after_first(admits_more_rows).any(|step| may_fail(table, step))
         || after_first(undo_alters_values).any(validates_key)
-        || after_first(moves_column).any(|step| may_fail(table, step) || validates_key(step)))
+        || (reorders && after_first(moves_column).any(|step| may_fail(table, step) || validates_key(step))))
         && !steps.iter().any(must_stay_reversible)
 }
 

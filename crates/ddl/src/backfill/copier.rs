@@ -101,7 +101,8 @@ fn recomputed(old: &TableInfo, new: &TableInfo, rules: &ColumnChange) -> Vec<usi
     visible.map(|column| column.offset).collect()
 }
 
-/// The offsets of the stored columns that each writer has computed in its own time zone, and whose inputs are the same.
+/// The offsets of the generated columns that need not be computed under the rules of the statement: stored ones that
+/// writers have computed in their own time zones from the same inputs, and virtual ones if no values change at all.
 fn kept(old: &TableInfo, new: &TableInfo, rules: &ColumnChange) -> Vec<usize> {
     let padding = |own: &FieldType| own.flags.contains(TypeFlags::ZEROFILL).then_some(own.length);
     let changed = affected(old, new, &|before, column| {
@@ -116,6 +117,12 @@ fn kept(old: &TableInfo, new: &TableInfo, rules: &ColumnChange) -> Vec<usize> {
     });
     let mut kept = zoned_values(new);
     kept.retain(|&at| new.columns[at].generated_stored && changed.iter().all(|column| column.offset != at));
+    if changed.iter().all(|column| old.column_by_id(column.id).is_none()) {
+        let was_virtual = |column: &&ColumnInfo| {
+            !column.hidden && old.column_by_id(column.id).is_some_and(ColumnInfo::is_virtual_generated)
+        };
+        kept.extend(new.columns.iter().filter(was_virtual).map(|column| column.offset));
+    }
     kept
 }
 

@@ -65,7 +65,7 @@ pub(super) fn replace_null(
 pub struct RowConverter {
     /// For each new column its offset in the old rows.
     sources: Vec<Option<usize>>,
-    /// The offsets of the stored generated columns that are copied instead of computed.
+    /// The offsets of the generated columns that are copied instead of computed.
     kept: Vec<usize>,
     context: ConvertContext,
 }
@@ -81,7 +81,7 @@ impl RowConverter {
         }
     }
 
-    /// Copies the values of the stored generated columns at these new offsets instead of computing them.
+    /// Copies the values of the generated columns at these new offsets instead of computing them.
     #[doc(hidden)]
     #[must_use]
     pub fn keeping(self, kept: Vec<usize>) -> Self {

@@ -15,6 +15,7 @@ mod encryption;
 mod huge_pages;
 #[doc(hidden)]
 pub mod internal;
+mod late_timers;
 mod live_config;
 mod logs;
 mod memory;
@@ -224,6 +225,7 @@ pub fn serve_with<F: Future<Output = anyhow::Result<()>>>(
     });
     // The work may have failed, or ended before the task above ran.
     readiness::report_stopping();
+    late_timers::silence();
     network.shutdown_timeout(NETWORK_PATIENCE);
     compute.shutdown_timeout(COMPUTE_SHUTDOWN_TIMEOUT);
     outcome

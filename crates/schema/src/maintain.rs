@@ -222,7 +222,7 @@ pub(crate) async fn check_indexes(
     for physical in table.physical_tables() {
         let found =
             check_physical(cx, &snapshot, &layout, &indexes, physical, checks_places, &mut expected).await?;
-        misplaced = misplaced.or(found.map(|handle| (physical, handle)));
+        misplaced = misplaced.or(found.then_some(physical));
     }
     for ((place, index), rows) in expected {
         let (mut scan, mut entries) = (snapshot.scan(physical_key::index_range(place, index)), 0);
@@ -237,20 +237,17 @@ pub(crate) async fn check_indexes(
             ));
         }
     }
-    // Last, so that this error implies consistent indexes.
-    let Some((physical, handle)) = misplaced else { return Ok(()) };
+    // Last, so that this error implies consistent indexes. It shows no key, because CHECK TABLE needs no SELECT.
+    let Some(physical) = misplaced else { return Ok(()) };
     let partition =
         table.partitions().iter().find(|own| own.id == physical).map_or("", |own| own.name.as_str());
-    Err(SqlError::with(
-        ErrorCode::RowInWrongPartition,
-        &[&format!("{partition} of {}, handle {handle}", table.name)],
-    ))
+    Err(SqlError::with(ErrorCode::RowInWrongPartition, &[&format!("{partition} of {}", table.name)]))
 }
 
 type EntryCounts = std::collections::BTreeMap<(PhysicalTableId, IndexId), u64>;
 
-/// Looks up the entries of each row of a table, or of one of its partitions, and counts them. Returns a row that
-/// belongs to another partition.
+/// Looks up the entries of each row of a table, or of one of its partitions, and counts them. Returns whether a
+/// row belongs to another partition.
 async fn check_physical(
     cx: &StatementContext,
     snapshot: &Snapshot,
@@ -259,8 +256,8 @@ async fn check_physical(
     physical: PhysicalTableId,
     checks_places: bool,
     expected: &mut EntryCounts,
-) -> Result<Option<Handle>, SqlError> {
-    let (table, mut misplaced) = (&*layout.info, None);
+) -> Result<bool, SqlError> {
+    let (table, mut misplaced) = (&*layout.info, false);
     let mut scan = snapshot.scan(physical_key::row_range(physical));
     let mut batch: Vec<(Key, Vec<u8>, &IndexInfo, Handle)> = Vec::new();
     loop {
@@ -277,9 +274,7 @@ async fn check_physical(
                 Ok(home) => home != physical,
                 Err(error) => matches!(error, TableError::NoPartition { .. }),
             };
-            if checks_places && is_misplaced() {
-                misplaced.get_or_insert_with(|| handle.clone());
-            }
+            misplaced |= checks_places && is_misplaced();
             let place = RowPlace { table: physical, handle };
             for &index in indexes {
                 for entry in layout.entries_at(index, &row, &place).map_err(from_table)? {

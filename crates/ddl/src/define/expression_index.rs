@@ -275,8 +275,8 @@ pub(crate) fn drop_hidden_keys(table: &mut TableInfo, index: &CiName) {
     table.renumber();
 }
 
-/// Removes the columns of expression indexes that are not in the table. They are public while their index is being added
-/// or dropped, so a copy of the definition would keep them.
+/// Removes the columns of expression indexes that are not in the table. They are public while their index is being
+/// added or dropped, so a copy of the definition would keep them.
 pub fn drop_unused_keys(table: &mut TableInfo) {
     let is_used =
         |name: &CiName| table.indices.iter().flat_map(|index| &index.columns).any(|part| part.name == *name);

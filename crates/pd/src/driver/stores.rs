@@ -443,8 +443,8 @@ fn address_taken(holder: &metapb::Store) -> PdError {
     ))
 }
 
-/// Returns the ID of the node that a store is part of. Without it, removing the node would not move the store's replicas.
-/// Other stores may use the label for other values.
+/// Returns the ID of the node that a store is part of. Without it, removing the node would not move the store's
+/// replicas. Other stores may use the label for other values.
 fn node_id_in(labels: &[metapb::StoreLabel]) -> Option<&str> {
     let value = &labels.iter().find(|label| label.key == "node")?.value;
     (value.len() == 16 && value.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(value)

@@ -243,7 +243,7 @@ fn serve_with(
         let is_gone = |error: &NodeError| matches!(error, NodeError::Pd(PdError::StoreTombstone { .. }));
         let node = open_node(config, Arc::new(engine), pd.clone(), Some(connector.clone()), shortcuts).await;
         let node = node.map_err(advise(TAKEN_AWAY, is_gone)).with_context(left)?;
-        remember_pd_members(&remote_pd, &folder);
+        remember_pd_members(&remote_pd, &folder).await;
         match has_sql_node {
             true => drop(tokio::spawn(huge_pages::allow_while_small(Arc::downgrade(&node), suspension))),
             false => suspension.make_permanent(),

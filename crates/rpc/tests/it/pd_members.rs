@@ -318,7 +318,8 @@ async fn a_client_follows_a_member_that_moves_and_remembers_it() {
     let pd =
         GrpcPd::wait_for(&hosts.urls(), options.clone(), &CancellationToken::new()).await.unwrap().unwrap();
     std::fs::create_dir(directory.path().join("kv")).unwrap();
-    remember_pd_members(&pd, directory.path());
+    remember_pd_members(&pd, directory.path()).await;
+    assert!(directory.path().join("pd-members").exists());
     let old_url = hosts.urls()[..1].to_vec();
     let host = &mut hosts.0[0];
     host.kill();

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -130,23 +130,25 @@ pub async fn recall_pd_endpoints(
     endpoints
 }
 
-/// Keeps a list of PD's members in `directory` for as long as `pd` exists.
-pub fn remember_pd_members(pd: &Arc<GrpcPd>, directory: &Path) {
+/// Writes a list of PD's members to `directory`, and then keeps it current for as long as `pd` exists.
+pub async fn remember_pd_members(pd: &Arc<GrpcPd>, directory: &Path) {
     let cluster_id = *pd.cluster_id.get().expect("a client has connected before it is returned");
     let mut listed = pd.endpoints.listed.subscribe();
-    let path: PathBuf = directory.join(FILE_NAME);
+    let path = directory.join(FILE_NAME);
+    // The file also shows that the directory has held a store, so it must exist before the store serves.
+    record(&path, cluster_id, &mut listed).await;
     pd.network.spawn(async move {
-        loop {
-            let (urls, target) = (listed.borrow_and_update().clone(), path.clone());
-            let written = tokio::task::spawn_blocking(move || write(&target, cluster_id, &urls)).await;
-            if let Ok(Err(error)) = written {
-                tracing::warn!(%error, file = %path.display(), "failed to record the PD members");
-            }
-            if listed.changed().await.is_err() {
-                return;
-            }
+        while listed.changed().await.is_ok() {
+            record(&path, cluster_id, &mut listed).await;
         }
     });
+}
+
+async fn record(path: &Path, cluster_id: u64, listed: &mut watch::Receiver<Vec<String>>) {
+    let (urls, target) = (listed.borrow_and_update().clone(), path.to_owned());
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || write(&target, cluster_id, &urls)).await {
+        tracing::warn!(%error, file = %path.display(), "failed to record the PD members");
+    }
 }
 
 fn read(path: &Path) -> io::Result<(u64, Vec<String>)> {

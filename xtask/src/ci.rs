@@ -12,12 +12,15 @@ use clap::Args;
 
 use crate::totals::Totals;
 use crate::{
-    command, crates, dashboard, dist, memory, monitoring, python, replication, rocksdb, system, tidy,
+    command, crates, dashboard, dist, memory, monitoring, python, replication, rocksdb, run, system, tidy,
     warnings,
 };
 
 /// What `cargo xtask dist` adds to the program.
 const FEATURES: &str = "--features=tidewater/manuals";
+
+/// Its tests run in simulated time, so they can wait for a free core however long.
+const SIMULATOR: &str = "tidewater-sim";
 
 /// What to run.
 #[derive(Args)]
@@ -70,6 +73,7 @@ struct Build<'a> {
     options: &'a Options,
     /// The variables that select the RocksDB library.
     library: Vec<(&'static str, OsString)>,
+    dependency_wrapper: Option<(&'static str, PathBuf)>,
     plugins: Option<PathBuf>,
     warnings: usize,
 }
@@ -83,7 +87,9 @@ impl<'a> Build<'a> {
             builds_plugins.then(|| steps.time("example plugins", xtask::plugins::build)).transpose()?;
         let purpose = if options.full { rocksdb::Purpose::Server } else { rocksdb::Purpose::Tests };
         let library = options.unity_rocksdb.then(|| steps.time("RocksDB", || rocksdb::environment(purpose)));
-        let build = Self { options, library: library.unwrap_or_default(), plugins, warnings: 0 };
+        let dependency_wrapper = run::dependency_wrapper().filter(|_| run::accepts_shorter_pipeline());
+        let library = library.unwrap_or_default();
+        let build = Self { options, library, dependency_wrapper, plugins, warnings: 0 };
         let mut all = build.wrapped_cargo();
         all.args(["build", "--workspace", "--all-targets", FEATURES]);
         let warnings = steps.time("build and Clippy", || warnings::count(&mut all))?;
@@ -98,7 +104,7 @@ impl<'a> Build<'a> {
 
     fn wrapped_cargo(&self) -> Command {
         let mut cargo = self.cargo();
-        cargo.env("RUSTC_WORKSPACE_WRAPPER", command::wrapper("rustc"));
+        cargo.env("RUSTC_WORKSPACE_WRAPPER", command::wrapper("rustc")).envs(self.dependency_wrapper.clone());
         if self.options.full {
             cargo.env("TIDEWATER_FULL_TESTS", "1").env("TIDEWATER_TPCH_SCALE", "0.1");
             cargo.env("PROPTEST_RNG_SEED", std::process::id().to_string());
@@ -112,6 +118,14 @@ impl<'a> Build<'a> {
         tests.envs(self.plugins.iter().map(|folder| ("TIDEWATER_PLUGIN_EXAMPLES", folder)));
         tests
     }
+
+    /// The unit and integration tests of `only` the simulator, or of all packages `except` it.
+    fn selected_tests(&self, selection: &str) -> Command {
+        let runner = serde_json::json!([command::wrapper("select-tests"), selection, SIMULATOR]);
+        let mut tests = self.tests("--tests");
+        tests.arg("--config").arg(format!("target.'cfg(all())'.runner = {runner}"));
+        tests
+    }
 }
 
 fn test(build: &Build<'_>, steps: &Steps) -> anyhow::Result<Totals> {
@@ -120,10 +134,8 @@ fn test(build: &Build<'_>, steps: &Steps) -> anyhow::Result<Totals> {
     if !build.options.no_docs {
         documentation.env("RUSTDOC", command::wrapper("rustdoc-lint"));
     }
-    // Documentation tests mostly compile, so they can use the time in which other tests wait or use one core.
-    let mut documentation = with_low_priority(&documentation);
-    let others = || {
-        let rust = || steps.time("tests", || Totals::of(&mut build.tests("--tests")));
+    let foreground = || {
+        let rust = || steps.time("tests", || Totals::of(&mut build.selected_tests("except")));
         let clients = || {
             steps.time("browser tests", || dashboard::test(&program))?;
             steps.time("monitoring", || monitoring::check(&program))?;
@@ -134,12 +146,25 @@ fn test(build: &Build<'_>, steps: &Steps) -> anyhow::Result<Totals> {
         };
         concurrently(rust, clients).map(|(totals, ())| totals)
     };
-    let (mut totals, documented) = concurrently(others, || {
-        steps.time("documentation tests", || {
-            documentation.output().context("cannot start the documentation tests")
-        })
-    })?;
-    totals += Totals::of_output(&documentation, &documented)?;
+    // These only compute, so they can use the time in which other tests wait or use one core.
+    let in_background = |name, tests: &Command| {
+        let mut tests = with_low_priority(tests);
+        let output =
+            steps.time(name, || tests.output()).with_context(|| format!("cannot start the {name}"))?;
+        anyhow::Ok((tests, output))
+    };
+    let background = || {
+        concurrently(
+            || in_background("documentation tests", &documentation),
+            || in_background("simulations", &build.selected_tests("only")),
+        )
+    };
+    let (mut totals, outputs) = concurrently(foreground, background)?;
+    for (tests, output) in <[_; 2]>::from(outputs) {
+        let finished = Totals::of_output(&tests, &output)?;
+        ensure!(finished.passed + finished.failed > 0, "{} ran no tests", command::display(&tests));
+        totals += finished;
+    }
     Ok(totals)
 }
 

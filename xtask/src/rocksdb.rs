@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, ensure};
 
-use crate::command;
+use crate::{command, system};
 
 /// What the build script defines on Linux, with the features that the workspace asks for.
 /// The last two leave out per-thread counters that we never read.
@@ -72,6 +72,12 @@ pub enum Purpose<'a> {
     Guided(Profile<'a>),
 }
 
+impl<'a> Purpose<'a> {
+    fn profile(self) -> Option<Profile<'a>> {
+        if let Self::Guided(profile) = self { Some(profile) } else { None }
+    }
+}
+
 /// A step of a profile-guided build, with the folder of the counts.
 #[derive(Clone, Copy)]
 pub enum Profile<'a> {
@@ -125,7 +131,7 @@ pub fn environment(purpose: Purpose<'_>) -> Vec<(&'static str, std::ffi::OsStrin
 
 /// Builds `librocksdb.a` for this machine unless it is there, and gives its folder.
 pub fn build(purpose: Purpose<'_>) -> anyhow::Result<PathBuf> {
-    let profile = if let Purpose::Guided(profile) = purpose { Some(profile) } else { None };
+    let profile = purpose.profile();
     ensure!(cfg!(target_os = "linux"), "the unity build is for Linux");
     let [package, lz4, zstd] = package_folders(["librocksdb-sys", "lz4-sys", "zstd-sys"])?;
     let includes = [
@@ -148,7 +154,7 @@ pub fn build(purpose: Purpose<'_>) -> anyhow::Result<PathBuf> {
     }
     let work = folder.join(format!("work-{}", std::process::id()));
     fs::create_dir_all(&work)?;
-    compile(&units, &flags, profile, &work.canonicalize()?)?;
+    compile(&units, &flags, purpose, &work.canonicalize()?)?;
     // Of the copies of an inline function a linker keeps the first: one object fixes that to an optimised copy.
     let mut objects: Vec<_> = (0..units.len()).map(|number| format!("{number}.o")).collect();
     if let Some(Profile::Generate(_)) = profile {
@@ -252,12 +258,8 @@ fn flags(includes: &[PathBuf]) -> Vec<String> {
     flags.into_iter().map(str::to_owned).chain(defines).chain(includes).collect()
 }
 
-fn compile(
-    units: &[Unit],
-    flags: &[String],
-    profile: Option<Profile<'_>>,
-    folder: &Path,
-) -> anyhow::Result<()> {
+fn compile(units: &[Unit], flags: &[String], purpose: Purpose<'_>, folder: &Path) -> anyhow::Result<()> {
+    let has_clang = matches!(purpose, Purpose::Server | Purpose::Tests) && system::try_clang();
     let next = AtomicUsize::new(0);
     let compiler = || loop {
         let number = next.fetch_add(1, Ordering::Relaxed);
@@ -267,15 +269,18 @@ fn compile(
         let lines: Vec<_> =
             unit.files.iter().map(|file| format!("#include \"{}\"\n", file.display())).collect();
         fs::write(folder.join(&source), lines.concat())?;
-        let profile = profile.filter(|_| unit.optimisation == GUIDED);
-        command::output(
-            Command::new("g++")
-                .current_dir(folder)
-                .args(flags)
-                .args(unit.optimisation.split_whitespace())
-                .args(profile.iter().flat_map(|profile| profile.flags(folder)))
-                .arg(source),
-        )?;
+        let profile = purpose.profile().filter(|_| unit.optimisation == GUIDED);
+        let run = |program: &str| {
+            let mut compiler = Command::new(program);
+            compiler.current_dir(folder).args(flags).args(unit.optimisation.split_whitespace());
+            compiler.args(profile.iter().flat_map(|profile| profile.flags(folder))).arg(&source);
+            // Huge pages spare the compiler most of its page faults.
+            command::output(compiler.env("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1"))
+        };
+        // Clang compiles unoptimized code in half the time, but can be too old for the machine's C++ library.
+        if !(has_clang && unit.optimisation == "-O0" && run("clang++").is_ok()) {
+            run("g++")?;
+        }
     };
     let count = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(COMPILERS_MAX));
     std::thread::scope(|scope| {

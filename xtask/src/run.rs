@@ -58,7 +58,7 @@ pub fn build(profile: &str) -> anyhow::Result<PathBuf> {
     if !is_release {
         build.envs(rocksdb::environment(rocksdb::Purpose::Server));
         if accepts_shorter_pipeline() {
-            build.env("RUSTC_WORKSPACE_WRAPPER", command::wrapper("quick"));
+            build.env("RUSTC_WORKSPACE_WRAPPER", command::wrapper("quick")).envs(dependency_wrapper());
         } else {
             eprintln!("This compiler rejects the shorter list of LLVM passes, so the build takes longer.");
         }
@@ -67,8 +67,15 @@ pub fn build(profile: &str) -> anyhow::Result<PathBuf> {
     Ok(program)
 }
 
+/// The variable that gives dependencies the shorter pipeline too, unless the user has a wrapper, such as a cache.
+pub fn dependency_wrapper() -> Option<(&'static str, PathBuf)> {
+    let is_free =
+        ["RUSTC_WRAPPER", "CARGO_BUILD_RUSTC_WRAPPER"].iter().all(|name| std::env::var_os(name).is_none());
+    is_free.then(|| ("RUSTC_WRAPPER", command::wrapper("dependencies")))
+}
+
 /// The names of LLVM's passes may change with the version of Rust.
-fn accepts_shorter_pipeline() -> bool {
+pub fn accepts_shorter_pipeline() -> bool {
     let mut probe = Command::new(command::wrapper("quick"));
     probe.arg(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
     probe.args(["-C", "opt-level=2", "--crate-type=lib", "--emit=llvm-ir=-", "-"]);

@@ -31,6 +31,11 @@ pub fn ensure_build_packages() -> anyhow::Result<()> {
     ensure(BUILD)
 }
 
+/// Installs Clang if this user may, and returns whether it is there.
+pub fn try_clang() -> bool {
+    ensure(&[Package { name: "clang", present: || command::exists("clang++") }]).is_ok()
+}
+
 /// Makes sure that the peers of the benchmarks are installed.
 pub fn ensure_bench_packages() -> anyhow::Result<()> {
     ensure(BENCH)

@@ -9,7 +9,6 @@ use prost::Message;
 use tidewater_proto::internal::ClusterVersion;
 use tidewater_proto::{keyspacepb::KeyspaceMeta, metapb, pdpb};
 
-use crate::clock::Clock;
 use crate::driver::checks::is_gone;
 use crate::keyspaces::Keyspaces;
 use crate::regions::{Change, RegionRecord, RegionTree};
@@ -106,8 +105,8 @@ impl Update {
         }
     }
 
-    /// The records that this changes. Moments are stored by the time of day.
-    pub(crate) fn write_to(&self, batch: &mut Batch, clock: &Clock) {
+    /// The records that this changes.
+    pub(crate) fn write_to(&self, batch: &mut Batch, store_deadline: &dyn Fn(i64) -> i64) {
         match self {
             Self::Bootstrapped => {
                 batch.push((records::BOOTSTRAPPED.to_owned(), Some(records::encode_u64(1))))
@@ -133,8 +132,7 @@ impl Update {
             }
             Self::Service { id, claim } => {
                 let encode = |claim: Claim| {
-                    let expires_micros = clock.to_time_of_day(claim.expires_micros);
-                    records::encode_service(id, claim.safe_point, expires_micros)
+                    records::encode_service(id, claim.safe_point, store_deadline(claim.expires_micros))
                 };
                 let value = claim.map(encode);
                 batch.push((records::service(id), value));
@@ -159,7 +157,7 @@ impl Update {
             Self::Resting { kind, rest } => {
                 let stored = rest.map(|rest| match rest {
                     Rest::Removed => Rest::Removed,
-                    Rest::Until(until) => Rest::Until(clock.to_time_of_day(until)),
+                    Rest::Until(until) => Rest::Until(store_deadline(until)),
                 });
                 batch.push((records::resting(*kind), stored.map(records::encode_rest)));
             }
@@ -172,6 +170,18 @@ fn region_record(RegionRecord { region, leader }: &RegionRecord) -> (String, Opt
 }
 
 impl Cluster {
+    /// Converts the deadlines of a loaded cluster to steady time.
+    pub(crate) fn load_deadlines(&mut self, load_deadline: &dyn Fn(i64) -> i64) {
+        for claim in self.safe_points.services.values_mut() {
+            claim.expires_micros = load_deadline(claim.expires_micros);
+        }
+        for rest in self.resting.values_mut() {
+            if let Rest::Until(until) = rest {
+                *until = load_deadline(*until);
+            }
+        }
+    }
+
     /// Regions whose leaders the storage does not know yet, and what to write for them.
     ///
     /// A leader that changes is not worth a write: when a store dies tens of thousands do at once, and a driver that is

@@ -99,12 +99,14 @@ impl PlacementDriver {
         F: FnOnce(&Cluster) -> Result<(Vec<Update>, T), PdError> + Send + 'static,
     {
         let (writer, cluster, store) = (self.writer.clone(), self.cluster.clone(), self.store.clone());
-        let clock = self.clock.clone();
+        let (clock, oracle) = (self.clock.clone(), self.oracle.clone());
         let work = async move {
             let _writer = writer.lock().await;
             let (updates, answer) = decide(&cluster.read())?;
             let mut changes = Batch::new();
-            updates.iter().for_each(|update| update.write_to(&mut changes, &clock));
+            updates.iter().for_each(|update| {
+                update.write_to(&mut changes, &|at| clock.store_deadline(at, oracle.issued_micros()))
+            });
             if !changes.is_empty() {
                 // What is changed comes after what is late.
                 let (late, mut batch) = cluster.read().late_leaders();

@@ -149,6 +149,11 @@ impl Oracle {
         if self.is_refill_due(&state) { None } else { state.reserve(1) }
     }
 
+    /// The time of the latest timestamp.
+    pub(crate) fn issued_micros(&self) -> i64 {
+        self.state.lock().physical.saturating_mul(1_000)
+    }
+
     fn current_state(&self) -> MutexGuard<'_, State> {
         let now = self.clock.now_micros().div_euclid(1_000);
         let mut state = self.state.lock();

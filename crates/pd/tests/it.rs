@@ -307,6 +307,33 @@ async fn a_claim_does_not_lapse_because_the_clock_is_set() {
 }
 
 #[tokio::test]
+async fn a_claim_keeps_its_lifetime_over_a_restart_with_a_wrong_clock() {
+    const SECOND: i64 = 1_000_000;
+    const YEAR: i64 = 365 * 86_400 * SECOND;
+    for (error_at_claim, error_at_restart) in [(0, 0), (0, -YEAR), (-YEAR, 0), (-YEAR, -YEAR)] {
+        for mut host in Host::both() {
+            host.pd().timestamps(1).await.unwrap();
+            host.clock.set_micros(START_MICROS + error_at_claim);
+            let claim = pdpb::UpdateServiceGcSafePointRequest {
+                service_id: Bytes::from_static(b"node"),
+                ttl: 600,
+                safe_point: 200,
+                ..Default::default()
+            };
+            host.pd().update_service_gc_safe_point(claim).await.unwrap();
+            host.clock.set_micros(START_MICROS + error_at_restart);
+            host.restart();
+            for (passed, expected) in [(590 * SECOND, 200), (20 * SECOND, 500)] {
+                host.clock.advance_micros(passed);
+                let raise = pdpb::UpdateGcSafePointRequest { safe_point: 500, ..Default::default() };
+                let raised = host.pd().update_gc_safe_point(raise).await.unwrap().new_safe_point;
+                assert_eq!(raised, expected, "clock errors of {error_at_claim} and {error_at_restart}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn safe_points_rise_and_are_held_back() {
     for mut host in Host::both() {
         let service = |ttl, safe_point| pdpb::UpdateServiceGcSafePointRequest {

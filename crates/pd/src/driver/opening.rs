@@ -91,6 +91,10 @@ impl Opening {
     fn finish(mut self, config: PdConfig) -> PlacementDriver {
         self.oracle.note_window(self.window);
         let clock = Clock::new(self.clock);
+        // The oracle starts at the stored window, of which the last driver may have used nothing.
+        let window_micros = i64::try_from(config.tso.window.as_micros()).unwrap_or(i64::MAX);
+        let issued_micros = self.oracle.issued_micros().saturating_sub(window_micros);
+        self.cluster.load_deadlines(&|stored| clock.load_deadline(stored, issued_micros));
         let opened_micros = clock.now_micros();
         let given = Settings { schedule: config.schedule, replication: config.replication };
         let in_force = given.with(&self.cluster.settings);

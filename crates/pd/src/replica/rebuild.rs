@@ -363,7 +363,9 @@ fn add_stores(
     let collected = stores.iter().map(|store| store.gc_safe_point).max().unwrap_or(0);
     let collected = collected.min(TimeStamp::compose(newest_ms, 0).into_inner());
     report.gc_safe_point = raise(after, records::GC_SAFE_POINT, |_| collected)?;
-    let expires_micros = now_micros.saturating_add(GC_PAUSE.as_micros() as i64);
+    // Stored deadlines are in the time of timestamps.
+    let expires_micros = window.saturating_add(millis(GC_PAUSE)).saturating_mul(1_000);
+    let expires_micros = i64::try_from(expires_micros).unwrap_or(i64::MAX);
     let claim = records::encode_service(GC_SERVICE, cluster.safe_points.txn().max(collected), expires_micros);
     after.insert(records::service(GC_SERVICE), claim);
     Ok(())

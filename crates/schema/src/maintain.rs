@@ -111,7 +111,7 @@ pub fn maintain_tables_in<'a>(
                     push("status", "Operation failed");
                 }
                 // REPAIR moves no rows, so it may report success only if none is misplaced.
-                Ok((_, table))
+                Ok((database, table))
                     if (maintain.verb == MaintainVerb::Check && table.is_base_table())
                         || (maintain.verb == MaintainVerb::Repair && table.partition.is_some()) =>
                 {
@@ -119,7 +119,7 @@ pub fn maintain_tables_in<'a>(
                         Ok(()) => push("status", "OK"),
                         Err(error) => {
                             cx.interrupt.check().map_err(from_exec)?;
-                            push("error", &error.message);
+                            push("error", &finding_for_account(cx, &database, &table, error).message);
                         }
                     }
                 }
@@ -166,6 +166,20 @@ pub fn maintain_tables_in<'a>(
         };
         Ok(table)
     })
+}
+
+/// Withholds the details of an inconsistency, which can quote a row, from an account that may not read the table.
+fn finding_for_account(
+    cx: &StatementContext,
+    database: &str,
+    table: &TableInfo,
+    error: SqlError,
+) -> SqlError {
+    let may_read = cx.privileges.has_table(database, table.name.lower(), Rights::SELECT);
+    if may_read || !error.is(ErrorCode::AdminCheckTable) {
+        return error;
+    }
+    inconsistent(table, "the details require the SELECT privilege")
 }
 
 /// The sum of the hashes of the rows' values, so that tables with equal rows agree however they are stored.

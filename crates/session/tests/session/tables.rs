@@ -6,7 +6,7 @@ use futures::future::join_all;
 use tidewater_codec::{Handle, IndexId, PhysicalTableId, physical_key};
 use tokio::time::sleep;
 
-use crate::harness::{Answer, Regions, code, open, root};
+use crate::harness::{Answer, Regions, account, code, open, root};
 use crate::nodes::{Cluster, Sql, calm, must, simulate, values};
 
 async fn two_nodes(setup: &str) -> [Sql; 2] {
@@ -107,7 +107,8 @@ fn a_global_index_stays_unique_and_whole_while_partitions_change() {
 fn a_damaged_index_is_repaired() {
     simulate(3, async {
         let cluster = Cluster::new(3, calm()).await;
-        let mut session = cluster.sql(1).await.session();
+        let node = cluster.sql(1).await;
+        let mut session = node.session();
         let setup = "CREATE TABLE t (id INT PRIMARY KEY, k INT, KEY (k)); INSERT INTO t VALUES (1, 1), (2, 2), (3, 3);
             SELECT tidb_table_id FROM information_schema.tables WHERE table_name = 't'";
         let table = PhysicalTableId(values(&mut session, setup).await.parse().unwrap());
@@ -122,6 +123,15 @@ fn a_damaged_index_is_repaired() {
         must(&mut session, "CREATE INDEX intact ON t (k, id)").await;
         for (index, expected) in [("K", 8003), ("intact", 0), ("missing", 1176)] {
             assert_eq!(code(&mut session, &format!("ADMIN CHECK INDEX t {index}")).await, expected);
+        }
+        must(
+            &mut session,
+            "CREATE USER reader, writer; GRANT SELECT ON t TO reader; GRANT INSERT ON t TO writer",
+        )
+        .await;
+        for (user, detail) in [("reader", "handle:1"), ("writer", "require the SELECT privilege")] {
+            let report = values(&mut account(&node.database, user), "CHECK TABLE t").await;
+            assert!(report.contains(" error ") && report.ends_with(detail), "{report}");
         }
         for (repair, counts) in [("ADMIN CLEANUP INDEX t k", "1"), ("ADMIN RECOVER INDEX t k", "1 2")] {
             assert_eq!(code(&mut session, "ADMIN CHECK TABLE t").await, 8003);

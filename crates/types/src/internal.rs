@@ -40,6 +40,12 @@ pub fn is_bytes(field_type: &crate::FieldType) -> bool {
     own_collation(field_type) == Some(crate::Collation::Binary)
 }
 
+/// Whether two time zones are equal, or have the same offset at all times because both are fixed.
+pub fn are_equivalent_zones(one: &crate::TimeZone, other: &crate::TimeZone) -> bool {
+    let are_fixed = || one.has_one_offset() && other.has_one_offset();
+    one == other || (are_fixed() && one.offset_seconds(0) == other.offset_seconds(0))
+}
+
 /// Whether two values are stored alike. Unlike `==`, it tells `2` from `2.0` in JSON, and zero from negative zero.
 #[inline]
 pub fn is_identical(one: &crate::Datum, other: &crate::Datum) -> bool {

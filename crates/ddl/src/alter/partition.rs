@@ -12,6 +12,7 @@ use tidewater_catalog::{
 };
 use tidewater_codec::PhysicalTableId;
 use tidewater_parser::ast::{AlterAction, Ident, ObjectName, PartitionBy, PartitionDef};
+use tidewater_types::internal::are_equivalent_zones;
 use tidewater_types::{ErrorCode, TypeFlags};
 
 use super::{Planner, depends};
@@ -431,11 +432,7 @@ fn check_zones(table: &TableInfo, other: &TableInfo) -> Result<(), DdlError> {
     for offset in zoned_columns(table) {
         let column = &table.columns[offset];
         let (own, others) = (column.generated_time_zone(), other.columns[offset].generated_time_zone());
-        let are_fixed = own.has_one_offset() && others.has_one_offset();
-        if !column.is_virtual_generated()
-            || own == others
-            || (are_fixed && own.offset_seconds(0) == others.offset_seconds(0))
-        {
+        if !column.is_virtual_generated() || are_equivalent_zones(&own, &others) {
             continue;
         }
         let mut inputs = vec![&column.name];

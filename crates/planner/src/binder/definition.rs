@@ -10,6 +10,7 @@ use std::rc::Rc;
 use tidewater_catalog::{ColumnInfo, TableInfo};
 use tidewater_expr::internal::{Dependencies, unrecorded};
 use tidewater_expr::{ColumnRef, EvalContext, Expr, FunctionCall, build_column_value, keep_hidden_digits};
+use tidewater_types::internal::are_equivalent_zones;
 use tidewater_types::{Charset, Collation, Datum, FieldType, SqlMode, TimeZone, TypeCode, Warnings, deeper};
 
 use super::dml::takes_hidden_digits;
@@ -205,11 +206,8 @@ fn has_virtual_index(table: &TableInfo) -> bool {
 /// Whether evaluation in this session reads nothing that differs from the context in which index entries are computed.
 fn evaluates_as_indexed(expr: &Expr, table: &TableInfo, session: &EvalContext) -> bool {
     let dependencies = Dependencies::of(expr);
-    let has_session_zone = |column: &ColumnInfo| {
-        let (own, other) = (&column.generated_time_zone(), session.time_zone());
-        let are_fixed = || own.has_one_offset() && other.has_one_offset();
-        own == other || (are_fixed() && own.offset_seconds(0) == other.offset_seconds(0))
-    };
+    let has_session_zone =
+        |column: &ColumnInfo| are_equivalent_zones(&column.generated_time_zone(), session.time_zone());
     // The expression may include those of other columns.
     let mut columns = table.columns.iter().filter(|column| column.is_virtual_generated());
     Dependencies::STORE_SETTINGS.contains(dependencies)

@@ -25,7 +25,7 @@ def install(modules: list[str], directory: Path, *, short: bool) -> None:
 
     install_debian(declared("APT"))
     if packages := declared("PIP"):
-        run(sys.executable, "-m", "pip", "install", *packages)
+        run(sys.executable, "-m", "pip", "install", "--no-compile", *packages)
         importlib.invalidate_caches()
     # CI must run on a machine that has only Rust.
     from_conda = declared("CONDA") if installers() or not short else []

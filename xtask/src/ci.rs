@@ -19,7 +19,7 @@ use crate::{
 /// What `cargo xtask dist` adds to the program.
 const FEATURES: &str = "--features=tidewater/manuals";
 
-/// Its tests run in simulated time, so they can wait for a free core however long.
+/// The package whose tests run in simulated time, so that waiting for a core cannot fail them.
 const SIMULATOR: &str = "tidewater-sim";
 
 /// What to run.

@@ -86,7 +86,7 @@ pub fn accepts_shorter_pipeline() -> bool {
 fn explain_first_build(release: bool) {
     eprintln!(
         "The first build takes {} on two cores. It compiles",
-        if release { "well over half an hour" } else { "20 minutes or more" }
+        if release { "well over half an hour" } else { "13 minutes or more" }
     );
     eprintln!("  1. RocksDB and the libraries");
     eprintln!(

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
 
 use anyhow::bail;
 
@@ -162,6 +163,9 @@ fn ensure_mysql_package(package: &str, name: &str) -> anyhow::Result<PathBuf> {
 }
 
 fn ensure(packages: &[Package]) -> anyhow::Result<()> {
+    // Steps of CI run concurrently, and APT fails instead of waiting for its lock.
+    static INSTALLING: Mutex<()> = Mutex::new(());
+    let _installing = INSTALLING.lock().expect("no holder panics");
     let missing: Vec<&str> =
         packages.iter().filter(|package| !(package.present)()).map(|package| package.name).collect();
     if missing.is_empty() {

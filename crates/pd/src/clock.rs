@@ -2,7 +2,7 @@
 //!
 //! A wall clock that is set back would stop schedulers and hide dead stores, and one that is set forward would make all
 //! stores count as lost. So everything that is compared is in *steady* time, which began with the time of day when the
-//! driver was opened and goes on evenly. It is turned into the time of day where it is shown to people.
+//! driver was opened and advances monotonically. It is converted to the time of day for display.
 //!
 //! A stored deadline is read by another driver with another clock. It is therefore kept in the time of timestamps,
 //! which no clock can set back. Clients judge their claims on old versions by that time too.

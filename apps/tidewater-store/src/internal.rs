@@ -46,6 +46,7 @@ pub struct LocalStore {
     pub(crate) has_sql_node: bool,
     pub(crate) clients: Option<ClientLoad>,
     pub(crate) process_stop: CancellationToken,
+    pub(crate) ready: CancellationToken,
 }
 
 type ClientLoad = Arc<dyn Fn(&mut LoadReport) + Send + Sync>;
@@ -66,6 +67,11 @@ impl LocalStore {
     #[must_use]
     pub fn with_process_stop(self, process_stop: CancellationToken) -> Self {
         Self { process_stop, ..self }
+    }
+
+    /// Waits until the store has opened its files and registered with PD.
+    pub async fn wait_until_ready(&self) {
+        self.ready.cancelled().await;
     }
 
     /// Returns the store's own fault, if it has one. Those of other processes do not count: they would make a load

@@ -161,7 +161,7 @@ pub fn serve(
 fn serve_with(
     settings: Settings,
     ports: Option<StorePorts>,
-    LocalStore { opened, colocated, shortcuts, has_sql_node, clients, process_stop }: LocalStore,
+    LocalStore { opened, colocated, shortcuts, has_sql_node, clients, process_stop, ready }: LocalStore,
     mpp_memory: Option<Size>,
     compute: Handle,
     stop: CancellationToken,
@@ -279,6 +279,7 @@ fn serve_with(
         let scheme = if settings.security.is_enabled() { "https" } else { "http" };
         announce(format!("Store {} is ready: {address} (status: {scheme}://{http}/status)", node.store_id()));
         report_ready(Component::Store);
+        ready.cancel();
         tracing::info!(data = %folder.display(), "serving");
         let served = tokio::select! {
             served = server => served.map_err(anyhow::Error::from),

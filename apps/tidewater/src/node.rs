@@ -25,7 +25,7 @@ use tidewater_disk::{DirectoryLock, create_private_directory};
 use tidewater_pd_server::Settings as PdSettings;
 use tidewater_rpc::Security;
 use tidewater_sql_server::internal::{Founding, Startup};
-use tidewater_store_server::internal::serve_on;
+use tidewater_store_server::internal::{LocalStore, serve_on};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -126,6 +126,7 @@ pub async fn serve(
         name: directory.name(),
         is_local: addresses.is_loopback,
         startup: startup.clone(),
+        store: local_store.clone(),
         operator: peers.is_none().then(|| agent.token_issuer()),
     };
     let admitting = peers.map(|(listener, peers)| peers.admit(listener, agent.token_issuer()));
@@ -220,6 +221,7 @@ struct Greeting {
     name: String,
     is_local: bool,
     startup: Startup,
+    store: LocalStore,
     /// Absent if the other nodes need no token.
     operator: Option<Operator>,
 }
@@ -250,6 +252,8 @@ impl Greeting {
             }
             founding.finish()?;
         }
+        // The SQL node needs only a majority of the stores, so it can be ready before its own.
+        self.store.wait_until_ready().await;
         announce(format!("Node {} is ready.", self.name));
         Ok(())
     }

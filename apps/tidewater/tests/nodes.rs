@@ -65,7 +65,13 @@ impl Node {
         let mut text = String::new();
         loop {
             match output.recv_timeout(PATIENCE) {
-                Ok(line) if line.starts_with("Node ") && line.ends_with(" is ready.") => return Ok(text),
+                Ok(line) if line.starts_with("Node ") && line.ends_with(" is ready.") => {
+                    assert!(
+                        text.lines().any(|line| line.starts_with("Store ")),
+                        "ready without its store:\n{text}"
+                    );
+                    return Ok(text);
+                }
                 Ok(line) => text.push_str(&format!("{line}\n")),
                 Err(mpsc::RecvTimeoutError::Timeout) => panic!("the node did not start:\n{text}"),
                 Err(mpsc::RecvTimeoutError::Disconnected) => break,

@@ -14,12 +14,23 @@ import pymysql
 
 HOST = "127.0.0.1"
 PASSWORD = "replication-secret"
+PORT_LOCKS: list[socket.socket] = []
 
 
-def free_port():
-    with socket.socket() as listener:
-        listener.bind((HOST, 0))
-        return listener.getsockname()[1]
+def free_port() -> int:
+    """Reserves a port as `testkit::reserve_port` does, so that no other process takes it while a server restarts."""
+    for port in range(21_000, 32_768):
+        lock = socket.socket(type=socket.SOCK_DGRAM)
+        try:
+            lock.bind((HOST, port))
+            with socket.socket() as probe:
+                probe.bind((HOST, port))
+        except OSError:
+            lock.close()
+            continue
+        PORT_LOCKS.append(lock)
+        return port
+    raise OSError("no free port")
 
 
 def wait_until(what, condition, seconds=300, interval=0.2):

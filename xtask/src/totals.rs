@@ -18,6 +18,38 @@ pub struct Totals {
     pub failed: u64,
     /// Tests that were left out.
     pub ignored: u64,
+    /// The names and panic messages of the failed tests.
+    pub failures: Failures,
+}
+
+/// Extracts the panic messages from the reports of failed tests, so that the end of a long log can repeat them.
+#[derive(Default, Debug, PartialEq, Eq)]
+pub struct Failures {
+    lines: Vec<String>,
+    /// How many more lines of the current message are kept.
+    room: usize,
+    is_in_report: bool,
+}
+
+impl Failures {
+    const MESSAGE_LINES_MAX: usize = 12;
+    const LINES_MAX: usize = 100;
+
+    fn add(&mut self, line: &str) {
+        if line.starts_with("---- ") && line.ends_with(" ----") {
+            (self.is_in_report, self.room) = (true, 1);
+        } else if line == "failures:" {
+            (self.is_in_report, self.room) = (false, 0);
+        } else if line == "stack backtrace:" {
+            self.room = 0;
+        } else if self.is_in_report && line.contains(" panicked at ") {
+            self.room = Self::MESSAGE_LINES_MAX;
+        }
+        if self.room > 0 && self.lines.len() < Self::LINES_MAX {
+            self.room -= 1;
+            self.lines.push(line.to_owned());
+        }
+    }
 }
 
 impl Totals {
@@ -58,13 +90,14 @@ impl Totals {
     /// An error unless there were tests and all passed.
     pub fn must_be_green(&self) -> anyhow::Result<()> {
         if self.failed > 0 || self.passed == 0 {
-            bail!("the tests are not green");
+            bail!("the tests are not green\n{}", self.failures.lines.join("\n"));
         }
         Ok(())
     }
 
-    /// Adds a line such as `test result: ok. 12 passed; 0 failed; 1 ignored; 0 measured; ...`; other lines add nothing.
+    /// Counts a line such as `test result: ok. 12 passed; 0 failed; 1 ignored; 0 measured; ...`; others are no results.
     fn add(&mut self, line: &str) {
+        self.failures.add(line);
         let Some(result) = line.trim_start().strip_prefix("test result:") else { return };
         for part in result.split([';', '.']) {
             let mut words = part.split_whitespace();
@@ -88,6 +121,7 @@ impl AddAssign for Totals {
         self.passed += other.passed;
         self.failed += other.failed;
         self.ignored += other.ignored;
+        self.failures.lines.extend(other.failures.lines);
     }
 }
 
@@ -109,6 +143,21 @@ mod tests {
             "test result: ok. 12 passed; 0 failed; 1 ignored; 0 measured; 3 filtered out; finished in 0.01s",
         );
         totals.add("test result: FAILED. 2 passed; 3 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.01s");
-        assert_eq!(totals, Totals { passed: 14, failed: 3, ignored: 1 });
+        assert_eq!(totals, Totals { passed: 14, failed: 3, ignored: 1, ..Totals::default() });
+    }
+
+    #[test]
+    fn the_final_error_repeats_the_panics_of_failed_tests() {
+        let log = "thread 'expected' panicked at a.rs:1:1:\nfailures:\n---- joins stdout ----\nnode: ready\n\
+                   thread 'joins' panicked at b.rs:4:5:\nthe store is missing\nstack backtrace:\n   0: main\n\
+                   failures:\n    joins\ntest result: FAILED. 2 passed; 1 failed; 0 ignored\n\
+                   thread 'expected' panicked at a.rs:1:1:";
+        let (mut part, mut totals) = (Totals::default(), Totals::default());
+        log.lines().for_each(|line| part.add(line));
+        totals += part;
+        assert_eq!(
+            totals.must_be_green().unwrap_err().to_string(),
+            "the tests are not green\n---- joins stdout ----\nthread 'joins' panicked at b.rs:4:5:\nthe store is missing"
+        );
     }
 }

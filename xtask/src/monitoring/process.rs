@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::Write;
-use std::net::{TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -124,8 +124,15 @@ pub fn retry<T>(mut attempt: impl FnMut() -> anyhow::Result<T>) -> anyhow::Resul
     attempt()
 }
 
+/// Reserves an address as `testkit::reserve_port` does, so that no concurrent test takes it.
 pub fn free_address() -> anyhow::Result<String> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
+    let reserve = |port: u16| {
+        let lock = UdpSocket::bind(("127.0.0.1", port)).ok()?;
+        let address = TcpListener::bind(("127.0.0.1", port)).ok()?.local_addr().ok()?;
+        std::mem::forget(lock);
+        Some(address.to_string())
+    };
+    (21_000..32_768).find_map(reserve).context("no free port")
 }
 
 /// Returns the body of a successful response. HTTP/1.0 has no chunked encoding.

@@ -148,22 +148,32 @@ impl<'a> Context<'a> {
 
     /// Whether peers may be put on the store now.
     pub(crate) fn takes_peers(&self, store_id: u64) -> bool {
-        self.is_fit(store_id) && self.operators.load(store_id).adding < self.config.store_adds_max
+        self.is_fit(store_id) && self.is_below_add_limit(store_id)
+    }
+
+    fn is_below_add_limit(&self, store_id: u64) -> bool {
+        self.operators.load(store_id).adding < self.config.store_adds_max
     }
 
     /// Whether peers may be put on the store, however many are on their way to it.
     pub(crate) fn is_fit(&self, store_id: u64) -> bool {
+        self.can_hold_peers(store_id) && !self.is_slow(store_id) && self.is_below_snapshot_limit(store_id)
+    }
+
+    fn is_below_snapshot_limit(&self, store_id: u64) -> bool {
+        self.store(store_id).and_then(|store| store.stats.as_ref()).is_some_and(|stats| {
+            stats.receiving_snap_count.saturating_add(stats.applying_snap_count)
+                < self.config.store_snapshots_max
+        })
+    }
+
+    /// Whether the store is healthy and has the labels and the space for new peers.
+    fn can_hold_peers(&self, store_id: u64) -> bool {
         let Some(StoreRecord { store, stats: Some(stats), .. }) = self.store(store_id) else { return false };
         let labels = &self.replication.location_labels;
         let has_labels = !self.replication.strictly_match_labels
             || labels.iter().all(|key| label_of(store, key).is_some());
-        let snapshots = stats.receiving_snap_count.saturating_add(stats.applying_snap_count);
-        self.is_healthy(store_id)
-            && !self.is_slow(store_id)
-            && has_labels
-            && self.has_space(stats)
-            && !stats.is_busy
-            && snapshots < self.config.store_snapshots_max
+        self.is_healthy(store_id) && has_labels && self.has_space(stats) && !stats.is_busy
     }
 
     /// Whether a store has enough free space for new peers. One that does not report its capacity has no limit.
@@ -233,6 +243,8 @@ impl<'a> Context<'a> {
     }
 
     /// The best store for one more peer of a rule: the furthest from the others, then the one with the least.
+    ///
+    /// A peer that is required anywhere (`isolation_min` is 0) goes to a slow store if no other can hold it.
     pub(crate) fn best_target(
         &self,
         view: &View<'_>,
@@ -240,11 +252,17 @@ impl<'a> Context<'a> {
         place: &Place<'_>,
         isolation_min: u64,
     ) -> Option<u64> {
-        let free = self.cluster.stores.iter().filter(|(id, record)| {
+        let allowed = self.cluster.stores.iter().filter(|(id, record)| {
             view.peer_on(**id).is_none()
                 && wanted.accepts(&record.store)
                 && place.allows(self, **id)
-                && self.takes_peers(**id)
+                && self.can_hold_peers(**id)
+        });
+        let accepts_slow = isolation_min == 0 && allowed.clone().all(|(id, _)| self.is_slow(*id));
+        let free = allowed.filter(|(id, _)| {
+            (accepts_slow || !self.is_slow(**id))
+                && self.is_below_snapshot_limit(**id)
+                && self.is_below_add_limit(**id)
         });
         let unit = self.region_unit(view.region().id);
         let rank =

@@ -325,6 +325,24 @@ fn a_slow_store_leads_nothing_until_it_is_well() {
 }
 
 #[test]
+fn a_slow_store_receives_a_required_peer_only_if_no_other_store_can() {
+    for slow in [&[4][..], &[4, 5], &[1, 2, 3, 4, 5]] {
+        let mut fake = plain(5, 12);
+        for id in slow {
+            fake.stores.get_mut(id).unwrap().slow_score = 100;
+        }
+        fake.settle(200);
+        let is_on =
+            |fake: &Fake, id| Vec::from_iter(fake.regions.values().map(|own| own.stores().contains(&id)));
+        let before = is_on(&fake, 4);
+        fake.kill(3);
+        fake.settle(2000);
+        check_whole(&fake, 3, &format!("{slow:?} are slow"));
+        assert_eq!(is_on(&fake, 4) == before, slow == [4], "{slow:?} are slow");
+    }
+}
+
+#[test]
 fn a_full_store_leads_nothing_while_another_has_room() {
     let mut fake = plain(3, 12);
     fake.settle(200);

@@ -14,6 +14,8 @@ use crate::network::Way;
 const KEPT: usize = 400;
 /// Detects a client that retries without a pause, which would take hours to reach the limit of simulated time.
 const REQUESTS_MAX: u64 = 400_000;
+/// Added to that limit, because heartbeats and polls continue for as long as a run lasts.
+const IDLE_REQUESTS_PER_MILLI: f64 = 0.5;
 /// Includes Raft's messages, which grow with the regions and the duration of a healthy run.
 const MESSAGES_MAX: u64 = 10 * REQUESTS_MAX;
 
@@ -78,7 +80,7 @@ impl Journal {
             (state.messages, state.requests)
         };
         assert!(
-            messages <= MESSAGES_MAX && requests <= REQUESTS_MAX,
+            messages <= MESSAGES_MAX && requests <= REQUESTS_MAX + (millis * IDLE_REQUESTS_PER_MILLI) as u64,
             "it does not come to an end: {messages} messages, now {what}"
         );
         if self.tracing >= Tracing::Messages {

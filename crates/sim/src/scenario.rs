@@ -29,6 +29,8 @@ use crate::{Failure, Incident, Options, Report, ScenarioBug, SqlTable, Standalon
 const FAULT_INTERVAL_MILLIS: std::ops::Range<u64> = 10..300;
 /// Exceeds the time for which a crashed SQL node holds back garbage collection.
 const LEAP_MILLIS: i64 = 15 * 60 * 1_000;
+/// Frequent faults can starve a client indefinitely. It must finish once they stop.
+const FAULTS_DURATION_MAX: Duration = Duration::from_secs(240);
 
 /// The processes that make up a simulated database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -260,7 +262,7 @@ impl Scenario {
         Ok(report(&run, incidents, Report::new(&journal, &world.traces(), &history, begun.elapsed())))
     }
 
-    /// Injects faults until all clients are done. Returns the number of those for which `inject` returned `true`.
+    /// Injects faults while the clients work. Returns the number of those for which `inject` returned `true`.
     async fn work(
         &self,
         run: &Clients,
@@ -270,8 +272,12 @@ impl Scenario {
         let clients = run.start_clients(options);
         let (mut rng, mut incidents) = (SmallRng::seed_from_u64(self.seed ^ 0xbad), 0);
         let needs_leaps = self.subject == Subject::Branches;
+        let last_fault = Instant::now() + FAULTS_DURATION_MAX;
         while clients.iter().any(|client| !client.is_finished()) {
             sleep(Duration::from_millis(rng.random_range(FAULT_INTERVAL_MILLIS))).await;
+            if Instant::now() > last_fault {
+                continue;
+            }
             // Drawn in any case, so that sparing one kind does not change the others.
             let mut fate = SmallRng::seed_from_u64(rng.random());
             let fault = match rng.random_range(0..10) {

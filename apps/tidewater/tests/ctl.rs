@@ -113,11 +113,15 @@ async fn an_operator_sees_and_changes_a_cluster() {
 
     let from = leader_of(&ctl.region(&first));
     let to = *ids.iter().find(|id| **id != from).expect("another store");
-    ctl.text(&["operators", "add", "transfer-leader", &first, &to.to_string()]);
+    // PD refuses while the last report lists a follower as pending.
+    let order = |kind: &str, store: u64| {
+        ctl.run(&["operators", "add", kind, &first, &store.to_string()]).status.success()
+    };
+    until("the transfer is accepted", || order("transfer-leader", to)).await;
     until("the leader has moved", || leader_of(&ctl.region(&first)) == to).await;
-    ctl.text(&["operators", "add", "remove-peer", &first, &from.to_string()]);
+    until("the removal is accepted", || order("remove-peer", from)).await;
     until("the peer is gone", || !stores_of(&ctl.region(&first)).contains(&from)).await;
-    ctl.text(&["operators", "add", "add-peer", &first, &from.to_string()]);
+    until("the addition is accepted", || order("add-peer", from)).await;
     until("the peer is back", all_three).await;
     until("its operator is over", || ctl.text(&["operators", "history"]).matches("admin").count() == 3).await;
     cut_and_merge(&ctl, &first).await;

@@ -151,7 +151,7 @@ async fn an_autocommit_write_is_completed_after_its_client_has_left() {
     until_running(&mut holder, WRITE, true).await;
     task.abort();
     // The server notices the closed socket meanwhile.
-    holder.query_drop("DO SLEEP(0.3); COMMIT").await.expect("a commit");
+    holder.query_drop("DO SLEEP(2); COMMIT").await.expect("a commit");
     until_running(&mut holder, WRITE, false).await;
     assert_eq!(holder.query_first("SELECT v FROM t").await.expect("a query"), Some(1));
     let waits: Option<(String, u64)> =

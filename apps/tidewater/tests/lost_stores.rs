@@ -38,6 +38,13 @@ async fn one_store_of_three_continues_after_a_recovery() {
         .await
         .unwrap();
     until("all regions have three replicas", || has_three_voters_everywhere(&ctl)).await;
+    // A commit needs only two stores. A comparison succeeds once all three have applied it.
+    until("the survivor has every commit", || {
+        let page = ctl.json(&["regions", "--limit", "0"]);
+        let mut regions = page["regions"].as_array().unwrap().iter();
+        regions.all(|region| ctl.run(&["check", &region["id"].to_string()]).status.success())
+    })
+    .await;
     cluster.sql.kill();
     cluster.stores.iter_mut().skip(1).for_each(|store| store.kill());
 

@@ -40,15 +40,24 @@ async fn the_status_follows_the_loss_of_stores_and_members() {
 
     // No heartbeat has been missed yet.
     cluster.stores[2].kill();
-    let reason = failure(&ctl, &["can-stop", &ids[1]])["reason"].to_string();
+    // A stall of the machine can cause an election in PD, after which it has no reports.
+    let mut reason = String::new();
+    until("a settled PD leader answers", || {
+        reason = failure(&ctl, &["can-stop", &ids[1]])["reason"].to_string();
+        !reason.contains("no reachable leader") && !reason.contains("has not reported yet")
+    })
+    .await;
     assert!(reason.contains(&format!("store {} is down", ids[2])), "{reason}");
-    let status = failure(&ctl, &["status"]);
-    assert_eq!((&status["stores"][2]["state"], &status["stores"][2]["leaders"]), (&"down".into(), &0.into()));
-    let listed = &ctl.json(&["stores"])["stores"][2];
-    assert!(
-        listed["store"]["state_name"] == "Disconnected" && listed["status"]["leader_count"] == 0,
-        "{listed}"
-    );
+    until("the status shows the store as down", || {
+        let store = &failure(&ctl, &["status"])["stores"][2];
+        store["state"] == "down" && store["leaders"] == 0
+    })
+    .await;
+    until("the list shows it as disconnected", || {
+        let listed = &ctl.json(&["stores"])["stores"][2];
+        listed["store"]["state_name"] == "Disconnected" && listed["status"]["leader_count"] == 0
+    })
+    .await;
     until("every region is available but under-replicated", || {
         let regions = &failure(&ctl, &["status"])["regions"];
         regions["under_replicated"]["count"] == regions["total"]

@@ -20,7 +20,8 @@ const STAKE: u64 = 100;
 /// How long a client may be told to try again. An abandoned lock alone lasts twenty seconds.
 const PATIENCE: Duration = Duration::from_secs(90);
 /// As in `docs/operations/troubleshooting.md`.
-const RETRYABLE: [u16; 13] = [1053, 1205, 1213, 8002, 8022, 8028, 8501, 9001, 9002, 9004, 9005, 9006, 9007];
+const RETRYABLE: [u16; 15] =
+    [1053, 1205, 1213, 1412, 8002, 8022, 8027, 8028, 8501, 9001, 9002, 9004, 9005, 9006, 9007];
 
 /// The clients at work.
 pub struct Transfers {

@@ -143,20 +143,20 @@ async fn a_lease_ends_when_nobody_keeps_it_alive() {
     let _stop = stop.clone().drop_guard();
     let mut client = start(&stop).await;
     let id =
-        client.leases.lease_grant(etcd::LeaseGrantRequest { ttl: 2, id: 0 }).await.unwrap().into_inner().id;
+        client.leases.lease_grant(etcd::LeaseGrantRequest { ttl: 4, id: 0 }).await.unwrap().into_inner().id;
     client.keys.put(etcd::PutRequest { lease: id, ..put("owner", "me") }).await.unwrap();
     let (requests, stream) = fed();
     requests.send(etcd::LeaseKeepAliveRequest { id }).unwrap();
     let mut answers = client.leases.lease_keep_alive(stream).await.unwrap().into_inner();
-    for _ in 0..6 {
-        assert_eq!(answers.message().await.unwrap().unwrap().ttl, 2);
+    for _ in 0..10 {
+        assert_eq!(answers.message().await.unwrap().unwrap().ttl, 4);
         tokio::time::sleep(Duration::from_millis(500)).await;
         requests.send(etcd::LeaseKeepAliveRequest { id }).unwrap();
     }
     answers.message().await.unwrap();
     let left = etcd::LeaseTimeToLiveRequest { id, keys: true };
     let left = client.leases.lease_time_to_live(left).await.unwrap().into_inner();
-    assert_eq!((left.granted_ttl, left.keys), (2, vec![Bytes::from("owner")]));
+    assert_eq!((left.granted_ttl, left.keys), (4, vec![Bytes::from("owner")]));
     let (requests_of_watch, stream) = fed();
     requests_of_watch.send(create("owner", 0, 0)).unwrap();
     let mut news = client.watches.watch(stream).await.unwrap().into_inner();

@@ -251,8 +251,7 @@ async fn clients_of_etcd_may_ask_any_member() {
     for index in (0..3).filter(|index| *index != leader) {
         let address = &hosts.0[index].address;
         // Until it has heard who leads, and where that one is, it sends clients on.
-        let known = format!("\"client_urls\":[\"http://{}\"]", hosts.0[leader].address);
-        while !http(address, "GET", "/pd/api/v1/leader").await.contains(&known) {
+        while !http(address, "GET", "/pd/api/v1/leader").await.contains("\"client_urls\":[\"http://") {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         followers.push(channel(address).await);

@@ -1,5 +1,6 @@
 //! Plans to operators, for SQL nodes ([`Builder`]) and for the fragments that stores run ([`build_step`]).
 
+mod interleaved;
 mod join;
 mod scan_order;
 mod stage;
@@ -105,6 +106,8 @@ pub struct Builder<L> {
     rows: Option<OperatorRows>,
     /// The address of the node that applies the statement's LIMIT, and the count of the rows that it skips.
     skipped: Option<(usize, Arc<AtomicU64>)>,
+    /// The address of the filter that alternates with a select list above it.
+    interleaved_filter: Option<usize>,
 }
 
 /// Tasks that may share the work of one operator.
@@ -158,6 +161,7 @@ impl<L: Leaves> Builder<L> {
             scan_order: ScanOrder::default(),
             rows: None,
             skipped: None,
+            interleaved_filter: None,
         }
     }
 
@@ -241,6 +245,9 @@ impl<L: Leaves> Builder<L> {
         }
         let measured = self.stats_of(plan).map(|stats| stats.context(self.ctx()));
         let ctx = measured.as_ref().unwrap_or(self.ctx());
+        if let Some(operator) = self.interleaved(ctx, plan)? {
+            return Ok(operator);
+        }
         Ok(match plan {
             PhysicalPlan::UnionScan(node) => {
                 self.leaves.union_scan(node, self.build(&node.child)?, self.lookup_keys.clone())

@@ -11,6 +11,7 @@ use crate::error::ExecError;
 use crate::memory::budget_share;
 use crate::operator::{BoxedOperator, Operator};
 use crate::runtime_filter::{RuntimeFilter, can_skip_rows, filterable_column};
+use crate::spill::materialize;
 
 /// Computed strings may be of any length. This many rows show how long they are.
 const PROBE_ROWS: usize = 32;
@@ -28,6 +29,9 @@ pub struct Projection {
     by_row: bool,
     /// The child has yet to be read to its end, so that its own assignments come before all of these.
     waits_for_child: bool,
+    /// The child returns single rows, each of which must be computed before the next is requested.
+    is_interleaved: bool,
+    child_has_ended: bool,
     pieces: Pieces,
     /// How many rows are computed at a time, if their size depends on the expressions.
     rows_max: Option<usize>,
@@ -48,10 +52,32 @@ impl Projection {
             schema,
             by_row,
             waits_for_child: by_row,
+            is_interleaved: false,
+            child_has_ended: false,
             pieces: Pieces::default(),
             rows_max: makes_strings.then_some(PROBE_ROWS),
             rest: None,
         }
+    }
+
+    /// Alternates with a filter below that shares user variables with the expressions.
+    pub(crate) fn interleaved(self) -> Self {
+        Self { is_interleaved: true, ..self }
+    }
+
+    async fn next_interleaved(&mut self) -> Result<Option<Chunk>, ExecError> {
+        let (mut rows, mut bytes, bytes_max) = (Vec::new(), 0, self.ctx.chunk_bytes_max());
+        while !self.child_has_ended && rows.len() < self.ctx.max_chunk_rows && bytes < bytes_max {
+            match self.child.next().await? {
+                Some(row) => {
+                    let row = project(&self.ctx, &self.expressions, &row)?;
+                    bytes += row.memory_size();
+                    rows.push(row);
+                }
+                None => self.child_has_ended = true,
+            }
+        }
+        Ok((!rows.is_empty()).then(|| Chunk::concat(&rows)))
     }
 
     /// Computes the next piece of the current chunk.
@@ -131,11 +157,11 @@ impl Operator for Projection {
     }
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
+        if self.is_interleaved {
+            return self.next_interleaved().await;
+        }
         if std::mem::take(&mut self.waits_for_child) {
-            let rows =
-                crate::spill::RunWriter::new(&self.ctx, self.child.schema()).drain(&mut self.child).await?;
-            self.child.close().await;
-            self.child = rows.scan(&self.ctx);
+            materialize(&self.ctx, &mut self.child).await?;
         }
         if let Some(projected) = self.next_piece()? {
             return Ok(Some(projected));

@@ -10,6 +10,7 @@ use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::operator::{BoxedOperator, Operator};
 use crate::runtime_filter::{RuntimeFilter, can_skip_rows};
+use crate::spill::materialize;
 
 /// WHERE and HAVING.
 pub struct Selection {
@@ -18,6 +19,10 @@ pub struct Selection {
     conditions: Vec<Expr>,
     /// The conditions set user variables, which the next row may read.
     by_row: bool,
+    /// Returns each row before it tests the next.
+    is_interleaved: bool,
+    /// The child has yet to be read to its end, so that its own assignments come first.
+    waits_for_child: bool,
     /// How many more rows a limit takes, if the conditions have effects that must not occur for later rows.
     wanted: Option<u64>,
     /// The rows of the current chunk behind the last one that was wanted.
@@ -35,10 +40,17 @@ impl Selection {
             child,
             conditions,
             by_row,
+            is_interleaved: false,
+            waits_for_child: false,
             wanted: None,
             rest: None,
             passes_on_hint: false,
         }
+    }
+
+    /// Alternates with a select list above that shares user variables with the conditions.
+    pub(crate) fn interleaved(self, waits_for_child: bool) -> Self {
+        Self { is_interleaved: true, waits_for_child, ..self }
     }
 
     fn mask(&self, chunk: &Chunk) -> Result<BooleanArray, ExprError> {
@@ -106,11 +118,15 @@ impl Operator for Selection {
     }
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
+        if std::mem::take(&mut self.waits_for_child) {
+            materialize(&self.ctx, &mut self.child).await?;
+        }
         loop {
             let chunk = if self.rest.is_some() { self.rest.take() } else { self.child.next().await? };
             let Some(chunk) = chunk else { return Ok(None) };
             self.ctx.kill.check()?;
             let kept = match self.wanted {
+                _ if self.is_interleaved => self.first_matches(&chunk, 1)?,
                 Some(wanted) => self.first_matches(&chunk, wanted)?,
                 None => chunk.filter(&self.mask(&chunk)?),
             };

@@ -324,3 +324,11 @@ impl Operator for RunScan {
         self.run = None;
     }
 }
+
+/// Reads an open operator to its end, and replaces it with a scan of its rows.
+pub(crate) async fn materialize(ctx: &ExecContext, operator: &mut BoxedOperator) -> Result<(), ExecError> {
+    let rows = RunWriter::new(ctx, operator.schema()).drain(operator).await?;
+    operator.close().await;
+    *operator = rows.scan(ctx);
+    Ok(())
+}

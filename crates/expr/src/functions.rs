@@ -69,6 +69,7 @@ pub(crate) use json::check_key as check_json_key;
 pub use locale::locale_name;
 pub use locks::SavedLocks;
 pub(crate) use logic::is_harmless;
+pub(crate) use misc::variable_name;
 pub use offset_literal::ends_with_offset;
 pub(crate) use random::SeededRandom;
 pub use recursive_value::recursive_value;

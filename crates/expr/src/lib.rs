@@ -64,6 +64,7 @@ mod small_decimals;
 mod strict;
 mod table_function;
 mod value;
+mod variable_use;
 mod window;
 
 pub use aggregate::{AggregateCall, AggregateFunction, AggregateMode, Aggregator, SortItem};
@@ -113,6 +114,7 @@ pub mod internal {
         WIDE_INTEGER_LENGTH, as_result, byte_length, character_length, is_boolean, merged_type, not_boolean,
         value_type,
     };
+    pub use crate::variable_use::VariableUse;
 }
 
 /// Runs the examples of the README as documentation tests.

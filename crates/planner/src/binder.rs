@@ -27,6 +27,7 @@ mod function;
 mod grouping;
 mod hints;
 mod insertable_view;
+mod interleaved;
 mod json_table;
 mod literal;
 mod locking;

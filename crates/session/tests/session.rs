@@ -162,6 +162,8 @@ mod tuning;
 mod unique_keys;
 #[path = "session/upgrade.rs"]
 mod upgrade;
+#[path = "session/user_variables.rs"]
+mod user_variables;
 #[path = "session/view_names.rs"]
 mod view_names;
 #[path = "session/view_rewrite.rs"]

@@ -75,7 +75,7 @@ fn infer_name_const(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     }
 }
 
-fn variable_name(args: &[Expr]) -> Option<String> {
+pub(crate) fn variable_name(args: &[Expr]) -> Option<String> {
     match args.first() {
         Some(Expr::Literal { value: Datum::Bytes(name), .. }) => {
             Some(String::from_utf8_lossy(name).to_lowercase())

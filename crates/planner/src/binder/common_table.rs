@@ -4,6 +4,7 @@
 //! bound once, and a [`With`] node around its query computes its rows for all places. Were it bound anew for each, a
 //! chain of tables that each read the one before twice would cost 2^n. Only one that passes on many rows of a
 //! single table, or a join that multiplies rows, is: each place then has the tables' indexes and its own filters.
+//! A volatile table that MySQL materializes is also shared if its only place is read repeatedly.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use tidewater_types::FieldType;
 
 use super::from::{From, name_derived};
 use super::recursion::{self, mentions_table};
+use super::variables::varies_by_itself;
 use super::{Binder, Bound, ScopeColumn};
 use crate::PlanError;
 use crate::estimate::Estimator;
@@ -158,9 +160,16 @@ impl Binder<'_> {
         alias: &ast::Ident,
     ) -> Result<From, PlanError> {
         let common = self.common_tables[position].clone();
+        // A subquery runs for each row around it, and the step of a recursion in each round.
+        let is_read_repeatedly = self.outer.len() > common.blocks
+            || self.common_tables[position + 1..].iter().any(|later| later.working.is_some());
         let bound = match &common.working {
             Some(working) => self.read_working_rows(working),
-            None if common.is_shared && !self.is_inlined(&common) => self.read_shared(&common)?,
+            None if common.is_shared && !self.is_inlined(&common) => self
+                .read_shared(&common, |binder, plan| {
+                    binder.steps < INLINED_STEPS_MAX && binder.is_large_and_plain(plan)
+                })?,
+            None if is_read_repeatedly => self.read_shared(&common, |_, plan| !must_run_once(plan))?,
             None => self.bind_definition(&common)?,
         };
         name_derived(bound.plan, bound.columns, alias, &common.definition.columns)
@@ -195,7 +204,12 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    fn read_shared(&mut self, common: &CommonTable) -> Result<Bound, PlanError> {
+    /// Reads the table's shared rows, unless its plan `stays_in_place`.
+    fn read_shared(
+        &mut self,
+        common: &CommonTable,
+        stays_in_place: fn(&Self, &Logical) -> bool,
+    ) -> Result<Bound, PlanError> {
         let find = || {
             let shared = common.shared.borrow();
             shared.iter().position(|table| Rc::ptr_eq(&table.definition, &common.definition))
@@ -204,7 +218,7 @@ impl Binder<'_> {
             Some(position) => position,
             None => {
                 let bound = self.bind_definition(common)?;
-                if self.steps < INLINED_STEPS_MAX && self.is_large_and_plain(&bound.plan) {
+                if stays_in_place(self, &bound.plan) {
                     return Ok(bound);
                 }
                 let table = self.share(common, bound);
@@ -284,4 +298,19 @@ impl Binder<'_> {
         self.set_next_column_id(number + 1);
         SharedTable { definition: Rc::clone(&common.definition), number, columns, keys, rows, ndv, plan }
     }
+}
+
+/// Whether a second run can return other rows, and MySQL would not merge the table into its reader.
+fn must_run_once(plan: &Logical) -> bool {
+    use Logical as L;
+    let (mut is_volatile, mut is_mergeable) = (false, true);
+    plan.for_each(&mut |node| {
+        is_volatile |= node.exprs().into_iter().any(varies_by_itself);
+        is_mergeable &= !node.exprs().into_iter().any(Expr::sets_variable)
+            && matches!(
+                node,
+                L::DataSource(_) | L::Join(_) | L::Selection { .. } | L::Projection { .. } | L::Sort { .. }
+            );
+    });
+    is_volatile && !is_mergeable
 }

@@ -245,6 +245,10 @@ impl Binder<'_> {
         {
             keep_key_order(&mut env.plan);
         }
+        // With ORDER BY, MySQL finds all rows before it changes the first.
+        if let ([target], [_], []) = (&mut targets[..], &notes[..], &update.order_by[..]) {
+            self.assign_beside_filter(&mut env.plan, target);
+        }
         self.order_and_limit(&mut env, &update.order_by, update.limit.as_ref().filter(|_| !is_sorted_first))?;
         let plan =
             self.finish_common_tables(in_sight, Ok(Bound { plan: env.plan, columns: Vec::new() }))?.plan;

@@ -14,6 +14,7 @@ use super::any_value;
 use super::errors::{AGGREGATE_NOT_SELECTED, AGGREGATE_ORDERS_ROWS};
 use super::from::From;
 use super::grouping::Grouping;
+use super::interleaved::sort_below_filter;
 use super::merged_digits::from_displayed;
 use super::query::at_position;
 use super::rollup::{Rollup, show_repeated_key};
@@ -251,6 +252,8 @@ impl Binder<'_> {
         }
         let (plan, by) = if carries_variables(select) {
             (env.plan, by)
+        } else if !grouped && !select.distinct && sort_below_filter(&mut env.plan, &exprs, &by) {
+            (env.plan, Vec::new())
         } else {
             sorted_first(env.plan, &exprs, by, select.distinct)
         };

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use tidewater_daemon::internal::parse_duration;
-use tidewater_daemon::stop_signal;
+use tidewater_daemon::internal::{parse_duration, second_stop_signal};
 use tidewater_rpc::StatusPages;
 use tidewater_server::Server;
 use tidewater_server::internal::set_drain_timeout;
@@ -25,11 +24,13 @@ pub struct Drain {
     options: DrainOptions,
     stop: CancellationToken,
     closing: CancellationToken,
+    /// Ends the wait, because the node can no longer run statements.
+    pub expelled: CancellationToken,
 }
 
 impl Drain {
     pub fn new(options: DrainOptions, stop: CancellationToken) -> Self {
-        Self { options, stop, closing: CancellationToken::new() }
+        Self { options, stop, closing: CancellationToken::new(), expelled: CancellationToken::new() }
     }
 
     /// Cancelled when the wait is over, and no new work is accepted.
@@ -53,7 +54,7 @@ impl Drain {
             self.stop.cancelled().await;
             if let Some(wait) = self.options.drain_wait {
                 tracing::info!(?wait, "draining");
-                let _ = tokio::time::timeout(wait, stop_signal()).await;
+                self.expelled.run_until_cancelled(tokio::time::timeout(wait, second_stop_signal())).await;
             }
             self.closing.cancel();
         };

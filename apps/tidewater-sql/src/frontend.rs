@@ -269,6 +269,12 @@ impl Frontend {
         Self { status: self.status.beside(routes), ..self }
     }
 
+    /// Skips `--drain-wait` once `expelled` is cancelled.
+    pub(crate) fn until_expelled(mut self, expelled: CancellationToken) -> Self {
+        self.drain.expelled = expelled;
+        self
+    }
+
     /// Serves until the process is told to stop, and then drains.
     pub async fn run(self) {
         self.start().await;

@@ -26,6 +26,8 @@ pub struct Startup {
     pub root_password: Option<String>,
     /// Cancelled once the node accepts clients.
     pub ready: CancellationToken,
+    /// To be cancelled when the cluster refuses the node's certificate.
+    pub expelled: CancellationToken,
     /// Further conditions of `/health`.
     pub health_checks: Vec<HealthCheck>,
     /// The store and the PD member that the node calls directly.

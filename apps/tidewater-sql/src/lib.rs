@@ -228,7 +228,7 @@ pub fn serve_node(
             let pages = checks.fold(pages, |pages, check| pages.with_health_check(check, |check| check()));
             let frontend =
                 Frontend::bind_on(ports, &settings, &options, &database, &txn, pages, stop.clone()).await?;
-            anyhow::Ok(frontend.beside(peer_routes))
+            anyhow::Ok(frontend.beside(peer_routes).until_expelled(startup.expelled.clone()))
         };
         let frontend = match stop.run_until_cancelled(bind).await {
             Some(Ok(frontend)) => frontend,

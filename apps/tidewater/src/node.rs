@@ -44,7 +44,7 @@ const FILES_DIRECTORY: &str = "files";
 /// The label that spreads replicas and PD members.
 const ZONE: &str = "zone";
 
-/// Runs the node until `stop` is cancelled or one of its parts fails.
+/// Runs the node until `stop` is cancelled, one of its parts fails, or it has been removed.
 pub async fn serve(
     mut options: Options,
     mut remembered: RememberedOptions,
@@ -130,18 +130,29 @@ pub async fn serve(
         operator: peers.is_none().then(|| agent.token_issuer()),
     };
     let admitting = peers.map(|(listener, peers)| peers.admit(listener, agent.token_issuer()));
+    let (name, departure) = (directory.name(), agent.departure());
     let member = MemberHost::new(pd, directory, &agent, process.colocated());
     // They stop in the reverse order: clients drain, the store hands over its leaders, and PD resigns.
     let mut parts = Parts::new(stop);
     parts.add("placement driver", |stop| member.run(ports.pd, stop).boxed());
-    parts.add("node", |stop| async move { Ok(agent.run(stop).await?) }.boxed());
+    let expelled = startup.expelled.clone();
+    parts.add("node", |stop| {
+        async move { Ok(agent.run(stop).await.inspect_err(|_| expelled.cancel())?) }.boxed()
+    });
     parts.add("store", |stop| serve_on(store, ports.store, local_store, compute.clone(), stop));
     parts.add("SQL node", |stop| serve_sql(sql, frontend, ports.sql, startup, compute, stop).boxed());
     if let Some(admitting) = admitting {
         parts.add("peer port", |stop| stop.run_until_cancelled_owned(admitting).map(|_| Ok(())).boxed());
     }
     parts.add("first start", |stop| greeting.run(stop).boxed());
-    parts.run().await
+    parts.add("removal", |stop| {
+        stop.run_until_cancelled_owned(departure.clone().cancelled_owned()).map(|_| Ok(())).boxed()
+    });
+    parts.run().await?;
+    if departure.is_cancelled() {
+        announce(format!("Node {name} has been removed from the cluster."));
+    }
+    Ok(())
 }
 
 /// Unlike [`NodeDirectory::exists`], this is false after a first start that was interrupted.

@@ -14,7 +14,7 @@ use tidewater_cluster::internal::{MEMBERS, NodeDirectory, Operator};
 use tidewater_daemon::announce;
 use tidewater_daemon::internal::{EncryptionOptions, Unlocked, parse_duration};
 
-use crate::ctl::status::{ReportOptions, show_can_stop, show_status};
+use crate::ctl::status::{ReportOptions, is_rejection, show_can_stop, show_status};
 use crate::node::PeerOptions;
 
 /// Options of `tidewater cluster`.
@@ -132,14 +132,21 @@ fn administer(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Status { report, .. } => show_status(&pd, &security, MEMBERS, &report),
         Command::CanStop { node, report, .. } => {
-            let profile = match node {
+            let (id, profile) = match node {
                 Some(name) => {
                     let (id, profile) = runtime.block_on(operator.find(&name))?;
-                    profile.with_context(|| format!("node {id} has been removed"))?
+                    (id, profile.with_context(|| format!("node {id} has been removed"))?)
                 }
-                None => directory.profile(),
+                None => (directory.id(), directory.profile()),
             };
-            show_can_stop(&pd, &security, &[profile.store, format!("?{}", profile.pd)], &report)
+            let ask = |store| show_can_stop(&pd, &security, &[store, format!("?{}", profile.pd)], &report);
+            match ask(profile.store.clone()) {
+                // Only then is the store optional: an outdated address must not select nothing.
+                Err(error) if is_rejection(&error) && runtime.block_on(operator.has_emptied_store(id))? => {
+                    ask(format!("?{}", profile.store))
+                }
+                answer => answer,
+            }
         }
         Command::Token { ttl, uses, .. } => print(&runtime.block_on(operator.create_token(ttl, uses))?),
         Command::Nodes { json, .. } => {

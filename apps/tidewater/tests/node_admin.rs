@@ -1,6 +1,6 @@
 //! `tidewater cluster` against running nodes: tokens, renewal, rotation of the authority, and removal.
 
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
@@ -8,6 +8,7 @@ use serde_json::Value;
 use tidewater_types::clock::{SystemClock, WallClock};
 use tokio::time::{Instant, sleep};
 
+use crate::ctl::until;
 use crate::nodes::{Node, word_after};
 
 /// The output of `tidewater cluster` on a node's directory, or its error.
@@ -16,6 +17,11 @@ fn cluster(node: &Node, arguments: &[&str]) -> Result<String, String> {
     let output = command.arg("cluster").args(arguments).arg("--data").arg(&node.data).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+fn start_removal(via: &Node, id: &str) -> Child {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tidewater"));
+    command.args(["cluster", "remove", id, "--data"]).arg(&via.data).stderr(Stdio::piped()).spawn().unwrap()
 }
 
 /// Waits until the list of nodes satisfies a condition, and returns it.
@@ -56,7 +62,7 @@ async fn found(node: &mut Node, options: &[&str]) -> (String, String) {
 async fn running_and_dead_nodes_are_removed_for_good() {
     let root = tempfile::tempdir().unwrap();
     let [mut a, mut b, mut c, mut d] = ["a", "b", "c", "d"].map(|name| Node::new(root.path().join(name)));
-    let (password, token) = found(&mut a, &[]).await;
+    let (password, token) = found(&mut a, &["--drain-timeout", "2m"]).await;
     join(&mut b, &token).unwrap();
     join(&mut c, &token).unwrap();
     assert!(join(&mut d, &token).unwrap_err().contains("used up"));
@@ -68,8 +74,17 @@ async fn running_and_dead_nodes_are_removed_for_good() {
     let id = |index: usize| nodes[index]["id"].as_str().unwrap();
     assert!(cluster(&b, &["remove", id(0)]).unwrap_err().contains("add a node first"));
     join(&mut d, &cluster(&c, &["token"]).unwrap()).unwrap();
-    cluster(&b, &["remove", id(0)]).unwrap();
-    assert!(a.started().unwrap_err().contains("removed"));
+    let mut client = a.login("root", &password).await.unwrap();
+    client.query_drop("BEGIN").await.unwrap();
+    let mut removal = start_removal(&b, id(0));
+    until("the node drains", || a.is_draining()).await;
+    // An early denial would have reached all nodes by now.
+    sleep(Duration::from_secs(3)).await;
+    cluster(&b, &["can-stop", id(0), "--wait", "1m"]).unwrap();
+    assert!(removal.try_wait().unwrap().is_none());
+    client.query_drop("INSERT INTO test.t VALUES (3); COMMIT").await.unwrap();
+    assert!(a.exited().contains("has been removed"));
+    assert!(removal.wait().unwrap().success());
     a.spawn(&[]);
     assert!(a.started().unwrap_err().contains("removed"));
     await_nodes(&b, |nodes| nodes.len() == 3 && member_count(nodes) == 3).await;
@@ -79,9 +94,7 @@ async fn running_and_dead_nodes_are_removed_for_good() {
     b.ctl(&["config", "set", "max-store-silence", "600s"]);
     c.kill();
     await_nodes(&b, |nodes| nodes[1]["state"] == "down").await;
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tidewater"));
-    command.args(["cluster", "remove", id(2), "--data"]).arg(&b.data).stderr(Stdio::piped());
-    let removal = command.spawn().unwrap();
+    let removal = start_removal(&b, id(2));
     await_nodes(&b, |nodes| nodes[1]["state"] == "leaving").await;
     cluster(&d, &["remove", id(2), "--cancel"]).unwrap();
     let output = removal.wait_with_output().unwrap();
@@ -91,7 +104,7 @@ async fn running_and_dead_nodes_are_removed_for_good() {
     b.ctl(&["config", "set", "max-store-silence", "30s"]);
     cluster(&b, &["remove", id(2)]).unwrap();
     await_nodes(&b, |nodes| nodes.len() == 2).await;
-    assert_eq!(d.insert(&password, 2).await, [1, 2]);
+    assert_eq!(d.insert(&password, 2).await, [1, 2, 3]);
     c.spawn(&[]);
     assert!(c.started().unwrap_err().contains("removed"));
 }

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use crate::cluster_process::{free_port, root_at};
 use crate::server_process::ServerProcess;
+use crate::status_port::request;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -82,9 +83,19 @@ impl Node {
     }
 
     fn stop(&mut self) {
-        let (mut child, _) = self.process.take().unwrap();
-        kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
+        kill_process(Pid::from_child(&self.process.as_ref().unwrap().0), Signal::TERM).unwrap();
+        self.exited();
+    }
+
+    /// Waits for a successful exit, and returns the rest of the output.
+    pub fn exited(&mut self) -> String {
+        let (mut child, output) = self.process.take().unwrap();
         assert!(child.wait().unwrap().success());
+        Vec::from_iter(output).join("\n")
+    }
+
+    pub fn is_draining(&self) -> bool {
+        request(&format!("127.0.0.1:{}", self.ports[1]), "GET /health", "").contains("draining")
     }
 
     pub fn kill(&mut self) {

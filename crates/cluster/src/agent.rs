@@ -16,7 +16,7 @@ use crate::directory::NodeDirectory;
 use crate::enrollment::Enrollment;
 use crate::error::{ClusterError, Refusal, Result};
 use crate::leader::{self, Leader};
-use crate::link::{Doors, GrpcLink, Link, Seat, TlsDoors};
+use crate::link::{Doors, GrpcLink, Link, Seat, TlsDoors, has_emptied_store};
 use crate::members::MEMBERS;
 use crate::operator::Operator;
 use crate::records;
@@ -50,6 +50,7 @@ pub struct Agent {
     clock: Arc<dyn WallClock>,
     renewal: Renewal,
     role: watch::Sender<Role>,
+    departure: CancellationToken,
     /// Present while this node's member leads PD.
     leader: Option<Leader>,
     _lock: Option<DirectoryLock>,
@@ -75,7 +76,8 @@ impl Agent {
         let renewal = Renewal { directory: directory.clone(), doors, clock: clock.clone() };
         renewal.renew_locally()?;
         let role = watch::Sender::new(Role::Unknown);
-        let agent = Self { directory, link, clock, renewal, role, leader: None, _lock: None };
+        let departure = CancellationToken::new();
+        let agent = Self { directory, link, clock, renewal, role, departure, leader: None, _lock: None };
         agent.apply_denials(&agent.directory.registry())?;
         Ok(agent)
     }
@@ -83,6 +85,12 @@ impl Agent {
     /// Changes only when the role does.
     pub fn role(&self) -> watch::Receiver<Role> {
         self.role.subscribe()
+    }
+
+    /// Cancelled once a node that is being removed has neither a PD member nor replicas. It must then drain its clients,
+    /// for which its certificate stays valid, and stop this agent.
+    pub fn departure(&self) -> CancellationToken {
+        self.departure.clone()
     }
 
     /// The handler for the port of this node's PD member.
@@ -95,7 +103,7 @@ impl Agent {
         Operator::new(self.directory.clone())
     }
 
-    /// Runs until `stop` is cancelled. Fails only if the node has been removed from the cluster.
+    /// Runs until `stop` is cancelled. Fails only if the cluster has denied the node.
     pub fn run(mut self, stop: CancellationToken) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move {
             let mut failures = 0_u32;
@@ -115,8 +123,23 @@ impl Agent {
                 };
                 stop.run_until_cancelled(sleep(pause)).await;
             }
+            if self.departure.is_cancelled() {
+                self.leave().await;
+            }
             Ok(())
         })
+    }
+
+    /// Denies this node after its departure. If that fails, the leader does it once the node's lease has expired.
+    pub(crate) async fn leave(&self) -> ClusterError {
+        let deny = |registry: &mut Registry| -> Result<()> {
+            registry.deny(self.directory.id(), self.directory.member_name());
+            Ok(())
+        };
+        if let Err(error) = records::update(&*self.link, &[], &deny).await {
+            tracing::debug!(%error, "failed to report the departure of this node");
+        }
+        self.directory.retire()
     }
 
     /// Performs one round, and returns the time until the next.
@@ -152,6 +175,8 @@ impl Agent {
             return Err(self.directory.retire());
         }
         self.apply_denials(&registry)?;
+        // Before the first local write, so that a failed disk does not hold up a removal.
+        self.advance_removals(&registry, seat).await?;
         self.directory.save_registry(&registry)?;
         let is_member = self.publish_role(&registry, seat)?;
         self.copy_authority(&registry, seat.filter(|_| is_member)).await?;
@@ -178,6 +203,26 @@ impl Agent {
             Ok(())
         };
         records::update(&*self.link, &[], &restore).await
+    }
+
+    /// Reports the denials that are now applied, and begins this node's own departure if it is due.
+    async fn advance_removals(&self, registry: &Registry, seat: Option<&Seat>) -> Result<()> {
+        let (id, denials) = (self.directory.id(), registry.denied.len());
+        let Some(own) = registry.node(id) else { return Ok(()) };
+        let has_seat = seat.is_some() || registry.invited == Some(id);
+        if own.is_leaving && !has_seat && has_emptied_store(&self.link.stores().await?, id) {
+            self.departure.cancel();
+        }
+        if own.denials == denials {
+            return Ok(());
+        }
+        let report = |registry: &mut Registry| -> Result<()> {
+            if let Some(own) = registry.node_mut(id) {
+                own.denials = denials;
+            }
+            Ok(())
+        };
+        records::update(&*self.link, &[], &report).await.map(drop)
     }
 
     fn apply_denials(&self, registry: &Registry) -> Result<()> {
@@ -217,7 +262,12 @@ impl Agent {
     }
 
     async fn report(&self, registry: &Registry, own: Node) -> Result<()> {
-        let updated = |node: &Node| Node { token: node.token, is_leaving: node.is_leaving, ..own.clone() };
+        let updated = |node: &Node| Node {
+            token: node.token,
+            is_leaving: node.is_leaving,
+            denials: node.denials,
+            ..own.clone()
+        };
         if registry.node(own.id).is_some_and(|node| *node == updated(node)) {
             return Ok(());
         }

@@ -80,6 +80,12 @@ pub(crate) enum StoreState {
     Tombstone,
 }
 
+/// Whether a node's store has been emptied and removed. Unlike a destroyed store, it may belong to a running process.
+pub(crate) fn has_emptied_store(stores: &[Store], id: NodeId) -> bool {
+    let mut own = stores.iter().filter(|store| store.node == Some(id)).peekable();
+    own.peek().is_some() && own.all(|store| store.state == StoreState::Tombstone)
+}
+
 impl Store {
     pub(crate) fn can_return(&self) -> bool {
         matches!(self.state, StoreState::Up | StoreState::Offline)

@@ -86,6 +86,10 @@ async fn run_agent(host: &Host, directory: Arc<NodeDirectory>) -> ClusterError {
             }
             Err(_) => {}
         }
+        // Its clients take a few heartbeats to leave.
+        if agent.departure().is_cancelled() && host.lock().random.random_bool(0.3) {
+            return agent.leave().await;
+        }
         is_evicted &= !role.has_changed().expect("the agent exists");
         let wanted = role.borrow_and_update().clone();
         for _ in 0..2 {

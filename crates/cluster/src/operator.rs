@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::directory::NodeDirectory;
 use crate::error::{ClusterError, Result};
-use crate::link::{GrpcLink, Link, Store, StoreState};
+use crate::link::{GrpcLink, Link, Store, StoreState, has_emptied_store};
 use crate::records;
 use crate::registry::{Node, Profile, Registry, TokenRecord, now};
 use crate::removal::{Facts, RemovalStep};
@@ -119,6 +119,11 @@ impl Operator {
             let id = find(&registry, name)?;
             Ok((id, registry.node(id).map(|node| node.profile.clone())))
         })
+    }
+
+    /// Whether a node's store has been emptied, after which PD's status no longer lists it.
+    pub fn has_emptied_store(&self, id: NodeId) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move { Ok(has_emptied_store(&self.link.stores().await?, id)) })
     }
 
     /// Marks a node as leaving, unless its removal has already begun.

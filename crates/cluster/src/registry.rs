@@ -45,6 +45,9 @@ pub(crate) struct Node {
     pub(crate) is_encrypted: bool,
     pub(crate) report: Report,
     pub(crate) is_leaving: bool,
+    /// How many removed nodes its process refuses.
+    #[serde(default)]
+    pub(crate) denials: usize,
 }
 
 /// Where a node is. Addresses are those at which others reach it, as `host:port`.
@@ -102,6 +105,7 @@ impl Node {
             is_encrypted: false,
             report: Report::default(),
             is_leaving: false,
+            denials: 0,
         }
     }
 }

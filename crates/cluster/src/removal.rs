@@ -1,7 +1,8 @@
 //! Decides whether a node can be removed, and what its removal needs next.
 //!
 //! The node is marked as leaving, the leader replaces its PD member, and its store is emptied or, if the node is dead,
-//! written off. The leader then denies its ID. Each step follows from the cluster's state, so it can be resumed.
+//! written off. A running node drains its clients and stops, and its ID is then denied. Each step follows from the
+//! cluster's state, so it can be resumed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use tidewater_trust::internal::NodeId;
 
 use crate::error::{ClusterError, Result};
 use crate::link::{Seat, Store, StoreState};
-use crate::registry::Registry;
+use crate::registry::{Node, Registry};
 
 /// What the removal of a node is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,8 +22,12 @@ pub enum RemovalStep {
     /// The node is dead, and the caller must ask PD to mark this store as destroyed. PD refuses that until the store
     /// has been silent for some time.
     WriteOff(u64),
+    /// The node is draining its clients.
+    Drain,
     /// The PD leader is about to deny the node.
     Deny,
+    /// These running nodes have yet to apply the denial.
+    ApplyDenial(Vec<NodeId>),
     /// The node is denied.
     Done {
         /// Regions that lack a replica until another node joins.
@@ -112,6 +117,9 @@ impl Facts {
         let regions = self.regions.len();
         let is_own = |store: &u64| self.store_of(id).is_some_and(|own| own.id == *store);
         let full = self.full.iter().copied().filter(|store| !is_own(store)).collect();
+        let is_behind =
+            |other: &&Node| self.live.contains(&other.id) && other.denials < registry.denied.len();
+        let behind: Vec<_> = registry.nodes.iter().filter(is_behind).map(|other| other.id).collect();
         Ok(match self.store_of(id) {
             Some(store) if store.can_return() && self.live.contains(&id) => {
                 // The node may have been down when its removal began.
@@ -125,7 +133,9 @@ impl Facts {
                 self.check(registry, id)?;
                 RemovalStep::WriteOff(store.id)
             }
+            None if node.is_some() && self.live.contains(&id) => RemovalStep::Drain,
             _ if node.is_some() => RemovalStep::Deny,
+            _ if !behind.is_empty() => RemovalStep::ApplyDenial(behind),
             Some(_) if regions > self.stranded && self.stores_left(registry, id) >= self.replicas_wanted => {
                 RemovalStep::MoveReplicas(regions, full)
             }

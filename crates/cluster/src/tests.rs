@@ -10,6 +10,7 @@ use tidewater_rpc::internal::Door;
 use tidewater_trust::internal::{Authority, Fingerprint, NodeId, NodeKey, Token};
 
 use crate::internal::{Agent, ClusterError, NodeDirectory, Profile, Refusal, RemovalStep};
+use crate::leader::Leader;
 use crate::link::{Seat, Store, StoreState};
 use crate::members::{self, Change, Situation};
 use crate::operator::{find, replicas_wanted, stranded_in};
@@ -201,6 +202,7 @@ fn a_removal_does_not_wait_for_replicas_that_the_rules_keep_in_place() {
     dead.check(&registry, id).unwrap();
     dead.stores[2].state = StoreState::Destroyed;
     registry.deny(id, "h3".to_owned());
+    registry.nodes.iter_mut().for_each(|node| node.denials = 1);
     assert_eq!(dead.step(&registry, id).unwrap(), RemovalStep::Done { regions_short: 1 });
 }
 
@@ -238,7 +240,37 @@ fn a_dead_node_is_denied_before_its_replicas_are_replaced() {
         facts.stores[2].state = StoreState::Destroyed;
         assert_eq!(facts.step(&registry, id).unwrap(), RemovalStep::Deny);
         registry.deny(id, "h3".to_owned());
+        registry.nodes[1..].iter_mut().for_each(|node| node.denials = 1);
+        assert_eq!(facts.step(&registry, id).unwrap(), RemovalStep::ApplyDenial(vec![NodeId(1)]));
+        registry.nodes[0].denials = 1;
         assert_eq!(facts.step(&registry, id).unwrap(), last);
+    }
+}
+
+#[test]
+fn a_running_node_keeps_its_certificate_for_a_limited_time_while_it_drains() {
+    let id = NodeId(4);
+    for (state, without_lease, denied_at) in [
+        (StoreState::Tombstone, 0..0, 3600),
+        (StoreState::Tombstone, 100..110, 3600),
+        (StoreState::Tombstone, 100..4000, 115),
+        (StoreState::Tombstone, 0..4000, 0),
+        (StoreState::Destroyed, 0..0, 0),
+    ] {
+        let (mut registry, mut leader) = (registry(4), Leader::default());
+        let second = (0..4000).find(|second| {
+            let mut facts = facts(4, if without_lease.contains(second) { &[4] } else { &[] });
+            facts.stores[3].state = state;
+            leader.finish_removals(
+                &mut registry,
+                &[],
+                &facts.stores,
+                &facts.live,
+                Duration::from_secs(*second),
+            );
+            registry.denied.contains_key(&id)
+        });
+        assert_eq!(second, Some(denied_at), "{state:?} {without_lease:?}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! Items that only Tidewater's programs use. They are not part of the stable API.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -40,6 +41,14 @@ pub fn run_server<T: DeserializeOwned + Serialize + Default, F: Future<Output = 
         print!("{}", options.to_toml());
     }
     crate::run_settings(settings, common, telemetry, log, change, work)
+}
+
+/// Waits for the process's second Ctrl-C or SIGTERM. A stop that it has begun by itself does not count as the first.
+pub async fn second_stop_signal() {
+    if !crate::IS_SIGNALED.load(Ordering::Acquire) {
+        crate::stop_signal().await;
+    }
+    crate::stop_signal().await;
 }
 
 /// Parses the value of an option such as `10s`, `500ms` or `24h`.

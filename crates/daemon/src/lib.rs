@@ -29,6 +29,7 @@ use std::io::Read;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -274,8 +275,12 @@ fn runtime(name: &str, with_io: bool) -> anyhow::Result<Runtime> {
     builder.thread_name(name).build().context("cannot start threads")
 }
 
+/// Whether a signal has asked the process to stop.
+static IS_SIGNALED: AtomicBool = AtomicBool::new(false);
+
 async fn cancel_on_signal(stop: CancellationToken) {
     stop_signal().await;
+    IS_SIGNALED.store(true, Ordering::Release);
     stop.cancel();
 }
 

@@ -156,16 +156,21 @@ pub(super) async fn members_at(client: &Client, address: &str) -> anyhow::Result
     get(client, address, "members", MEMBER_TIMEOUT).await
 }
 
+/// Whether PD has rejected the question itself, as it does for an unknown store.
+pub(crate) fn is_rejection(error: &anyhow::Error) -> bool {
+    format!("{error:#}").contains("400 Bad Request")
+}
+
 /// Explains why no leader has returned a status.
 async fn without_status(
     client: &Client,
     question: &Question<'_>,
     error: anyhow::Error,
 ) -> anyhow::Result<Report> {
-    let cause = format!("{error:#}");
-    if cause.contains("400 Bad Request") {
+    if is_rejection(&error) {
         return Err(error);
     }
+    let cause = format!("{error:#}");
     let pages = join_all(client.addresses().iter().map(|address| members_at(client, address))).await;
     let known = pages.iter().flatten().next().into_iter().flat_map(|page| items(page, "/members"));
     let url = |member: &Value| items(member, "/client_urls").next().map(text).unwrap_or_default();

@@ -18,6 +18,8 @@ const WRITE_OFF_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 pub(super) async fn remove(operator: &Operator, directory: &NodeDirectory, id: NodeId) -> anyhow::Result<()> {
     let client = Client::with_security(&directory.pd_endpoints(), &directory.security())?;
     persist(async || operator.begin_removal(id).await).await?;
+    // Once the node has left, only its ID identifies it.
+    announce(format!("Removing node {id}. To resume an interrupted command, repeat it with this ID."));
     let (mut progress, mut refused_since) = (Progress::default(), None);
     loop {
         let line = match persist(async || operator.continue_removal(id).await).await? {
@@ -48,7 +50,12 @@ pub(super) async fn remove(operator: &Operator, directory: &NodeDirectory, id: N
                 }
                 format!("The node is down; waiting for PD to give up store {store}.")
             }
+            RemovalStep::Drain => "Waiting for the node to drain its clients and stop.".to_owned(),
             RemovalStep::Deny => "Denying the node's certificate.".to_owned(),
+            RemovalStep::ApplyDenial(nodes) => {
+                let nodes: Vec<_> = nodes.iter().map(NodeId::to_string).collect();
+                format!("Waiting for {} to refuse the node's certificate.", nodes.join(", "))
+            }
         };
         progress.wait(line).await;
     }

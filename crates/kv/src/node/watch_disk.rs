@@ -26,7 +26,7 @@ pub(super) async fn watch_space(node: Weak<Node>, watched: DiskWatch) {
         let (space, write_error) = look.await.unwrap_or_default();
         let Some(node) = node.upgrade() else { return };
         // Other errors may pass, such as a stall or a flush that ran out of space.
-        if let Some(error @ EngineError::Corrupt { .. }) = write_error {
+        if let Some(error @ (EngineError::Corrupt { .. } | EngineError::ReadOnly { .. })) = write_error {
             node.scheduler.replication.stop_writes(&error);
         }
         if let Err(EngineError::ReadOnly { reason }) = node.scheduler.replication.check_writable() {

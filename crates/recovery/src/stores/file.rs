@@ -7,6 +7,7 @@ use std::path::Path;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tidewater_disk::internal::sync_output_name;
 
 use crate::RecoveryError;
 
@@ -28,7 +29,8 @@ pub(super) fn write(path: &Path, kind: &str, value: &impl Serialize) -> Result<(
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
         writeln!(file, "tidewater-recovery-{kind} {FORMAT} {}", checksum(&body))?;
         file.write_all(&body)?;
-        file.sync_all()
+        file.sync_all()?;
+        sync_output_name(path)
     };
     write().map_err(|error| failed(path, error))
 }

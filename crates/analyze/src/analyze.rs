@@ -86,6 +86,7 @@ pub fn analyze_tables<'a>(
     analyze: &'a AnalyzeTable,
 ) -> BoxFuture<'a, Result<ResultTable, SqlError>> {
     Box::pin(async move {
+        statistics.catch_up_with_locks(&cx.services).await?;
         let schema = cx.services.schema();
         if matches!(analyze.what, ast::AnalyzeWhat::DropHistogram(_)) {
             let message = "DROP HISTOGRAM has no effect; DROP STATS removes all statistics of a table";

@@ -17,6 +17,7 @@ pub fn alter_stats<'a>(
     alter: &'a AlterStats,
 ) -> BoxFuture<'a, Result<(), SqlError>> {
     Box::pin(async move {
+        statistics.catch_up_with_locks(&cx.services).await?;
         let schema = cx.services.schema();
         let mut ids = Vec::new();
         let mut as_wanted = Vec::new();

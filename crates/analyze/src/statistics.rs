@@ -178,11 +178,21 @@ impl StatsProvider for Statistics {
 }
 
 impl Statistics {
+    /// Reads the locks now if another node may have just changed them.
+    pub(crate) async fn catch_up_with_locks(&self, services: &Services) -> Result<(), SqlError> {
+        if services.ddl.is_one_of_several() { self.reload_locks(services).await } else { Ok(()) }
+    }
+
+    async fn reload_locks(&self, services: &Services) -> Result<(), SqlError> {
+        let locked = services.system_sql()?.query("SELECT table_id FROM mysql.stats_table_locked").await?;
+        *self.locked.write() = locked.iter().filter_map(|row| row[0].parse().ok()).collect();
+        Ok(())
+    }
+
     /// Reads the stored statistics that this node does not have yet.
     pub async fn reload(&self, services: &Services) -> Result<(), SqlError> {
+        self.reload_locks(services).await?;
         let mut session = services.system_sql()?;
-        let locked = session.query("SELECT table_id FROM mysql.stats_table_locked").await?;
-        *self.locked.write() = locked.iter().filter_map(|row| row[0].parse().ok()).collect();
         self.store_modified(services, BTreeMap::new()).await?;
         let stored = session.query("SELECT table_id, version FROM mysql.table_stats").await?;
         let stored: BTreeMap<TableId, u64> = stored

@@ -199,6 +199,10 @@ impl Source {
     /// A stored AUTO_INCREMENT counter includes the values that nodes have reserved. This node knows which of its own
     /// are still unused, so the branch need not skip those.
     async fn close_counter_gaps(&self, ddl: &Ddl, tables: &mut [ClonedTable]) -> Result<(), DdlError> {
+        // Another node may have written explicit values within this node's ranges.
+        if ddl.is_one_of_several() {
+            return Ok(());
+        }
         let numbered = self.tables.iter().filter(|(table, _)| table.auto_increment_column().is_some());
         let numbered: Vec<_> = numbered.map(|(table, _)| (self.database.id, Arc::clone(table))).collect();
         let next = ddl.auto_ids.next_values(&numbered).await.map_err(DdlError::Table)?;

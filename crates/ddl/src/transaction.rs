@@ -219,6 +219,10 @@ impl SchemaTransaction {
             let mut meta = Meta::new(&mut scratch);
             job.start_ts = meta.now();
             if let (JobKind::RebuildTable { .. }, Some(old)) = (&job.kind, &old) {
+                if ddl.is_one_of_several() {
+                    // Another node may have written explicit values within this node's range.
+                    ddl.auto_ids.forget(old.id);
+                }
                 self.counters.take_over(&ddl.auto_ids, &mut meta, job.schema_id, old).await?;
             }
             self.counters.write(&mut meta)?;

@@ -25,7 +25,7 @@ pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Several leases, so that only a live node that cannot load a change exceeds it.
 const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Waits until a committed change of accounts or global variables is in force on every live node. The change stands
+/// Waits until a committed change of accounts, bindings or variables is in force on every live node. The change stands
 /// even if the wait is killed or times out, so that is a warning.
 pub(crate) async fn wait_for_other_nodes(env: &Environment) {
     wait_for_acknowledgements(&env.db, &env.process.interrupt, &env.statement.warnings).await;

@@ -509,8 +509,16 @@ impl Database {
             for process in self.processes.list() {
                 process.kill_connection();
             }
+            // A failure loses only the last seconds of `update_time`.
+            let _ = tokio::time::timeout(
+                crate::update_times::LAST_PUBLICATION_TIMEOUT,
+                self.update_times.publish(self.ddl()),
+            )
+            .await;
             self.services.ddl.stop();
-            self.services.auto_ids.give_back().await;
+            if !self.ddl().is_one_of_several() {
+                self.services.auto_ids.give_back().await;
+            }
             tidewater_schema::disclaim_versions(&self.services).await;
             self.services.ddl.leave().await;
             self.recorders.close();

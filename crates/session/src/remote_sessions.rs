@@ -1,18 +1,21 @@
-//! Sessions of other SQL nodes: `KILL` reaches them.
+//! Requests to other SQL nodes: `KILL` of their sessions, and the outcome of their `FLUSH TIDB PLUGINS`.
 //!
 //! Their node is asked (`Ddl::ask`), and does for the asker what it may do there.
 
+use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use tidewater_types::SqlError;
 
 use crate::database::Database;
 use crate::error::from_ddl;
+use crate::extensions::plugins::flush_errors;
 use crate::processes::{Killed, Killer};
 
 /// What one node asks another.
 #[derive(Serialize, Deserialize)]
 enum NodeRequest {
     Kill { id: u64, killer: Killer },
+    FlushErrors { plugins: Vec<String> },
 }
 
 impl Database {
@@ -27,6 +30,20 @@ impl Database {
             return Ok(Killed::Unknown);
         };
         Ok(self.ask(node, &NodeRequest::Kill { id, killer }).await?.unwrap_or(Killed::Unknown))
+    }
+
+    /// Describes each failure of the last flush of these plugins on another node.
+    pub(crate) async fn remote_flush_errors(&self, plugins: Vec<String>) -> Result<Vec<String>, SqlError> {
+        let (request, nodes) =
+            (NodeRequest::FlushErrors { plugins }, self.ddl().nodes().await.map_err(from_ddl)?);
+        let others = nodes.iter().filter(|(id, _)| *id != self.ddl().node());
+        let asked = others.map(async |(id, info)| {
+            let errors: Option<Vec<String>> = self.ask(*id, &request).await?;
+            let errors = errors.unwrap_or_else(|| vec!["it did not report the outcome".to_owned()]);
+            let describe = |error: String| format!("Flush on SQL node {id} ({}): {error}", info.address);
+            Ok::<_, SqlError>(Vec::from_iter(errors.into_iter().map(describe)))
+        });
+        Ok(try_join_all(Vec::from_iter(asked)).await?.concat())
     }
 
     async fn ask<A: for<'de> Deserialize<'de>>(
@@ -46,6 +63,9 @@ impl Database {
             let answer = match serde_json::from_str(&text) {
                 Ok(NodeRequest::Kill { id, killer }) => {
                     serde_json::to_string(&self.processes.kill(id, &killer)).ok()
+                }
+                Ok(NodeRequest::FlushErrors { plugins }) => {
+                    serde_json::to_string(&flush_errors(&self.extensions, &plugins)).ok()
                 }
                 Err(_) => self.views.respond(&text),
             };

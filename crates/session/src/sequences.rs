@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tidewater_catalog::SequenceInfo;
 use tidewater_codec::TableId;
 use tidewater_expr::SequenceCall;
-use tidewater_table::Sequences;
+use tidewater_table::Sequence;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 
 use crate::error::from_txn;
@@ -18,13 +18,13 @@ impl SequenceValues {
     /// Sequences stand outside of transactions: a value that was taken is never given back.
     pub(crate) async fn call(
         &mut self,
-        sequences: &Sequences,
+        sequence: &Sequence,
         (database, name): (&str, &str),
         (id, info): (TableId, &SequenceInfo),
         call: SequenceCall,
         arguments: &[(Datum, FieldType)],
     ) -> Result<Datum, SqlError> {
-        let (sequence, failed) = (sequences.get(id, info), |error| from_txn(&error));
+        let failed = |error| from_txn(&error);
         let argument = |position: usize| arguments.get(position)?.0.as_i64();
         let value = match (call, argument(0)) {
             (SequenceCall::Next, _) => {

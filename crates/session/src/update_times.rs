@@ -4,10 +4,14 @@
 //! cluster publish theirs in the store every few seconds.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidewater_codec::TableId;
 use tidewater_ddl::{Ddl, DdlError};
+
+/// How long an unreachable store may delay the shutdown of a node.
+pub(crate) const LAST_PUBLICATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The times this node has not published, in seconds since the epoch.
 #[derive(Default)]

@@ -228,7 +228,7 @@ impl AutoIds {
     }
 
     /// For each table, an AUTO_INCREMENT value above all that any node has generated. It is the exact next value unless
-    /// another node holds the newest range.
+    /// another node holds the newest range. An explicit value that another node has written can exceed it.
     pub async fn next_values(
         &self,
         tables: &[(DbId, Arc<TableInfo>)],
@@ -252,8 +252,19 @@ impl AutoIds {
     }
 
     /// Gives the unused rests of all ranges back, where nobody took a later range: the next start has no gap.
+    ///
+    /// Only the sole node of a database may call it: the explicit values of other nodes can lie in its ranges.
     pub async fn give_back(&self) {
-        let mut counters: Vec<_> = self.tables.lock().values().cloned().collect();
+        let mut counters: Vec<_> = {
+            let tables = self.tables.lock();
+            // Likewise, explicit values of the column can lie in a range of row ids from the same counter.
+            let hides_values = |table, kind| {
+                kind == AutoIdKind::RowId
+                    && tables.contains_key(&(table, AutoIdKind::AutoIncrementWithRowIds))
+            };
+            let unused = tables.iter().filter(|((table, kind), _)| !hides_values(*table, *kind));
+            unused.map(|(_, counter)| Arc::clone(counter)).collect()
+        };
         counters.sort_by(|a, b| a.key.cmp(&b.key));
         for counter in counters {
             let range = *counter.range.lock();

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tidewater_catalog::SequenceInfo;
+use tidewater_catalog::{SequenceInfo, TableInfo};
 use tidewater_codec::{Key, TableId, meta_key};
 use tidewater_txn::{Remedy, TxnClient, TxnError, TxnKind, TxnOptions};
 
@@ -23,6 +23,8 @@ pub struct Sequence {
     client: Arc<TxnClient>,
     key: Key,
     info: SequenceInfo,
+    /// The `update_ts` of the definition, if known.
+    version: Option<u64>,
     reserved: tokio::sync::Mutex<Reserved>,
 }
 
@@ -45,14 +47,27 @@ impl Sequences {
 
     /// The sequence with this id, by its present definition.
     pub fn get(&self, id: TableId, info: &SequenceInfo) -> Arc<Sequence> {
+        self.find(id, info, None)
+    }
+
+    /// Like [`Self::get`], and also discards a reservation if the sequence has since been altered and altered back.
+    #[doc(hidden)]
+    pub fn of_table(&self, table: &TableInfo) -> Option<Arc<Sequence>> {
+        Some(self.find(table.id, table.sequence.as_ref()?, Some(table.update_ts)))
+    }
+
+    fn find(&self, id: TableId, info: &SequenceInfo, version: Option<u64>) -> Arc<Sequence> {
         let mut known = self.known.lock();
-        if let Some(sequence) = known.get(&id).filter(|sequence| sequence.info == *info) {
+        let is_current =
+            |own: &&Arc<Sequence>| own.info == *info && (version.is_none() || own.version == version);
+        if let Some(sequence) = known.get(&id).filter(is_current) {
             return Arc::clone(sequence);
         }
         let sequence = Arc::new(Sequence {
             client: Arc::clone(&self.client),
             key: Self::key(id),
             info: info.clone(),
+            version,
             reserved: Default::default(),
         });
         known.insert(id, Arc::clone(&sequence));

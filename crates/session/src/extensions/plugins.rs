@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tidewater_accounts::Rights;
 use tidewater_parser::ast::{Command, PluginCommand};
 use tidewater_statement::{Row, optional, text};
-use tidewater_types::{Datum, ErrorCode, SqlError};
+use tidewater_types::{Datum, ErrorCode, SqlError, Warning};
 
 use super::{CommandHandler, Effect, Extensions, ResultTable, Service, StatementContext, Variable};
 use crate::database::Database;
@@ -22,7 +22,7 @@ pub trait Plugin: Send + Sync {
     /// Switches the plugin's hooks on or off. It may be called with the current state.
     fn set_enabled(&self, is_enabled: bool);
 
-    /// Runs `FLUSH TIDB PLUGINS`. An error fails the statement on its own node, and is logged on the others.
+    /// Runs `FLUSH TIDB PLUGINS`. An error fails the statement on its own node. On the others, it is a warning.
     async fn flush(&self) -> Result<(), SqlError>;
 }
 
@@ -113,6 +113,14 @@ pub(crate) fn rows(extensions: &Extensions) -> Vec<Row> {
     methods.chain(extensions.plugins.iter().map(|entry| entry.info.row(status(entry)))).collect()
 }
 
+/// Returns the errors of this node's last flush of the named plugins.
+pub(crate) fn flush_errors(extensions: &Extensions, names: &[String]) -> Vec<String> {
+    let named = extensions.plugins.iter().filter(|entry| names.contains(&entry.info.name));
+    named
+        .filter_map(|entry| Some(format!("{}: {}", entry.name(), entry.flushed.lock().1.as_ref()?.message)))
+        .collect()
+}
+
 struct Manager;
 
 #[async_trait]
@@ -184,6 +192,12 @@ impl CommandHandler for Manager {
         }
         db.set_global_variables(&changes).await?;
         crate::cache_reload::wait_for_acknowledgements(db, &cx.interrupt, &cx.warnings).await;
+        if !flushed.is_empty() {
+            let names = flushed.iter().map(|entry| entry.info.name.clone()).collect();
+            for message in db.remote_flush_errors(names).await? {
+                cx.warnings.push(Warning::new(ErrorCode::UnknownError, message));
+            }
+        }
         flushed.iter().find_map(|entry| entry.flushed.lock().1.clone()).map_or(Ok(None), Err)
     }
 }

@@ -163,12 +163,8 @@ impl Session {
             Statement::CreateBinding(create) => {
                 on_heap(|| self.create_binding(cx, create)).await.map(no_rows)
             }
-            Statement::DropBinding(drop) => {
-                on_heap(|| self.plans.bindings_mut().remove(cx, drop)).await.map(no_rows)
-            }
-            Statement::SetBinding(set) => {
-                on_heap(|| self.plans.bindings().set_status(cx, set)).await.map(no_rows)
-            }
+            Statement::DropBinding(drop) => on_heap(|| self.drop_binding(cx, drop)).await.map(no_rows),
+            Statement::SetBinding(set) => on_heap(|| self.set_binding(cx, set)).await.map(no_rows),
             Statement::Tuning(tuning) => match tuning {
                 Tuning::LoadReplay(file) => {
                     return LocalInfile::request(&self.env, file, Destination::Replay(Vec::new()));

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tidewater_accounts::Rights;
 use tidewater_executor::ExecError;
-use tidewater_parser::ast::{CreateBinding, Explain, ExplainTarget, Statement, Tuning};
+use tidewater_parser::ast::{
+    BindingScope, CreateBinding, DropBinding, Explain, ExplainTarget, SetBinding, Statement, Tuning,
+};
 use tidewater_planner::PhysicalPlan;
 use tidewater_statement::{ResultTable, StatementContext, text};
 use tidewater_sysvars::SessionVariables;
@@ -13,6 +15,7 @@ use tidewater_tuning::{ExplainFormat, NewBinding, PlanInput, ReplayTarget};
 use tidewater_types::{ErrorCode, SqlError, on_heap};
 
 use super::{Session, view_rewrite};
+use crate::cache_reload::wait_for_other_nodes;
 use crate::context::Arguments;
 use crate::environment::Environment;
 use crate::error::{from_exec, unsupported};
@@ -126,7 +129,35 @@ impl Session {
     ) -> Result<(), SqlError> {
         let context = self.env.statement(&self.transaction, Vec::new());
         let new = NewBinding::new(&PlanInput::new(self, &context.eval, &[]), create)?;
-        self.plans.bindings_mut().create(cx, create.scope, new).await
+        self.plans.bindings_mut().create(cx, create.scope, new).await?;
+        self.await_binding(create.scope).await;
+        Ok(())
+    }
+
+    pub(super) async fn drop_binding(
+        &mut self,
+        cx: &StatementContext,
+        drop: &DropBinding,
+    ) -> Result<(), SqlError> {
+        self.plans.bindings_mut().remove(cx, drop).await?;
+        self.await_binding(drop.scope).await;
+        Ok(())
+    }
+
+    pub(super) async fn set_binding(
+        &mut self,
+        cx: &StatementContext,
+        set: &SetBinding,
+    ) -> Result<(), SqlError> {
+        self.plans.bindings().set_status(cx, set).await?;
+        self.await_binding(BindingScope::Global).await;
+        Ok(())
+    }
+
+    async fn await_binding(&mut self, scope: BindingScope) {
+        if scope == BindingScope::Global {
+            wait_for_other_nodes(&self.env).await;
+        }
     }
 
     pub(super) async fn tune(
@@ -154,6 +185,7 @@ impl Session {
                 for new in bindings {
                     self.plans.bindings_mut().create(cx, *scope, new).await?;
                 }
+                self.await_binding(*scope).await;
                 Ok(None)
             }
             Tuning::LoadReplay(_) => unreachable!("dispatch asks the client for the file"),

@@ -182,16 +182,17 @@ impl WriteSession for Session {
         self.save_before_call();
         Box::pin(async move {
             let (schema, (database, table)) = (self.env.db.schema(), name);
-            let found =
-                schema.table(database, table).and_then(|table| Some((table.id, table.sequence.as_ref()?)));
-            let found = found.ok_or_else(|| no_such_table(database, table))?;
+            let found = schema.table(database, table).and_then(|table| {
+                Some((self.env.db.services.sequences.of_table(table)?, (table.id, table.sequence.as_ref()?)))
+            });
+            let (sequence, found) = found.ok_or_else(|| no_such_table(database, table))?;
             let writes = matches!(call, SequenceCall::Next | SequenceCall::Set);
             let (right, verb) = if writes { (Rights::INSERT, "INSERT") } else { (Rights::SELECT, "SELECT") };
             check_within(self, view, |privileges| privileges.check_table(database, table, right, verb))?;
             if writes {
                 check_writable(self)?;
             }
-            self.sequence_values.call(&self.env.db.services.sequences, name, found, call, arguments).await
+            self.sequence_values.call(&sequence, name, found, call, arguments).await
         })
     }
 }

@@ -80,6 +80,8 @@ pub(crate) struct Changes {
     pub(crate) forget_counters: Vec<TableId>,
     /// A table that keeps its counters through a rebuild, and the last number that the copy has used.
     pub(crate) release_counters: Option<(TableId, u64)>,
+    /// That table had an AUTO_INCREMENT column, whose explicit values on other nodes can lie in this node's range.
+    pub(crate) had_auto_increment: bool,
 }
 
 impl Ddl {
@@ -353,7 +355,9 @@ impl Ddl {
                 Err(error) => return Err(error.into()),
             }
         };
-        if let Some((table, used)) = changes.release_counters {
+        if let Some((table, used)) = changes.release_counters
+            && !(changes.had_auto_increment && self.is_one_of_several())
+        {
             self.auto_ids.release(table, used).await;
         }
         for table in changes.forget_counters {

@@ -12,6 +12,8 @@ use crate::functions::variable_name;
 pub struct VariableUse {
     read: BTreeSet<String>,
     assigned: BTreeSet<String>,
+    /// Assigned a value that does not depend on their own.
+    replaced: BTreeSet<String>,
 }
 
 impl VariableUse {
@@ -27,10 +29,15 @@ impl VariableUse {
             let Expr::Function(call) = expr else { continue };
             match call.function.name {
                 "getvar" => self.read.extend(variable_name(&call.args)),
-                "setvar" => self.assigned.extend(variable_name(&call.args)),
-                _ => {}
+                "setvar" => {
+                    let (name, value) = (variable_name(&call.args), deeper(|| Self::of(&call.args)));
+                    self.replaced.extend(name.clone().filter(|name| !value.read.contains(name)));
+                    self.replaced.extend(value.replaced);
+                    self.assigned.extend(name.into_iter().chain(value.assigned));
+                    self.read.extend(value.read);
+                }
+                _ => deeper(|| self.add(&call.args)),
             }
-            deeper(|| self.add(&call.args));
         }
     }
 
@@ -39,10 +46,12 @@ impl VariableUse {
         self.read.is_empty() && self.assigned.is_empty()
     }
 
-    /// Whether the order of evaluation matters, because one side assigns a variable that the other uses.
-    pub fn conflicts_with(&self, other: &Self) -> bool {
-        !self.assigned.is_disjoint(&other.read)
-            || !self.read.is_disjoint(&other.assigned)
-            || !self.assigned.is_disjoint(&other.assigned)
+    /// Whether the filter with these variables must alternate with `list`, because one assigns what the other uses.
+    pub fn alternates_with(&self, list: &Self) -> bool {
+        let is_shared = !self.assigned.is_disjoint(&list.read)
+            || !self.read.is_disjoint(&list.assigned)
+            || !self.assigned.is_disjoint(&list.assigned);
+        // `SELECT @n := @n + 1 ... WHERE (@n := 0) = 0` initializes a counter: MySQL evaluates constants only once.
+        is_shared && self.replaced.is_disjoint(&list.assigned)
     }
 }

@@ -191,13 +191,21 @@ impl AutoIds {
         }
     }
 
+    /// A counter whose range may be returned. Explicit values of a column can lie in a range of the row ids that share
+    /// its counter.
+    fn returnable(&self, table: TableId, kind: AutoIdKind) -> Option<Arc<AutoId>> {
+        let tables = self.tables.lock();
+        let is_shared =
+            kind == AutoIdKind::RowId && tables.contains_key(&(table, AutoIdKind::AutoIncrementWithRowIds));
+        tables.get(&(table, kind)).filter(|_| !is_shared).cloned()
+    }
+
     /// Returns the unused values above `used` that this node has reserved for a table, unless a later range was taken.
     #[doc(hidden)]
     pub fn release(&self, table: TableId, used: u64) -> futures::future::BoxFuture<'_, ()> {
         Box::pin(async move {
             for kind in KINDS {
-                let counter = self.tables.lock().get(&(table, kind)).cloned();
-                let Some(counter) = counter else { continue };
+                let Some(counter) = self.returnable(table, kind) else { continue };
                 let _guard = counter.refill.lock().await;
                 // Running statements lose the range first, so none of them can take a value that is returned.
                 let range = {
@@ -255,16 +263,9 @@ impl AutoIds {
     ///
     /// Only the sole node of a database may call it: the explicit values of other nodes can lie in its ranges.
     pub async fn give_back(&self) {
-        let mut counters: Vec<_> = {
-            let tables = self.tables.lock();
-            // Likewise, explicit values of the column can lie in a range of row ids from the same counter.
-            let hides_values = |table, kind| {
-                kind == AutoIdKind::RowId
-                    && tables.contains_key(&(table, AutoIdKind::AutoIncrementWithRowIds))
-            };
-            let unused = tables.iter().filter(|((table, kind), _)| !hides_values(*table, *kind));
-            unused.map(|(_, counter)| Arc::clone(counter)).collect()
-        };
+        let known: Vec<_> = self.tables.lock().keys().copied().collect();
+        let mut counters: Vec<_> =
+            known.into_iter().filter_map(|(table, kind)| self.returnable(table, kind)).collect();
         counters.sort_by(|a, b| a.key.cmp(&b.key));
         for counter in counters {
             let range = *counter.range.lock();

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tidewater_catalog::{SequenceInfo, TableInfo};
+use tidewater_catalog::SequenceInfo;
 use tidewater_codec::{Key, TableId, meta_key};
 use tidewater_txn::{Remedy, TxnClient, TxnError, TxnKind, TxnOptions};
 
@@ -47,16 +47,12 @@ impl Sequences {
 
     /// The sequence with this id, by its present definition.
     pub fn get(&self, id: TableId, info: &SequenceInfo) -> Arc<Sequence> {
-        self.find(id, info, None)
+        self.get_version(id, info, None)
     }
 
-    /// Like [`Self::get`], and also discards a reservation if the sequence has since been altered and altered back.
+    /// Like [`Self::get`], and also discards a reservation that was made under another `version` of the definition.
     #[doc(hidden)]
-    pub fn of_table(&self, table: &TableInfo) -> Option<Arc<Sequence>> {
-        Some(self.find(table.id, table.sequence.as_ref()?, Some(table.update_ts)))
-    }
-
-    fn find(&self, id: TableId, info: &SequenceInfo, version: Option<u64>) -> Arc<Sequence> {
+    pub fn get_version(&self, id: TableId, info: &SequenceInfo, version: Option<u64>) -> Arc<Sequence> {
         let mut known = self.known.lock();
         let is_current =
             |own: &&Arc<Sequence>| own.info == *info && (version.is_none() || own.version == version);

@@ -102,6 +102,7 @@ async fn replace(
     job.schema_state = SchemaState::WriteOnly;
     let mut changes = Changes { forget_counters: vec![new.id], ..next(job.schema_id, new.id) };
     changes.release_counters = (!is_numbered).then_some((new.id, last));
+    changes.had_auto_increment = old.auto_increment_column().is_some();
     follow_columns(meta, schema, job, &renamed, &mut changes).await?;
     Ok(changes)
 }

@@ -58,7 +58,7 @@ fn filter_of(list: &plan::Projection) -> Option<&plan::Selection> {
         return None;
     }
     let listed = VariableUse::of(&list.exprs);
-    filters.into_iter().rev().find(|(_, used)| used.conflicts_with(&listed)).map(|(node, _)| node)
+    filters.into_iter().rev().find(|(_, used)| used.alternates_with(&listed)).map(|(node, _)| node)
 }
 
 /// Whether `plan` assigns variables for each of its rows. The usual `(SELECT @total := 0)` does so only once.

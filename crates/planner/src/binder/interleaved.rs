@@ -3,15 +3,13 @@
 //! The executor alternates between a filter and a projection above it, row by row. This module makes the two adjacent
 //! where MySQL would alternate.
 
-use std::collections::BTreeSet;
-
 use tidewater_expr::Expr;
 use tidewater_expr::internal::VariableUse;
-use tidewater_plan::SortItem;
+use tidewater_plan::{JoinKind, ScanColumn, SortItem};
 
 use super::Binder;
 use super::dml::WriteTarget;
-use crate::logical::Logical;
+use crate::logical::{DataSource, Logical};
 
 /// Returns the input of the filters at the top of `plan`, if the conditions of one of them pass `test`.
 fn input_of_filter(plan: &mut Logical, test: impl Fn(&[Expr]) -> bool) -> Option<&mut Logical> {
@@ -24,26 +22,59 @@ fn input_of_filter(plan: &mut Logical, test: impl Fn(&[Expr]) -> bool) -> Option
 }
 
 fn share_variable(conditions: &[Expr], exprs: &[Expr]) -> bool {
-    VariableUse::of(conditions).conflicts_with(&VariableUse::of(exprs))
+    VariableUse::of(conditions).alternates_with(&VariableUse::of(exprs))
 }
 
-/// Sorts the rows before they are filtered if the order begins with a unique key, whose index MySQL would read. Returns
-/// whether it has added the sort.
+/// Returns the table whose rows `plan` returns, alone or beside `(SELECT @n := 0)`.
+fn only_table(plan: &Logical) -> Option<&DataSource> {
+    let is_one_row = |side: &Logical| matches!(side, Logical::Projection { child, .. } if matches!(**child, Logical::Dual { .. }));
+    match plan {
+        Logical::DataSource(source) => Some(source),
+        Logical::Join(join) if join.kind == JoinKind::Inner && is_one_row(&join.right) => {
+            only_table(&join.left)
+        }
+        Logical::Join(join) if join.kind == JoinKind::Inner && is_one_row(&join.left) => {
+            only_table(&join.right)
+        }
+        _ => None,
+    }
+}
+
+/// Sorts the rows before they are filtered if MySQL would read them in this order, which is that of the primary key.
+/// Returns whether it has added the sort.
 pub(super) fn sort_below_filter(plan: &mut Logical, list: &[Expr], order: &[(Expr, bool)]) -> bool {
-    let Some((Expr::Column(first), _)) = order.first() else { return false };
+    let Some((_, is_descending)) = order.first() else { return false };
     let sees_order =
         |conditions: &[Expr]| conditions.iter().any(Expr::sets_variable) || share_variable(conditions, list);
     let Some(input) = input_of_filter(plan, sees_order) else { return false };
-    let (key, mut is_key) = (BTreeSet::from([first.unique_id]), false);
-    input.for_each(&mut |node| {
-        is_key |= matches!(node, Logical::DataSource(_)) && node.unique_keys().contains(&key);
+    let Some(source) = only_table(input) else { return false };
+    let key = source.table.info.primary_key_columns();
+    let follows_key = order.iter().enumerate().all(|(position, (expr, desc))| {
+        let part = key.get(position).and_then(|part| source.column(&ScanColumn::Column(part.offset)));
+        desc == is_descending
+            && matches!((expr, part), (Expr::Column(own), Some(part)) if own.unique_id == part.unique_id)
     });
-    if !is_key || !order.iter().all(|(expr, _)| matches!(expr, Expr::Column(_))) {
-        return false;
+    if follows_key {
+        let by = order.iter().map(|(expr, desc)| SortItem { expr: expr.clone(), desc: *desc }).collect();
+        input.replace_with(|child| Logical::Sort { child: Box::new(child), by });
     }
-    let by = order.iter().map(|(expr, desc)| SortItem { expr: expr.clone(), desc: *desc }).collect();
-    input.replace_with(|child| Logical::Sort { child: Box::new(child), by });
-    true
+    follows_key
+}
+
+/// Whether MySQL may find all rows before it changes the first, because the change moves them in the index it scans.
+fn changes_scanned_key(plan: &mut Logical, target: &WriteTarget) -> bool {
+    let info = &target.table.source.info;
+    target.assignments.iter().any(|own| {
+        let is_tested = |conditions: &[Expr]| {
+            let is_column = |expr: &Expr| {
+                matches!(expr, Expr::Column(column) if Some(column.unique_id) == target.columns[own.column])
+            };
+            conditions.iter().any(|condition| condition.is_deterministic() && condition.contains(&is_column))
+        };
+        let mut parts = info.indices.iter().flat_map(|index| &index.columns);
+        info.primary_key_columns().iter().any(|part| part.offset == own.column)
+            || (parts.any(|part| part.offset == own.column) && input_of_filter(plan, is_tested).is_some())
+    })
 }
 
 impl Binder<'_> {
@@ -66,6 +97,10 @@ impl Binder<'_> {
             || reads_changed
             || input_of_filter(plan, |conditions| share_variable(conditions, &values)).is_none()
         {
+            return;
+        }
+        // A trigger must see the variables as they are for its row.
+        if !target.table.source.info.triggers.is_empty() || changes_scanned_key(plan, target) {
             return;
         }
         let mut schema = plan.schema();

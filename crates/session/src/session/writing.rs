@@ -183,7 +183,10 @@ impl WriteSession for Session {
         Box::pin(async move {
             let (schema, (database, table)) = (self.env.db.schema(), name);
             let found = schema.table(database, table).and_then(|table| {
-                Some((self.env.db.services.sequences.of_table(table)?, (table.id, table.sequence.as_ref()?)))
+                let (sequences, info) = (&self.env.db.services.sequences, table.sequence.as_ref()?);
+                // Another node may have altered it, moved it, and altered it back.
+                let version = self.env.db.ddl().is_one_of_several().then_some(table.update_ts);
+                Some((sequences.get_version(table.id, info, version), (table.id, info)))
             });
             let (sequence, found) = found.ok_or_else(|| no_such_table(database, table))?;
             let writes = matches!(call, SequenceCall::Next | SequenceCall::Set);

@@ -74,6 +74,12 @@ fn restarts_and_branches_never_reissue_a_value() {
                     must(&mut nodes[own].session(), "REPLACE INTO t () VALUES ()").await;
                     must(&mut nodes[1 - own].session(), &explicit).await;
                 }
+                if random.random_bool(0.5) {
+                    let rebuild = format!(
+                        "ALTER TABLE t ADD c{round} INT, ALGORITHM = COPY; ALTER TABLE t DROP c{round}"
+                    );
+                    must(&mut nodes[own].session(), &rebuild).await;
+                }
                 must(&mut nodes[own].session(), &format!("CREATE DATABASE b{round} CLONE test")).await;
                 assert_eq!(
                     values(&mut nodes[own].session(), &is_new(format!("b{round}.t"))).await,

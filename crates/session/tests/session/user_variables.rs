@@ -67,6 +67,10 @@ async fn a_filter_and_a_select_list_alternate_row_by_row() {
         let (lowest, limit) = (random.random_range(0..50), *[7, 1200, 2000].choose(random).unwrap());
         let listed = items.map(|item| item.0).join(", ");
         let filter = conditions.iter().map(|condition| condition.0).collect::<Vec<_>>().join(" AND ");
+        if filter.contains("@last :=") && listed.contains("@LAST :=") {
+            // Such a condition counts as an initialization.
+            continue;
+        }
         let query = format!(
             "SELECT id, {listed} FROM t{joined} WHERE id >= {lowest} AND {filter} {order} LIMIT {limit}"
         );

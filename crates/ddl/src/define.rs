@@ -53,7 +53,9 @@ pub(crate) use partition::{
     check_unique_key, evaluate, partition_columns,
 };
 pub use sequence::build_sequence;
-pub(crate) use table::{COLUMNS_MAX, check_auto_increment, cluster, collation_of_options, order_unique_keys};
+pub(crate) use table::{
+    COLUMNS_MAX, check_auto_increment, cluster, collation_of_options, order_unique_keys, separate_counters,
+};
 pub use table::{
     DefineContext, build_table, build_table_like, build_table_with, foreign_key_info, resolve_charset,
 };

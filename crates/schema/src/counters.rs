@@ -25,3 +25,10 @@ pub fn configure_auto_increment(services: &Services, table: &TableInfo, counter:
         column.auto_random.map_or(auto_increment_max(&column.field_type), |bits| bits.counter_max()),
     );
 }
+
+/// Keeps ranges of hidden row ids small if they are taken from the values of a small AUTO_INCREMENT column.
+pub fn limit_row_ids(table: &TableInfo, counter: &AutoId) {
+    if let Some(column) = table.auto_increment_column().filter(|_| !table.counts_apart()) {
+        counter.configure(IdCache::Adaptive, auto_increment_max(&column.field_type));
+    }
+}

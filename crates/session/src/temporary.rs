@@ -17,6 +17,7 @@ use tidewater_codec::{DbId, Key, TableId, physical_key};
 use tidewater_distsql::DirtyRows;
 use tidewater_rows::WrittenRows;
 use tidewater_schema::TemporaryChange;
+use tidewater_schema::internal::limit_row_ids;
 use tidewater_table::{AutoId, AutoIdKind};
 use tidewater_txn::OwnRows;
 
@@ -170,8 +171,9 @@ impl TransactionState {
         let ids = env.db.auto_ids();
         if !table.id.is_temporary() {
             let counter = ids.counter(database, table.id, kind);
-            if kind != AutoIdKind::RowId {
-                tidewater_schema::configure_auto_increment(&env.db.services, table, &counter);
+            match kind {
+                AutoIdKind::RowId => limit_row_ids(table, &counter),
+                _ => tidewater_schema::configure_auto_increment(&env.db.services, table, &counter),
             }
             return counter;
         }

@@ -87,6 +87,9 @@ impl Planner<'_> {
             cluster(&mut table);
         }
         table.is_common_handle &= !table.searches_handle();
+        if old.auto_increment_column().is_none() {
+            crate::define::separate_counters(&mut table);
+        }
         crate::define::check_auto_random(&table)?;
         Ok(table)
     }

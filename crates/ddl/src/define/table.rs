@@ -93,10 +93,7 @@ pub fn build_table_with(
     }
     let sharding = table.auto_random().or(table.row_id_sharding());
     table.pre_split_regions = table.pre_split_regions.min(sharding.map_or(0, |sharding| sharding.shard_bits));
-    if table.auto_increment_column().is_some() && !table.is_clustered() && table.auto_id_cache == 0 {
-        // A counter for both would leave gaps between the rows' numbers.
-        table.auto_id_cache = 1;
-    }
+    separate_counters(&mut table);
     add_checks(ctx, &mut table, create, &all_parts)?;
     // The table has the columns itself.
     table.indices.iter_mut().for_each(|index| index.expressions.clear());
@@ -115,6 +112,13 @@ pub fn build_table_with(
         partition_table(ctx, &mut table, by)?;
     }
     Ok(table)
+}
+
+/// Gives a new AUTO_INCREMENT column a counter of its own. Hidden row ids from the same one would leave gaps.
+pub(crate) fn separate_counters(table: &mut TableInfo) {
+    if table.auto_increment_column().is_some() && !table.is_clustered() && table.auto_id_cache == 0 {
+        table.auto_id_cache = 1;
+    }
 }
 
 fn add_selected(table: &mut TableInfo, selected: &[ColumnInfo]) -> Result<(), DdlError> {

@@ -136,3 +136,14 @@ fn a_sequence_that_is_altered_back_has_no_reservation() {
         assert_eq!(values(&mut b, "SELECT NEXTVAL(s)").await, "5001");
     });
 }
+
+#[test]
+fn row_ids_from_the_same_counter_do_not_exhaust_a_small_column() {
+    simulate(1, async {
+        let node = Cluster::new(1, calm()).await.sql(1).await;
+        let session = &mut node.session();
+        must(session, "CREATE TABLE t (id TINYINT AUTO_INCREMENT UNIQUE) AUTO_ID_CACHE 100").await;
+        must(session, &"REPLACE INTO t () VALUES ();".repeat(20)).await;
+        assert_eq!(values(session, "SELECT COUNT(*), MAX(id) <= 40 FROM t").await, "20 1");
+    });
+}

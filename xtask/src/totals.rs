@@ -157,7 +157,8 @@ mod tests {
         totals += part;
         assert_eq!(
             totals.must_be_green().unwrap_err().to_string(),
-            "the tests are not green\n---- joins stdout ----\nthread 'joins' panicked at b.rs:4:5:\nthe store is missing"
+            "the tests are not green\n---- joins stdout ----\n\
+             thread 'joins' panicked at b.rs:4:5:\nthe store is missing"
         );
     }
 }

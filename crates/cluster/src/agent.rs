@@ -87,8 +87,8 @@ impl Agent {
         self.role.subscribe()
     }
 
-    /// Cancelled once a node that is being removed has neither a PD member nor replicas. It must then drain its clients,
-    /// for which its certificate stays valid, and stop this agent.
+    /// Cancelled once a node that is being removed has neither a PD member nor replicas. It must then drain its
+    /// clients, for which its certificate stays valid, and stop this agent.
     pub fn departure(&self) -> CancellationToken {
         self.departure.clone()
     }

@@ -86,9 +86,9 @@ impl Leader {
         }
     }
 
-    /// Denies each leaving node that has neither a member nor a store, once it has stopped. A node whose stores are gone
-    /// for good, as after `store offline` or a forced recovery, leaves without being asked to: it could not restart, so
-    /// its vote must move.
+    /// Denies each leaving node that has neither a member nor a store, once it has stopped. A node whose stores are
+    /// gone for good, as after `store offline` or a forced recovery, leaves without being asked to: it could not
+    /// restart, so its vote must move.
     pub(crate) fn finish_removals(
         &mut self,
         registry: &mut Registry,

@@ -27,7 +27,10 @@ fn share_variable(conditions: &[Expr], exprs: &[Expr]) -> bool {
 
 /// Returns the table whose rows `plan` returns, alone or beside `(SELECT @n := 0)`.
 fn only_table(plan: &Logical) -> Option<&DataSource> {
-    let is_one_row = |side: &Logical| matches!(side, Logical::Projection { child, .. } if matches!(**child, Logical::Dual { .. }));
+    let is_one_row = |side: &Logical| match side {
+        Logical::Projection { child, .. } => matches!(**child, Logical::Dual { .. }),
+        _ => false,
+    };
     match plan {
         Logical::DataSource(source) => Some(source),
         Logical::Join(join) if join.kind == JoinKind::Inner && is_one_row(&join.right) => {

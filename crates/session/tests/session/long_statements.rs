@@ -56,7 +56,8 @@ async fn kill_all() -> Vec<u16> {
         run(&mut other, statement).await.expect(statement);
     }
     let mut codes = Vec::new();
-    let check: &str = format!("ADMIN CHECK TABLE t{}", ", t".repeat(20_000)).leak();
+    // Unlike the others, it ends, but not within the test's patience.
+    let check: &str = format!("ADMIN CHECK TABLE t{}", ", t".repeat(150_000)).leak();
     for statement in ENDLESS.iter().copied().chain([check]) {
         let mut session = root(&database);
         let process = Arc::clone(session.process());
@@ -69,8 +70,10 @@ async fn kill_all() -> Vec<u16> {
             let found = run(&mut other, &format!("SELECT v FROM t WHERE v = {id}")).await.expect("a row");
             assert_eq!(found, Answer::Rows(vec![vec![id.to_string()]]));
         }
-        run(&mut other, &format!("KILL QUERY {}", process.id)).await.expect("a kill");
-        codes.push(running.await.expect("no panic").expect_err(statement).code);
+        let killed = run(&mut other, &format!("KILL QUERY {}", process.id)).await;
+        let outcome = running.await.expect("no panic");
+        assert!(killed.is_ok(), "{statement:.60} ended with {outcome:?} before the kill: {killed:?}");
+        codes.push(outcome.expect_err(statement).code);
     }
     codes
 }

@@ -98,6 +98,8 @@ mod plans;
 mod prefix_indexes;
 #[path = "session/programs.rs"]
 mod programs;
+#[path = "session/propagation.rs"]
+mod propagation;
 #[path = "session/pushdown.rs"]
 mod pushdown;
 #[path = "session/random.rs"]

@@ -14,6 +14,7 @@ mod eliminate_projection;
 mod eliminate_sort;
 mod join_by_range;
 mod order_results;
+mod outer_instants;
 mod outer_to_anti;
 mod outer_to_inner;
 mod prune_columns;
@@ -200,6 +201,9 @@ pub(crate) fn rewrite(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Log
         cx.eval.check_killed()?;
         plan = run(plan, cx)?;
         cx.note_plan(rule.name, &plan, &mut shown);
+    }
+    if cx.slot_count > 0 {
+        outer_instants::add_to_plan(&mut plan, cx.eval);
     }
     Ok(plan)
 }

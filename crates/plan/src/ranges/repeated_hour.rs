@@ -1,7 +1,7 @@
 //! Equalities with a local time that occurs twice, because clocks were set back.
 //!
-//! A key holds instants, so such an equality has two ranges. It has one if its value is itself a TIMESTAMP, or if it
-//! looks up a whole unique key: that finds the first pass, as in MySQL, and never more than one row.
+//! A key holds instants, so such an equality has two ranges. It has one if it looks up a whole unique key: as in
+//! MySQL, that never finds more than one row.
 
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_stats::KeyRange;
@@ -30,9 +30,7 @@ pub fn add_other_passes(
                 && range.is_point()
                 && !range.low.iter().any(Datum::is_null)
         };
-        if conditions.iter().any(|condition| names_instant(condition, column))
-            || (ranges.iter().all(is_row) && conditions.iter().any(|own| own.contains(&is_equality)))
-        {
+        if ranges.iter().all(is_row) && conditions.iter().any(|own| own.contains(&is_equality)) {
             continue;
         }
         let others: Vec<KeyRange> = ranges.iter().filter_map(|range| in_other_pass(range, at, ctx)).collect();
@@ -40,22 +38,13 @@ pub fn add_other_passes(
     }
 }
 
-/// Whether rows that equal `value` in this column can have two different keys.
-pub fn may_match_two_passes(column: &RangeColumn, value: &Expr, ctx: &EvalContext) -> bool {
-    is_timestamp(column)
-        && value.field_type_ref().code != TypeCode::Timestamp
-        && !ctx.time_zone().has_one_offset()
+/// Whether rows that equal one value in this column can have two different keys.
+pub fn may_match_two_passes(column: &RangeColumn, ctx: &EvalContext) -> bool {
+    is_timestamp(column) && !ctx.time_zone().has_one_offset()
 }
 
 fn is_timestamp(column: &RangeColumn) -> bool {
     column.field_type.code == TypeCode::Timestamp
-}
-
-fn names_instant(condition: &Expr, column: &RangeColumn) -> bool {
-    let Some([left, right]) = condition.as_call("eq").map(|call| &call.args[..]) else { return false };
-    [(left, right), (right, left)].into_iter().any(|(own, value)| {
-        is_column(own, column) && value.is_constant() && value.field_type_ref().code == TypeCode::Timestamp
-    })
 }
 
 fn in_other_pass(range: &KeyRange, at: usize, ctx: &EvalContext) -> Option<KeyRange> {

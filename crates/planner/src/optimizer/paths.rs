@@ -269,11 +269,11 @@ impl Optimizer<'_> {
             }
             None => (source_selectivity(source, &used, &self.estimator) * all).max(1.0),
         };
-        let has_two_keys = |(column, value): (&RangeColumn, &Expr)| {
-            !(is_unique && shape.equal_columns == width) && may_match_two_passes(column, value, self.eval)
+        let has_two_keys = |column: &RangeColumn| {
+            !(is_unique && shape.equal_columns == width) && may_match_two_passes(column, self.eval)
         };
         let fixed_columns =
-            columns.iter().zip(&shape.values).position(has_two_keys).unwrap_or(shape.equal_columns);
+            columns.iter().take(shape.values.len()).position(has_two_keys).unwrap_or(shape.equal_columns);
         let points = is_unique.then(|| deferred_points(source, &shape, width)).flatten();
         Path {
             index,

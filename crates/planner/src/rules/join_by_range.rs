@@ -14,7 +14,7 @@ use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::{JoinKind, LockWait, ScanColumn};
 use tidewater_types::TypeCode;
 
-use super::{Alternative, RuleContext};
+use super::{Alternative, RuleContext, outer_instants};
 use crate::equality::matches_one_value;
 use crate::estimate::Estimator;
 use crate::expr_tools::{as_call, covered_by, is_constant};
@@ -114,7 +114,10 @@ fn as_apply(
     };
     if let Logical::DataSource(source) = rows {
         source.has_one_outer_row = has_at_most_one_row(outer);
-        source.conditions.extend(conditions.iter().map(|own| own.clone().map_columns(&mut correlate)));
+        let mut filters: Vec<Expr> =
+            conditions.iter().map(|own| own.clone().map_columns(&mut correlate)).collect();
+        outer_instants::add_to(&mut filters, cx.eval);
+        source.conditions.extend(filters);
     }
     if join.kind.is_semi() {
         rows.replace_with(|rows| Logical::Limit { child: Box::new(rows), offset: 0, count: 1 });
@@ -223,7 +226,7 @@ fn is_beyond_index_join(outer: &Logical, inner: &Logical, conditions: &[Expr]) -
             && (is_part(key, &|_, part| part.is_prefix())
                 || (is_other_decimal && source.is_indexed_by(key.unique_id)))
     };
-    // A join compares TIMESTAMPs as instants, but the filter of an apply as local times.
+    // An apply derives no ranges of a TIMESTAMP from `<=>`.
     let finds = |key: &Expr, value: &Expr| {
         matches!(key, Expr::Column(key) if source.is_indexed_by(key.unique_id))
             && key.field_type_ref().code != TypeCode::Timestamp

@@ -15,7 +15,7 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("bitwise_bytes", 2, 3, infer, Kernel::Strict(evaluate)),
 ];
 
-/// Whether a call operates on bytes. Hexadecimal literals and parameters alone are taken as numbers.
+/// Whether a call operates on bytes. Hexadecimal literals alone are taken as numbers.
 pub(super) fn applies(name: &str, args: &[Expr]) -> bool {
     let operands = match (name, args.len()) {
         ("bitand" | "bitor" | "bitxor", 2) | ("bitneg" | "bit_count", 1) => args,
@@ -28,9 +28,7 @@ pub(super) fn applies(name: &str, args: &[Expr]) -> bool {
 /// Whether a bit operation on these operands yields a binary string.
 pub(crate) fn are_bit_strings(operands: &[Expr]) -> bool {
     operands.iter().all(|arg| arg.field_type_ref().is_binary_string())
-        && operands
-            .iter()
-            .any(|arg| !arg.field_type_ref().is_unsigned() && !matches!(arg, Expr::Parameter { .. }))
+        && operands.iter().any(|arg| !arg.field_type_ref().is_unsigned())
 }
 
 fn infer(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {

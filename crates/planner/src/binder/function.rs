@@ -5,6 +5,7 @@ use tidewater_expr::{Expr, ExprError, FunctionDef, build_cast, function};
 use tidewater_parser::ast;
 use tidewater_types::{Collation, Datum, EvalType, FieldType, IntervalUnit, TypeCode, deeper};
 
+use super::temporal_numbers::is_temporal;
 use super::{Binder, Env};
 use crate::PlanError;
 use crate::expr_tools::with_values;
@@ -55,6 +56,13 @@ impl Binder<'_> {
             }
             "if" => self.type_parameters(call.args.iter().zip(&mut args).skip(1)),
             _ => {}
+        }
+        // Only the second argument may be converted, because the first is the result.
+        if call.name == "nullif"
+            && !self.in_stored_expr
+            && matches!(&args[..], [first, _] if is_temporal(first))
+        {
+            self.convert_numbers(&env.scope, "eq", &mut args, &call.args);
         }
         if matches!(call.name.as_str(), "greatest" | "least") {
             numeric_parameters(&call.args, &mut args);

@@ -167,7 +167,7 @@ fn varies(arg: &Expr) -> bool {
     !arg.is_constant() || arg.is_correlated()
 }
 
-fn is_temporal(arg: &Expr) -> bool {
+pub(super) fn is_temporal(arg: &Expr) -> bool {
     matches!(arg.field_type_ref().eval_type(), EvalType::DateTime | EvalType::Duration)
 }
 

@@ -25,7 +25,7 @@ pub struct Projection {
     child: BoxedOperator,
     expressions: Vec<Expr>,
     schema: Vec<FieldType>,
-    /// Row by row and not column by column: the expressions set user variables.
+    /// Row by row and not column by column: the expressions set values that the next row may read.
     by_row: bool,
     /// The child has yet to be read to its end, so that its own assignments come before all of these.
     waits_for_child: bool,
@@ -43,7 +43,8 @@ impl Projection {
     /// One output column per expression.
     pub fn new(ctx: &ExecContext, child: BoxedOperator, expressions: Vec<Expr>) -> Projection {
         let schema = expressions.iter().map(|expression| expression.field_type()).collect();
-        let by_row = expressions.iter().any(Expr::sets_variable);
+        let sets_variable = expressions.iter().any(Expr::sets_variable);
+        let by_row = sets_variable || sets_and_reads_insert_id(&expressions);
         let makes_strings = expressions.iter().any(computes_string);
         Projection {
             ctx: ctx.clone(),
@@ -51,7 +52,7 @@ impl Projection {
             expressions,
             schema,
             by_row,
-            waits_for_child: by_row,
+            waits_for_child: sets_variable,
             is_interleaved: false,
             child_has_ended: false,
             pieces: Pieces::default(),
@@ -112,6 +113,15 @@ impl Projection {
         }
         Ok(projected)
     }
+}
+
+fn sets_and_reads_insert_id(expressions: &[Expr]) -> bool {
+    let is_called_with = |count: usize| {
+        let is_call =
+            |part: &Expr| part.as_call("last_insert_id").is_some_and(|call| call.args.len() == count);
+        expressions.iter().any(|expression| expression.contains(&is_call))
+    };
+    is_called_with(1) && is_called_with(0)
 }
 
 /// Whether the size of the values is unrelated to that of the rows.

@@ -120,7 +120,7 @@ fn infer_last_insert_id(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn last_insert_id(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let session = call.eval.session();
     match args.first() {
-        None => Ok(Datum::UInt(session.last_insert_id)),
+        None => Ok(Datum::UInt(session.next_last_insert_id.lock().unwrap_or(session.last_insert_id))),
         Some(Datum::UInt(id)) => {
             *session.next_last_insert_id.lock() = Some(*id);
             Ok(Datum::UInt(*id))

@@ -106,7 +106,7 @@ impl Binder<'_> {
                 self.call(name, args)?.field_type(),
             ));
         }
-        // `LAST_INSERT_ID(n)` counts from the next statement on.
+        // A condition does not see a `LAST_INSERT_ID(n)` of its own statement.
         if name == "last_insert_id" && args.is_empty() && env.is_condition() {
             let call = self.call(name, args)?;
             return self.settle(call);

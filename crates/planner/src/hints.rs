@@ -19,6 +19,8 @@ pub(crate) struct AccessHints {
     pub force: bool,
     /// IGNORE INDEX.
     pub ignore: Vec<String>,
+    /// `use_invisible_indexes` of `optimizer_switch`.
+    pub uses_invisible: bool,
     /// Whether the alternatives of an OR have to be read each by its own path, or must not.
     pub merge: Option<bool>,
     /// The paths that such a read may take; any if there are none.
@@ -36,6 +38,12 @@ pub(crate) struct AccessHints {
     pub streams: Option<bool>,
     /// How the nearest grouping above has to run on the stores.
     pub phases: Option<Phases>,
+}
+
+impl AccessHints {
+    pub(crate) fn sees(&self, index: &tidewater_catalog::IndexInfo) -> bool {
+        !index.invisible || self.uses_invisible
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -27,6 +27,7 @@ mod memory_limit;
 mod protocol;
 mod reasons;
 mod recording;
+mod switches;
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -40,6 +41,12 @@ pub use hot::{Hot, Isolation, ScatterNew, Writes};
 pub use memory_limit::{MemoryLimit, Unit};
 pub use protocol::{Protocol, TransactionTracking};
 pub use recording::{GlobalRecording, Recording, Redaction, is_log_file_name};
+
+/// Items for other Tidewater crates. They can change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::switches::{after_assignment, is_followed};
+}
 
 /// The variables that report whether data is encrypted at rest.
 #[doc(hidden)]

@@ -13,7 +13,7 @@ pub(crate) const REASONS: &[(&[&str], &str)] = &[
     (&["innodb_flush_log_at_trx_commit"], "A server syncs every commit to disk before it replies."),
     (
         &["optimizer_switch"],
-        "These are switches of MySQL's optimizer. Use hints or tidewater_opt_disabled_rules.",
+        "Only use_invisible_indexes is followed. Use hints or tidewater_opt_disabled_rules.",
     ),
     (
         &["session_track_gtids"],

@@ -9,6 +9,7 @@ use tidewater_parser::ast::{Hint, HintArg, QueryBody, Statement};
 use tidewater_parser::visit::{Visitor, walk};
 use tidewater_statement::WarningList;
 use tidewater_statement::error::tidb_error;
+use tidewater_sysvars::internal::{after_assignment, is_followed};
 use tidewater_sysvars::{self as sysvars, Effect, Scope, SessionVariables, VariableId};
 use tidewater_types::{Datum, ErrorCode, SqlError, Warning, WarningLevel};
 
@@ -139,6 +140,7 @@ impl HintedVariables {
         }
         self.set_for_statement(vars, warnings, id, with_suffix(text).as_deref().unwrap_or(text))?;
         if !matches!(definition.effect, Effect::Works | Effect::Moot)
+            && !is_followed(definition, vars.get(id))
             && !vars.get(id).eq_ignore_ascii_case(definition.default)
         {
             warnings.push(definition.no_effect());
@@ -165,8 +167,9 @@ impl HintedVariables {
         if let Some(message) = checked.truncated {
             warnings.push(Warning::new(ErrorCode::TruncatedWrongValue, message));
         }
+        let assigned = after_assignment(id.definition(), vars.get(id), checked.value);
         self.0.push((id, vars.get(id).clone()));
-        vars.set(id, &checked.value);
+        vars.set(id, &assigned);
         Ok(())
     }
 }

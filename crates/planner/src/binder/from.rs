@@ -139,10 +139,11 @@ impl Binder<'_> {
         }
         self.has_search_index |=
             info.indices.iter().any(|index| index.multi_valued || index.spatial || index.condition.is_some());
-        let hints = access_hints(&info, &factor.index_hints)?;
+        let mut hints = access_hints(&info, &factor.index_hints)?;
+        hints.uses_invisible = self.uses_invisible_indexes(&info);
         let mut hinted = hints.only.iter().flatten().chain(&hints.ignore);
         if let Some(index) = hinted
-            .find_map(|name| info.public_indices().find(|own| own.invisible && own.name.lower() == name))
+            .find_map(|name| info.public_indices().find(|own| !hints.sees(own) && own.name.lower() == name))
         {
             self.reject(PlanError::NoSuchKey { key: index.name.to_string(), table: alias.to_string() })?;
         }
@@ -160,6 +161,14 @@ impl Binder<'_> {
             source.is_sample = factor.sample.is_some();
         }
         Ok(from)
+    }
+
+    /// A cached plan depends on each variable that is looked up, so only tables with such an index ask for it.
+    fn uses_invisible_indexes(&self, info: &TableInfo) -> bool {
+        info.indices.iter().any(|index| index.invisible)
+            && (self.cx.system_variable)(None, "optimizer_switch").is_some_and(|(flags, _)| {
+                flags.to_text().split(|byte| *byte == b',').any(|flag| flag == b"use_invisible_indexes=on")
+            })
     }
 
     /// Looks up a table or view, and returns it with the name of its database.

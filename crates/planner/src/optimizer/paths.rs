@@ -82,7 +82,7 @@ impl Optimizer<'_> {
         for index in info.public_indices() {
             // The clustered primary key is the table's own order.
             let is_clustered_key = index.primary && info.is_common_handle;
-            if is_clustered_key || index.invisible || !allowed(index.name.lower()) {
+            if is_clustered_key || !hints.sees(index) || !allowed(index.name.lower()) {
                 continue;
             }
             if index.global

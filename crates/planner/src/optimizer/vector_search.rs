@@ -25,5 +25,5 @@ pub(super) fn vector_index<'s>(source: &'s DataSource, by: &[SortItem], wanted: 
     })?;
     let is_in = |names: &[String]| names.iter().any(|name| name == index.name.lower());
     let is_allowed = source.hints.only.as_deref().is_none_or(is_in) && !is_in(&source.hints.ignore);
-    (is_allowed && !index.invisible).then(|| index.name.as_str())
+    (is_allowed && source.hints.sees(index)).then(|| index.name.as_str())
 }

@@ -73,7 +73,7 @@ fn end_of_index(source: &DataSource, aggregate: &AggregateCall, several: bool) -
         key[..at].iter().all(is_fixed) && (!several || source.conditions.iter().all(answers))
     };
     let info = &source.table.info;
-    let keys = info.ordered_indices().filter(|index| !index.invisible).map(|index| {
+    let keys = info.ordered_indices().filter(|index| source.hints.sees(index)).map(|index| {
         index.columns.iter().map_while(|part| id(part.offset).filter(|_| !part.is_prefix())).collect()
     });
     let mut keys = keys.chain(info.handle_column().map(|handle| id(handle.offset).into_iter().collect()));

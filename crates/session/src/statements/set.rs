@@ -5,6 +5,7 @@ use tidewater_parser::ast::{
     Expr, IsolationLevel, Literal, SetItem, SetTransaction, SetValue, VariableScope,
 };
 use tidewater_schema::note_replaced_collations;
+use tidewater_sysvars::internal::{after_assignment, is_followed};
 use tidewater_txn::internal::Feature;
 use tidewater_types::{Charset, Collation, Datum, ErrorCode, FieldType, SqlError, Warning, WarningLevel};
 
@@ -167,7 +168,11 @@ async fn checked_system(
             if let Some(message) = checked.truncated {
                 warn(env, ErrorCode::TruncatedWrongValue.number(), message);
             }
-            checked.value
+            let current = match target {
+                Target::Global => env.db.services.variables.get(id),
+                Target::Session | Target::NextTransaction => env.vars.get(id).clone(),
+            };
+            after_assignment(definition, &current, checked.value)
         }
     };
     let (env, _) = session.state();
@@ -179,7 +184,10 @@ async fn checked_system(
         }
         _ => value,
     };
-    if is_ignored(env, definition) && !value.eq_ignore_ascii_case(&env.db.services.variables.default_of(id)) {
+    if is_ignored(env, definition)
+        && !is_followed(definition, &value)
+        && !value.eq_ignore_ascii_case(&env.db.services.variables.default_of(id))
+    {
         env.statement.warnings.push(definition.no_effect());
     }
     if definition.name == "sql_mode" && value.contains("PAD_CHAR_TO_FULL_LENGTH") {

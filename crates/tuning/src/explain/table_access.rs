@@ -216,7 +216,8 @@ fn possible_keys(uses: &Uses, reader: &Reader<'_>) -> Vec<String> {
         [&used.equal, &used.range, &used.alternatives, &used.joined].iter().any(|set| set.contains(&offset))
     };
     let chosen = reader.index.filter(|_| !reader.is_full()).map(|index| index.id);
-    let mut indexes: Vec<_> = info.public_indices().filter(|index| !index.invisible).collect();
+    let mut indexes: Vec<_> =
+        info.public_indices().filter(|index| !index.invisible || chosen == Some(index.id)).collect();
     indexes.retain(|index| {
         chosen == Some(index.id) || (index.is_ordered() && is_restricted(index.columns[0].offset))
     });

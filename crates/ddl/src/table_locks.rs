@@ -124,6 +124,28 @@ impl Ddl {
     }
 }
 
+/// Adds tables to a lock of this node that is held. The other nodes have to confirm it again.
+pub fn extend_table_lock(
+    ddl: &Ddl,
+    id: i64,
+    tables: Vec<LockedTable>,
+) -> BoxFuture<'_, Result<(), DdlError>> {
+    Box::pin(async move {
+        let own = ddl.node();
+        ddl.with_meta(move |meta| {
+            let tables = tables.clone();
+            Box::pin(async move {
+                let mut lock = meta.table_lock(id).await?.ok_or(DdlError::OutOfDate)?;
+                lock.tables.extend(tables);
+                lock.confirmed_by.retain(|node| *node == own);
+                meta.put_table_lock(id, Some(&lock))?;
+                meta.bump_notice(|notices| notices.table_locks += 1).await
+            })
+        })
+        .await
+    })
+}
+
 impl TableLock {
     /// Whether the lock may have been granted without the confirmation of a node whose lease had expired.
     pub fn may_have_bypassed(&self, node: i64) -> bool {

@@ -156,3 +156,29 @@ pub fn changed_tables(schema: &InfoSchema, job: &Job) -> Tables {
     }
     tables
 }
+
+/// Returns the names that a schema change gives to tables that are `locked` for writing, and that are not locked yet.
+pub(crate) fn new_names(schema: &InfoSchema, job: &Job, locked: &Tables) -> Tables {
+    let kinds: Vec<&JobKind> = match &job.kind {
+        JobKind::MultiSchemaChange { changes } => changes.iter().map(|change| &change.kind).collect(),
+        kind => vec![kind],
+    };
+    let mut names = Tables::new();
+    for kind in kinds {
+        let JobKind::RenameTables { renames } = kind else { continue };
+        for rename in renames {
+            let Some((database, table)) = schema.located_table(rename.table_id) else { continue };
+            let Some(home) = schema.database_by_id(rename.new_schema_id) else { continue };
+            let old: TableName = (database.as_str().into(), table.name.as_str().into());
+            let new: TableName = (home.name.as_str().into(), rename.new_name.as_str().into());
+            // Otherwise the job will fail, and the name belongs to a table that others may be using.
+            let is_free = schema
+                .table(&new.0, &new.1)
+                .is_none_or(|other| renames.iter().any(|moved| moved.table_id == other.id));
+            if is_free && locked.get(&old) == Some(&Mode::Write) && locked.get(&new) != Some(&Mode::Write) {
+                names.insert(new, Mode::Write);
+            }
+        }
+    }
+    names
+}

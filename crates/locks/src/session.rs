@@ -1,9 +1,11 @@
 //! The table locks of one session, and how its statements meet those of others.
 
+use tidewater_catalog::Job;
 use tidewater_ddl::LockSet;
 use tidewater_types::{ErrorCode, SqlError};
 
 use crate::node::NodeLocks;
+use crate::plan_tables::new_names;
 use crate::request::{LockRequest, LockedName};
 use crate::table_locks::{Claim, GivesWay, Mode, TableName, Tables, all_tables};
 use crate::waits::LockWaiter;
@@ -82,6 +84,27 @@ impl SessionLocks {
             };
             self.locked = Some(Locked { _held: held, request });
         }
+        Ok(())
+    }
+
+    /// Locks the names that a job is about to give to the session's locked tables. The old names stay locked too.
+    #[doc(hidden)]
+    pub async fn follow_renames(
+        &mut self,
+        node: &NodeLocks,
+        connection: u64,
+        job: &Job,
+    ) -> Result<(), SqlError> {
+        let Some(locked) = &mut self.locked else { return Ok(()) };
+        let names = new_names(&node.ddl.schema(), job, &locked.request.tables);
+        if names.is_empty() {
+            return Ok(());
+        }
+        match node.ddl.is_one_of_several() {
+            true => Box::pin(node.mirror.extend(connection, &names)).await?,
+            false => node.tables.extend(connection, &names),
+        }
+        locked.request.tables.extend(names);
         Ok(())
     }
 

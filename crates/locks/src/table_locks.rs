@@ -3,7 +3,7 @@
 //! A transaction *claims* the tables that it writes until it ends, and a lock waits for these claims. Readers claim
 //! nothing, since they keep their snapshots; they only wait while a table is locked for writing. A session takes all
 //! its locks at once and never waits while it has any, so there are no deadlocks. Tables go by name: TRUNCATE keeps a
-//! lock.
+//! lock, and RENAME adds the new name to it.
 //!
 //! Hot path: without locks a reader loads one number, and a writer takes one mutex to claim and one to let go.
 
@@ -182,6 +182,15 @@ impl TableLocks {
         let ticket = state.last_ticket;
         state.requests.push(Request { ticket, connection, tables, is_granted: false, since: Instant::now() });
         Held { locks: Arc::clone(self), ticket }
+    }
+
+    /// Adds tables to the requests of a connection. They keep their place, since later ones may be waiting for them.
+    pub(crate) fn extend(&self, connection: u64, tables: &Tables) {
+        let mut state = self.state.lock();
+        for request in state.requests.iter_mut().filter(|request| request.connection == connection) {
+            request.tables.extend(tables.clone());
+        }
+        self.version.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Lets a statement in, or names a table that another session has locked.

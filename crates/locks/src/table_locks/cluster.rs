@@ -6,18 +6,22 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tidewater_ddl::internal::extend_table_lock;
 use tidewater_ddl::{Ddl, DdlError, LockedTable, TableLock};
 use tidewater_statement::error::from_ddl;
 use tidewater_types::SqlError;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::{Held, Mode, TableLocks, Tables};
+use super::{Held, Mode, TableLocks, TableName, Tables};
 
 /// How often a session looks whether all nodes have confirmed, and how soon a failed write is tried again.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// How often a node that has requests looks whether their nodes are still there.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the extension of a lock waits for other nodes. It exceeds their lease, so it ends the wait only for a node
+/// of an earlier release, which does not confirm a lock twice.
+const EXTENSION_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The requests in the store, as this node knows them.
 pub(crate) struct Mirror {
@@ -32,6 +36,8 @@ pub(crate) struct Mirror {
 /// A request's place in this node's queue.
 struct Queued {
     held: Arc<Held>,
+    /// It grows when the request is extended.
+    table_count: usize,
     /// Ends the task that confirms it.
     _ends: oneshot::Sender<()>,
 }
@@ -75,23 +81,27 @@ impl Mirror {
     ) -> Result<Requested, SqlError> {
         let requested = Requested { mirror: Arc::clone(self), connection };
         self.wanted.lock().insert(connection, None);
-        let locked = |((database, table), mode): (&super::TableName, &Mode)| LockedTable {
-            database: database.to_string(),
-            table: table.to_string(),
-            is_write: *mode == Mode::Write,
-        };
-        let id = self
-            .ddl
-            .request_table_lock(connection, tables.iter().map(locked).collect())
-            .await
-            .map_err(from_ddl)?;
+        let id = self.ddl.request_table_lock(connection, to_stored(tables)).await.map_err(from_ddl)?;
         self.wanted.lock().insert(connection, Some(id));
         self.follow().await?;
         on_queued();
+        self.until_held(id).await?;
+        Ok(requested)
+    }
+
+    /// Adds tables to the lock that a connection holds.
+    pub(crate) async fn extend(&self, connection: u64, tables: &Tables) -> Result<(), SqlError> {
+        let Some(id) = self.wanted.lock().get(&connection).copied().flatten() else { return Ok(()) };
+        extend_table_lock(&self.ddl, id, to_stored(tables)).await.map_err(from_ddl)?;
+        self.follow().await?;
+        timeout(EXTENSION_WAIT_MAX, self.until_held(id)).await.unwrap_or(Ok(()))
+    }
+
+    async fn until_held(&self, id: i64) -> Result<(), SqlError> {
         while !self.ddl.is_table_lock_held(id).await.map_err(from_ddl)? {
             sleep(LOOK_INTERVAL).await;
         }
-        Ok(requested)
+        Ok(())
     }
 
     /// Makes this node's queue what the store says.
@@ -132,17 +142,21 @@ impl Mirror {
                 continue;
             }
             live.insert(id);
-            queued.entry(id).or_insert_with(|| self.queue(id, lock));
+            let held = match queued.get(&id) {
+                None => Arc::new(self.locks.request(lock.connection, from_stored(&lock))),
+                Some(known) if known.table_count == lock.tables.len() => continue,
+                Some(known) => {
+                    self.locks.extend(lock.connection, &from_stored(&lock));
+                    Arc::clone(&known.held)
+                }
+            };
+            queued.insert(id, self.queue(id, held, lock.tables.len()));
         }
         queued.retain(|id, _| live.contains(id));
         Ok(())
     }
 
-    fn queue(&self, id: i64, lock: TableLock) -> Queued {
-        let tables = lock.tables.into_iter().map(|LockedTable { database, table, is_write }| {
-            ((database.into(), table.into()), if is_write { Mode::Write } else { Mode::Read })
-        });
-        let held = Arc::new(self.locks.request(lock.connection, tables.collect()));
+    fn queue(&self, id: i64, held: Arc<Held>, table_count: usize) -> Queued {
         let (ends, ended) = oneshot::channel();
         let confirming = confirm(Arc::downgrade(&self.ddl), Arc::clone(&held), id);
         tokio::spawn(async move {
@@ -152,8 +166,26 @@ impl Mirror {
                 () = confirming => {}
             }
         });
-        Queued { held, _ends: ends }
+        Queued { held, table_count, _ends: ends }
     }
+}
+
+fn to_stored(tables: &Tables) -> Vec<LockedTable> {
+    let locked = |((database, table), mode): (&TableName, &Mode)| LockedTable {
+        database: database.to_string(),
+        table: table.to_string(),
+        is_write: *mode == Mode::Write,
+    };
+    tables.iter().map(locked).collect()
+}
+
+fn from_stored(lock: &TableLock) -> Tables {
+    let mut tables = Tables::new();
+    for LockedTable { database, table, is_write } in &lock.tables {
+        let mode = if *is_write { Mode::Write } else { Mode::Read };
+        tables.insert((database.as_str().into(), table.as_str().into()), mode);
+    }
+    tables
 }
 
 async fn confirm(ddl: Weak<Ddl>, held: Arc<Held>, id: i64) {

@@ -218,6 +218,10 @@ impl SchemaHost for Host<'_> {
         {
             definition_locks::confirm(lock).await?;
         }
+        if !self.owns_table_lock {
+            let Session { env, transaction, .. } = &mut *session;
+            transaction.table_locks.follow_renames(&env.db.locks, env.process.id, &job).await?;
+        }
         let mut options = options;
         options.precondition = session.env.checkpoint.as_ref().map(|at| (at.key.clone(), at.before.clone()));
         let before = session.env.db.schema();

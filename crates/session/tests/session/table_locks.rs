@@ -295,3 +295,26 @@ fn a_node_that_missed_its_lease_closes_the_connections_that_lost_a_lock() {
         assert_eq!(values(&mut other, "SELECT n FROM t UNION ALL SELECT n FROM u").await, "");
     });
 }
+
+#[test]
+fn a_lock_follows_a_rename() {
+    for node_count in [1, 2] {
+        simulate(1, async move {
+            let (cluster, mut nodes) = (Cluster::new(1, calm()).await, Vec::new());
+            for id in 1..=node_count {
+                nodes.push(cluster.sql(id).await);
+            }
+            let (mut holder, mut other) = (nodes[0].session(), nodes[nodes.len() - 1].session());
+            must(&mut holder, "CREATE TABLE t (n INT); CREATE TABLE taken (n INT); LOCK TABLES t WRITE")
+                .await;
+            assert_eq!(code(&mut holder, "RENAME TABLE t TO taken").await, 1050);
+            must(&mut other, "SET lock_wait_timeout = 1; INSERT INTO taken VALUES (1)").await;
+            for (rename, name) in [("RENAME TABLE t TO u", "u"), ("ALTER TABLE u ADD m INT, RENAME v", "v")] {
+                must(&mut holder, &format!("{rename}; INSERT INTO {name} (n) VALUES (1)")).await;
+                assert_eq!(code(&mut other, &format!("SELECT * FROM {name}")).await, 1205, "{rename}");
+            }
+            must(&mut holder, "UNLOCK TABLES").await;
+            assert_eq!(values(&mut other, "SET lock_wait_timeout = 60; SELECT COUNT(*) FROM v").await, "2");
+        });
+    }
+}

@@ -53,7 +53,43 @@ fn find_tables<'s>(planned: &'s Planned, foreign_keys: Option<&'s InfoSchema>) -
         PhysicalPlan::Update(_) | PhysicalPlan::Delete(_) => true,
         _ => return tables,
     };
-    let Some(schema) = foreign_keys else { return tables };
+    match foreign_keys {
+        Some(schema) => with_related(schema, tables, changes_rows),
+        None => tables,
+    }
+}
+
+/// Returns the tables that the triggers and foreign keys of those that are `locked` for writing lead to.
+/// `of_triggers` gives the tables that the triggers of a table name.
+pub(crate) fn implied_tables(
+    schema: &InfoSchema,
+    locked: &Tables,
+    of_triggers: &dyn Fn(&str, &TableInfo) -> Vec<(TableName, Mode)>,
+) -> Tables {
+    let (mut tables, mut pending) = (Vec::new(), Vec::from_iter(locked.clone()));
+    while let Some(((database, name), mode)) = pending.pop() {
+        let Some(table) = schema.table(&database, &name) else { continue };
+        let wanted = if mode == Mode::Write { LockMode::Write } else { LockMode::Read };
+        if add(&mut tables, table, wanted) && mode == Mode::Write {
+            pending.extend(of_triggers(&database, table));
+        }
+    }
+    let mut implied = Tables::new();
+    for (table, mode) in with_related(schema, tables, true) {
+        if let Some((database, _)) = schema.located_table(table.id).filter(|_| !table.id.is_temporary()) {
+            let mode = if mode == LockMode::Write { Mode::Write } else { Mode::Read };
+            implied.insert((database.as_str().into(), table.name.as_str().into()), mode);
+        }
+    }
+    implied
+}
+
+/// Adds the parents of the written tables, and their children if existing rows may change.
+fn with_related<'s>(
+    schema: &'s InfoSchema,
+    mut tables: Vec<TableUse<'s>>,
+    changes_rows: bool,
+) -> Vec<TableUse<'s>> {
     let mut pending: Vec<_> = written(&tables).collect();
     while let Some(table) = pending.pop() {
         let parent = |key: &ForeignKeyInfo| schema.table(key.ref_schema.lower(), key.ref_table.lower());

@@ -3,17 +3,19 @@
 use std::sync::Arc;
 
 use tidewater_accounts::{Rights, is_virtual_database};
-use tidewater_catalog::InfoSchema;
+use tidewater_catalog::{InfoSchema, TableInfo};
 use tidewater_parser::ast::{Ident, LockTables, ObjectName, Query, QueryBody, Statement, TableLockKind};
 use tidewater_statement::{Names, Planned, WarningList};
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
-use crate::plan_tables::strongest;
+use crate::plan_tables::{implied_tables, strongest};
 use crate::table_locks::{Mode, TableName, Tables};
 
 /// The tables that a session wants to lock.
 pub struct LockRequest {
     pub(crate) tables: Tables,
+    /// What triggers and foreign keys add. These locks block other sessions, but do not restrict the holder.
+    implied: Tables,
     /// What statements may use; empty if they are not restricted.
     pub(crate) names: Vec<LockedName>,
 }
@@ -28,7 +30,7 @@ pub(crate) struct LockedName {
 impl From<Tables> for LockRequest {
     /// Creates a request that does not restrict the session to the locked tables.
     fn from(tables: Tables) -> Self {
-        Self { tables, names: Vec::new() }
+        Self { tables, implied: Tables::new(), names: Vec::new() }
     }
 }
 
@@ -80,7 +82,25 @@ impl LockRequest {
         };
         let tables = strongest(locked.iter().filter(is_shared).map(|name| (name.table.clone(), name.mode)));
         // A table that was named but not locked must stay usable.
-        Ok(Self { tables, names: if locks_all { locked } else { Vec::new() } })
+        Ok(Self { names: if locks_all { locked } else { Vec::new() }, ..Self::from(tables) })
+    }
+
+    /// Adds the tables that writes can reach through triggers and foreign keys, if the account may lock them.
+    /// `of_triggers` gives those that the triggers of a table name.
+    #[doc(hidden)]
+    pub fn add_implied(
+        &mut self,
+        names: &Names,
+        stored: &InfoSchema,
+        of_triggers: &dyn Fn(&str, &TableInfo) -> Vec<(TableName, Mode)>,
+    ) {
+        self.implied = implied_tables(stored, &self.tables, of_triggers);
+        self.implied.retain(|(database, _), _| names.privileges.has_database(database, Rights::LOCK_TABLES));
+    }
+
+    /// Returns the named and the implied tables.
+    pub(crate) fn all(&self) -> Tables {
+        strongest(self.tables.clone().into_iter().chain(self.implied.clone()))
     }
 }
 

@@ -78,9 +78,10 @@ impl SessionLocks {
         self.locked = None;
         self.refuse_writes_under_read_lock(&request.tables)?;
         if self.read_lock.is_none() {
+            let tables = request.all();
             let held = match is_ddl {
-                true => waiter.lock(&request.tables).await?,
-                false => waiter.lock_after_ddl(&request.tables).await?,
+                true => waiter.lock(&tables).await?,
+                false => waiter.lock_after_ddl(&tables).await?,
             };
             self.locked = Some(Locked { _held: held, request });
         }

@@ -120,6 +120,11 @@ pub(crate) struct Compiled {
     locked_tables: locked_tables::LockedTables,
 }
 
+fn parsed_body(env: &Environment, info: &ProgramInfo) -> Result<Arc<ProgramBody>, SqlError> {
+    let options = ParserOptions { sql_mode: info.sql_mode.parse().unwrap_or_default() };
+    env.db.program_bodies.parse(info.create_statement("table"), &options)
+}
+
 impl Programs {
     /// Called whenever the warnings are cleared, so that a later condition with the same text is not taken for it.
     pub(crate) fn forget_signal(&mut self) {
@@ -156,8 +161,7 @@ impl Programs {
         if let Some(known) = self.compiled.get(&info.id) {
             return Ok(Arc::clone(known));
         }
-        let options = ParserOptions { sql_mode: info.sql_mode.parse().unwrap_or_default() };
-        let body = env.db.program_bodies.parse(info.create_statement("table"), &options)?;
+        let body = parsed_body(env, info)?;
         let collation = Collation::from_name(&info.database_collation).unwrap_or(Collation::Utf8mb4Bin);
         let type_of = |(index, variable): (usize, &ProgramVariable)| match variable {
             // The parameters come first, and keep the collations with which they were created.

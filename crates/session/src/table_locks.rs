@@ -17,6 +17,7 @@ use tidewater_types::{ErrorCode, SqlError, Warning, on_heap};
 use crate::dml::DmlSession;
 use crate::environment::Environment;
 use crate::metadata_locks::deadlock;
+use crate::programs::locked_tables::trigger_tables;
 use crate::result::OkResult;
 use crate::transaction::TransactionState;
 
@@ -32,10 +33,11 @@ pub(crate) async fn lock_tables(
     }
     transaction.table_locks.unlock_tables();
     let context = env.statement(transaction, Vec::new());
-    let request = LockRequest::resolve(&names, &warnings, &schema, lock, |query| {
+    let mut request = LockRequest::resolve(&names, &warnings, &schema, lock, |query| {
         Ok(Planned::clone(&*session.plan_checked(query, &context)?))
     })?;
     let (env, transaction) = session.state();
+    request.add_implied(&names, &env.db.schema(), &|home, table| trigger_tables(env, home, table));
     transaction.table_locks.lock_tables(&lock_waiter(env), request).await?;
     on_heap(|| transaction.wait_for_prepared(env, lock_wait_timeout(env))).await?;
     Ok(env.ok())

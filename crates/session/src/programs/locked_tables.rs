@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use tidewater_catalog::TableInfo;
+use tidewater_locks::{Mode, TableName};
 use tidewater_parser::ast::{
     self, Instruction, LockStrength, ObjectName, ProgramBody, Query, QueryBody, SetItem, Statement,
     TableFactor, TableRef,
@@ -13,6 +15,9 @@ use tidewater_parser::internal::select_into;
 use tidewater_parser::visit::{Visitor, walk};
 use tidewater_rows::internal::ExclusiveTables;
 use tidewater_sysvars::Isolation;
+
+use super::parsed_body;
+use crate::environment::Environment;
 
 /// The kind of statement, or expression outside of any query, that calls functions and fires triggers.
 #[derive(Clone, Copy, Default)]
@@ -64,14 +69,8 @@ pub(super) struct LockedTables {
 impl LockedTables {
     pub(super) fn of(body: &ProgramBody) -> Self {
         let mut found = Locks::default();
-        for mut statement in body.code.iter().flat_map(statements_of).chain(body.cursors.iter().cloned()) {
-            let written = match &statement {
-                Statement::Insert(insert) => vec![named(&TableFactor::new(insert.table.clone()))],
-                Statement::Update(update) => chosen(&update.tables, &[]),
-                Statement::Delete(delete) => chosen(&delete.from, &delete.targets),
-                _ => Vec::new(),
-            };
-            found.exclusive.extend(written);
+        for mut statement in all_statements(body) {
+            found.exclusive.extend(written(&statement).iter().map(named));
             walk(&mut statement, &mut found);
         }
         let Locks { exclusive, shared } = found;
@@ -114,8 +113,44 @@ impl Visitor for Locks {
                 LockStrength::Update => &mut self.exclusive,
                 LockStrength::Share => &mut self.shared,
             };
-            tables.extend(chosen(&select.from, &lock.tables));
+            tables.extend(chosen(&select.from, &lock.tables).iter().map(named));
         }
+    }
+}
+
+/// The tables that the triggers of a table in the database `home` name, for LOCK TABLES.
+pub(crate) fn trigger_tables(env: &Environment, home: &str, table: &TableInfo) -> Vec<(TableName, Mode)> {
+    struct Used(Vec<(ObjectName, Mode)>);
+    impl Visitor for Used {
+        fn table(&mut self, table: &mut TableFactor) {
+            self.0.push((table.name.clone(), Mode::Read));
+        }
+    }
+    let mut used = Used(Vec::new());
+    // A trigger that cannot be parsed cannot run either.
+    for body in table.triggers.iter().filter_map(|trigger| parsed_body(env, trigger).ok()) {
+        for mut statement in all_statements(&body) {
+            used.0.extend(written(&statement).into_iter().map(|table| (table.name, Mode::Write)));
+            walk(&mut statement, &mut used);
+        }
+    }
+    let qualified = |name: &ObjectName| -> TableName {
+        (name.schema.as_deref().unwrap_or(home).into(), name.name.as_str().into())
+    };
+    used.0.iter().map(|(name, mode)| (qualified(name), *mode)).collect()
+}
+
+fn all_statements(body: &ProgramBody) -> impl Iterator<Item = Statement> {
+    body.code.iter().flat_map(statements_of).chain(body.cursors.iter().cloned())
+}
+
+/// The tables that a statement may write.
+fn written(statement: &Statement) -> Vec<TableFactor> {
+    match statement {
+        Statement::Insert(insert) => vec![TableFactor::new(insert.table.clone())],
+        Statement::Update(update) => chosen(&update.tables, &[]),
+        Statement::Delete(delete) => chosen(&delete.from, &delete.targets),
+        _ => Vec::new(),
     }
 }
 
@@ -139,16 +174,16 @@ fn statements_of(instruction: &Instruction) -> Vec<Statement> {
 }
 
 /// The tables of a FROM clause, without those of its subqueries, that have one of these aliases. No alias means all.
-fn chosen(from: &[TableRef], aliases: &[ObjectName]) -> Vec<Named> {
+fn chosen(from: &[TableRef], aliases: &[ObjectName]) -> Vec<TableFactor> {
     let (mut tables, mut stack) = (Vec::new(), Vec::from_iter(from));
     while let Some(table) = stack.pop() {
         match table {
-            TableRef::Table(factor) => tables.push(named(factor)),
+            TableRef::Table(factor) => tables.push(TableFactor::clone(factor)),
             TableRef::Join(join) => stack.extend([&join.left, &join.right]),
             TableRef::Derived(_) | TableRef::Json(_) => {}
         }
     }
-    tables.retain(|(_, own)| aliases.is_empty() || aliases.iter().any(|alias| alias.name.lower() == *own));
+    tables.retain(|own| aliases.is_empty() || aliases.iter().any(|alias| alias.name.lower() == named(own).1));
     tables
 }
 

@@ -318,3 +318,31 @@ fn a_lock_follows_a_rename() {
         });
     }
 }
+
+#[test]
+fn a_write_lock_includes_the_tables_of_triggers_and_foreign_keys() {
+    simulate(1, async {
+        let node = node().await;
+        let (mut holder, mut other) = (node.session(), node.session());
+        let setup = "CREATE TABLE cascading (id INT, FOREIGN KEY (id) REFERENCES t (id) ON DELETE CASCADE);
+            CREATE TABLE restricting (id INT, FOREIGN KEY (id) REFERENCES t (id));
+            CREATE TABLE fired (n INT); CREATE TABLE source (n INT);
+            CREATE TRIGGER copy_rows AFTER INSERT ON fired FOR EACH ROW INSERT INTO u SELECT n FROM source;
+            SET lock_wait_timeout = 1";
+        must(&mut other, setup).await;
+        for (lock, table, read, write) in [
+            ("cascading READ", "t", 0, 0),
+            ("cascading WRITE", "t", 0, 1205),
+            ("t WRITE", "cascading", 1205, 1205),
+            ("t WRITE", "restricting", 0, 1205),
+            ("fired READ", "u", 0, 0),
+            ("fired WRITE", "u", 1205, 1205),
+            ("fired WRITE", "source", 0, 1205),
+        ] {
+            must(&mut holder, &format!("LOCK TABLES {lock}")).await;
+            assert_eq!(code(&mut other, &format!("SELECT * FROM {table}")).await, read, "{lock}: {table}");
+            assert_eq!(code(&mut other, &format!("DELETE FROM {table}")).await, write, "{lock}: {table}");
+        }
+        must(&mut holder, "INSERT INTO fired VALUES (1); UNLOCK TABLES").await;
+    });
+}

@@ -402,7 +402,11 @@ impl Planner<'_> {
             && !has_other_values
             && needs_reorganization(from, to)
             && zoned_values(&self.table).iter().any(|&at| self.table.columns[at].id == old.id);
+        // Only a copy finds the rows for which a virtual column has no value.
+        let may_be_null =
+            has_other_values && !self.table.id.is_temporary() && self.feeds_required_virtual(column);
         if loses_zones
+            || may_be_null
             || outgrows_hidden_keys(&self.table, column)
             || (needs_reorganization(from, to) && self.is_in_handle(old))
             || (has_other_values && self.is_in_handle(old))
@@ -410,6 +414,18 @@ impl Planner<'_> {
         {
             self.rebuild();
         }
+    }
+
+    /// Whether a column is a virtual one that is NOT NULL, or such a column is computed from it.
+    fn feeds_required_virtual(&self, column: &ColumnInfo) -> bool {
+        let mut affected = vec![column];
+        // Generated columns read only those before them.
+        for other in self.table.public_columns() {
+            if affected.iter().any(|input| depends(other, &input.name)) {
+                affected.push(other);
+            }
+        }
+        affected.iter().any(|own| own.is_virtual_generated() && own.field_type.is_not_null())
     }
 
     /// Whether stored values, index entries, places of rows or CHECK constraints follow from a column, be it through

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tidewater_checks::internal::check_writer;
 use tidewater_ddl::internal::{unfinished_jobs, until_jobs_end};
+use tidewater_sysvars::Writes;
 use tidewater_types::{ErrorCode, SqlError, on_heap};
 
 use crate::database::Database;
@@ -47,6 +48,16 @@ pub(crate) struct WritePermit(Arc<Process>);
 impl WritePermit {
     /// Fails if the server is read-only for the session, unless this is part of a change that has a permit.
     pub(crate) async fn take(env: &Environment) -> Result<Self, SqlError> {
+        Self::take_despite(env, None).await
+    }
+
+    /// As in MySQL, `read_only` lets a prepared transaction commit, because its coordinator has already decided. The
+    /// stricter variables do not: a switch to another server relies on them to stop all changes.
+    pub(crate) async fn to_commit_prepared(env: &Environment) -> Result<Self, SqlError> {
+        Self::take_despite(env, Some(Writes::OfAdministrators)).await
+    }
+
+    async fn take_despite(env: &Environment, ignored: Option<Writes>) -> Result<Self, SqlError> {
         if !env.internal && !is_current(env) {
             on_heap(|| until_current(env)).await?;
         }
@@ -57,7 +68,7 @@ impl WritePermit {
             let variables = if env.internal { u64::MAX } else { env.db.missed_settings.loaded_variables() };
             env.process.permits.variables.store(variables, Ordering::Relaxed);
         }
-        match env.db.services.variables.writes() {
+        match env.db.services.variables.writes().filter(|writes| Some(*writes) != ignored) {
             Some(writes) if is_first && !env.internal => check_writer(writes, &env.names()).map(|()| permit),
             _ => Ok(permit),
         }

@@ -304,7 +304,8 @@ impl TransactionState {
             tables = no_table();
         }
         let _claim = self.enter_tables(env, &tables).await?;
-        let _permit = if tables.is_empty() { None } else { Some(WritePermit::take(env).await?) };
+        let _permit =
+            if tables.is_empty() { None } else { Some(WritePermit::to_commit_prepared(env).await?) };
         finish(env, &prepared, Decision::Commit).await?;
         env.process.count(Counter::HandlerCommit);
         env.db.update_times.record(note.tables.into_iter(), env.db.options.clock.now_micros());

@@ -84,6 +84,17 @@ async fn the_definer_of_a_function_does_not_lift_read_only() {
     assert_eq!(values(&mut admin, "DO f(); SELECT COUNT(*) FROM t").await, "2");
 }
 
+#[tokio::test]
+async fn read_only_lets_a_prepared_transaction_commit() {
+    let database = open(Regions::One).await;
+    let mut admin = root(&database);
+    must(&mut admin, "CREATE TABLE t (a INT); CREATE USER u; GRANT ALL ON test.* TO u").await;
+    let mut user = account(&database, "u");
+    must(&mut user, "XA START 'x'; INSERT INTO t VALUES (1); XA END 'x'; XA PREPARE 'x'").await;
+    must(&mut admin, "SET GLOBAL read_only = ON").await;
+    assert_eq!(values(&mut user, "XA COMMIT 'x'; SELECT a FROM t").await, "1");
+}
+
 #[test]
 fn the_statement_does_not_wait_for_what_the_read_lock_holds_back() {
     simulate(1, async {

@@ -1,6 +1,6 @@
 //! The session's part in SHOW and ADMIN: their WHERE clause is a query.
 
-use tidewater_parser::ast::{Admin, Expr, Show, ShowFilter, Statement};
+use tidewater_parser::ast::{Admin, Expr, Show, ShowFilter, ShowKind, Statement};
 use tidewater_planner as planner;
 use tidewater_statement::{ResultTable, StatementContext};
 use tidewater_sysviews::{self as sysviews, VirtualRows};
@@ -19,6 +19,9 @@ impl Session {
         let mut table = sysviews::show(&self.env.db.views, cx, self, show).await?;
         if let Some(ShowFilter::Where(condition)) = &show.filter {
             self.filter(&mut table, condition).await?;
+        }
+        if is_query_in_mysql(&show.kind) && !self.programs.is_running() {
+            table.rows.truncate(usize::try_from(self.env.vars.hot.select_limit).unwrap_or(usize::MAX));
         }
         Ok(table)
     }
@@ -68,4 +71,28 @@ impl Session {
             chunks.iter().flat_map(|chunk| (0..chunk.num_rows()).map(|row| chunk.row(row, &types))).collect();
         Ok(())
     }
+}
+
+/// Whether MySQL answers with a query on a system table, to which `sql_select_limit` applies.
+fn is_query_in_mysql(kind: &ShowKind) -> bool {
+    matches!(
+        kind,
+        ShowKind::Databases
+            | ShowKind::Tables { .. }
+            | ShowKind::TableStatus { .. }
+            | ShowKind::Columns { .. }
+            | ShowKind::Indexes { .. }
+            | ShowKind::Variables { .. }
+            | ShowKind::Status { .. }
+            | ShowKind::WarningCount
+            | ShowKind::ErrorCount
+            | ShowKind::Engines
+            | ShowKind::Charset
+            | ShowKind::Collation
+            | ShowKind::Plugins
+            | ShowKind::Triggers { .. }
+            | ShowKind::Events { .. }
+            | ShowKind::ProcedureStatus
+            | ShowKind::FunctionStatus
+    )
 }

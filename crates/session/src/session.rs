@@ -380,8 +380,12 @@ impl Session {
     pub async fn reset(&mut self) -> Result<OkResult, SqlError> {
         self.begin_command().await;
         let (options, database) = (self.env.options.clone(), self.env.current_db.clone());
+        let roles = self.env.active_roles.clone();
         self.change_user(options).await?;
-        // MySQL keeps the default database, and pools count on it.
+        // MySQL keeps the active roles and the default database, and pools count on it.
+        self.env.active_roles = roles;
+        self.env.statement.session_info = None;
+        self.env.process.set_system_user(self.env.privileges().is_system_user());
         self.env.process.update(|info| info.db = database.as_deref().map(str::to_owned));
         self.env.current_db = database;
         self.env.tracker = Default::default();

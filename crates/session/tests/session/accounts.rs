@@ -91,3 +91,17 @@ async fn limits_survive_a_reset_of_the_session() {
     must(&mut admin, "FLUSH USER_RESOURCES").await;
     must(&mut second, "DO 1").await;
 }
+
+#[tokio::test]
+async fn active_roles_survive_a_reset_of_the_session() {
+    let database = open(Regions::One).await;
+    let setup = "CREATE TABLE t (a INT); CREATE ROLE r; GRANT INSERT ON test.* TO r;
+        CREATE USER u; GRANT SELECT ON test.* TO u; GRANT r TO u";
+    must(&mut root(&database), setup).await;
+    let mut user = account(&database, "u");
+    for (roles, expected) in [("r", 0), ("NONE", 1142)] {
+        must(&mut user, &format!("SET ROLE {roles}")).await;
+        user.reset().await.unwrap();
+        assert_eq!(code(&mut user, "INSERT INTO t VALUES (1)").await, expected, "{roles}");
+    }
+}

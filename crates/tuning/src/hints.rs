@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use tidewater_parser::ast::{Hint, HintArg, QueryBody, Statement};
+use tidewater_parser::ast::{Hint, HintArg, QueryBody, SetItem, Statement};
 use tidewater_parser::visit::{Visitor, walk};
 use tidewater_statement::WarningList;
 use tidewater_statement::error::tidb_error;
@@ -214,15 +214,23 @@ fn inner_set_var(statement: &Statement) -> Vec<Hint> {
             self.0.extend(hints.drain(..).filter(|hint| hint.name == "set_var"));
         }
     }
-    let mut copy = match crate::explain::explained(statement).unwrap_or(statement) {
-        Statement::CreateTable(create) => match &create.query {
-            Some(query) => Statement::Query(query.clone()),
-            None => return Vec::new(),
-        },
-        other => other.clone(),
+    let parts: Vec<Statement> = match crate::explain::explained(statement).unwrap_or(statement) {
+        Statement::CreateTable(create) => create.query.iter().cloned().map(Statement::Query).collect(),
+        Statement::Do(values) => values.iter().cloned().map(Statement::select).collect(),
+        Statement::Set(items) => {
+            let query = |item: &SetItem| match item {
+                SetItem::User { value, .. } => Some(Statement::select(value.clone())),
+                _ => None,
+            };
+            // Restoring a hinted variable would undo an assignment to it, so all items must be user variables.
+            items.iter().map(query).collect::<Option<Vec<_>>>().unwrap_or_default()
+        }
+        other => vec![other.clone()],
     };
     let mut found = Collect(Vec::new());
-    walk(&mut copy, &mut found);
+    for mut part in parts {
+        walk(&mut part, &mut found);
+    }
     found.0.retain(|hint| !hints(statement).contains(hint));
     found.0
 }

@@ -189,3 +189,15 @@ async fn truncating_a_partition_takes_only_the_drop_privilege() {
     }
     database.close().await;
 }
+
+#[tokio::test]
+async fn show_events_requires_the_event_privilege() {
+    let database = open(Regions::One).await;
+    let mut admin = root(&database);
+    must(&mut admin, "CREATE USER u; GRANT SELECT ON test.* TO u").await;
+    let mut user = account(&database, "u");
+    assert_eq!(code(&mut user, "SHOW EVENTS").await, 1044);
+    assert_eq!(code(&mut user, "SHOW EVENTS FROM information_schema").await, 0);
+    must(&mut admin, "GRANT EVENT ON test.* TO u").await;
+    assert_eq!(code(&mut user, "SHOW EVENTS").await, 0);
+}

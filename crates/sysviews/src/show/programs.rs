@@ -66,6 +66,12 @@ pub(super) async fn list(
     kind: ProgramKind,
     database: Option<&str>,
 ) -> Result<Table, SqlError> {
+    if kind == ProgramKind::Event {
+        let name = cx.database_name(database)?;
+        if !name.eq_ignore_ascii_case("information_schema") {
+            cx.privileges.check_database(&name.to_lowercase(), Rights::EVENT)?;
+        }
+    }
     let home = || cx.known_database(&source.schema, database).map(|home| home.name.to_string());
     let (name, headings, like_column, (key, wanted)) = match kind {
         ProgramKind::Trigger => ("triggers", TRIGGERS, 2, ("trigger_schema", home()?)),

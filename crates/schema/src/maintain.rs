@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
-use tidewater_catalog::{IndexInfo, TableInfo};
+use tidewater_catalog::{IndexInfo, InfoSchema, TableInfo};
 use tidewater_codec::datum::encode_value_datum;
 use tidewater_codec::{Handle, IndexId, Key, PhysicalTableId, RowPlace, physical_key};
 use tidewater_ddl::internal::placing_layout;
@@ -57,24 +57,26 @@ pub fn maintain_tables<'a>(
     cx: &'a StatementContext,
     maintain: &'a MaintainTable,
 ) -> BoxFuture<'a, Result<ResultTable, SqlError>> {
-    maintain_tables_in(cx, maintain, None)
+    maintain_tables_in(cx, maintain, cx.services.schema(), None)
 }
 
-/// Like [`maintain_tables`]. A checksum includes the changes of the session's `own` transaction.
+/// Like [`maintain_tables`], in a `schema` that may have the session's temporary tables. A checksum includes the
+/// changes of the session's `own` transaction, which also holds the rows of those tables.
 pub fn maintain_tables_in<'a>(
     cx: &'a StatementContext,
     maintain: &'a MaintainTable,
+    schema: Arc<InfoSchema>,
     own: Option<&'a Transaction>,
 ) -> BoxFuture<'a, Result<ResultTable, SqlError>> {
     Box::pin(async move {
-        let schema = cx.past.as_ref().map_or_else(|| cx.services.schema(), |(_, schema)| Arc::clone(schema));
+        let schema = cx.past.as_ref().map_or(schema, |(_, past)| Arc::clone(past));
         let mut rows = Vec::new();
         for name in &maintain.tables {
             let full_name = format!("{}.{}", cx.database_name(name.schema.as_deref())?, name.name.as_str());
             let found = cx.known_table(&schema, name);
             if maintain.verb == MaintainVerb::Checksum {
                 let found = found.and_then(|(database, table)| match table.is_base_table() {
-                    true if table.id.is_of_session() => {
+                    true if table.id.is_of_session() && own.is_none() => {
                         Err(SqlError::with(ErrorCode::NotSupportedYet, &[&"CHECKSUM of a temporary table"]))
                     }
                     true => Ok((database, table)),
@@ -84,7 +86,14 @@ pub fn maintain_tables_in<'a>(
                 });
                 let sum = match found {
                     Ok((database, table)) => {
-                        cx.privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
+                        if !table.id.is_of_session() {
+                            cx.privileges.check_table(
+                                &database,
+                                table.name.lower(),
+                                Rights::SELECT,
+                                "SELECT",
+                            )?;
+                        }
                         let summing = Box::pin(checksum(cx, &table, own));
                         Datum::UInt(cx.interrupt.interruptible(summing).await.map_err(from_exec)??)
                     }
@@ -109,6 +118,10 @@ pub fn maintain_tables_in<'a>(
                 Err(error) => {
                     push("Error", &error.message);
                     push("status", "Operation failed");
+                }
+                // The stores have none of its rows, so there is nothing to compare.
+                Ok((_, table)) if maintain.verb == MaintainVerb::Check && table.id.is_of_session() => {
+                    push("status", "OK");
                 }
                 // REPAIR moves no rows, so it may report success only if none is misplaced.
                 Ok((database, table))

@@ -65,6 +65,10 @@ impl Default for TemporaryTables {
 pub(crate) struct TemporaryNames(Vec<(DbId, Arc<TableInfo>)>);
 
 impl TemporaryTables {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.tables.is_empty()
+    }
+
     /// A schema with the session's own tables in it.
     pub(crate) fn over(&self, base: Arc<InfoSchema>) -> Arc<InfoSchema> {
         if self.tables.is_empty() {

@@ -6,16 +6,17 @@ use tidewater_accounts::{Rights, StatementKind};
 use tidewater_checks as checks;
 use tidewater_parser::ast::{
     AlterDatabase, AlterTable, BinlogCommand, ColumnarCommand, Command, Flush, FlushTarget, HandlerStatement,
-    Kill, ReplicaAction, Show, ShowFilter, ShowImport, ShowKind, Statement, Tuning,
+    Kill, MaintainTable, ReplicaAction, Show, ShowFilter, ShowImport, ShowKind, Statement, Tuning,
 };
-use tidewater_statement::ResultTable;
+use tidewater_statement::{ResultTable, StatementContext};
 use tidewater_sysviews as sysviews;
 use tidewater_tuning::{PlanInput, TraceFormat};
+use tidewater_txn::TxnOptions;
 use tidewater_types::{Datum, ErrorCode, SqlError, on_heap};
 
 use super::{Session, analyze, schema};
 use crate::context::Arguments;
-use crate::error::{sql_error, unsupported};
+use crate::error::{from_txn, sql_error, unsupported};
 use crate::extensions::binlog;
 use crate::extensions::{CommandHandler, Effect, resource_groups};
 use crate::infile::{Destination, LocalInfile};
@@ -179,14 +180,7 @@ impl Session {
                 return LocalInfile::request(&self.env, file, Destination::Statistics(Vec::new()));
             }
             Statement::Admin(admin) => on_heap(|| self.admin(cx, admin)).await,
-            Statement::MaintainTable(maintain) => {
-                if self.transaction.schema_changes().is_some() {
-                    return Err(unsupported("CHECKSUM TABLE in a transaction that has run DDL"));
-                }
-                let own =
-                    self.transaction.current.as_ref().filter(|_| cx.past.is_none()).map(|open| &open.txn);
-                tidewater_schema::internal::maintain_tables_in(cx, maintain, own).await.map(Some)
-            }
+            Statement::MaintainTable(maintain) => on_heap(|| self.maintain(cx, maintain)).await.map(Some),
             Statement::SplitTable(split) => {
                 let host = &mut schema::Host::new(self);
                 on_heap(|| tidewater_schema::split_table(cx, host, split)).await.map(Some)
@@ -205,6 +199,31 @@ impl Session {
             }
         };
         Ok(self.computed_result(table?))
+    }
+
+    async fn maintain(
+        &mut self,
+        cx: &StatementContext,
+        maintain: &MaintainTable,
+    ) -> Result<ResultTable, SqlError> {
+        if self.transaction.schema_changes().is_some() {
+            return Err(unsupported("CHECKSUM TABLE in a transaction that has run DDL"));
+        }
+        let schema = self.transaction.newest_schema(&self.env);
+        // Between transactions, one that is never committed reads the rows of temporary tables.
+        let mut reader = None;
+        if self.transaction.current.is_none() && !self.transaction.temporary.is_empty() {
+            let begun = self.env.db.client().begin(TxnOptions::default()).await;
+            let mut txn = begun.map_err(|error| from_txn(&error))?;
+            txn.borrow_rows(Arc::clone(&self.transaction.temporary.rows));
+            reader = Some(txn);
+        }
+        let own = match &self.transaction.current {
+            Some(open) => Some(&open.txn),
+            None => reader.as_ref(),
+        };
+        let own = own.filter(|_| cx.past.is_none());
+        tidewater_schema::internal::maintain_tables_in(cx, maintain, schema, own).await
     }
 
     pub(super) fn computed_result(&self, table: Option<ResultTable>) -> StatementResult {

@@ -37,6 +37,22 @@ async fn drivers_see_only_the_escape_mode_of_the_session() {
 }
 
 #[tokio::test]
+async fn maintenance_statements_find_temporary_tables() {
+    let mut session = root(&open(Regions::One).await);
+    let fill = "INSERT INTO t VALUES (1, 'a'), (2, NULL)";
+    must(&mut session, &format!("CREATE TABLE t (id INT PRIMARY KEY, s TEXT); {fill}")).await;
+    let stored = values(&mut session, "CHECKSUM TABLE t").await;
+    must(&mut session, "CREATE TEMPORARY TABLE t (id INT PRIMARY KEY, s TEXT)").await;
+    assert_eq!(values(&mut session, "CHECKSUM TABLE t").await, "test.t 0");
+    assert_eq!(values(&mut session, &format!("BEGIN; {fill}; CHECKSUM TABLE t")).await, stored);
+    assert_eq!(values(&mut session, "COMMIT; CHECKSUM TABLE t").await, stored);
+    must(&mut session, "CREATE TEMPORARY TABLE own (n INT)").await;
+    assert_eq!(values(&mut session, "CHECK TABLE own").await, "test.own check status OK");
+    assert_eq!(values(&mut session, "OPTIMIZE TABLE own").await, "test.own optimize status OK");
+    assert_eq!(values(&mut session, "SELECT COUNT(*) FROM t").await, "2");
+}
+
+#[tokio::test]
 async fn a_reset_invalidates_handles_and_forgets_the_random_seed() {
     let mut session = root(&open(Regions::One).await);
     let seed = "SET rand_seed1 = 1, rand_seed2 = 2";

@@ -42,6 +42,14 @@ struct LocalTable {
     info: Arc<TableInfo>,
 }
 
+impl LocalTable {
+    fn put(&self, builder: &mut InfoSchemaBuilder, base: &InfoSchema) {
+        // The database may have been replaced by another of the same name.
+        let database = base.database(&self.database_name).map_or(self.database, |database| database.id);
+        builder.put_table(database, Arc::clone(&self.info));
+    }
+}
+
 /// Versions of the schema of all sessions stay below this; those with tables of the session are above.
 const OWN_VERSIONS: i64 = 1 << 40;
 
@@ -82,9 +90,7 @@ impl TemporaryTables {
         }
         let mut builder = InfoSchemaBuilder::from_schema(&base);
         for table in &self.tables {
-            // The database may have been replaced by another of the same name.
-            let database = base.database(&table.database_name).map_or(table.database, |database| database.id);
-            builder.put_table(database, Arc::clone(&table.info));
+            table.put(&mut builder, &base);
         }
         let all = Arc::new(builder.build(base.version() + self.changes * OWN_VERSIONS));
         *known = Some((base, Arc::clone(&all)));
@@ -107,10 +113,10 @@ impl TemporaryTables {
         if self.tables.is_empty() {
             return None;
         }
-        let database = database.to_lowercase();
+        let (database, table) = (database.to_lowercase(), table.to_lowercase());
         self.tables
             .iter()
-            .find(|own| own.database_name == database && own.info.name.matches(table))
+            .find(|own| own.info.name.lower() == table && own.database_name == database)
             .map(|own| &own.info)
     }
 
@@ -127,17 +133,40 @@ impl TemporaryTables {
     /// Gives a table another description, under which its rows are what they were.
     pub(crate) fn describe(&mut self, database: &DbInfo, info: TableInfo) {
         self.changes += 1;
-        self.tables.retain(|own| own.info.id != info.id);
+        self.unlist(info.id);
         let database_name = database.name.lower().to_owned();
-        self.tables.push(LocalTable { database: database.id, database_name, info: Arc::new(info) });
-        *self.schema.get_mut() = None;
+        let table = LocalTable { database: database.id, database_name, info: Arc::new(info) };
+        self.amend_schema(|builder, base| table.put(builder, base));
+        self.tables.push(table);
     }
 
     fn remove(&mut self, id: TableId) {
         self.changes += 1;
-        self.tables.retain(|own| own.info.id != id);
+        self.unlist(id);
         self.counters.get_mut().retain(|(table, _), _| *table != id);
-        *self.schema.get_mut() = None;
+    }
+
+    fn unlist(&mut self, id: TableId) {
+        let Some(at) = self.tables.iter().position(|own| own.info.id == id) else { return };
+        let old = self.tables.remove(at);
+        let (database, name) = (old.database_name.as_str(), old.info.name.lower());
+        let has_hidden = self.find(database, name).is_some()
+            || self.schema.get_mut().as_ref().is_some_and(|(base, _)| base.table(database, name).is_some());
+        // Only a new build brings back a table that this one has hidden.
+        if has_hidden || self.tables.is_empty() {
+            *self.schema.get_mut() = None;
+        }
+        self.amend_schema(|builder, _| {
+            builder.drop_table(id);
+        });
+    }
+
+    /// Applies a change to the known schema, because building it anew takes time for every table of the session.
+    fn amend_schema(&mut self, change: impl FnOnce(&mut InfoSchemaBuilder, &InfoSchema)) {
+        let Some((base, all)) = self.schema.get_mut() else { return };
+        let mut builder = InfoSchemaBuilder::from_schema(all);
+        change(&mut builder, base);
+        *all = Arc::new(builder.build(base.version() + self.changes * OWN_VERSIONS));
     }
 
     /// As for a stored table, the `AUTO_INCREMENT` option no longer applies.

@@ -440,8 +440,13 @@ impl<'t> Meta<'t> {
 
     /// The last jobs of the history, the newest first.
     pub async fn history(&mut self, count: usize) -> Result<Vec<Job>, DdlError> {
-        let prefix = meta_key::hash_prefix(HISTORY);
-        let pairs = self.txn.scan_reverse(prefix.clone()..prefix.prefix_next()).collect(count).await?;
+        self.history_before(i64::MAX, count).await
+    }
+
+    /// The same below an id.
+    pub(crate) async fn history_before(&mut self, id: i64, count: usize) -> Result<Vec<Job>, DdlError> {
+        let range = meta_key::hash_prefix(HISTORY)..job_key(HISTORY, id);
+        let pairs = self.txn.scan_reverse(range).collect(count).await?;
         pairs.iter().map(|(_, value)| parse_job(value)).collect()
     }
 

@@ -298,6 +298,13 @@ impl Ddl {
     }
 }
 
+/// Returns up to `count` finished jobs below an id, the newest first.
+pub fn history_before(ddl: &Ddl, id: i64, count: usize) -> BoxFuture<'_, Result<Vec<Job>, DdlError>> {
+    Box::pin(async move {
+        ddl.with_meta(move |meta| Box::pin(async move { meta.history_before(id, count).await })).await
+    })
+}
+
 /// Returns the ids of the chosen jobs that are waiting or running. A job outlives the session that has submitted it,
 /// and with it that session's locks, if its node is stopped or disconnected.
 ///

@@ -62,7 +62,7 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
             Rows::computed(|source| source.privileges.column_privilege_rows()),
         ),
         table("COLUMN_STATISTICS", COLUMN_STATISTICS, Rows::Empty),
-        of_server("DDL_JOBS", DDL_JOBS, Rows::fetched(jobs::rows)),
+        of_server("DDL_JOBS", DDL_JOBS, Rows::streamed(jobs::rows)),
         table("ENABLED_ROLES", ENABLED_ROLES, Rows::computed(|source| source.privileges.enabled_role_rows())),
         of_server("ENGINES", ENGINES, Rows::computed(|_| server_tables::engines())),
         table("EVENTS", EVENTS, Rows::fetched(programs::events)),

@@ -223,3 +223,14 @@ async fn an_old_schema_shares_its_unchanged_tables_and_jobs_are_found_by_id() {
     assert_eq!(query, "ALTER TABLE changed COMMENT '33'");
     database.close().await;
 }
+
+#[tokio::test]
+async fn the_history_of_schema_changes_is_complete_across_batches() {
+    let mut session = root(&open(Regions::One).await);
+    for number in 0..70 {
+        assert_eq!(code(&mut session, &format!("CREATE TABLE paged{number} (a INT)")).await, 0);
+    }
+    let jobs = "SELECT COUNT(*), COUNT(DISTINCT job_id) FROM information_schema.ddl_jobs
+        WHERE table_name LIKE 'paged%'";
+    assert_eq!(values(&mut session, jobs).await, "70 70");
+}

@@ -1,7 +1,9 @@
 //! Schema changes, for `information_schema.ddl_jobs` and ADMIN SHOW DDL JOBS.
 
+use futures::{StreamExt, stream};
 use tidewater_accounts::Rights;
 use tidewater_catalog::Job;
+use tidewater_ddl::internal::history_before;
 use tidewater_parser::mask_passwords;
 use tidewater_statement::error::from_ddl;
 use tidewater_statement::{ResultTable, Services, text_type};
@@ -9,22 +11,53 @@ use tidewater_types::{Datum, FieldType, SqlError, TimeZone};
 
 use super::definitions::DDL_JOBS;
 use super::{Row, Source, optional, table_time, text};
+use crate::Batches;
 
 /// Finished jobs that the table shows.
 const HISTORY_MAX: usize = 10_000;
+const JOBS_PER_BATCH: usize = 64;
 
 /// Statements show the bodies of views and routines, so the rows are for administrators.
-pub(super) async fn rows(source: Source) -> Result<Vec<Row>, SqlError> {
+pub(super) fn rows(source: Source) -> Batches {
     if !source.privileges.has_global(Rights::SUPER) {
-        return Ok(Vec::new());
+        return stream::empty().boxed();
     }
-    let jobs = source.node.services.ddl.jobs(HISTORY_MAX).await.map_err(from_ddl)?;
-    Ok(jobs
-        .iter()
-        .map(|job| {
-            [row(job, &source.time_zone), vec![text(mask_passwords(&job.query, Default::default()))]].concat()
-        })
-        .collect())
+    let reader = Reader { source, queued: None, before: i64::MAX, left: HISTORY_MAX };
+    stream::try_unfold(reader, Reader::next_batch).boxed()
+}
+
+/// Reads the queue, and then the history in batches: a job can hold whole table definitions.
+struct Reader {
+    source: Source,
+    /// The ids in the first batch. These jobs may reach the history before it is read.
+    queued: Option<Vec<i64>>,
+    before: i64,
+    left: usize,
+}
+
+impl Reader {
+    async fn next_batch(mut self) -> Result<Option<(Vec<Row>, Self)>, SqlError> {
+        let ddl = &self.source.node.services.ddl;
+        let jobs = if self.queued.is_none() {
+            let jobs = ddl.jobs(0).await.map_err(from_ddl)?;
+            self.queued = Some(jobs.iter().map(|job| job.id).collect());
+            jobs
+        } else {
+            let count = self.left.min(JOBS_PER_BATCH);
+            let mut jobs = history_before(ddl, self.before, count).await.map_err(from_ddl)?;
+            let Some(last) = jobs.last() else { return Ok(None) };
+            self.before = last.id;
+            self.left -= jobs.len();
+            jobs.retain(|job| !self.queued.iter().flatten().any(|id| *id == job.id));
+            jobs
+        };
+        let mut rows = Vec::new();
+        for job in &jobs {
+            let query = text(mask_passwords(&job.query, Default::default()));
+            rows.push([row(job, &self.source.time_zone), vec![query]].concat());
+        }
+        Ok(Some((rows, self)))
+    }
 }
 
 /// ADMIN SHOW DDL. The node ids are those of `information_schema.cluster_info`.

@@ -196,8 +196,8 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
         }
         let mut parts = Parts::new(stop.clone());
         let process = Process::new(Shortcuts::ALL);
-        let (startup, store_ports) = (process.sql(&store), StorePorts::reserve(&store).await?);
         let local_store = if sql.is_some() { process.store(&stop) } else { Default::default() };
+        let (startup, store_ports) = (process.sql(&local_store, &store), StorePorts::reserve(&store).await?);
         parts.add("store", |stop| serve_on(store, store_ports, local_store, compute.clone(), stop));
         if let Some((sql, frontend)) = sql {
             parts.add("SQL node", |stop| serve_node(sql, frontend, ports, startup, compute, stop));
@@ -264,7 +264,7 @@ pub async fn serve(options: Options, compute: Handle, stop: CancellationToken) -
     // In the order in which they are stopped, from the last to the first.
     let local_store = process.store(&stop);
     let mut parts = Parts::new(stop);
-    let mut startup = process.sql(&store);
+    let mut startup = process.sql(&local_store, &store);
     startup.root_password = root_password;
     parts.add("placement driver", |stop| serve_member(pd, Some(pd_port), None, process.colocated(), stop));
     parts.add("store", |stop| serve_on(store, store_ports, local_store, compute.clone(), stop));

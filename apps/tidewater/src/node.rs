@@ -116,11 +116,9 @@ pub async fn serve(
     (store.pd.endpoints, store.security) = (endpoints.clone(), security.clone());
     let (sql, frontend) = sql_settings(place, &endpoints, &security);
     let process = Process::new(options.shortcuts());
-    let mut startup = process.sql(&store);
-    startup.founding = Founding::pending(data, root_password)?;
     let local_store = process.store(&stop);
-    let checked_store = local_store.clone();
-    startup.health_checks.push(Arc::new(move || checked_store.clone().check_health().boxed()));
+    let mut startup = process.sql(&local_store, &store);
+    startup.founding = Founding::pending(data, root_password)?;
 
     let greeting = Greeting {
         name: directory.name(),

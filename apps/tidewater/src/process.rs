@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt;
 use tidewater_rpc::internal::Colocated;
 use tidewater_sql_server::internal::Startup;
 use tidewater_store_server::Settings as StoreSettings;
@@ -34,13 +35,28 @@ impl Process {
             .with_process_stop(stop.clone())
     }
 
-    /// The start of a SQL node beside a store with these settings.
-    pub fn sql(&self, store: &StoreSettings) -> Startup {
+    /// The start of a SQL node beside `store`, whose own faults also fail the node's `/health`.
+    pub fn sql(&self, store: &LocalStore, settings: &StoreSettings) -> Startup {
         let mut startup = Startup::default();
         (startup.colocated, startup.shortcuts) = (self.colocated(), self.shortcuts);
-        startup.column_cache_bytes = Some(store.storage.column_cache.as_u64());
+        startup.column_cache_bytes = Some(settings.storage.column_cache.as_u64());
         // Without direct calls, leaders gain little from being on this node.
         startup.requests = self.shortcuts.has(Shortcut::LocalCalls).then(|| self.requests.clone());
+        let store = store.clone();
+        startup.health_checks.push(Arc::new(move || store.clone().check_health().boxed()));
         startup
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_sql_node_is_not_healthy_without_its_store() {
+        let process = Process::new(Shortcuts::ALL);
+        let startup = process.sql(&process.store(&CancellationToken::new()), &StoreSettings::default());
+        let reason = startup.health_checks[0]().await.unwrap_err();
+        assert_eq!(reason, "the store is starting or stopping");
     }
 }

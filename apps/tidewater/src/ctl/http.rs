@@ -4,6 +4,7 @@
 //! followed by the next; a refusal is an answer. While members respond but none of them leads, the request is
 //! repeated. A change whose outcome is unknown is never sent again.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -74,6 +75,27 @@ enum Trouble {
     NoLeader(String),
     /// It may have been done, or was refused for good.
     Final(anyhow::Error),
+}
+
+/// A response with an error status.
+#[derive(Debug)]
+struct ErrorResponse {
+    request: String,
+    status: StatusCode,
+    message: String,
+}
+
+impl fmt::Display for ErrorResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}: {}", self.request, self.status, self.message)
+    }
+}
+
+impl std::error::Error for ErrorResponse {}
+
+/// The status with which a server has refused a request. A missing login or leader is not such a refusal.
+pub(super) fn error_status(error: &anyhow::Error) -> Option<StatusCode> {
+    error.downcast_ref::<ErrorResponse>().map(|response| response.status)
 }
 
 impl Client {
@@ -194,8 +216,8 @@ impl Client {
                     });
                 }
                 (status, _) => {
-                    let error = anyhow::anyhow!("{method} {url}: {status}: {}", words(&page));
-                    return Err(Trouble::Final(error));
+                    let (request, message) = (format!("{method} {url}"), words(&page));
+                    return Err(Trouble::Final(ErrorResponse { request, status, message }.into()));
                 }
             }
         }
@@ -393,6 +415,14 @@ mod tests {
         assert!(error.contains("the outcome is unknown"), "{error}");
         assert_eq!(requests.load(Ordering::Relaxed), 1);
         assert_eq!(client.get("operators").await.unwrap(), "done");
+    }
+
+    #[tokio::test]
+    async fn the_status_of_a_refusal_does_not_depend_on_its_text() {
+        for status in [StatusCode::BAD_REQUEST, StatusCode::INTERNAL_SERVER_ERROR] {
+            let (client, _) = member(1, move || (status, "400 Bad Request").into_response()).await;
+            assert_eq!(error_status(&client.get("stores").await.unwrap_err()), Some(status));
+        }
     }
 
     #[tokio::test]

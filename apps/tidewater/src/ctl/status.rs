@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use clap::Args;
-use futures::future::{join_all, select_ok};
-use hyper::Method;
+use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt};
+use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
 use tidewater_pd::internal::{ClusterStatus, StopVerdict};
 use tidewater_rpc::Security;
 use tidewater_types::size_text;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::http::{Client, segment};
+use super::http::{Client, error_status, segment};
 use super::page::{field, items, text};
 use super::table::Table;
 use super::{Answer, print};
@@ -113,11 +114,8 @@ async fn check(client: &Client, question: &Question<'_>) -> anyhow::Result<Repor
         Question::Healthy { .. } => "cluster/health".to_owned(),
         Question::CanStop(parts) => format!("cluster/health?stop={}", segment(&parts.join(","))),
     };
-    // All at once, because a member on a lost machine does not refuse the connection.
-    let asked =
-        client.addresses().iter().map(|address| Box::pin(get(client, address, &path, STATUS_TIMEOUT)));
-    let mut status: ClusterStatus = match select_ok(asked).await {
-        Ok((page, _)) => serde_json::from_value(page)?,
+    let mut status: ClusterStatus = match get_from_any(client, &path).await {
+        Ok(page) => serde_json::from_value(page)?,
         Err(error) => return without_status(client, question, error).await,
     };
     match question {
@@ -135,6 +133,24 @@ async fn check(client: &Client, question: &Question<'_>) -> anyhow::Result<Repor
             })
         }
     }
+}
+
+/// Asks all members at once, because one on a lost machine does not refuse the connection.
+async fn get_from_any(client: &Client, path: &str) -> anyhow::Result<Value> {
+    let mut asked: FuturesUnordered<_> =
+        client.addresses().iter().map(|address| get(client, address, path, STATUS_TIMEOUT)).collect();
+    let mut errors = Vec::new();
+    while let Some(response) = asked.next().await {
+        match response {
+            Ok(page) => return Ok(page),
+            Err(error) => errors.push(error),
+        }
+    }
+    // A member that fails later must not hide the leader's refusal.
+    Err(errors
+        .into_iter()
+        .max_by_key(|error| error_status(error).is_some())
+        .expect("a client has an address"))
 }
 
 async fn get(client: &Client, address: &str, path: &str, limit: Duration) -> anyhow::Result<Value> {
@@ -158,7 +174,12 @@ pub(super) async fn members_at(client: &Client, address: &str) -> anyhow::Result
 
 /// Whether PD has rejected the question itself, as it does for an unknown store.
 pub(crate) fn is_rejection(error: &anyhow::Error) -> bool {
-    format!("{error:#}").contains("400 Bad Request")
+    error_status(error) == Some(StatusCode::BAD_REQUEST)
+}
+
+/// Whether a request for the status has failed because PD runs release 0.1.1, which has none.
+pub(super) fn predates_status(error: &anyhow::Error) -> bool {
+    error_status(error) == Some(StatusCode::NOT_FOUND)
 }
 
 /// Explains why no leader has returned a status.
@@ -187,7 +208,7 @@ async fn without_status(
         listed.push(json!({ "name": name, "url": url, "state": state }));
     }
     let (up, all) = (responses.iter().flatten().count(), members.len());
-    let problem = if cause.contains("404 Not Found") {
+    let problem = if predates_status(&error) {
         "the PD leader runs a release that does not report the status: upgrade PD first".to_owned()
     } else if up == 0 {
         format!("no PD member responds ({cause})")
@@ -270,6 +291,22 @@ fn status_text(status: &ClusterStatus) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_rejection_outweighs_the_failures_of_other_members() {
+        let mut addresses = Vec::new();
+        for status in [StatusCode::BAD_REQUEST, StatusCode::SERVICE_UNAVAILABLE] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            addresses.push(listener.local_addr().unwrap().to_string());
+            let router = axum::Router::new().fallback(move || std::future::ready(status));
+            tokio::spawn(axum::serve(listener, router).into_future());
+        }
+        for _ in 0..2 {
+            let client = Client::with_security(&addresses, &Security::default()).unwrap();
+            assert!(is_rejection(&get_from_any(&client, "cluster/health").await.unwrap_err()));
+            addresses.reverse();
+        }
+    }
 
     #[test]
     fn a_cluster_of_nodes_is_not_healthy_until_pd_has_grown_with_it() {

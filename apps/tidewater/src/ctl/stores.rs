@@ -10,6 +10,7 @@ use tidewater_txn::internal::{Feature, StoreKind};
 
 use super::http::Client;
 use super::page::{field, items, joined};
+use super::status::predates_status;
 use super::table::Table;
 use super::{Answer, change};
 
@@ -66,8 +67,8 @@ pub(super) async fn refuse_tikv(client: &Client) -> anyhow::Result<()> {
 pub(super) async fn list(client: &Client, options: &ListOptions) -> anyhow::Result<Answer> {
     let path = if options.all { "stores?state=Up,Offline,Tombstone" } else { "stores" };
     let mut page = client.get(path).await?;
-    // Release 0.1.1 has no status.
-    if let Ok(status) = client.get("cluster/health").await {
+    if let Some(status) = status_or_warning(client, "a store that has just failed may be listed as Up").await
+    {
         let stores = page.get_mut("stores").and_then(Value::as_array_mut).into_iter().flatten();
         stores.for_each(|store| correct(store, &status));
     }
@@ -111,6 +112,18 @@ pub(super) async fn list(client: &Client, options: &ListOptions) -> anyhow::Resu
     Ok(Answer::Page(page, table.to_text()))
 }
 
+/// Returns the status of the cluster to a command that can do without it, or warns of the `consequence`.
+async fn status_or_warning(client: &Client, consequence: &str) -> Option<Value> {
+    match client.get("cluster/health").await {
+        Ok(status) => Some(status),
+        Err(error) if predates_status(&error) => None,
+        Err(error) => {
+            eprintln!("warning: the status of the cluster is unknown, so {consequence}: {error:#}");
+            None
+        }
+    }
+}
+
 /// Replaces what PD concludes from the heartbeats of a store with the result of its survey, which is more recent.
 fn correct(store: &mut Value, status: &Value) {
     let Some(surveyed) = items(status, "/stores").find(|surveyed| surveyed["id"] == store["store"]["id"])
@@ -151,7 +164,7 @@ pub(super) async fn run(client: &Client, options: StoreOptions) -> anyhow::Resul
         Some(Action::Offline) => change(client, Method::DELETE, &path, None).await,
         Some(Action::Destroyed) => {
             let answer = change(client, Method::DELETE, &format!("{path}?force=true"), None).await?;
-            let status = client.get("cluster/health").await.unwrap_or_default();
+            let status = status_or_warning(client, "regions may be unavailable").await.unwrap_or_default();
             if let Some(count @ 1..) = status["regions"]["unavailable"]["count"].as_u64() {
                 eprintln!(
                     "warning: PD cannot replace the replicas of unavailable regions (there are {count}). If a majority \

@@ -108,15 +108,20 @@ impl Operator {
         })
     }
 
-    /// Finds a node by a prefix of its ID, its host, or one of its addresses. A removed node has no profile.
-    /// Without a PD leader, this node's copy of the registry is searched.
+    /// Finds a node by a prefix of its ID, its host, or one of its addresses. A removed node has no profile,
+    /// and only the address of its store. Without a PD leader, this node's copy of the registry is searched.
     pub fn find<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(NodeId, Option<Profile>)>> {
         Box::pin(async move {
             let registry = match self.registry().await {
                 Err(ClusterError::Unavailable(_)) => self.directory.registry(),
                 other => other?,
             };
-            let id = find(&registry, name)?;
+            let id = match find(&registry, name) {
+                Ok(id) => id,
+                Err(error) => {
+                    find_removed(&registry, &self.link.store_addresses().await?, name).ok_or(error)?
+                }
+            };
             Ok((id, registry.node(id).map(|node| node.profile.clone())))
         })
     }
@@ -404,13 +409,9 @@ pub(crate) async fn continue_rotation(
 pub(crate) fn find(registry: &Registry, name: &str) -> Result<NodeId> {
     let prefix = name.strip_prefix("node-").unwrap_or(name);
     let has_prefix = |id: &NodeId| prefix.len() >= NAME_PREFIX_MIN && id.to_string().starts_with(prefix);
-    let is_address = |address: &&String| {
-        *address == name
-            || address.rsplit_once(':').is_some_and(|(host, _)| host.trim_matches(['[', ']']) == name)
-    };
     let is_named = |node: &&Node| {
         let Profile { pd, store, sql, status, .. } = &node.profile;
-        has_prefix(&node.id) || [pd, store, sql, status].iter().any(is_address)
+        has_prefix(&node.id) || [pd, store, sql, status].iter().any(|address| is_at(address, name))
     };
     let nodes = registry.nodes.iter().filter(is_named).map(|node| node.id);
     let found: Vec<_> = nodes.chain(registry.denied.keys().copied().filter(has_prefix)).collect();
@@ -422,4 +423,21 @@ pub(crate) fn find(registry: &Registry, name: &str) -> Result<NodeId> {
     Err(ClusterError::Rejected(format!(
         "{problem} matches {name:?}; use an ID from `tidewater cluster nodes`"
     )))
+}
+
+/// The registry keeps no address of a removed node, but PD keeps that of its store. A name that also matches
+/// another store finds nothing.
+pub(crate) fn find_removed(
+    registry: &Registry,
+    stores: &[(String, Option<NodeId>)],
+    name: &str,
+) -> Option<NodeId> {
+    let mut owners = stores.iter().filter(|(address, _)| is_at(address, name)).map(|(_, node)| *node);
+    let id = owners.next().flatten()?;
+    (registry.denied.contains_key(&id) && owners.all(|other| other == Some(id))).then_some(id)
+}
+
+/// Whether `name` is the address or its host.
+fn is_at(address: &str, name: &str) -> bool {
+    address == name || address.rsplit_once(':').is_some_and(|(host, _)| host.trim_matches(['[', ']']) == name)
 }

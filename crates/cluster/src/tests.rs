@@ -13,7 +13,7 @@ use crate::internal::{Agent, ClusterError, NodeDirectory, Profile, Refusal, Remo
 use crate::leader::Leader;
 use crate::link::{Seat, Store, StoreState};
 use crate::members::{self, Change, Situation};
-use crate::operator::{find, replicas_wanted, stranded_in};
+use crate::operator::{find, find_removed, replicas_wanted, stranded_in};
 use crate::registry::{FORMAT, Node, Registry, TokenRecord};
 use crate::removal::Facts;
 use crate::rotation::Trust;
@@ -282,5 +282,18 @@ fn a_name_must_match_exactly_one_node() {
     }
     for name in ["", "h", "0000", "h3"] {
         assert!(find(&registry, name).is_err(), "{name}");
+    }
+}
+
+#[test]
+fn a_removed_node_is_found_by_its_store_unless_the_name_matches_another() {
+    let mut registry = registry(3);
+    for id in [2, 3] {
+        registry.deny(NodeId(id), format!("h{id}"));
+    }
+    let stores = [("h1:1", Some(1)), ("h2:1", Some(2)), ("h3:1", Some(3)), ("h3:2", None)]
+        .map(|(address, node)| (address.to_owned(), node.map(NodeId)));
+    for (name, found) in [("h1", None), ("h2", Some(2)), ("h3", None), ("h3:1", Some(3)), ("h4", None)] {
+        assert_eq!(find_removed(&registry, &stores, name), found.map(NodeId), "{name}");
     }
 }

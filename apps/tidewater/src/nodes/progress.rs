@@ -18,7 +18,7 @@ const WRITE_OFF_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 pub(super) async fn remove(operator: &Operator, directory: &NodeDirectory, id: NodeId) -> anyhow::Result<()> {
     let client = Client::with_security(&directory.pd_endpoints(), &directory.security())?;
     persist(async || operator.begin_removal(id).await).await?;
-    // Once the node has left, only its ID identifies it.
+    // Once the node has left, only its ID is certain to identify it.
     announce(format!("Removing node {id}. To resume an interrupted command, repeat it with this ID."));
     let (mut progress, mut refused_since) = (Progress::default(), None);
     loop {

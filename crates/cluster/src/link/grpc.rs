@@ -77,6 +77,16 @@ impl GrpcLink {
         result
     }
 
+    /// The address of every store, including removed ones, with its node.
+    pub(crate) async fn store_addresses(&self) -> Result<Vec<(String, Option<NodeId>)>> {
+        let stores = self.all_stores().await?;
+        Ok(stores.iter().map(|store| (store.address.clone(), describe_store(store).node)).collect())
+    }
+
+    async fn all_stores(&self) -> Result<Vec<metapb::Store>> {
+        Ok(self.call(self.pd().await?.get_all_stores(pdpb::GetAllStoresRequest::default())).await?.stores)
+    }
+
     /// A member names itself as the leader only while it holds the lease, so its roster is current.
     async fn ask_leader(&self, url: String) -> Option<(String, pdpeerpb::Description)> {
         let description = self.peers.connect(&url).ok()?.describe().await.ok()?;
@@ -192,9 +202,7 @@ impl Link for GrpcLink {
     }
 
     async fn stores(&self) -> Result<Vec<Store>> {
-        let response =
-            self.call(self.pd().await?.get_all_stores(pdpb::GetAllStoresRequest::default())).await?;
-        Ok(response.stores.iter().map(describe_store).collect())
+        Ok(self.all_stores().await?.iter().map(describe_store).collect())
     }
 
     fn deny(&self, nodes: &[NodeId]) -> Result<()> {

@@ -188,8 +188,8 @@ pub(crate) async fn analyze_one(
         end: None,
         is_abandoned: false,
     });
-    let seen = statistics.modified.lock().clone();
     let analyzed = async {
+        let seen = statistics.current_modified(&cx.services).await?;
         let groups = column_groups(&cx.services, table.id).await?;
         let run = Run { cx, statistics, database, table, groups, options, job: &job };
         let (stats, read) = if table.partition.is_some() {

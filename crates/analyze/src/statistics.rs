@@ -183,6 +183,14 @@ impl Statistics {
         if services.ddl.is_one_of_several() { self.reload_locks(services).await } else { Ok(()) }
     }
 
+    /// Returns the counts of changed rows, with those that other nodes have stored since the last look.
+    pub(crate) async fn current_modified(&self, services: &Services) -> Result<Modified, SqlError> {
+        if services.ddl.is_one_of_several() {
+            self.store_modified(services, BTreeMap::new()).await?;
+        }
+        Ok(self.modified.lock().clone())
+    }
+
     async fn reload_locks(&self, services: &Services) -> Result<(), SqlError> {
         let locked = services.system_sql()?.query("SELECT table_id FROM mysql.stats_table_locked").await?;
         *self.locked.write() = locked.iter().filter_map(|row| row[0].parse().ok()).collect();

@@ -175,6 +175,26 @@ fn a_partition_that_fills_is_analyzed_alone_and_for_all_nodes() {
 }
 
 #[test]
+fn analyze_resets_the_changes_that_another_node_has_stored() {
+    simulate(1, async {
+        let mut cluster = Cluster::new(1, calm()).await;
+        cluster.compute = Some(tokio::runtime::Handle::current());
+        let nodes = [cluster.sql(1).await, cluster.sql(2).await];
+        let (mut owner, mut other) = (nodes[0].session(), nodes[1].session());
+        must(&mut owner, "CREATE TABLE t (id INT)").await;
+        sleep(Duration::from_secs(10)).await;
+        must(&mut owner, &format!("INSERT INTO t VALUES {}", ["(1)"; 200].join(", "))).await;
+        sleep(Duration::from_secs(10)).await;
+        must(&mut other, "ANALYZE TABLE t").await;
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(column(&mut owner, "SHOW STATS_META LIKE 't'", 4).await, ["0"]);
+        for node in nodes {
+            node.database.close().await;
+        }
+    });
+}
+
+#[test]
 fn small_tables_are_analyzed_beside_a_large_one_and_at_once_when_they_grow() {
     simulate(1, async {
         let mut cluster = Cluster::new(1, calm()).await;

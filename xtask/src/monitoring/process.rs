@@ -1,9 +1,13 @@
 //! Servers and tools that run in a scratch directory and listen on free loopback ports.
 
+// A dependency on `testkit` would make every task wait for the build of Tokio and Raft.
+#[path = "../../testkit/src/ports/lock.rs"]
+mod port_lock;
+
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::Write;
-use std::net::{TcpListener, TcpStream, UdpSocket};
+use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -124,15 +128,10 @@ pub fn retry<T>(mut attempt: impl FnMut() -> anyhow::Result<T>) -> anyhow::Resul
     attempt()
 }
 
-/// Reserves an address as `testkit::reserve_port` does, so that no concurrent test takes it.
+/// Reserves an address that no concurrent test takes.
 pub fn free_address() -> anyhow::Result<String> {
-    let reserve = |port: u16| {
-        let lock = UdpSocket::bind(("127.0.0.1", port)).ok()?;
-        let address = TcpListener::bind(("127.0.0.1", port)).ok()?.local_addr().ok()?;
-        std::mem::forget(lock);
-        Some(address.to_string())
-    };
-    (21_000..32_768).find_map(reserve).context("no free port")
+    let address = port_lock::lock_address(|address| TcpListener::bind(address).is_ok());
+    Ok(address.context("no free port")?.to_string())
 }
 
 /// Returns the body of a successful response. HTTP/1.0 has no chunked encoding.

@@ -1,28 +1,22 @@
 //! Ports for servers whose address must be known before they start, or must survive a restart.
 
+mod lock;
+
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
-use std::ops::Range;
+use std::net::SocketAddr;
 
 use tokio::net::TcpSocket;
 
-/// Below the ephemeral range, from which the kernel could give the port to any socket while its server is down.
-const PORTS: Range<u16> = 21_000..32_768;
-
 /// Returns a free TCP port of 127.0.0.1 that no other caller, in any process, receives until this process ends.
 pub fn reserve_port() -> u16 {
-    PORTS.into_iter().find(|port| reserve((Ipv4Addr::LOCALHOST, *port).into()).is_ok()).expect("a free port")
+    lock::lock_address(|address| probe(address).is_ok()).expect("a free port").port()
 }
 
-fn reserve(address: SocketAddr) -> io::Result<()> {
-    // The UDP port of the same number serves as a lock between processes.
-    let lock = UdpSocket::bind(address)?;
-    // The probe does not listen, so a copy inherited by a concurrently forked child cannot block the server.
-    let probe = TcpSocket::new_v4()?;
-    probe.set_reuseaddr(true)?;
-    probe.bind(address)?;
-    std::mem::forget(lock);
-    Ok(())
+/// Does not listen, so a copy inherited by a concurrently forked child cannot block the server.
+fn probe(address: SocketAddr) -> io::Result<()> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)
 }
 
 #[cfg(test)]

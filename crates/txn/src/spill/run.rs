@@ -12,7 +12,7 @@
 //!
 //! The versions of a key are adjacent, newest first, and in one block.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
@@ -66,6 +66,8 @@ struct Segment {
     last: Box<[u8]>,
     /// The least of its versions. A rollback to an earlier stage undoes them all.
     first_epoch: u64,
+    /// The greatest of its versions. None of them was written since a later stage.
+    last_epoch: u64,
     directory: Extent,
     cached: OnceLock<Page>,
 }
@@ -179,15 +181,18 @@ impl Run {
         Ok(true)
     }
 
-    /// Moves past the segments whose versions are all later than an epoch; false at the end of the run.
+    /// Moves past the segments whose versions are all before or all after some epochs; false at the end.
     #[inline]
-    pub(super) fn skip_later(
+    pub(super) fn skip_outside(
         &self,
         at: &mut Position,
-        epoch: u64,
+        epochs: RangeInclusive<u64>,
         direction: Direction,
     ) -> Result<bool, TxnError> {
-        let is_wanted = |segment: &usize| self.segments[*segment].first_epoch <= epoch;
+        let is_wanted = |segment: &usize| {
+            let segment = &self.segments[*segment];
+            segment.first_epoch <= *epochs.end() && segment.last_epoch >= *epochs.start()
+        };
         if is_wanted(&at.segment) {
             return Ok(true);
         }
@@ -398,6 +403,7 @@ pub(crate) struct RunWriter {
     hashes: Vec<KeyHash>,
     /// Of the segment that is being written.
     first_epoch: u64,
+    last_epoch: u64,
     keys_since_presumption: usize,
     written_bytes: usize,
 }
@@ -425,6 +431,7 @@ impl RunWriter {
             directory: PageBuilder::default(),
             hashes: Vec::new(),
             first_epoch: u64::MAX,
+            last_epoch: 0,
             keys_since_presumption: PRESUMPTION_GAP_KEYS,
             written_bytes: 0,
         })
@@ -499,6 +506,7 @@ impl RunWriter {
         self.run.extents.push(kind, key);
         let tally = &mut self.tallies[depth];
         self.first_epoch = self.first_epoch.min(tally.epoch);
+        self.last_epoch = self.last_epoch.max(tally.epoch);
         tally.writes += 1;
         tally.bytes += key.len() + value.len();
         self.written_bytes += key.len() + value.len();
@@ -546,7 +554,8 @@ impl RunWriter {
         let directory = self.run.file.append(self.directory.finish(&KeyHash::filter(&self.hashes)))?;
         let first = self.directory.first_key().into();
         let first_epoch = std::mem::replace(&mut self.first_epoch, u64::MAX);
-        self.run.segments.push(Segment { first, last, first_epoch, directory, cached: OnceLock::new() });
+        let (last_epoch, cached) = (std::mem::take(&mut self.last_epoch), OnceLock::new());
+        self.run.segments.push(Segment { first, last, first_epoch, last_epoch, directory, cached });
         self.directory.clear();
         self.hashes.clear();
         Ok(())

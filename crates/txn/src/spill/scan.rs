@@ -22,7 +22,6 @@ use crate::scan::Direction;
 pub(crate) struct SpilledWrites {
     unopened: Vec<Arc<Layer>>,
     merger: Merger,
-    since: u64,
 }
 
 impl SpilledWrites {
@@ -30,7 +29,7 @@ impl SpilledWrites {
     pub(super) fn new(layers: Vec<Arc<Layer>>, range: &Range<Key>, direction: Direction, since: u64) -> Self {
         // Without layers the range is never used, and a copy would allocate.
         let range = if layers.is_empty() { Range::default() } else { range.clone() };
-        Self { unopened: layers, merger: Merger::new(range, direction), since }
+        Self { unopened: layers, merger: Merger { since, ..Merger::new(range, direction) } }
     }
 
     fn read(&mut self) -> Result<Option<(Bytes, Write)>, TxnError> {
@@ -38,7 +37,7 @@ impl SpilledWrites {
             self.merger.open(&std::mem::take(&mut self.unopened))?;
         }
         while let Some(position) = self.merger.position() {
-            let newest = self.merger.versions().next().filter(|version| version.epoch >= self.since);
+            let newest = self.merger.versions().next().filter(|version| version.epoch >= self.merger.since);
             let found = newest.map(|version| version.shared().map(|write| (position.shared_key(), write)));
             self.merger.advance()?;
             if found.is_some() {
@@ -69,6 +68,9 @@ pub(super) struct Merger {
     /// Of the bound of `range` toward which the cursors move.
     limit: KeyHead,
     direction: Direction,
+    /// Versions of earlier epochs may be left out. This uncovers none that is wanted: once a key is written
+    /// within an open stage, so are all its later versions.
+    since: u64,
 }
 
 #[derive(Debug)]
@@ -90,7 +92,7 @@ impl Merger {
     pub(super) fn new(range: Range<Key>, direction: Direction) -> Self {
         let limit = if direction == Direction::Forward { &range.end } else { &range.start };
         let limit = KeyHead::of(limit.as_bytes());
-        Self { cursors: Vec::new(), heads: Vec::new(), tied: 0, range, limit, direction }
+        Self { cursors: Vec::new(), heads: Vec::new(), tied: 0, range, limit, direction, since: 0 }
     }
 
     /// Moves to the first key of some layers, which are given from the oldest.
@@ -143,7 +145,7 @@ impl Merger {
     fn enqueue(&mut self, index: usize) -> Result<(), TxnError> {
         let Cursor { layer, position, key } = &mut self.cursors[index];
         loop {
-            if !layer.run.skip_later(position, layer.last_epoch(), self.direction)? {
+            if !layer.run.skip_outside(position, self.since..=layer.last_epoch(), self.direction)? {
                 return Ok(());
             }
             let Some(hidden) = layer.hiding(position.key()) else { break };

@@ -389,6 +389,21 @@ fn a_scan_skips_the_segments_that_a_rollback_has_undone() {
 }
 
 #[test]
+fn the_writes_since_a_stage_are_found_without_reading_earlier_segments() {
+    let (mut buffer, _) = spilling(usize::MAX, u64::MAX);
+    (0..10_000).for_each(|number| put(&mut buffer, number, &[7; 400]).unwrap());
+    let stage = buffer.stage();
+    [5_000, 9_999].into_iter().for_each(|number| put(&mut buffer, number, b"later").unwrap());
+    buffer.spill_now().unwrap();
+    // The scan begins in the first block of the first segment, so only its second block can tell.
+    let file = buffer.layers().list[0].run.handle();
+    std::os::unix::fs::FileExt::write_all_at(file, b"damage", 12_000).unwrap();
+    assert!(buffer.writes(&Range::default()).any(|write| write.is_err()));
+    let keys: Vec<_> = all(buffer.writes_since(stage)).into_iter().map(|(key, _)| key).collect();
+    assert_eq!(keys, [5_000, 9_999].map(key));
+}
+
+#[test]
 fn a_write_beyond_the_quota_fails_and_loses_nothing() {
     for quota in [0, 500, 3000, 20_000] {
         let (mut buffer, spill) = spilling(Spill::FEW_KEYS, quota);

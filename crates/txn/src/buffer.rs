@@ -16,6 +16,7 @@
 
 mod entry_key;
 mod extents;
+mod gaps;
 mod packer;
 mod search;
 mod view;

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_codec::Key;
 
+use super::gaps::{GAP_DELETIONS, Gaps};
 use super::{Locking, Overlay, Presumption, Write, bounds_of, live_value};
 use crate::TxnError;
 use crate::scan::Direction;
@@ -25,6 +26,7 @@ pub type WrittenValues = BTreeMap<Bytes, Option<Bytes>>;
 pub struct BufferView {
     values: Arc<WrittenValues>,
     indexes: Arc<Mutex<BTreeMap<Vec<u8>, Index>>>,
+    gaps: Arc<Mutex<Gaps>>,
     /// The writes that `values` overrides.
     pub(super) spilled: Layers,
 }
@@ -44,7 +46,7 @@ struct Index {
 
 impl BufferView {
     pub(super) fn new(values: WrittenValues, spilled: Layers) -> Self {
-        Self { values: Arc::new(values), indexes: Arc::default(), spilled }
+        Self { values: Arc::new(values), indexes: Arc::default(), gaps: Arc::default(), spilled }
     }
 
     /// All writes, by their keys.
@@ -87,12 +89,44 @@ impl BufferView {
         range: &Range<Key>,
         direction: Direction,
     ) -> impl Iterator<Item = Result<(Bytes, Bytes), TxnError>> + use<'a> {
+        let is_forward = direction == Direction::Forward;
+        let limit = if is_forward { range.end.clone() } else { range.start.clone() };
+        let mut writes = self.writes(range, direction);
+        std::iter::from_fn(move || {
+            let (mut first, mut deletions) = (None::<Bytes>, 0_usize);
+            loop {
+                let key = match writes.next()? {
+                    Ok((key, Write { value: None, .. })) => key,
+                    other => return live_value(other),
+                };
+                let first = first.get_or_insert_with(|| key.clone());
+                deletions += 1;
+                if deletions < GAP_DELETIONS {
+                    continue;
+                }
+                deletions = 0;
+                let (low, high) = if is_forward { (&first[..], &key[..]) } else { (&key[..], &first[..]) };
+                let passed = Key::new(low)..Key::new(high).next();
+                let gap = self.gaps.lock().join(passed.clone());
+                if is_forward && gap.end > passed.end {
+                    writes = self.writes(&(gap.end..limit.clone()), direction);
+                } else if !is_forward && gap.start < passed.start {
+                    // An empty end would be unbounded.
+                    if gap.start.is_empty() {
+                        continue;
+                    }
+                    writes = self.writes(&(limit.clone()..gap.start), direction);
+                }
+            }
+        })
+    }
+
+    fn writes<'a>(&'a self, range: &Range<Key>, direction: Direction) -> Overlay<'a> {
         let memory = self.values.range::<[u8], _>(bounds_of(range)).map(|(key, value)| {
             let (presumption, locking) = (Presumption::default(), Locking::default());
             (key.clone(), Write { value: value.clone(), presumption, locking })
         });
-        let writes = Overlay::new(memory, self.spilled.scan(range, direction, 0), direction);
-        writes.filter_map(live_value)
+        Overlay::new(memory, self.spilled.scan(range, direction, 0), direction)
     }
 
     #[track_caller]
@@ -157,8 +191,14 @@ impl BufferView {
             // To build it again would cost no more, and it may never be searched again.
             index.stale.len() < index.secondary_keys.len()
         });
+        let mut gaps = self.gaps.lock();
         for key in keys {
-            match write(&key) {
+            let current = write(&key);
+            // Without a write in memory, a spilled value can show again.
+            if current.as_ref().map_or(!self.spilled.is_empty(), Option::is_some) {
+                gaps.split(&key);
+            }
+            match current {
                 Some(value) => drop(values.insert(key, value)),
                 None => drop(values.remove(&key)),
             }
@@ -212,6 +252,29 @@ mod tests {
             Ok(vec![Key::new(value.to_vec())])
         })?;
         Ok(found.iter().map(|key| key[1]).collect())
+    }
+
+    #[test]
+    fn a_scan_notes_the_deletions_that_it_passes_until_one_is_undone() {
+        let mut buffer = WriteBuffer::new();
+        (0..100).for_each(|key| put(&mut buffer, key, 0));
+        let first = |buffer: &WriteBuffer| {
+            let view = buffer.view();
+            let pair = view.scan(&Range::default(), Direction::Forward).next();
+            pair.unwrap().unwrap().0[1]
+        };
+        let mut stages = Vec::new();
+        for key in 0..90 {
+            assert_eq!(first(&buffer), key);
+            stages.push(buffer.stage());
+            buffer.delete(vec![b'r', key].into(), Locking::default());
+        }
+        let gap = buffer.view().gaps.lock().join(Key::new([b'r', 0])..Key::new([b'r', 1]));
+        assert!(gap.end > Key::new([b'r', 80]), "{gap:?}");
+        buffer.rollback_to(stages[70]);
+        assert_eq!(first(&buffer), 70);
+        put(&mut buffer, 30, 0);
+        assert_eq!(first(&buffer), 30);
     }
 
     #[test]

@@ -240,6 +240,31 @@ fn a_buffer_that_spills_behaves_like_a_stack_of_maps() {
 }
 
 #[test]
+fn scans_that_jump_over_deletions_miss_no_value() {
+    for seed in 0..8 {
+        println!("seed {seed}");
+        let (buffer, _) = spilling([8000, usize::MAX][seed % 2], u64::MAX);
+        let rng = SmallRng::seed_from_u64(seed as u64);
+        let mut trial = Trial { rng, keys: 60, buffer, model: Map::new(), stages: Vec::new(), held: None };
+        for step in (1..1500).step_by(2) {
+            trial.step(step);
+            let key = trial.key();
+            let mut write = Write { value: None, presumption: Presumption::None, locking: Locking::Guarded };
+            trial.buffer.write(key.clone(), write.clone()).unwrap();
+            write.presumption =
+                trial.model.get(&key).map_or(Presumption::None, |(known, _)| known.presumption);
+            trial.model.insert(key, (write, step + 1));
+            let (range, view) = (trial.range(), trial.buffer.view());
+            let mut expected = values(pairs(&trial.model, |key, _| is_within(&range, key)));
+            for direction in [Direction::Forward, Direction::Backward] {
+                assert_eq!(all(view.scan(&range, direction)), expected);
+                expected.reverse();
+            }
+        }
+    }
+}
+
+#[test]
 fn thousands_of_statements_and_savepoints_leave_few_runs_and_can_be_undone() {
     let (mut buffer, _) = spilling(0, u64::MAX);
     let mut savepoints = Vec::new();

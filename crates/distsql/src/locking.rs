@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
 use tidewater_codec::large_value::may_be_omitted;
 use tidewater_codec::{Key, RowPlace};
-use tidewater_executor::{BoxedOperator, ExecError, Limit, Operator, RuntimeFilter, SortOrder};
+use tidewater_executor::{BoxedOperator, ExecContext, ExecError, Limit, Operator, RuntimeFilter, SortOrder};
 use tidewater_plan::{CopNode, CopOp, PhysicalPlan};
 use tidewater_txn::Scan;
 use tidewater_types::{Datum, FieldType};
@@ -143,8 +143,10 @@ pub fn locking_reader(
     let may_be_large = matches!(&plan, PhysicalPlan::TableReader(node)
         if node.table.info.columns.iter().any(|column| may_be_omitted(&column.field_type)));
     let has_values = !may_be_large && reads_by_key(ctx, usize::try_from(wanted).unwrap_or(usize::MAX));
-    let slices =
-        Slices { snapshot: ctx.snapshot.clone(), ranges, desc, keys: None, has_values, ahead, scanned: 0 };
+    // The deletion of an index entry does not prove that the stored one leads to a written row.
+    let dirty = ctx.dirty.clone().filter(|_| matches!(&plan, PhysicalPlan::TableReader(_)));
+    let snapshot = ctx.snapshot.clone();
+    let slices = Slices { snapshot, dirty, ranges, desc, keys: None, has_values, ahead, scanned: 0 };
     let reader = Box::new(SlicedReader {
         ctx: ctx.clone(),
         plan,
@@ -299,6 +301,8 @@ impl ScanLocker for TrialRows {
 /// Cuts ranges after a number of existing keys.
 struct Slices {
     snapshot: tidewater_txn::Snapshot,
+    /// Present if the keys are those of rows.
+    dirty: Option<Arc<dyn DirtyRows>>,
     /// What is left, in the order of the scan.
     ranges: VecDeque<Range<Key>>,
     desc: bool,
@@ -313,12 +317,21 @@ struct Slices {
 
 impl Slices {
     /// Returns ascending ranges with up to `count` keys, or none at the end.
-    async fn next(&mut self, count: u64) -> Result<(KeyRanges, Option<Pairs>), ReadError> {
+    ///
+    /// The rows that the transaction has deleted before the first key are only reported. The union scan would
+    /// drop them, and a transaction that drains a table meets them again with each statement.
+    async fn next(
+        &mut self,
+        exec: &ExecContext,
+        locker: &dyn ScanLocker,
+        count: u64,
+    ) -> Result<(KeyRanges, Option<Pairs>), ExecError> {
         if self.has_values && self.scanned >= EXACT_KEYS_MAX {
             (self.has_values, self.keys) = (false, None);
         }
         let mut pairs = self.has_values.then(Pairs::new);
         let (mut left, mut slice) = (count, KeyRanges::new());
+        let mut last_deleted: Option<Key> = None;
         while let Some(range) = self.ranges.front_mut() {
             let keys = self.keys.get_or_insert_with(|| {
                 let keys = if self.desc {
@@ -329,7 +342,19 @@ impl Slices {
                 let keys = if self.has_values { keys } else { keys.key_only() };
                 keys.expecting(u32::try_from(left).unwrap_or(u32::MAX).saturating_add(self.ahead))
             });
-            let Some((key, value)) = keys.next().await? else {
+            let pair = keys.next().await.map_err(ReadError::from)?;
+            if left == count
+                && let (Some(dirty), Some((key, _))) = (&self.dirty, &pair)
+                && dirty.try_get(key.as_bytes()).map_err(ReadError::from)? == Some(None)
+            {
+                exec.kill.check()?;
+                last_deleted = pair.map(|(key, _)| key);
+                continue;
+            }
+            if let Some(key) = last_deleted.take() {
+                locker.note_ranges(&[cut_through(range, key, self.desc)]);
+            }
+            let Some((key, value)) = pair else {
                 self.keys = None;
                 slice.extend(self.ranges.pop_front().filter(|range| range.start < range.end));
                 continue;
@@ -339,10 +364,7 @@ impl Slices {
             }
             (left, self.scanned) = (left - 1, self.scanned + 1);
             if left == 0 {
-                slice.push(match self.desc {
-                    true => key.clone()..std::mem::replace(&mut range.end, key),
-                    false => std::mem::replace(&mut range.start, key.next())..key.next(),
-                });
+                slice.push(cut_through(range, key, self.desc));
                 break;
             }
         }
@@ -363,6 +385,14 @@ impl Slices {
     }
 }
 
+/// Removes and returns the part of a range that a scan has passed, including a key.
+fn cut_through(range: &mut Range<Key>, key: Key, desc: bool) -> Range<Key> {
+    match desc {
+        true => key.clone()..std::mem::replace(&mut range.end, key),
+        false => std::mem::replace(&mut range.start, key.next())..key.next(),
+    }
+}
+
 impl SlicedReader {
     /// Starts to read the next slice. Returns false at the end.
     async fn advance(&mut self) -> Result<bool, ExecError> {
@@ -374,7 +404,7 @@ impl SlicedReader {
         if may_try {
             grown = grown.min(self.trial_keys_max);
         }
-        let (slice, pairs) = self.slices.next(grown.max(self.wanted)).await?;
+        let (slice, pairs) = self.slices.next(&self.ctx.exec, &*self.locker, grown.max(self.wanted)).await?;
         if slice.is_empty() {
             return Ok(false);
         }

@@ -433,6 +433,22 @@ impl WriteBuffer {
         self.replace(key, None);
     }
 
+    /// Keys in a range that were deleted within the open stages, or at any time if there are none. A key can
+    /// occur twice. After a spill it returns none, since their deletions may override spilled values.
+    pub(crate) fn erasable_deletions(&self, range: &Range<Key>) -> Vec<Bytes> {
+        if self.has_spilled() {
+            return Vec::new();
+        }
+        let is_deleted = |key: &&Bytes| {
+            contains(range, key) && self.entries.get(&key[..]).is_some_and(|own| own.write.value.is_none())
+        };
+        if self.stages.is_empty() {
+            self.range(range).filter(|(_, write)| write.value.is_none()).map(|(key, _)| key.clone()).collect()
+        } else {
+            self.undo.iter().map(|undo| &undo.key).filter(is_deleted).cloned().collect()
+        }
+    }
+
     /// Removes the writes to a range as if they had never been made.
     pub(crate) fn forget(&mut self, range: &Range<Key>) {
         let is_gone = |undo: &Undo| contains(range, &undo.key);

@@ -87,13 +87,45 @@ impl Borrowed {
     }
 
     pub(crate) fn give_back(self, buffer: &mut WriteBuffer) {
+        let is_kept = self.committed && buffer.may_overlap(&self.home.lasting);
+        // No stored row lies beneath them, and a table that serves as a queue would collect them without end.
+        let deleted = if is_kept { buffer.erasable_deletions(&self.home.lasting) } else { Vec::new() };
         match self.start {
             Some(start) if self.committed => buffer.release(start),
             Some(start) => buffer.rollback_to(start),
-            None if self.committed && buffer.may_overlap(&self.home.lasting) => {}
+            None if is_kept => {}
             None => return,
         }
         buffer.keep_only(&self.home.lasting);
+        deleted.into_iter().for_each(|key| buffer.erase(key));
         *self.home.rows.lock() = std::mem::take(buffer);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::Locking;
+
+    #[test]
+    fn a_commit_leaves_no_trace_of_deleted_rows_and_a_rollback_restores_them() {
+        let keys = Key::new([1_u8])..Key::new([2_u8]);
+        let home = OwnRows::new(keys.clone(), keys);
+        let key = |number: u8| Bytes::from(vec![1, number]);
+        let replace = |old: u8, new: u8, committed: bool| {
+            let mut buffer = WriteBuffer::new();
+            let mut rows = Borrowed::new(Arc::clone(&home), &mut buffer);
+            buffer.delete(key(old), Locking::default());
+            buffer.put(key(new), Bytes::new(), Locking::default());
+            rows.committed = committed;
+            rows.give_back(&mut buffer);
+            home.values().keys().cloned().collect::<Vec<_>>()
+        };
+        for number in 0..10 {
+            assert_eq!(replace(number, number + 1, true), [key(number + 1)]);
+        }
+        assert_eq!(replace(10, 11, false), [key(10)]);
     }
 }

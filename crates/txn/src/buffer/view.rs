@@ -174,6 +174,9 @@ impl BufferView {
         while let Some(key) = index.stale.first().cloned() {
             let value = self.values.get(&key).and_then(Option::as_ref);
             index.renew(key.clone(), value.map_or(Ok(Vec::new()), |value| secondary_keys(&key, value))?);
+            if !self.values.contains_key(&key) {
+                index.secondary_keys.remove(&key);
+            }
         }
         Ok(read(&index.entries))
     }

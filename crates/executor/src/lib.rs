@@ -133,7 +133,7 @@ pub mod internal {
     pub use crate::hash_join::Matcher;
     pub use crate::memory::{budget_share, quota_room};
     pub use crate::pool::Pool;
-    pub use crate::spill::spilling_writer;
+    pub use crate::spill::{Shelf, spilling_writer};
     pub use crate::spool::Spool;
 }
 

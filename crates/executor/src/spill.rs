@@ -3,6 +3,8 @@
 //! A file holds blocks of LZ4-compressed Arrow IPC. It has no name in its folder, so the system takes it back when the
 //! run is dropped or the process ends in any way.
 
+mod shelf;
+
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -13,6 +15,7 @@ use tidewater_chunk::{Chunk, from_ipc, to_ipc};
 use tidewater_disk::internal::encryption::TemporaryFile;
 use tidewater_types::FieldType;
 
+pub use self::shelf::Shelf;
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::memory::{MemoryReservation, MemoryTracker};
@@ -174,11 +177,7 @@ impl RunWriter {
         (self.tail_rows, self.tail_bytes) = (0, 0);
         let file = match &mut self.run.file {
             Some(file) => file,
-            none => none.insert(SpillFile {
-                file: TempFile::create(&self.ctx)?,
-                ends: Vec::new(),
-                block_bytes_max: 0,
-            }),
+            none => none.insert(SpillFile::create(&self.ctx)?),
         };
         file.append(block, &self.run.schema)
     }
@@ -264,6 +263,10 @@ struct Offset {
 }
 
 impl SpillFile {
+    fn create(ctx: &ExecContext) -> Result<SpillFile, ExecError> {
+        Ok(SpillFile { file: TempFile::create(ctx)?, ends: Vec::new(), block_bytes_max: 0 })
+    }
+
     fn start_of(&self, index: usize) -> Offset {
         self.ends[..index].last().copied().unwrap_or_default()
     }

@@ -33,6 +33,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_catalog::{ProgramInfo, TableInfo};
 use tidewater_codec::TableId;
+use tidewater_executor::internal::Shelf;
 use tidewater_parser::ParserOptions;
 use tidewater_parser::ast::{ProgramBody, ProgramVariable, Statement};
 use tidewater_planner::internal::defining_client_charset;
@@ -66,6 +67,8 @@ pub(crate) struct Programs {
     stack: Vec<frame::Frame>,
     /// What the outermost CALL will answer. The mutex only keeps the session `Sync`.
     results: Mutex<Vec<RecordSet>>,
+    /// Holds the rows of `results`.
+    shelf: Shelf,
     /// The tables that the hosts use.
     used: Vec<TableId>,
     /// The condition that the current statement has signaled. The list of warnings has only its number and text.

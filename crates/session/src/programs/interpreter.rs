@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tidewater_catalog::ProgramKind;
 use tidewater_codec::TableId;
+use tidewater_executor::internal::Shelf;
 use tidewater_executor::{ExecContext, RunWriter};
 use tidewater_parser::ast::{self, Instruction, Statement, Target};
 use tidewater_rows::DmlError;
@@ -244,7 +245,8 @@ async fn run_inner(
             return Err(unsupported(&format!("more than {RESULTS_MAX} result sets of one CALL")));
         }
         StatementResult::Rows(rows) => {
-            let rows = state.buffered(rows).await?;
+            let ctx = state.env.exec_context(state.env.eval_context(state.transaction));
+            let rows = buffered_on(&ctx, rows, Some(&mut state.programs.shelf)).await?;
             state.programs.results.get_mut().push(rows);
         }
     }
@@ -267,14 +269,27 @@ impl ProgramState<'_> {
 }
 
 /// Reads rows to their end, into memory or a file.
-pub(crate) async fn buffered(ctx: &ExecContext, mut rows: RecordSet) -> Result<RecordSet, SqlError> {
+pub(crate) async fn buffered(ctx: &ExecContext, rows: RecordSet) -> Result<RecordSet, SqlError> {
+    buffered_on(ctx, rows, None).await
+}
+
+/// With a shelf, rows that fit in memory share its file once it holds too many others.
+async fn buffered_on(
+    ctx: &ExecContext,
+    mut rows: RecordSet,
+    shelf: Option<&mut Shelf>,
+) -> Result<RecordSet, SqlError> {
     let types: Vec<_> = rows.fields().iter().map(|field| field.field_type.clone()).collect();
     let (mut writer, mut count) = (RunWriter::new(ctx, &types), 0);
     while let Some(chunk) = rows.next().await? {
         count += chunk.num_rows() as u64;
         writer.push(chunk).map_err(from_exec)?;
     }
-    let mut scan = writer.finish().map_err(from_exec)?.scan(ctx);
+    let run = writer.finish().map_err(from_exec)?;
+    let mut scan = match shelf {
+        Some(shelf) => shelf.keep(ctx, run).map_err(from_exec)?,
+        None => run.scan(ctx),
+    };
     scan.open().await.map_err(from_exec)?;
     Ok(RecordSet::new(Arc::clone(rows.fields()), Source::Inline(scan), None).with_buffered_rows(count))
 }

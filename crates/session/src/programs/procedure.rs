@@ -33,6 +33,7 @@ pub(crate) async fn run_call(
     if state.programs.is_running() {
         return outcome.map(StatementResult::Ok);
     }
+    state.programs.shelf = Default::default();
     let mut results = std::mem::take(state.programs.results.get_mut()).into_iter();
     let Some(first) = results.next() else { return outcome.map(StatementResult::Ok) };
     Ok(StatementResult::Rows(session.chain_results(first, results, outcome)))

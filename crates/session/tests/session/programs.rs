@@ -117,3 +117,24 @@ async fn a_call_gives_its_result_sets_and_then_its_error() {
     assert_eq!((second.fields().len(), error.sqlstate()), (2, "45001"));
     assert_eq!(session.query("CALL p()").await.unwrap_err().code, 1644);
 }
+
+#[tokio::test]
+async fn the_small_result_sets_of_a_call_spill_together() {
+    let mut session = root(&open(Regions::One).await);
+    let create = "CREATE PROCEDURE p(n INT) WHILE n > 0 DO
+        SELECT REPEAT('x', 10000) FROM (SELECT 1 i UNION ALL SELECT 2) two WHERE i <= n % 3;
+        SET n = n - 1; END WHILE";
+    must(&mut session, create).await;
+    must(&mut session, "SET tidb_mem_quota_query = 4 << 20").await;
+    let StatementResult::Rows(mut first) = session.execute("CALL p(601)").await.unwrap() else {
+        panic!("no rows")
+    };
+    let mut counts = Vec::new();
+    for result in first.take_following() {
+        if let StatementResult::Rows(mut rows) = result.unwrap() {
+            let (chunks, _) = rows.fetch(10).await.unwrap();
+            counts.push(chunks.iter().map(|chunk| chunk.num_rows()).sum::<usize>());
+        }
+    }
+    assert_eq!(counts, (1..=600_usize).rev().map(|n| n % 3).collect::<Vec<_>>());
+}

@@ -59,6 +59,8 @@ const ENTRY_BYTES: u64 = 200;
 const TYPICAL_ENTRY_BYTES: u64 = 384;
 const CACHE_LINE_BYTES: usize = 64;
 const PREFETCHED_BYTES: usize = 4 * CACHE_LINE_BYTES;
+/// This many rows with consecutive integer handles share a stripe.
+pub(crate) const ADJACENT_ROWS: usize = 16;
 
 /// The newest version of a key.
 #[derive(Debug, Clone, PartialEq)]
@@ -91,6 +93,18 @@ struct Entry {
     locked: bool,
     /// Changes that were announced and have not been made yet.
     pending: u32,
+}
+
+impl Entry {
+    fn is_served(&self) -> bool {
+        !self.locked && self.pending == 0
+    }
+
+    /// The value then loads together with its reference count, and not only when it is decoded.
+    fn prefetch_value(&self) {
+        let value = self.newest.value.as_deref().unwrap_or_default();
+        (0..PREFETCHED_BYTES).step_by(CACHE_LINE_BYTES).for_each(|at| prefetch(value, at));
+    }
 }
 
 /// What the cache knows of a key.
@@ -206,8 +220,9 @@ impl RowCache {
     }
 
     fn slot_of(&self, key: &[u8]) -> u16 {
+        let (group, place) = group_of(key);
         // The cache inside uses the lowest and the highest bits.
-        (self.hasher.hash_one(key) >> 40) as u16
+        (self.hasher.hash_one(group) >> 40) as u16 ^ (u16::from(place) * STRIPES as u16)
     }
 
     /// Locks the stripe of a slot, and returns the slot's index in it.
@@ -231,18 +246,38 @@ impl RowCache {
         let stripe = &mut *stripe;
         stripe.lookups += 1;
         match stripe.entries.get(key) {
-            Some(entry) if entry.locked || entry.pending > 0 => Look::Unknown(None),
+            Some(entry) if !entry.is_served() => Look::Unknown(None),
             Some(entry) => {
                 stripe.hits += 1;
-                // The value then loads together with its reference count, and not only when it is decoded.
-                let value = entry.newest.value.as_deref().unwrap_or_default();
-                (0..PREFETCHED_BYTES).step_by(CACHE_LINE_BYTES).for_each(|at| prefetch(value, at));
+                entry.prefetch_value();
                 Look::Known(entry.newest.clone())
             }
             None => {
                 let Slot { in_flight, epoch } = stripe.slots[slot];
                 Look::Unknown((in_flight == 0).then_some(Ticket { epoch }))
             }
+        }
+    }
+
+    /// Passes what is known of each key to `visit`, in order and under the conditions of [`RowCache::look`].
+    ///
+    /// A lookup waits for memory four times in a row. Those of adjacent rows overlap, because no atomic operation
+    /// separates them.
+    pub(crate) fn look_at_rows(&self, keys: &[DataKey], mut visit: impl FnMut(Option<&Newest>)) {
+        if self.is_off() {
+            return keys.iter().for_each(|_| visit(None));
+        }
+        for group in keys.chunk_by(|a, b| group_of(a.as_bytes()).0 == group_of(b.as_bytes()).0) {
+            let (mut stripe, _) = self.lock(self.slot_of(group[0].as_bytes()));
+            let Stripe { entries, lookups, hits, .. } = &mut *stripe;
+            let served = |key: &DataKey| entries.get(key.as_bytes()).filter(|entry| entry.is_served());
+            let found: SmallVec<[Option<&Entry>; ADJACENT_ROWS]> = group.iter().map(served).collect();
+            *lookups += found.len() as u64;
+            for entry in found.iter().flatten() {
+                *hits += 1;
+                entry.prefetch_value();
+            }
+            found.iter().for_each(|entry| visit(entry.map(|entry| &entry.newest)));
         }
     }
 
@@ -447,6 +482,16 @@ impl Flight {
     }
 }
 
+/// Splits a data key into what it shares with adjacent rows, and its place among them.
+fn group_of(key: &[u8]) -> ((&[u8], u8), u8) {
+    const ROWS: u8 = ADJACENT_ROWS as u8;
+    match key {
+        // The padding of the 19 bytes of a row key with an integer handle.
+        [start @ .., last, 0, 0, 0, 0, 0, 0xfa] if start.len() == 21 => ((start, last / ROWS), last % ROWS),
+        _ => ((key, 0), 0),
+    }
+}
+
 /// The data key whose lock or versions a write changes.
 fn data_key_of(op: &WriteOp) -> Option<&[u8]> {
     let (WriteOp::Put { cf, key, .. } | WriteOp::Delete { cf, key }) = op;
@@ -529,7 +574,10 @@ impl Change {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use tidewater_codec::mvcc::{LockType, Write};
+    use tidewater_codec::{Handle, PhysicalTableId, physical_key};
 
     use super::*;
 
@@ -673,6 +721,30 @@ mod tests {
         let cache = with(version(5, "old"));
         cache.begin(&put(9, "new")).finish(false);
         assert!(ticket(&cache).is_none(), "nobody knows what the engine has");
+    }
+
+    #[test]
+    fn adjacent_rows_are_found_as_single_keys_are() {
+        let cache = RowCache::new(1 << 20);
+        let row = |handle| physical_key::row_key(PhysicalTableId(5), &Handle::Int(handle));
+        let keys: Vec<_> = (-20..300).map(|handle| DataKey::from_raw(row(handle).as_bytes())).collect();
+        let mut writes = WriteBatch::new();
+        for (at, key) in keys.iter().enumerate().filter(|(at, _)| at % 3 > 0) {
+            cache.offer(cache.ticket(), key.clone(), version(at as u64 + 1, "value"));
+            if at % 5 == 0 {
+                writes.delete(Cf::Lock, key.to_vec());
+            }
+        }
+        let _in_flight = cache.begin(&writes);
+        let mut found = Vec::new();
+        cache.look_at_rows(&keys, |newest| found.push(newest.cloned()));
+        let expected = |at: usize| (at % 3 > 0 && at % 5 > 0).then(|| version(at as u64 + 1, "value"));
+        assert_eq!(found, (0..keys.len()).map(expected).collect::<Vec<_>>());
+
+        let slots: BTreeSet<_> =
+            keys[20..][..ADJACENT_ROWS].iter().map(|key| cache.slot_of(key.as_bytes())).collect();
+        let stripes: BTreeSet<_> = slots.iter().map(|slot| usize::from(*slot) % STRIPES).collect();
+        assert_eq!((slots.len(), stripes.len()), (ADJACENT_ROWS, 1));
     }
 
     #[test]

@@ -109,7 +109,13 @@ impl RegionManager {
         };
         let heartbeat = pdpb::StoreHeartbeatRequest { stats: Some(stats), ..Default::default() };
         let answer = self.pd.store_heartbeat(heartbeat).await;
-        answer.inspect_err(|error| tracing::warn!(%error, "store heartbeat failed")).ok()
+        match &answer {
+            // A removed store runs until its node has drained, and its health check reports the removal.
+            Err(error @ PdError::StoreTombstone { .. }) => tracing::debug!(%error, "store heartbeat failed"),
+            Err(error) => tracing::warn!(%error, "store heartbeat failed"),
+            Ok(_) => {}
+        }
+        answer.ok()
     }
 
     /// Reports a region, and does what it is told to; but not before others can reach this node. The first region of a

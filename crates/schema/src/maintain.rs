@@ -121,7 +121,7 @@ pub fn maintain_tables_in<'a>(
                 }
                 // The stores have none of its rows, so there is nothing to compare.
                 Ok((_, table)) if maintain.verb == MaintainVerb::Check && table.id.is_of_session() => {
-                    push("status", "OK");
+                    push("note", "The storage engine for the table doesn't support check");
                 }
                 // REPAIR moves no rows, so it may report success only if none is misplaced.
                 Ok((database, table))

@@ -47,7 +47,8 @@ async fn maintenance_statements_find_temporary_tables() {
     assert_eq!(values(&mut session, &format!("BEGIN; {fill}; CHECKSUM TABLE t")).await, stored);
     assert_eq!(values(&mut session, "COMMIT; CHECKSUM TABLE t").await, stored);
     must(&mut session, "CREATE TEMPORARY TABLE own (n INT)").await;
-    assert_eq!(values(&mut session, "CHECK TABLE own").await, "test.own check status OK");
+    let note = "test.own check note The storage engine for the table doesn't support check";
+    assert_eq!(values(&mut session, "CHECK TABLE own").await, note);
     assert_eq!(values(&mut session, "OPTIMIZE TABLE own").await, "test.own optimize status OK");
     assert_eq!(values(&mut session, "SELECT COUNT(*) FROM t").await, "2");
 }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use tidewater_executor::MemoryReservation;
 use tidewater_parser::ast::{Command, Execute, Expr, Statement};
 use tidewater_tuning::StatementKey;
-use tidewater_types::{Charset, Collation, Datum, ErrorCode, FieldType, SqlError, TypeCode, TypeFlags};
+use tidewater_types::{
+    Charset, Collation, Datum, ErrorCode, EvalType, FieldType, SqlError, TypeCode, TypeFlags,
+};
 
 use crate::context::Arguments;
 use crate::error::sql_error;
@@ -169,8 +171,13 @@ impl PreparedStatements {
         id: u32,
         mut params: Vec<Parameter>,
     ) -> Result<(Arc<Prepared>, Arguments), SqlError> {
-        for param in params.iter_mut().filter(|param| param.field_type.is_text()) {
-            param.field_type.flags.insert(TypeFlags::UNTYPED);
+        for param in &mut params {
+            if param.field_type.is_text() {
+                param.field_type.flags.insert(TypeFlags::UNTYPED);
+            } else if param.value.is_null() && param.field_type.eval_type() == EvalType::Real {
+                // MySQL ignores the declared type of a NULL. This one would round the other values of a COALESCE.
+                param.field_type = FieldType::null();
+            }
         }
         let Some(prepared) = self.by_id(id) else {
             return Err(unknown_handler(&id.to_string(), "mysqld_stmt_execute"));

@@ -182,7 +182,7 @@ impl Programs {
         }
         let client_charset =
             defining_client_charset(Collation::from_name(&info.collation).unwrap_or_default());
-        let read_columns = trigger::read_columns(&body, options.sql_mode);
+        let read_columns = trigger::read_columns(&body, info.sql_mode.parse().unwrap_or_default());
         let locked_tables = locked_tables::LockedTables::of(&body);
         let compiled = Arc::new(Compiled {
             info: Arc::clone(info),

@@ -12,6 +12,7 @@
 //! * **Nothing is dropped.** What MySQL lacks stays in the text, and [`check_table`] or [`check_program`] reports it.
 //! * **No I/O**: a result depends only on the definition and the schema snapshot.
 
+mod computed;
 mod incompatibility;
 #[doc(hidden)]
 pub mod internal;

@@ -148,8 +148,8 @@ impl Replay<'_> {
             }
             timestamps::make_explicit(cx, &schema, query, &mut local)?;
             parameters::make_explicit(cx.filter(), &schema, query, &mut local)?;
-            Box::pin(hazards::check(cx, &schema, query, &local)).await?;
             time_zone = zone::resolve(cx, &schema, query, &local).await?;
+            Box::pin(hazards::check(cx, &schema, query, &local, time_zone.as_deref())).await?;
         }
         let mut applier = RowApplier::new(&cx.db)?;
         settings::configure(cx, applier.session(), query, &local, time_zone).await?;

@@ -5,6 +5,7 @@
 //! never in doubt.
 
 mod conversion;
+mod generated;
 mod numbering;
 mod partitions;
 
@@ -83,6 +84,7 @@ pub(super) async fn check(
     schema: &InfoSchema,
     query: &QueryEvent,
     local: &Local,
+    time_zone: Option<&str>,
 ) -> Result<(), Failure> {
     check_engine(local, engine(local))?;
     if let Statement::DropDatabase(drop) = &local.statement
@@ -112,6 +114,7 @@ pub(super) async fn check(
     if !cx.source().is_tidewater {
         partitions::check(&mut change).await?;
         conversion::check(&mut change).await?;
+        generated::check(&mut change, time_zone).await?;
     }
     Ok(())
 }

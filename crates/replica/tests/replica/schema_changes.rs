@@ -93,6 +93,46 @@ async fn the_settings_of_a_statement_apply_or_stop_the_channel() {
 }
 
 #[tokio::test]
+async fn an_input_changes_in_place_only_if_its_stored_columns_keep_their_values() {
+    let text = "(s VARCHAR(9) COLLATE utf8mb4_general_ci, v INT AS (s = 'A'), a INT AS (v) STORED)";
+    for (change, expected) in [
+        ("MODIFY s VARCHAR(9) COLLATE utf8mb4_bin", Err("changes its collation")),
+        ("CONVERT TO CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", Err("changes its collation")),
+        ("MODIFY s VARCHAR(9) COLLATE utf8mb4_unicode_ci", Ok("1")),
+        ("MODIFY s VARCHAR(9) COLLATE utf8mb4_bin, ALGORITHM = COPY", Ok("0")),
+    ] {
+        check(Log::mysql(), text, "('a', DEFAULT, DEFAULT)", change, expected).await;
+    }
+    let (number, row) = ("(n INT(5) UNSIGNED, a VARCHAR(20) AS (CONCAT(n)) STORED)", "(7, DEFAULT)");
+    check(Log::mysql(), number, row, "MODIFY n INT(5) ZEROFILL", Err("changes its ZEROFILL")).await;
+    check(Log::mysql(), number, row, "MODIFY n BIGINT UNSIGNED", Ok("7")).await;
+}
+
+#[tokio::test]
+async fn a_table_is_copied_only_if_its_stored_columns_agree_with_the_settings() {
+    let zone = |name: &str| Log::mysql().setting(5, &[&[6u8][..], name.as_bytes()].concat());
+    let mode = |bit: u32| Log::mysql().setting(1, &(1u64 << bit).to_le_bytes());
+    let (pads, truncates) = (31, 32);
+    let (zoned, rounded) = ("TIMESTAMP(3) NULL, a INT AS (HOUR(s))", "DATETIME(3), a DATETIME AS (s)");
+    let padded = "CHAR(30), a INT AS (LENGTH(s))";
+    for (log, columns, change, expected) in [
+        (zone("+05:00"), zoned, "MODIFY x BIGINT", Err("another time zone or sql_mode")),
+        (zone("+05:00"), zoned, "ADD KEY (x), ALGORITHM = COPY", Err("another time zone or sql_mode")),
+        (zone("+05:00"), zoned, "ADD KEY (x)", Ok("3")),
+        (zone("+00:00"), zoned, "MODIFY x BIGINT", Ok("3")),
+        (mode(truncates), rounded, "MODIFY x BIGINT", Err("another time zone or sql_mode")),
+        (Log::mysql(), rounded, "MODIFY x BIGINT", Ok("2020-01-01 03:00:01")),
+        (mode(truncates), rounded, "ADD b TIME DEFAULT (CAST(s AS TIME)), DROP a", Err("only on the source")),
+        (mode(pads), padded, "MODIFY x BIGINT", Err("PAD_CHAR_TO_FULL_LENGTH")),
+        (mode(pads), padded, "ADD b INT AS (LENGTH(s)) STORED, DROP a", Err("'b' depend on PAD_CHAR")),
+        (Log::mysql(), padded, "MODIFY x BIGINT", Ok("21")),
+    ] {
+        let table = format!("(x INT, s {columns} STORED)");
+        check(log, &table, "(1, '2020-01-01 03:00:00.9', DEFAULT)", change, expected).await;
+    }
+}
+
+#[tokio::test]
 async fn mariadb_may_name_missing_objects_and_alter_in_two_phases() {
     let log = Log::mariadb().options(EXPLICIT_TIMESTAMP_DEFAULTS | (1 << 28));
     let log =

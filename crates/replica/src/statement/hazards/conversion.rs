@@ -15,7 +15,7 @@ const DATE_TEXT: &str = "^([0-9]{4}-[0-9]{2}-[0-9]{2}([ T][0-9]{2}:[0-9]{2}:[0-9
 const TIME_TEXT: &str = "^-?[0-9]{1,3}:[0-9]{2}:[0-9]{2}$";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Class {
+pub(super) enum Class {
     Integer,
     Decimal,
     Float,
@@ -188,7 +188,7 @@ fn charset(table: &TableInfo, to: &DataType) -> Charset {
 }
 
 impl Class {
-    fn of_column(column: &FieldType) -> Self {
+    pub(super) fn of_column(column: &FieldType) -> Self {
         match column.code {
             _ if column.is_vector() => Self::Vector,
             TypeCode::Tiny | TypeCode::Short | TypeCode::Int24 | TypeCode::Long | TypeCode::LongLong => {
@@ -210,7 +210,7 @@ impl Class {
         }
     }
 
-    fn of_definition(to: &DataType) -> Self {
+    pub(super) fn of_definition(to: &DataType) -> Self {
         use TypeName as T;
         match to.name {
             _ if to.is_vector() => Self::Vector,

@@ -42,6 +42,35 @@ async fn statements_yield_the_same_events_live_and_from_the_past() {
 }
 
 #[tokio::test]
+async fn rows_are_sent_again_if_a_replica_could_compute_a_stored_column_differently() {
+    let database = Database::open_with(OpenOptions::default()).await.unwrap();
+    let (mut connection, mut stream) = (database.connect().unwrap(), database.changes(None).await.unwrap());
+    for (change, is_sent) in [
+        ("MODIFY s VARCHAR(9) COLLATE utf8mb4_general_ci", true),
+        ("MODIFY n INT(5) ZEROFILL", true),
+        ("ADD h INT AS (HOUR(t)) STORED", true),
+        ("ADD r DATETIME AS (d) STORED", true),
+        ("ADD m INT AS (n + 1) STORED", false),
+        ("MODIFY s VARCHAR(20) COLLATE utf8mb4_bin", false),
+    ] {
+        for sql in [
+            "DROP TABLE IF EXISTS test.t",
+            "CREATE TABLE test.t (s VARCHAR(9) COLLATE utf8mb4_bin, n INT, t TIMESTAMP NULL, d DATETIME(3), \
+             g VARCHAR(40) AS (CONCAT(s = 'A', n)) STORED)",
+            "INSERT INTO test.t (s, n) VALUES ('a', 7)",
+        ] {
+            connection.execute(sql, ()).await.unwrap();
+        }
+        drain(&mut stream).await;
+        let sql = format!("ALTER TABLE test.t {change}");
+        connection.execute(sql.as_str(), ()).await.unwrap();
+        let events = drain(&mut stream).await;
+        let found = [events.contains("TRUNCATE TABLE"), events.contains("t () -> (")];
+        assert_eq!(found, [is_sent; 2], "{change}:\n{events}");
+    }
+}
+
+#[tokio::test]
 async fn values_are_typed_and_unavailable_positions_are_refused() {
     let database = Database::open_with(OpenOptions::default()).await.unwrap();
     let mut connection = database.connect().unwrap();

@@ -5,7 +5,10 @@ use tidewater_catalog::{
 };
 use tidewater_codec::IndexId;
 use tidewater_ddl::internal::default_inputs;
-use tidewater_types::{FieldType, TypeCode};
+use tidewater_portable::internal::{
+    is_recollated_in_place, may_round_time, may_use_zone, with_inputs, zerofill_width,
+};
+use tidewater_types::{Collation, FieldType, TypeCode};
 
 use super::{checks, default_charset, quoted};
 
@@ -51,6 +54,10 @@ impl<'t> Alteration<'t> {
             matches!(kind, JobKind::DropPartitions { .. } | JobKind::TruncatePartitions { .. })
         };
         self.rebuild.is_some_and(|changes| changes.iter().any(removes_rows))
+            || self
+                .new
+                .public_columns()
+                .any(|column| column.generated_stored && self.may_compute_otherwise(column))
             || self.columns.iter().any(|(source, column)| match (source, column.default()) {
                 (Some(source), DefaultValue::AutoIncrement) => {
                     (self.rebuild.is_some() && !source.is_auto_increment()) || may_differ(source, column)
@@ -62,6 +69,29 @@ impl<'t> Alteration<'t> {
                 }
                 (None, _) => false,
             })
+    }
+
+    /// Whether a replica could keep a stored generated column that this server has computed, or compute it
+    /// under other settings. The logged statement has neither the time zone nor the `sql_mode` of the
+    /// original.
+    fn may_compute_otherwise(&self, column: &ColumnInfo) -> bool {
+        let mut is_changed = false;
+        for own in with_inputs(self.new, vec![column]) {
+            let pair = self.columns.iter().find(|(_, new)| new.id == own.id);
+            let Some(source) = pair.and_then(|(source, _)| *source) else {
+                is_changed = true;
+                continue;
+            };
+            let (from, to) = (&source.field_type, &own.field_type);
+            let is_in_place = is_recollated_in_place(from.collation, to.collation)
+                || zerofill_width(from) != zerofill_width(to);
+            if is_in_place && own.id != column.id {
+                return true;
+            }
+            is_changed |= shape(from) != shape(to) || source.generated_expr != own.generated_expr;
+        }
+        (is_changed && may_use_zone(self.new, column))
+            || ((is_changed || self.rebuild.is_some()) && may_round_time(self.new, column))
     }
 
     /// Returns the clauses of up to five consecutive statements. Other tables have foreign keys to the `referenced`
@@ -230,7 +260,6 @@ fn converts_alike(from: &FieldType, to: &FieldType) -> bool {
     if matches!(to.code, T::Timestamp | T::Enum) && to.is_not_null() && !from.is_not_null() {
         return false;
     }
-    let shape = |own: &FieldType| (own.code, own.length, own.decimals, own.collation, own.is_unsigned());
     if shape(from) == shape(to) {
         return true;
     }
@@ -249,6 +278,10 @@ fn converts_alike(from: &FieldType, to: &FieldType) -> bool {
         T::Bit | T::Year | T::Json | T::Geometry => from.code == to.code,
         _ => from.is_string() && (is_list || (to.is_string() && copies_string_alike(from, to))),
     }
+}
+
+fn shape(own: &FieldType) -> (TypeCode, i32, i32, Collation, bool) {
+    (own.code, own.length, own.decimals, own.collation, own.is_unsigned())
 }
 
 /// MySQL pads a CHAR with spaces when it becomes BINARY, and cuts a value that is too long for a TEXT elsewhere.

@@ -126,6 +126,9 @@ fn is_moved(filter: &Filter, database: &str) -> bool {
 }
 
 /// A query for the keys of the parent whose actions can trigger those of `key`, and for another name of the parent.
+///
+/// An action of the parent on itself follows a logged change of the same kind, except that `SET NULL` turns
+/// a delete into an update.
 fn question(filter: &Filter, home: &str, child: &str, key: &ForeignKeyInfo) -> String {
     let [home, database] = [home, key.ref_schema.as_str()].map(|name| literal(filter.source_name(name)));
     let [child, parent, name] = [child, key.ref_table.as_str(), key.name.as_str()].map(literal);
@@ -137,7 +140,8 @@ fn question(filter: &Filter, home: &str, child: &str, key: &ForeignKeyInfo) -> S
          JOIN information_schema.key_column_usage k ON k.constraint_name = r.constraint_name \
          WHERE r.constraint_schema = {database} AND r.table_name = {parent} \
          AND k.table_schema = {database} AND k.table_name = {parent} \
-         AND (r.unique_constraint_schema, r.referenced_table_name) <> ({database}, {parent}) \
+         AND ((r.unique_constraint_schema, r.referenced_table_name) <> ({database}, {parent}) \
+         OR r.delete_rule = 'SET NULL') \
          AND ({deletes} AND r.delete_rule = 'CASCADE' OR {updates} AND k.column_name IN ({columns}) \
          AND (r.delete_rule = 'SET NULL' OR r.update_rule IN ('CASCADE', 'SET NULL'))) \
          UNION SELECT 'renamed' FROM information_schema.referential_constraints \

@@ -7,7 +7,7 @@ use tidewater_parser::ast::{
     TableRef,
 };
 use tidewater_parser::{ParserOptions, parse_stored_program};
-use tidewater_types::{Charset, Collation, SqlMode};
+use tidewater_types::{Charset, Collation, IntervalUnit, SqlMode};
 
 use super::table;
 use crate::constants::mask;
@@ -184,12 +184,7 @@ fn program(program: &ProgramDefinition, home: &str, sql_mode: SqlMode) -> Part {
         }
         ProgramOption::Invoker(is) => ("security", is.then(|| Value::exact("INVOKER"))),
         ProgramOption::At(time) => ("time", Some(Value::sql(time, home))),
-        ProgramOption::Every(count, unit) => {
-            let count = count.to_string().replace('\'', "");
-            let numbers =
-                count.split(|digit: char| !digit.is_ascii_digit()).map(|n| n.trim_start_matches('0').into());
-            ("interval", Some(Value::of(format!("{count} {unit:?}"), format!("{} {unit:?}", list(numbers)))))
-        }
+        ProgramOption::Every(count, unit) => ("interval", Some(interval(&count.to_string(), *unit))),
         ProgramOption::Starts(time) => ("start", Some(Value::sql(time, home))),
         ProgramOption::Ends(time) => ("end", Some(Value::sql(time, home))),
         ProgramOption::Preserve(is) => ("completion", is.then(|| Value::exact("PRESERVE"))),
@@ -200,4 +195,26 @@ fn program(program: &ProgramDefinition, home: &str, sql_mode: SqlMode) -> Part {
         ProgramOption::Follows(_) | ProgramOption::Precedes(_) | ProgramOption::RenameTo(_) => ("", None),
     })));
     own
+}
+
+/// MySQL prints an interval with all its fields and after carrying, so that `90 MINUTE_SECOND` becomes
+/// `1:30`.
+fn interval(count: &str, unit: IntervalUnit) -> Value {
+    // From the last field to the first.
+    let weights: &[u64] = match unit {
+        IntervalUnit::YearMonth => &[1, 12],
+        IntervalUnit::DayHour => &[1, 24],
+        IntervalUnit::DayMinute => &[1, 60, 1440],
+        IntervalUnit::DaySecond => &[1, 60, 3600, 86_400],
+        IntervalUnit::HourMinute | IntervalUnit::MinuteSecond => &[1, 60],
+        IntervalUnit::HourSecond => &[1, 60, 3600],
+        _ => &[1],
+    };
+    let count = count.replace('\'', "");
+    let mut fields = count.rsplit(|own: char| !own.is_ascii_digit()).enumerate();
+    let total = fields.try_fold(0u64, |total, (at, field)| {
+        total.checked_add(field.parse::<u64>().ok()?.checked_mul(*weights.get(at)?)?)
+    });
+    let total = total.map_or_else(|| count.clone(), |total| total.to_string());
+    Value::of(format!("{count} {unit:?}"), format!("{total} {unit:?}"))
 }

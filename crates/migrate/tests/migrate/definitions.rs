@@ -117,6 +117,18 @@ fn every_change_to_a_program_is_named() {
 }
 
 #[test]
+fn intervals_are_compared_by_their_length() {
+    let event = |interval: &str| format!("CREATE EVENT e ON SCHEDULE EVERY {interval} DISABLE DO DO 1");
+    for (printed, written, other) in [
+        ("'0 1:40' DAY_MINUTE", "100 DAY_MINUTE", "140 DAY_MINUTE"),
+        ("'2:30' MINUTE_SECOND", "'1:90' MINUTE_SECOND", "'1:30' MINUTE_SECOND"),
+        ("'1-2' YEAR_MONTH", "'14' YEAR_MONTH", "'12' YEAR_MONTH"),
+    ] {
+        check(&event(printed), &event(written), &[(written, other, "interval")]);
+    }
+}
+
+#[test]
 fn defaults_keep_their_last_digit_and_their_sign() {
     check(
         "CREATE TABLE t (f FLOAT DEFAULT '16777216', d TIME DEFAULT '-00:01:00', z TIME DEFAULT '-0:0:0')",

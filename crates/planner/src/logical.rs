@@ -121,6 +121,8 @@ pub(crate) struct DataSource {
     pub lock: Option<LockWait>,
     /// The statement may lock all that it scans of this table.
     pub locks_ranges: bool,
+    /// It is a target of the UPDATE or DELETE.
+    pub is_write_target: bool,
     /// It is the inner side of an apply that has one outer row at most.
     pub has_one_outer_row: bool,
     /// Unless another order is required, rows come in that of the key by which they are read, as in InnoDB.

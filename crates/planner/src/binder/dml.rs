@@ -13,7 +13,7 @@ use tidewater_expr::internal::current_timestamp;
 use tidewater_expr::{Expr, hex_as_number, keep_hidden_digits};
 use tidewater_parser::{ParserOptions, ast, parse_one};
 use tidewater_plan::{Assignment, SortItem, TableSource, WriteTable};
-use tidewater_types::{ConvertContext, Datum, ErrorCode, EvalType, FieldType, TypeCode};
+use tidewater_types::{ConvertContext, Datum, ErrorCode, EvalType, FieldType, TypeCode, deeper};
 
 use super::assignments::{Assigned, AssignmentOrder, numbers_rows_early};
 use super::common_table::Mentions;
@@ -83,6 +83,17 @@ impl WriteTarget {
         };
         let unique = info.indices.iter().filter(|index| index.unique).flat_map(|index| &index.columns);
         unique.map(|part| part.offset).chain(info.handle_column().map(|column| column.offset)).any(is_changed)
+    }
+}
+
+/// All nodes for one mention of a table share the allocation of its alias.
+fn mark_targets(plan: &mut Logical, targets: &[WriteTarget]) {
+    if let Logical::DataSource(source) = plan {
+        let alias = &source.table.alias;
+        source.is_write_target = targets.iter().any(|own| Arc::ptr_eq(&own.table.source.alias, alias));
+    }
+    for child in plan.children_mut() {
+        deeper(|| mark_targets(child, targets));
     }
 }
 
@@ -240,6 +251,7 @@ impl Binder<'_> {
             self.check_target(&note.table, &note.views, "UPDATE")?;
             self.note_target(note, TableAccess::Update);
         }
+        mark_targets(&mut env.plan, &targets);
         if let ([target], [_], []) = (&targets[..], &notes[..], &update.order_by[..])
             && (target.changes_unique_key() || target.sets_variable())
         {
@@ -300,6 +312,7 @@ impl Binder<'_> {
             self.note_target(note, TableAccess::Delete);
             targets.push(target);
         }
+        mark_targets(&mut env.plan, &targets);
         self.order_and_limit(&mut env, &delete.order_by, delete.limit.as_ref())?;
         let plan =
             self.finish_common_tables(in_sight, Ok(Bound { plan: env.plan, columns: Vec::new() }))?.plan;

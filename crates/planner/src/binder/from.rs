@@ -303,6 +303,7 @@ impl Binder<'_> {
             is_sample: false,
             lock: None,
             locks_ranges: self.writing || self.cx.eval.in_dml,
+            is_write_target: false,
             has_one_outer_row: false,
             keeps_key_order: false,
             table,

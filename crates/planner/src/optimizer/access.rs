@@ -78,11 +78,14 @@ impl Optimizer<'_> {
         // If one unknown range is wide, its index costs a few times as much as a scan of the table. If it is narrow,
         // the scan can cost thousands of times as much.
         let avoids_scan = source.has_one_outer_row && !restricted.is_empty();
+        let may_scan_table = paths.iter().any(|path| path.index.is_none());
         for path in restricted.into_iter().chain(whole) {
             let direction =
                 scan_direction(path, required, source).filter(|_| source.hints.ordered != Some(false));
             let ordered = direction.is_some();
-            if avoids_scan && best.is_some() && !path.is_restricted && !(ordered && required.has_order()) {
+            let is_plain_scan = !(path.is_restricted || (ordered && required.has_order()));
+            let yields_to_table = || may_scan_table && locks_index_needlessly(source, path);
+            if is_plain_scan && ((avoids_scan && best.is_some()) || yields_to_table()) {
                 continue;
             }
             let is_forced = ordered && source.hints.ordered == Some(true);
@@ -481,6 +484,14 @@ pub(super) fn schema_width<'c>(columns: impl IntoIterator<Item = &'c ColumnRef>)
         if field_type.is_string() { f64::from(field_type.length.clamp(8, 128)) / 2.0 } else { 8.0 }
     };
     columns.into_iter().map(guess).sum()
+}
+
+/// Whether a scan of the whole path would lock an index where InnoDB locks only the table. MySQL scans a whole index
+/// in place of its table only if it needs no rows, and it always needs those that it changes.
+fn locks_index_needlessly(source: &DataSource, path: &Path) -> bool {
+    source.locks_ranges
+        && path.index.as_ref().is_some_and(|index| index.is_ordered())
+        && (source.is_write_target || !covers(source, path, &source.columns))
 }
 
 /// Whether a whole key tells in which partition its row is.

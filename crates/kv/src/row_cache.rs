@@ -738,7 +738,9 @@ mod tests {
         let _in_flight = cache.begin(&writes);
         let mut found = Vec::new();
         cache.look_at_rows(&keys, |newest| found.push(newest.cloned()));
-        let expected = |at: usize| (at % 3 > 0 && at % 5 > 0).then(|| version(at as u64 + 1, "value"));
+        let expected = |at: usize| {
+            (!at.is_multiple_of(3) && !at.is_multiple_of(5)).then(|| version(at as u64 + 1, "value"))
+        };
         assert_eq!(found, (0..keys.len()).map(expected).collect::<Vec<_>>());
 
         let slots: BTreeSet<_> =

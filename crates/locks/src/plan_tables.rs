@@ -59,12 +59,14 @@ fn find_tables<'s>(planned: &'s Planned, foreign_keys: Option<&'s InfoSchema>) -
     }
 }
 
+/// Gives the tables that the triggers of a table in a database name.
+pub type TriggerTables<'a> = dyn Fn(&str, &TableInfo) -> Vec<(TableName, Mode)> + 'a;
+
 /// Returns the tables that the triggers and foreign keys of those that are `locked` for writing lead to.
-/// `of_triggers` gives the tables that the triggers of a table name.
 pub(crate) fn implied_tables(
     schema: &InfoSchema,
     locked: &Tables,
-    of_triggers: &dyn Fn(&str, &TableInfo) -> Vec<(TableName, Mode)>,
+    of_triggers: &TriggerTables<'_>,
 ) -> Tables {
     let (mut tables, mut pending) = (Vec::new(), Vec::from_iter(locked.clone()));
     while let Some(((database, name), mode)) = pending.pop() {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use tidewater_accounts::{Rights, is_virtual_database};
-use tidewater_catalog::{InfoSchema, TableInfo};
+use tidewater_catalog::InfoSchema;
 use tidewater_parser::ast::{Ident, LockTables, ObjectName, Query, QueryBody, Statement, TableLockKind};
 use tidewater_statement::{Names, Planned, WarningList};
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
-use crate::plan_tables::{implied_tables, strongest};
+use crate::plan_tables::{TriggerTables, implied_tables, strongest};
 use crate::table_locks::{Mode, TableName, Tables};
 
 /// The tables that a session wants to lock.
@@ -86,14 +86,8 @@ impl LockRequest {
     }
 
     /// Adds the tables that writes can reach through triggers and foreign keys, if the account may lock them.
-    /// `of_triggers` gives those that the triggers of a table name.
     #[doc(hidden)]
-    pub fn add_implied(
-        &mut self,
-        names: &Names,
-        stored: &InfoSchema,
-        of_triggers: &dyn Fn(&str, &TableInfo) -> Vec<(TableName, Mode)>,
-    ) {
+    pub fn add_implied(&mut self, names: &Names, stored: &InfoSchema, of_triggers: &TriggerTables<'_>) {
         self.implied = implied_tables(stored, &self.tables, of_triggers);
         self.implied.retain(|(database, _), _| names.privileges.has_database(database, Rights::LOCK_TABLES));
     }

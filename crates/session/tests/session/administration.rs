@@ -204,7 +204,7 @@ async fn tables_with_equal_rows_have_equal_checksums() {
         assert!(!seen.contains(&changed), "{change}");
         seen.push(changed);
     }
-    assert_eq!([sum(session, "v").await, sum(session, "temporary").await], ["NULL", "NULL"]);
+    assert_eq!([sum(session, "v").await, sum(session, "temporary").await], ["NULL", "0"]);
 }
 
 #[tokio::test]

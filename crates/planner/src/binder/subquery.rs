@@ -196,13 +196,6 @@ impl Binder<'_> {
         let values = std::iter::zip(results(&inner), displayed)
             .map(|(value, displayed)| displayed_as(value, self.passed_on(displayed).field_type_ref()))
             .collect();
-        // As in MySQL, a predicate that is selected without tables counts as written in place.
-        if let Logical::Projection { child, exprs, schema } = &inner.plan
-            && matches!(**child, Logical::Dual { .. })
-            && let ([Expr::Literal { .. } | Expr::Function(_)], [column]) = (&exprs[..], &schema[..])
-        {
-            self.computed.note_mark(column);
-        }
         // A query of one row without tables is only an expression.
         let at_most_one = inner.plan.unique_keys().iter().any(BTreeSet::is_empty);
         let is_one_group = matches!(&inner.plan, Logical::Projection { child, .. }

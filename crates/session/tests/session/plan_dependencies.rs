@@ -1,6 +1,7 @@
 //! A cached plan is reused only while what planning has read from the session is unchanged.
 
-use tidewater_session::Session;
+use tidewater_session::{Parameter, Session};
+use tidewater_types::{Datum, FieldType};
 
 use crate::harness::{Answer, Regions, open, root, run};
 
@@ -130,5 +131,17 @@ async fn indexes_on_expressions_serve_every_connection_collation() {
             let plan = value(session, &format!("EXPLAIN SELECT * FROM e WHERE {condition}")).await;
             assert!(plan.contains(index), "{collation}: {plan}");
         }
+    }
+}
+
+#[tokio::test]
+async fn the_declared_type_of_a_null_parameter_does_not_round_other_values() {
+    let session = &mut session_with_tables().await;
+    run(session, "CREATE TABLE n (id BIGINT); INSERT INTO n VALUES (9007199254740993)").await.unwrap();
+    let id = session.prepare("UPDATE n SET id = COALESCE(?, id)").await.unwrap().id;
+    for _ in 0..3 {
+        let null = Parameter { value: Datum::Null, field_type: FieldType::double() };
+        session.execute_prepared(id, vec![null]).await.unwrap();
+        assert_eq!(value(session, "SELECT id FROM n").await, "9007199254740993");
     }
 }

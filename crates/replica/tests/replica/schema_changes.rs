@@ -106,6 +106,11 @@ async fn an_input_changes_in_place_only_if_its_stored_columns_keep_their_values(
     let (number, row) = ("(n INT(5) UNSIGNED, a VARCHAR(20) AS (CONCAT(n)) STORED)", "(7, DEFAULT)");
     check(Log::mysql(), number, row, "MODIFY n INT(5) ZEROFILL", Err("changes its ZEROFILL")).await;
     check(Log::mysql(), number, row, "MODIFY n BIGINT UNSIGNED", Ok("7")).await;
+    for same in ["YEAR", "INT ZEROFILL"] {
+        let table = format!("(n {same}, a INT AS (n + 1) STORED)");
+        let change = format!("MODIFY n {same} COMMENT 'new'");
+        check(Log::mysql(), &table, "(2020, DEFAULT)", &change, Ok("2021")).await;
+    }
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@
 //! values that it has.
 
 use tidewater_catalog::{ColumnInfo, TableInfo};
+use tidewater_ddl::define::build_field_type;
 use tidewater_parser::ast::{
     AlterAction, ColumnDef, ColumnOption, Expr, IndexKind, TableConstraint, TableOption, TypeName,
 };
@@ -177,8 +178,9 @@ async fn check_inputs(change: &mut Change<'_>, column: &ColumnInfo) -> Result<()
     let (mut selected, mut is_recollated) = (Vec::new(), false);
     for input in direct_inputs(table, column) {
         let (name, from) = (identifier(input.name.as_str()), &input.field_type);
-        if let Some(ColumnDef { data_type: to, .. }) = redefinition(local, input)
-            && zerofill_width(from) != to.zerofill.then_some(to.length.map_or(0, i64::from))
+        if let Some(ColumnDef { data_type, .. }) = redefinition(local, input)
+            && let Ok(to) = build_field_type(input.name.as_str(), data_type, table.default_collation())
+            && zerofill_width(from) != zerofill_width(&to)
         {
             change.refuse_if(&format!("{name} IS NOT NULL"), &problem("its ZEROFILL")).await?;
         }

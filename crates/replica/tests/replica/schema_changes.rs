@@ -138,6 +138,14 @@ async fn a_table_is_copied_only_if_its_stored_columns_agree_with_the_settings() 
 }
 
 #[tokio::test]
+async fn a_timestamp_that_keeps_its_values_is_redefined_whatever_zone_its_writers_had() {
+    let table = "(s TIMESTAMP NULL, a INT AS (HOUR(s)) STORED); SET time_zone = '+03:00'";
+    let row = "('2020-01-01 05:00:00', DEFAULT)";
+    check(Log::mysql(), table, row, "MODIFY s TIMESTAMP NULL COMMENT 'new'", Ok("5")).await;
+    check(Log::mysql(), table, row, "MODIFY s TIMESTAMP(3) NULL", Err("another time zone")).await;
+}
+
+#[tokio::test]
 async fn mariadb_may_name_missing_objects_and_alter_in_two_phases() {
     let log = Log::mariadb().options(EXPLICIT_TIMESTAMP_DEFAULTS | (1 << 28));
     let log =

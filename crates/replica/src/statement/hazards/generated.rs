@@ -123,7 +123,7 @@ async fn check_current(
     if may_use_zone(table, column) {
         zones.extend(time_zone);
         // After a change of an input, this server uses the zone in which the column was defined.
-        if involved.iter().skip(1).any(|input| redefinition(local, input).is_some()) {
+        if involved.iter().skip(1).any(|input| may_change(local, input)) {
             zones.push(column.generated_zone.as_deref().unwrap_or("+00:00"));
         }
     } else if may_round_time(table, column) || involved.iter().skip(1).any(|own| is_char(&own.field_type)) {
@@ -307,6 +307,22 @@ fn is_dropped(local: &Local, column: &ColumnInfo) -> bool {
         AlterAction::DropColumn { name, .. } => column.name.matches(name.as_str()),
         _ => false,
     })
+}
+
+/// Whether the statement redefines a column, other than an ordinary TIMESTAMP that keeps its values.
+fn may_change(local: &Local, column: &ColumnInfo) -> bool {
+    let Some(new) = redefinition(local, column) else { return false };
+    let (from, to) = (&column.field_type, &new.data_type);
+    let replaces_values = |option: &ColumnOption| match option {
+        ColumnOption::NotNull | ColumnOption::PrimaryKey { .. } => !from.is_not_null(),
+        ColumnOption::Generated { .. } => true,
+        _ => false,
+    };
+    from.code != TypeCode::Timestamp
+        || to.name != TypeName::Timestamp
+        || to.length.unwrap_or(0) != u32::from(from.fsp())
+        || column.is_generated()
+        || new.options.iter().any(replaces_values)
 }
 
 fn redefinition<'l>(local: &'l Local, column: &ColumnInfo) -> Option<&'l ColumnDef> {

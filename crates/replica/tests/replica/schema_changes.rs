@@ -131,6 +131,8 @@ async fn a_table_is_copied_only_if_its_stored_columns_agree_with_the_settings() 
         (mode(pads), padded, "MODIFY x BIGINT", Err("PAD_CHAR_TO_FULL_LENGTH")),
         (mode(pads), padded, "ADD b INT AS (LENGTH(s)) STORED, DROP a", Err("'b' depend on PAD_CHAR")),
         (Log::mysql(), padded, "MODIFY x BIGINT", Ok("21")),
+        (Log::mysql(), "CHAR(30), a INT AS (LENGTH(s) / 2e0)", "MODIFY x BIGINT", Ok("10")),
+        (Log::mysql(), "CHAR(30), a DOUBLE(7, 2) AS (LENGTH(s) / 9e0)", "MODIFY x BIGINT", Ok("2.33")),
     ] {
         let table = format!("(x INT, s {columns} STORED)");
         check(log, &table, "(1, '2020-01-01 03:00:00.9', DEFAULT)", change, expected).await;

@@ -132,8 +132,8 @@ async fn check_current(
     let mode = if truncates_times(change.query) { "TIME_TRUNCATE_FRACTIONAL" } else { "" };
     let [stored, computed] = [identifier(column.name.as_str()), column.generated_expr.clone()]
         .map(|value| as_stored(&value, &column.field_type));
-    let question =
-        format!("SELECT 1 FROM {} WHERE NOT ({stored} <=> {computed}) LIMIT 1", change.qualified_name());
+    let agrees = format!("{stored} <=> {computed} OR ({}) IS TRUE", is_rounded_value(column));
+    let question = format!("SELECT 1 FROM {} WHERE NOT ({agrees}) LIMIT 1", change.qualified_name());
     for zone in zones {
         let mut probe = Probe::new(change.cx)?;
         probe.run(&format!("SET sql_mode = '{mode}', time_zone = {}", literal(zone))).await?;
@@ -167,6 +167,18 @@ fn as_stored(value: &str, to: &FieldType) -> String {
         Class::Binary | Class::Geometry | Class::Vector => "BINARY".to_owned(),
     };
     format!("CAST(({value}) AS {target})")
+}
+
+/// Returns a condition for the values that an assignment rounds differently from a cast.
+fn is_rounded_value(column: &ColumnInfo) -> String {
+    let (name, value) = (identifier(column.name.as_str()), &column.generated_expr);
+    let digits = column.field_type.decimals;
+    match Class::of_column(&column.field_type) {
+        // A floating-point number is rounded to even.
+        Class::Integer => format!("{name} = ROUND({value})"),
+        Class::Float | Class::Double if digits >= 0 => format!("ABS({name} - ({value})) < 1e-{digits}"),
+        _ => "FALSE".to_owned(),
+    }
 }
 
 /// Refuses a change of an input that the source makes in place, if the column gets other values by it.

@@ -119,6 +119,9 @@ async fn check_current(
 ) -> Result<(), Failure> {
     let (local, table) = (change.local, change.table);
     let involved = with_inputs(table, vec![column]);
+    // No cast converts to these types as an assignment does, so their values cannot be compared.
+    let may_be_padded = !matches!(Class::of_column(&column.field_type), Class::Members | Class::Year)
+        && involved.iter().skip(1).any(|own| is_char(&own.field_type));
     let mut zones: Vec<&str> = Vec::new();
     if may_use_zone(table, column) {
         zones.extend(time_zone);
@@ -126,7 +129,7 @@ async fn check_current(
         if involved.iter().skip(1).any(|input| may_change(local, input)) {
             zones.push(column.generated_zone.as_deref().unwrap_or("+00:00"));
         }
-    } else if may_round_time(table, column) || involved.iter().skip(1).any(|own| is_char(&own.field_type)) {
+    } else if may_round_time(table, column) || may_be_padded {
         zones.push("+00:00");
     }
     let mode = if truncates_times(change.query) { "TIME_TRUNCATE_FRACTIONAL" } else { "" };

@@ -328,6 +328,9 @@ fn a_write_lock_includes_the_tables_of_triggers_and_foreign_keys() {
             CREATE TABLE restricting (id INT, FOREIGN KEY (id) REFERENCES t (id));
             CREATE TABLE fired (n INT); CREATE TABLE source (n INT);
             CREATE TRIGGER copy_rows AFTER INSERT ON fired FOR EACH ROW INSERT INTO u SELECT n FROM source;
+            CREATE TABLE listed (n INT); CREATE TABLE assigned (n INT);
+            CREATE TRIGGER add_row AFTER UPDATE ON fired FOR EACH ROW INSERT INTO u
+                VALUES ((SELECT MAX(n) FROM listed)) ON DUPLICATE KEY UPDATE n = (SELECT MAX(n) FROM assigned);
             SET lock_wait_timeout = 1";
         must(&mut other, setup).await;
         for (lock, table, read, write) in [
@@ -338,6 +341,8 @@ fn a_write_lock_includes_the_tables_of_triggers_and_foreign_keys() {
             ("fired READ", "u", 0, 0),
             ("fired WRITE", "u", 1205, 1205),
             ("fired WRITE", "source", 0, 1205),
+            ("fired WRITE", "listed", 0, 1205),
+            ("fired WRITE", "assigned", 0, 1205),
         ] {
             must(&mut holder, &format!("LOCK TABLES {lock}")).await;
             assert_eq!(code(&mut other, &format!("SELECT * FROM {table}")).await, read, "{lock}: {table}");

@@ -258,6 +258,13 @@ impl Environment {
         self.statement_with(transaction, Arguments { values: params, key: None })
     }
 
+    /// Takes over the value that an earlier query has passed to `LAST_INSERT_ID(n)`.
+    pub(crate) fn settle_last_insert_id(&mut self) {
+        let told =
+            self.statement.session_info.as_ref().and_then(|info| info.next_last_insert_id.lock().take());
+        self.statement.last_insert_id = told.unwrap_or(self.statement.last_insert_id);
+    }
+
     /// The context of a statement with these arguments.
     pub(crate) fn statement_with(
         &mut self,
@@ -266,10 +273,7 @@ impl Environment {
     ) -> Statement {
         self.statement.before_calls = None;
         self.statement.updated_tables.clear();
-        // A query before this one has called LAST_INSERT_ID(n).
-        let told =
-            self.statement.session_info.as_ref().and_then(|info| info.next_last_insert_id.lock().take());
-        self.statement.last_insert_id = told.unwrap_or(self.statement.last_insert_id);
+        self.settle_last_insert_id();
         // Most statements change only these numbers. Active roles are looked up again, because they can be revoked.
         if self.active_roles.is_empty()
             && let Some(info) = self.statement.session_info.as_mut().and_then(Arc::get_mut)

@@ -153,9 +153,8 @@ impl ProgramState<'_> {
     }
 
     fn replace_surroundings(&mut self, new: Surroundings) -> Surroundings {
-        let told =
-            self.env.statement.session_info.take().and_then(|info| info.next_last_insert_id.lock().take());
-        self.env.statement.last_insert_id = told.unwrap_or(self.env.statement.last_insert_id);
+        self.env.settle_last_insert_id();
+        self.env.statement.session_info = None;
         let client_charset = self.env.vars.hot.client_charset;
         if client_charset != new.client_charset {
             self.env.vars.set_known("character_set_client", new.client_charset.name());

@@ -417,7 +417,10 @@ async fn store_session(
             transaction.next.unset(name)
         }
         "tidb_snapshot" => transaction.name_snapshot(env, value).await?,
-        "last_insert_id" => env.statement.last_insert_id = value.parse().unwrap_or(0),
+        "last_insert_id" => {
+            env.settle_last_insert_id();
+            env.statement.last_insert_id = value.parse().unwrap_or(0);
+        }
         "rand_seed1" => env.random.choose_seeds(value.parse().ok(), None),
         "rand_seed2" => env.random.choose_seeds(None, value.parse().ok()),
         _ => {}

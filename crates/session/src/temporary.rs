@@ -161,7 +161,7 @@ impl TemporaryTables {
         });
     }
 
-    /// Applies a change to the known schema, because building it anew takes time for every table of the session.
+    /// Applies a change to the known schema, because rebuilding it takes time for every table of the session.
     fn amend_schema(&mut self, change: impl FnOnce(&mut InfoSchemaBuilder, &InfoSchema)) {
         let Some((base, all)) = self.schema.get_mut() else { return };
         let mut builder = InfoSchemaBuilder::from_schema(all);

@@ -22,6 +22,7 @@
 mod tables;
 
 use std::hash::BuildHasher;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -60,7 +61,7 @@ const TYPICAL_ENTRY_BYTES: u64 = 384;
 const CACHE_LINE_BYTES: usize = 64;
 const PREFETCHED_BYTES: usize = 4 * CACHE_LINE_BYTES;
 /// This many rows with consecutive integer handles share a stripe.
-pub(crate) const ADJACENT_ROWS: usize = 16;
+const ADJACENT_ROWS: usize = 16;
 
 /// The newest version of a key.
 #[derive(Debug, Clone, PartialEq)]
@@ -259,15 +260,29 @@ impl RowCache {
         }
     }
 
-    /// Passes what is known of each key to `visit`, in order and under the conditions of [`RowCache::look`].
+    /// Passes what is known of each row to `visit`, in order and under the conditions of [`RowCache::look`], until
+    /// that breaks.
     ///
     /// A lookup waits for memory four times in a row. Those of adjacent rows overlap, because no atomic operation
     /// separates them.
-    pub(crate) fn look_at_rows(&self, keys: &[DataKey], mut visit: impl FnMut(Option<&Newest>)) {
+    pub(crate) fn look_at_rows(
+        &self,
+        keys: impl Iterator<Item = DataKey>,
+        mut visit: impl FnMut(Option<&Newest>) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        let mut keys = keys.peekable();
         if self.is_off() {
-            return keys.iter().for_each(|_| visit(None));
+            return keys.try_for_each(|_| visit(None));
         }
-        for group in keys.chunk_by(|a, b| group_of(a.as_bytes()).0 == group_of(b.as_bytes()).0) {
+        let mut group = SmallVec::<[DataKey; ADJACENT_ROWS]>::new();
+        while let Some(first) = keys.next() {
+            group.clear();
+            group.push(first);
+            while let Some(next) =
+                keys.next_if(|next| group_of(next.as_bytes()).0 == group_of(group[0].as_bytes()).0)
+            {
+                group.push(next);
+            }
             let (mut stripe, _) = self.lock(self.slot_of(group[0].as_bytes()));
             let Stripe { entries, lookups, hits, .. } = &mut *stripe;
             let served = |key: &DataKey| entries.get(key.as_bytes()).filter(|entry| entry.is_served());
@@ -277,8 +292,9 @@ impl RowCache {
                 *hits += 1;
                 entry.prefetch_value();
             }
-            found.iter().for_each(|entry| visit(entry.map(|entry| &entry.newest)));
+            found.iter().try_for_each(|entry| visit(entry.map(|entry| &entry.newest)))?;
         }
+        ControlFlow::Continue(())
     }
 
     /// The time of the last put or deletion in a span, if it is a single key that is cached and has no stored lock.
@@ -737,7 +753,11 @@ mod tests {
         }
         let _in_flight = cache.begin(&writes);
         let mut found = Vec::new();
-        cache.look_at_rows(&keys, |newest| found.push(newest.cloned()));
+        let end = cache.look_at_rows(keys.iter().cloned(), |newest| {
+            found.push(newest.cloned());
+            ControlFlow::Continue(())
+        });
+        assert!(end.is_continue());
         let expected = |at: usize| {
             (!at.is_multiple_of(3) && !at.is_multiple_of(5)).then(|| version(at as u64 + 1, "value"))
         };

@@ -133,6 +133,10 @@ async fn a_table_is_copied_only_if_its_stored_columns_agree_with_the_settings() 
         (Log::mysql(), padded, "MODIFY x BIGINT", Ok("21")),
         (Log::mysql(), "CHAR(30), a INT AS (LENGTH(s) / 2e0)", "MODIFY x BIGINT", Ok("10")),
         (Log::mysql(), "CHAR(30), a DOUBLE(7, 2) AS (LENGTH(s) / 9e0)", "MODIFY x BIGINT", Ok("2.33")),
+        (Log::mysql(), "CHAR(30), a DECIMAL(9, 7) AS (LENGTH(s) / 9)", "MODIFY x BIGINT", Ok("2.3333333")),
+        (Log::mysql(), "CHAR(30), a ENUM('y', 'n') AS (IF(s = '', 1, 2))", "MODIFY x BIGINT", Ok("n")),
+        (Log::mysql(), "CHAR(30), a YEAR AS (LENGTH(s))", "MODIFY x BIGINT", Ok("2021")),
+        (zone("+00:00"), "TIMESTAMP(3) NULL, a BIGINT AS (s)", "MODIFY x BIGINT", Ok("20200101030001")),
     ] {
         let table = format!("(x INT, s {columns} STORED)");
         check(log, &table, "(1, '2020-01-01 03:00:00.9', DEFAULT)", change, expected).await;

@@ -119,9 +119,6 @@ async fn check_current(
 ) -> Result<(), Failure> {
     let (local, table) = (change.local, change.table);
     let involved = with_inputs(table, vec![column]);
-    // No cast converts to these types as an assignment does, so their values cannot be compared.
-    let may_be_padded = !matches!(Class::of_column(&column.field_type), Class::Members | Class::Year)
-        && involved.iter().skip(1).any(|own| is_char(&own.field_type));
     let mut zones: Vec<&str> = Vec::new();
     if may_use_zone(table, column) {
         zones.extend(time_zone);
@@ -129,18 +126,14 @@ async fn check_current(
         if involved.iter().skip(1).any(|input| may_change(local, input)) {
             zones.push(column.generated_zone.as_deref().unwrap_or("+00:00"));
         }
-    } else if may_round_time(table, column) || may_be_padded {
+    } else if may_round_time(table, column) || involved.iter().skip(1).any(|own| is_char(&own.field_type)) {
         zones.push("+00:00");
     }
     let mode = if truncates_times(change.query) { "TIME_TRUNCATE_FRACTIONAL" } else { "" };
-    let [stored, computed] = [identifier(column.name.as_str()), column.generated_expr.clone()]
-        .map(|value| as_stored(&value, &column.field_type));
-    let agrees = format!("{stored} <=> {computed} OR ({}) IS TRUE", is_rounded_value(column));
-    let question = format!("SELECT 1 FROM {} WHERE NOT ({agrees}) LIMIT 1", change.qualified_name());
     for zone in zones {
         let mut probe = Probe::new(change.cx)?;
         probe.run(&format!("SET sql_mode = '{mode}', time_zone = {}", literal(zone))).await?;
-        if probe.has_rows(&question).await? {
+        if has_other_values(&mut probe, change, column).await? {
             return Err(change.refusal(&format!(
                 "column '{}' has values from another time zone or sql_mode, which a copy replaces",
                 column.name
@@ -150,38 +143,33 @@ async fn check_current(
     Ok(())
 }
 
-/// Returns an expression for what a column of the type keeps of a value, in a form that compares exactly.
-fn as_stored(value: &str, to: &FieldType) -> String {
-    let target = match Class::of_column(to) {
-        Class::Text | Class::Members => {
-            return format!("CAST(RTRIM(CONVERT(({value}) USING utf8mb4)) AS BINARY)");
-        }
-        Class::Integer | Class::Year | Class::Bit | Class::Decimal => {
-            format!("DECIMAL(65, {})", to.decimals.max(0))
-        }
-        Class::Float => "FLOAT".to_owned(),
-        Class::Double => "DOUBLE".to_owned(),
-        // Unlike a cast, an assignment rounds the last second of a day.
-        Class::Date if to.code == TypeCode::Date => return format!("DATE(CAST(({value}) AS DATETIME))"),
-        Class::Date | Class::Timestamp => format!("DATETIME({})", to.fsp()),
-        Class::Time => format!("TIME({})", to.fsp()),
-        Class::Json => "JSON".to_owned(),
-        Class::Binary if to.code == TypeCode::String => format!("BINARY({})", to.length),
-        Class::Binary | Class::Geometry | Class::Vector => "BINARY".to_owned(),
-    };
-    format!("CAST(({value}) AS {target})")
+/// Whether computing a column under the settings of the probe would change one of its values.
+///
+/// No cast converts as an assignment does, so the results are assigned to a temporary column of the same type.
+async fn has_other_values(
+    probe: &mut Probe,
+    change: &Change<'_>,
+    column: &ColumnInfo,
+) -> Result<bool, Failure> {
+    let (table, stored) = (change.qualified_name(), identifier(column.name.as_str()));
+    // A temporary table would hide a stored one of the same name.
+    let name = if change.table.name.matches("pairs") { "other_pairs" } else { "pairs" };
+    let pairs = format!("{}.{name}", identifier(change.database));
+    let computed = format!("({})", column.generated_expr);
+    probe.run("SET sql_require_primary_key = 0, autocommit = 1").await?;
+    probe
+        .run(&format!(
+            "CREATE TEMPORARY TABLE {pairs} SELECT {stored} AS a, {stored} AS b FROM {table} LIMIT 0"
+        ))
+        .await?;
+    let candidates = format!("SELECT {stored}, {computed} FROM {table} WHERE {}", differ(&stored, &computed));
+    probe.run(&format!("INSERT INTO {pairs} (a, b) {candidates}")).await?;
+    Ok(probe.has_rows(&format!("SELECT 1 FROM {pairs} WHERE {} LIMIT 1", differ("a", "b"))).await?)
 }
 
-/// Returns a condition for the values that an assignment rounds differently from a cast.
-fn is_rounded_value(column: &ColumnInfo) -> String {
-    let (name, value) = (identifier(column.name.as_str()), &column.generated_expr);
-    let digits = column.field_type.decimals;
-    match Class::of_column(&column.field_type) {
-        // A floating-point number is rounded to even.
-        Class::Integer => format!("{name} = ROUND({value})"),
-        Class::Float | Class::Double if digits >= 0 => format!("ABS({name} - ({value})) < 1e-{digits}"),
-        _ => "FALSE".to_owned(),
-    }
+/// A comparison alone follows the collation, and the text of a FLOAT has only six digits.
+fn differ(one: &str, other: &str) -> String {
+    format!("NOT (CAST({one} AS BINARY) <=> CAST({other} AS BINARY) AND {one} <=> {other})")
 }
 
 /// Refuses a change of an input that the source makes in place, if the column gets other values by it.

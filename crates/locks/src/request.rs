@@ -92,6 +92,11 @@ impl LockRequest {
         self.implied.retain(|(database, _), _| names.privileges.has_database(database, Rights::LOCK_TABLES));
     }
 
+    /// The lock on a table of the list, which a trigger or foreign key may have made stronger.
+    pub(crate) fn mode_of_named(&self, name: &TableName) -> Option<Mode> {
+        self.tables.get(name).map(|named| *named.max(self.implied.get(name).unwrap_or(named)))
+    }
+
     /// Returns the named and the implied tables.
     pub(crate) fn all(&self) -> Tables {
         strongest(self.tables.clone().into_iter().chain(self.implied.clone()))

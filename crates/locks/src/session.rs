@@ -137,9 +137,9 @@ impl SessionLocks {
         metadata: Option<&LockSet>,
     ) -> Result<Admission<'t>, SqlError> {
         self.refuse_writes_under_read_lock(wanted)?;
-        let own_mode = |name: &TableName| self.locked_tables()?.get(name);
+        let own_mode = |name: &TableName| self.locked.as_ref()?.request.mode_of_named(name);
         if let Some(((_, name), _)) =
-            wanted.iter().find(|(name, mode)| own_mode(name).is_some_and(|own| own < *mode))
+            wanted.iter().find(|(name, mode)| own_mode(name).is_some_and(|own| own < **mode))
         {
             return Err(SqlError::with(ErrorCode::TableNotLockedForWrite, &[name]));
         }

@@ -2,8 +2,8 @@
 //! all blocks within it.
 
 use crate::ast::{
-    Expr, Hint, InsertSource, JoinConstraint, Query, QueryBody, SelectItem, Statement, TableFactor, TableRef,
-    With,
+    Assignment, Expr, Hint, InsertSource, JoinConstraint, OrderItem, Query, QueryBody, SelectItem, Statement,
+    TableFactor, TableRef, With,
 };
 use tidewater_types::deeper;
 
@@ -43,31 +43,58 @@ pub fn qualify(statement: &mut Statement, home: &str) {
     walk(statement, &mut Qualify(home));
 }
 
-/// Shows a statement that reads or writes rows to a visitor.
+/// Shows a statement that reads or writes rows to a visitor, without the `VALUES`, assignments and `ORDER BY` of a
+/// write.
 pub fn walk(statement: &mut Statement, visitor: &mut dyn Visitor) {
+    walk_statement(statement, &mut Vec::new(), visitor);
+}
+
+/// [`walk`], followed by the expressions that it omits. That function cannot include them, because the digests and
+/// hints of stored bindings depend on what it visits.
+#[doc(hidden)]
+pub fn walk_all(statement: &mut Statement, visitor: &mut dyn Visitor) {
     let mut common = Vec::new();
+    walk_statement(statement, &mut common, visitor);
+    let (rows, assignments, order): (&mut [Vec<Expr>], &mut [Assignment], &mut [OrderItem]) = match statement
+    {
+        Statement::Insert(insert) => match &mut insert.source {
+            InsertSource::Values(rows) => (rows, &mut insert.on_duplicate, &mut []),
+            InsertSource::Query(_) => (&mut [], &mut insert.on_duplicate, &mut []),
+        },
+        Statement::Update(update) => (&mut [], &mut update.assignments, &mut update.order_by),
+        Statement::Delete(delete) => (&mut [], &mut [], &mut delete.order_by),
+        _ => return,
+    };
+    let assigned = assignments.iter_mut().map(|assignment| &mut assignment.value);
+    let keys = order.iter_mut().map(|item| &mut item.expr);
+    for value in rows.iter_mut().flatten().chain(assigned).chain(keys) {
+        walk_condition(Some(value), &mut common, visitor);
+    }
+}
+
+fn walk_statement(statement: &mut Statement, common: &mut Vec<String>, visitor: &mut dyn Visitor) {
     match statement {
-        Statement::Query(query) => walk_query(query, &mut common, visitor),
+        Statement::Query(query) => walk_query(query, common, visitor),
         Statement::Insert(insert) => {
             visitor.hints(&mut insert.hints);
             let mut table = TableFactor::new(insert.table.clone());
             visitor.table(&mut table);
             insert.table = table.name;
             if let InsertSource::Query(query) = &mut insert.source {
-                walk_query(query, &mut common, visitor);
+                walk_query(query, common, visitor);
             }
         }
         Statement::Update(update) => {
             visitor.hints(&mut update.hints);
-            walk_with(update.with.as_mut(), &mut common, visitor);
-            walk_tables(&mut update.tables, &mut common, visitor);
-            walk_condition(update.selection.as_mut(), &mut common, visitor);
+            walk_with(update.with.as_mut(), common, visitor);
+            walk_tables(&mut update.tables, common, visitor);
+            walk_condition(update.selection.as_mut(), common, visitor);
         }
         Statement::Delete(delete) => {
             visitor.hints(&mut delete.hints);
-            walk_with(delete.with.as_mut(), &mut common, visitor);
-            walk_tables(&mut delete.from, &mut common, visitor);
-            walk_condition(delete.selection.as_mut(), &mut common, visitor);
+            walk_with(delete.with.as_mut(), common, visitor);
+            walk_tables(&mut delete.from, common, visitor);
+            walk_condition(delete.selection.as_mut(), common, visitor);
         }
         _ => {}
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use tidewater_catalog::{DbInfo, InfoSchema, ProgramInfo, TableInfo};
 use tidewater_parser::ast::{FILE_DATABASE, Instruction, Statement, TableFactor};
 use tidewater_parser::internal::tokens;
-use tidewater_parser::visit::{Visitor, walk};
+use tidewater_parser::visit::{Visitor, walk_all};
 use tidewater_parser::{ParserOptions, parse_stored_program};
 
 use crate::printable::sql_mode_of;
@@ -105,7 +105,7 @@ pub fn check_program(program: &ProgramInfo) -> Vec<Incompatibility> {
         if let Some(what) = missing_statement(&statement) {
             findings.stops(format!("MySQL does not support {what}"));
         }
-        walk(&mut statement, &mut FileTables(&mut findings));
+        walk_all(&mut statement, &mut FileTables(&mut findings));
     }
     findings.0
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use tidewater_parser::ast::{Hint, HintArg, QueryBody, SetItem, Statement};
-use tidewater_parser::visit::{Visitor, walk};
+use tidewater_parser::visit::{Visitor, walk_all};
 use tidewater_statement::WarningList;
 use tidewater_statement::error::tidb_error;
 use tidewater_sysvars::internal::{after_assignment, is_followed};
@@ -229,7 +229,7 @@ fn inner_set_var(statement: &Statement) -> Vec<Hint> {
     };
     let mut found = Collect(Vec::new());
     for mut part in parts {
-        walk(&mut part, &mut found);
+        walk_all(&mut part, &mut found);
     }
     found.0.retain(|hint| !hints(statement).contains(hint));
     found.0

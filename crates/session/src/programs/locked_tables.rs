@@ -12,7 +12,7 @@ use tidewater_parser::ast::{
     TableFactor, TableRef,
 };
 use tidewater_parser::internal::select_into;
-use tidewater_parser::visit::{Visitor, walk};
+use tidewater_parser::visit::{Visitor, walk, walk_all};
 use tidewater_rows::internal::ExclusiveTables;
 use tidewater_sysvars::Isolation;
 
@@ -131,10 +131,7 @@ pub(crate) fn trigger_tables(env: &Environment, home: &str, table: &TableInfo) -
     for body in table.triggers.iter().filter_map(|trigger| parsed_body(env, trigger).ok()) {
         for mut statement in all_statements(&body) {
             used.0.extend(written(&statement).into_iter().map(|table| (table.name, Mode::Write)));
-            for value in assigned_values(&statement) {
-                walk(&mut select_into(value.clone()), &mut used);
-            }
-            walk(&mut statement, &mut used);
+            walk_all(&mut statement, &mut used);
         }
     }
     let qualified = |name: &ObjectName| -> TableName {
@@ -145,19 +142,6 @@ pub(crate) fn trigger_tables(env: &Environment, home: &str, table: &TableInfo) -
 
 fn all_statements(body: &ProgramBody) -> impl Iterator<Item = Statement> {
     body.code.iter().flat_map(statements_of).chain(body.cursors.iter().cloned())
-}
-
-/// The expressions of VALUES and SET, which [`walk`] does not enter.
-fn assigned_values(statement: &Statement) -> Vec<&ast::Expr> {
-    let (rows, assignments) = match statement {
-        Statement::Insert(insert) => match &insert.source {
-            ast::InsertSource::Values(rows) => (&rows[..], &insert.on_duplicate),
-            ast::InsertSource::Query(_) => (&[][..], &insert.on_duplicate),
-        },
-        Statement::Update(update) => (&[][..], &update.assignments),
-        _ => return Vec::new(),
-    };
-    rows.iter().flatten().chain(assignments.iter().map(|assignment| &assignment.value)).collect()
 }
 
 /// The tables that a statement may write.

@@ -349,5 +349,9 @@ fn a_write_lock_includes_the_tables_of_triggers_and_foreign_keys() {
             assert_eq!(code(&mut other, &format!("DELETE FROM {table}")).await, write, "{lock}: {table}");
         }
         must(&mut holder, "INSERT INTO fired VALUES (1); UNLOCK TABLES").await;
+        let insert =
+            "INSERT INTO source VALUES (1); LOCK TABLES fired WRITE, u READ; INSERT INTO fired VALUES (2)";
+        must(&mut holder, insert).await;
+        assert_eq!(code(&mut other, "SELECT * FROM u").await, 1205);
     });
 }

@@ -77,6 +77,7 @@ mod shared_table;
 mod sort;
 mod sort_key;
 mod sort_order;
+mod spare;
 mod spill;
 mod spool;
 mod stream_aggregate;
@@ -133,6 +134,7 @@ pub mod internal {
     pub use crate::hash_join::Matcher;
     pub use crate::memory::{budget_share, quota_room};
     pub use crate::pool::Pool;
+    pub use crate::spare::{count_waiting, has_spare_page, may_be_long, promise_page};
     pub use crate::spill::{Shelf, spilling_writer};
     pub use crate::spool::Spool;
 }

@@ -84,8 +84,12 @@ impl MemoryTracker {
         std::iter::successors(Some(self), |tracker| tracker.0.parent.as_ref())
     }
 
+    pub(crate) fn root(&self) -> &MemoryTracker {
+        self.chain().last().unwrap_or(self)
+    }
+
     /// The headroom of the root, and the root's charge.
-    fn headroom(&self) -> Option<(&Headroom, u64)> {
+    pub(crate) fn headroom(&self) -> Option<(&Headroom, u64)> {
         self.chain().find_map(|tracker| Some((tracker.0.headroom.as_deref()?, tracker.consumed())))
     }
 

@@ -126,6 +126,12 @@ impl Headroom {
                 || bytes > self.unpromised(consumed).saturating_sub(consumed) / 2)
     }
 
+    /// Whether work that can be put off may take `bytes`. It has no floor, since it need not make progress.
+    pub(crate) fn can_spare(&self, consumed: u64, bytes: u64) -> bool {
+        self.budget.pressure() < Pressure::Spill
+            && bytes <= self.unpromised(consumed).saturating_sub(consumed) / 2
+    }
+
     /// Whether `bytes` that are no longer growing are worth writing out.
     pub(crate) fn wants_back(&self, bytes: u64) -> bool {
         self.budget.pressure() >= Pressure::Spill && bytes > self.floor()

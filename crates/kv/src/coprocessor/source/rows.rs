@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tidewater_chunk::{Chunk, ColumnBuilder};
 use tidewater_executor::ExecError;
+use tidewater_executor::internal::may_be_long;
 use tidewater_expr::EvalContext;
-use tidewater_types::{FieldType, TypeCode};
 
 use super::{RangeSource, ScanSource};
 use crate::coprocessor::batch::Batch;
@@ -14,8 +14,6 @@ use crate::coprocessor::scan::{Demand, ScanError};
 
 /// A chunk of long values ends at about this size, however few its rows.
 const CHUNK_BYTES: usize = 2 << 20;
-/// Strings of a column that is declared longer than this count as long values.
-const SHORT_LENGTH_MAX: usize = 1024;
 /// Rows with long values are read in steps, which begin with this many and grow by this factor.
 const STEP_ROWS_FIRST: usize = 2;
 const STEP_GROWTH: usize = 4;
@@ -60,12 +58,6 @@ impl RowSource {
         decoder.finish(&mut builders)?;
         Ok((count > 0).then(|| Chunk::new(builders.into_iter().map(ColumnBuilder::finish).collect(), count)))
     }
-}
-
-fn may_be_long(field_type: &FieldType) -> bool {
-    let is_short =
-        usize::try_from(field_type.length).is_ok_and(|length| (1..=SHORT_LENGTH_MAX).contains(&length));
-    matches!(field_type.code, TypeCode::Json | TypeCode::Geometry) || (field_type.is_string() && !is_short)
 }
 
 impl ScanSource for RowSource {

@@ -11,18 +11,17 @@
 //!
 //! Requests go on by themselves (`prefetch`) and stop with the stream. Memory is bounded by the number of tasks under
 //! way times the size of a page. Where memory runs short fewer tasks are under way, which may change the order of an
-//! unordered stream.
+//! unordered stream. If the process has no page to spare, a request keeps its place but is sent only when its rows are
+//! needed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::future::Either;
-use futures::stream::FuturesOrdered;
 use prost::Message;
 use tidewater_chunk::{Chunk, WireError, decode_columns, decode_rows, from_ipc, to_ipc};
-use tidewater_executor::internal::budget_share;
+use tidewater_executor::internal::{budget_share, count_waiting, promise_page, quota_room};
 use tidewater_executor::{ExecError, Handover, MemoryReservation, RuntimeFilter};
 use tidewater_plan::PushdownTarget;
 use tidewater_proto::tipb;
@@ -100,7 +99,7 @@ pub struct Fetch {
     shared: Arc<Shared>,
     plan: Option<FetchPlan>,
     waiting: VecDeque<Pending>,
-    in_flight: FuturesOrdered<Prefetch<Page>>,
+    in_flight: VecDeque<Request>,
     filters: RuntimeFilters,
     parallel_max: usize,
     keeps_order: bool,
@@ -128,12 +127,21 @@ struct Pending {
     pieces_max: u32,
 }
 
+/// A request that has its place in the order of the pages.
+enum Request {
+    Sent(Prefetch<Page>),
+    /// There was no memory to read ahead.
+    Deferred(Pending),
+}
+
 /// A page, and what is left to do.
 struct Page {
     chunks: Vec<Chunk>,
     rest: Vec<Pending>,
     /// Replaces `rest` if its requests have been sent already.
-    begun: Vec<Prefetch<Page>>,
+    begun: Vec<Request>,
+    /// Counts the rows until the reader takes them in.
+    memory: Option<MemoryReservation>,
 }
 
 impl Fetch {
@@ -153,7 +161,7 @@ impl Fetch {
                 tikv: (ctx.protocol.target == PushdownTarget::Tikv).then(|| TikvPages::of(&plan.dag)),
             }),
             waiting: VecDeque::new(),
-            in_flight: FuturesOrdered::new(),
+            in_flight: VecDeque::new(),
             filters: RuntimeFilters::default(),
             parallel_max: if is_short { 1 } else { ctx.scan_concurrency.max(1) },
             keeps_order: plan.order != FetchOrder::Any,
@@ -248,10 +256,18 @@ impl Fetch {
                 }
                 return Ok(Some(chunk));
             }
-            match self.in_flight.next().await {
-                Some(page) => self.take_in(page?)?,
-                None if self.waiting.is_empty() => return Ok(None),
-                None => self.send_waiting(),
+            if let Some(Request::Sent(page)) = self.in_flight.front_mut() {
+                let page = page.await;
+                self.in_flight.pop_front();
+                self.take_in(page?)?;
+            } else if let Some(Request::Deferred(pending)) = self.in_flight.pop_front() {
+                let request = self.filters.request(&self.shared.dag.data);
+                let page = fetch(Arc::clone(&self.shared), request, pending, self.keeps_order);
+                self.in_flight.push_front(Request::Sent(Prefetch::awaited(page)));
+            } else if self.waiting.is_empty() {
+                return Ok(None);
+            } else {
+                self.send_waiting();
             }
         }
     }
@@ -261,13 +277,14 @@ impl Fetch {
         self.plan = None;
         self.waiting.clear();
         self.ready.clear();
-        self.in_flight = FuturesOrdered::new();
+        self.in_flight.clear();
         self.memory.free();
     }
 
     fn take_in(&mut self, page: Page) -> Result<(), ExecError> {
         let max_rows = self.shared.ctx.exec.max_chunk_rows.max(1).saturating_mul(self.shared.size_factor());
         self.serial_pages = self.serial_pages.saturating_sub(1);
+        drop(page.memory);
         for chunk in page.chunks {
             self.memory.grow(chunk.memory_size())?;
             // Equal slices leave no tiny remainder.
@@ -287,12 +304,8 @@ impl Fetch {
         }
         for pending in page.rest.into_iter().rev() {
             if self.keeps_order {
-                let page = fetch_page(
-                    Arc::clone(&self.shared),
-                    self.filters.request(&self.shared.dag.data),
-                    pending,
-                );
-                self.in_flight.push_front(Prefetch::beside(page));
+                let request = self.filters.request(&self.shared.dag.data);
+                self.in_flight.push_front(Request::ahead(&self.shared, request, pending));
             } else {
                 self.waiting.push_front(pending);
             }
@@ -315,18 +328,57 @@ impl Fetch {
         while self.in_flight.len() < affordable
             && let Some(pending) = self.waiting.pop_front()
         {
-            let (shared, request) = (Arc::clone(&self.shared), self.filters.request(&self.shared.dag.data));
-            let page = match self.keeps_order && pending.pieces_max > 1 {
-                true => Either::Left(Box::pin(fetch_and_begin_pieces(shared, request, pending))),
-                false => Either::Right(fetch_page(shared, request, pending)),
+            let request = self.filters.request(&self.shared.dag.data);
+            let Some(promise) = promise_page(&self.shared.ctx.exec.memory) else {
+                self.in_flight.push_back(Request::Deferred(pending));
+                continue;
             };
+            let page = fetch(Arc::clone(&self.shared), request, pending, self.keeps_order);
+            let page = counted(Arc::clone(&self.shared), promise, Box::pin(page));
             let is_awaited = self.in_flight.is_empty() && self.ready.is_empty();
-            self.in_flight.push_back(if is_awaited {
-                Prefetch::awaited(page)
-            } else {
-                Prefetch::beside(page)
-            });
+            let page = if is_awaited { Prefetch::awaited(page) } else { Prefetch::beside(page) };
+            self.in_flight.push_back(Request::Sent(page));
         }
+    }
+}
+
+impl Request {
+    /// Continues a task beside the reader, if there is memory for that.
+    fn ahead(shared: &Arc<Shared>, request: Bytes, pending: Pending) -> Self {
+        let Some(promise) = promise_page(&shared.ctx.exec.memory) else { return Self::Deferred(pending) };
+        let page = Box::pin(fetch_page(Arc::clone(shared), request, pending));
+        Self::Sent(Prefetch::beside(counted(Arc::clone(shared), promise, page)))
+    }
+}
+
+/// Charges a page to its statement when it arrives. Close to the quota it keeps its promise instead, so that reading
+/// ahead does not make the statement fail.
+async fn counted(
+    shared: Arc<Shared>,
+    promise: MemoryReservation,
+    page: impl Future<Output = Result<Page, ExecError>>,
+) -> Result<Page, ExecError> {
+    let mut page = page.await?;
+    let memory = &shared.ctx.exec.memory;
+    page.memory = Some(if quota_room(memory) < TASK_ROOM_BYTES {
+        promise
+    } else {
+        drop(promise);
+        count_waiting(memory, page.chunks.iter().map(Chunk::memory_size).sum())
+    });
+    Ok(page)
+}
+
+/// Fetches the next page of a task.
+fn fetch(
+    shared: Arc<Shared>,
+    request: Bytes,
+    pending: Pending,
+    keeps_order: bool,
+) -> impl Future<Output = Result<Page, ExecError>> {
+    match keeps_order && pending.pieces_max > 1 {
+        true => Either::Left(Box::pin(fetch_and_begin_pieces(shared, request, pending))),
+        false => Either::Right(fetch_page(shared, request, pending)),
     }
 }
 
@@ -338,8 +390,8 @@ async fn fetch_and_begin_pieces(
     pending: Pending,
 ) -> Result<Page, ExecError> {
     let Page { chunks, rest, .. } = fetch_page(Arc::clone(&shared), request.clone(), pending).await?;
-    let begin = |piece| Prefetch::beside(fetch_page(Arc::clone(&shared), request.clone(), piece));
-    Ok(Page { chunks, rest: Vec::new(), begun: rest.into_iter().map(begin).collect() })
+    let begin = |piece| Request::ahead(&shared, request.clone(), piece);
+    Ok(Page { chunks, rest: Vec::new(), begun: rest.into_iter().map(begin).collect(), memory: None })
 }
 
 /// Sends one request and reads its answer.
@@ -378,7 +430,7 @@ async fn fetch_page(shared: Arc<Shared>, request: Bytes, mut pending: Pending) -
         scanned.unwrap_or(0),
         chunks.iter().map(Chunk::num_rows).sum(),
     );
-    Ok(Page { chunks, rest, begun: Vec::new() })
+    Ok(Page { chunks, rest, begun: Vec::new(), memory: None })
 }
 
 /// The response, the rest of the task, and the number of keys scanned unless the result was cached.

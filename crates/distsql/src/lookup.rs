@@ -14,6 +14,7 @@ use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
 use tidewater_codec::RowPlace;
+use tidewater_executor::internal::has_spare_page;
 use tidewater_executor::{ExecError, MemoryReservation, Operator};
 use tidewater_plan::{HandlePositions, IndexLookUp, ScanColumn, TableScan};
 use tidewater_txn::internal::{KeyPages, page_bytes};
@@ -181,6 +182,10 @@ impl IndexLookUpReader {
     fn affordable_rows(&self, wanted: usize) -> usize {
         let affordable = self.rows.ctx.exec.memory.room() / BATCHES_IN_ROOM / self.row_bytes.max(1) as u64;
         affordable.clamp(1, wanted as u64) as usize
+    }
+
+    fn may_read_ahead(&self) -> bool {
+        self.in_flight.len() < self.batches_ahead && has_spare_page(&self.rows.ctx.exec.memory)
     }
 
     async fn continue_batch(&mut self) -> Result<(), ExecError> {
@@ -430,7 +435,7 @@ impl Operator for IndexLookUpReader {
             // What is there comes first: to read on in the index may take long.
             let batch = match self.in_flight.next().now_or_never() {
                 Some(Some(batch)) => Some(batch),
-                _ if !finished && self.in_flight.len() < self.batches_ahead => {
+                _ if !finished && self.may_read_ahead() => {
                     self.send_batch().await?;
                     continue;
                 }

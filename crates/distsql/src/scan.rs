@@ -303,7 +303,11 @@ impl Scan {
             self.steps = None;
             self.ready.extend(chunks?.into_iter().map(Ok));
         }
-        match (self.ready.pop_front(), &mut self.rest) {
+        let chunk = self.ready.pop_front();
+        if self.ready.is_empty() {
+            self.memory = None;
+        }
+        match (chunk, &mut self.rest) {
             (None, Some(rest)) => Box::pin(rest.next()).await,
             (chunk, _) => chunk.transpose(),
         }

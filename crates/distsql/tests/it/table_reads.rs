@@ -5,6 +5,7 @@ use prost::Message;
 use tidewater_distsql::{
     AnswerEncoding, CopReader, CopStats, DagBuilder, ReadContext, ResultCache, StoreProtocol,
 };
+use tidewater_executor::internal::Pool;
 use tidewater_executor::{HashAggregate, KeyFilter, Operator, OperatorRows, RuntimeFilter};
 use tidewater_expr::{AggregateCall, AggregateFunction, Expr};
 use tidewater_meter::{Meter, ReadKind, TableRead};
@@ -12,6 +13,7 @@ use tidewater_plan::{
     CopNode, CopOp, IndexReader, IndexScan, KeyRange, PushdownTarget, Ranges, SortItem, TableReader,
     TableScan,
 };
+use tidewater_resource::internal::memory::{Budget, Pressure};
 use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::Datum;
 
@@ -47,6 +49,32 @@ async fn a_full_scan_joins_many_regions() {
     assert_eq!(read(&ctx, &full(true, true)).await, rows((0..200).rev()));
     // Nobody asked for an order, but the first pages of regions come in theirs.
     assert_eq!(read(&ctx, &full(false, false)).await, rows(0..200));
+}
+
+#[tokio::test]
+async fn a_scan_reads_ahead_only_with_spare_memory() {
+    let cluster = TestCluster::start(200, 13).await;
+    for level in [Pressure::None, Pressure::Spill] {
+        let budget: &'static Budget = Box::leak(Box::default());
+        budget.set_limit(8 << 30);
+        budget.observe(budget.threshold(level));
+        let pool = Pool::new("test", u64::MAX, budget);
+        for keep_order in [false, true] {
+            let (mut ctx, stats) = (cluster.context().await, CopStats::default());
+            (ctx.exec.memory, ctx.cop_stats) = (pool.tracker().child("statement"), Some(stats.clone()));
+            let plan = reader(&cluster, Ranges::full(), keep_order, false, vec![]);
+            let mut idle = CopReader::table(&ctx, &plan, None).unwrap();
+            idle.open().await.unwrap();
+            assert_eq!(pool.tracker().consumed() > 0, level == Pressure::None);
+            assert!(idle.next().await.unwrap().is_some());
+            if level == Pressure::Spill {
+                // Any request that the reader had begun would finish along with this one.
+                read(&cluster.context().await, &plan).await;
+                assert_eq!(stats.step(1).expect("the scan reported").rows, 13);
+            }
+            assert_eq!(read(&ctx, &plan).await, rows(0..200));
+        }
+    }
 }
 
 #[tokio::test]

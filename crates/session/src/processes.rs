@@ -148,6 +148,12 @@ impl Process {
         self.interrupt.raise(KillFlag::time_out);
     }
 
+    /// Completes when the running statement must stop.
+    #[doc(hidden)]
+    pub async fn query_killed(&self) {
+        self.interrupt.query_killed().await;
+    }
+
     /// Completes when the running statement is canceled for its memory, with the error for its client.
     #[doc(hidden)]
     pub async fn canceled_for_memory(&self) -> SqlError {

@@ -310,6 +310,12 @@ impl RecordSet {
         }
     }
 
+    /// Whether rows are still to be computed.
+    #[doc(hidden)]
+    pub fn is_streaming(&self) -> bool {
+        matches!(self.source, Source::Inline(_) | Source::Task(_))
+    }
+
     fn count_sent(&mut self, chunk: Chunk) -> Chunk {
         if let Some(running) = &mut self.running {
             running.execution.cost.rows_sent += chunk.num_rows() as u64;
@@ -318,7 +324,7 @@ impl RecordSet {
     }
 
     async fn next_counted(&mut self) -> Result<Option<Chunk>, SqlError> {
-        let may_wait = matches!(self.source, Source::Inline(_) | Source::Task(_));
+        let may_wait = self.is_streaming();
         let next = match self.end.as_ref().filter(|_| may_wait).map(|end| Arc::clone(end.process())) {
             None => self.pull().await,
             Some(process) => {

@@ -121,7 +121,7 @@ impl Connection {
                 }
             };
             for chunk in chunks {
-                if !self.send_chunk(&mut cursor, RowFormat::Binary, &fields, chunk).await? {
+                if !self.send_chunk(&mut cursor, RowFormat::Binary, &fields, chunk, None).await? {
                     return Ok(());
                 }
             }

@@ -2,16 +2,18 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use arrow::array::{Array, BinaryArray};
 use mysql_common::constants::CapabilityFlags;
 use tidewater_chunk::Chunk;
-use tidewater_executor::begin_long_computation;
-use tidewater_executor::internal::Spool;
+use tidewater_executor::internal::{Spool, count_waiting, has_spare_page, may_be_long, promise_page};
+use tidewater_executor::{MemoryReservation, MemoryTracker, begin_long_computation};
 use tidewater_session::internal::{command_spool, session_memory};
-use tidewater_session::{OkResult, RecordSet, ResultField, StatementResult, StatusFlags};
+use tidewater_session::{OkResult, Process, RecordSet, ResultField, StatementResult, StatusFlags};
 use tidewater_types::{Charset, SqlError};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
 
 use super::{Connection, attended};
 use crate::definitions;
@@ -26,6 +28,46 @@ const LONG_ENCODING_BYTES: usize = 1 << 20;
 /// A long row is held as a chunk, as a payload and as a packet until the client has read it.
 const COPIES_PER_ROW: usize = 3;
 
+/// While memory is short, this many connections at a time read long rows and move them to their files.
+const TURNS: usize = 4;
+/// A statement that takes longer for a chunk loses its turn: it may be waiting for one that is behind it in line.
+const TURN_TIME: Duration = Duration::from_millis(250);
+
+/// Must not be held while a client is waited for.
+type Turn = Option<SemaphorePermit<'static>>;
+
+/// The file for a chunk, and what its rows hold until they are in it.
+struct Overflow {
+    file: Spool,
+    waiting: MemoryReservation,
+    turn: Turn,
+}
+
+/// Reads rows that may be long. Without turns, all connections would read a page and then wait with it for an encoder.
+async fn next_in_turn(
+    rows: &mut RecordSet,
+    memory: &MemoryTracker,
+    process: &Process,
+) -> (Result<Option<Chunk>, SqlError>, Turn) {
+    static READERS: Semaphore = Semaphore::const_new(TURNS);
+    let promise = promise_page(memory);
+    let turn = if promise.is_some() {
+        None
+    } else {
+        tokio::select! {
+            biased;
+            turn = READERS.acquire() => turn.ok(),
+            () = process.query_killed() => None,
+        }
+    };
+    let mut next = pin!(rows.next());
+    if let Ok(chunk) = timeout(TURN_TIME, next.as_mut()).await {
+        return (chunk, turn);
+    }
+    drop((promise, turn));
+    (next.await, None)
+}
+
 /// The bytes of a chunk's strings; numbers are never many.
 fn text_bytes(chunk: &Chunk) -> usize {
     let texts = chunk.columns().iter().filter_map(|column| column.as_any().downcast_ref::<BinaryArray>());
@@ -35,7 +77,7 @@ fn text_bytes(chunk: &Chunk) -> usize {
 /// Encodes all rows into a file, frees them, and sends the file.
 async fn send_through_file(
     stream: &mut PacketStream,
-    mut file: Spool,
+    overflow: Overflow,
     format: RowFormat,
     fields: &[ResultField],
     chunk: Chunk,
@@ -43,7 +85,9 @@ async fn send_through_file(
 ) -> Result<(), RowError> {
     // Encoding makes two more copies of a row, so few connections do it at a time.
     static ENCODERS: Semaphore = Semaphore::const_new(2);
-    let turn = ENCODERS.acquire().await;
+    let Overflow { mut file, waiting, turn } = overflow;
+    let encoder = ENCODERS.acquire().await;
+    drop(waiting);
     begin_long_computation();
     // If the disk is full, the remaining rows wait in the stream's buffer.
     let (mut stored, mut has_room) = (0, true);
@@ -55,7 +99,7 @@ async fn send_through_file(
         }
         Ok(())
     })?;
-    drop((chunk, turn));
+    drop((chunk, encoder, turn));
     let (rest, mut buffer) = (stream.take_output(), vec![0; FLUSH_BYTES]);
     for offset in (0..stored).step_by(FLUSH_BYTES) {
         let bytes = &mut buffer[..FLUSH_BYTES.min(stored - offset)];
@@ -90,11 +134,17 @@ impl Connection {
             packets::eof(&mut self.payload, 0, status);
             self.stream.queue(&self.payload)?;
         }
+        let takes_turns = rows.is_streaming() && fields.iter().any(|field| may_be_long(&field.field_type));
         loop {
-            let next = attended(&mut self.stream, &self.process, pin!(rows.next())).await;
+            let (next, turn) = if takes_turns {
+                let next = pin!(next_in_turn(&mut rows, session_memory(&self.session), &self.process));
+                attended(&mut self.stream, &self.process, next).await
+            } else {
+                (attended(&mut self.stream, &self.process, pin!(rows.next())).await, None)
+            };
             match next {
                 Ok(Some(chunk)) => {
-                    if !self.send_chunk(&mut rows, format, &fields, chunk).await? {
+                    if !self.send_chunk(&mut rows, format, &fields, chunk, turn).await? {
                         return Ok(false);
                     }
                 }
@@ -119,27 +169,31 @@ impl Connection {
         format: RowFormat,
         fields: &[ResultField],
         chunk: Chunk,
+        mut turn: Turn,
     ) -> Result<bool, ConnectionError> {
         let (results, bytes, is_stream) =
             (self.session.results_charset(), text_bytes(&chunk), chunk.num_rows() > 1);
-        let (mut _held, mut file, mut canceled) = (None, None, None);
+        let (mut _held, mut overflow, mut canceled) = (None, None, None);
         if bytes > LONG_ENCODING_BYTES {
             begin_long_computation();
             let (memory, needed) =
                 (session_memory(&self.session), bytes + bytes / chunk.num_rows() * (COPIES_PER_ROW - 1));
             let mut held = memory.reservation();
-            match needed as u64 <= memory.room() && held.grow(needed).is_ok() {
-                true => _held = Some(held),
-                false => file = Some(command_spool(&self.session)),
+            if needed as u64 <= memory.room() && has_spare_page(memory) && held.grow(needed).is_ok() {
+                _held = Some(held);
+            } else {
+                let (file, waiting) = (command_spool(&self.session), count_waiting(memory, bytes));
+                overflow = Some(Overflow { file, waiting, turn: turn.take() });
             }
         }
+        drop(turn);
         let sent = {
             let (stream, payload) = (&mut self.stream, &mut self.payload);
             let mut sending = pin!(async move {
-                match file {
+                match overflow {
                     None => rows::send_chunk(stream, format, fields, &chunk, payload, results).await,
-                    Some(file) => {
-                        Box::pin(send_through_file(stream, file, format, fields, chunk, results)).await
+                    Some(overflow) => {
+                        Box::pin(send_through_file(stream, overflow, format, fields, chunk, results)).await
                     }
                 }
             });
@@ -156,6 +210,10 @@ impl Connection {
                 }
             }
         };
+        // The copy of a long row is no longer counted.
+        if bytes > LONG_ENCODING_BYTES {
+            self.payload = Vec::new();
+        }
         if is_stream {
             // Long results show in the counters while they stream.
             self.count_traffic();

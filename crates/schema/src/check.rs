@@ -6,11 +6,24 @@ use tidewater_catalog::{CheckInfo, CiName, ForeignKeyInfo, InfoSchema, TableInfo
 use tidewater_codec::TableId;
 use tidewater_parser::{ParserOptions, parse_one};
 use tidewater_statement::StatementContext;
-use tidewater_types::{Datum, ErrorCode, SqlError, TypeCode};
+use tidewater_types::{Datum, ErrorCode, SqlError, TypeCode, Warning};
 
 use crate::host::SchemaHost;
 
-/// 3819 if a stored row breaks the constraint. Writers obey it already: rows that are committed later keep it.
+/// The warnings of a query that are errors for a write in strict mode.
+const STRICT_ERRORS: [ErrorCode; 8] = [
+    ErrorCode::WarnDataOutOfRange,
+    ErrorCode::TruncatedWrongValue,
+    ErrorCode::DivisionByZero,
+    ErrorCode::WrongValueForType,
+    ErrorCode::DatetimeFunctionOverflow,
+    ErrorCode::InvalidArgumentForLogarithm,
+    ErrorCode::NumericJsonValueOutOfRange,
+    ErrorCode::InvalidJsonValueForCast,
+];
+
+/// 3819 if a stored row breaks the constraint, or if strict mode would reject it while evaluating the condition.
+/// Writers obey it already: rows that are committed later keep it.
 pub(crate) async fn verify_check(
     cx: &StatementContext,
     host: &mut dyn SchemaHost,
@@ -21,16 +34,21 @@ pub(crate) async fn verify_check(
     // Earlier steps of the statement may have renamed the table; one that is gone has no rows.
     let Some((database, table)) = schema.located_table(table) else { return Ok(()) };
     let text = violation_query(database, table, check);
-    match first_value_now(host, &schema, &text).await? {
-        Datum::Null => Ok(()),
-        _ => Err(SqlError::with(ErrorCode::CheckConstraintViolated, &[&check.name])),
+    let earlier = cx.eval.warnings.count();
+    let is_broken = !first_value_now(host, &schema, &text).await?.is_null();
+    let is_error = |warning: &Warning| STRICT_ERRORS.iter().any(|code| code.number() == warning.code);
+    let has_error = cx.eval.warnings.kept().iter().skip(earlier).any(is_error);
+    if is_broken || (has_error && cx.eval.sql_mode.is_strict()) {
+        return Err(SqlError::with(ErrorCode::CheckConstraintViolated, &[&check.name]));
     }
+    Ok(())
 }
 
 /// Returns a query that finds a row if one breaks the constraint.
 pub(crate) fn violation_query(database: &CiName, table: &TableInfo, check: &CheckInfo) -> String {
     let [database, table] = [database, &table.name].map(|name| quote_identifier(name.as_str(), '`'));
-    format!("SELECT 1 FROM {database}.{table} WHERE NOT {} LIMIT 1", check.expr)
+    // The planner would split a negation and reorder its parts, which then warn for other rows than in a write.
+    format!("SELECT 1 FROM {database}.{table} WHERE ({}) IS FALSE LIMIT 1", check.expr)
 }
 
 /// 1737 if a row would come into a table whose CHECK constraints it breaks.

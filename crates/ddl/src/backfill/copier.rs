@@ -54,6 +54,7 @@ impl Copier {
         for (number, check) in enforced().enumerate() {
             let column = computing.add_column(format!("_Check$_{number}").as_str(), FieldType::int());
             (column.generated_expr, column.generated_stored) = (format!("({}) IS FALSE", check.expr), true);
+            column.generated_zone = Some(rules.time_zone.clone());
         }
         Ok(Self {
             recomputed: recomputed(old, &computing, rules),

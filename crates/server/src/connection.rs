@@ -7,6 +7,7 @@ mod prepared;
 mod recording;
 mod replication;
 mod results;
+mod turns;
 mod uploads;
 
 use std::borrow::Cow;

@@ -2,19 +2,18 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use arrow::array::{Array, BinaryArray};
 use mysql_common::constants::CapabilityFlags;
 use tidewater_chunk::Chunk;
 use tidewater_executor::internal::{Spool, count_waiting, has_spare_page, may_be_long, promise_page};
-use tidewater_executor::{MemoryReservation, MemoryTracker, begin_long_computation};
+use tidewater_executor::{MemoryReservation, begin_long_computation};
 use tidewater_session::internal::{command_spool, session_memory};
-use tidewater_session::{OkResult, Process, RecordSet, ResultField, StatementResult, StatusFlags};
+use tidewater_session::{OkResult, RecordSet, ResultField, StatementResult, StatusFlags};
 use tidewater_types::{Charset, SqlError};
-use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::timeout;
+use tokio::sync::Semaphore;
 
+use super::turns::{READERS, Turn};
 use super::{Connection, attended};
 use crate::definitions;
 use crate::error::ConnectionError;
@@ -28,44 +27,11 @@ const LONG_ENCODING_BYTES: usize = 1 << 20;
 /// A long row is held as a chunk, as a payload and as a packet until the client has read it.
 const COPIES_PER_ROW: usize = 3;
 
-/// While memory is short, this many connections at a time read long rows and move them to their files.
-const TURNS: usize = 4;
-/// A statement that takes longer for a chunk loses its turn: it may be waiting for one that is behind it in line.
-const TURN_TIME: Duration = Duration::from_millis(250);
-
-/// Must not be held while a client is waited for.
-type Turn = Option<SemaphorePermit<'static>>;
-
 /// The file for a chunk, and what its rows hold until they are in it.
 struct Overflow {
     file: Spool,
     waiting: MemoryReservation,
-    turn: Turn,
-}
-
-/// Reads rows that may be long. Without turns, all connections would read a page and then wait with it for an encoder.
-async fn next_in_turn(
-    rows: &mut RecordSet,
-    memory: &MemoryTracker,
-    process: &Process,
-) -> (Result<Option<Chunk>, SqlError>, Turn) {
-    static READERS: Semaphore = Semaphore::const_new(TURNS);
-    let promise = promise_page(memory);
-    let turn = if promise.is_some() {
-        None
-    } else {
-        tokio::select! {
-            biased;
-            turn = READERS.acquire() => turn.ok(),
-            () = process.query_killed() => None,
-        }
-    };
-    let mut next = pin!(rows.next());
-    if let Ok(chunk) = timeout(TURN_TIME, next.as_mut()).await {
-        return (chunk, turn);
-    }
-    drop((promise, turn));
-    (next.await, None)
+    turn: Turn<'static>,
 }
 
 /// The bytes of a chunk's strings; numbers are never many.
@@ -137,7 +103,8 @@ impl Connection {
         let takes_turns = rows.is_streaming() && fields.iter().any(|field| may_be_long(&field.field_type));
         loop {
             let (next, turn) = if takes_turns {
-                let next = pin!(next_in_turn(&mut rows, session_memory(&self.session), &self.process));
+                let (memory, killed) = (session_memory(&self.session), self.process.query_killed());
+                let next = pin!(READERS.read(|| promise_page(memory), killed, rows.next()));
                 attended(&mut self.stream, &self.process, next).await
             } else {
                 (attended(&mut self.stream, &self.process, pin!(rows.next())).await, None)
@@ -169,13 +136,14 @@ impl Connection {
         format: RowFormat,
         fields: &[ResultField],
         chunk: Chunk,
-        mut turn: Turn,
+        mut turn: Turn<'static>,
     ) -> Result<bool, ConnectionError> {
         let (results, bytes, is_stream) =
             (self.session.results_charset(), text_bytes(&chunk), chunk.num_rows() > 1);
         let (mut _held, mut overflow, mut canceled) = (None, None, None);
         if bytes > LONG_ENCODING_BYTES {
             begin_long_computation();
+            READERS.note_long_rows();
             let (memory, needed) =
                 (session_memory(&self.session), bytes + bytes / chunk.num_rows() * (COPIES_PER_ROW - 1));
             let mut held = memory.reservation();

@@ -144,6 +144,17 @@ async fn a_table_is_copied_only_if_its_stored_columns_agree_with_the_settings() 
 }
 
 #[tokio::test]
+async fn a_date_that_was_rounded_to_the_next_day_is_not_copied_under_truncation() {
+    let truncating = || Log::mysql().setting(1, &(1u64 << 32).to_le_bytes());
+    let (row, change) = ("(1, '2020-06-30 23:59:59.7', DEFAULT)", "MODIFY x BIGINT");
+    for input in ["DATETIME(3)", "VARCHAR(30)"] {
+        let table = format!("(x INT, s {input}, a DATE AS (s) STORED)");
+        check(truncating(), &table, row, change, Err("another time zone or sql_mode")).await;
+        check(Log::mysql(), &table, row, change, Ok("2020-07-01")).await;
+    }
+}
+
+#[tokio::test]
 async fn a_timestamp_that_keeps_its_values_is_redefined_whatever_zone_its_writers_had() {
     let table = "(s TIMESTAMP NULL, a INT AS (HOUR(s)) STORED); SET time_zone = '+03:00'";
     let row = "('2020-01-01 05:00:00', DEFAULT)";

@@ -126,7 +126,7 @@ async fn check_current(
         if involved.iter().skip(1).any(|input| may_change(local, input)) {
             zones.push(column.generated_zone.as_deref().unwrap_or("+00:00"));
         }
-    } else if may_round_time(table, column) || involved.iter().skip(1).any(|own| is_char(&own.field_type)) {
+    } else if may_round_time(table, column) || involved.iter().any(|own| may_follow_mode(&own.field_type)) {
         zones.push("+00:00");
     }
     let mode = if truncates_times(change.query) { "TIME_TRUNCATE_FRACTIONAL" } else { "" };
@@ -299,6 +299,13 @@ async fn check_padding(change: &mut Change<'_>, name: &str, read: Vec<&ColumnInf
         }
     }
     Ok(())
+}
+
+/// Whether `sql_mode` may decide a value that is computed from this type, or as it. Rounding the last second of a day
+/// changes even a DATE.
+fn may_follow_mode(column: &FieldType) -> bool {
+    let has_fraction = (column.is_time() || column.code == TypeCode::Duration) && column.fsp() > 0;
+    is_char(column) || has_fraction || column.code == TypeCode::Date
 }
 
 fn is_char(column: &FieldType) -> bool {

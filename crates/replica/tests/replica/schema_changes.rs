@@ -152,6 +152,9 @@ async fn a_date_that_was_rounded_to_the_next_day_is_not_copied_under_truncation(
         check(truncating(), &table, row, change, Err("another time zone or sql_mode")).await;
         check(Log::mysql(), &table, row, change, Ok("2020-07-01")).await;
     }
+    let table = "(x INT, s VARCHAR(30), a INT AS (DAY(CAST(s AS DATETIME))) STORED)";
+    check(truncating(), table, row, change, Err("another time zone or sql_mode")).await;
+    check(Log::mysql(), table, row, change, Ok("1")).await;
 }
 
 #[tokio::test]

@@ -9,9 +9,7 @@ use tidewater_ddl::define::build_field_type;
 use tidewater_parser::ast::{
     AlterAction, ColumnDef, ColumnOption, Expr, IndexKind, TableConstraint, TableOption, TypeName,
 };
-use tidewater_portable::internal::{
-    is_recollated_in_place, may_round_time, may_use_zone, with_inputs, zerofill_width,
-};
+use tidewater_portable::internal::{is_recollated_in_place, may_use_zone, with_inputs, zerofill_width};
 use tidewater_types::{Charset, Collation, FieldType, SqlMode, TypeCode};
 
 use super::Change;
@@ -126,7 +124,9 @@ async fn check_current(
         if involved.iter().skip(1).any(|input| may_change(local, input)) {
             zones.push(column.generated_zone.as_deref().unwrap_or("+00:00"));
         }
-    } else if may_round_time(table, column) || involved.iter().any(|own| may_follow_mode(&own.field_type)) {
+    } else if !involved.iter().all(|own| is_number(&own.field_type)) {
+        // Strings can be padded, and times rounded. Numbers are left out, because the mathematical functions of two
+        // servers may differ in the last digit.
         zones.push("+00:00");
     }
     let mode = if truncates_times(change.query) { "TIME_TRUNCATE_FRACTIONAL" } else { "" };
@@ -301,11 +301,8 @@ async fn check_padding(change: &mut Change<'_>, name: &str, read: Vec<&ColumnInf
     Ok(())
 }
 
-/// Whether `sql_mode` may decide a value that is computed from this type, or as it. Rounding the last second of a day
-/// changes even a DATE.
-fn may_follow_mode(column: &FieldType) -> bool {
-    let has_fraction = (column.is_time() || column.code == TypeCode::Duration) && column.fsp() > 0;
-    is_char(column) || has_fraction || column.code == TypeCode::Date
+fn is_number(column: &FieldType) -> bool {
+    matches!(Class::of_column(column), Class::Integer | Class::Decimal | Class::Float | Class::Double)
 }
 
 fn is_char(column: &FieldType) -> bool {

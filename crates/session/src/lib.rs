@@ -101,7 +101,7 @@ pub use tracking::StateChange;
 pub mod internal {
     pub use crate::bootstrap::{BeforeRootPassword, RootSocketUser};
     pub use crate::files::{FileAccess, FileSink, FileSource, OutputFormat};
-    pub use crate::memory::{CommandCost, Grant};
+    pub use crate::memory::{CommandCost, Grant, MemoryWait};
     pub use crate::registered_tables::{register_table, unregister_table};
     pub use crate::session::buffers::{command_spool, reserve_command, session_memory};
     pub use crate::session::{abandon_load, settle_cursor};

@@ -17,8 +17,8 @@ use tidewater_resource::internal::memory::Budget;
 pub(crate) use cancel::Canceller;
 pub use cost::CommandCost;
 pub(crate) use holdings::Holdings;
-pub use queue::Grant;
 pub(crate) use queue::Queue;
+pub use queue::{Grant, MemoryWait};
 
 /// The memory of all sessions of a node.
 pub(crate) struct SessionMemory {

@@ -8,7 +8,7 @@ use mysql_common::constants::CapabilityFlags;
 use tidewater_chunk::Chunk;
 use tidewater_executor::internal::{Spool, count_waiting, has_spare_page, may_be_long, promise_page};
 use tidewater_executor::{MemoryReservation, begin_long_computation};
-use tidewater_session::internal::{command_spool, session_memory};
+use tidewater_session::internal::{MemoryWait, command_spool, session_memory};
 use tidewater_session::{OkResult, RecordSet, ResultField, StatementResult, StatusFlags};
 use tidewater_types::{Charset, SqlError};
 use tokio::sync::Semaphore;
@@ -104,7 +104,8 @@ impl Connection {
         loop {
             let (next, turn) = if takes_turns {
                 let (memory, killed) = (session_memory(&self.session), self.process.query_killed());
-                let next = pin!(READERS.read(|| promise_page(memory), killed, rows.next()));
+                let show_wait = || MemoryWait::show(&self.process);
+                let next = pin!(READERS.read(|| promise_page(memory), show_wait, killed, rows.next()));
                 attended(&mut self.stream, &self.process, next).await
             } else {
                 (attended(&mut self.stream, &self.process, pin!(rows.next())).await, None)

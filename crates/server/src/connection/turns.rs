@@ -41,14 +41,16 @@ impl Readers {
         self.last_long_rows.lock().is_some_and(|time| time.elapsed() < LONG_ROWS_TIME)
     }
 
-    /// Runs `next` once `promise` has set memory aside, or with a turn. `killed` ends the wait.
-    pub(super) async fn read<T, P>(
+    /// Runs `next` once `promise` has set memory aside, or with a turn. `killed` ends the wait, and the result of
+    /// `show_wait` is kept while it lasts.
+    pub(super) async fn read<T, P, W>(
         &self,
         promise: impl Fn() -> Option<P>,
+        show_wait: impl Fn() -> W,
         killed: impl Future<Output = ()>,
         next: impl Future<Output = T>,
     ) -> (T, Turn<'_>) {
-        let (promised, turn) = self.admit(promise, killed).await;
+        let (promised, turn) = self.admit(promise, show_wait, killed).await;
         let mut next = pin!(next);
         if let Ok(chunk) = timeout(TURN_TIME, next.as_mut()).await {
             return (chunk, turn);
@@ -57,21 +59,28 @@ impl Readers {
         (next.await, None)
     }
 
-    async fn admit<P>(
+    async fn admit<P, W>(
         &self,
         promise: impl Fn() -> Option<P>,
+        show_wait: impl Fn() -> W,
         killed: impl Future<Output = ()>,
     ) -> (Option<P>, Turn<'_>) {
         let (mut acquired, mut killed) = (pin!(self.turns.acquire()), pin!(killed));
+        let mut shown = None;
         loop {
             if let Some(promised) = promise() {
                 return (Some(promised), None);
             }
+            // Polled only if no turn is free.
+            let wait = async {
+                shown.get_or_insert_with(&show_wait);
+                sleep(TURN_TIME).await;
+            };
             tokio::select! {
                 biased;
                 turn = &mut acquired => return (None, turn.ok()),
                 () = &mut killed => return (None, None),
-                () = sleep(TURN_TIME) => {}
+                () = wait => {}
             }
             if !self.expects_long_rows() {
                 return (None, None);
@@ -82,6 +91,7 @@ impl Readers {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
     use std::future::pending;
 
     use futures::future::join_all;
@@ -96,7 +106,10 @@ mod tests {
             sleep(100 * TURN_TIME).await;
             waited
         };
-        let reads = join_all((0..10 * TURNS).map(|_| readers.read(|| None::<()>, pending(), next()))).await;
+        let shown = Cell::new(0);
+        let read = |_| readers.read(|| None::<()>, || shown.set(shown.get() + 1), pending(), next());
+        let reads = join_all((0..10 * TURNS).map(read)).await;
+        assert_eq!(shown.get(), 9 * TURNS, "each reader that waits is shown once");
         assert_eq!(readers.turns.available_permits(), TURNS);
         reads.iter().map(|(waited, _)| waited.as_millis() / TURN_TIME.as_millis()).max().unwrap()
     }

@@ -245,25 +245,42 @@ impl Drop for Wanted<'_> {
     }
 }
 
-/// Shows a wait in the process list and the metrics.
+/// Counts a statement that waits in the queue.
 struct Waiter<'a> {
     queue: &'a Queue,
-    process: &'a Process,
-    started: Instant,
+    _shown: MemoryWait<'a>,
 }
 
 impl<'a> Waiter<'a> {
     fn new(queue: &'a Queue, process: &'a Process) -> Self {
         queue.waiters.fetch_add(1, Relaxed);
-        process.holdings.is_queued.store(true, Relaxed);
-        metrics::gauge!("tidewater_session_memory_waiters").increment(1);
-        Self { queue, process, started: Instant::now() }
+        Self { queue, _shown: MemoryWait::show(process) }
     }
 }
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
         self.queue.waiters.fetch_sub(1, Relaxed);
+    }
+}
+
+/// A wait for memory, as the process list and the metrics show it.
+pub struct MemoryWait<'a> {
+    process: &'a Process,
+    started: Instant,
+}
+
+impl<'a> MemoryWait<'a> {
+    /// Shows the wait until the result is dropped.
+    pub fn show(process: &'a Process) -> Self {
+        process.holdings.is_queued.store(true, Relaxed);
+        metrics::gauge!("tidewater_session_memory_waiters").increment(1);
+        Self { process, started: Instant::now() }
+    }
+}
+
+impl Drop for MemoryWait<'_> {
+    fn drop(&mut self) {
         self.process.holdings.is_queued.store(false, Relaxed);
         metrics::gauge!("tidewater_session_memory_waiters").decrement(1);
         metrics::histogram!("tidewater_session_memory_wait_seconds").record(self.started.elapsed());

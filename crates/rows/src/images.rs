@@ -212,7 +212,7 @@ impl Target {
         self.maker.check_updated_nulls(&mut row, false)?;
         if omitted.iter().any(|column| column.generated_stored) {
             let logged = row.clone();
-            self.maker.generate(&mut row)?;
+            self.maker.generate_columns(&mut row)?;
             // The source may have computed the others in another time zone.
             for column in self.layout.info.columns.iter().filter(|column| column.generated_stored) {
                 if !omitted.iter().any(|other| other.offset == column.offset) {

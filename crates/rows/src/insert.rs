@@ -698,7 +698,8 @@ impl InsertTarget {
             self.counts.untouched += 1;
             return Ok(());
         }
-        self.maker.generate(&mut new_row)?;
+        self.maker.generate_columns(&mut new_row)?;
+        self.maker.check_changed_keys(&old_row, &new_row)?;
         if !self.maker.keeps_checks(&new_row)?
             || !self.view_checks.accept(session, &self.maker, &new_row, &[]).await?
         {

@@ -1,5 +1,6 @@
 //! From values to a row: defaults, conversion, generated columns, NOT NULL, CHECK.
 
+mod keys;
 mod preview;
 mod update;
 
@@ -37,6 +38,8 @@ pub struct RowMaker {
     generated: Vec<Assignment>,
     /// By the table's rules, which all who write index entries keep.
     virtual_columns: Option<Arc<GeneratedColumns>>,
+    /// The expressions of indexes.
+    keys: Vec<Assignment>,
     checks: Vec<(Arc<str>, Expr)>,
     auto_increment: Option<usize>,
 }
@@ -111,6 +114,7 @@ impl RowMaker {
             given_defaults,
             generated: table.generated.iter().filter(is_written).cloned().collect(),
             virtual_columns: layout.generated().filter(|generated| generated.has_virtual()).cloned(),
+            keys: keys::key_expressions(table),
             checks: table.checks.clone(),
             auto_increment,
             table: info,
@@ -392,6 +396,12 @@ impl RowMaker {
 
     /// Computes the generated columns from the others.
     pub fn generate(&self, row: &mut [Datum]) -> Result<(), DmlError> {
+        self.generate_columns(row)?;
+        self.check_keys(row, |_| true)
+    }
+
+    /// Like [`Self::generate`], but leaves the expressions of indexes to the table's rules.
+    pub(crate) fn generate_columns(&self, row: &mut [Datum]) -> Result<(), DmlError> {
         for assignment in &self.generated {
             let Some(expression) = &assignment.value else { continue };
             self.generate_column(row, assignment.column, expression)?;

@@ -36,7 +36,14 @@ impl RowMaker {
             }
         }
         self.fill_virtual(row)?;
+        self.check_changed_keys(old, row)?;
         self.keeps_checks_among(row, |condition| reads_set_column(condition, old, row, &assigned))
+    }
+
+    /// Evaluates the expressions of indexes whose inputs have changed. MySQL evaluates all, which would prevent any
+    /// update of a row that another SQL mode or an earlier release has admitted.
+    pub(crate) fn check_changed_keys(&self, old: &[Datum], row: &[Datum]) -> Result<(), DmlError> {
+        self.check_keys(row, |key| reads_set_column(key, old, row, &[]))
     }
 
     /// A column that is being added may have no value yet. MySQL always computes an indexed virtual column.

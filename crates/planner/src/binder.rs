@@ -278,6 +278,7 @@ impl<'a> Binder<'a> {
     }
 
     fn call(&self, name: &str, args: Vec<Expr>) -> Result<Expr, PlanError> {
+        let args = self.computed.rank_variables(name, args);
         self.check_call(name, &args)?;
         let mut expr =
             self.computed.build_call(args, |args| crate::expr_tools::call(name, args, self.cx.eval))?;

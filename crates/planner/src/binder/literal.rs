@@ -99,6 +99,9 @@ impl Binder<'_> {
     pub(super) fn bind_parameter(&mut self, index: usize) -> Result<Expr, PlanError> {
         let mut field_type = self.cx.param_types.get(index).cloned().map(not_boolean);
         field_type.iter_mut().for_each(|own| own.flags.remove(TypeFlags::UNTYPED));
+        if let Some(own) = field_type.as_ref().filter(|own| own.has_charset()) {
+            self.computed.note_parameter(own.collation, self.cx.eval.collation());
+        }
         if self.cx.vars.keep_parameters {
             let field_type = field_type.unwrap_or_else(FieldType::string);
             let field_type = if let Some(template) = &self.template {

@@ -8,11 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidewater_expr::internal::{as_result, forced_cast, is_boolean, not_boolean, value_type};
 use tidewater_expr::{Coercibility, ColumnRef, Expr, collate};
-use tidewater_types::{FieldType, TypeCode, TypeFlags};
+use tidewater_types::{Collation, Datum, FieldType, TypeCode, TypeFlags};
 
 use super::Binder;
 use crate::PlanError;
 use crate::equality::in_form_of;
+
+/// Operations whose result does not contain the text of their operands.
+const COMPARISONS: &[&str] = &["eq", "ne", "lt", "le", "gt", "ge", "nulleq", "like", "in", "between"];
 
 /// What is known of computed columns beyond their types, by column ID.
 #[derive(Default)]
@@ -23,6 +26,8 @@ pub(super) struct ComputedColumns {
     narrow: BTreeSet<u64>,
     /// The results of EXISTS and IN, which stand for predicates instead of names.
     marks: BTreeSet<u64>,
+    /// The collations of parameters, except that of the connection. The variables of stored programs are parameters.
+    variable_collations: Vec<Collation>,
 }
 
 impl ComputedColumns {
@@ -44,6 +49,52 @@ impl ComputedColumns {
             call.coercibility = claim;
         }
         cast
+    }
+
+    /// Records the collation of a parameter.
+    pub(super) fn note_parameter(&mut self, own: Collation, connection: Collation) {
+        if own != connection && !self.variable_collations.contains(&own) {
+            self.variable_collations.push(own);
+        }
+    }
+
+    /// Lets the variables of a stored program, and the columns of a trigger's row, prevail over the literals among the
+    /// operands. They are recognized by their collations, which folding and other calls preserve.
+    ///
+    /// They still yield to columns, unlike in MySQL: by default, variables have a binary collation here, which would
+    /// make their comparisons with any column case-sensitive.
+    pub(super) fn rank_variables(&self, operation: &str, mut operands: Vec<Expr>) -> Vec<Expr> {
+        // A leading column settles the collation, and its index needs the other operands as they are.
+        if self.variable_collations.is_empty() || matches!(operands.first(), Some(Expr::Column(_))) {
+            return operands;
+        }
+        let is_weak =
+            |own: &Expr| own.field_type_ref().has_charset() && collate::of(own).1 == Coercibility::Coercible;
+        let is_variable = |own: &Expr| self.variable_collations.contains(&own.field_type_ref().collation);
+        let Some(literal) = operands.iter().find(|own| is_weak(own) && !is_variable(own)).cloned() else {
+            return operands;
+        };
+        // The other operand may be a variable too, whose text must not be lost in a narrower character set.
+        let is_convertible = COMPARISONS.contains(&operation)
+            && matches!(&literal, Expr::Literal { value: Datum::Bytes(text), .. } if text.is_ascii())
+            && literal.field_type_ref().is_text();
+        for variable in operands.iter_mut().filter(|own| is_weak(own) && is_variable(own)) {
+            let own = variable.field_type_ref().collation;
+            let derived = collate::derive("eq", &[variable.clone(), literal.clone()]);
+            if derived.is_ok_and(|(collation, _)| collation == own || !is_convertible) {
+                continue;
+            }
+            if !matches!(variable, Expr::Function(_)) {
+                // Without a length, the cast cannot cut a later value of a parameter.
+                let from = variable.field_type();
+                let to = if from.is_string() { FieldType { length: -1, ..from } } else { from };
+                *variable = forced_cast(variable.clone(), to);
+            }
+            if let Expr::Function(call) = variable {
+                call.coercibility = Coercibility::SystemConstant;
+            }
+        }
+        operands
     }
 
     /// Builds a call whose collation follows the claims of its arguments.

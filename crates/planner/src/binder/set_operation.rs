@@ -185,6 +185,7 @@ impl Binder<'_> {
                     .map(|operand| shown_by(&operand.plan, &operand.columns[position].column))
                     .map(|shown| self.computed.with_claim(shown))
                     .collect();
+                let claims = self.computed.rank_variables("union", claims);
                 match tidewater_expr::collate::derive("union", &claims) {
                     Ok((_, tidewater_expr::Coercibility::None)) | Err(_) => {
                         Err(PlanError::Sql(tidewater_types::SqlError::with(

@@ -145,6 +145,13 @@ impl ComputedColumns {
         }
     }
 
+    /// Records that the text in a column yields to stored columns, and cannot conflict with a literal.
+    pub(super) fn note_above_literals(&mut self, column: &ColumnRef) {
+        if column.field_type.is_text() {
+            self.claims.insert(column.unique_id, Coercibility::SystemConstant);
+        }
+    }
+
     /// Records that the length of a column comes from [`Self::value_type`].
     pub(super) fn note_length(&mut self, column: &ColumnRef) {
         if column.field_type.code == TypeCode::LongLong && column.field_type.length < FieldType::int().length

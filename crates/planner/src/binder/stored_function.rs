@@ -67,6 +67,7 @@ impl Binder<'_> {
             return Ok(Expr::Column(known.column.clone()));
         }
         let column = self.computed_column(result.field_type.clone());
+        self.computed.note_above_literals(&column);
         if is_key {
             self.grouped_calls.push(GroupedCall {
                 program: program.id,

@@ -152,6 +152,18 @@ impl ComputedColumns {
         }
     }
 
+    /// Records a column of a view that was defined under another connection collation than the reader's. MySQL gives
+    /// generated text, such as that of `DATE_FORMAT`, the reader's collation, so the reader's literals never conflict.
+    pub(super) fn note_view_column(&mut self, column: &ColumnRef, reader: Collation) {
+        if self.claims.get(&column.unique_id) != Some(&Coercibility::Coercible) {
+            return;
+        }
+        let literal = |own| Expr::literal(Datum::Bytes(Vec::new()), FieldType::string().with_collation(own));
+        if collate::derive("eq", &[literal(column.field_type.collation), literal(reader)]).is_err() {
+            self.note_above_literals(column);
+        }
+    }
+
     /// Records that the length of a column comes from [`Self::value_type`].
     pub(super) fn note_length(&mut self, column: &ColumnRef) {
         if column.field_type.code == TypeCode::LongLong && column.field_type.length < FieldType::int().length

@@ -65,6 +65,11 @@ impl Binder<'_> {
         if names.len() != bound.columns.len() {
             return Err(invalid());
         }
+        if collation.is_some() {
+            for own in &bound.columns {
+                self.computed.note_view_column(&own.column, self.cx.eval.collation());
+            }
+        }
         if is_mergeable(view, query) {
             self.add_exact_columns(query, &mut bound);
         }

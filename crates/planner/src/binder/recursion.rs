@@ -27,6 +27,8 @@ const ROUNDS_MAX: u64 = 1000;
 pub(super) struct WorkingRows {
     table: u64,
     columns: Vec<(Arc<str>, FieldType)>,
+    /// The columns of the first rows, which decide the coercibility of strings.
+    anchors: Vec<Expr>,
 }
 
 impl Binder<'_> {
@@ -145,7 +147,12 @@ impl Binder<'_> {
         let table = self.next_column_id();
         self.set_next_column_id(table + 1);
         let names = first.columns.iter().map(|column| Arc::clone(&column.name));
-        let working = WorkingRows { table, columns: names.zip(types.iter().cloned()).collect() };
+        let anchors: Vec<Expr> = first.columns.iter().map(|own| Expr::Column(own.column.clone())).collect();
+        let working = WorkingRows {
+            table,
+            columns: names.zip(types.iter().cloned()).collect(),
+            anchors: anchors.clone(),
+        };
         self.common_tables.push(common.within_itself(self.common_tables.len(), working));
         let mut operands = Vec::new();
         for step in steps {
@@ -161,7 +168,7 @@ impl Binder<'_> {
             1 => operands.remove(0),
             _ => Logical::Union { schema: self.columns_of(&types), children: operands },
         };
-        let schema = self.columns_of(&types);
+        let schema = self.columns_like(&types, &anchors);
         let columns = schema.iter().zip(&first.columns);
         let columns = columns
             .map(|(column, first)| ScopeColumn::computed(column.clone(), Arc::clone(&first.name)))
@@ -199,7 +206,7 @@ impl Binder<'_> {
     pub(super) fn read_working_rows(&mut self, working: &WorkingRows) -> Bound {
         let types: Vec<FieldType> =
             working.columns.iter().map(|(_, field_type)| field_type.clone()).collect();
-        let schema = self.columns_of(&types);
+        let schema = self.columns_like(&types, &working.anchors);
         let names = working.columns.iter().map(|(name, _)| Arc::clone(name));
         let columns = schema.iter().cloned().zip(names);
         let columns = columns.map(|(column, name)| ScopeColumn::computed(column, name)).collect();
@@ -216,6 +223,15 @@ impl Binder<'_> {
 
     fn columns_of(&mut self, types: &[FieldType]) -> Vec<ColumnRef> {
         types.iter().map(|field_type| self.computed_column(field_type.clone())).collect()
+    }
+
+    /// Columns of these types that claim their collations as strongly as `anchors` do.
+    fn columns_like(&mut self, types: &[FieldType], anchors: &[Expr]) -> Vec<ColumnRef> {
+        let columns = self.columns_of(types);
+        for (column, anchor) in columns.iter().zip(anchors) {
+            self.computed.note_claims(column, [anchor]);
+        }
+        columns
     }
 
     fn rounds_max(&mut self) -> u64 {

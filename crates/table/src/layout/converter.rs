@@ -2,7 +2,8 @@
 
 use tidewater_catalog::{ColumnChange, ColumnInfo, TableInfo};
 use tidewater_types::{
-    ConvertContext, ConvertError, Datum, EvalType, FieldType, TimeZone, TypeCode, Warning, convert_from,
+    ConvertContext, ConvertError, Datum, EvalType, FieldType, JsonType, TimeZone, TypeCode, TypeFlags,
+    Warning, convert_from,
 };
 
 use super::{TableLayout, change_context, moved};
@@ -18,6 +19,12 @@ pub(super) fn convert_column(
 ) -> Result<Datum, ConvertError> {
     let is_number = matches!(from.eval_type(), EvalType::Int | EvalType::Decimal | EvalType::Real)
         && !matches!(from.code, TypeCode::Bit | TypeCode::Enum | TypeCode::Set);
+    let is_padded = from.flags.contains(TypeFlags::ZEROFILL);
+    let as_text = || {
+        let mut text = Vec::new();
+        from.write_text(value, &mut text);
+        convert_from(&Datum::Bytes(text), None, to, context)
+    };
     match (value, to.code) {
         // The digits of the number, not its bytes.
         (Datum::UInt(_), TypeCode::String | TypeCode::VarChar | TypeCode::VarString)
@@ -32,10 +39,18 @@ pub(super) fn convert_column(
         // The empty value that stands for an invalid one is kept, even in strict mode.
         (Datum::UInt(0), TypeCode::Enum) if from.code == TypeCode::Enum => Ok(Datum::UInt(0)),
         // A number is the name of a member before it is a position.
-        (_, TypeCode::Enum | TypeCode::Set) if is_number && !value.is_null() => {
-            let mut text = Vec::new();
-            from.write_text(value, &mut text);
-            convert_from(&Datum::Bytes(text), None, to, context)
+        (_, TypeCode::Enum | TypeCode::Set) if is_number && !value.is_null() => as_text(),
+        // A number is parsed as it is displayed: a FLOAT gains no digits, and 10101 is the date 2010-10-01.
+        (Datum::Float(_) | Datum::Double(_) | Datum::Decimal(_), TypeCode::Json) if !is_padded => as_text(),
+        (Datum::Int(1..) | Datum::UInt(1..), _) if from.is_integer() && to.is_time() => as_text(),
+        // A half is rounded away from zero, as in a text.
+        (Datum::Json(json), _) if to.is_integer() && json.as_ref().json_type() == JsonType::Double => {
+            as_text()
+        }
+        // These become integers first, so a fraction is rounded and a time is not stored as its characters.
+        (Datum::Float(_) | Datum::Double(_), TypeCode::Bit | TypeCode::Year)
+        | (Datum::Time(_) | Datum::Duration(_), TypeCode::Bit) => {
+            convert_from(&convert_from(value, Some(from), &FieldType::int(), context)?, None, to, context)
         }
         _ => convert_from(value, Some(from), to, context),
     }

@@ -1,5 +1,6 @@
 //! Rows that are there already: for INSERT IGNORE, REPLACE and ON DUPLICATE KEY UPDATE, which must look.
 
+mod contended;
 mod kept;
 mod stored_values;
 
@@ -8,9 +9,10 @@ use tidewater_catalog::IndexInfo;
 use tidewater_codec::{ColumnId, Key, RowPlace, index_value, physical_key};
 use tidewater_table::{NewPlace, TableError, TableLayout, mutation};
 use tidewater_txn::internal::{release_vacant, uses_range_locks};
-use tidewater_txn::{LockOptions, Snapshot};
+use tidewater_txn::{LockOptions, LockWait, Snapshot};
 use tidewater_types::{Datum, FieldType, TypeCode};
 
+pub(crate) use self::contended::NewRows;
 pub(crate) use self::kept::KeptDuplicates;
 use self::stored_values::StoredValues;
 use crate::error::DmlError;
@@ -55,7 +57,17 @@ impl Existing {
         &mut self,
         open: &mut WriteTransaction,
         layout: &TableLayout,
+        keys: Vec<Key>,
+    ) -> Result<(), DmlError> {
+        self.fetch_with(open, layout, keys, LockWait::Default).await
+    }
+
+    async fn fetch_with(
+        &mut self,
+        open: &mut WriteTransaction,
+        layout: &TableLayout,
         mut keys: Vec<Key>,
+        wait: LockWait,
     ) -> Result<(), DmlError> {
         keys.retain(|key| !self.known.contains(key));
         if keys.is_empty() {
@@ -68,7 +80,7 @@ impl Existing {
             let mut found = self.known.take_existing(self.snapshot(open), &mut keys).await?;
             found.sort_unstable();
             found.dedup();
-            open.lock_keys_shared(found, LockOptions::default()).await?;
+            open.lock_keys_shared(found, LockOptions { wait, ..LockOptions::default() }).await?;
         }
         // A lock returns whole rows, however many they are.
         let return_values = self.only_reads || (self.omitted.is_empty() && !may_be_large(layout, &keys));
@@ -79,8 +91,8 @@ impl Existing {
         if uses_range_locks(&open.txn) {
             self.reserved.extend(keys.iter().filter(|key| !open.txn.holds_lock(key)).cloned());
         }
-        let locked =
-            open.lock_unique_keys(keys, LockOptions { return_values, ..LockOptions::default() }).await?;
+        let options = LockOptions { wait, return_values, ..LockOptions::default() };
+        let locked = open.lock_unique_keys(keys, options).await?;
         if !return_values {
             return self.known.expect(self.snapshot(open), to_read).await;
         }

@@ -64,23 +64,27 @@ impl ComputedColumns {
     /// They still yield to columns, unlike in MySQL: by default, variables have a binary collation here, which would
     /// make their comparisons with any column case-sensitive.
     pub(super) fn rank_variables(&self, operation: &str, mut operands: Vec<Expr>) -> Vec<Expr> {
-        // A leading column settles the collation, and its index needs the other operands as they are.
-        if self.variable_collations.is_empty() || matches!(operands.first(), Some(Expr::Column(_))) {
+        // A leading stored column settles the collation, and its index needs the other operands as they are.
+        let is_stored = |own: &Expr| matches!(own, Expr::Column(_)) && self.claim(own).is_none();
+        if self.variable_collations.is_empty() || operands.first().is_some_and(is_stored) {
             return operands;
         }
-        let is_weak =
-            |own: &Expr| own.field_type_ref().has_charset() && collate::of(own).1 == Coercibility::Coercible;
+        let is_weak = |own: &Expr| {
+            own.field_type_ref().has_charset()
+                && self.claim(own).unwrap_or_else(|| collate::of(own).1) == Coercibility::Coercible
+        };
         let is_variable = |own: &Expr| self.variable_collations.contains(&own.field_type_ref().collation);
-        let Some(literal) = operands.iter().find(|own| is_weak(own) && !is_variable(own)).cloned() else {
+        let Some(literal) = operands.iter().find(|own| is_weak(own) && !is_variable(own)) else {
             return operands;
         };
+        let literal = self.with_claim(literal.clone());
         // The other operand may be a variable too, whose text must not be lost in a narrower character set.
         let is_convertible = COMPARISONS.contains(&operation)
             && matches!(&literal, Expr::Literal { value: Datum::Bytes(text), .. } if text.is_ascii())
             && literal.field_type_ref().is_text();
         for variable in operands.iter_mut().filter(|own| is_weak(own) && is_variable(own)) {
             let own = variable.field_type_ref().collation;
-            let derived = collate::derive("eq", &[variable.clone(), literal.clone()]);
+            let derived = collate::derive("eq", &[self.with_claim(variable.clone()), literal.clone()]);
             if derived.is_ok_and(|(collation, _)| collation == own || !is_convertible) {
                 continue;
             }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tidewater_catalog::IndexInfo;
 use tidewater_codec::{ColumnId, Key, RowPlace, index_value, physical_key};
 use tidewater_table::{NewPlace, TableError, TableLayout, mutation};
-use tidewater_txn::internal::{release_vacant, uses_range_locks};
+use tidewater_txn::internal::{is_untouched, release_vacant, uses_range_locks};
 use tidewater_txn::{LockOptions, LockWait, Snapshot};
 use tidewater_types::{Datum, FieldType, TypeCode};
 
@@ -89,7 +89,7 @@ impl Existing {
         keys.sort_unstable();
         keys.dedup();
         if uses_range_locks(&open.txn) {
-            self.reserved.extend(keys.iter().filter(|key| !open.txn.holds_lock(key)).cloned());
+            self.reserved.extend(keys.iter().filter(|key| is_untouched(&open.txn, key)).cloned());
         }
         let options = LockOptions { wait, return_values, ..LockOptions::default() };
         let locked = open.lock_unique_keys(keys, options).await?;

@@ -280,23 +280,9 @@ impl ForeignKeys {
         rows: &[Vec<Datum>],
     ) -> Result<(), DmlError> {
         self.stored_parents.clear();
-        for key in table.foreign_keys.iter().filter(|key| key.columns.len() == key.ref_columns.len()) {
+        for key in &table.foreign_keys {
             let Some(parent) = schema.table(key.ref_schema.lower(), key.ref_table.lower()) else { continue };
-            let Some((own, columns)) = offsets(table, &key.columns).zip(offsets(parent, &key.ref_columns))
-            else {
-                continue;
-            };
-            let finder = Finder::new(open, &self.tables.get(parent)?.0, &columns);
-            let mut keys = Vec::new();
-            for row in rows.iter().filter(|row| own.iter().all(|at| !row[*at].is_null())) {
-                if let Some(values) =
-                    finder.fit(own.iter().map(|at| (&row[*at], &table.columns[*at].field_type)))
-                {
-                    keys.extend(finder.unique_key(&values)?);
-                }
-            }
-            keys.sort_unstable();
-            keys.dedup();
+            let keys = self.referred_keys(open, (table, key), parent, rows)?;
             let large = parent.columns.iter().filter(|column| may_be_omitted(&column.field_type));
             let large: Vec<_> = large.map(|column| column.id).collect();
             let snapshot = open.writer_snapshot().omitting_large_values(&large);
@@ -305,6 +291,51 @@ impl ForeignKeys {
             }
         }
         Ok(())
+    }
+
+    /// The keys that the checks of these rows will lock, as far as [`Self::find_parents`] has found them.
+    pub(crate) fn found_parents(
+        &mut self,
+        schema: &InfoSchema,
+        open: &WriteTransaction,
+        table: &TableInfo,
+        rows: &[&[Datum]],
+    ) -> Result<Vec<Key>, DmlError> {
+        let mut keys: Vec<Key> = Vec::new();
+        for key in &table.foreign_keys {
+            let Some(parent) = schema.table(key.ref_schema.lower(), key.ref_table.lower()) else { continue };
+            keys.extend(self.referred_keys(open, (table, key), parent, rows)?);
+        }
+        keys.retain(|key| self.stored_parents.contains(key) && matches!(open.own_write(key), Ok(None)));
+        Ok(keys)
+    }
+
+    /// The unique keys of a parent table that rows refer to by one foreign key, sorted.
+    fn referred_keys(
+        &mut self,
+        open: &WriteTransaction,
+        (table, key): (&TableInfo, &ForeignKeyInfo),
+        parent: &Arc<TableInfo>,
+        rows: &[impl AsRef<[Datum]>],
+    ) -> Result<Vec<Key>, DmlError> {
+        let both = offsets(table, &key.columns).zip(offsets(parent, &key.ref_columns));
+        let Some((own, columns)) = both.filter(|(own, columns)| own.len() == columns.len()) else {
+            return Ok(Vec::new());
+        };
+        let finder = Finder::new(open, &self.tables.get(parent)?.0, &columns);
+        let mut keys = Vec::new();
+        for row in rows {
+            let row: &[Datum] = row.as_ref();
+            if own.iter().all(|at| !row[*at].is_null())
+                && let Some(values) =
+                    finder.fit(own.iter().map(|at| (&row[*at], &table.columns[*at].field_type)))
+            {
+                keys.extend(finder.unique_key(&values)?);
+            }
+        }
+        keys.sort_unstable();
+        keys.dedup();
+        Ok(keys)
     }
 
     async fn require_parent(

@@ -313,6 +313,22 @@ impl RowWriter {
         }
     }
 
+    /// The keys of the existing parents of some rows of a batch, which [`Self::expect_references`] has received.
+    pub(crate) async fn parents_of(
+        &mut self,
+        open: &WriteTransaction,
+        table: &TableInfo,
+        batch: &[Vec<Datum>],
+        rows: &[&[Datum]],
+    ) -> Result<Vec<Key>, DmlError> {
+        let Some((schema, keys)) = &mut self.keys else { return Ok(Vec::new()) };
+        // A single row is not read ahead. This read takes the place of the one in its check.
+        if batch.len() == 1 {
+            keys.find_parents(schema, open, table, batch).await?;
+        }
+        keys.found_parents(schema, open, table, rows)
+    }
+
     /// Reads the unique keys of rows that are about to be inserted, so that the check before each row's AFTER triggers
     /// needs no request.
     pub(crate) async fn expect_keys(

@@ -4,21 +4,26 @@
 //! deadlock while it waits for a key that InnoDB does not need, or holds one that InnoDB has not reached. So that
 //! request does not wait, and a statement that it fails asks again as InnoDB would.
 //!
+//! InnoDB also checks a foreign key before it writes the index on its columns. So a statement releases the keys of its
+//! new rows while it waits for their parent, whose holder may be about to change the children.
+//!
 //! This affects only waits. A key that is left out here and needed after all is locked when it is read.
 
 use tidewater_catalog::IndexInfo;
 use tidewater_codec::Key;
 use tidewater_table::{NewPlace, TableLayout, mutation};
-use tidewater_txn::internal::uses_range_locks;
-use tidewater_txn::{LockWait, TxnError};
+use tidewater_txn::internal::{release_unwritten, uses_range_locks};
+use tidewater_txn::{LockOptions, LockWait, TxnError};
 use tidewater_types::{Datum, on_heap};
 
 use super::Existing;
 use super::stored_values::StoredValues;
 use crate::error::DmlError;
 use crate::transaction::WriteTransaction;
+use crate::writer::RowWriter;
 
 /// A batch of rows that are about to be inserted.
+#[derive(Clone, Copy)]
 pub(crate) struct NewRows<'r> {
     pub(crate) rows: &'r [Vec<Datum>],
     /// `None` for a row that is left out.
@@ -36,6 +41,23 @@ impl Existing {
         &mut self,
         open: &mut WriteTransaction,
         layout: &TableLayout,
+        writer: &mut RowWriter,
+        keys: Vec<Key>,
+        batch: NewRows<'_>,
+    ) -> Result<(), DmlError> {
+        self.fetch_batch(open, layout, keys, batch).await?;
+        // With such a trigger, each row is a batch, and would take requests of its own for its parents.
+        let is_row_by_row = layout.info.triggers.iter().any(|trigger| trigger.firing == "BEFORE INSERT");
+        if self.reserved.is_empty() || layout.info.foreign_keys.is_empty() || is_row_by_row {
+            return Ok(());
+        }
+        on_heap(|| self.lock_parents(open, layout, writer, batch)).await
+    }
+
+    async fn fetch_batch(
+        &mut self,
+        open: &mut WriteTransaction,
+        layout: &TableLayout,
         keys: Vec<Key>,
         batch: NewRows<'_>,
     ) -> Result<(), DmlError> {
@@ -47,9 +69,52 @@ impl Existing {
             Err(DmlError::Txn(TxnError::LockNotAvailable { .. })) if tries_first => {}
             result => return result,
         }
-        // IGNORE has read values whose locks it may not have got.
-        self.known = StoredValues::default();
         on_heap(|| self.fetch_contended(open, layout, batch)).await
+    }
+
+    /// Locks the parents of the rows that have no duplicate, as their checks would.
+    async fn lock_parents(
+        &mut self,
+        open: &mut WriteTransaction,
+        layout: &TableLayout,
+        writer: &mut RowWriter,
+        batch: NewRows<'_>,
+    ) -> Result<(), DmlError> {
+        let added = self.without_duplicates(open, layout, batch)?;
+        if added.is_empty() {
+            return Ok(());
+        }
+        let parents = writer.parents_of(open, &layout.info, batch.rows, &added).await?;
+        let at_once = LockOptions { wait: LockWait::NoWait, ..LockOptions::default() };
+        match open.lock_keys_shared(parents.clone(), at_once).await {
+            Err(DmlError::Txn(TxnError::LockNotAvailable { .. })) => {}
+            result => return result.map(drop),
+        }
+        release_unwritten(&mut open.txn, std::mem::take(&mut self.reserved)).await;
+        open.lock_keys_shared(parents, LockOptions::default()).await?;
+        on_heap(|| self.fetch_contended(open, layout, batch)).await
+    }
+
+    /// The rows all of whose keys are known to be free.
+    fn without_duplicates<'r>(
+        &self,
+        open: &WriteTransaction,
+        layout: &TableLayout,
+        batch: NewRows<'r>,
+    ) -> Result<Vec<&'r [Datum]>, DmlError> {
+        let is_free = |key: &Key| {
+            self.known.contains(key)
+                && self.known.get(key).is_none()
+                && matches!(open.own_write(key), Ok(None))
+        };
+        let mut rows = Vec::new();
+        for (row, place) in batch.rows.iter().zip(batch.places) {
+            let Some(place) = place else { continue };
+            if mutation::unique_keys(layout, row, place)?.iter().all(|(key, _)| is_free(key)) {
+                rows.push(row.as_slice());
+            }
+        }
+        Ok(rows)
     }
 
     async fn fetch_contended(
@@ -58,6 +123,8 @@ impl Existing {
         layout: &TableLayout,
         batch: NewRows<'_>,
     ) -> Result<(), DmlError> {
+        // The values that have been read may have no locks.
+        self.known = StoredValues::default();
         let mut rows = Vec::with_capacity(batch.rows.len());
         for (row, place) in batch.rows.iter().zip(batch.places) {
             let Some(place) = place else { continue };

@@ -279,9 +279,10 @@ impl<'a> Binder<'a> {
 
     fn call(&self, name: &str, args: Vec<Expr>) -> Result<Expr, PlanError> {
         let args = self.computed.rank_variables(name, args);
-        self.check_call(name, &args)?;
-        let mut expr =
-            self.computed.build_call(args, |args| crate::expr_tools::call(name, args, self.cx.eval))?;
+        let mut expr = self.computed.build_call(args, |args| {
+            self.check_call(name, &args)?;
+            crate::expr_tools::call(name, args, self.cx.eval)
+        })?;
         if let Expr::Function(call) = &mut expr {
             call.args.iter_mut().for_each(|arg| self.computed.keep_number_in_json(arg));
         }

@@ -63,6 +63,9 @@ impl Binder<'_> {
                 args.iter().filter(|arg| self.is_repeatable(arg) && crate::expr_tools::has_columns(arg));
             order_by.extend(keys.map(|arg| SortItem { expr: arg.clone(), descending: false }));
         }
+        if function == AggregateFunction::GroupConcat && args.len() > 1 {
+            args = args.into_iter().map(|arg| self.computed.with_claim(arg)).collect();
+        }
         let mut bound = AggregateCall::new(function, args, call.distinct, self.cx.eval)?;
         bound.args.iter_mut().for_each(|arg| self.computed.keep_number_in_json(arg));
         bound.order_by = order_by;

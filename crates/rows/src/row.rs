@@ -145,6 +145,7 @@ impl RowMaker {
             DefaultValue::Missing | DefaultValue::Expression(_) => Default::Missing,
             DefaultValue::Null
                 if self.eval.sql_mode.is_strict()
+                    && field_type.code != TypeCode::Enum
                     && field_type.flags.contains(TypeFlags::NO_DEFAULT_VALUE) =>
             {
                 Default::Missing
@@ -303,7 +304,9 @@ impl RowMaker {
                     return Err(sql_error(ErrorCode::NoDefaultForField, message).into());
                 }
                 self.warn(ErrorCode::NoDefaultForField, message);
-                row[offset] = implicit_default(&column.field_type);
+                // A nullable column lacks a default after `DROP DEFAULT`.
+                let own = &column.field_type;
+                row[offset] = if own.is_not_null() { implicit_default(own) } else { Datum::Null };
             }
         }
         Ok(())

@@ -316,7 +316,10 @@ impl InsertTarget {
                 if self.maker.has_default(column.offset) {
                     // An expression that fails is complained of below, if its column gets no value.
                     let _ = self.maker.assign_default(&mut row, column.offset);
-                } else if columns.contains(&column.offset) {
+                } else if column.field_type.is_not_null()
+                    && (columns.contains(&column.offset) || !self.maker.has_trigger("BEFORE INSERT"))
+                {
+                    // An omitted column stays NULL for a trigger, so that the check after it finds no value.
                     row[column.offset] = tidewater_table::implicit_default(&column.field_type);
                 }
             }

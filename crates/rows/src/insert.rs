@@ -27,7 +27,7 @@ use self::reservation::Demand;
 use self::subqueries::Subqueries;
 use crate::counts::Counts;
 use crate::error::DmlError;
-use crate::existing::{Conflict, Existing, KeptDuplicates};
+use crate::existing::{Conflict, Existing, KeptDuplicates, NewRows};
 use crate::key_set::Purpose;
 use crate::large_values::unused_columns;
 use crate::layout::{column_types, layout_of};
@@ -443,9 +443,11 @@ impl InsertTarget {
             }
             let open = session.writing()?;
             let is_batch = rows.len() > 1 && !fails && ReadAhead::is_enabled(open.txn.snapshot());
+            let replaces = matches!(self.mode, OnDuplicate::Replace);
+            let batch = NewRows { rows: &rows, places: &places, replaces };
             match fails {
                 true => on_heap(|| self.writer.expect_keys(open, keys)).await?,
-                false => existing.fetch(open, &self.layout, keys).await?,
+                false => existing.fetch_new(open, &self.layout, &mut self.writer, keys, batch).await?,
             }
             if is_batch && existing.has_found_any() {
                 on_heap(|| self.expect_duplicates(open, &mut existing, &rows, &places)).await?;

@@ -15,7 +15,7 @@
 //! version 4 ceases to write it. The other way to get there, writing the old column from the new one for a version,
 //! would have to find values of the old type for those that only the new type has.
 
-use tidewater_catalog::{CiName, ColumnInfo, ColumnPosition, Job, JobKind, SchemaState, TableInfo};
+use tidewater_catalog::{CiName, ColumnInfo, ColumnPosition, Job, JobKind, SchemaState, SubJob, TableInfo};
 use tidewater_codec::{ColumnId, IndexId};
 use tidewater_types::{ErrorCode, TypeFlags};
 
@@ -34,15 +34,92 @@ pub(super) async fn add(
     position: &ColumnPosition,
 ) -> Result<Changes, DdlError> {
     let mut table = job_table(meta, job).await?;
+    let state = advance_added(&mut table, column, position)?;
+    end_step(meta, job, table, state)
+}
+
+pub(super) async fn drop(meta: &mut Meta<'_>, job: &mut Job, name: &CiName) -> Result<Changes, DdlError> {
+    let mut table = job_table(meta, job).await?;
+    let state = advance_dropped(&mut table, name)?;
+    end_step(meta, job, table, state)
+}
+
+/// Makes one step for all the first `changes` that add plain columns, or all that drop them, and are equally far.
+/// Returns their number with the result; `None` if they are fewer than two, and then nothing is changed.
+///
+/// Each step rewrites the table's definition and the job, so separate steps would take quadratic time.
+pub(super) async fn advance_together(
+    meta: &mut Meta<'_>,
+    job: &mut Job,
+    changes: &[SubJob],
+) -> Result<Option<(usize, Changes)>, DdlError> {
+    let Some(first) = changes.first() else { return Ok(None) };
+    let is_alike = |sub: &SubJob| {
+        (sub.state, sub.schema_state) == (first.state, first.schema_state)
+            && matches!(
+                (&first.kind, &sub.kind),
+                (JobKind::AddColumn { .. }, JobKind::AddColumn { .. })
+                    | (JobKind::DropColumn { .. }, JobKind::DropColumn { .. })
+            )
+    };
+    if !changes.get(1).is_some_and(is_alike) {
+        return Ok(None);
+    }
+    let mut table = job_table(meta, job).await?;
+    let mut states = Vec::new();
+    for sub in changes.iter().take_while(|sub| is_alike(sub)) {
+        let state = match &sub.kind {
+            JobKind::AddColumn { column, position } if is_plain(column) => {
+                advance_added(&mut table, column, position)?
+            }
+            JobKind::DropColumn { name } if table.column(name.lower()).is_some_and(is_plain) => {
+                advance_dropped(&mut table, name)?
+            }
+            _ => break,
+        };
+        states.push(state);
+        // The position of the next column may be relative to this one.
+        table.renumber();
+    }
+    if states.len() < 2 || states.iter().any(|state| *state != states[0]) {
+        return Ok(None);
+    }
+    Ok(Some((states.len(), end_step(meta, job, table, states[0])?)))
+}
+
+/// Whether the values of a column need no other column, which would have to be public.
+fn is_plain(column: &ColumnInfo) -> bool {
+    !(column.hidden || column.default_is_expr || column.is_generated() || column.is_auto_increment())
+}
+
+/// Writes a table in which columns that are added or dropped have reached a state.
+fn end_step(
+    meta: &mut Meta<'_>,
+    job: &mut Job,
+    mut table: TableInfo,
+    state: SchemaState,
+) -> Result<Changes, DdlError> {
+    job.schema_state = state;
+    put(meta, job.schema_id, &mut table)?;
+    Ok(match state {
+        SchemaState::Public | SchemaState::None => finished(job.schema_id, table.id),
+        _ => next(job.schema_id, table.id),
+    })
+}
+
+/// Moves a new column to its next state, and returns that state.
+fn advance_added(
+    table: &mut TableInfo,
+    column: &ColumnInfo,
+    position: &ColumnPosition,
+) -> Result<SchemaState, DdlError> {
     let Some(at) = table.columns.iter().position(|other| other.name == column.name) else {
         table.max_column_id += 1;
         let mut column = column.clone();
         column.id = ColumnId(table.max_column_id);
         column.state = SchemaState::DeleteOnly;
-        job.schema_state = SchemaState::DeleteOnly;
         table.columns.push(column);
-        put(meta, job.schema_id, &mut table)?;
-        return Ok(next(job.schema_id, table.id));
+        return Ok(SchemaState::DeleteOnly);
     };
     match table.columns[at].state {
         SchemaState::Public => {
@@ -50,25 +127,21 @@ pub(super) async fn add(
         }
         SchemaState::DeleteOnly => {
             table.columns[at].state = SchemaState::WriteOnly;
-            job.schema_state = SchemaState::WriteOnly;
-            put(meta, job.schema_id, &mut table)?;
-            Ok(next(job.schema_id, table.id))
+            Ok(SchemaState::WriteOnly)
         }
         _ => {
             let mut added = table.columns.remove(at);
             added.state = SchemaState::Public;
-            job.schema_state = SchemaState::Public;
             let public = table.columns.iter().filter(|other| other.state.is_public()).count();
-            let to = position_offset(&table, position).unwrap_or(public).min(public);
+            let to = position_offset(table, position).unwrap_or(public).min(public);
             table.columns.insert(to, added);
-            put(meta, job.schema_id, &mut table)?;
-            Ok(finished(job.schema_id, table.id))
+            Ok(SchemaState::Public)
         }
     }
 }
 
-pub(super) async fn drop(meta: &mut Meta<'_>, job: &mut Job, name: &CiName) -> Result<Changes, DdlError> {
-    let mut table = job_table(meta, job).await?;
+/// Moves a column that is being dropped to its next state, and returns that state.
+fn advance_dropped(table: &mut TableInfo, name: &CiName) -> Result<SchemaState, DdlError> {
     let Some(at) = table.columns.iter().position(|column| column.name == *name) else {
         return Err(DdlError::Rejected(cant_drop(name)));
     };
@@ -84,21 +157,17 @@ pub(super) async fn drop(meta: &mut Meta<'_>, job: &mut Job, name: &CiName) -> R
             }
             dropped.field_type.flags.remove(TypeFlags::NOT_NULL | TypeFlags::NO_DEFAULT_VALUE);
             table.columns.push(dropped);
-            job.schema_state = SchemaState::WriteOnly;
+            Ok(SchemaState::WriteOnly)
         }
         SchemaState::WriteOnly => {
             table.columns[at].state = SchemaState::DeleteOnly;
-            job.schema_state = SchemaState::DeleteOnly;
+            Ok(SchemaState::DeleteOnly)
         }
         _ => {
             table.columns.remove(at);
-            job.schema_state = SchemaState::None;
-            put(meta, job.schema_id, &mut table)?;
-            return Ok(finished(job.schema_id, table.id));
+            Ok(SchemaState::None)
         }
     }
-    put(meta, job.schema_id, &mut table)?;
-    Ok(next(job.schema_id, table.id))
 }
 
 /// Takes a column back that did not become public, by the way of [`drop`].

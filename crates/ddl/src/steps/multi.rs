@@ -4,11 +4,14 @@
 //! before. If one fails, it is taken back as if it were alone, and then those before it, the last first, each by a
 //! change that leads back. A dropped column has none: the plan puts it behind all that the rows may let fail. If the
 //! job is cancelled even later, the changes up to that one stay.
+//!
+//! Neighbors that all add or all drop plain columns share their steps. Each still records its own state, so they can
+//! also be continued or taken back one at a time.
 
 use futures::future::BoxFuture;
 use tidewater_catalog::{InfoSchema, Job, JobKind, JobState, SchemaState, SubJob};
 
-use super::{apply, nothing_left, roll_back};
+use super::{apply, column, nothing_left, roll_back};
 use crate::error::DdlError;
 use crate::meta::Meta;
 use crate::runner::{Changes, Outcome};
@@ -21,9 +24,9 @@ pub(super) async fn advance(
     mut changes: Vec<SubJob>,
 ) -> Result<Changes, DdlError> {
     let mut all = nothing_left();
-    while let Some(sub) = changes.iter_mut().find(|sub| !sub.state.is_final()) {
-        let mut part = part_of(job, sub);
-        let made = match apply_part(meta, schema, &mut part).await {
+    while let Some(at) = changes.iter().position(|sub| !sub.state.is_final()) {
+        let mut part = part_of(job, &changes[at]);
+        let (count, made) = match apply_first(meta, schema, &mut part, &changes[at..]).await {
             // What was done so far in this step stays: a change that cannot begin must not take half of another one
             // back.
             Err(error) if is_something(&all) && error.final_error().is_some() => {
@@ -32,8 +35,13 @@ pub(super) async fn advance(
             }
             made => made?,
         };
+        let sub = &mut changes[at];
         sub.state = JobState::Running;
         let is_done = take_in(job, sub, part, &made, JobState::Synced);
+        let progress = (sub.state, sub.schema_state);
+        for other in &mut changes[at + 1..at + count] {
+            (other.state, other.schema_state) = progress;
+        }
         merge(&mut all, made);
         if !is_done {
             break;
@@ -108,6 +116,19 @@ pub(crate) fn give_up_undo(job: &mut Job) -> bool {
     (sub.kind, sub.state) = (*undo, JobState::Running);
     changes.iter_mut().for_each(|sub| sub.undo = None);
     true
+}
+
+/// Makes a step of `part`, the first of `changes`, and returns how many of them have made it.
+async fn apply_first(
+    meta: &mut Meta<'_>,
+    schema: &InfoSchema,
+    part: &mut Job,
+    changes: &[SubJob],
+) -> Result<(usize, Changes), DdlError> {
+    if let Some(made) = column::advance_together(meta, part, changes).await? {
+        return Ok(made);
+    }
+    Ok((1, apply_part(meta, schema, part).await?))
 }
 
 /// [`apply`] calls [`advance`]: its future has to have a name here.

@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::harness::{Answer, run};
-use crate::nodes::{Cluster, calm, must, simulate};
+use crate::nodes::{Cluster, calm, must, simulate, values};
 
 type Change = JoinHandle<Result<Answer, SqlError>>;
 
@@ -128,5 +128,34 @@ fn a_drop_is_finished_however_long_the_store_is_away() {
             must(&mut session, add).await;
         }
         sql.database.close().await;
+    });
+}
+
+#[test]
+fn the_columns_of_one_statement_share_their_steps() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let a = cluster.sql(1).await;
+        let b = cluster.sql(2).await;
+        let (mut on_a, mut on_b) = (a.session(), b.session());
+        must(&mut on_a, "CREATE TABLE t (id INT PRIMARY KEY, v INT)").await;
+        let added = "ADD p INT NOT NULL DEFAULT 11 FIRST, ADD q INT DEFAULT 12 AFTER p, ADD r INT DEFAULT 13, \
+                     ADD s INT NOT NULL AFTER id";
+        let mut id = 0;
+        for (clauses, row) in [(added, "11 12 1 0 1 13"), ("DROP s, DROP p, DROP r", "12 1 1")] {
+            let mut known = version(&mut on_a).await;
+            let before: i64 = known.parse().unwrap();
+            let altered = a.spawn(format!("ALTER TABLE t {clauses}"));
+            while next_step(&mut on_a, &mut known, &altered).await {
+                id += 1;
+                must(&mut on_a, &format!("INSERT IGNORE INTO t (id, v) VALUES ({id}, 0)")).await;
+                run(&mut on_b, &format!("UPDATE t SET v = 1 WHERE id = {id}")).await.unwrap();
+            }
+            altered.await.unwrap().unwrap();
+            assert_eq!(version(&mut on_a).await, (before + 3).to_string());
+            assert_eq!(values(&mut on_a, "SELECT * FROM t WHERE id = 1").await, row);
+        }
+        a.database.close().await;
+        b.database.close().await;
     });
 }

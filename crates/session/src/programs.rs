@@ -23,6 +23,7 @@ mod function;
 mod interpreter;
 pub(crate) mod locked_tables;
 mod procedure;
+mod reads;
 mod trigger;
 
 use std::collections::BTreeMap;
@@ -121,6 +122,7 @@ pub(crate) struct Compiled {
     /// The columns of OLD and NEW that a trigger reads.
     read_columns: Vec<String>,
     locked_tables: locked_tables::LockedTables,
+    reads: reads::Reads,
 }
 
 fn parsed_body(env: &Environment, info: &ProgramInfo) -> Result<Arc<ProgramBody>, SqlError> {
@@ -184,6 +186,7 @@ impl Programs {
             defining_client_charset(Collation::from_name(&info.collation).unwrap_or_default());
         let read_columns = trigger::read_columns(&body, info.sql_mode.parse().unwrap_or_default());
         let locked_tables = locked_tables::LockedTables::of(&body);
+        let reads = reads::Reads::of(&body);
         let compiled = Arc::new(Compiled {
             info: Arc::clone(info),
             body,
@@ -191,6 +194,7 @@ impl Programs {
             client_charset,
             read_columns,
             locked_tables,
+            reads,
         });
         self.compiled.insert(info.id, Arc::clone(&compiled));
         Ok(compiled)

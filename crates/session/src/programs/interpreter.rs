@@ -161,7 +161,11 @@ impl<'p> Interpreter<'p> {
         let (program, cursors) = (self.program, &mut self.cursors);
         let mut state = session.program_state();
         let arguments = || Arguments {
-            values: state.programs.stack.last().map(|frame| frame.variables.clone()).unwrap_or_default(),
+            values: state
+                .programs
+                .stack
+                .last()
+                .map_or_else(Vec::new, |frame| program.reads.parameters(address, &frame.variables)),
             key: Some(StatementKey::Program(program.info.id, address)),
         };
         let not_open = || SqlError::with(ErrorCode::SpCursorNotOpen, &[]);

@@ -143,8 +143,7 @@ pub fn locking_reader(
     let may_be_large = matches!(&plan, PhysicalPlan::TableReader(node)
         if node.table.info.columns.iter().any(|column| may_be_omitted(&column.field_type)));
     let has_values = !may_be_large && reads_by_key(ctx, usize::try_from(wanted).unwrap_or(usize::MAX));
-    // The deletion of an index entry does not prove that the stored one leads to a written row.
-    let dirty = ctx.dirty.clone().filter(|_| matches!(&plan, PhysicalPlan::TableReader(_)));
+    let dirty = ctx.dirty.clone().filter(|_| keys_identify_rows(&plan));
     let snapshot = ctx.snapshot.clone();
     let slices = Slices { snapshot, dirty, ranges, desc, keys: None, has_values, ahead, scanned: 0 };
     let reader = Box::new(SlicedReader {
@@ -197,6 +196,18 @@ fn returns_every_key(plan: &PhysicalPlan) -> bool {
         }
         _ => false,
     }
+}
+
+/// Whether the deletion of a scanned key proves that the transaction has written the row to which the stored key leads.
+/// A unique entry has its handle in the value, and the key of a global entry may lack the partition.
+fn keys_identify_rows(plan: &PhysicalPlan) -> bool {
+    let index = match plan {
+        PhysicalPlan::TableReader(_) => return true,
+        PhysicalPlan::IndexReader(node) => &node.scan.index,
+        PhysicalPlan::IndexLookUp(node) => &node.index_scan.index,
+        _ => return false,
+    };
+    !(index.unique || index.global)
 }
 
 /// Ends ranges, which are in the order of the scan, where the transaction's own rows alone fill a limit.
@@ -301,7 +312,7 @@ impl ScanLocker for TrialRows {
 /// Cuts ranges after a number of existing keys.
 struct Slices {
     snapshot: tidewater_txn::Snapshot,
-    /// Present if the keys are those of rows.
+    /// Present if [`keys_identify_rows`].
     dirty: Option<Arc<dyn DirtyRows>>,
     /// What is left, in the order of the scan.
     ranges: VecDeque<Range<Key>>,
@@ -318,8 +329,8 @@ struct Slices {
 impl Slices {
     /// Returns ascending ranges with up to `count` keys, or none at the end.
     ///
-    /// The rows that the transaction has deleted before the first key are only reported. The union scan would
-    /// drop them, and a transaction that drains a table meets them again with each statement.
+    /// The rows and entries that the transaction has deleted before the first key are only reported. The union scan
+    /// would drop them, and a transaction that drains a table meets them again with each statement.
     async fn next(
         &mut self,
         exec: &ExecContext,

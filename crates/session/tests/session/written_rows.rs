@@ -253,3 +253,24 @@ async fn keys_find_what_a_scan_finds_when_written_rows_are_newer_than_the_snapsh
         }
     }
 }
+
+#[tokio::test]
+async fn a_locking_scan_fetches_no_row_for_the_entries_that_its_transaction_has_deleted() {
+    let mut session = root(&open(Regions::One).await);
+    let rows: Vec<_> = (0..100).map(|id| format!("({id}, 0, 'x')")).collect();
+    must(&mut session, "CREATE TABLE t (id INT PRIMARY KEY, state INT, s TEXT, KEY (state))").await;
+    must(&mut session, &format!("INSERT INTO t VALUES {}; BEGIN", rows.join(", "))).await;
+    must(&mut session, "UPDATE t SET state = 1 WHERE id < 40 OR id >= 60").await;
+    for (direction, expected) in [("ASC", "40 x 41 x"), ("DESC", "59 x 58 x")] {
+        let query =
+            format!("SELECT id, s FROM t FORCE INDEX (state) WHERE state = 0 ORDER BY id {direction}");
+        let before = seeks(&mut session).await;
+        assert_eq!(values(&mut session, &format!("{query} LIMIT 2 FOR UPDATE")).await, expected);
+        assert!(seeks(&mut session).await - before < 5, "{direction}");
+    }
+}
+
+async fn seeks(session: &mut Session) -> u64 {
+    let status = values(session, "SHOW STATUS LIKE 'Handler_read_key'").await;
+    status.trim_start_matches("Handler_read_key ").parse().unwrap()
+}

@@ -191,9 +191,6 @@ impl Binder<'_> {
             };
             inner.columns.iter().map(nullable).collect::<Vec<_>>()
         };
-        if is_bare_expression(query) {
-            inner.columns.iter().for_each(|own| self.computed.note_mark(&own.column));
-        }
         let displayed = results(&inner);
         keep_selected_digits(&mut inner, |_, from| from.code == TypeCode::NewDecimal);
         let values = std::iter::zip(results(&inner), displayed)
@@ -398,17 +395,4 @@ fn operands(comparison: &Expr) -> Result<(Expr, Expr), PlanError> {
     let Expr::Function(call) = comparison else { return Err(PlanError::OperandColumns(1)) };
     let [left, right] = &call.args[..] else { return Err(PlanError::OperandColumns(1)) };
     Ok((in_collation(left.clone(), call.collation), in_collation(right.clone(), call.collation)))
-}
-
-/// Whether MySQL replaces a subquery by its expression, which is then a predicate if it has the type of truth values.
-/// A name or a call can have that type by declaration.
-fn is_bare_expression(query: &ast::Query) -> bool {
-    query.as_select().is_some_and(|select| {
-        select.from.is_empty()
-            && select.selection.is_none()
-            && select.having.is_none()
-            && !super::aggregate::is_aggregated(select)
-            && matches!(&select.items[..], [ast::SelectItem::Expr { expr, .. }]
-                if !matches!(expr, ast::Expr::Column(_) | ast::Expr::Function(_) | ast::Expr::Window(_)))
-    })
 }

@@ -7,7 +7,7 @@ use tidewater_catalog::{ColumnInfo, TableInfo};
 use tidewater_expr::{Expr, ExprError};
 use tidewater_planner::{Assignment, WriteTable};
 use tidewater_table::internal::KEY_PREFIX;
-use tidewater_types::{Datum, ErrorDefinition, SqlError, TypeCode};
+use tidewater_types::{Datum, ErrorDefinition, EvalType, SqlError, TypeCode};
 
 use super::RowMaker;
 use crate::error::DmlError;
@@ -31,6 +31,8 @@ impl RowMaker {
         for key in &self.keys {
             if let Some(expression) = key.value.as_ref().filter(|expression| applies(expression))
                 && let Err(error) = expression.eval_row(&self.eval, row, self.types())
+                // In MySQL, date functions return NULL for a column with a zero month or day, without a warning.
+                && !expression.contains(&|part| is_incomplete_date(part, row))
             {
                 self.report_key(key.column, expression, &error)?;
             }
@@ -46,8 +48,7 @@ impl RowMaker {
             other => return Err(other.to_sql_error()),
         };
         let error = definition.with(&[&index_name(&self.table, offset), &self.convert.row]);
-        // In an index, MySQL only warns of a JSON value of another type, such as a null where a number is expected.
-        if error.code == KEY_TRUNCATED.number() && expression.contains(&converts_json) {
+        if error.code == KEY_TRUNCATED.number() && expression.contains(&is_lenient_cast) {
             self.eval.warnings.push(error.into());
             return Ok(());
         }
@@ -60,7 +61,20 @@ fn index_name(table: &TableInfo, offset: usize) -> &str {
     index.map_or("", |index| index.name.as_str())
 }
 
-fn converts_json(expr: &Expr) -> bool {
-    !expr.field_type_ref().is_string()
-        && expr.as_call("cast").is_some_and(|cast| cast.args[0].field_type_ref().code == TypeCode::Json)
+fn is_incomplete_date(expr: &Expr, row: &[Datum]) -> bool {
+    let Expr::Column(column) = expr else { return false };
+    matches!(row.get(column.index), Some(Datum::Time(time)) if time.has_zero_part())
+}
+
+/// Whether MySQL admits values that this conversion truncates, such as a JSON null where a number is expected.
+fn is_lenient_cast(expr: &Expr) -> bool {
+    let Some(cast) = expr.as_call("cast") else { return false };
+    let (from, to) = (cast.args[0].field_type_ref(), expr.field_type_ref());
+    if from.code == TypeCode::Json {
+        return !to.is_string();
+    }
+    // Only CHAR and VARCHAR columns always report the characters after a fractional number, as in '1.5 kg'.
+    let is_char_column = matches!(cast.args[0], Expr::Column(_)) && !from.is_blob();
+    let is_fractional = matches!(to.eval_type(), EvalType::Decimal | EvalType::Real);
+    from.is_string() && (to.code == TypeCode::Year || (is_fractional && !is_char_column))
 }

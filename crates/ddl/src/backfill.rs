@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::BoxFuture;
-use tidewater_catalog::{ColumnInfo, IndexInfo, Job, JobError, PartitionInfo, Storage, TableInfo};
+use tidewater_catalog::{ColumnInfo, IndexInfo, Job, JobError, JobState, PartitionInfo, Storage, TableInfo};
 use tidewater_codec::{IndexId, Key, PhysicalTableId, RowPlace, StartTs, TableId, index_value, physical_key};
 use tidewater_expr::Expr;
 use tidewater_resource::internal::memory::budget;
@@ -123,7 +123,7 @@ async fn batches(
     let Rows { mut layout, mut ranges } = rows;
     ranges.sort_unstable_by(|one, other| one.start.cmp(&other.start));
     let mut start = Key::new(job.backfill_position.clone().unwrap_or_default());
-    let cancelled = ddl.cancellation(job.id);
+    let cancelled = ddl.work_cancellation(job);
     let mut tries = 0;
     let mut batch_rows = BATCH_ROWS;
     let mut row_lock_wait = ROW_LOCK_WAIT_MIN;
@@ -271,7 +271,10 @@ async fn begin_batch(
         txn.rollback().await?;
         return Err(error);
     }
-    if !Meta::new(&mut txn).is_paused(job.id).await? {
+    // A job that is cancelled while it is paused must finish its rollback without being resumed.
+    let ignores_pause =
+        job.state == JobState::Rollingback && ddl.cancellation(job.id).load(Ordering::Relaxed);
+    if ignores_pause || !Meta::new(&mut txn).is_paused(job.id).await? {
         return Ok(Some(txn));
     }
     txn.rollback().await?;

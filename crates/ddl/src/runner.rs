@@ -371,7 +371,7 @@ impl Ddl {
     pub(crate) async fn check_work(&self, meta: &mut Meta<'_>, job: &Job) -> Result<(), DdlError> {
         self.check_owner(meta).await?;
         job_record::confirm(meta, job).await?;
-        if self.members.is_some() && meta.is_cancelled(job.id).await? {
+        if self.members.is_some() && job.state != JobState::Rollingback && meta.is_cancelled(job.id).await? {
             return Err(DdlError::Cancelled);
         }
         Ok(())
@@ -411,7 +411,12 @@ impl Ddl {
         Ok((changes, required))
     }
 
-    /// The flag of a job, for its long work.
+    /// The flag that ends a job's long work. Nothing sets that of a rollback, which may have to restore an index.
+    pub(crate) fn work_cancellation(&self, job: &Job) -> Arc<AtomicBool> {
+        if job.state == JobState::Rollingback { Arc::default() } else { self.cancellation(job.id) }
+    }
+
+    /// The flag that is set when a job is cancelled.
     pub(crate) fn cancellation(&self, job: i64) -> Arc<AtomicBool> {
         self.cancellations.lock().entry(job).or_default().clone()
     }

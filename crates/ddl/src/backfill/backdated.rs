@@ -46,7 +46,7 @@ pub(super) async fn fill(ddl: &Ddl, job: &mut Job, rows: Rows, index: IndexId) -
         piece_bytes /= ENTRY_BYTES_PER_ROW_BYTE;
     }
     let writer = Arc::new(Writer { client: Arc::clone(&ddl.client), layout, index });
-    let (cancelled, mut tries) = (ddl.cancellation(job.id), 0);
+    let (cancelled, mut tries) = (ddl.work_cancellation(job), 0);
     let mut reader = Reader { ranges, piece_rows: BATCH_ROWS, piece_bytes, is_at_end: false };
     loop {
         let earlier = ddl.client.reserve_moment().await?;

@@ -159,3 +159,39 @@ fn the_columns_of_one_statement_share_their_steps() {
         b.database.close().await;
     });
 }
+
+#[test]
+fn a_cancelled_change_restores_the_index_that_it_has_dropped() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let a = cluster.sql(1).await;
+        let b = cluster.sql(2).await;
+        let mut session = a.session();
+        for kind in ["KEY", "UNIQUE"] {
+            for steps in 1..=6 {
+                let create = format!("CREATE TABLE t (id INT PRIMARY KEY, x INT, y INT, {kind} k (x, y))");
+                must(&mut session, &create).await;
+                must(&mut session, "INSERT INTO t VALUES (1, 1, 1), (2, 2, 2)").await;
+                let before = must(&mut session, "SHOW CREATE TABLE t").await;
+                let mut known = version(&mut session).await;
+                // The index is built again on `x` before the first column is dropped.
+                let altered = a.spawn("ALTER TABLE t DROP y, DROP x");
+                for _ in 0..steps {
+                    next_step(&mut session, &mut known, &altered).await;
+                }
+                let Answer::Rows(jobs) = must(&mut session, "ADMIN SHOW DDL JOBS 1").await else {
+                    panic!("rows")
+                };
+                // The job may have ended.
+                let _ = run(&mut session, &format!("ADMIN CANCEL DDL JOBS {}", jobs[0][0])).await;
+                if let Err(error) = altered.await.unwrap() {
+                    assert_eq!(error.code, 1317, "{error}");
+                    assert_eq!(must(&mut session, "SHOW CREATE TABLE t").await, before, "{kind} {steps}");
+                }
+                must(&mut session, "ADMIN CHECK TABLE t; DROP TABLE t").await;
+            }
+        }
+        a.database.close().await;
+        b.database.close().await;
+    });
+}

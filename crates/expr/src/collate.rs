@@ -119,12 +119,17 @@ struct Claim {
     coercibility: Coercibility,
     /// Its text has no other characters, so that it is text of any charset.
     is_ascii: bool,
+    /// It reads a computed column that has the coercibility of a system constant only to rank above literals, such as
+    /// the result of a stored function.
+    is_promoted: bool,
 }
 
 impl Claim {
     fn of(expr: &Expr) -> Self {
         let (collation, coercibility) = of(expr);
-        Self { collation, coercibility, is_ascii: only_ascii(expr) }
+        let is_column = |part: &Expr| matches!(part, Expr::Column(_) | Expr::Correlated { .. });
+        let is_promoted = coercibility == Coercibility::SystemConstant && expr.contains(&is_column);
+        Self { collation, coercibility, is_ascii: only_ascii(expr), is_promoted }
     }
 
     /// Numbers and NULL claim nothing as long as a string is there.
@@ -183,6 +188,10 @@ fn join(a: Claim, b: Claim) -> Option<Claim> {
         let collation = if decided { stronger.collation } else { a.collation.current() };
         return Some(Claim { collation, is_ascii, ..stronger });
     }
+    // MySQL's system constants are utf8mb3, so they conflict with no other text of their coercibility.
+    if a.coercibility == b.coercibility && a.is_promoted != b.is_promoted {
+        return Some(Claim { is_ascii, ..if a.is_promoted { a } else { b } });
+    }
     if a.collation.charset() != b.collation.charset() {
         return join_charsets(a, b).map(|winner| Claim { is_ascii, ..winner });
     }
@@ -196,10 +205,15 @@ fn join(a: Claim, b: Claim) -> Option<Claim> {
     if let Some(winner) = [a, b].into_iter().find(by_code) {
         return Some(Claim { is_ascii, ..winner });
     }
+    if a.coercibility == Coercibility::SystemConstant {
+        // A promotion must not cause a conflict. The choice is arbitrary, but independent of the operands' order.
+        return Some(Claim { is_ascii, ..std::cmp::min_by_key(a, b, |claim| claim.collation.name()) });
+    }
     Some(Claim {
         collation: a.collation.charset().bin_collation(),
         coercibility: Coercibility::None,
         is_ascii,
+        is_promoted: false,
     })
 }
 

@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tidewater_ddl::internal::NOT_ROLLED_BACK;
 use tidewater_ddl::{LockSet, NODE_NUMBERS};
 use tidewater_executor::internal::Pool;
 use tidewater_executor::{ExecError, KillFlag, MemoryTracker};
@@ -252,7 +253,8 @@ impl Process {
 
     /// Functions and the planner only know that they were interrupted: gives the reason.
     pub(crate) fn why_interrupted(&self, error: SqlError) -> SqlError {
-        match self.interrupt.check() {
+        let changes_remain = error.message.ends_with(NOT_ROLLED_BACK);
+        let mut explained = match self.interrupt.check() {
             Err(ExecError::ServerMemoryExceeded { .. })
                 if [ErrorCode::QueryInterrupted, ErrorCode::MemoryExceedForQuery]
                     .map(ErrorCode::number)
@@ -264,7 +266,11 @@ impl Process {
                 self.group.check_limit(&self.meter).err().unwrap_or_else(|| from_exec(reason))
             }
             _ => error,
+        };
+        if changes_remain && !explained.message.ends_with(NOT_ROLLED_BACK) {
+            explained.message.push_str(NOT_ROLLED_BACK);
         }
+        explained
     }
 
     /// Whether the connection was killed; the server closes it then.

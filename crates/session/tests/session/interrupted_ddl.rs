@@ -1,12 +1,16 @@
 //! A schema statement that is killed, times out or loses its node must not leave a part of its work behind.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidewater_codec::meta_key;
-use tidewater_session::RowApplier;
+use tidewater_ddl::internal::NOT_ROLLED_BACK;
+use tidewater_session::{Database, RowApplier};
+use tidewater_types::SqlError;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::harness::{Regions, code, open, root};
+use crate::harness::{Regions, code, open, root, run};
 use crate::metadata_locks::{blocked, ok, on_each_topology};
 use crate::nodes::{Cluster, calm, fill, simulate, values};
 
@@ -443,4 +447,29 @@ fn a_copied_definition_has_no_part_of_a_running_change() {
             assert!(versions > 0, "the change was seen: {change}");
         });
     }
+}
+
+/// Starts a statement that will fail, lets it run until it is blocked, and returns its connection id.
+async fn start_failing(database: &Arc<Database>, sql: &str) -> (u64, JoinHandle<SqlError>) {
+    let (mut session, statement) = (root(database), sql.to_owned());
+    let id = session.process().id;
+    let task = tokio::spawn(async move { run(&mut session, &statement).await.expect_err("it fails") });
+    sleep(Duration::from_secs(10)).await;
+    (id, task)
+}
+
+#[test]
+fn a_kill_after_a_rebuild_reports_that_changes_remain() {
+    const ALTER: &str =
+        "ALTER TABLE t MODIFY id INT AUTO_INCREMENT, ADD FOREIGN KEY (v) REFERENCES other (id)";
+    on_each_topology(async |a, b| {
+        let mut holder = root(b);
+        // Only the job that adds the foreign key waits for the parent.
+        ok(&mut holder, "BEGIN; SELECT * FROM other").await;
+        let (id, alter) = start_failing(a, ALTER).await;
+        ok(&mut root(a), &format!("KILL QUERY {id}")).await;
+        let error = alter.await.unwrap();
+        assert!(error.code == 1317 && error.message.ends_with(NOT_ROLLED_BACK), "{error}");
+        assert!(values(&mut holder, "COMMIT; SHOW CREATE TABLE t").await.contains("AUTO_INCREMENT"));
+    });
 }

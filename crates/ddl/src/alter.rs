@@ -41,6 +41,7 @@ use crate::foreign_keys::{has_index, implicit_index, inherited_index, redundant_
 use partition::{is_on_partitions, replaces_partitioning};
 
 pub(crate) use column::{depends, position_offset, set_implicit_origin_default, unsafe_default, varies};
+pub use group::destroys_values;
 pub use new_keys::{discard_key, hide_new_keys, omit_hidden_keys, publish_keys};
 pub(crate) use partition::check_exchange;
 pub use rebuild::{AlteredCopy, plan_copy, plan_detach};

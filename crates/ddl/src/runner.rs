@@ -233,7 +233,7 @@ impl Ddl {
         match error.final_error() {
             Some(failure) if job.state != JobState::Rollingback => {
                 job.error = Some(failure);
-                job.state = JobState::Rollingback;
+                begin_rollback(job);
                 return;
             }
             final_error => {
@@ -252,7 +252,7 @@ impl Ddl {
                 } else if given_up && steps::may_give_up(job) && !self.is_withdrawn(job) {
                     let code = ErrorCode::UnknownError.number();
                     job.error.get_or_insert(JobError { code, message: error.to_string() });
-                    job.state = JobState::Rollingback;
+                    begin_rollback(job);
                 }
             }
         }
@@ -420,6 +420,16 @@ impl Ddl {
     pub(crate) fn cancellation(&self, job: i64) -> Arc<AtomicBool> {
         self.cancellations.lock().entry(job).or_default().clone()
     }
+}
+
+/// Turns a failed job around. Its error says so if the rollback cannot restore everything.
+fn begin_rollback(job: &mut Job) {
+    if steps::has_destroyed_values(job)
+        && let Some(error) = &mut job.error
+    {
+        mark_not_rolled_back(error);
+    }
+    job.state = JobState::Rollingback;
 }
 
 /// What a job changes. Jobs that meet run one after the other.

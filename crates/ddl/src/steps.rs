@@ -22,7 +22,7 @@ use crate::error::{DdlError, outdated};
 use crate::meta::Meta;
 use crate::runner::{Changes, Outcome};
 
-pub(crate) use multi::give_up_undo;
+pub(crate) use multi::{give_up_undo, has_destroyed_values};
 pub(crate) use rebuild::renumber_retyped;
 
 /// Makes the job's next step.

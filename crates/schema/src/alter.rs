@@ -6,7 +6,7 @@ use tidewater_accounts::Rights;
 use tidewater_catalog::{DbInfo, InfoSchema, JobKind, TableInfo};
 use tidewater_codec::DbId;
 use tidewater_ddl::internal::{
-    NOT_ROLLED_BACK, has_base, hide_new_keys, plan_alter_in_transaction, refuse_on_branch,
+    NOT_ROLLED_BACK, destroys_values, has_base, hide_new_keys, plan_alter_in_transaction, refuse_on_branch,
 };
 use tidewater_ddl::{AlterContext, AlterStep, foreign_keys, plan_alter};
 use tidewater_parser::ast::{self, ObjectName};
@@ -251,8 +251,9 @@ async fn run_steps(
     });
     // No other session sees the changes of a transaction before they are validated.
     let is_online = cx.private_schema.is_none();
-    let explain = |mut error: SqlError, is_rebuilt: bool| {
-        if is_rebuilt && is_online && !error.message.ends_with(NOT_ROLLED_BACK) {
+    let mut changes_remain = false;
+    let explain = |mut error: SqlError, changes_remain: bool| {
+        if changes_remain && is_online && !error.message.ends_with(NOT_ROLLED_BACK) {
             error.message += NOT_ROLLED_BACK;
         }
         error
@@ -280,6 +281,7 @@ async fn run_steps(
                 }
                 let must_complete = is_rebuilt && last_validation.is_none_or(|last| last < position);
                 let rebuilds = matches!(kind, JobKind::RebuildTable { .. });
+                let is_irreversible = rebuilds || destroys_values(table, &kind);
                 let has_empty_partitions =
                     matches!(kind, JobKind::AddPartitions { .. } | JobKind::TruncatePartitions { .. });
                 let done = match must_complete {
@@ -290,9 +292,10 @@ async fn run_steps(
                     if let Some(undo) = way_back {
                         run_undo(cx, host, undo, database, table, sql).await?;
                     }
-                    return Err(explain(error, is_rebuilt));
+                    return Err(explain(error, changes_remain));
                 }
                 is_rebuilt |= rebuilds;
+                changes_remain |= is_irreversible;
                 if has_empty_partitions && is_online {
                     Box::pin(crate::presplit::split_new_partitions(cx, table)).await;
                 }
@@ -306,7 +309,7 @@ async fn run_steps(
             AlterStep::VerifyCheck { check, undo } => {
                 if let Err(error) = verify_check(cx, host, table.id, &check).await {
                     run_undo(cx, host, undo, database, table, sql).await?;
-                    return Err(explain(error, is_rebuilt));
+                    return Err(explain(error, changes_remain));
                 }
                 way_back = Some(undo);
             }
@@ -321,7 +324,7 @@ async fn run_steps(
                 }
                 if let Err(error) = result {
                     run_undo(cx, host, undo, database, table, sql).await?;
-                    return Err(explain(error, is_rebuilt));
+                    return Err(explain(error, changes_remain));
                 }
                 way_back = Some(undo);
             }

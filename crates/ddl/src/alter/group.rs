@@ -129,8 +129,12 @@ pub(super) fn reuses_name(table: &TableInfo, kind: &JobKind) -> bool {
     table.column(column.name.lower()).is_some_and(|old| old.id != column.id)
 }
 
-fn destroys_values(table: &TableInfo, kind: &JobKind) -> bool {
+/// Whether a job drops or converts columns of `table`, so that no undo is certain to restore them.
+pub fn destroys_values(table: &TableInfo, kind: &JobKind) -> bool {
     match kind {
+        JobKind::MultiSchemaChange { changes } => {
+            changes.iter().any(|change| destroys_values(table, &change.kind))
+        }
         JobKind::DropColumn { .. } | JobKind::AlterTableCharset { convert_columns: true, .. } => true,
         JobKind::ModifyColumn { column, .. } => table.column_by_id(column.id).is_some_and(|old| {
             replaces_values(&old.field_type, &column.field_type, column.change.as_deref())

@@ -9,11 +9,12 @@
 //! also be continued or taken back one at a time.
 
 use futures::future::BoxFuture;
-use tidewater_catalog::{InfoSchema, Job, JobKind, JobState, SchemaState, SubJob};
+use tidewater_catalog::{CiName, InfoSchema, Job, JobKind, JobState, SchemaState, SubJob};
 
 use super::{apply, column, nothing_left, roll_back};
 use crate::error::DdlError;
 use crate::meta::Meta;
+use crate::reorg::replaces_values;
 use crate::runner::{Changes, Outcome};
 
 /// Goes on with the first change that is not done, and with those behind it as long as nothing but a step is needed.
@@ -100,6 +101,25 @@ pub(super) async fn take_back(
     }
     job.kind = JobKind::MultiSchemaChange { changes };
     Ok(all)
+}
+
+/// Whether a job has completed a change that drops or converts columns, which its rollback may not restore.
+pub(crate) fn has_destroyed_values(job: &Job) -> bool {
+    let JobKind::MultiSchemaChange { changes } = &job.kind else { return false };
+    let is_added = |name: &CiName| {
+        changes
+            .iter()
+            .any(|sub| matches!(&sub.kind, JobKind::AddColumn { column, .. } if column.name == *name))
+    };
+    let mut completed = changes.iter().filter(|sub| sub.state == JobState::Synced);
+    completed.any(|sub| match (&sub.kind, sub.undo.as_deref()) {
+        (JobKind::DropColumn { .. } | JobKind::AlterTableCharset { convert_columns: true, .. }, _) => true,
+        (JobKind::ModifyColumn { old_name, column, .. }, Some(JobKind::ModifyColumn { column: old, .. })) => {
+            !is_added(old_name)
+                && replaces_values(&old.field_type, &column.field_type, column.change.as_deref())
+        }
+        _ => false,
+    })
 }
 
 /// Makes a job whose undo the rows keep refusing remove the unfinished index or column of that undo, and then end. The

@@ -473,3 +473,27 @@ fn a_kill_after_a_rebuild_reports_that_changes_remain() {
         assert!(values(&mut holder, "COMMIT; SHOW CREATE TABLE t").await.contains("AUTO_INCREMENT"));
     });
 }
+
+#[test]
+fn a_late_failure_reports_whether_changes_remain() {
+    for (clauses, expected, changes_remain) in [
+        ("DROP v, RENAME TO u", 1050, true),
+        ("MODIFY v DECIMAL(5, 1), RENAME TO u", 1050, true),
+        ("MODIFY v INT NOT NULL, RENAME TO u", 1050, false),
+        ("MODIFY v DECIMAL(5, 1), ADD FOREIGN KEY (id) REFERENCES t (id)", 1452, true),
+        ("CONVERT TO CHARACTER SET ascii, ADD FOREIGN KEY (id) REFERENCES t (id)", 1452, true),
+        ("ADD w INT, ADD FOREIGN KEY (id) REFERENCES t (id)", 1452, false),
+    ] {
+        on_each_topology(async |a, b| {
+            let mut holder = root(b);
+            // The row and the table appear after the statement has made its first checks.
+            ok(&mut holder, "BEGIN; INSERT INTO other VALUES (3, 0)").await;
+            let (_, alter) = start_failing(a, &format!("ALTER TABLE other {clauses}")).await;
+            ok(&mut root(a), "CREATE TABLE u (a INT)").await;
+            ok(&mut holder, "COMMIT").await;
+            let error = alter.await.unwrap();
+            assert_eq!(error.code, expected, "{clauses}: {error}");
+            assert_eq!(error.message.ends_with(NOT_ROLLED_BACK), changes_remain, "{clauses}: {error}");
+        });
+    }
+}

@@ -271,10 +271,7 @@ async fn begin_batch(
         txn.rollback().await?;
         return Err(error);
     }
-    // A job that is cancelled while it is paused must finish its rollback without being resumed.
-    let ignores_pause =
-        job.state == JobState::Rollingback && ddl.cancellation(job.id).load(Ordering::Relaxed);
-    if ignores_pause || !Meta::new(&mut txn).is_paused(job.id).await? {
+    if ignores_pause(ddl, job) || !Meta::new(&mut txn).is_paused(job.id).await? {
         return Ok(Some(txn));
     }
     txn.rollback().await?;
@@ -283,6 +280,16 @@ async fn begin_batch(
     }
     tokio::time::sleep(PAUSE_POLL).await;
     Ok(None)
+}
+
+/// Whether a paused job goes on: clients are waiting for its closed table, or it must roll back after a cancellation.
+fn ignores_pause(ddl: &Ddl, job: &Job) -> bool {
+    if job.state != JobState::Rollingback {
+        return ddl.schema().table_by_id(job.table_id).is_some_and(|table| table.writes_wait);
+    }
+    // A restart clears the flag, but not the error.
+    job.error.as_ref().is_some_and(|error| error.code == ErrorCode::QueryInterrupted.number())
+        || ddl.cancellation(job.id).load(Ordering::Relaxed)
 }
 
 /// The size of the stored rows at which a batch ends. Its work takes several times as much memory.

@@ -497,3 +497,20 @@ fn a_late_failure_reports_whether_changes_remain() {
         });
     }
 }
+
+#[test]
+fn a_paused_job_does_not_keep_its_table_closed() {
+    const PARTITIONED: &str = "CREATE TABLE r (id INT PRIMARY KEY, v INT)
+        PARTITION BY RANGE (id) (PARTITION p VALUES LESS THAN (9))";
+    on_each_topology(async |a, b| {
+        let (mut holder, mut admin) = (root(b), root(a));
+        ok(&mut admin, PARTITIONED).await;
+        ok(&mut holder, "BEGIN; SELECT * FROM r").await;
+        let (_, alter) = blocked(a, "ALTER TABLE r EXCHANGE PARTITION p WITH TABLE other").await;
+        let job: String = values(&mut admin, "ADMIN SHOW DDL JOBS 0").await.split(' ').take(1).collect();
+        assert!(values(&mut admin, &format!("ADMIN PAUSE DDL JOBS {job}")).await.ends_with("successful"));
+        ok(&mut holder, "COMMIT").await;
+        assert_eq!(alter.await.unwrap(), 0);
+        assert_eq!(values(&mut holder, "INSERT INTO r VALUES (3, 0); SELECT COUNT(*) FROM r").await, "3");
+    });
+}

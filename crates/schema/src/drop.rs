@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tidewater_accounts::{Rights, is_virtual_database};
 use tidewater_catalog::{DbInfo, JobKind, TableInfo};
 use tidewater_ddl::foreign_keys;
+use tidewater_ddl::internal::NOT_ROLLED_BACK;
 use tidewater_parser::ast::{self, ObjectName, Temporary};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::{from_ddl, no_such_table, sql_error, tidb_error, wrong_object};
@@ -185,6 +186,7 @@ async fn drop_objects(
     };
     let found = names.iter().filter_map(|name| object_to_drop(cx, name, views).ok().flatten());
     let mut later_tables: Vec<_> = found.filter(is_stored).map(|(_, table)| table.id).collect();
+    let mut changes_remain = false;
     for name in names {
         if !views && drop_temporary_table(cx, host, name)? {
             continue;
@@ -204,12 +206,18 @@ async fn drop_objects(
             let dropped = run_job_with(cx, host, kind, &database, Some(&table), options, sql).await;
             if dropped.is_ok() {
                 later_tables.clear();
+                // A transaction undoes a failed statement as a whole.
+                changes_remain = cx.private_schema.is_none();
             } else if cx.vars.hot.foreign_key_checks && !views {
                 // A foreign key may have been added while the job waited.
                 check_references(cx, names)?;
             }
             match dropped {
                 Err(error) if plans.again(&error) => {}
+                Err(mut error) if changes_remain => {
+                    error.message += NOT_ROLLED_BACK;
+                    return Err(error);
+                }
                 dropped => break dropped?,
             }
         }

@@ -31,7 +31,7 @@ pub(crate) struct Host<'a> {
     /// Whether a claim outlasts its job. It must not if the statement waits for other sessions that write, as that of
     /// a materialized view does: they would queue behind a table lock that waits for the claim.
     keeps_claim: bool,
-    /// The table of the last job. No LOCK TABLES is granted before the statement's next job on it.
+    /// The tables of the last job. No LOCK TABLES is granted before the statement's next job on them.
     claim: Option<(Tables, Claim)>,
     /// Whether the session's table lock was taken by this statement, and so must not outlast it.
     owns_table_lock: bool,
@@ -196,12 +196,13 @@ impl SchemaHost for Host<'_> {
             on_heap(|| session.transaction.commit(&session.env)).await?;
         }
         let mut tables = changed_tables(&session.env.db.schema(), &job);
+        add_tables(&mut tables, &session.env.db.schema(), options.later_tables.iter().copied(), Mode::Write);
         // A job on a database or routine waits for FLUSH TABLES WITH READ LOCK, unless the session holds table locks.
         if tables.is_empty() && session.transaction.table_locks.is_empty() {
             tables = no_table();
         }
         // A claim on another table ends first, because one LOCK TABLES may want both.
-        self.claim.take_if(|(claimed, _)| *claimed != tables);
+        self.claim.take_if(|(claimed, _)| !tables.keys().all(|name| claimed.contains_key(name)));
         // The wait obeys KILL and `lock_wait_timeout`, neither of which may stop an undo.
         if self.claim.is_none() && !options.is_undo {
             let claim = session.transaction.enter_tables(&session.env, &tables).await?;

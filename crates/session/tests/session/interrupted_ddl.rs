@@ -514,3 +514,31 @@ fn a_paused_job_does_not_keep_its_table_closed() {
         assert_eq!(values(&mut holder, "INSERT INTO r VALUES (3, 0); SELECT COUNT(*) FROM r").await, "3");
     });
 }
+
+#[test]
+fn a_table_lock_on_a_later_table_stops_a_drop_before_the_first() {
+    on_each_topology(async |a, b| {
+        let (mut locker, mut admin) = (root(b), root(a));
+        ok(&mut locker, "LOCK TABLES t READ").await;
+        assert_eq!(code(&mut admin, "SET lock_wait_timeout = 1; DROP TABLE other, t").await, 1205);
+        ok(&mut locker, "UNLOCK TABLES").await;
+        ok(&mut admin, "SET lock_wait_timeout = 100; DROP TABLE other, t").await;
+    });
+}
+
+#[test]
+fn a_drop_that_stops_between_its_tables_says_so() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let node = cluster.sql(0).await;
+        let mut holder = node.session();
+        ok(&mut holder, "CREATE TABLE s (a INT); CREATE TABLE t (a INT); CREATE TABLE u (a INT)").await;
+        let dropping = node.spawn("SET lock_wait_timeout = 5; DROP TABLE s, t, u");
+        while node.database.services().schema().table("test", "s").is_some() {
+            sleep(Duration::from_millis(1)).await;
+        }
+        ok(&mut holder, "BEGIN; SELECT * FROM u").await;
+        let error = dropping.await.unwrap().expect_err("the last table is in use");
+        assert!(error.code == 1205 && error.message.ends_with(NOT_ROLLED_BACK), "{error}");
+    });
+}

@@ -202,7 +202,7 @@ impl SchemaHost for Host<'_> {
             tables = no_table();
         }
         // A claim on another table ends first, because one LOCK TABLES may want both.
-        self.claim.take_if(|(claimed, _)| !tables.keys().all(|name| claimed.contains_key(name)));
+        self.claim.take_if(|(claimed, _)| !tables.iter().all(|(name, mode)| claimed.get(name) >= Some(mode)));
         // The wait obeys KILL and `lock_wait_timeout`, neither of which may stop an undo.
         if self.claim.is_none() && !options.is_undo {
             let claim = session.transaction.enter_tables(&session.env, &tables).await?;

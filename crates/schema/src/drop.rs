@@ -161,36 +161,50 @@ async fn drop_objects(
 ) -> Result<Outcome, SqlError> {
     let mut names = names.to_vec();
     names.retain(|name| !(if_exists && keeps_built_in(cx, host, name)));
-    let names = &names[..];
     // MySQL drops all of the objects or none, so every name is checked first.
     let (mut missing, mut seen) = (Vec::new(), BTreeSet::new());
-    for name in names {
+    let (mut temporary, mut stored) = (Vec::new(), Vec::new());
+    for name in &names {
         let database = cx.database_name(name.schema.as_deref())?;
         if !seen.insert((database.to_lowercase(), name.name.lower())) && !if_exists {
             return Err(SqlError::with(ErrorCode::NonuniqTable, &[&name.name.as_str()]));
         }
-        let is_temporary = !views && host.temporary_table(&database, &name.name).is_some();
-        if !is_temporary && object_to_drop(cx, name, views)?.is_none() {
+        if !views && host.temporary_table(&database, &name.name).is_some() {
+            temporary.push(name);
+            continue;
+        }
+        if object_to_drop(cx, name, views)?.is_none() {
             missing.push(format!("{database}.{}", name.name.as_str()));
         }
+        stored.push(name.clone());
     }
     // After the privileges, because the error names other tables.
     if cx.vars.hot.foreign_key_checks && !views {
-        check_references(cx, names)?;
+        check_references(cx, &stored)?;
     }
     report_missing(cx, &missing, if_exists)?;
+    drop_stored_objects(cx, host, &stored, if_exists, views, sql).await?;
+    // These go last, because nothing could restore their rows if a job failed.
+    for name in temporary {
+        drop_temporary_table(cx, host, name)?;
+    }
+    Ok(Outcome::default())
+}
+
+async fn drop_stored_objects(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    names: &[ObjectName],
+    if_exists: bool,
+    views: bool,
+    sql: &str,
+) -> Result<(), SqlError> {
     let mut plans = Plans::default();
     // The first job waits for all tables, so that a timeout behind an open transaction drops none.
-    let is_stored = |(database, table): &Located| {
-        views || host.temporary_table(database.name.lower(), table.name.lower()).is_none()
-    };
     let found = names.iter().filter_map(|name| object_to_drop(cx, name, views).ok().flatten());
-    let mut later_tables: Vec<_> = found.filter(is_stored).map(|(_, table)| table.id).collect();
+    let mut later_tables: Vec<_> = found.map(|(_, table)| table.id).collect();
     let mut changes_remain = false;
     for name in names {
-        if !views && drop_temporary_table(cx, host, name)? {
-            continue;
-        }
         loop {
             let Some((database, table)) = object_to_drop(cx, name, views)? else {
                 // Without IF EXISTS, another session has dropped it since the check.
@@ -222,7 +236,7 @@ async fn drop_objects(
             }
         }
     }
-    Ok(Outcome::default())
+    Ok(())
 }
 
 pub(crate) async fn truncate_table(

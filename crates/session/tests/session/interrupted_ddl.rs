@@ -542,3 +542,28 @@ fn a_drop_that_stops_between_its_tables_says_so() {
         assert!(error.code == 1205 && error.message.ends_with(NOT_ROLLED_BACK), "{error}");
     });
 }
+
+#[test]
+fn a_failed_drop_keeps_its_temporary_tables() {
+    on_each_topology(async |a, b| {
+        let (mut holder, mut admin) = (root(b), root(a));
+        ok(&mut admin, "CREATE TEMPORARY TABLE own (a INT); INSERT INTO own VALUES (7)").await;
+        ok(&mut holder, "BEGIN; SELECT * FROM t").await;
+        assert_eq!(code(&mut admin, "SET lock_wait_timeout = 1; DROP TABLE own, t").await, 1205);
+        assert_eq!(values(&mut admin, "SELECT a FROM own").await, "7");
+        ok(&mut holder, "COMMIT").await;
+        ok(&mut admin, "SET lock_wait_timeout = 100; DROP TABLE own, t").await;
+        assert_eq!(code(&mut admin, "SELECT a FROM own").await, 1146);
+    });
+}
+
+#[tokio::test]
+async fn dropping_a_temporary_table_does_not_involve_the_table_that_it_hides() {
+    let database = open(Regions::One).await;
+    let mut admin = root(&database);
+    ok(&mut admin, "CREATE TABLE p (a INT PRIMARY KEY); INSERT INTO p VALUES (7)").await;
+    ok(&mut admin, "CREATE TEMPORARY TABLE p (b INT); DROP TABLE IF EXISTS p, p").await;
+    ok(&mut admin, "CREATE TABLE c (a INT, FOREIGN KEY (a) REFERENCES p (a))").await;
+    ok(&mut admin, "CREATE TEMPORARY TABLE p (b INT); DROP TABLE p").await;
+    assert_eq!(values(&mut admin, "SELECT a FROM p").await, "7");
+}

@@ -35,6 +35,10 @@ pub struct JobOptions<'a> {
     pub lock_wait_timeout: Option<Duration>,
     /// The job undoes part of a failed statement. It is never cancelled; it goes on in the background instead.
     pub is_undo: bool,
+    /// Earlier changes of the statement cannot be undone, so the client's cancellation applies only once the job is
+    /// blocked. It is for jobs that do not scan rows.
+    #[doc(hidden)]
+    pub continues_statement: bool,
     /// Tables that later jobs of the statement change. This job waits for their locks, too, before its first step.
     pub later_tables: &'a [TableId],
     /// The job publishes a [`StagedTable`](crate::StagedTable).
@@ -69,6 +73,12 @@ impl JobWait<'_> {
         cancelled: impl Future<Output = ()>,
     ) -> Result<Job, DdlError> {
         let mut ended = std::pin::pin!(ended);
+        let cancelled = async {
+            cancelled.await;
+            if self.options.continues_statement {
+                self.blocked_for(DETACH_DELAY, |blocked| blocked.request.clone()).await;
+            }
+        };
         let reason = tokio::select! {
             biased;
             job = &mut ended => return job,

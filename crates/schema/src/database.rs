@@ -14,7 +14,7 @@ use crate::built_in::{is_replaceable, warn_kept};
 use crate::charsets::with_collation_named;
 use crate::define::Outcome;
 use crate::host::SchemaHost;
-use crate::jobs::{new_id, run_job};
+use crate::jobs::{new_id, run_job, run_next_job};
 use crate::lookup::{check_not_system, writable_database};
 use crate::policy::check_policies;
 
@@ -73,15 +73,17 @@ pub(crate) async fn alter_database(
     cx.privileges.check_database(database.name.lower(), Rights::ALTER)?;
     let options = with_collation_named(cx, &alter.options);
     let collation = options_collation(&options, database.default_collation())?;
-    if let Some(policy) = options_policy(&options).filter(|policy| *policy != database.placement_policy) {
-        check_policies(cx, policy.iter())?;
-        run_job(cx, host, JobKind::PlaceDatabase { policy }, &database, None, sql).await?;
-    }
     let kind = JobKind::AlterDatabase {
         charset: collation.charset().name().to_owned(),
         collation: collation.name().to_owned(),
     };
-    run_job(cx, host, kind, &database, None, sql).await?;
+    if let Some(policy) = options_policy(&options).filter(|policy| *policy != database.placement_policy) {
+        check_policies(cx, policy.iter())?;
+        run_job(cx, host, JobKind::PlaceDatabase { policy }, &database, None, sql).await?;
+        run_next_job(cx, host, kind, &database, sql).await?;
+    } else {
+        run_job(cx, host, kind, &database, None, sql).await?;
+    }
     Ok(Outcome::affecting(1))
 }
 

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use tidewater_accounts::{Rights, is_virtual_database};
 use tidewater_catalog::{DbInfo, JobKind, TableInfo};
 use tidewater_ddl::foreign_keys;
-use tidewater_ddl::internal::NOT_ROLLED_BACK;
 use tidewater_parser::ast::{self, ObjectName, Temporary};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::{from_ddl, no_such_table, sql_error, tidb_error, wrong_object};
+use tidewater_statement::internal::partly_applied;
 use tidewater_types::{ErrorCode, SqlError};
 
 use crate::built_in::warn_kept;
@@ -205,18 +205,21 @@ async fn drop_stored_objects(
     let mut later_tables: Vec<_> = found.map(|(_, table)| table.id).collect();
     let mut changes_remain = false;
     for name in names {
+        let failed = move |error: SqlError| if changes_remain { partly_applied(error) } else { error };
         loop {
-            let Some((database, table)) = object_to_drop(cx, name, views)? else {
+            let Some((database, table)) = object_to_drop(cx, name, views).map_err(failed)? else {
                 // Without IF EXISTS, another session has dropped it since the check.
                 if !if_exists {
                     let database = cx.database_name(name.schema.as_deref())?;
-                    report_missing(cx, &[format!("{database}.{}", name.name.as_str())], false)?;
+                    report_missing(cx, &[format!("{database}.{}", name.name.as_str())], false)
+                        .map_err(failed)?;
                 }
                 break;
             };
             let kind = if table.is_view() { JobKind::DropView } else { JobKind::DropTable };
             let mut options = tidewater_ddl::JobOptions::default();
             (options.planned, options.later_tables) = (Some(table.update_ts), &later_tables[..]);
+            options.continues_statement = changes_remain;
             let dropped = run_job_with(cx, host, kind, &database, Some(&table), options, sql).await;
             if dropped.is_ok() {
                 later_tables.clear();
@@ -224,15 +227,11 @@ async fn drop_stored_objects(
                 changes_remain = cx.private_schema.is_none();
             } else if cx.vars.hot.foreign_key_checks && !views {
                 // A foreign key may have been added while the job waited.
-                check_references(cx, names)?;
+                check_references(cx, names).map_err(failed)?;
             }
             match dropped {
                 Err(error) if plans.again(&error) => {}
-                Err(mut error) if changes_remain => {
-                    error.message += NOT_ROLLED_BACK;
-                    return Err(error);
-                }
-                dropped => break dropped?,
+                dropped => break dropped.map_err(failed)?,
             }
         }
     }

@@ -6,6 +6,7 @@ use tidewater_ddl::JobOptions;
 use tidewater_parser::ast::Temporary;
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::from_ddl;
+use tidewater_statement::internal::partly_applied;
 use tidewater_types::internal::outage::UNDETERMINED;
 use tidewater_types::{ErrorCode, SqlError, Warning, WarningLevel};
 
@@ -63,6 +64,19 @@ pub(crate) async fn run_to_completion(
     // A transaction undoes a failed statement as a whole, and skips such jobs.
     options.is_undo = host.schema_changes().is_none();
     run_job_with(cx, host, kind, database, Some(table), options, sql).await
+}
+
+/// Runs a short job after a change that cannot be undone. KILL stops it only if it is blocked.
+pub(crate) async fn run_next_job(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    kind: JobKind,
+    database: &DbInfo,
+    sql: &str,
+) -> Result<(), SqlError> {
+    let mut options = JobOptions::default();
+    options.continues_statement = true;
+    run_job_with(cx, host, kind, database, None, options, sql).await.map_err(partly_applied)
 }
 
 /// Runs a job that was planned by looking at its table, whose `update_ts` is told.

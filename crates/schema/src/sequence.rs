@@ -4,15 +4,18 @@ use std::sync::Arc;
 
 use tidewater_accounts::Rights;
 use tidewater_catalog::{DbInfo, InfoSchema, JobKind, TableInfo, TableSetting};
+use tidewater_codec::TableId;
+use tidewater_ddl::JobOptions;
 use tidewater_ddl::define::build_sequence;
 use tidewater_parser::ast::{DropSequence, ObjectName, SequenceDefinition, Temporary};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::from_ddl;
+use tidewater_statement::internal::partly_applied;
 use tidewater_types::{ErrorCode, SqlError};
 
 use crate::define::{Outcome, Plans};
 use crate::host::SchemaHost;
-use crate::jobs::{number_table, run_job, run_planned_job};
+use crate::jobs::{number_table, run_job, run_job_with};
 use crate::lookup::{check_right, writable_database};
 
 pub(crate) async fn create_sequence(
@@ -43,7 +46,7 @@ pub(crate) async fn alter_sequence(
     alter: &SequenceDefinition,
     sql: &str,
 ) -> Result<Outcome, SqlError> {
-    let altered = change_sequence(cx, host, &alter.name, Some(alter), sql).await;
+    let altered = change_sequence(cx, host, &alter.name, Some(alter), Position::First(&[]), sql).await;
     forgiving(cx, altered, alter.conditional.then_some(ErrorCode::UnknownSequence))
 }
 
@@ -55,19 +58,39 @@ pub(crate) async fn drop_sequence(
 ) -> Result<Outcome, SqlError> {
     // Nothing is dropped if any name is refused.
     let schema = cx.services.schema();
+    let mut ids = Vec::new();
     for name in &drop.names {
         match find_sequence(cx, &schema, name, Rights::DROP, "DROP") {
+            Ok((_, sequence)) if !drop.if_exists && ids.contains(&sequence.id) => {
+                return Err(SqlError::with(ErrorCode::NonuniqTable, &[&name.name.as_str()]));
+            }
+            Ok((_, sequence)) => ids.push(sequence.id),
             Err(error) if !(drop.if_exists && error.code == ErrorCode::UnknownSequence.number()) => {
                 return Err(error);
             }
-            _ => {}
+            Err(_) => {}
         }
     }
+    let mut position = Position::First(&ids);
     for name in &drop.names {
-        let dropped = change_sequence(cx, host, name, None, sql).await;
-        forgiving(cx, dropped, drop.if_exists.then_some(ErrorCode::UnknownSequence))?;
+        let dropped = change_sequence(cx, host, name, None, position, sql).await;
+        let is_dropped = dropped.is_ok();
+        match forgiving(cx, dropped, drop.if_exists.then_some(ErrorCode::UnknownSequence)) {
+            Err(error) if matches!(position, Position::Later) => return Err(partly_applied(error)),
+            Err(error) => return Err(error),
+            Ok(_) if is_dropped => position = Position::Later,
+            Ok(_) => {}
+        }
     }
     Ok(Outcome::default())
+}
+
+/// The place of a job among those of its statement.
+#[derive(Clone, Copy)]
+enum Position<'a> {
+    /// It waits for the locks of these sequences too, so that a timeout changes none of them.
+    First(&'a [TableId]),
+    Later,
 }
 
 /// Without a definition the sequence is dropped.
@@ -76,6 +99,7 @@ async fn change_sequence(
     host: &mut dyn SchemaHost,
     name: &ObjectName,
     definition: Option<&SequenceDefinition>,
+    position: Position<'_>,
     sql: &str,
 ) -> Result<(), SqlError> {
     let (right, verb) = if definition.is_some() { (Rights::ALTER, "ALTER") } else { (Rights::DROP, "DROP") };
@@ -90,7 +114,13 @@ async fn change_sequence(
         let kind = new.map_or(JobKind::DropTable, |new| JobKind::ChangeSetting {
             setting: TableSetting::Sequence(new.sequence),
         });
-        match run_planned_job(cx, host, kind, &database, Some(old), Some(old.update_ts), sql).await {
+        let mut options = JobOptions::default();
+        options.planned = Some(old.update_ts);
+        match position {
+            Position::First(ids) => options.later_tables = ids,
+            Position::Later => options.continues_statement = true,
+        }
+        match run_job_with(cx, host, kind, &database, Some(old), options, sql).await {
             Err(error) if plans.again(&error) => {}
             outcome => return outcome,
         }

@@ -1,6 +1,7 @@
 //! Items shared between Tidewater's crates. They are not part of the public API.
 
 use tidewater_ddl::DdlError;
+use tidewater_ddl::internal::NOT_ROLLED_BACK;
 use tidewater_types::SqlError;
 use tidewater_types::internal::outage::{UNDETERMINED, is_unavailable};
 
@@ -16,6 +17,15 @@ pub fn after_commit(error: SqlError) -> SqlError {
         return error;
     }
     undetermined(&format!("failed after committing a change: {}", error.message))
+}
+
+/// Makes an error say that some changes of its statement remain.
+#[cold]
+pub fn partly_applied(mut error: SqlError) -> SqlError {
+    if !error.message.ends_with(NOT_ROLLED_BACK) {
+        error.message.push_str(NOT_ROLLED_BACK);
+    }
+    error
 }
 
 /// Converts the error of a wait for a DDL job. A job that is in the queue outlives its node.

@@ -567,3 +567,47 @@ async fn dropping_a_temporary_table_does_not_involve_the_table_that_it_hides() {
     ok(&mut admin, "CREATE TEMPORARY TABLE p (b INT); DROP TABLE p").await;
     assert_eq!(values(&mut admin, "SELECT a FROM p").await, "7");
 }
+
+/// Kills a statement as soon as `has_begun` is true, and expects it to finish.
+async fn kill_halfway(database: &Arc<Database>, sql: &'static str, has_begun: impl Fn() -> bool) {
+    let mut session = root(database);
+    let kill = format!("KILL QUERY {}", session.id());
+    let statement = tokio::spawn(async move { code(&mut session, sql).await });
+    while !has_begun() {
+        sleep(Duration::from_millis(1)).await;
+    }
+    // The statement may have ended, and its session with it.
+    code(&mut root(database), &kill).await;
+    assert_eq!(statement.await.unwrap(), 0, "{sql}");
+}
+
+#[test]
+fn a_kill_does_not_split_a_drop_of_several_objects() {
+    for (kind, columns, sql) in
+        [("TABLE", "(a INT)", "DROP TABLE s, t, u"), ("SEQUENCE", "", "DROP SEQUENCE s, t, u")]
+    {
+        simulate(1, async {
+            let cluster = Cluster::new(1, calm()).await;
+            let node = cluster.sql(0).await;
+            for name in ["s", "t", "u"] {
+                ok(&mut node.session(), &format!("CREATE {kind} {name} {columns}")).await;
+            }
+            let is_gone = |name: &str| node.database.services().schema().table("test", name).is_none();
+            kill_halfway(&node.database, sql, || is_gone("s")).await;
+            assert!(is_gone("t") && is_gone("u"), "{sql}");
+        });
+    }
+}
+
+#[test]
+fn a_refused_drop_of_sequences_drops_none() {
+    on_each_topology(async |a, b| {
+        let (mut locker, mut admin) = (root(b), root(a));
+        ok(&mut admin, "CREATE SEQUENCE s1; CREATE SEQUENCE s2").await;
+        assert_eq!(code(&mut admin, "DROP SEQUENCE s1, s1").await, 1066);
+        ok(&mut locker, "LOCK TABLES s2 WRITE").await;
+        assert_eq!(code(&mut admin, "SET lock_wait_timeout = 1; DROP SEQUENCE s1, s2").await, 1205);
+        ok(&mut locker, "UNLOCK TABLES").await;
+        ok(&mut admin, "SET lock_wait_timeout = 100; DROP SEQUENCE s1, s2").await;
+    });
+}

@@ -472,6 +472,20 @@ async fn a_restore_waits_for_the_read_lock_of_another_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_timeout_behind_a_parent_table_restores_nothing() {
+    let mut fixture = Fixture::local().await;
+    fixture.run("CREATE DATABASE d; CREATE TABLE d.c (a INT, FOREIGN KEY (a) REFERENCES shop.t (id))").await;
+    fixture.run("BACKUP DATABASE d TO $archive; DROP DATABASE d; SET lock_wait_timeout = 1").await;
+    let mut holder = fixture.database.session().unwrap();
+    holder.execute("BEGIN").await.unwrap();
+    holder.execute("INSERT INTO shop.t (v) VALUES (4)").await.unwrap();
+    fixture.refuse("RESTORE DATABASE d FROM $archive", "Lock wait timeout").await;
+    fixture.refuse("USE d", "Unknown database").await;
+    holder.execute("COMMIT").await.unwrap();
+    fixture.run("SET lock_wait_timeout = 60; RESTORE DATABASE d FROM $archive; SELECT * FROM d.c").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_materialized_view_is_restored_without_its_timestamp() {
     let mut fixture = Fixture::new().await;
     fixture.run("CREATE MATERIALIZED VIEW total REFRESH FAST ON DEMAND AS SELECT SUM(v) FROM t").await;

@@ -79,7 +79,9 @@ impl Requirement {
         if matches!(job.kind, JobKind::DropDatabase) && !changes.diff.databases.is_empty() {
             tables.extend(schema.tables(&job.schema_name).map(|table| table.id));
         }
-        if !tables.is_empty() {
+        let creates_database =
+            matches!(job.kind, JobKind::CreateDatabase { .. }) && !changes.diff.databases.is_empty();
+        if !tables.is_empty() || creates_database {
             tables.extend(meta.plan(job.id).await?.later_tables);
         }
         if leaves_closed {

@@ -6,12 +6,13 @@ use tidewater_catalog::{
     CheckInfo, CiName, DbInfo, ForeignKeyInfo, InfoSchema, Job, JobKind, ProgramInfo, TableInfo,
     quote_identifier,
 };
-use tidewater_codec::DbId;
+use tidewater_codec::{DbId, TableId};
 use tidewater_ddl::internal::omit_hidden_keys;
 use tidewater_ddl::{DdlError, Dropped, JobOptions, foreign_keys};
 use tidewater_parser::ast::{Flashback, Ident};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::{from_ddl, sql_error, unsupported};
+use tidewater_statement::internal::partly_applied;
 use tidewater_txn::TxnError;
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
@@ -19,7 +20,7 @@ use crate::bulk_target::IMPORT_JOB_PREFIX;
 use crate::check::verify_foreign_key;
 use crate::columnar::copy_replica;
 use crate::host::SchemaHost;
-use crate::jobs::{new_id, run_job, run_job_with};
+use crate::jobs::{new_id, run_job_with, run_next_job};
 use crate::lookup::{check_right, writable_database};
 use crate::policy::check_policies;
 use crate::view_text::check_name;
@@ -64,33 +65,21 @@ pub fn flashback<'a>(
             adapt_table(cx, table, &dropped.database, &target, new_name)?;
         }
 
-        if is_database {
-            run_job(cx, host, JobKind::CreateDatabase { database: target.clone() }, &target, None, sql)
-                .await?;
-        }
-        let programs = dropped.programs.iter().filter(|_| is_database);
-        let (events, routines): (Vec<_>, Vec<_>) = programs.partition(|program| program.schedule.is_some());
-        for routine in routines {
-            recreate_program(cx, host, &target, routine.clone(), sql).await?;
-        }
         // A replica can create a view only after its tables.
         tables.sort_by_key(|(table, _)| (table.is_view(), table.id));
-        for (table, replica) in &tables {
-            let _staged = dropped.stage(&cx.services.ddl, target.id, table).await.map_err(explained)?;
+        dropped.tables = tables;
+        if is_database {
+            let parents =
+                existing_parents(&cx.services.schema(), dropped.tables.iter().map(|(table, _)| table));
             let mut options = JobOptions::default();
-            options.is_staged = true;
-            let kind = JobKind::CreateTable { table: Box::new(table.clone()) };
-            run_job_with(cx, host, kind, &target, Some(table), options, sql).await?;
-            if let Some(replica) = replica {
-                copy_replica(cx, &target, table.id, replica).await?;
-            }
+            options.later_tables = &parents[..];
+            let kind = JobKind::CreateDatabase { database: target.clone() };
+            run_job_with(cx, host, kind, &target, None, options, sql).await?;
+            recreate_objects(cx, host, &dropped, &target, true, sql).await.map_err(partly_applied)?;
+        } else {
+            recreate_objects(cx, host, &dropped, &target, false, sql).await?;
         }
-        for event in events {
-            // Its last run is no longer recorded, and would be repeated unless it precedes the definition.
-            let altered = cx.services.clock.now_micros();
-            recreate_program(cx, host, &target, ProgramInfo { altered, ..event.clone() }, sql).await?;
-        }
-        for (table, _) in tables.iter().filter(|_| cx.vars.hot.foreign_key_checks) {
+        for (table, _) in dropped.tables.iter().filter(|_| cx.vars.hot.foreign_key_checks) {
             for key in table.foreign_keys.iter().filter(|key| !is_database || key.ref_schema != target.name) {
                 // Parents may have been deleted meanwhile. That is no reason to withhold the rows.
                 if let Err(error) = verify_foreign_key(cx, host, table.id, key).await {
@@ -102,6 +91,49 @@ pub fn flashback<'a>(
     })
 }
 
+/// Returns the parents of tables that are about to be created. Creating a child needs a lock on them, so the first job
+/// of a statement waits for them all, while a timeout still leaves nothing behind.
+pub fn existing_parents<'t>(
+    schema: &InfoSchema,
+    tables: impl Iterator<Item = &'t TableInfo>,
+) -> Vec<TableId> {
+    let keys = tables.flat_map(|table| &table.foreign_keys);
+    let parents = keys.filter_map(|key| schema.table(key.ref_schema.lower(), key.ref_table.lower()));
+    parents.map(|parent| parent.id).collect()
+}
+
+/// If `is_database`, the statement has created `target`, and could not be repeated to recover the remaining objects.
+async fn recreate_objects(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    dropped: &Dropped,
+    target: &DbInfo,
+    is_database: bool,
+    sql: &str,
+) -> Result<(), SqlError> {
+    let programs = dropped.programs.iter().filter(|_| is_database);
+    let (events, routines): (Vec<_>, Vec<_>) = programs.partition(|program| program.schedule.is_some());
+    for routine in routines {
+        recreate_program(cx, host, target, routine.clone(), sql).await?;
+    }
+    for (table, replica) in &dropped.tables {
+        let _staged = dropped.stage(&cx.services.ddl, target.id, table).await.map_err(explained)?;
+        let mut options = JobOptions::default();
+        (options.is_staged, options.continues_statement) = (true, is_database);
+        let kind = JobKind::CreateTable { table: Box::new(table.clone()) };
+        run_job_with(cx, host, kind, target, Some(table), options, sql).await?;
+        if let Some(replica) = replica {
+            copy_replica(cx, target, table.id, replica).await?;
+        }
+    }
+    for event in events {
+        // Its last run is no longer recorded, and would be repeated unless it precedes the definition.
+        let altered = cx.services.clock.now_micros();
+        recreate_program(cx, host, target, ProgramInfo { altered, ..event.clone() }, sql).await?;
+    }
+    Ok(())
+}
+
 async fn recreate_program(
     cx: &StatementContext,
     host: &mut dyn SchemaHost,
@@ -110,7 +142,7 @@ async fn recreate_program(
     sql: &str,
 ) -> Result<(), SqlError> {
     let new = Some(Box::new(ProgramInfo { id: new_id(cx).await?, ..program }));
-    run_job(cx, host, JobKind::ChangeProgram { old: None, new, position: 0 }, database, None, sql).await
+    run_next_job(cx, host, JobKind::ChangeProgram { old: None, new, position: 0 }, database, sql).await
 }
 
 /// Returns the objects that the command names as their latest removal left them, and the jobs after it.

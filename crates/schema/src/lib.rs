@@ -92,6 +92,7 @@ pub mod internal {
     pub use crate::branch::{BranchOutcome, drop_expired_branches, run_branch, until_next_expiry};
     pub use crate::columnar::automatic::{Action, AutoColumnar, AutoColumnarState, Decision, Phase, Record};
     pub use crate::counters::limit_row_ids;
+    pub use crate::flashback::existing_parents;
     pub use crate::gc::start_collection;
     pub use crate::hidden_constraints::ConstraintRecovery;
     pub use crate::maintain::maintain_tables_in;

@@ -6,10 +6,11 @@ use tidewater_catalog::{ColumnarReplica, DbInfo, Job, JobKind, ProgramInfo, Tabl
 use tidewater_codec::DbId;
 use tidewater_ddl::{JobOptions, SchemaImage, StagedTable};
 use tidewater_parser::ast::Ident;
+use tidewater_schema::internal::existing_parents;
 use tidewater_schema::{adapt_database, adapt_table};
 use tidewater_session::Database;
 use tidewater_statement::StatementContext;
-use tidewater_statement::internal::{after_commit, from_job_wait};
+use tidewater_statement::internal::{after_commit, from_job_wait, partly_applied};
 use tidewater_types::{ErrorCode, SqlError};
 
 use super::names;
@@ -168,20 +169,29 @@ impl Restore<'_> {
         }
         // A replica can create a view only after its tables.
         jobs.sort_by_key(|job| matches!(&job.kind, JobKind::CreateTable { table } if table.is_view()));
+        let parents = {
+            let tables = self.targets.iter().flat_map(|target| &target.tables);
+            existing_parents(&self.cx.services.schema(), tables.map(|(table, _)| table))
+        };
+        let incomplete = |error: SqlError| partly_applied(after_commit(error));
         for (published, job) in jobs.into_iter().enumerate() {
             let mut options = JobOptions::default();
             options.is_staged = matches!(job.kind, JobKind::CreateTable { .. });
             options.lock_wait_timeout = Some(self.cx.lock_wait_timeout());
+            match published {
+                0 => options.later_tables = &parents[..],
+                _ => options.continues_statement = true,
+            }
             let ran =
                 ddl.run_with(job, options, self.cx.interrupt.query_killed()).await.map_err(from_job_wait);
-            ran.map_err(|error| if published > 0 { after_commit(error) } else { error })?;
+            ran.map_err(|error| if published > 0 { incomplete(error) } else { error })?;
         }
         for Target { database, tables, .. } in &self.targets {
             for (table, replica) in tables {
                 if let Some(replica) = replica {
                     tidewater_schema::copy_replica(self.cx, database, table.id, replica)
                         .await
-                        .map_err(after_commit)?;
+                        .map_err(incomplete)?;
                 }
             }
         }

@@ -611,3 +611,32 @@ fn a_refused_drop_of_sequences_drops_none() {
         ok(&mut admin, "SET lock_wait_timeout = 100; DROP SEQUENCE s1, s2").await;
     });
 }
+
+const DROPPED: &str = "CREATE DATABASE d; CREATE TABLE d.a (a INT); CREATE PROCEDURE d.p() DO 1;
+    CREATE TABLE d.c (a INT, FOREIGN KEY (a) REFERENCES test.other (id)); DROP DATABASE d";
+
+#[test]
+fn a_kill_does_not_leave_a_database_half_recovered() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let node = cluster.sql(0).await;
+        let mut admin = node.session();
+        ok(&mut admin, &format!("CREATE TABLE other (id INT PRIMARY KEY); {DROPPED}")).await;
+        let exists = || node.database.services().schema().database("d").is_some();
+        kill_halfway(&node.database, "FLASHBACK DATABASE d", exists).await;
+        ok(&mut admin, "CALL d.p(); SELECT * FROM d.a, d.c").await;
+    });
+}
+
+#[test]
+fn a_timeout_behind_a_parent_table_recovers_nothing() {
+    on_each_topology(async |a, b| {
+        let (mut holder, mut admin) = (root(b), root(a));
+        ok(&mut admin, DROPPED).await;
+        ok(&mut holder, "BEGIN; INSERT INTO other VALUES (3, 0)").await;
+        assert_eq!(code(&mut admin, "SET lock_wait_timeout = 1; FLASHBACK DATABASE d").await, 1205);
+        assert_eq!(code(&mut admin, "USE d").await, 1049);
+        ok(&mut holder, "COMMIT").await;
+        ok(&mut admin, "SET lock_wait_timeout = 100; FLASHBACK DATABASE d; SELECT * FROM d.a, d.c").await;
+    });
+}

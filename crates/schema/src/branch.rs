@@ -17,7 +17,7 @@ use tidewater_ddl::internal::{BranchChange, DatabaseClone, Source, change_branch
 use tidewater_ddl::{AlterContext, JobOptions, foreign_keys};
 use tidewater_parser::ast::{BranchCommand, CloneDatabase};
 use tidewater_statement::error::{from_ddl, sql_error, unknown_database, unsupported, wrong_object};
-use tidewater_statement::internal::after_commit;
+use tidewater_statement::internal::{after_commit, partly_applied};
 use tidewater_statement::{ResultTable, StatementContext};
 use tidewater_types::{ErrorCode, SqlError};
 
@@ -181,14 +181,18 @@ async fn detach(
     cx.privileges.check_database(&name.to_lowercase(), Rights::ALTER)?;
     let schema = cx.services.schema();
     let database = writable_database(cx, &schema, Some(name))?;
+    let shared = |schema: &InfoSchema| schema.tables(name).filter(|table| has_base(table)).count();
     match schema.branch(database.id) {
         Some(branch) if branch.expire_micros.is_some() => {
             // The database must not expire while it is being copied.
             set_expiry(cx, name, None).await?;
-            copy_base(cx, host, &database, sql).await.map_err(after_commit)
+            copy_base(cx, host, &database, sql).await.map_err(|error| partly_applied(after_commit(error)))
         }
-        None if !schema.tables(name).any(|table| has_base(table)) => Err(not_a_branch(&database)),
-        _ => copy_base(cx, host, &database, sql).await,
+        None if shared(&schema) == 0 => Err(not_a_branch(&database)),
+        _ => match copy_base(cx, host, &database, sql).await {
+            Err(error) if shared(&cx.services.schema()) < shared(&schema) => Err(partly_applied(error)),
+            copied => copied,
+        },
     }
 }
 

@@ -640,3 +640,15 @@ fn a_timeout_behind_a_parent_table_recovers_nothing() {
         ok(&mut admin, "SET lock_wait_timeout = 100; FLASHBACK DATABASE d; SELECT * FROM d.a, d.c").await;
     });
 }
+
+#[test]
+fn a_stopped_detach_says_that_changes_remain() {
+    on_each_topology(async |a, b| {
+        let (mut holder, mut admin) = (root(b), root(a));
+        ok(&mut admin, "CREATE DATABASE trial CLONE test EXPIRE AFTER 1 DAY").await;
+        ok(&mut holder, "BEGIN; SELECT * FROM trial.t").await;
+        ok(&mut admin, "SET lock_wait_timeout = 1").await;
+        let error = run(&mut admin, "ALTER DATABASE trial DETACH").await.expect_err("a table is in use");
+        assert!(error.code == 1205 && error.message.ends_with(NOT_ROLLED_BACK), "{error}");
+    });
+}

@@ -7,6 +7,7 @@ use tidewater_types::{Charset, Collation, Datum, EvalType, TypeCode};
 
 use crate::error::ExprError;
 use crate::expr::Expr;
+use crate::lossless::is_wider;
 
 /// How strongly an expression claims its collation. Lower is stronger, as in MySQL's COERCIBILITY().
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -164,7 +165,7 @@ pub fn derive(operation: &str, args: &[Expr]) -> Result<(Collation, Coercibility
     // A COLLATE clause also settles a conflict between the arguments before it.
     let first = claims.iter().find(|claim| claim.coercibility == Coercibility::Explicit).unwrap_or(first);
     let found = claims.iter().try_fold(*first, |found, claim| join(found, *claim));
-    match found {
+    match found.map(|found| widened(found, args)) {
         Some(found)
             if (found.coercibility != Coercibility::None || joins || others.is_empty())
                 && args.iter().all(|arg| fits(arg, found.collation)) =>
@@ -173,6 +174,20 @@ pub fn derive(operation: &str, args: &[Expr]) -> Result<(Collation, Coercibility
         }
         _ => Err(mix(operation, &claims)),
     }
+}
+
+/// A promoted claim yields to a utf8mb4 literal that it cannot represent, since in MySQL both rank equally.
+fn widened(found: Claim, args: &[Expr]) -> Claim {
+    if !found.is_promoted {
+        return found;
+    }
+    let charset = found.collation.charset();
+    let is_foreign = |arg: &Expr| match arg {
+        Expr::Literal { value: Datum::Bytes(text), .. } => charset.accepts(text).is_err(),
+        _ => false,
+    };
+    let wider = args.iter().find(|arg| is_wider(arg, found.collation) && is_foreign(arg));
+    wider.map_or(found, |arg| Claim { collation: arg.field_type_ref().collation, ..found })
 }
 
 /// What two claims together come to; `None` where that is undecidable.

@@ -53,6 +53,7 @@ mod infer;
 mod instants;
 mod json_table;
 mod kernels;
+mod lossless;
 mod member_numbers;
 mod named_locks;
 mod pieces;
@@ -109,6 +110,7 @@ pub mod internal {
     pub use crate::instants::{
         FLAG_MARKS_PASSES, current_timestamp, in_pass_of, order_keys, sorts_by_instant,
     };
+    pub use crate::lossless::{is_wider, lossless_collation};
     pub use crate::pieces::Pieces;
     pub use crate::result_type::{
         WIDE_INTEGER_LENGTH, as_result, byte_length, character_length, is_boolean, merged_type, not_boolean,

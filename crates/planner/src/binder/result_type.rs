@@ -6,13 +6,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidewater_expr::internal::{as_result, forced_cast, is_boolean, not_boolean, value_type};
+use tidewater_expr::internal::{
+    as_result, forced_cast, is_boolean, is_wider, lossless_collation, not_boolean, value_type,
+};
 use tidewater_expr::{Coercibility, ColumnRef, Expr, collate};
 use tidewater_types::{Collation, Datum, FieldType, TypeCode, TypeFlags};
 
 use super::Binder;
 use crate::PlanError;
 use crate::equality::in_form_of;
+use crate::expr_tools::has_parameter;
 
 /// Operations whose result does not contain the text of their operands.
 const COMPARISONS: &[&str] = &["eq", "ne", "lt", "le", "gt", "ge", "nulleq", "like", "in", "between"];
@@ -223,6 +226,17 @@ impl Binder<'_> {
         self.computed.note_length(&column);
         self.computed.note_claims(&column, [expr]);
         column
+    }
+
+    /// The collation of a result to which all operands are cast, given the one that was derived for them.
+    pub(super) fn collation_holding(
+        &mut self,
+        derived: (Collation, Coercibility),
+        operands: &[Expr],
+    ) -> Collation {
+        // A later value of a parameter may have other characters.
+        self.cacheable &= !operands.iter().any(|own| is_wider(own, derived.0) && has_parameter(own));
+        lossless_collation(derived, operands, self.cx.eval)
     }
 
     /// The value of a subquery or function that only returns `value`. Unlike a stored column, it has no display

@@ -2,10 +2,10 @@
 
 use std::vec;
 
-use tidewater_expr::internal::merged_type;
+use tidewater_expr::internal::{forced_cast, merged_type};
 use tidewater_expr::{AggregateCall, AggregateFunction, ColumnRef, Expr, TableFunction};
 use tidewater_parser::ast;
-use tidewater_types::{Datum, FieldType, TypeCode, TypeFlags, deeper};
+use tidewater_types::{Charset, Datum, FieldType, TypeCode, TypeFlags, deeper};
 
 use super::query::without_parentheses;
 use super::{Binder, Bound, ScopeColumn};
@@ -161,7 +161,7 @@ impl Binder<'_> {
         Ok(Bound { plan: Logical::Union { children, schema }, columns })
     }
 
-    fn common_types(&self, operands: &[Bound]) -> Result<Vec<FieldType>, PlanError> {
+    fn common_types(&mut self, operands: &[Bound]) -> Result<Vec<FieldType>, PlanError> {
         let width = operands[0].columns.len();
         if operands.iter().any(|operand| operand.columns.len() != width) {
             return Err(PlanError::SetColumnCounts);
@@ -186,6 +186,7 @@ impl Binder<'_> {
                     .map(|shown| self.computed.with_claim(shown))
                     .collect();
                 let claims = self.computed.rank_variables("union", claims);
+                let claims: Vec<Expr> = claims.into_iter().map(|own| self.unlike_literal(own)).collect();
                 match tidewater_expr::collate::derive("union", &claims) {
                     Ok((_, tidewater_expr::Coercibility::None)) | Err(_) => {
                         Err(PlanError::Sql(tidewater_types::SqlError::with(
@@ -194,10 +195,19 @@ impl Binder<'_> {
                         )))
                     }
                     Ok((_, weak)) if weak >= tidewater_expr::Coercibility::Numeric => Ok(common),
-                    Ok((collation, _)) => Ok(common.with_collation(collation)),
+                    Ok(derived) => Ok(common.with_collation(self.collation_holding(derived, &claims))),
                 }
             })
             .collect()
+    }
+
+    /// A variable may be bound as its value. Unlike a literal, it need not fit the character set of the other operands.
+    fn unlike_literal(&self, operand: Expr) -> Expr {
+        let Expr::Literal { value, .. } = &operand else { return operand };
+        let is_variable = !value.is_null() && self.cx.eval.params.contains(value);
+        let own = operand.field_type();
+        let is_utf8mb4 = own.is_text() && own.charset() == Charset::Utf8mb4;
+        if is_variable && is_utf8mb4 { forced_cast(operand, own) } else { operand }
     }
 
     /// An operand with exactly its output columns, in the form of these types. Rules may therefore evaluate an

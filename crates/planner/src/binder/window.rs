@@ -3,7 +3,7 @@
 mod definition;
 mod frame;
 
-use tidewater_expr::{ColumnRef, Expr, FrameBound, WindowCall, build_cast};
+use tidewater_expr::{ColumnRef, Expr, FrameBound, WindowCall, build_cast, collate};
 use tidewater_parser::ast;
 use tidewater_plan::SortItem;
 use tidewater_types::{Datum, ErrorCode, SqlError, deeper};
@@ -205,7 +205,15 @@ impl Binder<'_> {
             return Ok((value, null));
         };
         let default = self.bind_expr(env, default)?;
-        let mut common = self.call("ifnull", vec![value.clone(), default.clone()])?.field_type();
+        let operands = [value.clone(), default.clone()];
+        let either = self.call("ifnull", operands.to_vec())?;
+        let mut common = either.field_type();
+        if common.is_text() && !common.is_vector() {
+            let collation = self.collation_holding(collate::of(&either), &operands);
+            if collation != common.collation {
+                common = common.with_collation(collation);
+            }
+        }
         common.flags.remove(tidewater_types::TypeFlags::NOT_NULL);
         Ok((with_type(value, common.clone()), build_cast(default, common)))
     }

@@ -209,7 +209,8 @@ impl RowMaker {
         value: &Datum,
         from: &FieldType,
     ) -> Result<(), DmlError> {
-        // MySQL stores a FLOAT or BIT in CHAR and VARCHAR as a number, but in TEXT as it is displayed.
+        // MySQL stores a FLOAT, BIT, YEAR or ZEROFILL value in CHAR and VARCHAR as a number, but in TEXT as it is
+        // displayed.
         let is_char =
             matches!(self.table.columns[offset].field_type.code, TypeCode::String | TypeCode::VarChar);
         match (from.code, value) {
@@ -217,6 +218,13 @@ impl RowMaker {
                 self.store(row, offset, &Datum::Double(f64::from(*real)), &FieldType::double())
             }
             (TypeCode::Bit, Datum::UInt(_)) if is_char => self.store(row, offset, value, &FieldType::uint()),
+            (TypeCode::Year, _) if is_char => self.store(row, offset, value, &FieldType::int()),
+            (_, Datum::Int(_) | Datum::UInt(_) | Datum::Decimal(_))
+                if is_char && from.flags.contains(TypeFlags::ZEROFILL) =>
+            {
+                let unpadded = FieldType { flags: from.flags - TypeFlags::ZEROFILL, ..from.clone() };
+                self.store(row, offset, value, &unpadded)
+            }
             _ => self.store(row, offset, value, from),
         }
     }

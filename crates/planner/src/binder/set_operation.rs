@@ -204,10 +204,11 @@ impl Binder<'_> {
     /// A variable may be bound as its value. Unlike a literal, it need not fit the character set of the other operands.
     fn unlike_literal(&self, operand: Expr) -> Expr {
         let Expr::Literal { value, .. } = &operand else { return operand };
-        let is_variable = !value.is_null() && self.cx.eval.params.contains(value);
         let own = operand.field_type();
         let is_utf8mb4 = own.is_text() && own.charset() == Charset::Utf8mb4;
-        if is_variable && is_utf8mb4 { forced_cast(operand, own) } else { operand }
+        // Any character set has the characters of ASCII, which spares most operands the search.
+        let is_foreign = is_utf8mb4 && matches!(value, Datum::Bytes(text) if !text.is_ascii());
+        if is_foreign && self.cx.eval.params.contains(value) { forced_cast(operand, own) } else { operand }
     }
 
     /// An operand with exactly its output columns, in the form of these types. Rules may therefore evaluate an

@@ -6,12 +6,13 @@ use tidewater_accounts::Rights;
 use tidewater_catalog::{DbInfo, InfoSchema, JobKind, TableInfo};
 use tidewater_codec::DbId;
 use tidewater_ddl::internal::{
-    NOT_ROLLED_BACK, destroys_values, has_base, hide_new_keys, plan_alter_in_transaction, refuse_on_branch,
+    destroys_values, has_base, hide_new_keys, plan_alter_in_transaction, refuse_on_branch,
 };
 use tidewater_ddl::{AlterContext, AlterStep, foreign_keys, plan_alter};
 use tidewater_parser::ast::{self, ObjectName};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::from_ddl;
+use tidewater_statement::internal::partly_applied;
 use tidewater_types::{ErrorCode, SqlError};
 
 use crate::auto_increment::{
@@ -252,11 +253,8 @@ async fn run_steps(
     // No other session sees the changes of a transaction before they are validated.
     let is_online = cx.private_schema.is_none();
     let mut changes_remain = false;
-    let explain = |mut error: SqlError, changes_remain: bool| {
-        if changes_remain && is_online && !error.message.ends_with(NOT_ROLLED_BACK) {
-            error.message += NOT_ROLLED_BACK;
-        }
-        error
+    let explain = |error: SqlError, changes_remain: bool| {
+        if changes_remain && is_online { partly_applied(error) } else { error }
     };
     let mut hidden_keys = Vec::new();
     if is_online && cx.vars.hot.foreign_key_checks {

@@ -21,6 +21,7 @@ use tidewater_groups::Membership;
 use tidewater_locks::MetadataWaits;
 use tidewater_meter::Meter;
 use tidewater_observe::{Counter, Origin, SessionRecorder};
+use tidewater_statement::internal::partly_applied;
 use tidewater_statement::{Interrupt, Services};
 use tidewater_sysvars::{Recording, Redaction};
 use tidewater_types::{ErrorCode, SqlError};
@@ -254,7 +255,7 @@ impl Process {
     /// Functions and the planner only know that they were interrupted: gives the reason.
     pub(crate) fn why_interrupted(&self, error: SqlError) -> SqlError {
         let changes_remain = error.message.ends_with(NOT_ROLLED_BACK);
-        let mut explained = match self.interrupt.check() {
+        let explained = match self.interrupt.check() {
             Err(ExecError::ServerMemoryExceeded { .. })
                 if [ErrorCode::QueryInterrupted, ErrorCode::MemoryExceedForQuery]
                     .map(ErrorCode::number)
@@ -267,10 +268,7 @@ impl Process {
             }
             _ => error,
         };
-        if changes_remain && !explained.message.ends_with(NOT_ROLLED_BACK) {
-            explained.message.push_str(NOT_ROLLED_BACK);
-        }
-        explained
+        if changes_remain { partly_applied(explained) } else { explained }
     }
 
     /// Whether the connection was killed; the server closes it then.

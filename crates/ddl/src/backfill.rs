@@ -282,7 +282,7 @@ async fn begin_batch(
     Ok(None)
 }
 
-/// Whether a paused job goes on: clients are waiting for its closed table, or it must roll back after a cancellation.
+/// Whether a job continues despite a pause: it is blocking writes to its table, or rolling back after a cancellation.
 fn ignores_pause(ddl: &Ddl, job: &Job) -> bool {
     if job.state != JobState::Rollingback {
         return ddl.schema().table_by_id(job.table_id).is_some_and(|table| table.writes_wait);

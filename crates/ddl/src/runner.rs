@@ -422,7 +422,7 @@ impl Ddl {
     }
 }
 
-/// Turns a failed job around. Its error says so if the rollback cannot restore everything.
+/// Starts the rollback of a failed job, and notes in its error if some changes will remain.
 fn begin_rollback(job: &mut Job) {
     if steps::has_destroyed_values(job)
         && let Some(error) = &mut job.error

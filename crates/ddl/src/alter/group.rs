@@ -129,7 +129,7 @@ pub(super) fn reuses_name(table: &TableInfo, kind: &JobKind) -> bool {
     table.column(column.name.lower()).is_some_and(|old| old.id != column.id)
 }
 
-/// Whether a job drops or converts columns of `table`, so that no undo is certain to restore them.
+/// Whether a planned job drops or converts columns of `table`, so that no undo is certain to restore them.
 pub fn destroys_values(table: &TableInfo, kind: &JobKind) -> bool {
     match kind {
         JobKind::MultiSchemaChange { changes } => {

@@ -44,7 +44,7 @@ pub(super) async fn drop(meta: &mut Meta<'_>, job: &mut Job, name: &CiName) -> R
     end_step(meta, job, table, state)
 }
 
-/// Makes one step for all the first `changes` that add plain columns, or all that drop them, and are equally far.
+/// Makes one step for all the first `changes` that add plain columns, or all that drop them, in the same state.
 /// Returns their number with the result; `None` if they are fewer than two, and then nothing is changed.
 ///
 /// Each step rewrites the table's definition and the job, so separate steps would take quadratic time.

@@ -6,7 +6,7 @@
 //! job is cancelled even later, the changes up to that one stay.
 //!
 //! Neighbors that all add or all drop plain columns share their steps. Each still records its own state, so they can
-//! also be continued or taken back one at a time.
+//! also be resumed or rolled back individually.
 
 use futures::future::BoxFuture;
 use tidewater_catalog::{CiName, InfoSchema, Job, JobKind, JobState, SchemaState, SubJob};

@@ -114,9 +114,10 @@ pub(crate) fn is_not_rolled_back(error: &JobError) -> bool {
     error.message.ends_with(NOT_ROLLED_BACK)
 }
 
-pub(crate) fn mark_not_rolled_back(error: &mut JobError) {
-    if !is_not_rolled_back(error) {
-        error.message.push_str(NOT_ROLLED_BACK);
+/// Makes an error message end with [`NOT_ROLLED_BACK`].
+pub fn mark_not_rolled_back(message: &mut String) {
+    if !message.ends_with(NOT_ROLLED_BACK) {
+        message.push_str(NOT_ROLLED_BACK);
     }
 }
 

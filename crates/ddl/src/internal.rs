@@ -9,8 +9,7 @@ pub use crate::branches::{
 };
 pub use crate::define::{catalog_text, column_expression_text, default_inputs, drop_unused_keys, row_bytes};
 pub use crate::definition_locks::DefinitionLock;
-pub use crate::error::NOT_ROLLED_BACK;
-pub use crate::error::job_state_name;
+pub use crate::error::{NOT_ROLLED_BACK, job_state_name, mark_not_rolled_back};
 pub use crate::members::versions::node_versions;
 pub use crate::meta::automatic_replicas::{Automatic, AutomaticReplicas, Revision, choose_columnar_replicas};
 pub use crate::meta::journal::{JournalStep, has_journal, read_journal};

@@ -101,7 +101,7 @@ impl JobWait<'_> {
             let changes_remain = is_not_rolled_back(error);
             *error = JobError { code: reason.number(), message: SqlError::with(reason, &[]).message };
             if changes_remain {
-                mark_not_rolled_back(error);
+                mark_not_rolled_back(&mut error.message);
             }
         }
         Ok(job)

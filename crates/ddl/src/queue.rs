@@ -150,7 +150,7 @@ impl Ddl {
         self.wait_until_visible(job.schema_version).await?;
         let Some(error) = &mut job.error else { return Ok(job) };
         if options.is_undo {
-            crate::error::mark_not_rolled_back(error);
+            crate::error::mark_not_rolled_back(&mut error.message);
         }
         Err(job_failure(error))
     }

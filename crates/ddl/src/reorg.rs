@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidewater_catalog::{ColumnChange, ColumnInfo, IndexInfo, TableInfo};
+use tidewater_catalog::{ColumnChange, ColumnInfo, IndexInfo, JobKind, TableInfo};
 use tidewater_expr::internal::Dependencies;
 use tidewater_types::{FieldType, TypeCode};
 
@@ -110,6 +110,18 @@ pub(crate) fn changes_values(old: &FieldType, new: &FieldType) -> bool {
 pub(crate) fn replaces_values(old: &FieldType, new: &FieldType, rules: Option<&ColumnChange>) -> bool {
     let is_lenient = rules.is_some_and(|rules| !rules.sql_mode.is_strict());
     if is_lenient { needs_reorganization(old, new) } else { changes_values(old, new) }
+}
+
+/// Whether a single change drops or converts columns, so that no undo is certain to restore them. `old` is the previous
+/// definition of a modified column, unless the same statement has added it.
+pub(crate) fn is_lossy(change: &JobKind, old: Option<&ColumnInfo>) -> bool {
+    match change {
+        JobKind::DropColumn { .. } | JobKind::AlterTableCharset { convert_columns: true, .. } => true,
+        JobKind::ModifyColumn { column, .. } => old.is_some_and(|old| {
+            replaces_values(&old.field_type, &column.field_type, column.change.as_deref())
+        }),
+        _ => false,
+    }
 }
 
 /// BINARY(n) is stored padded.

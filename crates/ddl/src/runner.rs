@@ -242,7 +242,7 @@ impl Ddl {
                 let given_up = job.error_count > FAILURES_MAX;
                 if given_up && final_error.is_some() {
                     if let Some(error) = &mut job.error {
-                        mark_not_rolled_back(error);
+                        mark_not_rolled_back(&mut error.message);
                     }
                     if steps::give_up_undo(job) {
                         tracing::error!(job = job.id, "DDL rollback failed; the partial change remains");
@@ -427,7 +427,7 @@ fn begin_rollback(job: &mut Job) {
     if steps::has_destroyed_values(job)
         && let Some(error) = &mut job.error
     {
-        mark_not_rolled_back(error);
+        mark_not_rolled_back(&mut error.message);
     }
     job.state = JobState::Rollingback;
 }

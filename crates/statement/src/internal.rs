@@ -1,7 +1,7 @@
 //! Items shared between Tidewater's crates. They are not part of the public API.
 
 use tidewater_ddl::DdlError;
-use tidewater_ddl::internal::NOT_ROLLED_BACK;
+use tidewater_ddl::internal::mark_not_rolled_back;
 use tidewater_types::SqlError;
 use tidewater_types::internal::outage::{UNDETERMINED, is_unavailable};
 
@@ -22,9 +22,7 @@ pub fn after_commit(error: SqlError) -> SqlError {
 /// Makes an error say that some changes of its statement remain.
 #[cold]
 pub fn partly_applied(mut error: SqlError) -> SqlError {
-    if !error.message.ends_with(NOT_ROLLED_BACK) {
-        error.message.push_str(NOT_ROLLED_BACK);
-    }
+    mark_not_rolled_back(&mut error.message);
     error
 }
 

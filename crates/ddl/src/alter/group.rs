@@ -5,7 +5,7 @@ use tidewater_catalog::{JobKind, SubJob, TableInfo, TableSetting, TtlInfo};
 use tidewater_codec::ColumnId;
 
 use super::{AlterStep, Planned};
-use crate::reorg::{replaces_values, rewrites};
+use crate::reorg::{is_lossy, rewrites};
 
 /// Neighboring changes become one job. A look at the rows learns how to take back the changes before it, as far
 /// as their values are still there.
@@ -129,17 +129,14 @@ pub(super) fn reuses_name(table: &TableInfo, kind: &JobKind) -> bool {
     table.column(column.name.lower()).is_some_and(|old| old.id != column.id)
 }
 
-/// Whether a planned job drops or converts columns of `table`, so that no undo is certain to restore them.
+/// Whether a planned job makes a lossy change of `table`.
 pub fn destroys_values(table: &TableInfo, kind: &JobKind) -> bool {
     match kind {
         JobKind::MultiSchemaChange { changes } => {
             changes.iter().any(|change| destroys_values(table, &change.kind))
         }
-        JobKind::DropColumn { .. } | JobKind::AlterTableCharset { convert_columns: true, .. } => true,
-        JobKind::ModifyColumn { column, .. } => table.column_by_id(column.id).is_some_and(|old| {
-            replaces_values(&old.field_type, &column.field_type, column.change.as_deref())
-        }),
-        _ => false,
+        JobKind::ModifyColumn { column, .. } => is_lossy(kind, table.column_by_id(column.id)),
+        _ => is_lossy(kind, None),
     }
 }
 

@@ -14,7 +14,7 @@ use tidewater_catalog::{CiName, InfoSchema, Job, JobKind, JobState, SchemaState,
 use super::{apply, column, nothing_left, roll_back};
 use crate::error::DdlError;
 use crate::meta::Meta;
-use crate::reorg::replaces_values;
+use crate::reorg::is_lossy;
 use crate::runner::{Changes, Outcome};
 
 /// Goes on with the first change that is not done, and with those behind it as long as nothing but a step is needed.
@@ -103,7 +103,7 @@ pub(super) async fn take_back(
     Ok(all)
 }
 
-/// Whether a job has completed a change that drops or converts columns, which its rollback may not restore.
+/// Whether a job has completed a lossy change.
 pub(crate) fn has_destroyed_values(job: &Job) -> bool {
     let JobKind::MultiSchemaChange { changes } = &job.kind else { return false };
     let is_added = |name: &CiName| {
@@ -113,12 +113,10 @@ pub(crate) fn has_destroyed_values(job: &Job) -> bool {
     };
     let mut completed = changes.iter().filter(|sub| sub.state == JobState::Synced);
     completed.any(|sub| match (&sub.kind, sub.undo.as_deref()) {
-        (JobKind::DropColumn { .. } | JobKind::AlterTableCharset { convert_columns: true, .. }, _) => true,
-        (JobKind::ModifyColumn { old_name, column, .. }, Some(JobKind::ModifyColumn { column: old, .. })) => {
-            !is_added(old_name)
-                && replaces_values(&old.field_type, &column.field_type, column.change.as_deref())
+        (JobKind::ModifyColumn { old_name, .. }, Some(JobKind::ModifyColumn { column: old, .. })) => {
+            !is_added(old_name) && is_lossy(&sub.kind, Some(&**old))
         }
-        _ => false,
+        _ => is_lossy(&sub.kind, None),
     })
 }
 

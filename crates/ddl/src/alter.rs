@@ -187,6 +187,14 @@ pub(crate) fn kinds(steps: &[AlterStep]) -> impl Iterator<Item = &JobKind> {
     })
 }
 
+/// The columns that the jobs of a statement add.
+pub fn added_columns(steps: &[AlterStep]) -> impl Iterator<Item = &ColumnInfo> {
+    kinds(steps).filter_map(|kind| match kind {
+        JobKind::AddColumn { column, .. } => Some(&**column),
+        _ => None,
+    })
+}
+
 /// Refuses at once a new name of the table that its job, the last of the statement, would refuse.
 pub fn check_new_name(schema: &InfoSchema, table: &TableInfo, steps: &[AlterStep]) -> Result<(), DdlError> {
     for kind in kinds(steps) {

@@ -2,7 +2,9 @@
 
 pub use crate::alter::plan_alter_in_transaction;
 pub use crate::alter::plan_detach;
-pub use crate::alter::{destroys_values, discard_key, hide_new_keys, omit_hidden_keys, publish_keys};
+pub use crate::alter::{
+    added_columns, destroys_values, discard_key, hide_new_keys, omit_hidden_keys, publish_keys,
+};
 pub use crate::backfill::layout as placing_layout;
 pub use crate::branches::{
     BranchChange, ClonedTable, DatabaseClone, Source, change_branch, current_pins, has_base, refuse_on_branch,

@@ -6,7 +6,7 @@ use tidewater_accounts::Rights;
 use tidewater_catalog::{DbInfo, InfoSchema, JobKind, TableInfo};
 use tidewater_codec::DbId;
 use tidewater_ddl::internal::{
-    destroys_values, has_base, hide_new_keys, plan_alter_in_transaction, refuse_on_branch,
+    added_columns, destroys_values, has_base, hide_new_keys, plan_alter_in_transaction, refuse_on_branch,
 };
 use tidewater_ddl::{AlterContext, AlterStep, foreign_keys, plan_alter};
 use tidewater_parser::ast::{self, ObjectName};
@@ -29,6 +29,7 @@ use crate::lookup::{
 };
 use crate::policy::check_policies_of;
 use crate::temporary::{alter_temporary_table, unsupported_on_temporary};
+use crate::zero_dates::ZeroDate;
 
 pub(crate) async fn alter_table(
     cx: &StatementContext,
@@ -107,6 +108,11 @@ pub(crate) async fn alter_table(
         verify_exchange(host, &schema, &table, partition, *table_id).await?;
     }
     check_foreign_keys(cx, &schema, &database, &table, &steps)?;
+    let zero_date = ZeroDate::among(cx.vars.hot.sql_mode, added_columns(&steps));
+    // A global temporary table has no rows outside a transaction.
+    if let Some(zero_date) = zero_date.filter(|_| !table.id.is_temporary()) {
+        Box::pin(zero_date.check(cx, host, &database, &table)).await?;
+    }
     if !cx.vars.hot.foreign_key_checks {
         return run_steps(cx, host, steps, &database, &table, sql).await;
     }

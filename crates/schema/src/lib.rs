@@ -69,6 +69,7 @@ mod view_columns;
 mod view_names;
 mod view_text;
 mod week_mode;
+mod zero_dates;
 
 pub use admin::{check_admin, run_admin};
 pub use bulk_target::{BulkTarget, IfMissing};

@@ -12,6 +12,7 @@ use tidewater_types::{ErrorCode, SqlError, TypeCode, TypeFlags};
 use crate::define::Outcome;
 use crate::host::{Fill, SchemaHost, TemporaryChange};
 use crate::lookup::{define_context, writable_database};
+use crate::zero_dates::ZeroDate;
 
 /// The name of the new table while it is filled. No statement can make a table whose name ends in a blank.
 pub(crate) const COPY: &str = "#sql-copy ";
@@ -118,6 +119,13 @@ async fn copy_temporary_rows(
     let keeps_zeros =
         new.public_columns().any(|own| is_numbered(own) && source(own).is_some_and(is_numbered));
     let copied = host.fill(&insert, Fill::Copy { keeps_zeros }).await.map(|outcome| outcome.affected_rows);
+    let copied = copied.and_then(|rows| {
+        let added = new.public_columns().filter(|column| source(column).is_none());
+        match ZeroDate::among(cx.vars.hot.sql_mode, added) {
+            Some(zero_date) if rows > 0 => zero_date.report(cx).map(|()| rows),
+            _ => Ok(rows),
+        }
+    });
     if copied.is_err() {
         drop_temporary_table(
             cx,

@@ -21,15 +21,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::BoxFuture;
-use tidewater_catalog::{ColumnInfo, IndexInfo, Job, JobError, JobState, PartitionInfo, Storage, TableInfo};
+use tidewater_catalog::{
+    ColumnInfo, IndexInfo, Job, JobError, JobKind, JobState, PartitionInfo, Storage, TableInfo,
+};
 use tidewater_codec::{IndexId, Key, PhysicalTableId, RowPlace, StartTs, TableId, index_value, physical_key};
 use tidewater_expr::Expr;
 use tidewater_resource::internal::memory::budget;
-use tidewater_table::internal::{check_changing_values, check_indexed_values};
+use tidewater_table::internal::{check_changing_values, check_indexed_values, check_new_keys};
 use tidewater_table::{GeneratedColumns, Partitioner, TableError, TableLayout, mutation};
 use tidewater_txn::internal::lookup;
 use tidewater_txn::{Isolation, LockOptions, LockWait, Stage, Transaction, TxnError, TxnKind};
-use tidewater_types::{Datum, ErrorCode, TimeZone};
+use tidewater_types::{Datum, ErrorCode, SqlMode, TimeZone};
 
 use crate::error::{DdlError, reject};
 use crate::meta::Meta;
@@ -60,7 +62,23 @@ pub(crate) async fn index(ddl: &Ddl, job: &mut Job, id: IndexId) -> Result<(), D
     if is_plain && backdated::fill(ddl, job, Rows::of(&info)?, id).await? {
         return Ok(());
     }
-    batches(ddl, job, Rows::of(&info)?, move |batch| Box::pin(batch.fill_index(id))).await
+    let sql_mode = key_mode(&job.kind);
+    batches(ddl, job, Rows::of(&info)?, move |batch| Box::pin(batch.fill_index(id, sql_mode))).await
+}
+
+/// The `sql_mode` of the statement that adds the expression index which a job is filling. It is empty for other
+/// indexes, and for those that are only rebuilt or restored.
+fn key_mode(kind: &JobKind) -> SqlMode {
+    let mode = match kind {
+        JobKind::AddIndex { index } => {
+            index.expressions.iter().find_map(|column| column.change.as_deref()).map(|rules| rules.sql_mode)
+        }
+        JobKind::MultiSchemaChange { changes } => {
+            changes.iter().find(|sub| sub.state == JobState::Running).map(|sub| key_mode(&sub.kind))
+        }
+        _ => None,
+    };
+    mode.unwrap_or(SqlMode::empty())
 }
 
 /// Rewrites every row.
@@ -357,7 +375,7 @@ fn partition_values(info: &Arc<TableInfo>, partitions: &PartitionInfo) -> Result
 }
 
 impl Batch<'_> {
-    async fn fill_index(&mut self, id: IndexId) -> Result<(), DdlError> {
+    async fn fill_index(&mut self, id: IndexId, sql_mode: SqlMode) -> Result<(), DdlError> {
         let info = Arc::clone(&self.layout.info);
         let Some(index) = info.index_by_id(id) else {
             return Err(DdlError::Corrupt { what: format!("index {id} of a DDL job is missing") });
@@ -371,6 +389,8 @@ impl Batch<'_> {
             let row = self.layout.decode_row(&handle, value)?;
             check_nulls(&info, index.primary, &index.columns, &row)?;
             check_indexed(self.layout, &row, |column| is_part(index, column))?;
+            check_new_keys(self.layout, &row, sql_mode, |column| is_part(index, column))
+                .map_err(DdlError::Rejected)?;
             let place = RowPlace { table, handle };
             let row = Arc::new(row);
             entries.extend(
@@ -453,7 +473,7 @@ impl Batch<'_> {
         let told = self.layout.take_warnings().into_iter();
         self.warnings.extend(told.map(|one| JobError { code: one.code, message: one.message }));
         for id in hidden {
-            self.fill_index(id).await?;
+            self.fill_index(id, SqlMode::empty()).await?;
         }
         Ok(())
     }

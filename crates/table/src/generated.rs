@@ -14,6 +14,8 @@ use tidewater_types::{
     convert_from,
 };
 
+use crate::key_faults::{KEY_TRUNCATED, is_key_expression, judge_key_error, parses_double};
+
 /// Begins the names of the hidden columns of expression indexes.
 pub const KEY_PREFIX: &str = "_V$_";
 /// MySQL's `ER_WARN_DATA_OUT_OF_RANGE_FUNCTIONAL_INDEX`.
@@ -143,6 +145,33 @@ impl GeneratedColumns {
         let eval =
             EvalContext { sql_mode, warnings, in_dml: true, ignore_errors: false, ..column.eval.clone() };
         self.try_evaluate(column, row, &eval).map(drop).map_err(|error| error.to_sql_error())
+    }
+
+    /// Evaluates the chosen expressions of indexes for a stored row, as a write in this strict mode does.
+    pub(crate) fn check_keys(
+        &self,
+        table: &TableInfo,
+        row: &[Datum],
+        sql_mode: SqlMode,
+        is_chosen: &dyn Fn(&ColumnInfo) -> bool,
+    ) -> Result<(), SqlError> {
+        for column in &self.columns {
+            let info = &table.columns[column.offset];
+            if !(is_key_expression(info) && is_chosen(info)) {
+                continue;
+            }
+            let eval = EvalContext { sql_mode, in_dml: true, ignore_errors: false, ..column.eval.clone() };
+            let value = self.try_evaluate(column, row, &eval);
+            eval.warnings.take();
+            // MySQL reports row 1 for every row of a new index.
+            if let Err(error) = value
+                && let Err(error) = judge_key_error(table, column.offset, &column.expr, row, 1, &error)
+                && !(error.code == KEY_TRUNCATED.number() && column.expr.contains(&parses_double))
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// Reports only errors that occur in every `sql_mode`. The virtual columns of `row` must already be computed.

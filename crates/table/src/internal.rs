@@ -4,10 +4,11 @@
 //! keep such a row from being stored in the first place.
 
 use tidewater_catalog::{ColumnInfo, TableInfo};
-use tidewater_types::{Datum, SqlError};
+use tidewater_types::{Datum, SqlError, SqlMode};
 
 pub use crate::defaults::null_replacement;
 pub use crate::generated::KEY_PREFIX;
+pub use crate::key_faults::{is_key_expression, judge_key_error};
 pub use crate::layout::entry_value::is_same_entry_value;
 use crate::{GeneratedColumns, RowConverter, TableLayout};
 
@@ -19,6 +20,17 @@ pub fn check_indexed_values(
     is_chosen: impl Fn(&ColumnInfo) -> bool,
 ) -> Result<(), SqlError> {
     generated.check_indexed(table, row, &is_chosen)
+}
+
+/// Fails if `sql_mode` is strict and rejects a stored row in one of the chosen expressions of a new index.
+pub fn check_new_keys(
+    layout: &TableLayout,
+    row: &[Datum],
+    sql_mode: SqlMode,
+    is_chosen: impl Fn(&ColumnInfo) -> bool,
+) -> Result<(), SqlError> {
+    let Some(generated) = layout.generated().filter(|_| sql_mode.is_strict()) else { return Ok(()) };
+    generated.check_keys(&layout.info, row, sql_mode, &is_chosen)
 }
 
 /// Fails if the new expression of a column that is being changed fails for a row, by the rules of that change.

@@ -44,6 +44,7 @@ mod error;
 mod generated;
 #[doc(hidden)]
 pub mod internal;
+mod key_faults;
 mod layout;
 pub mod mutation;
 mod partitions;

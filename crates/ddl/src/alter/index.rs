@@ -62,6 +62,10 @@ impl Planner<'_> {
             self.rebuild();
         }
         index.id = IndexId(0);
+        // The backfill checks the stored rows by the rules of this statement.
+        for column in &mut index.expressions {
+            column.change = Some(Box::new(self.column_change()));
+        }
         self.job(JobKind::AddIndex { index: Box::new(index) });
         Ok(())
     }

@@ -14,11 +14,15 @@ use tidewater_catalog::Job;
 use tidewater_codec::{IndexId, Key, Pairs};
 use tidewater_resource::internal::memory::{Class, Consumer, Pressure, budget};
 use tidewater_table::TableLayout;
+use tidewater_table::internal::check_new_keys;
 use tidewater_txn::{ReservedMoment, Transaction, TxnClient, TxnKind};
+use tidewater_types::SqlMode;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant};
 
-use super::{BATCH_ROWS, Rows, TRIES_MAX, begin_batch, check_indexed, is_part, next_rows, place_of};
+use super::{
+    BATCH_ROWS, Rows, TRIES_MAX, begin_batch, check_indexed, is_part, key_mode, next_rows, place_of,
+};
 use crate::error::{DdlError, outdated};
 use crate::meta::Meta;
 use crate::worker::{Ddl, may_retry};
@@ -45,7 +49,8 @@ pub(super) async fn fill(ddl: &Ddl, job: &mut Job, rows: Rows, index: IndexId) -
     if layout.info.index_by_id(index).is_some_and(|index| index.fulltext.is_some() || index.multi_valued) {
         piece_bytes /= ENTRY_BYTES_PER_ROW_BYTE;
     }
-    let writer = Arc::new(Writer { client: Arc::clone(&ddl.client), layout, index });
+    let writer =
+        Arc::new(Writer { client: Arc::clone(&ddl.client), layout, index, sql_mode: key_mode(&job.kind) });
     let (cancelled, mut tries) = (ddl.work_cancellation(job), 0);
     let mut reader = Reader { ranges, piece_rows: BATCH_ROWS, piece_bytes, is_at_end: false };
     loop {
@@ -198,6 +203,8 @@ struct Writer {
     client: Arc<TxnClient>,
     layout: TableLayout,
     index: IndexId,
+    /// The result of [`key_mode`].
+    sql_mode: SqlMode,
 }
 
 impl Writer {
@@ -214,6 +221,8 @@ impl Writer {
                 let place = place_of(key)?;
                 let row = self.layout.decode_columns(&place.handle, value, |offset| is_wanted[offset])?;
                 check_indexed(&self.layout, &row, |column| is_part(index, column))?;
+                check_new_keys(&self.layout, &row, self.sql_mode, |column| is_part(index, column))
+                    .map_err(DdlError::Rejected)?;
                 let own = self.layout.entries_at(index, &row, &place)?;
                 own.iter().for_each(|entry| entries.push(entry.key.as_bytes(), &entry.value));
             }

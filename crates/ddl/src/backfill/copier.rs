@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tidewater_catalog::{CheckInfo, CiName, ColumnChange, ColumnInfo, DefaultValue, TableInfo};
-use tidewater_table::internal::check_converted_values;
+use tidewater_table::internal::{check_converted_values, check_new_keys};
 use tidewater_table::{RowConverter, TableLayout};
-use tidewater_types::{Datum, ErrorCode, FieldType, TypeFlags, Warning};
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlMode, TypeFlags, Warning};
 
 use super::{check_indexed, layout_with, refused};
 use crate::alter::{depends, unsafe_default, varies};
@@ -21,6 +21,7 @@ pub(super) struct Copier {
     checks: Vec<CiName>,
     /// The result of [`recomputed`].
     recomputed: Vec<usize>,
+    sql_mode: SqlMode,
     /// A default needs the session or random numbers, which a job does not have.
     has_varying_default: bool,
 }
@@ -60,6 +61,7 @@ impl Copier {
             recomputed: recomputed(old, &computing, rules),
             converter: RowConverter::new(old, &computing, rules).keeping(kept(old, planned, rules)),
             computing: layout_with(&Arc::new(computing), &|all| all.set_time(&defaults, rules.now_micros))?,
+            sql_mode: rules.sql_mode,
             has_varying_default,
             checks: enforced().map(|check| check.name.clone()).collect(),
         })
@@ -80,6 +82,8 @@ impl Copier {
         check_converted_values(&self.converter, &self.computing, &row, &self.recomputed)
             .map_err(DdlError::Rejected)?;
         check_indexed(&self.computing, &row, |_| true)?;
+        let is_new = |column: &ColumnInfo| old.info.column_by_id(column.id).is_none();
+        check_new_keys(&self.computing, &row, self.sql_mode, is_new).map_err(DdlError::Rejected)?;
         let broken = row.split_off(row.len() - self.checks.len());
         match broken.iter().position(|is_broken| *is_broken == Datum::Int(1)) {
             Some(at) => Err(refuse(ErrorCode::CheckConstraintViolated, &[&self.checks[at]])),
@@ -93,7 +97,7 @@ impl Copier {
 }
 
 /// The offsets of the generated columns whose expression or input is new. The others stay as the `sql_mode` of their
-/// writers has admitted them, and that of an expression index is always empty.
+/// writers has admitted them, and expression indexes are checked separately.
 fn recomputed(old: &TableInfo, new: &TableInfo, rules: &ColumnChange) -> Vec<usize> {
     let changed = affected(old, new, &|before, column| {
         recomputes(before, column) || replaces_values(&before.field_type, &column.field_type, Some(rules))

@@ -71,6 +71,7 @@ fn start(
         // It is stored nowhere but in the index: no other node has to know of it first.
         table.max_column_id += 1;
         column.id = ColumnId(table.max_column_id);
+        column.change = None;
         table.columns.push(column);
     }
     table.renumber();

@@ -48,6 +48,8 @@ mod harness;
 mod hints;
 #[path = "session/interleavings.rs"]
 mod interleavings;
+#[path = "session/interrupted_alter.rs"]
+mod interrupted_alter;
 #[path = "session/interrupted_ddl.rs"]
 mod interrupted_ddl;
 #[path = "session/isolation.rs"]

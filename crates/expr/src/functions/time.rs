@@ -331,9 +331,10 @@ fn infer_date(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     Ok(FieldType::date())
 }
 
-/// A date with a part that is zero is none where the mode forbids such dates.
+/// A date with a zero part is NULL if the mode forbids such dates. As in MySQL, one that a column holds is not checked.
 fn date(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
-    if call.eval.sql_mode().contains(SqlMode::NO_ZERO_IN_DATE) {
+    let is_column = matches!(call.call.args[0], Expr::Column(_) | Expr::Correlated { .. });
+    if call.eval.sql_mode().contains(SqlMode::NO_ZERO_IN_DATE) && !is_column {
         let packed = args[0].uints();
         let mut dates = UInt64Array::builder(call.rows);
         let is_read_from_text =

@@ -86,6 +86,8 @@ impl StatementState {
     /// Begins the nesting level of a function or trigger, and returns the state to restore afterwards.
     pub(crate) fn nest(&mut self) -> Self {
         let Self { last_insert_id, row_count, host, caller, .. } = *self;
+        // The host keeps the argument of its `LAST_INSERT_ID(n)` until it ends, because it may run again.
+        let pending_id = self.session_info.as_ref().and_then(|info| *info.next_last_insert_id.lock());
         let inner = Self {
             warnings: self.warnings.clone(),
             callers_read: self
@@ -94,7 +96,7 @@ impl StatementState {
                 .find(|past| past.is_as_of())
                 .or(self.callers_read.as_ref())
                 .map(StaleRead::for_callee),
-            last_insert_id,
+            last_insert_id: pending_id.unwrap_or(last_insert_id),
             row_count,
             host,
             caller,

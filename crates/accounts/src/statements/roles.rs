@@ -39,6 +39,7 @@ pub(super) fn grant(edit: &mut Edit<'_>, grant: &ast::GrantRole) -> Result<(), S
     Ok(())
 }
 
+/// Granting a role again can add its ADMIN OPTION, but does not remove it.
 pub(super) fn add(edit: &mut Edit<'_>, grant: RoleGrant) -> Result<(), SqlError> {
     let RoleGrant { role, to, .. } = &grant;
     check_role_admin(edit, role, to)?;
@@ -47,8 +48,10 @@ pub(super) fn add(edit: &mut Edit<'_>, grant: RoleGrant) -> Result<(), SqlError>
     if edit.accounts.holders(role, &edit.accounts.roles_of(role)).contains(to) {
         return Err(ROLE_LOOP.with(&[&to.0, &to.1, &role.0, &role.1]));
     }
-    edit.accounts.roles.retain(|old| (&old.role, &old.to) != (role, to));
-    edit.accounts.roles.push(grant);
+    let is_same = |old: &RoleGrant| (&old.role, &old.to) == (role, to);
+    let admin = grant.admin || edit.accounts.roles.iter().any(|old| old.admin && is_same(old));
+    edit.accounts.roles.retain(|old| !is_same(old));
+    edit.accounts.roles.push(RoleGrant { admin, ..grant });
     Ok(())
 }
 

@@ -238,7 +238,7 @@ impl Collation {
         let (table, folds) = (CodeTable::of(self.charset()), self.is_case_insensitive());
         move |code_point| match u8::try_from(code_point) {
             Ok(byte @ b'a'..=b'z') if folds => u32::from(byte.to_ascii_uppercase()),
-            _ => table.code(code_point).unwrap_or(single::UNKNOWN),
+            _ => table.code(code_point).unwrap_or(single::FOREIGN),
         }
     }
 

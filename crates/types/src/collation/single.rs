@@ -7,8 +7,10 @@ use crate::charset;
 
 /// What bytes that are no text count as, and the weight of characters without one.
 pub(super) const REPLACEMENT: u16 = 0xfffd;
-/// The weight of `?`, which stands for what an East Asian set does not have.
-pub(super) const UNKNOWN: u32 = 0x3f;
+/// The weight of `?`, for a character that has none of its own.
+const UNKNOWN: u32 = 0x3f;
+/// The weight of a character that an East Asian set lacks. No column holds one, so it must equal no other character.
+pub(super) const FOREIGN: u32 = 0xffff;
 
 /// Compares text by the weights of its characters.
 pub(super) fn compare(a: &[u8], b: &[u8], weight: impl Fn(u32) -> u32) -> Ordering {
@@ -50,7 +52,7 @@ pub(super) fn general(code_point: u32) -> u32 {
 pub(super) fn gbk_code(code_point: u32) -> u32 {
     match char::from_u32(code_point) {
         Some(character) if character.is_ascii() => code_point,
-        character => character.and_then(charset::gbk_code).map_or(UNKNOWN, u32::from),
+        character => character.and_then(charset::gbk_code).map_or(FOREIGN, u32::from),
     }
 }
 
@@ -61,7 +63,8 @@ pub(super) fn gb18030_code(code_point: u32) -> u32 {
 
 /// `gbk_chinese_ci`.
 pub(super) fn gbk_chinese(code_point: u32) -> u32 {
-    gbk_weight(code_point).map_or(UNKNOWN, u32::from)
+    let missing = || if gbk_code(code_point) == FOREIGN { FOREIGN } else { UNKNOWN };
+    gbk_weight(code_point).map_or_else(missing, u32::from)
 }
 
 /// The weight of a character of GBK; none for what is no such character.

@@ -113,7 +113,7 @@ fn equality_by_collation() {
         for collation in checked {
             let (a, b) = (a.as_bytes(), b.as_bytes());
             let expected = equal_in.contains(&collation);
-            // What a set does not have weighs as a question mark there, which says nothing.
+            // Characters that a set lacks can have equal weights.
             if collation.charset().accepts(a).and(collation.charset().accepts(b)).is_err() {
                 continue;
             }

@@ -14,7 +14,7 @@ use tidewater_types::{
     convert_from,
 };
 
-use crate::key_faults::{KEY_TRUNCATED, is_key_expression, judge_key_error, parses_double};
+use crate::key_faults::{is_key_expression, judge_key_error};
 
 /// Begins the names of the hidden columns of expression indexes.
 pub const KEY_PREFIX: &str = "_V$_";
@@ -164,11 +164,8 @@ impl GeneratedColumns {
             let value = self.try_evaluate(column, row, &eval);
             eval.warnings.take();
             // MySQL reports row 1 for every row of a new index.
-            if let Err(error) = value
-                && let Err(error) = judge_key_error(table, column.offset, &column.expr, row, 1, &error)
-                && !(error.code == KEY_TRUNCATED.number() && column.expr.contains(&parses_double))
-            {
-                return Err(error);
+            if let Err(error) = value {
+                judge_key_error(table, column.offset, &column.expr, row, 1, &error)?;
             }
         }
         Ok(())

@@ -6,7 +6,7 @@ use tidewater_types::{Datum, ErrorDefinition, EvalType, SqlError, TypeCode};
 
 use crate::generated::KEY_PREFIX;
 
-pub(crate) const KEY_TRUNCATED: ErrorDefinition =
+const KEY_TRUNCATED: ErrorDefinition =
     ErrorDefinition::new(3751, b"01000", "Data truncated for functional index '%s' at row %d");
 const KEY_OUT_OF_RANGE: ErrorDefinition =
     ErrorDefinition::new(3752, b"22003", "Value is out of range for functional index '%s' at row %d");
@@ -41,12 +41,6 @@ pub fn judge_key_error(
         return Ok(Some(error));
     }
     Err(error)
-}
-
-/// Whether this converts a string to `DOUBLE`. MySQL rejects '1x' in a `VARCHAR` column there, but admits 'x1'.
-pub(crate) fn parses_double(expr: &Expr) -> bool {
-    expr.field_type_ref().eval_type() == EvalType::Real
-        && expr.as_call("cast").is_some_and(|cast| cast.args[0].field_type_ref().is_string())
 }
 
 fn index_name(table: &TableInfo, offset: usize) -> &str {

@@ -1,7 +1,6 @@
 //! One connection from greeting to goodbye: reads commands, runs them on the session, sends what comes of it.
 
 mod alarms;
-pub(crate) mod batching;
 mod infile;
 mod prepared;
 mod recording;
@@ -22,6 +21,7 @@ use mysql_common::constants::CapabilityFlags;
 use tidewater_executor::TimeSliced;
 use tidewater_observe::Counter;
 use tidewater_session::extensions::ConnectionEvents;
+use tidewater_session::internal::end_phase;
 use tidewater_session::password::NONCE_LEN;
 use tidewater_session::{Batch, OkResult, Process, Session, SessionOptions, StatementResult, StatusFlags};
 use tidewater_types::{Charset, ErrorCode, SqlError};
@@ -246,6 +246,7 @@ impl Connection {
                     return Ok(End::Aborted);
                 }
             };
+            end_phase().await;
             let outcome = {
                 let command = pin!(async {
                     match self.is_upload(&packet) {
@@ -261,7 +262,7 @@ impl Connection {
                 Err(_) => return Err(ConnectionError::Refused(internal_error())),
             };
             self.count_traffic();
-            batching::yield_to_ready_connections().await;
+            end_phase().await;
             self.stream.flush().await?;
             self.stream.recycle(packet.bytes);
             self.stream.trim();
@@ -270,7 +271,7 @@ impl Connection {
             }
             match next {
                 Next::Command if self.process.is_connection_killed() => return Ok(End::Aborted),
-                Next::Command => {}
+                Next::Command => end_phase().await,
                 Next::Goodbye => return Ok(End::Quit),
             }
         }

@@ -12,6 +12,7 @@ use parking_lot::{Mutex, RwLock};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tidewater_observe::Counter;
+use tidewater_session::internal::counted;
 use tidewater_session::password::NONCE_LEN;
 use tidewater_session::{Database, Session};
 use tidewater_types::{ErrorCode, SqlError};
@@ -21,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::auth::AuthShared;
-use crate::connection::{self, Peer, batching};
+use crate::connection::{self, Peer};
 use crate::packet::{PacketStream, Transport};
 use crate::presence::Presence;
 use crate::tls::{self, TlsError, TlsSettings};
@@ -272,8 +273,7 @@ impl Server {
     /// Must not be generic, or every connection's code is compiled in the calling crate, which is not optimized.
     fn spawn_boxed(&self, transport: Box<dyn Transport>, peer: Peer, presence: Presence) {
         let shared = self.shared.clone();
-        self.tasks
-            .spawn(async move { batching::counted(pin!(serve(shared, transport, peer, presence))).await });
+        self.tasks.spawn(async move { counted(pin!(serve(shared, transport, peer, presence))).await });
     }
 
     async fn drain(self) {

@@ -17,6 +17,7 @@ use crate::context::{Arguments, Statement};
 use crate::environment::Environment;
 use crate::error::{from_exec, sql_error};
 use crate::metadata_locks::plan_and_lock;
+use crate::phases::end_phase;
 use crate::planned::Planned;
 use crate::result::OkResult;
 use crate::statements::SessionState;
@@ -33,6 +34,8 @@ pub(crate) trait DmlSession: WriteSession + SessionState {
     fn plan_checked(&mut self, statement: &ast::Statement, context: &Statement) -> Result<Planned, SqlError>;
     /// Like [`Self::plan_checked`], but the plan is valid for all values of the parameters.
     fn plan_generic(&self, statement: &ast::Statement, context: &Statement) -> Result<Planned, SqlError>;
+    /// Whether the statement lets other connections run between its [phases](crate::phases).
+    fn has_phases(&self) -> bool;
 }
 
 /// Runs a statement that writes, from the opening of its transaction to its commit under autocommit.
@@ -76,6 +79,9 @@ struct Write<'s> {
 impl Write<'_> {
     async fn attempt(&mut self, session: &mut dyn DmlSession) -> Result<Counts, DmlError> {
         let planned = self.begin(session).await?;
+        if session.has_phases() {
+            end_phase().await;
+        }
         LockList::note_statement(&planned, self.statement);
         let (env, transaction) = session.state();
         if let PhysicalPlan::Update(node) = &*planned.plan.root
@@ -94,7 +100,11 @@ impl Write<'_> {
             before.restore(&context);
         }
         let before = self.before.get_or_insert_with(|| Effects::save(&planned, &context));
-        on_heap(|| tidewater_rows::write(session, &planned, &context, before)).await
+        let counts = on_heap(|| tidewater_rows::write(session, &planned, &context, before)).await?;
+        if session.has_phases() {
+            end_phase().await;
+        }
+        Ok(counts)
     }
 
     /// Opens the transaction, plans the statement and locks its tables.

@@ -48,6 +48,7 @@ mod missed_settings;
 mod monitor;
 mod outfile;
 pub mod password;
+mod phases;
 mod planned;
 mod prepared;
 mod privileges;
@@ -102,6 +103,7 @@ pub mod internal {
     pub use crate::bootstrap::{BeforeRootPassword, RootSocketUser};
     pub use crate::files::{FileAccess, FileSink, FileSource, OutputFormat};
     pub use crate::memory::{CommandCost, Grant, MemoryWait};
+    pub use crate::phases::{counted, end_phase};
     pub use crate::registered_tables::{register_table, unregister_table};
     pub use crate::session::buffers::{command_spool, reserve_command, session_memory};
     pub use crate::session::{abandon_load, settle_cursor};

@@ -92,6 +92,8 @@ mod outages;
 mod outfile;
 #[path = "session/partition_exchange.rs"]
 mod partition_exchange;
+#[path = "session/phases.rs"]
+mod phases;
 #[path = "session/plan_dependencies.rs"]
 mod plan_dependencies;
 #[path = "session/plans.rs"]

@@ -21,11 +21,12 @@ use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError, on
 
 use super::view_rewrite;
 use crate::context::{Arguments, Statement};
-use crate::dml;
+use crate::dml::{self, DmlSession};
 use crate::error::{SCHEMA_CHANGED, from_exec, from_expr, sql_error, tidb_error};
 use crate::files::examine_wanted;
 use crate::leaves::{Builder, StatementLeaves};
 use crate::metadata_locks::plan_and_lock;
+use crate::phases::end_phase;
 use crate::planned::{Planned, reads, scans_without_index};
 use crate::prepared::Parameter;
 use crate::producer::{Producer, Start};
@@ -139,6 +140,9 @@ impl Session {
             let needs_present = planned.plan.traits.takes_locks || planned.plan.traits.calls_functions;
             if needs_present && self.env.statement.stale_read.take_if(|past| past.is_optional()).is_some() {
                 continue;
+            }
+            if self.has_phases() {
+                end_phase().await;
             }
             let was_open = self.transaction.current.is_some();
             let process = Arc::clone(&self.env.process);

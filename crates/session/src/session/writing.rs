@@ -39,6 +39,12 @@ impl DmlSession for Session {
         Ok(planned)
     }
 
+    fn has_phases(&self) -> bool {
+        // Others may be waiting for the locks of a pessimistic transaction, and a program reuses its own code.
+        !self.programs.is_running()
+            && !self.transaction.current.as_ref().is_some_and(|open| open.txn.is_pessimistic())
+    }
+
     fn plan_generic(
         &self,
         statement: &ast::Statement,

@@ -1,7 +1,11 @@
-//! Runs the commands that are ready on a thread before it sends their responses.
+//! Runs the connections that are ready on a thread through the same phase of their commands, one after another.
 //!
-//! A short statement spends most of its time fetching code. Sending a response runs the kernel's network code, and
-//! often the client, which displace that code from the processor's caches. Consecutive statements share most of it.
+//! ```text
+//! receive │ plan │ execute │ commit │ send │ wait
+//! ```
+//!
+//! A short statement spends most of its time fetching code. The code of a whole write, with that of the kernel and
+//! often the client, exceeds the processor's second-level cache. That of one phase does not.
 //!
 //! Tokio queues a task on the worker that wakes it, but reports the length of that queue only with
 //! `--cfg tokio_unstable`, which the users of a crate do not set. Each thread therefore counts the connections that it
@@ -21,7 +25,7 @@ thread_local! {
 
 /// Runs a connection, and counts it while it waits for its turn. It must be the whole of a spawned task, whose waker
 /// never changes.
-pub(crate) async fn counted(mut connection: Pin<&mut impl Future<Output = ()>>) {
+pub async fn counted(mut connection: Pin<&mut impl Future<Output = ()>>) {
     let task = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
     let registration = Registration(Arc::new(CountingWaker { task, state: Mutex::new(State::Idle) }));
     let waker = Waker::from(registration.0.clone());
@@ -33,7 +37,7 @@ pub(crate) async fn counted(mut connection: Pin<&mut impl Future<Output = ()>>) 
 }
 
 /// Moves the task to the end of its thread's queue if other connections are in it.
-pub(super) async fn yield_to_ready_connections() {
+pub async fn end_phase() {
     let mut must_yield = QUEUE.with(|queue| Arc::strong_count(queue) > 1);
     // `yield_now` would also poll for I/O, which costs a system call and lets the batch grow.
     poll_fn(|cx| {
@@ -93,7 +97,7 @@ mod tests {
     use super::*;
 
     fn is_alone() -> bool {
-        yield_to_ready_connections().now_or_never().is_some()
+        end_phase().now_or_never().is_some()
     }
 
     #[tokio::test]
@@ -105,7 +109,7 @@ mod tests {
             let connection = async move {
                 commands.wait().await;
                 events.send("run").unwrap();
-                yield_to_ready_connections().await;
+                end_phase().await;
                 events.send("send").unwrap();
             };
             tokio::spawn(async { counted(pin!(connection)).await })

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use tidewater_codec::datum::encode_key_datum;
-use tidewater_types::{Datum, FieldType, TimeZone, TypeCode};
+use tidewater_types::{Charset, Datum, FieldType, TimeZone, TypeCode};
 
 use super::text::parse;
 use super::{PartitionInfo, PartitionMethod, PartitionValue};
@@ -174,7 +174,16 @@ fn is_default(values: &[String]) -> bool {
 fn key_of(texts: &[String], types: &[FieldType]) -> Option<Vec<u8>> {
     let mut key = Vec::new();
     for (text, field_type) in texts.iter().zip(types) {
+        let charset = field_type.charset();
         match parse(text, field_type)? {
+            // CONVERT TO CHARACTER SET can leave a bound with characters that the set lacks. In the East Asian sets,
+            // stored rows were placed as if these were `?`.
+            PartitionValue::Value(Datum::Bytes(bound))
+                if !charset.is_unicode() && charset.max_bytes() > 1 =>
+            {
+                let bound = Charset::Utf8mb4.convert(&bound, charset).ok()?.into_owned();
+                encode_key_datum(&Datum::Bytes(bound), field_type, &mut key).ok()?;
+            }
             PartitionValue::Value(value) => encode_key_datum(&value, field_type, &mut key).ok()?,
             PartitionValue::Max => key.push(BEHIND_ALL),
             PartitionValue::Default => return None,

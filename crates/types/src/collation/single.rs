@@ -63,8 +63,7 @@ pub(super) fn gb18030_code(code_point: u32) -> u32 {
 
 /// `gbk_chinese_ci`.
 pub(super) fn gbk_chinese(code_point: u32) -> u32 {
-    let missing = || if gbk_code(code_point) == FOREIGN { FOREIGN } else { UNKNOWN };
-    gbk_weight(code_point).map_or_else(missing, u32::from)
+    gbk_weight(code_point).map_or(FOREIGN, u32::from)
 }
 
 /// The weight of a character of GBK; none for what is no such character.

@@ -81,6 +81,23 @@ pub fn forced_cast(expr: Expr, to: FieldType) -> Expr {
     conversion("cast", expr, to)
 }
 
+/// An operand as a string that is compared under this collation.
+///
+/// Text keeps the characters that the collation's character set lacks, as it does in a plain comparison. A cast would
+/// write `?` for them, which equals a stored question mark.
+pub fn cast_to_collation(expr: Expr, collation: Collation) -> Expr {
+    let (own, to) = (expr.field_type_ref(), FieldType::string().with_collation(collation));
+    let may_lose = own.is_text() && to.is_text() && !charset::is_same_text(own.charset(), to.charset());
+    if !may_lose {
+        return build_cast(expr, to);
+    }
+    let mut collated = conversion("collate", expr, to);
+    if let Expr::Function(call) = &mut collated {
+        call.args.push(Expr::string(collation.name()));
+    }
+    collated
+}
+
 /// A call of one of the internal functions that convert their argument to a given type.
 pub(crate) fn conversion(name: &str, expr: Expr, to: FieldType) -> Expr {
     let (_, coercibility) = collate::of(&expr);

@@ -106,7 +106,7 @@ pub mod internal {
         shared_collation, times_beside_dates,
     };
     pub use crate::hidden_digits::{displayed_as, keep_aggregate_digits};
-    pub use crate::infer::forced_cast;
+    pub use crate::infer::{cast_to_collation, forced_cast};
     pub use crate::instants::{
         FLAG_MARKS_PASSES, current_timestamp, in_pass_of, order_keys, sorts_by_instant,
     };

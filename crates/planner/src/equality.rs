@@ -17,7 +17,7 @@
 
 use std::collections::BTreeMap;
 
-use tidewater_expr::internal::{forced_cast, is_boolean};
+use tidewater_expr::internal::{cast_to_collation, forced_cast, is_boolean};
 use tidewater_expr::{ColumnRef, Expr, FunctionCall, build_cast};
 use tidewater_types::{Collation, Datum, EvalType, FieldType, TypeCode, TypeFlags, deeper};
 
@@ -127,7 +127,7 @@ pub(crate) fn in_collation(side: Expr, collation: Collation) -> Expr {
     if !own.is_string() || own.collation == collation {
         return side;
     }
-    build_cast(side, FieldType::string().with_collation(collation))
+    cast_to_collation(side, collation)
 }
 
 /// Whether every expression treats a value of one type like the same value of the other.

@@ -11,7 +11,7 @@ use super::in_list::common_compare_type;
 use crate::collate;
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::build_cast;
+use crate::infer::cast_to_collation;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
 use crate::value::Value;
 
@@ -35,7 +35,7 @@ fn infer(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     for index in compared {
         let arg = cast_for_comparison(std::mem::replace(&mut i.args[index], Expr::null()), eval_type, i.ctx);
         i.args[index] = match collation {
-            Some((collation, _)) => build_cast(arg, FieldType::string().with_collation(collation)),
+            Some((collation, _)) => cast_to_collation(arg, collation),
             None => arg,
         };
     }

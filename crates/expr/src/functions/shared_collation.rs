@@ -3,11 +3,11 @@
 //! These are usually rewritten to a comparison for each operand. Each would derive a collation from its own two sides,
 //! and so miss the stronger claim of a third operand: `s BETWEEN BINARY 'A' AND 'z'` compares bytes at both ends.
 
-use tidewater_types::{Collation, FieldType};
+use tidewater_types::Collation;
 
 use crate::collate;
 use crate::expr::Expr;
-use crate::infer::build_cast;
+use crate::infer::cast_to_collation;
 
 /// The collation of all strings among the operands, if a comparison of only two of them would use another.
 ///
@@ -26,7 +26,7 @@ pub fn shared_collation<'a>(operands: impl IntoIterator<Item = &'a Expr>) -> Opt
 /// The two sides of a comparison, converted to the [`shared_collation`] if there is one and both are strings.
 pub fn in_shared_collation(pair: Vec<Expr>, shared: Option<Collation>) -> Vec<Expr> {
     let Some(collation) = shared.filter(|_| pair.iter().all(is_text)) else { return pair };
-    pair.into_iter().map(|side| build_cast(side, FieldType::string().with_collation(collation))).collect()
+    pair.into_iter().map(|side| cast_to_collation(side, collation)).collect()
 }
 
 fn is_text(operand: &Expr) -> bool {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use arrow::array::{Int64Array, UInt64Array};
 use arrow::datatypes::{Int64Type, UInt64Type};
-use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit, SqlMode, Time, TypeCode, WeekMode};
+use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit, SqlMode, Time, TypeCode, WeekMode, deeper};
 
 use super::locale::{self, Locale};
 use super::string::bytes;
@@ -143,6 +143,17 @@ fn infer_date_part(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 fn part(call: &CallContext<'_>, args: &[Value], of: impl Fn(u64) -> i64) -> Result<Value, ExprError> {
     Ok(kernels::ints(kernels::map1::<u64, Int64Type>(args[0].uints(), call.rows, of)))
+}
+
+/// Whether a date comes from a column of a date type, rather than from a constant, a string or a number. MySQL objects
+/// to zero parts only when it converts a value to a date.
+pub(super) fn is_stored_date(expr: &Expr) -> bool {
+    expr.field_type_ref().is_time()
+        && match expr {
+            Expr::Column(_) | Expr::Correlated { .. } => true,
+            Expr::Function(call) => call.args.iter().any(|arg| deeper(|| is_stored_date(arg))),
+            Expr::Literal { .. } | Expr::Parameter { .. } => false,
+        }
 }
 
 /// A part that only days of the calendar have: NULL and a warning for '2020-00-00'.
@@ -333,8 +344,7 @@ fn infer_date(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 /// A date with a zero part is NULL if the mode forbids such dates. As in MySQL, one that a column holds is not checked.
 fn date(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
-    let is_column = matches!(call.call.args[0], Expr::Column(_) | Expr::Correlated { .. });
-    if call.eval.sql_mode().contains(SqlMode::NO_ZERO_IN_DATE) && !is_column {
+    if call.eval.sql_mode().contains(SqlMode::NO_ZERO_IN_DATE) && !is_stored_date(&call.call.args[0]) {
         let packed = args[0].uints();
         let mut dates = UInt64Array::builder(call.rows);
         let is_read_from_text =

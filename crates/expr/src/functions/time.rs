@@ -156,7 +156,21 @@ pub(super) fn is_stored_date(expr: &Expr) -> bool {
         }
 }
 
-/// A part that only days of the calendar have: NULL and a warning for '2020-00-00'.
+/// Reports that the argument at `position` is not a day of the calendar. As in MySQL, a stored date with a zero part is
+/// not reported, so that its row does not fail a strict write.
+#[cold]
+pub(super) fn report_non_calendar(
+    call: &CallContext<'_>,
+    position: usize,
+    time: Time,
+) -> Result<(), ExprError> {
+    if time.has_zero_part() && is_stored_date(&call.call.args[position]) {
+        return Ok(());
+    }
+    call.eval.incorrect("datetime", time.format(0).as_bytes())
+}
+
+/// A part that only days of the calendar have: NULL for '2020-00-00'.
 fn calendar_part(
     call: &CallContext<'_>,
     args: &[Value],
@@ -169,7 +183,7 @@ fn calendar_part(
         builder.append_option(match time {
             Some(time) if time.is_calendar_date() => Some(of(time)),
             Some(time) => {
-                call.eval.incorrect("datetime", time.format(0).as_bytes())?;
+                report_non_calendar(call, 0, time)?;
                 None
             }
             None => None,
@@ -197,12 +211,16 @@ pub(super) fn int_arg(datum: &Datum) -> i64 {
     }
 }
 
-/// A time that is a day of the calendar; otherwise a warning and `None`.
-pub(super) fn calendar_arg(call: &CallContext<'_>, datum: &Datum) -> Result<Option<Time>, ExprError> {
-    match time_arg(datum) {
+/// The argument at `position`, if it is a day of the calendar.
+pub(super) fn calendar_arg(
+    call: &CallContext<'_>,
+    args: &[Datum],
+    position: usize,
+) -> Result<Option<Time>, ExprError> {
+    match time_arg(&args[position]) {
         Some(time) if time.is_calendar_date() => Ok(Some(time)),
         Some(time) => {
-            call.eval.incorrect("datetime", time.format(0).as_bytes())?;
+            report_non_calendar(call, position, time)?;
             Ok(None)
         }
         None => Ok(None),
@@ -229,13 +247,13 @@ fn week_mode(args: &[Datum]) -> WeekMode {
 }
 
 fn week(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let Some(time) = calendar_arg(call, &args[0])? else { return Ok(Datum::Null) };
+    let Some(time) = calendar_arg(call, args, 0)? else { return Ok(Datum::Null) };
     Ok(Datum::Int(i64::from(time.week(week_mode(args)).1)))
 }
 
 /// YEARWEEK counts a week into the year it mostly lies in, so the modes that number from 0 number from 1 here.
 fn yearweek(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let Some(time) = calendar_arg(call, &args[0])? else { return Ok(Datum::Null) };
+    let Some(time) = calendar_arg(call, args, 0)? else { return Ok(Datum::Null) };
     let mode = week_mode(args).with_year();
     let (year, week) = time.week(mode);
     Ok(Datum::Int(i64::from(year) * 100 + i64::from(week)))
@@ -256,7 +274,7 @@ fn locale_of(args: &[Datum]) -> &'static Locale {
 }
 
 fn dayname(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(calendar_arg(call, &args[0])?.map_or(Datum::Null, |t| Datum::Bytes(locale_of(args).day(t).into())))
+    Ok(calendar_arg(call, args, 0)?.map_or(Datum::Null, |t| Datum::Bytes(locale_of(args).day(t).into())))
 }
 
 fn monthname(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
@@ -382,7 +400,7 @@ fn timestamp(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError>
     let Some(time) = time_arg(&args[0]) else { return Ok(Datum::Null) };
     Ok(match args.get(1) {
         Some(Datum::Duration(duration)) => {
-            let Some(time) = calendar_arg(call, &args[0])? else { return Ok(Datum::Null) };
+            let Some(time) = calendar_arg(call, args, 0)? else { return Ok(Datum::Null) };
             time.add_duration(*duration).map_or(Datum::Null, Datum::Time)
         }
         _ => Datum::Time(time),

@@ -6,7 +6,7 @@ use tidewater_types::{
     TimeZone, TypeCode,
 };
 
-use super::time::{calendar_arg, int_arg, time_arg, unit_at};
+use super::time::{calendar_arg, int_arg, is_stored_date, report_non_calendar, time_arg, unit_at};
 use crate::cast::{lenient, text_of, to_duration, to_f64, to_time};
 use crate::error::ExprError;
 use crate::expr::Expr;
@@ -182,7 +182,7 @@ fn date_add(call: &CallContext<'_>, args: &[Datum], backwards: bool) -> Result<D
     };
     let Some(base) = base else { return Ok(Datum::Null) };
     if !base.is_calendar_date() {
-        call.eval.incorrect("datetime", base.format(0).as_bytes())?;
+        report_non_calendar(call, 0, base)?;
         return Ok(Datum::Null);
     }
     let Some(sum) = base.add_interval(&by) else { return overflow(call) };
@@ -215,7 +215,7 @@ fn infer_timestampdiff(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn timestampdiff(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     use IntervalUnit as U;
     let unit = unit_at(&call.call.args, 0).unwrap_or(U::Day);
-    let (Some(a), Some(b)) = (calendar_arg(call, &args[1])?, calendar_arg(call, &args[2])?) else {
+    let (Some(a), Some(b)) = (calendar_arg(call, args, 1)?, calendar_arg(call, args, 2)?) else {
         return Ok(Datum::Null);
     };
     let micros = |t: Time| t.day_number() * 86_400_000_000 + super::time::micros_of_day(t.packed());
@@ -247,7 +247,7 @@ fn infer_datediff(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 fn datediff(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let (Some(a), Some(b)) = (calendar_arg(call, &args[0])?, calendar_arg(call, &args[1])?) else {
+    let (Some(a), Some(b)) = (calendar_arg(call, args, 0)?, calendar_arg(call, args, 1)?) else {
         return Ok(Datum::Null);
     };
     Ok(Datum::Int(a.day_number() - b.day_number()))
@@ -359,6 +359,9 @@ fn addtime(call: &CallContext<'_>, args: &[Datum], sign: i64) -> Result<Datum, E
     let text = call.field_type().is_string();
     Ok(match moment(call, &args[0], 0)? {
         None => Datum::Null,
+        Some(Moment::Time(time)) if time.date().is_zero() && is_stored_date(&call.call.args[0]) => {
+            Datum::Null
+        }
         Some(Moment::Time(time)) => {
             let Some(sum) =
                 normalized(time).and_then(|time| time.add_duration(Duration::from_micros_clamped(by)))

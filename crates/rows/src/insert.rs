@@ -678,6 +678,8 @@ impl InsertTarget {
             match &assignment.value {
                 None if self.maker.table.columns[assignment.column].is_generated() => {}
                 None => session.assign_default(&self.maker, &mut new_row, assignment.column).await?,
+                // As in MySQL, `d = d` keeps a date that the SQL mode would refuse.
+                Some(Expr::Column(own)) if own.field_type.is_time() && own.index == assignment.column => {}
                 Some(value) => {
                     let from = value.field_type_ref();
                     let value = value.eval_row(&self.maker.eval, &both, types)?;

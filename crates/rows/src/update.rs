@@ -224,6 +224,11 @@ impl<'a> Updater<'a> {
                 None => {
                     on_heap(|| session.assign_default(&target.maker, &mut new_row, assignment.column)).await?
                 }
+                // As in MySQL, `SET d = d` keeps a date that the SQL mode would refuse.
+                Some(Expr::Column(own))
+                    if is_single
+                        && own.field_type.is_time()
+                        && target.position(assignment.column) == Some(own.index) => {}
                 Some(value) => {
                     let from = value.field_type_ref();
                     let value = match computed.get(position) {

@@ -158,6 +158,17 @@ mod tests {
     }
 
     #[test]
+    fn only_characters_that_gbk_lacks_are_foreign() {
+        for character in '\0'..='\u{10000}' {
+            let weights = [gbk_code(character.into()), gbk_chinese(character.into())];
+            match charset::Charset::Gbk.has(character) {
+                true => assert!(weights.iter().all(|weight| *weight < FOREIGN), "{character}"),
+                false => assert!(!weights.contains(&UNKNOWN), "{character}"),
+            }
+        }
+    }
+
+    #[test]
     fn weights_of_other_charsets() {
         assert_eq!(gbk_chinese('啊'.into()), 0x8454);
         assert_eq!(gbk_chinese('a'.into()), 0x41);

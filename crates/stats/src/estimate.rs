@@ -47,7 +47,9 @@ impl ColumnStats {
         let high = end.as_ref().map_or(all, |end| below(end));
         // No range has fewer rows than one of its values alone.
         let least = [&start].into_iter().chain(&end).map(|bound| self.histogram.rows_near(bound));
-        let nulls = if range.low.is_empty() && types.len() == 1 { self.null_count } else { 0.0 };
+        // `a IS NULL OR a < 5` is one range, which starts at NULL.
+        let has_nulls = range.low.first().is_none_or(|low| low.is_null() && range.low_inclusive);
+        let nulls = if has_nulls && types.len() == 1 { self.null_count } else { 0.0 };
         least.fold((high - low).max(self.rows_of_unseen_value()), f64::max) + nulls
     }
 

@@ -385,3 +385,11 @@ async fn a_declared_group_outlasts_truncate_and_a_change_of_type() {
     must(&mut session, changes).await;
     assert_eq!(estimate(&mut session, "t WHERE street = 1 AND zip = 37").await, 8.0);
 }
+
+#[tokio::test]
+async fn a_range_that_starts_at_null_counts_the_rows_with_null() {
+    let mut session = orders().await;
+    must(&mut session, "UPDATE t SET zip = NULL WHERE id < 4000; ANALYZE TABLE t").await;
+    let rows = estimate(&mut session, "t WHERE zip IS NULL OR zip < 10").await;
+    assert!((3900.0..4300.0).contains(&rows), "{rows}");
+}

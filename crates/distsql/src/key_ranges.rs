@@ -80,9 +80,40 @@ pub fn physical_index_ranges(
     // A non-unique entry goes on with the handle, and so may a range.
     types.extend(handle_types(table));
     let stored_in = if index.global { &[table.global_place()] } else { stored_in };
+    let halves = with_signed_handles(table, index.columns.len(), ranges);
     in_each(stored_in, |physical| {
-        encoded_ranges(physical_key::index_prefix(physical, index.id), ranges, &types, time_zone)
+        let encode = |ranges: &[KeyRange]| {
+            encoded_ranges(physical_key::index_prefix(physical, index.id), ranges, &types, time_zone)
+        };
+        match &halves {
+            Some([lower, wrapped]) => Ok([encode(lower)?, encode(wrapped)?].concat()),
+            None => encode(ranges),
+        }
     })
+}
+
+/// Converts ranges that restrict an unsigned handle after `width` index values to the signed numbers that entries
+/// hold. The second list has the handles that wrap around. Returns `None` if there are no such ranges.
+fn with_signed_handles(table: &TableInfo, width: usize, ranges: &[KeyRange]) -> Option<[Vec<KeyRange>; 2]> {
+    let has_handle = |range: &KeyRange| range.low.len().max(range.high.len()) > width;
+    if !ranges.iter().any(has_handle) || !table.handle_column()?.field_type.is_unsigned() {
+        return None;
+    }
+    let order = if table.has_wrapping_handle() { IntOrder::Unsigned } else { IntOrder::Signed };
+    let mut halves = [Vec::new(), Vec::new()];
+    for range in ranges {
+        let Some(values) = range.low.get(..width).filter(|low| range.high.starts_with(low)) else {
+            halves[0].push(range.clone());
+            continue;
+        };
+        let entry = |handle: i64| [values, &[Datum::Int(handle)]].concat();
+        for (half, span) in halves.iter_mut().zip(handle_spans(range, width, order)) {
+            half.extend(
+                span.map(|(first, last)| KeyRange { high: entry(last), ..KeyRange::point(entry(first)) }),
+            );
+        }
+    }
+    Some(halves)
 }
 
 /// The types of an index's columns.
@@ -92,8 +123,7 @@ pub fn index_types(table: &TableInfo, index: &IndexInfo) -> Vec<FieldType> {
 
 fn handle_types(table: &TableInfo) -> Vec<FieldType> {
     match table.handle() {
-        HandleKind::RowId => vec![FieldType::int()],
-        HandleKind::IntColumn(column) => vec![column.field_type.clone()],
+        HandleKind::RowId | HandleKind::IntColumn(_) => vec![FieldType::int()],
         HandleKind::Common(index) => index_types(table, index),
     }
 }
@@ -195,42 +225,35 @@ enum IntOrder {
     Unsigned,
 }
 
-/// Values as one ordered line: `i128` holds both kinds.
 fn int_ranges(table: PhysicalTableId, ranges: &[KeyRange], order: IntOrder) -> KeyRanges {
+    let spans = ranges.iter().flat_map(|range| handle_spans(range, 0, order)).flatten();
+    spans.map(|(first, last)| int_range(table, first, last)).collect()
+}
+
+/// The first and last handle that the bounds at position `at` admit, ascending by value: up to `i64::MAX`, and then
+/// among the handles whose sign bit is the value's top bit.
+fn handle_spans(range: &KeyRange, at: usize, order: IntOrder) -> [Option<(i64, i64)>; 2] {
+    // `i128` holds both kinds of values in one order.
     let (min, max) = match order {
         IntOrder::Signed => (i128::from(i64::MIN), i128::from(i64::MAX)),
         IntOrder::Unsigned => (0, i128::from(u64::MAX)),
     };
-    let mut out = KeyRanges::new();
-    for range in ranges {
-        let low = match range.low.first().and_then(integer) {
-            // No bound, or one below all values.
-            None => min,
-            Some(value) if range.low_inclusive => value.max(min),
-            Some(value) => value.saturating_add(1).max(min),
-        };
-        let high = match range.high.first() {
-            None => max,
-            // Nothing is at or below NULL in a key.
-            Some(bound) => match integer(bound) {
-                None => continue,
-                Some(value) if range.high_inclusive => value.min(max),
-                Some(value) => value.saturating_sub(1).min(max),
-            },
-        };
-        if low > high {
-            continue;
-        }
-        let signed_max = i128::from(i64::MAX);
-        // Ascending by value: the non-negative handles first, then those whose sign bit is the value's top bit.
-        if low <= signed_max {
-            out.push(int_range(table, low as i64, high.min(signed_max) as i64));
-        }
-        if high > signed_max {
-            out.push(int_range(table, low.max(signed_max + 1) as u64 as i64, high as u64 as i64));
-        }
-    }
-    out
+    let low = match range.low.get(at).and_then(integer) {
+        // No bound, or one below all values.
+        None => min,
+        Some(value) if range.low_inclusive => value.max(min),
+        Some(value) => value.saturating_add(1).max(min),
+    };
+    let high = match range.high.get(at).map(integer) {
+        None => max,
+        // Nothing is at or below NULL in a key.
+        Some(None) => return [None, None],
+        Some(Some(value)) if range.high_inclusive => value.min(max),
+        Some(Some(value)) => value.saturating_sub(1).min(max),
+    };
+    let signed_max = i128::from(i64::MAX);
+    [(low, high.min(signed_max)), (low.max(signed_max + 1), high)]
+        .map(|(first, last)| (first <= last).then_some((first as i64, last as i64)))
 }
 
 fn int_range(table: PhysicalTableId, low: i64, high: i64) -> Range<Key> {

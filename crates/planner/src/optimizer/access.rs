@@ -284,6 +284,7 @@ impl Optimizer<'_> {
         let is_in_ranges = |column| {
             let mut restricted = path.key.iter().take(path.fixed_columns + 1);
             restricted.any(|(scan, _)| matches!(scan, ScanColumn::Column(own) if id(*own) == column))
+                || (column == id(*offset) && path.reaches_handle())
         };
         let all = crate::estimate::restrictions(source, self.eval);
         let (read, wanted): (Vec<_>, Vec<_>) =

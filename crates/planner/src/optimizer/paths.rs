@@ -49,6 +49,18 @@ impl Path {
         source.conditions.iter().enumerate().filter_map(move |(at, own)| is_left(at).then_some(own))
     }
 
+    /// Whether the ranges go on from the columns of an index to those of the handle.
+    pub(super) fn reaches_handle(&self) -> bool {
+        let width = self.key.len();
+        match &self.ranges {
+            Ranges::Static(ranges) => {
+                ranges.iter().any(|range| range.low.len().max(range.high.len()) > width)
+            }
+            Ranges::Dynamic(ranges) => ranges.columns.len() > width,
+            Ranges::Lookup { .. } => false,
+        }
+    }
+
     /// Whether it leads into all partitions at once.
     pub(crate) fn is_global(&self) -> bool {
         self.index.as_ref().is_some_and(|index| index.global)
@@ -133,19 +145,27 @@ impl Optimizer<'_> {
             return path;
         };
         let width = index.columns.len();
-        let is_in_index = |scan: &ScanColumn| path.key.iter().any(|(own, _)| own == scan);
-        // Entries store an unsigned handle as a signed number. Alternatives would be estimated as primary keys.
         if index.unique
             || index.global
             || index.has_prefix_column()
             || (path.key.len(), path.fixed_columns) != (width, width)
-            || table.key.iter().any(|(scan, _)| is_in_index(scan))
-            || source.table.info.handle_column().is_some_and(|column| column.field_type.is_unsigned())
-            || source.conditions.iter().any(|condition| condition.as_call("or").is_some())
         {
             return path;
         }
-        let longer = self.path(source, None, [&path.key[..], &table.key[..]].concat(), false);
+        // An entry ends with the whole handle, so it repeats the columns that the two keys share.
+        let key = [&path.key[..], &table.key[..]].concat();
+        let next = table.key.iter().find(|(scan, _)| path.key.iter().all(|(own, _)| own != scan));
+        let reads =
+            |condition: &Expr, column: &RangeColumn| column_ids(condition).contains(&column.unique_id);
+        let is_narrower = next.is_some_and(|(_, next)| source.conditions.iter().any(|own| reads(own, next)));
+        // Alternatives would be estimated as primary keys.
+        let has_alternatives = |condition: &Expr| {
+            condition.as_call("or").is_some() && key.iter().any(|(_, column)| reads(condition, column))
+        };
+        if !is_narrower || source.conditions.iter().any(has_alternatives) {
+            return path;
+        }
+        let longer = self.path(source, None, key, false);
         if longer.fixed_columns < width {
             return path;
         }
@@ -272,8 +292,14 @@ impl Optimizer<'_> {
         let has_two_keys = |column: &RangeColumn| {
             !(is_unique && shape.equal_columns == width) && may_match_two_passes(column, self.eval)
         };
-        let fixed_columns =
+        let equal_columns =
             columns.iter().take(shape.values.len()).position(has_two_keys).unwrap_or(shape.equal_columns);
+        // A shape ends at `IS NULL`, but the ranges go on, as in `tenant = ? AND deleted_at IS NULL`.
+        let has_one_key = |column: &&RangeColumn| {
+            used.iter().any(|condition| asks_for_null(condition, column))
+                || (is_equal(column, &used) && !has_two_keys(column))
+        };
+        let fixed_columns = equal_columns + columns[equal_columns..].iter().take_while(has_one_key).count();
         let points = is_unique.then(|| deferred_points(source, &shape, width)).flatten();
         Path {
             index,
@@ -336,6 +362,14 @@ impl Optimizer<'_> {
             .collect();
         source_selectivity(source, &used, &self.estimator) * stats.row_count
     }
+}
+
+fn asks_for_null(condition: &Expr, column: &RangeColumn) -> bool {
+    matches!(as_call(condition), Some(("isnull", [Expr::Column(own)])) if own.unique_id == column.unique_id)
+}
+
+fn is_equal(column: &RangeColumn, conditions: &[Expr]) -> bool {
+    shape(std::slice::from_ref(column), conditions).equal_columns == 1
 }
 
 /// The keys of a unique index of `width` columns, if each column equals a value, or the last one is in a list.

@@ -138,10 +138,10 @@ impl Optimizer<'_> {
         paths
     }
 
-    /// The entries of one value of an index are in the order of their handles. As in InnoDB, a statement that locks
-    /// them scans only those that the conditions on the primary key leave.
+    /// The entries of one value of an index are in the order of their handles. As in InnoDB, a statement scans and
+    /// locks only those that the conditions on the primary key leave.
     fn narrowed_by_handle(&self, source: &DataSource, path: Path, table: &Path) -> Path {
-        let Some(index) = path.index.as_ref().filter(|_| source.locks_ranges && table.is_restricted) else {
+        let Some(index) = path.index.as_ref().filter(|_| table.is_restricted) else {
             return path;
         };
         let width = index.columns.len();

@@ -96,8 +96,7 @@ pub(crate) async fn run_rollback_to(
     name: &str,
 ) -> Result<OkResult, SqlError> {
     transaction.require_usable()?;
-    let open = transaction.current.as_deref_mut().ok_or_else(|| no_savepoint(name))?;
-    if open.rollback_to_savepoint(&env.db, name).await { Ok(env.ok()) } else { Err(no_savepoint(name)) }
+    if transaction.rollback_to_savepoint(env, name).await? { Ok(env.ok()) } else { Err(no_savepoint(name)) }
 }
 
 pub(crate) fn run_release(

@@ -7,8 +7,7 @@
 //! * A deleted row is not written again, since InnoDB locks it until it is purged.
 //! * At `READ COMMITTED`, no filter rejects a row of a list of keys, since its lock can remain.
 //! * An upsert can have a duplicate in one key only, and all rows of `stock` always exist.
-//! * No transaction begins with a savepoint, since InnoDB would forget its locks and its snapshot at a rollback to it.
-//!   No key is inserted after a savepoint.
+//! * No key is inserted after a savepoint.
 //! * Locking statements read no table without locking it, since InnoDB would read it from the snapshot.
 
 use rand::rngs::Xoshiro256PlusPlus;

@@ -4,11 +4,12 @@
 //! `MD5`, and where a text joins or meets a binary string. A cast between the two does the work.
 
 use tidewater_types::charset::shown_bytes;
+use tidewater_types::internal::{has_foreign_members, is_east_asian};
 use tidewater_types::{Charset, Collation, Datum, FieldType, TypeFlags};
 
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::build_cast;
+use crate::infer::{build_cast, forced_cast};
 
 /// Functions whose first argument counts by its bytes.
 const OF_BYTES: &[&str] = &[
@@ -37,6 +38,26 @@ pub(crate) fn take_bytes(function: &str, args: &mut [Expr]) {
         _ => return,
     };
     args.iter_mut().enumerate().filter(|(at, _)| positions.contains(at)).for_each(|(_, arg)| to_binary(arg));
+}
+
+/// Whether this is an `ENUM` or `SET` whose members have characters that count as `?` when they are compared.
+pub(crate) fn has_unknown_members(arg: &Expr) -> bool {
+    let field_type = arg.field_type_ref();
+    is_east_asian(field_type.charset()) && has_foreign_members(field_type)
+}
+
+/// Gives all text operands `?` for the characters that the collation's set lacks.
+pub(crate) fn replace_unknown(args: &mut [Expr], collation: Collation) {
+    let is_known = |arg: &Expr| match arg {
+        Expr::Literal { value: Datum::Bytes(text), .. } => collation.charset().accepts(text).is_ok(),
+        _ => !arg.field_type_ref().is_text(),
+    };
+    for arg in args.iter_mut().filter(|arg| !is_known(arg)) {
+        let to = FieldType { length: -1, ..arg.field_type_ref().clone() }.with_collation(collation);
+        // A cast within one set does not look at the characters.
+        let unicode = FieldType::string().with_collation(Collation::Utf8mb4Bin);
+        *arg = forced_cast(forced_cast(std::mem::replace(arg, Expr::null()), unicode), to);
+    }
 }
 
 /// Makes strings comparable under the collation that an operation has found for them.

@@ -1,5 +1,6 @@
 //! Building typed expressions: arity, result types, and the casts MySQL does silently.
 
+use tidewater_types::internal::is_east_asian;
 use tidewater_types::{Collation, Datum, Duration, EvalType, FieldType, SqlMode, Time, TypeCode, TypeFlags};
 
 use crate::charset;
@@ -43,10 +44,15 @@ pub(crate) fn build_call(
 ) -> Result<Expr, ExprError> {
     let (collation, coercibility) = string_claim(def.name, &args, ctx);
     let members = member_numbers::member_branches(def.name, &args);
+    let has_unknown_members = args.iter().any(charset::has_unknown_members);
     let mut inference = Inference { name: def.name, args, ctx, collation, coercibility };
     let field_type = (def.infer)(&mut inference)?;
     let Inference { mut args, collation, coercibility, .. } = inference;
     members.into_iter().for_each(|index| member_numbers::mark(&mut args[index]));
+    // Comparisons and searches return integers. Functions that return text keep the members as they were declared.
+    if has_unknown_members && field_type.is_integer() && is_east_asian(collation.charset()) {
+        charset::replace_unknown(&mut args, collation);
+    }
     charset::take_bytes(def.name, &mut args);
     Ok(Expr::Function(Box::new(FunctionCall {
         function: def,

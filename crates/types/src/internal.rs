@@ -40,6 +40,23 @@ pub fn is_bytes(field_type: &crate::FieldType) -> bool {
     own_collation(field_type) == Some(crate::Collation::Binary)
 }
 
+/// Whether a set has several bytes for a character, and is not an encoding of Unicode.
+pub fn is_east_asian(charset: crate::Charset) -> bool {
+    !charset.is_unicode() && charset.max_bytes() > 1
+}
+
+/// Whether an `ENUM` or `SET` has members with characters that its set lacks.
+pub fn has_foreign_members(field_type: &crate::FieldType) -> bool {
+    matches!(field_type.code, crate::TypeCode::Enum | crate::TypeCode::Set)
+        && field_type.elements.iter().any(|member| field_type.charset().accepts(member.as_bytes()).is_err())
+}
+
+/// A member or a partition bound as it is compared. It can have characters that its set lacks. In the East Asian sets,
+/// these count as `?`.
+pub fn compared_definition(charset: crate::Charset, text: &[u8]) -> std::borrow::Cow<'_, [u8]> {
+    if is_east_asian(charset) { charset.without_unknown(text) } else { text.into() }
+}
+
 /// Whether two time zones are equal, or have the same offset at all times because both are fixed.
 pub fn are_equivalent_zones(one: &crate::TimeZone, other: &crate::TimeZone) -> bool {
     let are_fixed = || one.has_one_offset() && other.has_one_offset();

@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 
 use tidewater_codec::datum::encode_key_datum;
-use tidewater_types::{Charset, Datum, FieldType, TimeZone, TypeCode};
+use tidewater_types::internal::compared_definition;
+use tidewater_types::{Datum, FieldType, TimeZone, TypeCode};
 
 use super::text::parse;
 use super::{PartitionInfo, PartitionMethod, PartitionValue};
@@ -174,14 +175,9 @@ fn is_default(values: &[String]) -> bool {
 fn key_of(texts: &[String], types: &[FieldType]) -> Option<Vec<u8>> {
     let mut key = Vec::new();
     for (text, field_type) in texts.iter().zip(types) {
-        let charset = field_type.charset();
         match parse(text, field_type)? {
-            // CONVERT TO CHARACTER SET can leave a bound with characters that the set lacks. In the East Asian sets,
-            // stored rows were placed as if these were `?`.
-            PartitionValue::Value(Datum::Bytes(bound))
-                if !charset.is_unicode() && charset.max_bytes() > 1 =>
-            {
-                let bound = Charset::Utf8mb4.convert(&bound, charset).ok()?.into_owned();
+            PartitionValue::Value(Datum::Bytes(bound)) => {
+                let bound = compared_definition(field_type.charset(), &bound).into_owned();
                 encode_key_datum(&Datum::Bytes(bound), field_type, &mut key).ok()?;
             }
             PartitionValue::Value(value) => encode_key_datum(&value, field_type, &mut key).ok()?,
@@ -226,6 +222,7 @@ fn hashed(value: &Datum, field_type: &FieldType, zone: &TimeZone) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use tidewater_codec::TableId;
+    use tidewater_types::Charset;
 
     use super::*;
     use crate::PartitionDefinition;
@@ -234,6 +231,7 @@ mod tests {
         let mut table = TableInfo::new(TableId(1), "t");
         table.add_column("a", FieldType::int());
         table.add_column("b", FieldType::varchar(10));
+        table.add_column("g", FieldType::varchar(10).with_collation(Charset::Gbk.default_collation()));
         let columns = columns.iter().map(|name| (*name).into()).collect();
         let mut info = PartitionInfo::new(method, String::new(), columns);
         let definitions = texts.iter().map(|texts| {
@@ -275,6 +273,13 @@ mod tests {
         let at = |a, b: &str| map.locate(&[Datum::Int(a), Datum::from(b)], &TimeZone::utc());
         assert_eq!((at(0, "z"), at(1, "a"), at(1, "m"), at(2, "")), (Some(0), Some(0), Some(1), Some(2)));
         assert_eq!(at(2, "a"), None);
+    }
+
+    #[test]
+    fn a_character_that_an_east_asian_set_lacks_is_a_question_mark_in_a_stored_bound() {
+        let map = map(PartitionMethod::Range, &["g"], &[&["'😀'"], &["MAXVALUE"]]);
+        let at = |text: &str| map.locate(&[Datum::from(text)], &TimeZone::utc());
+        assert_eq!((at("0"), at("?"), at("a")), (Some(0), Some(1), Some(1)));
     }
 
     #[test]

@@ -84,6 +84,12 @@ pub(crate) fn retype_partitions(table: &TableInfo, old: &PartitionInfo) -> Resul
         function::check(table, &expr)?;
         info.is_unsigned = function::check_type(table, &info, &expr)?;
     }
+    let types = info.value_types(table).unwrap_or_default();
+    let rows = old.definitions.iter().flat_map(|own| std::iter::once(&own.less_than).chain(&own.in_values));
+    let mut values = rows.flat_map(|row| row.iter().zip(&types));
+    if values.any(|(text, field_type)| field_type.charset().accepts(text.as_bytes()).is_err()) {
+        return Err(refuse(ErrorCode::PartitionFunctionIsNotAllowed, &[]));
+    }
     // Discards the map that was built for the old types.
     info.set_definitions(old.definitions.clone());
     check_definitions(table, &info)?;

@@ -1,6 +1,7 @@
 //! To ENUM, SET and BIT.
 
 use super::{ConvertError, Source, Stored};
+use crate::internal::compared_definition;
 use crate::{Datum, FieldType, TypeCode, number};
 
 /// ENUM: a name, or the number of a member, or the text of that number.
@@ -18,10 +19,21 @@ pub(super) fn to_enum(source: &Source<'_>, to: &FieldType) -> Stored {
         return by_number(index);
     }
     let name = names(source, to);
-    if let Some(index) = to.enum_index(&name).or_else(|| to.enum_index(without_padding(&name, to))) {
+    if let Some(index) = index_of(&name, to).or_else(|| index_of(without_padding(&name, to), to)) {
         return Stored::exact(Datum::UInt(index));
     }
     by_number(whole_number(&name).unwrap_or(0))
+}
+
+/// The number of a member. As in MySQL, a character that the set lacks becomes `?` without a warning.
+fn index_of(name: &[u8], to: &FieldType) -> Option<u64> {
+    to.enum_index(name).or_else(|| {
+        let charset = to.charset();
+        let name = charset.without_unknown(name);
+        let is_named =
+            |member: &String| to.collation.eq(&compared_definition(charset, member.as_bytes()), &name);
+        to.elements.iter().position(is_named).map(|position| position as u64 + 1)
+    })
 }
 
 /// The text in which members are looked up. A binary string has the encoding of the column.
@@ -70,7 +82,7 @@ pub(super) fn to_set(source: &Source<'_>, to: &FieldType) -> Stored {
     let mut bits = 0u64;
     let mut unknown = false;
     for name in text.split(|byte| *byte == b',') {
-        match to.enum_index(name) {
+        match index_of(name, to) {
             Some(index @ 1..=64) => bits |= 1 << (index - 1),
             _ => unknown = true,
         }

@@ -1,9 +1,10 @@
 //! Constant folding.
 
-use tidewater_types::Datum;
+use tidewater_types::{Datum, TypeFlags};
 
 use crate::context::EvalContext;
 use crate::expr::Expr;
+use crate::functions::is_stored_date;
 
 /// Evaluates what does not depend on rows, parameters or outer queries.
 pub(crate) fn fold(expr: Expr, ctx: &EvalContext) -> Expr {
@@ -14,7 +15,13 @@ pub(crate) fn fold(expr: Expr, ctx: &EvalContext) -> Expr {
         // Warnings of a folded part are given once, not once per row.
         let expr = Expr::Function(call);
         return match expr.eval_datum(ctx) {
-            Ok(value) => Expr::Literal { value, field_type: expr.field_type() },
+            Ok(value) => {
+                let mut field_type = expr.field_type();
+                let is_converted =
+                    matches!(value, Datum::Time(time) if time.has_zero_part()) && !is_stored_date(&expr);
+                field_type.flags.set(TypeFlags::CONVERTED_DATE, is_converted);
+                Expr::Literal { value, field_type }
+            }
             Err(_) => expr,
         };
     }

@@ -77,6 +77,7 @@ pub use rewrite::check_copyable;
 pub(crate) use rewrite::rewrite;
 pub use services::{FunctionServices, is_locale};
 pub use shared_collation::{in_shared_collation, shared_collation};
+pub(crate) use time::is_stored_date;
 pub use time_literal::{date_literal, time_literal, timestamp_literal};
 
 /// The tables of all families.

@@ -124,6 +124,9 @@ bitflags::bitflags! {
         /// A string that a client has bound to `?`, whose context may make it a number. Only parameters have it.
         #[doc(hidden)]
         const UNTYPED = 1 << 16;
+        /// A date with a zero part that was converted from a string or a number. Only folded constants have it.
+        #[doc(hidden)]
+        const CONVERTED_DATE = 1 << 17;
     }
 }
 

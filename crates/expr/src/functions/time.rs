@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use arrow::array::{Int64Array, UInt64Array};
 use arrow::datatypes::{Int64Type, UInt64Type};
-use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit, SqlMode, Time, TypeCode, WeekMode, deeper};
+use tidewater_types::{
+    Datum, EvalType, FieldType, IntervalUnit, SqlMode, Time, TypeCode, TypeFlags, WeekMode, deeper,
+};
 
 use super::locale::{self, Locale};
 use super::string::bytes;
@@ -145,14 +147,15 @@ fn part(call: &CallContext<'_>, args: &[Value], of: impl Fn(u64) -> i64) -> Resu
     Ok(kernels::ints(kernels::map1::<u64, Int64Type>(args[0].uints(), call.rows, of)))
 }
 
-/// Whether a date comes from a column of a date type, rather than from a constant, a string or a number. MySQL objects
-/// to zero parts only when it converts a value to a date.
-pub(super) fn is_stored_date(expr: &Expr) -> bool {
-    expr.field_type_ref().is_time()
+/// Whether a value already was a date in its column, variable or literal. MySQL objects to zero parts only when it
+/// converts a string or a number to a date.
+pub(crate) fn is_stored_date(expr: &Expr) -> bool {
+    let field_type = expr.field_type_ref();
+    field_type.is_time()
         && match expr {
-            Expr::Column(_) | Expr::Correlated { .. } => true,
             Expr::Function(call) => call.args.iter().any(|arg| deeper(|| is_stored_date(arg))),
-            Expr::Literal { .. } | Expr::Parameter { .. } => false,
+            Expr::Literal { .. } => !field_type.flags.contains(TypeFlags::CONVERTED_DATE),
+            Expr::Column(_) | Expr::Correlated { .. } | Expr::Parameter { .. } => true,
         }
 }
 
@@ -360,7 +363,7 @@ fn infer_date(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     Ok(FieldType::date())
 }
 
-/// A date with a zero part is NULL if the mode forbids such dates. As in MySQL, one that a column holds is not checked.
+/// A date with a zero part is NULL if the mode forbids such dates. As in MySQL, a stored date is not checked.
 fn date(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
     if call.eval.sql_mode().contains(SqlMode::NO_ZERO_IN_DATE) && !is_stored_date(&call.call.args[0]) {
         let packed = args[0].uints();

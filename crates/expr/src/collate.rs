@@ -84,6 +84,24 @@ const JOINING: &[&str] = &[
     "make_set",
     "union",
 ];
+/// Operations whose result has none of their operands' text, so that no character can be lost in it.
+const COMPARING: &[&str] = &[
+    "between",
+    "eq",
+    "find_in_set",
+    "ge",
+    "gt",
+    "ilike",
+    "in",
+    "le",
+    "like",
+    "lt",
+    "ne",
+    "nulleq",
+    "regexp",
+    "regexp_instr",
+    "strcmp",
+];
 /// Operations that go by the collation of their first argument, whatever the others say.
 const FIRST_DECIDES: &[&str] = &[
     "field",
@@ -165,10 +183,12 @@ pub fn derive(operation: &str, args: &[Expr]) -> Result<(Collation, Coercibility
     // A COLLATE clause also settles a conflict between the arguments before it.
     let first = claims.iter().find(|claim| claim.coercibility == Coercibility::Explicit).unwrap_or(first);
     let found = claims.iter().try_fold(*first, |found, claim| join(found, *claim));
+    // The value of a variable or a parameter can be compared whatever its characters. Only literals are NOT NULL.
+    let is_exempt = |arg: &Expr| !arg.field_type_ref().is_not_null() && COMPARING.contains(&operation);
     match found.map(|found| widened(found, args)) {
         Some(found)
             if (found.coercibility != Coercibility::None || joins || others.is_empty())
-                && args.iter().all(|arg| fits(arg, found.collation)) =>
+                && args.iter().all(|arg| fits(arg, found.collation) || is_exempt(arg)) =>
         {
             Ok((found.collation, found.coercibility))
         }

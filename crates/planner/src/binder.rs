@@ -76,6 +76,7 @@ use crate::{AccessedTable, PlanContext, PlanError};
 use common_table::CommonTable;
 
 pub(crate) use comparison::is_whole;
+pub(crate) use definition::gives_same_values;
 pub(crate) use dml::keep_selected_digits;
 pub(crate) use dml::{BoundDml, BoundSource, DmlKind, WriteTarget};
 pub(crate) use literal::{decimal_literal, integer_type, string_literal, type_of_datum};

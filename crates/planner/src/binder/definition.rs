@@ -215,7 +215,7 @@ fn evaluates_as_indexed(expr: &Expr, table: &TableInfo, session: &EvalContext) -
 }
 
 /// Whether two expressions differ at most in collations that do not affect their values.
-fn gives_same_values(a: &Expr, b: &Expr) -> bool {
+pub(crate) fn gives_same_values(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
         (Expr::Column(a), Expr::Column(b)) => a.unique_id == b.unique_id,
         (

@@ -11,7 +11,8 @@ use tidewater_stats::TableStats;
 
 use super::{RuleContext, apply_below};
 use crate::PlanError;
-use crate::expr_tools::is_deferred;
+use crate::binder::gives_same_values;
+use crate::expr_tools::{is_deferred, visit};
 use crate::logical::{DataSource, Logical};
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
@@ -55,7 +56,7 @@ impl DataSource {
                 }
             })
         });
-        let values: Vec<Expr> = values.collect();
+        let values: Vec<Expr> = values.map(|value| self.as_in_conditions(value)).collect();
         let Some(pruner) = Pruner::new(values, &self.conditions).filter(|_| is_known) else {
             return Ok(partitions.named.clone().map(PartitionsLeft::These));
         };
@@ -65,6 +66,18 @@ impl DataSource {
         let marks = pruner.marks(partition_map(&self.table.info)?, eval);
         let is_left = |position: &usize| marks[*position] && partitions.includes(*position);
         Ok(Some(PartitionsLeft::These((0..marks.len()).filter(is_left).collect())))
+    }
+
+    /// A partition expression as a condition repeats it, with the collations of the session instead of the table's.
+    fn as_in_conditions(&self, mut value: Expr) -> Expr {
+        for condition in &self.conditions {
+            visit(condition, &mut |part| {
+                if matches!(part, Expr::Function(_)) && gives_same_values(part, &value) {
+                    value = part.clone();
+                }
+            });
+        }
+        value
     }
 
     fn reading(&self, left: PartitionsLeft) -> DataSource {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::{JoinKind, ScanColumn};
-use tidewater_types::{SqlMode, deeper};
+use tidewater_types::{SqlMode, TypeFlags, deeper};
 
 use super::merged_digits::{from_displayed, is_exact_form};
 use super::variables::varies_by_itself;
@@ -29,6 +29,8 @@ pub(super) struct Grouping {
     input: BTreeSet<u64>,
     /// Columns with one value per group.
     determined: BTreeSet<u64>,
+    /// The columns of keys that are NULL only in the totals of a ROLLUP.
+    null_in_totals: BTreeSet<u64>,
     enabled: bool,
     is_rollup: bool,
 }
@@ -44,6 +46,7 @@ impl Grouping {
                 shown: Vec::new(),
                 input: BTreeSet::new(),
                 determined: BTreeSet::new(),
+                null_in_totals: BTreeSet::new(),
                 enabled: false,
                 is_rollup: false,
             };
@@ -57,8 +60,13 @@ impl Grouping {
         let is_rollup = matches!(agg.child, Logical::Expand(_));
         let is_computed =
             |key: &Expr| matches!(key, Expr::Function(_)) || (is_rollup && !matches!(key, Expr::Column(_)));
+        let null_in_totals = shown
+            .iter()
+            .filter(|(key, _)| is_rollup && key.field_type_ref().is_not_null())
+            .map(|(_, column)| column.unique_id)
+            .collect();
         let shown = shown.iter().filter(|(key, _)| is_computed(key)).cloned().collect();
-        Grouping { keys, shown, input, determined, enabled, is_rollup }
+        Grouping { keys, shown, input, determined, null_in_totals, enabled, is_rollup }
     }
 
     /// Whether all rows are one group.
@@ -81,14 +89,21 @@ impl Grouping {
         if let Some((_, column)) = self.shown.iter().find(|(key, _)| same(key, &expr)) {
             return Expr::Column(column.clone());
         }
-        expr.transform(&mut |expr| match self.shown.iter().find(|(key, _)| same(key, &expr)) {
-            // RAND() within another expression is another call.
-            Some((key, _)) if varies_by_itself(key) => expr,
-            Some((Expr::Function(_), column)) => Expr::Column(column.clone()),
-            // Only the key itself is NULL in the totals. Other groups take the hidden digits from their first row.
-            _ if self.is_rollup => from_displayed(expr, self.shown.iter().map(|(key, column)| (key, column))),
-            _ => expr,
-        })
+        let mut expr =
+            expr.transform(&mut |expr| match self.shown.iter().find(|(key, _)| same(key, &expr)) {
+                // RAND() within another expression is another call.
+                Some((key, _)) if varies_by_itself(key) => expr,
+                Some((Expr::Function(_), column)) => Expr::Column(column.clone()),
+                // Only the key itself is NULL in the totals. Other groups take the hidden digits from their first row.
+                _ if self.is_rollup => {
+                    from_displayed(expr, self.shown.iter().map(|(key, column)| (key, column)))
+                }
+                _ => expr,
+            });
+        if !self.null_in_totals.is_empty() {
+            admit_null(&mut expr, &self.null_in_totals);
+        }
+        expr
     }
 
     /// Checks the columns that are read by the subqueries above the aggregation in `plan`.
@@ -147,6 +162,25 @@ impl Grouping {
             _ => Ok(()),
         }
     }
+}
+
+/// Makes the parts of an expression nullable that read one of `columns`. Returns whether there are any.
+fn admit_null(expr: &mut Expr, columns: &BTreeSet<u64>) -> bool {
+    let (reads, field_type) = match expr {
+        Expr::Column(column) => (columns.contains(&column.unique_id), &mut column.field_type),
+        Expr::Function(call) => {
+            let mut reads = false;
+            for arg in &mut call.args {
+                reads |= deeper(|| admit_null(arg, columns));
+            }
+            (reads, &mut call.field_type)
+        }
+        _ => return false,
+    };
+    if reads {
+        field_type.flags.remove(TypeFlags::NOT_NULL);
+    }
+    reads
 }
 
 /// Adds the columns that an expression reads outside of ANY_VALUE.

@@ -394,10 +394,13 @@ impl Binder<'_> {
         let mut shown: Vec<(Expr, ColumnRef)> = Vec::new();
         for (position, key) in keys.into_iter().enumerate() {
             let is_repeated = select.rollup && shown.iter().any(|(other, _)| same(other, &key));
-            let column = match &key {
+            let mut column = match &key {
                 Expr::Column(column) if !is_repeated => column.clone(),
                 other => self.column_for(other),
             };
+            if select.rollup {
+                crate::logical::make_nullable(std::slice::from_mut(&mut column));
+            }
             if is_repeated {
                 show_repeated_key(&select.group_by[..=position], items, &env.scope, &column);
             }

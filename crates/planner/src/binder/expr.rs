@@ -687,16 +687,14 @@ fn cast_length(arg: &Expr, to: &FieldType) -> i32 {
 
 /// A cast that the statement spells out. The result has its type even if no value changes.
 fn explicit_cast(arg: Expr, to: FieldType) -> Expr {
+    // An invalid date, or bytes that are not valid text, become NULL. MySQL declares JSON nullable, too.
+    let may_be_null = !arg.field_type_ref().is_not_null()
+        || to.is_time()
+        || to.is_string()
+        || matches!(to.code, TypeCode::Year | TypeCode::Duration | TypeCode::Json);
     let to = FieldType {
         length: cast_length(&arg, &to),
-        flags: if arg.field_type().is_not_null()
-            && !to.is_time()
-            && !matches!(to.code, TypeCode::Year | TypeCode::Duration)
-        {
-            to.flags | TypeFlags::NOT_NULL
-        } else {
-            to.flags
-        },
+        flags: if may_be_null { to.flags } else { to.flags | TypeFlags::NOT_NULL },
         ..to
     };
     let is_string = to.is_string();

@@ -217,10 +217,12 @@ impl Resolver<'_> {
         if join.natural {
             let Some(names) = left.common_names(&right) else { return Scope::unknown() };
             join.natural = false;
-            join.constraint = Some(match names.is_empty() {
-                true => JoinConstraint::On(Expr::Literal(Literal::Int(1))),
-                false => JoinConstraint::Using(names),
-            });
+            if names.is_empty() {
+                join.constraint = Some(JoinConstraint::On(Expr::Literal(Literal::Int(1))));
+                // Unlike ON, NATURAL lists the columns of the preserved side first.
+                return left.join_using(right, &names, keeps_right);
+            }
+            join.constraint = Some(JoinConstraint::Using(names));
         }
         let condition = match &mut join.constraint {
             Some(JoinConstraint::Using(names)) => return left.join_using(right, names, keeps_right),

@@ -339,7 +339,7 @@ impl Binder<'_> {
             }
             _ => {}
         }
-        if !common.is_empty() {
+        if join.natural || !common.is_empty() {
             let joined = self.join_using(left, right, kind, &common, straight)?;
             return evaluated_by_row(joined, &join.right);
         }

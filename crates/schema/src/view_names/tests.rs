@@ -39,6 +39,7 @@ fn exists_keeps_its_wildcard() {
 fn a_natural_join_names_its_columns() {
     check("SELECT a FROM t NATURAL JOIN u", "SELECT d.t.a FROM t JOIN u USING (a)");
     check("SELECT 1 FROM t NATURAL LEFT JOIN w", "SELECT 1 FROM t LEFT JOIN w ON 1");
+    check("SELECT * FROM t NATURAL RIGHT JOIN w", "SELECT d.w.x, d.t.a, d.t.b FROM t RIGHT JOIN w ON 1");
 }
 
 #[test]

@@ -98,14 +98,20 @@ impl Binder<'_> {
                 return Err(definition.error(ErrorCode::WindowNestedWindowFuncUseInWindowSpec));
             }
             env.clause = clause;
-            if let ast::Expr::Column(name) = key
-                && name.table.is_none()
-                && env.scope.resolve(name, clause)?.is_none()
-                && env.aliases.iter().any(|(alias, _)| name.name.eq_ignore_case(alias))
-            {
-                self.reject(PlanError::UnknownColumn { column: name.name.0.clone(), clause })?;
+            // A bare name means a column, even one of an outer block, rather than an alias.
+            let (aliases, is_name) = (env.aliases, matches!(key, ast::Expr::Column(_)));
+            if is_name {
+                env.aliases = &[];
             }
-            let key = self.bind_expr(env, key)?;
+            let bound = self.bind_expr(env, key);
+            env.aliases = aliases;
+            let key = match bound {
+                Err(error @ PlanError::UnknownColumn { .. }) if is_name => {
+                    self.reject(error)?;
+                    self.bind_expr(env, key)?
+                }
+                other => other?,
+            };
             let key = over_groups(key, grouping, "PARTITION BY or ORDER BY clause of window", env)?;
             if matches!(key, Expr::Column(_)) {
                 return Ok(key);

@@ -120,3 +120,14 @@ async fn an_index_on_a_json_function_serves_every_connection_collation() {
         }
     }
 }
+
+#[tokio::test]
+async fn an_equality_of_three_inputs_is_a_join_key_in_any_written_order() {
+    let mut session = root(&open(Regions::One).await);
+    must(&mut session, "CREATE TABLE a (k INT); CREATE TABLE b (k INT); CREATE TABLE c (k INT)").await;
+    for tables in ["a JOIN b", "b JOIN a"] {
+        let explain = format!("EXPLAIN SELECT * FROM {tables} ON a.k = b.k + (SELECT MAX(k) FROM c)");
+        let plan = values(&mut session, &explain).await;
+        assert!(plan.contains("equal:[eq("), "{plan}");
+    }
+}

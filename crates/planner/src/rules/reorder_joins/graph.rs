@@ -34,6 +34,9 @@ pub(super) struct Graph {
     pub(super) nodes: Vec<Node>,
     /// The leaves that conditions name, and the share of rows that these keep.
     pub(super) edges: Vec<(Set, f64)>,
+    /// The leaves of the two operands of each equality that names more than two. It is a key only of a join that has
+    /// one operand on each side.
+    wide_keys: Vec<[Set; 2]>,
     classes: Vec<Class>,
     /// Pairs of leaves with several equalities, and by how much these are less selective than independent ones.
     composite_keys: Vec<(Set, f64)>,
@@ -160,8 +163,11 @@ impl Graph {
             let inputs = members(*needs).map(|leaf| &chain.leaves[leaf].ids);
             *edges.entry(*needs).or_insert(1.0) *= estimator.share_between(condition, inputs);
             let is_key = add_key(condition, plain);
-            if needs.count_ones() == 2 || is_key {
+            if needs.count_ones() == 2 {
                 self.connect(*needs, is_key);
+            } else if is_key && let Expr::Function(call) = condition {
+                self.connect(*needs, false);
+                self.wide_keys.push([leaves_of(&call.args[0]), leaves_of(&call.args[1])]);
             }
         }
         for (at, attachment) in
@@ -328,7 +334,9 @@ impl Graph {
         let inputs = self.cost_after_filters(left) * shares.0 + self.cost_after_filters(right) * shares.1;
         let (left_rows, right_rows) = (left_rows * shares.0, right_rows * shares.1);
         let (build, probe) = if builds_right { (right_rows, left_rows) } else { (left_rows, right_rows) };
-        let has_keys = members(right).any(|leaf| self.nodes[leaf].keyed & left != 0);
+        let separates = |one: Set, other: Set| one & !left == 0 && other & !right == 0;
+        let has_keys = members(right).any(|leaf| self.nodes[leaf].keyed & left != 0)
+            || self.wide_keys.iter().any(|&[one, other]| separates(one, other) || separates(other, one));
         let work =
             cost::hash_join(build, probe, rows) + if has_keys { 0.0 } else { cost::all_pairs(build, probe) };
         let is_forbidden = |side: Set| self.leaf(side).is_some_and(|node| node.avoids_hash);

@@ -338,7 +338,11 @@ impl Optimizer<'_> {
         if ranges.len() == 1 && ranges[0].is_full() {
             return stats.row_count;
         }
-        if unique && ranges.iter().all(|range| range.is_point() && range.low.len() == width) {
+        // A unique key admits any number of rows with a NULL.
+        let is_one_row = |range: &KeyRange| {
+            range.is_point() && range.low.len() == width && range.low.iter().all(|value| !value.is_null())
+        };
+        if unique && ranges.iter().all(is_one_row) {
             return (ranges.len() as f64).min(stats.row_count.max(1.0));
         }
         // The statistics of single columns cannot combine alternatives that span several columns of a clustered key.

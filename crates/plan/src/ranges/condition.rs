@@ -2,10 +2,13 @@
 
 use tidewater_expr::{EvalContext, Expr, FunctionCall};
 use tidewater_types::internal::{floor_of_prefixes, local_part};
-use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, TypeCode};
+use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, TypeCode, TypeFlags};
 
 use super::RangeColumn;
 use super::interval::{Bound, Interval, Set, intersect_all, union};
+
+/// An index serves `NOT IN` only if the list holds its frequent values, of which there are few.
+const EXCLUDED_MAX: usize = 32;
 
 /// A set, and whether it says exactly what the condition says (else the condition must be checked again).
 pub(crate) struct Restriction {
@@ -26,8 +29,8 @@ impl Restriction {
 /// The restriction of `column` by `condition`; `None` if the condition is of no use for it.
 pub(crate) fn restrict(condition: &Expr, column: &RangeColumn, ctx: &EvalContext) -> Option<Restriction> {
     let Expr::Function(call) = condition else {
-        // A constant condition, a bare column: left to the filter.
-        return None;
+        // A constant condition is left to the filter.
+        return if is_flag(condition, column) { compare("ne", &Datum::Int(0), column) } else { None };
     };
     if column.field_type.code == TypeCode::Enum
         && let Some(members) = super::members::restrict(condition, column, ctx)
@@ -60,7 +63,8 @@ pub(crate) fn restrict(condition: &Expr, column: &RangeColumn, ctx: &EvalContext
             Expr::Function(inner) if inner.function.name == "isnull" && is_column(&inner.args[0], column) => {
                 Restriction::exact(vec![Interval::not_null()])
             }
-            _ => None,
+            flag if is_flag(flag, column) => compare("eq", &Datum::Int(0), column),
+            list => unlisted(list, column, ctx),
         },
         "eq" | "in" if goes_by_bytes(call, column) => {
             let (operand, values) = call.args.split_first()?;
@@ -123,6 +127,26 @@ pub(super) fn listed(condition: &Expr, column: &RangeColumn, ctx: &EvalContext) 
     Some(bounds.into_iter().map(|bound| bound.value).collect())
 }
 
+/// The values around those of a short IN list. The filter remains, since a NULL in the list rejects all rows.
+fn unlisted(list: &Expr, column: &RangeColumn, ctx: &EvalContext) -> Option<Restriction> {
+    let own = &column.field_type;
+    // A list excludes few rows of a key, whose ranges would only compete with those of better indexes.
+    if list.as_call("in")?.args.len() > 1 + EXCLUDED_MAX
+        || own.flags.intersects(TypeFlags::PRI_KEY | TypeFlags::UNIQUE_KEY)
+        || column.length >= 0
+        || !(own.is_integer() || own.is_string())
+    {
+        return None;
+    }
+    let (mut set, mut low) = (Vec::new(), Interval::not_null().low);
+    for value in listed(list, column, ctx)? {
+        let bound = Bound::new(value, own, false)?;
+        set.push(Interval { low: low.replace(bound.clone()), high: Some(bound) });
+    }
+    set.push(Interval { low, high: None });
+    Some(Restriction { set, exact: false })
+}
+
 /// What [`listed`] gives, as a set.
 pub(super) fn points(values: Vec<Datum>, column: &RangeColumn) -> Option<Set> {
     values.into_iter().map(|value| Bound::new(value, &column.field_type, true).map(Interval::point)).collect()
@@ -175,6 +199,11 @@ fn beginning_with(prefix: Vec<u8>, column: &RangeColumn) -> Option<Set> {
 
 pub(crate) fn is_column(expr: &Expr, column: &RangeColumn) -> bool {
     matches!(expr, Expr::Column(found) if found.unique_id == column.unique_id)
+}
+
+/// Whether a condition is the column itself, and true unless that is 0 or NULL.
+fn is_flag(condition: &Expr, column: &RangeColumn) -> bool {
+    is_column(condition, column) && column.field_type.is_integer()
 }
 
 /// The column, or an integer column as the number that it is to another type: `id = 'undefined'`, `id > 2.5 * ?`.

@@ -4,7 +4,7 @@ use tidewater_catalog::{HandleKind, IndexInfo};
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_plan::ScanColumn;
 use tidewater_plan::internal::{add_other_passes, may_match_two_passes};
-use tidewater_stats::KeyRange;
+use tidewater_stats::{KeyRange, encode_values};
 use tidewater_types::FieldType;
 
 use super::access::BATCH_POINTS_MAX;
@@ -17,6 +17,9 @@ use crate::template::combined_comparisons;
 
 /// Far below the number of ranges at which a column is given up, along with the conditions that count as exact.
 const NARROWED_RANGES_MAX: usize = 1024;
+
+/// A guess of new rows must leave an index cheaper than a scan of cached columns or of a replica.
+const NEW_ROWS_MAX: f64 = 500.0;
 
 /// One way into a table, restricted by the conditions that its key can use.
 pub(crate) struct Path {
@@ -218,6 +221,7 @@ impl Optimizer<'_> {
         let types: Vec<FieldType> = columns.iter().map(|column| column.field_type.clone()).collect();
         let rows =
             self.range_rows(source, index.as_ref(), &derived.ranges, &types, &derived.used, unique, width);
+        let rows = rows.max(self.new_rows(source, &key, &derived.ranges, &types).unwrap_or(0.0));
         let is_full = derived.is_full();
         let whole_keys = (1..=BATCH_POINTS_MAX).contains(&derived.ranges.len())
             && derived.point_columns == width
@@ -286,6 +290,7 @@ impl Optimizer<'_> {
             Some(derived) => {
                 let types: Vec<FieldType> = columns.iter().map(|column| column.field_type.clone()).collect();
                 self.range_rows(source, index.as_ref(), &derived.ranges, &types, &derived.used, unique, width)
+                    .max(self.new_rows(source, &key, &derived.ranges, &types).unwrap_or(0.0))
             }
             None => (source_selectivity(source, &used, &self.estimator) * all).max(1.0),
         };
@@ -318,6 +323,43 @@ impl Optimizer<'_> {
             exact: shape.exact,
             is_restricted,
         }
+    }
+
+    /// Times and ids ascend, so a range beyond their analyzed values may hold one row or all that were added since.
+    /// Returns the geometric mean of one row and those with its prefix. Only the scan is priced by it: expecting
+    /// results that may not exist would make a `LIMIT` prefer a scan of the table in order.
+    fn new_rows(
+        &self,
+        source: &DataSource,
+        key: &[(ScanColumn, RangeColumn)],
+        ranges: &[KeyRange],
+        types: &[FieldType],
+    ) -> Option<f64> {
+        let last = std::slice::from_ref(ranges.last()?);
+        let at = fixed_columns(last);
+        if last[0].low.get(at)?.is_null() {
+            return None;
+        }
+        let id = |position: usize| match &key.get(position)?.0 {
+            ScanColumn::Column(offset) => Some(source.table.info.columns.get(*offset)?.id),
+            ScanColumn::RowId | ScanColumn::Partition => None,
+        };
+        let (field_type, is_open) = (types.get(at)?, last[0].high.len() <= at);
+        if !(field_type.is_time() || (field_type.is_integer() && is_open)) {
+            return None;
+        }
+        let [_, highest] = source.table_stats.columns.get(&id(at)?)?.span()?;
+        let stored = as_stored(last.into(), types, self.eval);
+        if !is_open && encode_values(&stored[0].high[at..], &types[at..]).ok()?.as_slice() <= highest {
+            return None;
+        }
+        let all = source.stats.row_count.max(1.0);
+        let mut rows = all;
+        for (position, value) in stored[0].low[..at].iter().enumerate() {
+            let point = [KeyRange::point(vec![value.clone()])];
+            rows *= source.stats.column_rows(id(position)?, &point, &types[position], false) / all;
+        }
+        Some(rows.sqrt().min(NEW_ROWS_MAX))
     }
 
     #[expect(clippy::too_many_arguments, reason = "all of them describe one path")]

@@ -1,7 +1,7 @@
 //! How many rows a range holds.
 
 use tidewater_codec::{ColumnId, IndexId};
-use tidewater_types::{Datum, FieldType};
+use tidewater_types::{Datum, FieldType, TypeCode};
 
 use crate::range::encode_values;
 use crate::{ColumnStats, KeyRange, TableStats};
@@ -14,6 +14,10 @@ pub const PSEUDO_LESS_RATE: f64 = 3.0;
 pub const PSEUDO_BETWEEN_RATE: f64 = 40.0;
 /// A condition nobody can estimate keeps this share of the rows.
 pub const DEFAULT_SELECTIVITY: f64 = 0.8;
+
+/// Without statistics: one row in so many has NULL, or a given value of a type with few values. Most rows may have it,
+/// but the value that a queue asks for is rare, and its index must remain cheaper than a scan of the table.
+const PSEUDO_FREQUENT_RATE: f64 = 100.0;
 
 /// Of more ranges than this, so many stand for all.
 const RANGES_MAX: usize = 2048;
@@ -159,7 +163,7 @@ impl TableStats {
             Some(stats) if stats.ndv > 0.0 && range.is_point() && range.low.len() == types.len() => {
                 self.row_count / stats.ndv
             }
-            _ => self.pseudo_rows(range),
+            _ => self.pseudo_rows(range, types),
         }
     }
 
@@ -168,11 +172,13 @@ impl TableStats {
         if stats.total() > 0.0 { self.row_count / stats.total() } else { 1.0 }
     }
 
-    fn pseudo_rows(&self, range: &KeyRange) -> f64 {
+    fn pseudo_rows(&self, range: &KeyRange, types: &[FieldType]) -> f64 {
+        let is_frequent =
+            range.low.first().is_some_and(Datum::is_null) || types.first().is_some_and(has_few_values);
+        let first_rate = if is_frequent { PSEUDO_FREQUENT_RATE } else { PSEUDO_EQUAL_RATE };
         // Each value both bounds agree in is an equality.
         let common = range.low.iter().zip(&range.high).take_while(|(low, high)| low == high).count();
-        let equal =
-            (1..common).fold(if common > 0 { PSEUDO_EQUAL_RATE } else { 1.0 }, |rate, _| rate * 100.0);
+        let equal = (1..common).fold(if common > 0 { first_rate } else { 1.0 }, |rate, _| rate * 100.0);
         let rows = self.row_count / equal;
         // A lower bound of NULL, exclusive, only says "not NULL".
         let has_low = range.low.get(common).is_some_and(|value| !value.is_null());
@@ -183,6 +189,12 @@ impl TableStats {
             (false, false) => rows,
         }
     }
+}
+
+/// Whether the type is one that is chosen for flags, states and references to short lists.
+fn has_few_values(field_type: &FieldType) -> bool {
+    use TypeCode::{Bit, Enum, Set, Short, Tiny, Year};
+    matches!(field_type.code, Tiny | Short | Bit | Enum | Set | Year)
 }
 
 /// The number of keys in a range, if its bounds differ only in the last column, which is an integer.

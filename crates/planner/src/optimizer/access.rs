@@ -19,7 +19,7 @@ use super::{Optimizer, Required, base, bind_all, cost, handle_positions};
 use crate::PlanError;
 use crate::cost_factors::{Priced, ScanCost};
 use crate::equality::matches_one_value;
-use crate::expr_tools::{covered_by, is_safe_on_any_row};
+use crate::expr_tools::{column_ids, covered_by, is_safe_on_any_row};
 use crate::logical::{DataSource, place_scan_columns};
 use crate::ranges::Ranges;
 
@@ -83,7 +83,11 @@ impl Optimizer<'_> {
             let direction =
                 scan_direction(path, required, source).filter(|_| source.hints.ordered != Some(false));
             let ordered = direction.is_some();
-            let is_plain_scan = !(path.is_restricted || (ordered && required.has_order()));
+            let serves_order = ordered && required.has_order();
+            if !serves_order && locks_prefix_needlessly(source, path, &paths) {
+                continue;
+            }
+            let is_plain_scan = !(path.is_restricted || serves_order);
             let yields_to_table = || may_scan_table && locks_index_needlessly(source, path);
             if is_plain_scan && ((avoids_scan && best.is_some()) || yields_to_table()) {
                 continue;
@@ -493,6 +497,22 @@ fn locks_index_needlessly(source: &DataSource, path: &Path) -> bool {
     source.locks_ranges
         && path.index.as_ref().is_some_and(|index| index.is_ordered())
         && (source.is_write_target || !covers(source, path, &source.columns))
+}
+
+/// Whether the path would lock all rows with a prefix of the primary key, such as a tenant's, where an index finds a
+/// part of them. Without statistics, both are guessed to be so few that their costs do not show it.
+fn locks_prefix_needlessly(source: &DataSource, path: &Path, paths: &[Path]) -> bool {
+    if !source.locks_ranges || !source.stats.pseudo || path.index.is_some() || path.fixed_columns == 0 {
+        return false;
+    }
+    let Some((_, next)) = path.key.get(path.fixed_columns) else { return false };
+    let is_part = |other: &Path| {
+        let is_fixed =
+            |scan: &ScanColumn| other.key.iter().take(other.fixed_columns).any(|(own, _)| own == scan);
+        other.rows < path.rows && path.key[..path.fixed_columns].iter().all(|(scan, _)| is_fixed(scan))
+    };
+    paths.iter().any(is_part)
+        && !source.conditions.iter().any(|own| column_ids(own).contains(&next.unique_id))
 }
 
 /// Whether a whole key tells in which partition its row is.

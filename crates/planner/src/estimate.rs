@@ -383,6 +383,12 @@ impl<'a> Estimator<'a> {
                 self.null_share(column.unique_id).max(1.0 / PSEUDO_EQUAL_RATE)
             }
             ("isnull", _) => 1.0 / PSEUDO_EQUAL_RATE,
+            // An empty field of a search form.
+            ("like", [_, Expr::Literal { value: Datum::Bytes(pattern), .. }, ..])
+                if matches!(pattern.as_slice(), b"%" | b"%%") =>
+            {
+                1.0
+            }
             ("like", _) => 0.1,
             _ => DEFAULT_SELECTIVITY,
         }

@@ -46,7 +46,6 @@ pub(crate) fn source_selectivity(source: &DataSource, conditions: &[Expr], estim
             Some(("lt" | "le" | "gt" | "ge", _)) if facts[position].is_deferred => {
                 (1.0 / PSEUDO_BETWEEN_RATE).sqrt()
             }
-            Some(("like", _)) => 0.1,
             Some(("fulltext_match", _)) => FOUND_SHARE,
             _ => alternatives_selectivity(source, condition, estimator),
         };

@@ -393,3 +393,9 @@ async fn a_range_that_starts_at_null_counts_the_rows_with_null() {
     let rows = estimate(&mut session, "t WHERE zip IS NULL OR zip < 10").await;
     assert!((3900.0..4300.0).contains(&rows), "{rows}");
 }
+
+#[tokio::test]
+async fn a_pattern_of_only_wildcards_keeps_all_rows() {
+    let mut session = orders().await;
+    assert_eq!(estimate(&mut session, "t WHERE street LIKE '%%' AND zip LIKE '%'").await, 8000.0);
+}

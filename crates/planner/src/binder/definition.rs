@@ -16,6 +16,7 @@ use tidewater_types::{Charset, Collation, Datum, FieldType, SqlMode, TimeZone, T
 use super::dml::takes_hidden_digits;
 use super::mode_effect::ModeEffect;
 use super::{Binder, Scope};
+use crate::equality::is_same_constant;
 use crate::expr_tools::substitute;
 use crate::logical::ComputedColumn;
 use crate::{PlanContext, PlanError};
@@ -34,8 +35,6 @@ pub(super) enum Settings {
     /// For values that are computed once, or only shown. As in MySQL, they follow the session's time zone, SQL mode,
     /// `default_week_format`, `lc_time_names` and `block_encryption_mode`.
     Statement,
-    /// The same with the session's collations, as if the statement contained the expression.
-    Written,
     /// For values that are kept only in index entries, and must be computed again to remove them. Nothing of the
     /// session applies.
     Index,
@@ -54,7 +53,7 @@ impl Settings {
 
     fn context(self, session: &EvalContext, column: Option<&ColumnInfo>) -> EvalContext {
         let base = match self {
-            Self::Statement | Self::Written => session.clone(),
+            Self::Statement => session.clone(),
             Self::Index => EvalContext {
                 time_zone: column.map_or_else(TimeZone::utc, ColumnInfo::generated_time_zone),
                 sql_mode: SqlMode::DEFAULT,
@@ -62,13 +61,9 @@ impl Settings {
                 ..EvalContext::default()
             },
         };
-        let (collation, utf8mb4_collation) = match self {
-            Self::Written => (session.collation(), session.utf8mb4_collation()),
-            Self::Statement | Self::Index => (COLLATION, COLLATION),
-        };
         EvalContext {
-            collation,
-            utf8mb4_collation,
+            collation: COLLATION,
+            utf8mb4_collation: COLLATION,
             client_charset: Charset::Utf8mb4,
             div_precision_increment: DIV_PRECISION_INCREMENT,
             warnings: Warnings::default(),
@@ -134,7 +129,6 @@ impl Binder<'_> {
         }
         let eval = self.cx.eval;
         let has_index = has_virtual_index(table);
-        let has_other_collation = (eval.collation(), eval.utf8mb4_collation()) != (COLLATION, COLLATION);
         // A virtual column can be computed from earlier ones.
         let (mut earlier, mut earlier_indexed) = (BTreeMap::new(), BTreeMap::new());
         let mut result = VirtualColumns::default();
@@ -151,14 +145,6 @@ impl Binder<'_> {
                 value => value?,
             };
             let indexed = has_index.then(|| bind(Settings::Index, &earlier_indexed).ok()).flatten();
-            // A condition that repeats the expression has the session's collations.
-            if has_index
-                && has_other_collation
-                && let Ok(written) = bind(Settings::Written, &earlier)
-                && gives_same_values(&written, &value)
-            {
-                value = written;
-            }
             let mut is_indexable = indexed.as_ref().is_some_and(|indexed| gives_same_values(indexed, &value));
             if is_requested {
                 let stored = |expr| build_column_value(expr, column.field_type.clone());
@@ -214,7 +200,8 @@ fn evaluates_as_indexed(expr: &Expr, table: &TableInfo, session: &EvalContext) -
         && (!dependencies.contains(Dependencies::TIME_ZONE) || columns.all(has_session_zone))
 }
 
-/// Whether two expressions differ at most in collations that do not affect their values.
+/// Whether two expressions differ at most in collations that do not affect their values. A statement that repeats an
+/// expression of a definition does so with the collations of its session.
 pub(crate) fn gives_same_values(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
         (Expr::Column(a), Expr::Column(b)) => a.unique_id == b.unique_id,
@@ -223,7 +210,9 @@ pub(crate) fn gives_same_values(a: &Expr, b: &Expr) -> bool {
             Expr::Literal { value: other_value, field_type: other },
         ) => {
             let is_ascii = matches!(value, Datum::Bytes(text) if text.is_ascii());
-            value == other_value && (own == other || (is_ascii && are_similar_texts(own, other)))
+            let extends_ascii = |own: &FieldType| own.is_text() && !own.charset().is_wide();
+            let is_alike = own == other || (is_ascii && extends_ascii(own) && extends_ascii(other));
+            (is_alike && value == other_value) || is_same_constant((value, own), (other_value, other))
         }
         (Expr::Function(a), Expr::Function(b)) => {
             let (own, other) = (&a.field_type, &b.field_type);

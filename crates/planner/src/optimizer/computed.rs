@@ -13,7 +13,8 @@ use tidewater_types::{EvalType, deeper};
 use super::access::scan_direction;
 use super::paths::{Path, key_of};
 use super::{Optimizer, Required};
-use crate::expr_tools::{as_call, same};
+use crate::binder::gives_same_values;
+use crate::expr_tools::as_call;
 use crate::logical::{ComputedColumn, DataSource};
 use crate::rules::rejects_nulls;
 
@@ -27,7 +28,7 @@ impl Optimizer<'_> {
         let ("istrue", [condition]) = as_call(&test.expr)? else { return None };
         let is_said = |part: &Expr| {
             let part = part.clone().fold(self.eval);
-            source.conditions.iter().any(|own| same(own, &part))
+            source.conditions.iter().any(|own| gives_same_values(own, &part))
         };
         let key = key_of(source, index);
         let applies = !key.is_empty() && condition.operands("and").into_iter().all(is_said);
@@ -49,8 +50,10 @@ impl Optimizer<'_> {
             return None;
         }
         let mut named = source.clone();
-        let is_sorted_by =
-            required.order.iter().any(|item| parts.iter().any(|own| same(&own.expr, &item.expr)));
+        let is_sorted_by = required
+            .order
+            .iter()
+            .any(|item| parts.iter().any(|own| gives_same_values(&own.expr, &item.expr)));
         if !name_columns(&mut named.conditions, &parts) && !is_sorted_by {
             return None;
         }
@@ -69,13 +72,13 @@ pub(super) fn sorted_column(source: &DataSource, expr: &Expr) -> Option<u64> {
         return source.all_columns.iter().map(|(_, own)| own.unique_id).find(|id| *id == column.unique_id);
     }
     let sorts_alike = |own: &ComputedColumn| {
-        let (value, column) = (own.expr.field_type_ref(), &own.column.field_type);
+        let (value, column) = (expr.field_type_ref(), &own.column.field_type);
         value.collation == column.collation && value.elements == column.elements
     };
     // The rows that a transaction has written are merged by stored columns.
     let mut computed = source.computed.iter().filter(|_| !source.dirty);
     computed
-        .find(|own| same(&own.expr, expr) && is_as_indexed(own) && sorts_alike(own))
+        .find(|own| gives_same_values(&own.expr, expr) && is_as_indexed(own) && sorts_alike(own))
         .map(|own| own.column.unique_id)
 }
 
@@ -103,7 +106,7 @@ fn needs_unindexed_nulls(source: &DataSource, computed: &ComputedColumn) -> bool
 fn name_columns(exprs: &mut [Expr], columns: &[&ComputedColumn]) -> bool {
     let mut found = false;
     for expr in exprs {
-        if let Some(own) = columns.iter().find(|own| same(&own.expr, expr)) {
+        if let Some(own) = columns.iter().find(|own| gives_same_values(&own.expr, expr)) {
             *expr = Expr::Column(own.column.clone());
             found = true;
         } else if let Expr::Function(call) = expr {

@@ -8,7 +8,8 @@ use tidewater_types::{Datum, Json, JsonType};
 
 use super::Optimizer;
 use super::paths::{Path, key_of};
-use crate::expr_tools::{as_call, call, same};
+use crate::binder::gives_same_values;
+use crate::expr_tools::{as_call, call};
 use crate::logical::{ComputedColumn, DataSource};
 
 impl Optimizer<'_> {
@@ -62,7 +63,9 @@ fn elements(condition: &Expr, array: &ComputedColumn) -> Option<Vec<Datum>> {
         }
         _ => return None,
     };
-    if !same(document, &array.expr) || (name == "json_memberof" && value.json_type() == JsonType::Array) {
+    if !gives_same_values(&array.expr, document)
+        || (name == "json_memberof" && value.json_type() == JsonType::Array)
+    {
         return None;
     }
     let mut keys = array_keys(value, &array.column.field_type).ok()?;

@@ -11,8 +11,9 @@ use tidewater_plan::JoinKind;
 use super::defer_projections::hand_on;
 use super::{RuleContext, apply_below};
 use crate::PlanError;
+use crate::binder::gives_same_values;
 use crate::estimate::Estimator;
-use crate::expr_tools::{as_call, is_safe_on_any_row, never_fails, same};
+use crate::expr_tools::{as_call, is_safe_on_any_row, never_fails};
 use crate::logical::{DataSource, Join, Logical};
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
@@ -119,7 +120,7 @@ fn compares_column(condition: &Expr) -> bool {
 fn may_restrict_index(condition: &Expr, source: &DataSource) -> bool {
     condition.as_call("or").is_some()
         || condition.is_correlated()
-        || condition.contains(&|part| source.computed.iter().any(|own| same(part, &own.expr)))
+        || condition.contains(&|part| source.computed.iter().any(|own| gives_same_values(&own.expr, part)))
 }
 
 fn take_failing(plan: &mut Logical, ctx: &EvalContext, moved: &mut Vec<Expr>) {

@@ -80,3 +80,38 @@ async fn selective_queries_read_few_rows() {
     }
     database.close().await;
 }
+
+async fn plan(session: &mut Session, sql: &str) -> String {
+    rows(session, &format!("EXPLAIN {sql}")).await.concat().join(" ")
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn expression_indexes_serve_connections_of_any_character_set() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    let setup = r#"CREATE DATABASE documents; USE documents;
+        CREATE TABLE t (id INT PRIMARY KEY, j JSON, at DATETIME,
+            KEY ((CAST(j->'$.tags' AS UNSIGNED ARRAY))),
+            KEY ((CAST(JSON_EXTRACT(j, _latin1'$.links') AS UNSIGNED ARRAY))),
+            KEY ((CAST(j->>'$.owner' AS SIGNED))),
+            KEY ((EXTRACT(YEAR_MONTH FROM at))));
+        INSERT INTO t VALUES (1, '{"tags": [5], "links": [6], "owner": 7}', '2024-03-01'),
+            (2, '{"tags": [6], "links": [7], "owner": 5}', '2024-04-01')"#;
+    rows(&mut session, setup).await;
+    for names in ["utf8mb4", "utf8mb4 COLLATE utf8mb4_0900_ai_ci", "utf8mb3", "latin1"] {
+        rows(&mut session, &format!("SET NAMES {names}")).await;
+        for condition in [
+            "5 MEMBER OF (j->'$.tags')",
+            "5 MEMBER OF (JSON_EXTRACT(j, _utf8mb4'$.tags'))",
+            "6 MEMBER OF (j->'$.links')",
+            "CAST(j->>'$.owner' AS SIGNED) = 7",
+            "EXTRACT(YEAR_MONTH FROM at) = 202403",
+        ] {
+            let sql = format!("SELECT id FROM t WHERE {condition}");
+            assert_eq!(rows(&mut session, &sql).await, [["1"]], "{names}: {sql}");
+            let plan = plan(&mut session, &sql).await;
+            assert!(plan.contains("IndexRangeScan"), "{names}: {sql}: {plan}");
+        }
+    }
+    database.close().await;
+}

@@ -18,7 +18,7 @@
 use std::collections::BTreeMap;
 
 use tidewater_expr::internal::{cast_to_collation, forced_cast, is_boolean};
-use tidewater_expr::{ColumnRef, Expr, FunctionCall, build_cast};
+use tidewater_expr::{ColumnRef, EvalContext, Expr, FunctionCall, build_cast};
 use tidewater_types::{Collation, Datum, EvalType, FieldType, TypeCode, TypeFlags, deeper};
 
 use crate::expr_tools::same;
@@ -45,6 +45,21 @@ pub(crate) fn matches_one_value(equality: &FunctionCall, key: &Expr, value: &Exp
     let is_instant = |side: &Expr| side.field_type_ref().code == TypeCode::Timestamp;
     // Two instants have the same local time when clocks are set back.
     compares_as_grouped(equality, key) && (!is_instant(key) || is_instant(value)) && value.is_deterministic()
+}
+
+/// Like [`matches_one_value`], for a plan that is used only in the session's time zone.
+pub(crate) fn matches_one_value_in_zone(
+    equality: &FunctionCall,
+    key: &Expr,
+    value: &Expr,
+    ctx: &EvalContext,
+) -> bool {
+    matches_one_value(equality, key, value) || (has_unique_local_time(key, ctx) && value.is_deterministic())
+}
+
+/// Whether the expression is a TIMESTAMP in a zone whose clocks are never set, so that a local time is one instant.
+pub(crate) fn has_unique_local_time(expr: &Expr, ctx: &EvalContext) -> bool {
+    expr.field_type_ref().code == TypeCode::Timestamp && ctx.time_zone().has_one_offset()
 }
 
 /// Whether a condition has the same value for all rows whose `keys` are equal.
@@ -183,7 +198,7 @@ pub(crate) fn is_same_constant(one: (&Datum, &FieldType), other: (&Datum, &Field
 
 #[cfg(test)]
 mod tests {
-    use tidewater_expr::{EvalContext, build_function};
+    use tidewater_expr::build_function;
 
     use super::*;
 

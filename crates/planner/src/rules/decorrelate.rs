@@ -16,7 +16,7 @@ use super::outer_to_inner::is_null_with;
 use super::push_down_filter::factor_alternatives;
 use super::{RuleContext, apply_below};
 use crate::PlanError;
-use crate::equality::{in_collation, matches_one_value};
+use crate::equality::{in_collation, matches_one_value, matches_one_value_in_zone};
 use crate::estimate::source_ndv;
 use crate::expr_tools::{
     call, correlated_ids, covered_by, has_columns, is_safe_on_any_row, substitute, truth,
@@ -400,7 +400,7 @@ fn group_by_outer(
         let sides = orders.find(|[inner, outer]| is_inner(inner) && is_outer(outer))?;
         // Groups are of the texts that the comparison takes for equal.
         let [inner, outer] = sides.map(|side| in_collation(side.clone(), call.collation));
-        matches_one_value(call, &inner, &outer).then_some((inner, outer))
+        matches_one_value_in_zone(call, &inner, &outer, cx.eval).then_some((inner, outer))
     };
     let keys: Vec<(Expr, Expr)> = lifted.iter().map(key_of).collect::<Option<_>>().unwrap_or_default();
     if keys.is_empty() || reads(&agg.child, &outer_ids) {

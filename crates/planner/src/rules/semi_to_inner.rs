@@ -6,14 +6,14 @@
 //! Any other right side can be grouped to that end. If it has few rows that an index of the left side can look up, this
 //! is done before joins are ordered, so that it can lead them. Otherwise it is offered as an alternative.
 
-use tidewater_expr::{ColumnRef, Expr};
+use tidewater_expr::{ColumnRef, EvalContext, Expr};
 use tidewater_plan::JoinKind;
 use tidewater_types::{EvalType, TypeCode};
 
 use super::push_down_aggregation::has_few_groups;
 use super::{Alternative, RuleContext, apply_below};
 use crate::PlanError;
-use crate::equality::{in_collation, matches_one_value};
+use crate::equality::{in_collation, matches_one_value_in_zone};
 use crate::estimate::Estimator;
 use crate::hints::SubqueryHint;
 use crate::logical::{Aggregation, Join, Logical};
@@ -27,7 +27,7 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
     let Logical::Join(join) = &mut plan else { return Ok(plan) };
     if is_convertible(join) && join.has_one_match() {
         join.kind = JoinKind::Inner;
-    } else if let Some(keys) = grouping_keys(join)
+    } else if let Some(keys) = grouping_keys(join, cx.eval)
         && (join.subquery == Some(SubqueryHint::InnerJoin)
             || (cx.vars.subqueries_lead && leads(join, &keys, cx)))
     {
@@ -42,7 +42,9 @@ pub(super) fn offer<'p>(
     cx: &mut RuleContext<'_>,
 ) -> Vec<Alternative<'p>> {
     let Logical::Join(join) = plan else { return Vec::new() };
-    let Some(keys) = grouping_keys(join).filter(|_| cx.vars.subqueries_lead) else { return Vec::new() };
+    let Some(keys) = grouping_keys(join, cx.eval).filter(|_| cx.vars.subqueries_lead) else {
+        return Vec::new();
+    };
     if !has_few_groups(&join.right, keys.iter().map(|key| &key.column), estimator)
         || join.left.has_join_hints()
         || join.right.has_join_hints()
@@ -71,7 +73,7 @@ struct Key {
 }
 
 /// The keys of a semi join in the order of its conditions, if grouping its right side by them leaves one match.
-fn grouping_keys(join: &Join) -> Option<Vec<Key>> {
+fn grouping_keys(join: &Join, ctx: &EvalContext) -> Option<Vec<Key>> {
     let equalities = is_convertible(join).then(|| join.equalities())?;
     if equalities.is_empty() || equalities.len() != join.conditions.len() {
         return None;
@@ -89,7 +91,7 @@ fn grouping_keys(join: &Join) -> Option<Vec<Key>> {
             _ => return None,
         };
         let is_converted = !matches!(grouped, Expr::Column(_));
-        matches_one_value(equality, &grouped, &left).then(|| Key {
+        matches_one_value_in_zone(equality, &grouped, &left, ctx).then(|| Key {
             left,
             column: column.clone(),
             converted: is_converted.then_some(grouped),

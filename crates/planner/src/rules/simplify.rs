@@ -2,10 +2,11 @@
 //! constants have decided, as optional filters leave them: `(5 IS NULL OR a = 5)` is `a = 5`.
 
 use tidewater_expr::{EvalContext, Expr, FunctionCall};
-use tidewater_types::{Datum, deeper};
+use tidewater_types::{Datum, TypeCode, deeper};
 
 use super::RuleContext;
 use crate::PlanError;
+use crate::equality::has_unique_local_time;
 use crate::expr_tools::{as_call, call, conjunction, disjunction, split_and, truth};
 use crate::logical::Logical;
 
@@ -102,10 +103,28 @@ pub(crate) fn simplify_expr(expr: &mut Expr, ctx: &EvalContext) {
     }
     *expr = std::mem::replace(expr, Expr::int(0)).fold(ctx);
     expr.rewrite_calls(&mut |expr| {
+        remove_local_casts(expr, ctx);
         if let Some(simpler) = without_not(expr, ctx).or_else(|| decided_value(expr)) {
             *expr = simpler;
         }
     });
+}
+
+/// A comparison reads the local time of a TIMESTAMP by itself. A cast, as in a union with a DATETIME, hides its index.
+fn remove_local_casts(expr: &mut Expr, ctx: &EvalContext) {
+    let Expr::Function(call) = expr else { return };
+    if !matches!(call.function.name, "eq" | "nulleq" | "ne" | "lt" | "le" | "gt" | "ge" | "in") {
+        return;
+    }
+    for arg in &mut call.args {
+        if let Some(("cast", [instant])) = as_call(arg)
+            && arg.field_type_ref().code == TypeCode::DateTime
+            && arg.field_type_ref().fsp() >= instant.field_type_ref().fsp()
+            && has_unique_local_time(instant, ctx)
+        {
+            *arg = instant.clone();
+        }
+    }
 }
 
 /// `not (a < b)` is `a >= b`, with NULL where that is NULL; `not (a and b)` is `not a or not b`.

@@ -115,3 +115,31 @@ async fn expression_indexes_serve_connections_of_any_character_set() {
     }
     database.close().await;
 }
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_timestamp_is_planned_like_a_datetime_where_clocks_are_never_set() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    let setup = "CREATE DATABASE times; USE times; SET time_zone = '+02:00';
+        CREATE TABLE t (id INT PRIMARY KEY, dt DATETIME, KEY (dt));
+        CREATE TABLE u (id INT PRIMARY KEY, ts TIMESTAMP NULL, copy TIMESTAMP NULL, KEY (ts));
+        INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 900)
+        SELECT i, '2020-01-01' + INTERVAL i HOUR FROM n;
+        INSERT INTO u SELECT id, dt, dt FROM t;
+        ANALYZE TABLE t, u";
+    rows(&mut session, setup).await;
+    for (sql, expected, avoided) in [
+        ("SELECT SUM(id) FROM t WHERE dt IN (SELECT ts FROM u WHERE id < 4)", "6", "FullScan"),
+        ("SELECT SUM((SELECT COUNT(*) FROM u WHERE u.copy = t.dt)) FROM t", "900", "Apply"),
+        (
+            "SELECT SUM(id) FROM (SELECT id, dt FROM t UNION ALL SELECT id, ts FROM u) x WHERE dt = '2020-01-02'",
+            "48",
+            "FullScan",
+        ),
+    ] {
+        assert_eq!(rows(&mut session, sql).await, [[expected]], "{sql}");
+        let plan = plan(&mut session, sql).await;
+        assert!(!plan.contains(avoided), "{sql}: {plan}");
+    }
+    database.close().await;
+}

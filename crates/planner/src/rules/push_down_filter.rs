@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_plan::JoinKind;
-use tidewater_types::deeper;
+use tidewater_types::{Datum, FieldType, deeper};
 
 use super::outer_to_inner::{convert, convert_below};
 use super::simplify::simplify_expr;
@@ -17,10 +17,11 @@ use super::{RuleContext, empty};
 use crate::PlanError;
 use crate::equality::{compares_as_grouped, equal_columns, keeps_groups_whole};
 use crate::expr_tools::{
-    COPIED_CALLS_MAX, ExprSet, as_call, call_count, conjunction, covered_by, disjunction, distinct,
+    COPIED_CALLS_MAX, ExprSet, as_call, call, call_count, conjunction, covered_by, disjunction, distinct,
     is_constant, is_safe_on_any_row, same, split_and, substitute, truth,
 };
 use crate::logical::{Join, Logical};
+use crate::ranges::{RangeColumn, derive};
 
 pub(crate) fn apply(plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     push(plan, Vec::new(), cx.eval)
@@ -86,6 +87,8 @@ fn push_here(plan: Logical, conditions: Vec<Expr>, ctx: &EvalContext) -> Result<
             let (mut down, stay): (Vec<_>, Vec<_>) = conditions
                 .into_iter()
                 .partition(|condition| !keys.is_empty() && keeps_groups_whole(condition, &keys));
+            let bounds = stay.iter().flat_map(|condition| bounds_of_like(condition, ctx));
+            down.extend(bounds.filter(|bound| keeps_groups_whole(bound, &keys)));
             down.iter_mut().for_each(|condition| substitute(condition, &by));
             agg.child = push(agg.child, down, ctx)?;
             Logical::Aggregation(agg).filtered(stay)
@@ -175,6 +178,31 @@ fn push_here(plan: Logical, conditions: Vec<Expr>, ctx: &EvalContext) -> Result<
         Logical::Dual { rows: 0, schema } => Logical::Dual { rows: 0, schema },
         other => other.filtered(conditions),
     })
+}
+
+/// The comparisons that `column LIKE 'abc%'` implies. Unlike the pattern, they have one result for all equal texts.
+fn bounds_of_like(condition: &Expr, ctx: &EvalContext) -> Vec<Expr> {
+    let Some(("like", [operand @ Expr::Column(column), pattern @ ..])) = as_call(condition) else {
+        return Vec::new();
+    };
+    if !pattern.iter().all(|arg| matches!(arg, Expr::Literal { .. })) {
+        return Vec::new();
+    }
+    let key =
+        [RangeColumn { unique_id: column.unique_id, field_type: column.field_type.clone(), length: -1 }];
+    let derived = derive(&key, std::slice::from_ref(condition), ctx);
+    let [range] = &derived.ranges[..] else { return Vec::new() };
+    let collation = column.field_type.collation;
+    let compare = |name: &str, bound: &[Datum]| {
+        let [Datum::Bytes(text)] = bound else { return None };
+        // The end of a range need not be valid text.
+        collation.charset().accepts(text).ok()?;
+        let value = Expr::literal(Datum::Bytes(text.clone()), FieldType::string().with_collation(collation));
+        call(name, vec![operand.clone(), value], ctx).ok()
+    };
+    let low = compare("ge", &range.low);
+    let high = compare(if range.high_inclusive { "le" } else { "lt" }, &range.high);
+    low.into_iter().chain(high).collect()
 }
 
 fn is_equality_with_constant(condition: &Expr) -> bool {

@@ -26,6 +26,9 @@ const QUERIES: &[&str] = &[
     "SELECT parent FROM posts WHERE slug LIKE CONCAT((SELECT slug FROM posts WHERE id = 190), '%')",
     "SELECT m.post FROM posts p JOIN meta m ON m.k = 'REF' AND m.v = CONCAT(p.id, '') WHERE p.parent = 4",
     "SELECT m.id FROM posts p JOIN meta m ON m.title = p.slug WHERE p.id = 4",
+    "SELECT n FROM (SELECT slug, SUM(parent) n FROM posts GROUP BY slug) x WHERE slug LIKE 'S199_%'",
+    "SELECT * FROM (SELECT DISTINCT slug, parent FROM posts) x WHERE slug LIKE 'S19'",
+    "SELECT COUNT(*) FROM (SELECT slug FROM posts UNION SELECT title FROM meta) x WHERE slug LIKE 's199%'",
 ];
 
 async fn rows(session: &mut Session, sql: &str) -> Vec<Vec<String>> {

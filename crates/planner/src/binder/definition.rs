@@ -25,9 +25,11 @@ const COLLATION: Collation = Collation::Utf8mb4_0900AiCi;
 const DIV_PRECISION_INCREMENT: u8 = 4;
 
 /// Functions that pass a collation on, but do not compare by it. Omitting one only keeps an index from being used.
-const IGNORE_COLLATION: &str = "case cast coalesce column_value concat concat_ws date_add date_format date_sub extract \
-    if ifnull json_extract json_unquote json_value left lpad md5 right rpad sha1 sha2 str_to_date substring \
-    timestampdiff";
+const IGNORE_COLLATION: &str = "addtime ascii bin bin_to_uuid bit_length case cast char_length coalesce column_value \
+    concat concat_ws crc32 date_add date_format date_sub elt extract hex if ifnull inet6_ntoa inet_aton is_not_null \
+    isnull json_contains json_extract json_keys json_length json_unquote json_valid json_value left length lpad \
+    ltrim md5 oct ord quote repeat reverse right rpad rtrim sha1 sha2 sm3 str_to_date substring subtime timediff \
+    timestampdiff to_base64";
 
 /// How much of the session an expression of a definition sees.
 #[derive(Clone, Copy)]

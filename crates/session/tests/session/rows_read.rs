@@ -146,3 +146,27 @@ async fn a_timestamp_is_planned_like_a_datetime_where_clocks_are_never_set() {
     }
     database.close().await;
 }
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn expression_indexes_serve_functions_that_compare_no_text() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    rows(&mut session, "CREATE DATABASE texts; USE texts; SET NAMES utf8mb4 COLLATE utf8mb4_bin").await;
+    for (expr, value) in [
+        ("CHAR_LENGTH(HEX(s))", "2"),
+        ("LENGTH(TO_BASE64(s))", "4"),
+        ("CRC32(CONCAT(id, 'x'))", "CRC32('1x')"),
+        ("ASCII(ELT(id, 'a', 'b'))", "97"),
+    ] {
+        let setup = format!(
+            "DROP TABLE IF EXISTS t; CREATE TABLE t (id INT NOT NULL, s VARCHAR(9), KEY (({expr})));
+             INSERT INTO t VALUES (1, 'a'), (2, 'abcd')"
+        );
+        rows(&mut session, &setup).await;
+        let sql = format!("SELECT id FROM t WHERE {expr} = {value}");
+        assert_eq!(rows(&mut session, &sql).await, [["1"]], "{sql}");
+        let plan = plan(&mut session, &sql).await;
+        assert!(plan.contains("IndexRangeScan"), "{sql}: {plan}");
+    }
+    database.close().await;
+}

@@ -161,10 +161,14 @@ impl Binder<'_> {
                 && let effect @ (ModeEffect::Unchanged | ModeEffect::MoreNulls) =
                     ModeEffect::of(&value, eval.sql_mode())
             {
+                // Conditions are folded before they are matched. Warnings are due only if they use the expression.
+                let warned = eval.warnings.count();
+                let expr = value.fold(eval);
+                eval.warnings.rewind(warned);
                 result.indexable.push(ComputedColumn {
                     offset: column.offset,
                     column: reference,
-                    expr: value,
+                    expr,
                     has_unindexed_nulls: effect == ModeEffect::MoreNulls,
                 });
             }

@@ -26,10 +26,7 @@ impl Optimizer<'_> {
             .iter()
             .find(|own| index.columns.last().is_some_and(|part| part.offset == own.offset))?;
         let ("istrue", [condition]) = as_call(&test.expr)? else { return None };
-        let is_said = |part: &Expr| {
-            let part = part.clone().fold(self.eval);
-            source.conditions.iter().any(|own| gives_same_values(own, &part))
-        };
+        let is_said = |part: &Expr| source.conditions.iter().any(|own| gives_same_values(own, part));
         let key = key_of(source, index);
         let applies = !key.is_empty() && condition.operands("and").into_iter().all(is_said);
         applies.then(|| self.path(source, Some(index.clone()), key, false))

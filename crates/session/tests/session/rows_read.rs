@@ -148,7 +148,7 @@ async fn a_timestamp_is_planned_like_a_datetime_where_clocks_are_never_set() {
 }
 
 #[tokio::test(crate = "testkit", start_paused = true)]
-async fn expression_indexes_serve_functions_that_compare_no_text() {
+async fn expression_indexes_serve_conditions_that_repeat_them() {
     let database = open(Regions::One).await;
     let mut session = root(&database);
     rows(&mut session, "CREATE DATABASE texts; USE texts; SET NAMES utf8mb4 COLLATE utf8mb4_bin").await;
@@ -157,6 +157,8 @@ async fn expression_indexes_serve_functions_that_compare_no_text() {
         ("LENGTH(TO_BASE64(s))", "4"),
         ("CRC32(CONCAT(id, 'x'))", "CRC32('1x')"),
         ("ASCII(ELT(id, 'a', 'b'))", "97"),
+        ("IF(id = 1, s, NULL)", "'a'"),
+        ("id + 2 * 3", "7"),
     ] {
         let setup = format!(
             "DROP TABLE IF EXISTS t; CREATE TABLE t (id INT NOT NULL, s VARCHAR(9), KEY (({expr})));

@@ -240,8 +240,17 @@ fn rescaled(value: Decimal, call: &CallContext<'_>) -> Result<Decimal, tidewater
     value.rescale(65, call.field_type().decimals.max(0) as u8)
 }
 
+/// The nearest double. Up to 10^22 every factor is exact; beyond that, `powi` accumulates rounding errors.
+fn power_of_ten(exponent: i32) -> f64 {
+    if exponent <= 22 {
+        10f64.powi(exponent)
+    } else {
+        format!("1e{exponent}").parse().unwrap_or(f64::INFINITY)
+    }
+}
+
 fn round_double(value: f64, places: i32, whole: impl Fn(f64) -> f64) -> f64 {
-    let power = 10f64.powi(places.abs());
+    let power = power_of_ten(places.abs());
     if places >= 0 && !(value * power).is_finite() {
         value
     } else if places >= 0 {

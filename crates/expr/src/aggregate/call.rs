@@ -323,13 +323,7 @@ fn prepare_args(function: AggregateFunction, args: Vec<Expr>, ctx: &EvalContext)
             .into_iter()
             .map(|arg| build_cast(cast_to(arg, EvalType::Int, ctx), FieldType::uint()))
             .collect(),
-        AggregateFunction::GroupConcat => {
-            let mut args: Vec<_> = args.into_iter().map(|arg| cast_to(arg, EvalType::String, ctx)).collect();
-            if args.iter().any(|arg| arg.field_type_ref().is_binary_string()) {
-                args.iter_mut().for_each(crate::charset::to_binary);
-            }
-            args
-        }
+        AggregateFunction::GroupConcat => concatenated_args(args, ctx),
         AggregateFunction::JsonArrayAgg => args.into_iter().map(to_json).collect(),
         AggregateFunction::JsonObjectAgg => {
             let mut args = args.into_iter();
@@ -353,6 +347,25 @@ fn prepare_args(function: AggregateFunction, args: Vec<Expr>, ctx: &EvalContext)
         | AggregateFunction::ApproxPercentile
         | AggregateFunction::ApproxCountDistinct => args,
     }
+}
+
+/// The arguments of GROUP_CONCAT, all as text or all as bytes. As in CONCAT, a binary literal such as `0x3a` or
+/// `CHAR(10)` follows the collation of a column, provided that it is text there.
+fn concatenated_args(args: Vec<Expr>, ctx: &EvalContext) -> Vec<Expr> {
+    let has_bytes = |args: &[Expr]| args.iter().any(|arg| arg.field_type_ref().is_binary_string());
+    let derived = crate::collate::derive("group_concat", &args).ok();
+    let mut args: Vec<_> = args.into_iter().map(|arg| cast_to(arg, EvalType::String, ctx)).collect();
+    if has_bytes(&args) {
+        let mut texts = args.clone();
+        if let Some((collation, _)) = derived
+            && crate::charset::agree(&mut texts, collation).is_ok()
+            && !has_bytes(&texts)
+        {
+            return texts;
+        }
+        args.iter_mut().for_each(crate::charset::to_binary);
+    }
+    args
 }
 
 fn result_type(

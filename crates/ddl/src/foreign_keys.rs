@@ -13,6 +13,7 @@ use crate::alter::{AlterStep, depends, kinds};
 use crate::codes;
 use crate::define::{free_index_name, refuse};
 use crate::error::{DdlError, raise};
+use crate::reorg::is_fixed_binary;
 
 /// The value of `foreign_key_checks`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -173,7 +174,7 @@ pub fn added_by(steps: &[AlterStep]) -> Vec<ForeignKeyInfo> {
 }
 
 /// A new key as it can be verified before the steps, with the old names of its columns. `None` if the rows say nothing
-/// about it yet: a column is new, or will be compared by another collation.
+/// about it yet: a column is new, will be compared by another collation, or will be padded with zero bytes.
 pub fn key_before(steps: &[AlterStep], table: &TableInfo, key: &ForeignKeyInfo) -> Option<ForeignKeyInfo> {
     key_before_changes(&kinds(steps).collect::<Vec<_>>(), table, key)
 }
@@ -193,9 +194,10 @@ pub(crate) fn key_before_changes(
             return Some(name.clone());
         };
         let old = table.column_by_id(new.id).filter(|old| old.generated_expr == new.generated_expr)?;
-        let compares_alike =
-            !new.field_type.is_string() || old.field_type.collation == new.field_type.collation;
-        compares_alike.then(|| old.name.clone())
+        let (from, to) = (&old.field_type, &new.field_type);
+        let compares_alike = !to.is_string() || from.collation == to.collation;
+        let is_padded = is_fixed_binary(to) && to.length > from.length;
+        (compares_alike && !is_padded).then(|| old.name.clone())
     };
     let mut key =
         ForeignKeyInfo { columns: key.columns.iter().map(old_name).collect::<Option<_>>()?, ..key.clone() };

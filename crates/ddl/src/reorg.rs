@@ -125,7 +125,7 @@ pub(crate) fn is_lossy(change: &JobKind, old: Option<&ColumnInfo>) -> bool {
 }
 
 /// BINARY(n) is stored padded.
-fn is_fixed_binary(field_type: &FieldType) -> bool {
+pub(crate) fn is_fixed_binary(field_type: &FieldType) -> bool {
     field_type.code == TypeCode::String && field_type.is_binary_string()
 }
 

@@ -32,8 +32,8 @@ use crate::codes;
 use crate::define::{
     DefineContext, SHARD_BITS_MAX, build_ttl, charsets, check_auto_random, check_changed_table,
     check_generated, check_identifier, check_options, check_same_charset, check_ttl, collation_of_options,
-    dependencies, duplicate_element, foreign_key_info, is_hidden_key, refuse, resolve_charset, set_default,
-    table_comment,
+    dependencies, duplicate_element, foreign_key_info, is_hidden_key, next_foreign_key_name, refuse,
+    resolve_charset, set_default, table_comment,
 };
 use crate::error::{DdlError, cant_drop, raise, reject};
 use crate::foreign_keys::{has_index, implicit_index, inherited_index, redundant_indexes};
@@ -495,7 +495,10 @@ impl<'a> Planner<'a> {
                 Err(refuse(ErrorCode::ForeignKeyOnPartitioned, &[]))
             }
             TableConstraint::ForeignKey(key) => {
-                let info: ForeignKeyInfo = foreign_key_info(&self.ctx.define, &mut self.table, key)?;
+                let mut info = foreign_key_info(&self.ctx.define, &mut self.table, key)?;
+                if key.name.is_none() {
+                    info.name = next_foreign_key_name(&self.table, &self.dropped_foreign_keys());
+                }
                 if !has_index(&self.table, &info.columns) {
                     self.add_index(&implicit_index(&self.table, key, &info), Some(IndexInfo::IMPLICIT))?;
                 }
@@ -510,6 +513,14 @@ impl<'a> Planner<'a> {
             }
             TableConstraint::Check(check) => self.add_check(check, None),
         }
+    }
+
+    fn dropped_foreign_keys(&self) -> Vec<&CiName> {
+        let dropped = self.steps.iter().filter_map(Planned::change).filter_map(|kind| match kind {
+            JobKind::DropForeignKey { name } => Some(name),
+            _ => None,
+        });
+        dropped.collect()
     }
 
     /// Whether a foreign key, a CHECK constraint and a unique key have this name.

@@ -54,7 +54,8 @@ pub(crate) use partition::{
 };
 pub use sequence::build_sequence;
 pub(crate) use table::{
-    COLUMNS_MAX, check_auto_increment, cluster, collation_of_options, order_unique_keys, separate_counters,
+    COLUMNS_MAX, check_auto_increment, cluster, collation_of_options, next_foreign_key_name,
+    order_unique_keys, separate_counters,
 };
 pub use table::{
     DefineContext, build_table, build_table_like, build_table_with, foreign_key_info, resolve_charset,

@@ -240,13 +240,6 @@ pub fn foreign_key_info(
             ));
         }
     }
-    // A dump names its keys as they would be named here.
-    let prefix = format!("{}_ibfk_", table.name.lower());
-    let taken = table
-        .foreign_keys
-        .iter()
-        .filter_map(|key| key.name.lower().strip_prefix(&prefix)?.parse::<u32>().ok());
-    let number = taken.max().map_or(1, |last| u64::from(last) + 1);
     table.max_foreign_key_id += 1;
     let action = |action: Option<ReferenceAction>| match action {
         None => 0,
@@ -259,10 +252,10 @@ pub fn foreign_key_info(
     let reference = &key.references;
     Ok(ForeignKeyInfo {
         id: table.max_foreign_key_id,
-        name: key.name.as_ref().map_or_else(
-            || CiName::new(format!("{}_ibfk_{number}", table.name)),
-            |name| CiName::new(name.as_str()),
-        ),
+        name: key
+            .name
+            .as_ref()
+            .map_or_else(|| next_foreign_key_name(table, &[]), |name| CiName::new(name.as_str())),
         ref_schema: reference
             .table
             .schema
@@ -275,6 +268,16 @@ pub fn foreign_key_info(
         on_update: action(reference.on_update),
         state: SchemaState::Public,
     })
+}
+
+/// The name of a foreign key that is declared without one. Later migrations drop the key by it, so it is MySQL's: its
+/// number follows those of the table's keys, including the keys that the same statement has `dropped`.
+pub(crate) fn next_foreign_key_name(table: &TableInfo, dropped: &[&CiName]) -> CiName {
+    let prefix = format!("{}_ibfk_", table.name.lower());
+    let names = table.foreign_keys.iter().map(|key| &key.name).chain(dropped.iter().copied());
+    let taken = names.filter_map(|name| name.lower().strip_prefix(&prefix)?.parse::<u32>().ok());
+    let number = taken.max().map_or(1, |last| u64::from(last) + 1);
+    CiName::new(format!("{}_ibfk_{number}", table.name))
 }
 
 /// The collation that the options of a table name, or `default`.

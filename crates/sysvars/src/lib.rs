@@ -33,6 +33,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
 use arc_swap::ArcSwap;
+use foldhash::fast::FixedState;
 use tidewater_types::{Charset, Collation, ErrorCode, SqlError};
 
 pub use check::{Checked, check, datum, duration_secs, minute_of_day, read_only};
@@ -209,7 +210,7 @@ impl VariableId {
 /// Finds a variable, following synonyms.
 pub fn find(name: &str) -> Option<VariableId> {
     // Every statement asks for some, usually in lower case.
-    static BY_NAME: LazyLock<HashMap<&str, VariableId>> = LazyLock::new(|| {
+    static BY_NAME: LazyLock<HashMap<&str, VariableId, FixedState>> = LazyLock::new(|| {
         let synonyms = ALIASES.iter().filter_map(|(alias, name)| Some((*alias, find_exactly(name)?)));
         all().map(|(id, definition)| (definition.name, id)).chain(synonyms).collect()
     });
@@ -279,10 +280,10 @@ impl Values {
             }
         }
         let (other, value) = if let Some(place) = name.strip_prefix("character_set_") {
-            (format!("collation_{place}"), self.default_collation(Charset::from_name(value)?).name())
+            (["collation_", place].concat(), self.default_collation(Charset::from_name(value)?).name())
         } else {
             let place = name.strip_prefix("collation_")?;
-            (format!("character_set_{place}"), Collation::from_name(value)?.charset().name())
+            (["character_set_", place].concat(), Collation::from_name(value)?.charset().name())
         };
         Some((find(&other)?, value))
     }

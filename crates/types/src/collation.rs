@@ -32,6 +32,8 @@ use std::collections::HashMap;
 use std::hash::Hasher;
 use std::sync::LazyLock;
 
+use foldhash::fast::FixedState;
+
 pub use crate::charset::Charset;
 use crate::charset::code_page::CodePage;
 use crate::charset::east_asian::CodeTable;
@@ -87,7 +89,7 @@ impl Collation {
     }
 
     fn named(name: &str) -> Option<Self> {
-        static BY_NAME: LazyLock<HashMap<&str, Collation>> =
+        static BY_NAME: LazyLock<HashMap<&str, Collation, FixedState>> =
             LazyLock::new(|| Collation::ALL.into_iter().map(|known| (known.name(), known)).collect());
         let known = |name: &str| {
             BY_NAME.get(name).or_else(|| BY_NAME.get(name.to_ascii_lowercase().as_str())).copied()

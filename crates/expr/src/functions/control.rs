@@ -191,6 +191,16 @@ fn case(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
     let args = &call.call.args;
     let (branches, otherwise) =
         if args.len() % 2 == 1 { args.split_at(args.len() - 1) } else { (&args[..], &[][..]) };
+    // A single row, as in a condition of a stored program, needs no lists of rows.
+    if call.rows == 1 {
+        for branch in branches.chunks_exact(2) {
+            let condition = truth(&branch[0].operand_value(call.eval, chunk)?, branch[0].field_type_ref(), 1);
+            if condition.is_valid(0) && condition.value(0) {
+                return branch[1].operand_value(call.eval, chunk);
+            }
+        }
+        return otherwise.first().map_or(Ok(Value::NULL), |value| value.operand_value(call.eval, chunk));
+    }
     let mut open: Vec<u32> = (0..call.rows as u32).collect();
     let mut merge = Merge::new(call.rows);
     for branch in branches.chunks_exact(2) {
